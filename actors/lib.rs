@@ -31,7 +31,7 @@
 //! | [`events`] | what has happened; `observer` owns it |
 //! | `directory` | writes the members' disks and levels for Raft's thread |
 //! | [`checkup`] | the node's checks of its own files |
-//! | [`scrub`] | the slow check of the state's bytes, and the files of a quarantine |
+//! | [`scrub`] | the slow check of the state's bytes, its rebuild, and the files of a quarantine |
 //! | `repack` | moves data out of nearly empty pages of memory |
 //! | [`access`] | tokens, users and the audit log |
 //! | [`budget`] | each client's share of what can run out |

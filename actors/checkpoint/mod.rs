@@ -8,10 +8,13 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use actix::prelude::*;
+use quorate_protocol::store::StoreError;
 use quorate_protocol::types::Index;
-use quorate_state::kv::{Changes, CheckpointStore, StateMachine};
+use quorate_state::kv::{Changes, CheckpointStore, NotSaved, StateMachine};
 
-use crate::messages::{Captured, Discard, Reload, Save, Saved, Tidy};
+use crate::messages::{
+    CaptureFailed, Captured, Discard, LoadCheckpoint, Reload, Save, Saved, Tidy,
+};
 use crate::metrics::Metrics;
 use crate::runtime::fatal::{disk_failed, exit, fatal, unwind_if_halted};
 use crate::runtime::{tasks, vitals};
@@ -24,9 +27,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// a twentieth of the time.
 const RESTS: u32 = 19;
 
-/// After a checkpoint, sled moves pages out of half-empty segments for some seconds, and keeps them in
-/// its cache (`attempt_gc` in `sled-0.34.7:src/pagecache/mod.rs`).
-const TIDY_DELAY: Duration = Duration::from_secs(20);
+/// The pause before a damaged checkpoint is replaced again, after the disk has failed.
+const RETRY: Duration = Duration::from_secs(10);
 
 /// The actor that saves checkpoints.
 pub struct CheckpointActor {
@@ -34,19 +36,16 @@ pub struct CheckpointActor {
     above: Above,
     view: Arc<View>,
     metrics: Metrics,
-    /// The last index of the most recently installed snapshot.
+    /// The last index of a snapshot that is saved, until it has replaced the state.
     installed: Index,
-    /// The answer for a state that was not saved because its memory is damaged. Raft keeps the log,
-    /// and asks for no other checkpoint, until a snapshot has replaced that state.
-    withheld: Option<Captured>,
-    /// The timer for a [`Tidy`] after the latest checkpoint.
-    tidying: Option<SpawnHandle>,
 }
 
 /// The recipients of a CheckpointActor's events.
 pub struct Above {
     /// Notified when a checkpoint is durable.
     pub captured: Recipient<Captured>,
+    /// Notified when a checkpoint is not saved.
+    pub failed: Recipient<CaptureFailed>,
     /// Notified when a received snapshot is durable.
     pub saved: Recipient<Saved>,
 }
@@ -60,17 +59,17 @@ impl CheckpointActor {
         metrics: Metrics,
     ) -> Self {
         view.space.checkpoint_bytes.store(store.bytes(), Ordering::Relaxed);
-        Self { store, above, view, metrics, installed: Index(0), withheld: None, tidying: None }
+        Self { store, above, view, metrics, installed: Index(0) }
     }
 
     /// Waits until the disk has room for a checkpoint: a long log is better than a full disk. Later
     /// messages wait too, which does no harm, since a received snapshot would not fit either.
-    fn await_room(&self, needed: u64) {
+    fn await_room(&self, needed: u64, is_wanted: impl Fn() -> bool) {
         while !self.is_ending() && self.view.shared.is_directory_lost() {
             std::thread::sleep(POLL_INTERVAL);
         }
         let mut warned = false;
-        while !self.is_ending() && !self.has_room_for(needed) {
+        while !self.is_ending() && !self.has_room_for(needed) && is_wanted() {
             if !std::mem::replace(&mut warned, true) {
                 let lacking = if self.view.space.inodes.has_room() {
                     format!("space: it needs about {} MiB", needed >> 20)
@@ -94,11 +93,18 @@ impl CheckpointActor {
 
     /// Durably saves a state as the checkpoint. Returns how long the next checkpoint may be
     /// delayed.
-    fn save(&mut self, state: StateMachine, changes: Option<Changes>, room: u64) -> Duration {
+    fn save(
+        &mut self,
+        state: StateMachine,
+        changes: Option<Changes>,
+        room: u64,
+    ) -> Result<Duration, NotSaved> {
         let started = Instant::now();
         let position = state.position();
         self.store.offer_room(self.view.space.room().saturating_sub(room));
-        self.store.save(state, changes).unwrap_or_else(|error| disk_failed(&error));
+        let saved = self.store.save(state, changes);
+        self.view.space.is_checkpoint_damaged.store(self.store.is_damaged(), Ordering::Relaxed);
+        saved?;
         let took = started.elapsed();
         self.metrics.checkpoints.inc();
         self.metrics.checkpoint_seconds.observe(took.as_secs_f64());
@@ -106,26 +112,58 @@ impl CheckpointActor {
         log::debug!("checkpoint: durable up to {position} in {} ms", took.as_millis());
         // The time spent on writing values does not lengthen the pause: a longer pause would only
         // leave more values to write.
-        self.rest(took.saturating_sub(self.store.values_time()), room)
+        Ok(self.rest(took.saturating_sub(self.store.values_time()), room))
     }
 
-    fn save_own(&mut self, state: StateMachine, changes: Option<Changes>, room: u64) {
-        let state_bytes = state.summary().state_bytes;
-        let mut done = Captured { position: state.position(), rest: Duration::ZERO, state_bytes };
-        // A state captured before a snapshot was installed must not overwrite that snapshot.
-        if done.position.index > self.installed {
-            if self.view.shared.comparison.damage().is_some() {
-                self.withheld = Some(done);
-                return;
-            }
-            done.rest = self.save(state, changes, room);
+    fn save_own(&mut self, state: StateMachine, changes: Option<Changes>) {
+        let is_intact = |view: &View| view.shared.comparison.damage().is_none();
+        let room = self.store.room(&state, changes.as_ref());
+        self.await_room(room, || is_intact(&self.view));
+        // A stopping node does not need another checkpoint, unless it could not start from this one.
+        if self.is_ending() && !self.store.is_damaged() {
+            return;
         }
-        self.above.captured.do_send(done);
+        let state_bytes = state.summary().state_bytes;
+        let done = Captured { position: state.position(), rest: Duration::ZERO, state_bytes };
+        // A state captured before a snapshot was installed must not overwrite that snapshot.
+        if done.position.index <= self.installed {
+            return self.above.captured.do_send(done);
+        }
+        match is_intact(&self.view).then(|| self.save(state, changes, room)) {
+            Some(Ok(rest)) => return self.above.captured.do_send(Captured { rest, ..done }),
+            Some(Err(NotSaved::Memory(cause))) => self.view.note_damage(cause),
+            Some(Err(NotSaved::Disk(error))) => self.survive(&error),
+            None => {}
+        }
+        self.above.failed.do_send(CaptureFailed);
     }
 
-    fn tidy_later(&mut self, context: &mut Context<Self>) {
-        if let Some(earlier) = self.tidying.replace(context.notify_later(Tidy, TIDY_DELAY)) {
-            context.cancel_future(earlier);
+    /// A failed disk ends the node, unless its memory has the only intact copy of the state.
+    fn survive(&self, error: &StoreError) {
+        if !self.store.is_damaged() {
+            disk_failed(error);
+        }
+        log::warn!("checkpoint: {error}. It is damaged, and is replaced as soon as possible");
+        self.view.findings.update(|found| _ = found.checkpoint.get_or_insert(error.to_string()));
+        let started = Instant::now();
+        while !self.is_ending() && started.elapsed() < RETRY {
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    fn save_snapshot(&mut self, state: StateMachine) {
+        let room = self.store.room(&state, None);
+        self.await_room(room, || true);
+        self.installed = self.installed.max(state.applied());
+        match self.save(state, None, room) {
+            Ok(rest) => self.above.saved.do_send(Saved { rest }),
+            Err(NotSaved::Disk(error)) => disk_failed(&error),
+            Err(NotSaved::Memory(cause)) => fatal(
+                exit::INTERNAL,
+                format_args!(
+                    "a received snapshot is damaged ({cause}), so this node stops. Test its memory, then start it again"
+                ),
+            ),
         }
     }
 
@@ -159,23 +197,15 @@ impl Actor for CheckpointActor {
 
 impl Handler<Save> for CheckpointActor {
     type Result = ();
-    fn handle(&mut self, Save { state, changes, install }: Save, context: &mut Self::Context) {
-        let position = state.position();
-        let room = self.store.room(&state, changes.as_ref());
-        self.await_room(room);
-        // A stopping node does not need another checkpoint.
-        if self.is_ending() && !install {
-            return;
-        }
-        if install {
-            self.installed = self.installed.max(position.index);
-            let rest = self.save(state, changes, room);
-            self.withheld.take().into_iter().for_each(|it| self.above.captured.do_send(it));
-            self.above.saved.do_send(Saved { rest });
-        } else {
-            self.save_own(state, changes, room);
-        }
-        self.tidy_later(context);
+    fn handle(&mut self, Save { state, changes, install }: Save, _: &mut Self::Context) {
+        if install { self.save_snapshot(state) } else { self.save_own(state, changes) }
+    }
+}
+
+impl Handler<LoadCheckpoint> for CheckpointActor {
+    type Result = ();
+    fn handle(&mut self, LoadCheckpoint(reply): LoadCheckpoint, _: &mut Self::Context) {
+        drop(reply.send(self.store.load()));
     }
 }
 
@@ -183,6 +213,9 @@ impl Handler<Discard> for CheckpointActor {
     type Result = ();
     fn handle(&mut self, Discard { old, new, reader }: Discard, _: &mut Self::Context) {
         drop(old);
+        if new.applied() >= self.installed {
+            self.installed = Index(0);
+        }
         reader.do_send(Reload(new.current_values().by_place()));
     }
 }

@@ -1,6 +1,5 @@
 //! Tests of which checkpoints reach the disk, and in which order.
 
-use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{Entry, Index, Payload, Position, Term};
 use quorate_state::kv::{Changes, StateMachine};
 use quorate_sync::Mutex;
@@ -13,9 +12,13 @@ type SavedPositions = Arc<Mutex<Vec<Position>>>;
 struct Recording(SavedPositions);
 
 impl CheckpointStore for Recording {
-    fn save(&mut self, state: StateMachine, _: Option<Changes>) -> Result<(), StoreError> {
+    fn save(&mut self, state: StateMachine, _: Option<Changes>) -> Result<(), NotSaved> {
         self.0.lock().push(state.position());
         Ok(())
+    }
+
+    fn load(&mut self) -> Result<StateMachine, String> {
+        Ok(StateMachine::new())
     }
 
     fn bytes(&self) -> u64 {
@@ -40,6 +43,11 @@ impl Handler<Captured> for Observer {
         self.0.push(position);
         self.2.push(rest);
     }
+}
+
+impl Handler<CaptureFailed> for Observer {
+    type Result = ();
+    fn handle(&mut self, _: CaptureFailed, _: &mut Self::Context) {}
 }
 
 impl Handler<Saved> for Observer {
@@ -79,8 +87,11 @@ fn actor_with(
     observer: &Addr<Observer>,
     view: Arc<View>,
 ) -> Addr<CheckpointActor> {
-    let above =
-        Above { captured: observer.clone().recipient(), saved: observer.clone().recipient() };
+    let above = Above {
+        captured: observer.clone().recipient(),
+        failed: observer.clone().recipient(),
+        saved: observer.clone().recipient(),
+    };
     let store = Box::new(Recording(Arc::clone(written)));
     CheckpointActor::new(store, above, view, Metrics::default()).start()
 }
@@ -124,11 +135,11 @@ async fn damaged_memory_never_replaces_the_checkpoint() {
     let written = SavedPositions::default();
     let observer = Observer::default().start();
     let view = fixture::view(u64::MAX, 200);
-    view.shared.comparison.note_damage("a bit".to_owned());
+    view.shared.comparison.note_damage("a bit");
     let actor = actor_with(&written, &observer, view);
     for (index, install, count) in [(3, false, 0), (9, true, 1)] {
         actor.send(Save { state: state_at(index), changes: None, install }).await.unwrap();
         let (captured, ..) = observer.send(GetObserved).await.unwrap();
-        assert_eq!((written.lock().len(), captured.len()), (count, count));
+        assert_eq!((written.lock().len(), captured.len()), (count, 0));
     }
 }

@@ -1,12 +1,12 @@
 //! Tracks damage to the files of large values: raises the alarm, and requests a checkpoint to save
 //! what is left of a damaged file.
 
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use quorate_state::kv::Damage;
 
 use crate::gateway::Gateway;
-use crate::messages::{Capture, Purpose};
 
 /// How long the alarm lasts after damage that lost no data.
 const HARMLESS_ALARM: Duration = Duration::from_secs(60);
@@ -15,7 +15,6 @@ const HARMLESS_ALARM: Duration = Duration::from_secs(60);
 #[derive(Default)]
 pub(super) struct Values {
     damage: Damage,
-    has_asked: bool,
     /// When the latest damage was found, unless values were lost by it.
     harmless_since: Option<Instant>,
 }
@@ -29,15 +28,12 @@ impl Values {
                 self.harmless_since = Some(Instant::now());
             }
             self.damage = damage;
-            self.has_asked = false;
             let history = view.state.read().history().clone();
             history.review_losses();
-        } else if damage.needs_checkpoint && !self.has_asked && !view.shared.is_directory_lost() {
+        } else if damage.needs_checkpoint && !view.shared.is_directory_lost() {
             // Request the checkpoint one round after the damage, because the rest of the directory
-            // may disappear too. It is requested here, because Raft asks for no checkpoint without
-            // a new entry.
-            self.has_asked = true;
-            gateway.local.state_machine.do_send(Capture { purpose: Purpose::Checkpoint });
+            // may disappear too.
+            view.space.is_checkpoint_damaged.store(true, Ordering::Relaxed);
         }
         let lost_before = view.state.read().history().lost_before();
         self.harmless_since.take_if(|at| lost_before.is_some() || at.elapsed() > HARMLESS_ALARM);

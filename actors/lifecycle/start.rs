@@ -205,6 +205,7 @@ fn start_states(
         .start(move || SnapshotActor::new(above, dialler, for_snapshots));
     let above = checkpoint::Above {
         captured: raft.clone().recipient(),
+        failed: raft.clone().recipient(),
         saved: snapshots.clone().recipient(),
     };
     let for_checkpoints = Arc::clone(view);
@@ -213,6 +214,7 @@ fn start_states(
         .start(move || CheckpointActor::new(store, above, for_checkpoints, counted));
     let above = state_machine::Above {
         applied: raft.clone().recipient(),
+        capture_failed: raft.clone().recipient(),
         installed: vec![raft.clone().recipient(), snapshots.clone().recipient()],
         taken: snapshots.clone().recipient(),
     };

@@ -1,11 +1,12 @@
 //! Messages about checkpoints, trimming and snapshots.
 
-use std::sync::mpsc::SyncSender;
+use std::sync::mpsc::{Sender, SyncSender};
 use std::time::Duration;
 
 use actix::{Message, Recipient};
 use bytes::Bytes;
 use quorate_core::log_feed::Found;
+use quorate_core::rebuild::Rebuild;
 use quorate_core::wire::peer::SnapshotMessage;
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{Index, Membership, NodeId, Position};
@@ -47,7 +48,7 @@ pub struct Save {
     pub install: bool,
 }
 
-/// Free a state that a snapshot has replaced. Then have the new state's values read into memory.
+/// Free a state that was replaced. Then have the new state's values read into memory.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Discard {
@@ -75,7 +76,7 @@ pub struct RepackSome {
     pub back: SyncSender<(Repack, Duration)>,
 }
 
-/// Free the files of a snapshot that was given up, and the memory that a checkpoint has left.
+/// Free the files of a snapshot that was given up.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Tidy;
@@ -92,12 +93,28 @@ pub struct Captured {
     pub state_bytes: u64,
 }
 
+/// A checkpoint could not be saved.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct CaptureFailed;
+
+/// Read the checkpoint again. It passes through StateMachineActor, so that it follows every [`Save`]
+/// of the damaged state.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct LoadCheckpoint(pub Sender<Result<StateMachine, String>>);
+
+/// Replace the damaged state with this one. The answer gives it back if that is not due.
+#[derive(Message)]
+#[rtype(result = "Option<Rebuild>")]
+pub struct Rebuilt(pub Rebuild);
+
 /// Read the entries that a follower lacks from disk.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Fetch(pub raft::Fetch);
 
-/// Read committed entries from disk, for an archive.
+/// Read committed entries from disk, for an archive or a rebuild.
 #[derive(Message)]
 #[rtype(result = "Result<Found, StoreError>")]
 pub struct ReadLog {

@@ -5,10 +5,10 @@ use quorate_raft as raft;
 
 use super::{Input, RaftActor};
 use crate::messages::{
-    Applied, BytesArrived, Captured, Command, Committed, Connected, CountWaiting, Disconnected,
-    Drain, Expedite, Fetched, HandOver, Installed, Introduced, LookedUp, Persisted, Propose,
-    ProposeAgain, Read, Received, Renew, Silenced, SnapshotComes, SnapshotFailed, SnapshotReceived,
-    SnapshotSent, SnapshotStarted, Stop, Tick,
+    Applied, BytesArrived, CaptureFailed, Captured, Command, Committed, Connected, CountWaiting,
+    Disconnected, Drain, Expedite, Fetched, HandOver, Installed, Introduced, LookedUp, Persisted,
+    Propose, ProposeAgain, Read, Received, Renew, Silenced, SnapshotComes, SnapshotFailed,
+    SnapshotReceived, SnapshotSent, SnapshotStarted, Stop, Tick,
 };
 
 /// Generates the handler of each message that only has to be turned into an input.
@@ -40,6 +40,7 @@ inputs! {
     Connected { peer } => raft::Input::Connected { peer },
     Disconnected { peer } => raft::Input::Disconnected { peer },
     Captured { position, rest, state_bytes } => raft::Input::Captured { position, rest, state_bytes },
+    CaptureFailed {} => raft::Input::CaptureFailed,
     SnapshotStarted { peer, index } => raft::Input::SnapshotStarted { peer, index },
     SnapshotSent { peer, index } => raft::Input::SnapshotSent { peer, index },
     SnapshotFailed { peer } => raft::Input::SnapshotFailed { peer },

@@ -61,6 +61,7 @@ impl replica::Host for Host {
             is_short_of_space: space.is_short(log_bytes),
             is_memory_tight: self.board.is_memory_tight(),
             wants_checkpoint: space.wants_checkpoint.swap(false, Ordering::Relaxed),
+            is_checkpoint_damaged: space.is_checkpoint_damaged.load(Ordering::Relaxed),
             is_stopping: self.board.departure.is_stopping(),
             is_state_silent: supervisor::is_state_silent(),
             trouble: findings

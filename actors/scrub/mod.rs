@@ -1,5 +1,5 @@
 //! The thread that looks after the state's integrity. It reads the state and its files again, slowly,
-//! and does the disk's part of a [quarantine](quorate_core::compare).
+//! does the disk's part of a [quarantine](quorate_core::compare), and rebuilds a damaged state.
 
 use std::io;
 use std::path::PathBuf;
@@ -8,13 +8,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::compare::Standing;
+use quorate_protocol::store::Scrubbed;
 use quorate_protocol::types::Index;
 
+use crate::events::timeline;
 use crate::gateway::Gateway;
 use crate::runtime::tasks;
+use crate::view::View;
 
 mod passes;
 mod quarantine;
+mod rebuild;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -42,11 +46,8 @@ pub trait StateFiles: Send {
     /// Makes the next reads of large values come from the disk.
     fn forget_cached_values(&self);
 
-    /// Checks a little more of the checkpoint. Returns whether the pass goes on.
-    ///
-    /// # Errors
-    /// Describes the damage.
-    fn scrub_checkpoint(&mut self) -> Result<bool, String>;
+    /// Checks a little more of the checkpoint.
+    fn scrub_checkpoint(&mut self) -> Scrubbed;
 }
 
 /// Starts the thread.
@@ -56,7 +57,9 @@ pub(crate) fn start(mut files: Box<dyn StateFiles>, gateway: Arc<Gateway>) {
         view.scrub_thread.get_or_init(std::thread::current);
         let mut keeper = quarantine::Keeper::new(&*files);
         let mut passes = passes::Passes::new();
+        let mut rebuilder = rebuild::Rebuilder::default();
         while tasks::goes_on() {
+            rebuilder.follow(&gateway);
             keeper.follow(&*files, &gateway);
             if view.shared.require_state().is_ok() {
                 passes.work(&mut *files, view);
@@ -67,4 +70,10 @@ pub(crate) fn start(mut files: Box<dyn StateFiles>, gateway: Arc<Gateway>) {
         }
         keeper.save(&*files, view);
     });
+}
+
+/// Reports a finding or its cure at once. A small state is cured before the alarms are next looked at.
+fn announce(view: &View, what: &str) {
+    log::warn!("state: this node {what}");
+    view.observer.record(timeline::ALARM, format!("n{} {what}.", view.node()));
 }

@@ -1,7 +1,9 @@
 //! Reads the state, its large values and its checkpoint in turn, within a small share of a core.
 
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use quorate_protocol::store::Scrubbed;
 use quorate_state::kv::{LargeValues, Mismatch, Scrub};
 use rustix::time::{ClockId, clock_gettime};
 
@@ -43,13 +45,16 @@ impl Passes {
         let mut goes_on = true;
         while goes_on && started.elapsed() < TURN_TIME && worked() < TURN_WORK {
             goes_on = self.step(files, view).unwrap_or_else(|cause| {
-                view.shared.comparison.note_damage(cause.to_owned());
+                view.note_damage(cause);
                 false
             });
         }
         if !goes_on {
             log::debug!("scrub: a pass has ended");
             *self = Self::new();
+            if view.findings.get().checkpoint.is_some() {
+                self.next = Part::Checkpoint;
+            }
         }
         self.rests_until = self.rests_until.max(started + worked() * RESTS);
     }
@@ -72,15 +77,25 @@ impl Passes {
                     }
                 }
             }
-            // Only a restart shows whether the damage matters, so the finding lasts until then.
-            Part::Checkpoint if view.findings.get().checkpoint.is_some() => return Ok(false),
-            Part::Checkpoint => match files.scrub_checkpoint() {
-                Ok(goes_on) => return Ok(goes_on),
-                Err(cause) => view.findings.update(|found| found.checkpoint = Some(cause.clone())),
-            },
+            Part::Checkpoint => return Ok(note(files.scrub_checkpoint(), view)),
         }
         Ok(true)
     }
+}
+
+/// Asks for a new checkpoint in place of a damaged one. The alarm lasts until a pass has found the new
+/// one intact. Returns whether the pass goes on.
+fn note(scrubbed: Scrubbed, view: &View) -> bool {
+    match scrubbed {
+        Scrubbed::Part => return true,
+        Scrubbed::Nothing => {}
+        Scrubbed::All => view.findings.update(|found| found.checkpoint = None),
+        Scrubbed::Damage(cause) => {
+            view.findings.update(|found| found.checkpoint = Some(cause.clone()));
+            view.space.is_checkpoint_damaged.store(true, Ordering::Relaxed);
+        }
+    }
+    false
 }
 
 fn thread_time() -> Duration {

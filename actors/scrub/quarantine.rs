@@ -5,8 +5,7 @@ use std::io::{self, ErrorKind};
 use quorate_core::compare::{FILE, Stage};
 use quorate_state::kv::backup::Writer;
 
-use super::StateFiles;
-use crate::events::timeline;
+use super::{StateFiles, announce};
 use crate::gateway::Gateway;
 use crate::messages::EndWatches;
 use crate::runtime::logging::Repeated;
@@ -37,7 +36,6 @@ impl Keeper {
         let is_news = std::mem::replace(&mut self.seen, standing.stage) != standing.stage;
         if is_news && matches!(standing.stage, Stage::Found | Stage::Repeated) {
             gateway.local.state_machine.do_send(EndWatches);
-            // A small state is healed before the alarms are next looked at.
             announce(view, &format!("has a wrong state, and stops serving: {}", standing.cause));
         }
         self.save(files, view);
@@ -81,9 +79,4 @@ fn set_aside(files: &dyn StateFiles, view: &View) -> io::Result<String> {
     let mut pieces = pieces
         .map(|piece| if tasks::goes_on() { Ok(piece) } else { Err(ErrorKind::Interrupted.into()) });
     Ok(files.set_aside(summary.applied, &mut pieces)?.display().to_string())
-}
-
-fn announce(view: &View, what: &str) {
-    log::warn!("state: this node {what}");
-    view.observer.record(timeline::ALARM, format!("n{} {what}.", view.node()));
 }

@@ -65,11 +65,14 @@ pub async fn send(mut dial: Dial, state: Arc<StateMachine>, recipients: Recipien
                 recipients.ended.do_send(SendingEnded { peer, sent: true });
                 return recipients.sent.do_send(SnapshotSent { peer, index });
             }
-            Err(Broken { why, progressed }) => {
+            Err(Broken { why, progressed, is_final }) => {
                 // Log each reason once: during an installation it repeats five times a second.
                 if why != said {
                     log::info!("snapshot: sending to node {peer} was interrupted: {why}");
                     said = why;
+                }
+                if is_final {
+                    break;
                 }
                 failed = if progressed { 0 } else { failed + 1 };
             }
@@ -84,6 +87,8 @@ pub async fn send(mut dial: Dial, state: Arc<StateMachine>, recipients: Recipien
 struct Broken {
     why: String,
     progressed: bool,
+    /// Whether this copy of the state must not be sent again.
+    is_final: bool,
 }
 
 async fn attempt(
@@ -92,12 +97,12 @@ async fn attempt(
     recipients: &Recipients,
     patience: Duration,
 ) -> Result<(), Broken> {
-    let broken = |why| Broken { why, progressed: false };
+    let broken = |why| Broken { why, progressed: false, is_final: false };
     let socket = connect(dial, patience.min(LONGEST_HANDSHAKE)).await;
     let socket = socket.map_err(|error| broken(error.why))?;
-    let mut lane = Lane { socket, patience, progressed: false };
+    let mut lane = Lane { socket, patience, progressed: false, is_damaged: false };
     let sent = transfer(&mut lane, dial.peer, state, recipients).await;
-    sent.map_err(|why| Broken { why, progressed: lane.progressed })
+    sent.map_err(|why| Broken { why, progressed: lane.progressed, is_final: lane.is_damaged })
 }
 
 /// A snapshot connection, and whether it has made progress.
@@ -105,6 +110,8 @@ struct Lane {
     socket: Socket,
     patience: Duration,
     progressed: bool,
+    /// Whether the state has failed its check.
+    is_damaged: bool,
 }
 
 async fn transfer(
@@ -132,6 +139,10 @@ async fn transfer(
             after = chunk.last;
             done = chunk.done;
             sent_records += chunk.records;
+            if done && let Err(failure) = recipients.view.verify(state.point_in_time()).await {
+                lane.is_damaged = true;
+                return Err(failure.message);
+            }
             lane.say(&SnapshotMessage::Piece(chunk.bytes)).await?;
             ahead += 1;
         }

@@ -7,19 +7,17 @@ use std::sync::Arc;
 use actix::prelude::*;
 use quorate_core::floor::Source;
 use quorate_core::replica::{self, Mark, Reads};
-use quorate_state::kv::{Counts, Spill, StateMachine, Summary};
+use quorate_state::kv::{Spill, StateMachine, Summary};
 
 use crate::checkpoint::CheckpointActor;
 use crate::messages::reply::Answers;
 use crate::messages::{
-    Applied, Apply, Capture, Discard, Installed, LookUp, LookedUp, ProposeAgain, Purpose, Query,
-    Question, Recall, Reload, Replace, Save, Taken,
+    Applied, Apply, Capture, CaptureFailed, Installed, LookUp, LookedUp, ProposeAgain, Purpose,
+    Query, Question, Recall, Save, Taken,
 };
 use crate::metrics::Metrics;
-use crate::runtime::fatal::{disk_failed, exit, fatal};
+use crate::runtime::fatal::{exit, fatal};
 use crate::runtime::logging::Repeated;
-use crate::runtime::slice::Slice;
-use crate::runtime::tasks;
 use crate::settings::Queues;
 use crate::view::View;
 
@@ -29,6 +27,7 @@ mod forwarded;
 mod incidents;
 pub(crate) mod reads;
 mod repacking;
+mod replacing;
 mod watchers;
 
 pub(crate) use floor::Gate;
@@ -60,6 +59,8 @@ pub struct StateMachineActor {
 pub struct Above {
     /// Notified when entries are applied.
     pub applied: Recipient<Applied>,
+    /// Notified when a damaged state is not captured.
+    pub capture_failed: Recipient<CaptureFailed>,
     /// Notified when a snapshot has replaced the state.
     pub installed: Vec<Recipient<Installed>>,
     /// Receives a state that was captured for a snapshot.
@@ -107,13 +108,6 @@ impl StateMachineActor {
     fn show(&self, state: &StateMachine) {
         self.view.access.show(state.access(), state.position());
         self.view.shared.set_mark(Mark::of(state, self.gate.floor));
-    }
-
-    /// Drops what was derived from the state that a snapshot has replaced. It may have been wrong.
-    fn forget_old_state(&self, new: &StateMachine) {
-        *self.view.state.counts() = Counts::default();
-        self.view.shared.comparison.note_snapshot(new.applied(), new.hash());
-        self.view.wake_scrub();
     }
 
     /// After the state has advanced, sends these answers, then the waiting reads and watch events.
@@ -177,6 +171,10 @@ impl Handler<Capture> for StateMachineActor {
     type Result = ();
     fn handle(&mut self, Capture { purpose }: Capture, _: &mut Self::Context) {
         match purpose {
+            // The copy could reach CheckpointActor after the rebuild, with changes that it lacks.
+            Purpose::Checkpoint if self.view.shared.comparison.damage().is_some() => {
+                self.above.capture_failed.do_send(CaptureFailed);
+            }
             Purpose::Checkpoint => {
                 let changes = Some(self.view.state.write().take_changes());
                 let state = self.view.state.read().point_in_time();
@@ -185,37 +183,6 @@ impl Handler<Capture> for StateMachineActor {
             Purpose::Snapshot => {
                 self.above.taken.do_send(Taken(self.view.state.read().point_in_time()));
             }
-        }
-    }
-}
-
-/// Replaces the state with a durable snapshot, and answers the waiting reads that it covers.
-impl Handler<Replace> for StateMachineActor {
-    type Result = ();
-    fn handle(&mut self, Replace { mut state, rest }: Replace, ctx: &mut Self::Context) {
-        let old = self.view.shared.mark().summary.applied;
-        let position = state.position();
-        assert!(position.index >= old, "a snapshot at {position} would move {old} back");
-        self.expired_keys = state.expired_keys();
-        self.watchers.replaced(&mut state);
-        self.gate.record(position, Source::Snapshot);
-        let installed = Installed { position, timed: state.timed(), rest };
-        // Freeing the old state on this thread would hold up the writes.
-        let new = state.point_in_time();
-        let old = self.change(|shared| std::mem::replace(shared, state));
-        self.forget_old_state(&new);
-        self.checkpoint.do_send(Discard { old, new, reader: ctx.address().recipient() });
-        self.above.installed.iter().for_each(|to| to.do_send(installed.clone()));
-        self.publish(Answers::default(), ctx);
-    }
-}
-
-impl Handler<Reload> for StateMachineActor {
-    type Result = ();
-    fn handle(&mut self, Reload(mut values): Reload, ctx: &mut Self::Context) {
-        let slice = Slice::start();
-        if values.load_some(|| slice.has_time()).unwrap_or_else(|error| disk_failed(&error)) {
-            tasks::send_after_others(ctx.address(), Reload(values));
         }
     }
 }

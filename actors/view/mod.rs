@@ -16,6 +16,7 @@ mod readiness;
 pub(crate) mod state;
 mod status;
 pub mod tokens;
+mod verifying;
 
 pub use readiness::STATE_HANGS;
 use state::SharedState;

@@ -10,6 +10,7 @@
 //! * [`verdict`]: whether the log and the checkpoint are whole.
 //! * [`floor`]: keeps a restarted node from answering from an older state.
 //! * [`compare`]: how a node finds that its state differs from its peers', and what follows.
+//! * [`rebuild`]: how a node replaces a state that is damaged in memory.
 //! * [`health`]: which members are healthy, and how many may fail.
 //! * [`wire`]: the MessagePack protocol between nodes.
 //! * [`wal`]: the write-ahead log's format and recovery, over the [`fs::Fs`] trait.
@@ -41,6 +42,7 @@ pub mod levels;
 pub mod log_feed;
 pub mod names;
 pub mod order;
+pub mod rebuild;
 pub mod replica;
 pub mod space;
 pub mod start;

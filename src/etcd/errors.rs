@@ -121,6 +121,10 @@ impl Error {
     pub const TIMEOUT: Self = Self::fixed(Code::Unavailable, "etcdserver: request timed out");
     pub const UNREADABLE: Self =
         Self::fixed(Code::Unavailable, "quorate: this node could not read a value from its disk");
+    pub const INCOMPLETE_SNAPSHOT: Self = Self::fixed(
+        Code::Unavailable,
+        "quorate: the snapshot is incomplete, because this node has found damage in its data: try again",
+    );
     pub const STOPPED: Self = Self::fixed(Code::Unavailable, "etcdserver: server stopped");
     pub const ELECTION_NO_LEADER: Self = Self::fixed(Code::Unknown, "election: no leader");
     pub const ELECTION_NOT_LEADER: Self = Self::fixed(Code::Unknown, "election: not leader");

@@ -110,6 +110,7 @@ fn load(
     let values = checkpoints.values();
     values.halt_with(disk_failed);
     let state_files = Box::new(OnDisk::of(&node.data_dir, &checkpoints));
+    let presence = Presence::of(log_files, &checkpoints);
     let checkpoints = Box::new(checkpoints.beside_other_work());
     let floor = FloorFile::open(&node.data_dir, data.incarnation());
     let floor = Arc::new(floor.map_err(|error| damaged(node, &error))?);
@@ -120,7 +121,7 @@ fn load(
         reread,
         wanted,
         incarnation: data.incarnation(),
-        presence: Presence::of(log_files, Arc::clone(&values)),
+        presence,
     }) as _);
     let incarnations = Box::new(StoredIncarnations(data));
     Ok(Start {

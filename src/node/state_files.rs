@@ -7,6 +7,7 @@ use std::sync::Arc;
 use quorate_actors::scrub::StateFiles;
 use quorate_client::Bytes;
 use quorate_core::compare::Standing;
+use quorate_protocol::store::Scrubbed;
 use quorate_protocol::types::Index;
 use quorate_store::checkpoint::SledCheckpoints;
 use quorate_store::quarantine;
@@ -46,7 +47,7 @@ impl StateFiles for OnDisk {
         self.values.forget_cached();
     }
 
-    fn scrub_checkpoint(&mut self) -> Result<bool, String> {
+    fn scrub_checkpoint(&mut self) -> Scrubbed {
         self.checkpoint.step()
     }
 }

@@ -54,6 +54,19 @@ impl fmt::Display for StoreError {
 
 impl std::error::Error for StoreError {}
 
+/// The outcome of one step of a checkpoint's scrub.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Scrubbed {
+    /// The pass goes on.
+    Part,
+    /// The pass has ended, and the whole database is intact.
+    All,
+    /// The pass has ended without a result.
+    Nothing,
+    /// The database is damaged, and the next checkpoint replaces it.
+    Damage(String),
+}
+
 /// How many files a file system can hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Inodes {

@@ -91,6 +91,10 @@ pub enum Input {
     },
     /// An operator wants a checkpoint now.
     Checkpoint,
+    /// The checkpoint is damaged, so another one is needed even without new entries.
+    CheckpointDamaged,
+    /// A checkpoint could not be saved, and is to be tried again.
+    CaptureFailed,
     /// A checkpoint has become durable.
     Captured {
         /// The last entry that the checkpoint covers.

@@ -9,7 +9,7 @@ use quorate_core::wal::{Keep, Options, Salvaged};
 use quorate_protocol::store::StoreError;
 use quorate_state::kv::StateMachine;
 
-use crate::checkpoint::{CheckpointError, Loaded, Runs};
+use crate::checkpoint::{CheckpointError, Loaded};
 use crate::data_dir::DataDir;
 use crate::disk::Disk;
 use crate::logs::{self, Unopened};
@@ -115,7 +115,7 @@ impl<'a> Examiner<'a> {
     }
 
     fn checkpoint(&self, path: &Path, applied: Option<Applied>) -> Result<Loaded, CheckpointError> {
-        let loaded = Loaded::records(path, self.cache_bytes, Runs::All, self.without_room)?;
+        let loaded = Loaded::records(path, self.cache_bytes, self.without_room)?;
         loaded.with_values(self.threads, |state| {
             _ = applied.map(|applied| self.replay(state, applied));
         })

@@ -43,7 +43,7 @@ const NAMES: &[(&str, &[Property])] = &[
     ("log", &[Store, FirstStart, Private, Lasting]),
     ("log/sled/db", &[Lasting, Locked]),
     ("state", &[Store, FirstStart, Private, Lasting]),
-    ("state/db", &[Lasting, Locked]),
+    ("state/db", &[Locked]),
     ("events", &[Store, FirstStart, Private]),
     ("events.new", &[Store, FirstStart, Private]),
     ("last-heard", &[Store, FirstStart, Private]),

@@ -8,8 +8,10 @@ use std::sync::Arc;
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 
+use super::checkpoint::SledCheckpoints;
 use super::disk::Disk;
 use super::layout::{self, Property};
+use super::sled_scrub::CurrentFile;
 use super::values::ValueFiles;
 
 /// A file's device and inode, which distinguish it from a copy under the same name.
@@ -22,16 +24,18 @@ pub struct Presence {
     lasting: Vec<(PathBuf, Inode)>,
     log: Arc<Disk>,
     values: Arc<ValueFiles>,
+    /// Each full checkpoint replaces this file.
+    checkpoint: CurrentFile,
 }
 
 impl Presence {
     /// Notes the files of a directory whose log and checkpoint are open.
     #[must_use]
-    pub fn of(log: Arc<Disk>, values: Arc<ValueFiles>) -> Self {
+    pub fn of(log: Arc<Disk>, checkpoints: &SledCheckpoints) -> Self {
         let paths =
             [log.root.join("")].into_iter().chain(layout::paths(&log.root, Property::Lasting));
         let lasting = paths.filter_map(|path| Some((path.clone(), inode(&path).ok()?))).collect();
-        Self { lasting, log, values }
+        Self { lasting, log, values: checkpoints.values(), checkpoint: checkpoints.file() }
     }
 
     /// Compares the directory with what the node has open. A missing file of values is not an
@@ -40,14 +44,13 @@ impl Presence {
     /// # Errors
     /// Names a file that is gone, replaced or read-only.
     pub fn check(&self) -> Result<(), String> {
-        for (path, known) in &self.lasting {
-            let name = path.display();
-            match inode(path) {
-                Ok(found) if found == *known => {}
-                Ok(_) => return Err(format!("{name} was replaced or unmounted")),
-                Err(error) => return Err(format!("{name}: {error}")),
+        self.lasting.iter().try_for_each(|(path, known)| check_file(path, *known))?;
+        if let Some(file) = self.checkpoint.copy() {
+            let checked = check_file(&self.log.root.join("state/db"), file.inode);
+            let is_current = self.checkpoint.copy().is_some_and(|now| Arc::ptr_eq(&now, &file));
+            if is_current {
+                checked?;
             }
-            access(path, Access::WRITE_OK).map_err(|error| format!("{name}: {error}"))?;
         }
         if let Some(path) = self.log.missing_segment() {
             return Err(format!("{} was removed or replaced", path.display()));
@@ -69,6 +72,16 @@ impl Presence {
             }
         })
     }
+}
+
+fn check_file(path: &Path, known: Inode) -> Result<(), String> {
+    let name = path.display();
+    match inode(path) {
+        Ok(found) if found == known => {}
+        Ok(_) => return Err(format!("{name} was replaced or unmounted")),
+        Err(error) => return Err(format!("{name}: {error}")),
+    }
+    access(path, Access::WRITE_OK).map_err(|error| format!("{name}: {error}"))
 }
 
 pub(crate) fn inode(path: &Path) -> std::io::Result<Inode> {

@@ -11,9 +11,9 @@ use quorate_core::verdict::{LogDamage, Verdict};
 use quorate_core::wal::{self, Keep, Salvaged};
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{Entry, Index, Payload, Position};
-use quorate_state::kv::{Command, StateMachine, WriteOp};
+use quorate_state::kv::{Command, Flaw, StateMachine, WriteOp};
 
-use crate::checkpoint::{CheckpointError, Loaded, Runs};
+use crate::checkpoint::{CheckpointError, Loaded};
 use crate::evidence::{Examined, Examiner};
 use crate::sled_db::catching;
 use crate::{aside, logs};
@@ -40,6 +40,8 @@ pub struct Rebuilt {
     pub to: Position,
     /// The keys whose values cannot be read.
     pub lost_keys: Vec<Bytes>,
+    /// What was wrong with the checkpoint's records.
+    pub flaws: Vec<Flaw>,
 }
 
 /// Applies the log to the node's checkpoint. If that leaves something out, also tries the
@@ -65,11 +67,11 @@ pub fn salvage(examiner: &Examiner<'_>) -> Result<Salvage, StoreError> {
     let newest = applied.map_or(end, |applied| applied.entry.max(end));
     let own = dir.join("state");
     let others = aside::found(&own);
-    let mut best = Rebuilt::of(StateMachine::default(), Index(0));
+    let mut best = Rebuilt::of(StateMachine::default(), Index(0), Vec::new());
     for path in [&own].into_iter().chain(&others).map(|it| Some(it.as_path())).chain([None]) {
         let found = rebuild(examiner, path, &entries)?;
         best = found.filter(|found| found.rank() > best.rank()).unwrap_or(best);
-        if verdict == Verdict::Start || best.to >= newest && best.lost_keys.is_empty() {
+        if verdict == Verdict::Start || best.to >= newest && best.losses() == 0 {
             break;
         }
     }
@@ -120,13 +122,12 @@ fn rebuild(
     path: Option<&Path>,
     entries: &Salvaged,
 ) -> Result<Option<Rebuilt>, StoreError> {
-    let load =
-        |path| Loaded::records(path, examiner.cache_bytes, Runs::Readable, examiner.without_room);
+    let load = |path| Loaded::salvage(path, examiner.cache_bytes);
     let mut usable = usize::MAX;
     loop {
-        let mut state = match path.map(load) {
-            None => StateMachine::default(),
-            Some(Ok(loaded)) => loaded.state,
+        let (mut state, flaws) = match path.map(load) {
+            None => Default::default(),
+            Some(Ok(loaded)) => loaded,
             Some(Err(CheckpointError::Damaged { .. })) => return Ok(None),
             Some(Err(CheckpointError::Store(error))) => return Err(error),
         };
@@ -140,7 +141,7 @@ fn rebuild(
             }
         });
         if replayed.is_ok() {
-            let rebuilt = catching(|| Rebuilt::of(state, from.index)).ok();
+            let rebuilt = catching(|| Rebuilt::of(state, from.index, flaws)).ok();
             return Ok(rebuilt.filter(|it| it.state.current_values().load().is_ok()));
         }
         // An entry needed a lost value, and is half applied. Begin again, and stop before it.
@@ -149,7 +150,7 @@ fn rebuild(
 }
 
 impl Rebuilt {
-    fn of(mut state: StateMachine, from: Index) -> Self {
+    fn of(mut state: StateMachine, from: Index, flaws: Vec<Flaw>) -> Self {
         let to = state.position();
         let lost_keys = state.unreadable_keys();
         for key in &lost_keys {
@@ -158,10 +159,19 @@ impl Rebuilt {
             let payload = Payload::Command(command.encode());
             state.apply(&Entry { term: to.term, index: state.applied().next(), payload });
         }
-        Self { state, from, to, lost_keys }
+        Self { state, from, to, lost_keys, flaws }
     }
 
-    fn rank(&self) -> (Position, Reverse<usize>) {
-        (self.to, Reverse(self.lost_keys.len()))
+    fn losses(&self) -> u64 {
+        let of_flaws = self.flaws.iter().map(|flaw| match flaw {
+            Flaw::Corrected(_) | Flaw::Unreadable(..) => 0,
+            Flaw::MissingKeys(count) => *count,
+            Flaw::MissingSessions | Flaw::WrongHash => 1,
+        });
+        self.lost_keys.len() as u64 + of_flaws.sum::<u64>()
+    }
+
+    fn rank(&self) -> (Position, Reverse<u64>) {
+        (self.to, Reverse(self.losses()))
     }
 }

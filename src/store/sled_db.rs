@@ -4,6 +4,8 @@
 //! * Damage shows as a panic or as missing data. Panics are caught while opening. Callers must
 //!   detect missing data themselves.
 //! * Opening a damaged database overwrites what follows the damage. `trial.rs` opens a copy first.
+//! * Once a database is open, sled uses its path only for the separate files that are described below
+//!   (`get_path` in `sled-0.34.7:src/config.rs`). So its file may be moved.
 //! * Files left by an interrupted start are reported as damage. `sled_files.rs` removes them.
 //! * On Linux `flush` uses `sync_file_range`, which neither flushes the disk's cache nor writes the
 //!   file's size. [`Db::sync`] therefore also calls `fdatasync` on sled's file.
@@ -21,11 +23,12 @@ use std::os::unix::fs::DirBuilderExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use quorate_protocol::store::StoreError;
 
 use super::sled_files;
+use super::sled_scrub::{OpenFile, is_clean};
 #[cfg(test)]
 use super::tests::power;
 
@@ -46,8 +49,18 @@ pub(super) struct Db {
     /// sled's data file, opened separately for `fdatasync`. sled only logs a failure of its own
     /// periodic sync, but Linux reports that to this descriptor too (fsync(2), EIO).
     file: File,
-    /// How much of sled's log was in that file at the last sync.
-    pub(super) written: Arc<AtomicU64>,
+    pub(super) shared: Arc<OpenFile>,
+    /// The file in which sled has stored its settings.
+    pub(super) conf: Vec<u8>,
+}
+
+/// Whether sled moves pages out of half-empty segments, on a thread of its own.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Space {
+    /// It does.
+    Reclaimed,
+    /// It does not, because the database is only added to, and is then replaced.
+    Kept,
 }
 
 /// Why a database cannot be opened.
@@ -60,7 +73,7 @@ pub(super) enum NotOpened {
 
 impl Db {
     /// Opens or creates a database. May panic; see [`catching`].
-    pub(super) fn open(path: &Path, cache_bytes: u64) -> Result<Self, NotOpened> {
+    pub(super) fn open(path: &Path, cache_bytes: u64, space: Space) -> Result<Self, NotOpened> {
         let made = DirBuilder::new().recursive(true).mode(0o700).create(path);
         made.map_err(|error| NotOpened::Store(io_error("create", path, &error)))?;
         let ready = sled_files::repair(path);
@@ -69,8 +82,7 @@ impl Db {
             .path(path)
             .cache_capacity(cache_bytes)
             .segment_size(SEGMENT_BYTES)
-            // Only sled's flusher thread reclaims free segments, so it must run.
-            .flush_every_ms(Some(1_000));
+            .flush_every_ms((space == Space::Reclaimed).then_some(1_000));
         let db = config.open().map_err(|error| {
             // Opening also syncs. Errors of kind `Other` come from sled, not from the system.
             if matches!(&error, sled::Error::Io(error) if error.kind() != io::ErrorKind::Other) {
@@ -79,15 +91,50 @@ impl Db {
             NotOpened::of(path, error)
         })?;
         crate::private::protect(path);
-        let opened = File::open(path.join("db"));
-        let file = opened.map_err(|error| NotOpened::Store(io_error("open", path, &error)))?;
+        let not_opened = |error| NotOpened::Store(io_error("open", path, &error));
+        let file = File::options().read(true).write(true).open(path.join("db"));
+        let file = file.map_err(not_opened)?;
+        let inode = crate::presence::inode(&path.join("db")).map_err(not_opened)?;
         // Make the names of sled's files and of its directory durable.
         for directory in [Some(path), path.parent()].into_iter().flatten() {
             let synced = File::open(directory).and_then(|directory| directory.sync_all());
             synced.map_err(|error| NotOpened::Store(io_error("sync", directory, &error)))?;
         }
-        let written = Arc::new(written_by(&db).into());
-        Ok(Self { path: path.to_owned(), db, file, written })
+        let written = written_by(&db).into();
+        let shared = Arc::new(OpenFile { inode, written, is_damaged: false.into() });
+        let conf = std::fs::read(path.join("conf")).map_err(not_opened)?;
+        Ok(Self { path: path.to_owned(), db, file, shared, conf })
+    }
+
+    /// Gives the last segment its whole length. sled does that when it opens the file, so a start would
+    /// otherwise need free space, and change the file.
+    pub(super) fn complete_segment(&self) -> Result<(), StoreError> {
+        let length = self.bytes()?;
+        let end = length.next_multiple_of(SEGMENT_BYTES as u64);
+        let extend = || {
+            #[cfg(target_os = "linux")]
+            match rustix::fs::fallocate(
+                &self.file,
+                rustix::fs::FallocateFlags::empty(),
+                length,
+                end - length,
+            ) {
+                Err(rustix::io::Errno::OPNOTSUPP) => {}
+                done => return Ok(done?),
+            }
+            self.file.set_len(end)
+        };
+        if length == end {
+            Ok(())
+        } else {
+            extend().map_err(|it| io_error("write", &self.path, &it))
+        }
+    }
+
+    /// Whether the file on disk is [clean](crate::sled_scrub::is_clean). It must be synced.
+    pub(super) fn is_clean_on_disk(&self) -> Result<bool, StoreError> {
+        crate::values::forget_cached(&self.file, 0, self.bytes()?);
+        is_clean(&self.file).map_err(|error| io_error("read", &self.path, &error))
     }
 
     /// Flushes sled's buffers and then syncs its file. Both are needed to survive a power loss.
@@ -106,7 +153,7 @@ impl Db {
 
     fn flush_and_sync(&self) -> Result<(), sled::Error> {
         self.db.flush()?;
-        self.written.store(written_by(&self.db), Ordering::Release);
+        self.shared.written.store(written_by(&self.db), Ordering::Release);
         #[cfg(test)]
         power::may_fail(&self.path, power::SyncStage::Flushed)?;
         self.file.sync_data()?;
@@ -121,7 +168,7 @@ impl Db {
         found.map(|found| found.len()).map_err(|error| io_error("measure", &self.path, &error))
     }
 
-    /// Converts an error from an open database. All such errors are fatal.
+    /// Converts an error from an open database.
     pub(super) fn failed(&self, action: &'static str, error: sled::Error) -> StoreError {
         match error {
             sled::Error::Io(error) => io_error(action, &self.path, &error),

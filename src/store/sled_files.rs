@@ -62,6 +62,43 @@ pub(super) fn repair(path: &Path) -> io::Result<()> {
     }
 }
 
+/// Whether the directory needs no [`repair`], and `db` holds all of its data and is
+/// [clean](crate::sled_scrub::is_clean).
+pub(super) fn is_clean(path: &Path) -> io::Result<bool> {
+    let has_blobs = path.join("blobs").read_dir().is_ok_and(|mut blobs| blobs.next().is_some());
+    if has_blobs || path.join(UNSYNCED).exists() || !path.join("db").is_file() {
+        return Ok(false);
+    }
+    let file = File::open(path.join("db"))?;
+    file.sync_data().inspect_err(|_| note_failed_sync(path))?;
+    crate::sled_scrub::is_clean(&file)
+}
+
+/// Prepares the directory `home` for a database that was opened elsewhere, with this `conf`. It removes
+/// `snap.X`, which describes the pages of an earlier `db`, and would wreck another.
+pub(super) fn adopt(home: &Path, conf: &[u8]) -> io::Result<()> {
+    if std::fs::read(home.join("conf")).ok().as_deref() != Some(conf) {
+        crate::private::write(&home.join("conf"), conf)?;
+    }
+    for entry in std::fs::read_dir(home)? {
+        let entry = entry?;
+        let name = entry.file_name();
+        // Version 0.6.0 lists damaged segments in `damage-seen`.
+        if name.to_string_lossy().starts_with("snap.") || name == "damage-seen" {
+            std::fs::remove_file(entry.path())?;
+        }
+    }
+    File::open(home)?.sync_all()
+}
+
+/// Removes the files that only the replaced `db` needed.
+pub(super) fn remove_replaced(path: &Path) -> io::Result<()> {
+    let blobs = path.join("blobs").read_dir().into_iter().flatten();
+    let blobs = blobs.map(|blob| Ok(blob?.path())).collect::<io::Result<Vec<_>>>()?;
+    let unsynced = Some(path.join(UNSYNCED)).filter(|marker| marker.exists());
+    blobs.into_iter().chain(unsynced).try_for_each(std::fs::remove_file)
+}
+
 /// Whether the checksum in a file's last four bytes is correct.
 fn is_whole(name: &str, bytes: &[u8]) -> bool {
     // A `snap.X` file has an eight-byte length between its body and its checksum.

@@ -3,6 +3,9 @@
 //! sled cannot only read. When it opens a database, it overwrites everything after the first record
 //! that it cannot read (`advance_snapshot` in `sled-0.34.7:src/pagecache/snapshot.rs`). So it gets
 //! the original only after the [verdict](quorate_core::verdict).
+//!
+//! A clean file has no such record, so a starting node gives sled a link to it instead of a copy.
+//! sled then writes its other files beside the link, and only zeros over the zeros at the file's end.
 
 use std::fs::{DirBuilder, File};
 use std::io::{self, ErrorKind, Read};
@@ -14,7 +17,7 @@ use quorate_protocol::store::StoreError;
 use crate::locks::await_release;
 use crate::presence::inode;
 use crate::sled_db::{SEGMENT_BYTES, io_error};
-use crate::{inodes, private};
+use crate::{inodes, private, sled_files};
 
 /// The space that a copy should leave to other programs, and the least that sled needs in it.
 const SPARE_BYTES: [u64; 2] = [3 * SEGMENT_BYTES as u64, 1 << 20];
@@ -30,11 +33,22 @@ pub enum WithoutRoom {
     OpenOriginal,
 }
 
-/// A database that sled may open. Close it before this is dropped, which removes the copy.
+/// A database that sled may open. Close it before this is dropped, unless it is [kept](Trial::keep).
 #[derive(Debug)]
 pub(crate) struct Trial {
     pub(crate) path: PathBuf,
-    is_copy: bool,
+    kind: Kind,
+}
+
+/// What sled gets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Copy,
+    /// A folder with a link to the original file.
+    Link,
+    Original,
+    /// The trial has ended, and the database stays open.
+    Kept,
 }
 
 /// Where the copy of one of a data directory's databases may be, in order of preference. The names
@@ -73,13 +87,48 @@ impl Trial {
             return Err(io_error("check", original, &io::Error::other(text)));
         }
         log::warn!("disk: {} is opened before it is checked, because {text}", original.display());
-        Ok(Self { path: original.to_owned(), is_copy: false })
+        Ok(Self { path: original.to_owned(), kind: Kind::Original })
+    }
+
+    /// Links to a database of a locked data directory. `None` if it is not clean, or if there is no room.
+    pub(crate) fn link(data_dir: &Path, original: &Path) -> Result<Option<Self>, StoreError> {
+        let failed = |error| io_error("read", original, &error);
+        if !sled_files::is_clean(original).map_err(failed)? {
+            return Ok(None);
+        }
+        let db = std::path::absolute(original.join("db")).map_err(failed)?;
+        let places = places(data_dir);
+        places.iter().for_each(|place| drop(std::fs::remove_dir_all(place)));
+        Ok(places.into_iter().find_map(|place| {
+            let mut trial = Self::begin(place, SPARE_BYTES[1])?;
+            std::os::unix::fs::symlink(&db, trial.path.join("db")).ok()?;
+            trial.kind = Kind::Link;
+            Some(trial)
+        }))
+    }
+
+    /// Call it once sled has opened the database. Unless that is a copy, it may stay open, and this
+    /// returns its trial. A link is removed, to make room for the next trial.
+    pub(crate) fn of_original(&mut self, original: &Path) -> io::Result<Option<Self>> {
+        if self.kind == Kind::Copy {
+            return Ok(None);
+        }
+        if self.kind == Kind::Link {
+            std::fs::remove_dir_all(&self.path)?;
+        }
+        self.kind = Kind::Kept;
+        Ok(Some(Self { path: original.to_owned(), kind: Kind::Original }))
+    }
+
+    /// Ends the trial without waiting for the database to close.
+    pub(crate) fn keep(mut self) {
+        self.kind = Kind::Kept;
     }
 
     fn begin(path: PathBuf, bytes: u64) -> Option<Self> {
         let make = |path: &Path| DirBuilder::new().mode(0o700).create(path).ok();
         make(&path)?;
-        let trial = Self { path, is_copy: true };
+        let trial = Self { path, kind: Kind::Copy };
         make(&trial.path.join("blobs"))?;
         let disk = rustix::fs::statvfs(&trial.path).ok()?;
         let has_inodes = inodes::count(&trial.path).is_none_or(|it| it.free >= SPARE_INODES);
@@ -100,12 +149,15 @@ impl Trial {
 
 impl Drop for Trial {
     fn drop(&mut self) {
-        if self.is_copy {
+        let db = self.path.join("db");
+        match self.kind {
             // Frees the space at once, although a thread of sled may still have the file open.
-            drop(File::options().write(true).truncate(true).open(self.path.join("db")));
+            Kind::Copy => drop(File::options().write(true).truncate(true).open(db)),
+            Kind::Link | Kind::Original => await_release(&db),
+            Kind::Kept => return,
+        }
+        if self.kind != Kind::Original {
             drop(std::fs::remove_dir_all(&self.path));
-        } else {
-            await_release(&self.path.join("db"));
         }
     }
 }

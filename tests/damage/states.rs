@@ -140,7 +140,7 @@ async fn a_node_that_is_wrong_twice_serves_nothing_until_an_operator_allows_it()
 }
 
 /// Flips a bit of `text` without replacing the file, which the node would notice at once.
-fn rot(path: &Path, text: &str) {
+pub(super) fn rot(path: &Path, text: &str) {
     let bytes = std::fs::read(path).unwrap();
     let file = std::fs::File::options().write(true).open(path).unwrap();
     for (place, _) in bytes.windows(text.len()).enumerate().filter(|(_, it)| *it == text.as_bytes())
@@ -170,7 +170,7 @@ async fn the_scrub_mends_a_value_file_before_a_restart_needs_it() {
 
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn the_scrub_reports_a_damaged_checkpoint_while_a_backup_can_still_be_saved() {
+async fn a_damaged_checkpoint_is_replaced_and_its_alarm_ends() {
     let mut stopped = Stopped::new(1, "segments").await;
     stopped.cluster.start_node(1);
     stopped.cluster.leader().await;
@@ -180,4 +180,11 @@ async fn the_scrub_reports_a_damaged_checkpoint_while_a_backup_can_still_be_save
     assert!(code != Some(0) && said.contains("quorate backup save FILE"), "{said}");
     stopped.cluster.quorate(&["backup", "save", &stopped.backup()]).success();
     assert_eq!(stopped.restored_keys().await.len(), KEYS);
+    let cluster = &mut stopped.cluster;
+    wait_for("no alarm", 3 * PATIENCE, async || {
+        cluster.status(1).await.filter(|it| !it.has_alarm("damage_found"))
+    })
+    .await;
+    cluster.restart_all();
+    assert_eq!(keys(cluster).await.len(), KEYS);
 }

@@ -20,7 +20,7 @@ const COMMITS: [&str; 6] = ["764dd5a", "e00ce1b", "327b7e1", "d37b82d", "20ec879
 pub(super) const TODAY: usize = COMMITS.len();
 pub(super) const VERSION_0_4_0: usize = 3;
 const VERSION_0_5_0: usize = 4;
-const VERSION_0_6_0: usize = 5;
+pub(super) const VERSION_0_6_0: usize = 5;
 pub(super) const AT_LEVEL_4: [usize; 2] = [VERSION_0_5_0, VERSION_0_6_0];
 /// The level of the first version with etcd's API.
 const WITH_ETCD: usize = 2;

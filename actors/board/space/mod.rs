@@ -37,6 +37,8 @@ pub struct Space {
     pub(crate) values: Arc<dyn ValueStore>,
     /// Whether those files needed a checkpoint at the last measurement.
     pub(crate) wants_checkpoint: AtomicBool,
+    /// Whether a file that the checkpoint needs is damaged. The next checkpoint clears it.
+    pub(crate) is_checkpoint_damaged: AtomicBool,
     /// Writes are refused below this many free bytes; 0 disables the check.
     least: u64,
     /// The free bytes at the last measurement; `u64::MAX` before the first.
@@ -63,6 +65,7 @@ impl Space {
             disk,
             values,
             wants_checkpoint: AtomicBool::new(false),
+            is_checkpoint_damaged: AtomicBool::new(false),
             least,
             free: AtomicU64::new(u64::MAX),
             log_bytes: AtomicU64::new(0),

@@ -11,6 +11,10 @@
 //!
 //! Only some indexes are compared, so a wrong value that is overwritten at once can go unseen. So
 //! does a bug that acts alike on all nodes.
+//!
+//! A node whose memory does not match its own hashes needs no majority. It goes into quarantine at
+//! once, and [rebuilds](crate::rebuild) its state from its checkpoint and its log. If they are damaged
+//! too, it asks for a snapshot. A restart would also rebuild the state, so this finding is not stored.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -93,6 +97,14 @@ pub struct Copies {
     confirmed: BTreeMap<u64, u64>,
 }
 
+/// Whether a node's memory is damaged, and where its next state comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Memory {
+    Intact,
+    Rebuilding,
+    NeedsLeader,
+}
+
 /// A node's side of the comparison. Any thread may use it, and none waits.
 #[derive(Debug)]
 pub struct Comparison {
@@ -103,7 +115,9 @@ pub struct Comparison {
     /// A place in [`Stage::ALL`]. Every read asks for it.
     stage: AtomicUsize,
     cause: Published<String>,
-    damage: Published<Option<String>>,
+    /// A [`Memory`], and what showed the damage.
+    memory: AtomicUsize,
+    damage: Published<String>,
 }
 
 impl Default for Comparison {
@@ -115,6 +129,7 @@ impl Default for Comparison {
             peers: Published::default(),
             stage: AtomicUsize::new(Stage::Trusted as usize),
             cause: Published::default(),
+            memory: AtomicUsize::new(Memory::Intact as usize),
             damage: Published::default(),
         }
     }
@@ -129,7 +144,7 @@ impl Comparison {
     /// The report for a peer. `sent` is where the previous report to it ended, and is advanced.
     pub fn report(&self, sent: &mut Index) -> Vec<u8> {
         // Read before the hashes, so that those of a wrong state never appear as healed.
-        let is_quarantined = self.stage().is_quarantine();
+        let is_quarantined = self.trust() != Trust::Full;
         let copied_at = Index(self.copied_at.load(Ordering::Acquire));
         let mut report = Report::of(&self.own, *sent);
         report.version = self.version;
@@ -173,7 +188,7 @@ impl Comparison {
         if !is_settled || !others_serve || !peers.all_run(now, self.version) {
             return None;
         }
-        self.damage().or_else(|| peers.outvote(now, &self.own, members))
+        peers.outvote(now, &self.own, members).filter(|_| self.is_memory(Memory::Intact))
     }
 
     fn has_no_voter_left(&self, now: Moment, raft: &Status) -> bool {
@@ -182,14 +197,57 @@ impl Comparison {
         members.votes(raft.id) && members.voters().count() > 1 && members.voters().all(is_out)
     }
 
-    /// Notes that the state's bytes in memory no longer match its hash. No peer could see that.
-    pub fn note_damage(&self, cause: String) {
-        self.damage.set(Some(cause));
+    /// What Raft may do with the state. Unless it is `Full`, the node is in quarantine.
+    pub fn trust(&self) -> Trust {
+        match self.stage().trust() {
+            Trust::Full if self.is_memory(Memory::Intact) => Trust::Full,
+            Trust::Full if self.is_memory(Memory::Rebuilding) => Trust::Withdrawn,
+            Trust::Full => Trust::AfterSnapshot,
+            other @ (Trust::Withdrawn | Trust::AfterSnapshot) => other,
+        }
     }
 
-    /// The damage in memory, until a snapshot replaces the state.
+    /// Notes that the state's bytes in memory no longer match its hash. No peer could see that.
+    pub fn note_damage(&self, cause: &str) {
+        self.damage.set(cause.to_owned());
+        self.move_memory(Memory::Intact, Memory::Rebuilding);
+    }
+
+    /// The damage in memory, until the state is replaced.
     pub fn damage(&self) -> Option<String> {
-        self.damage.copy()
+        (!self.is_memory(Memory::Intact)).then(|| self.damage.copy())
+    }
+
+    /// Whether the node should rebuild its state from its own files. It should not if it was outvoted
+    /// too, since those files may hold the wrong state.
+    pub fn wants_rebuild(&self) -> bool {
+        !self.is_memory(Memory::Intact) && !self.stage().is_quarantine()
+    }
+
+    /// Notes that the node's own files give no state, so that it asks for a snapshot.
+    pub fn note_failed_rebuild(&self) {
+        self.move_memory(Memory::Rebuilding, Memory::NeedsLeader);
+    }
+
+    /// Call it once readers see a state that has replaced the damaged one.
+    pub fn note_replaced(&self, applied: Index, hash: u64) {
+        self.own.clear();
+        self.own.record(applied, hash);
+        self.peers.update(Peers::forget_differences);
+        if let Some(cause) = self.damage() {
+            self.cause.set(cause);
+            self.advance(Stage::Trusted, Stage::Healed);
+            self.memory.store(Memory::Intact as usize, Ordering::Release);
+        }
+    }
+
+    fn is_memory(&self, memory: Memory) -> bool {
+        self.memory.load(Ordering::Acquire) == memory as usize
+    }
+
+    fn move_memory(&self, from: Memory, to: Memory) {
+        let order = Ordering::SeqCst;
+        _ = self.memory.compare_exchange(from as usize, to as usize, order, order);
     }
 
     /// Notes that the wrong state is set aside, so that a snapshot may replace it.
@@ -199,11 +257,8 @@ impl Comparison {
 
     /// Call it once readers see the state of a snapshot, and before the replica hears of that.
     pub fn note_snapshot(&self, applied: Index, hash: u64) {
-        self.own.clear();
         self.copied_at.store(applied.0, Ordering::Release);
-        self.own.record(applied, hash);
-        self.damage.set(None);
-        self.peers.update(Peers::forget_differences);
+        self.note_replaced(applied, hash);
         self.advance(Stage::Healing, Stage::Healed);
     }
 

@@ -190,16 +190,38 @@ fn a_difference_counts_after_an_overwrite_but_the_warning_ends() {
 }
 
 #[test]
-fn damaged_memory_stops_a_node_only_if_the_others_are_a_majority() {
-    let group = Group::of(&[1, 1, 1]);
-    group.nodes.iter().for_each(|node| node.note_damage("a bit".to_owned()));
-    assert!(!group.send(2, 1));
-    group.assert_alarm("damage_found", "a bit");
-    assert!(group.send(3, 1));
-    group.assert_alarm("state_wrong", "a bit");
+fn damaged_memory_stops_a_node_without_a_majority_until_its_state_is_replaced() {
+    let group = Group::of(&[1]);
+    let node = group.node(1);
+    for _ in 0..2 {
+        node.note_damage("a bit");
+        assert_eq!((node.trust(), node.wants_rebuild()), (Trust::Withdrawn, true));
+        node.note_failed_rebuild();
+        node.note_damage("another bit");
+        assert_eq!((node.trust(), node.wants_rebuild()), (Trust::AfterSnapshot, true));
+        node.note_replaced(Index(10), 1);
+        assert_eq!((node.trust(), node.wants_rebuild()), (Trust::Full, false));
+        group.assert_alarm("state_replaced", "another bit");
+    }
+}
+
+#[test]
+fn damaged_memory_is_not_stored_and_its_alarm_says_whether_to_act() {
+    let group = Group::of(&[1, 2, 2]);
+    group.node(1).note_damage("a bit");
+    assert_eq!(group.exchange(), [Trusted; 3]);
+    assert!(group.node(2).is_quarantined(group.now, NodeId(1)));
+    group.assert_alarm("damage_found", "needs no action");
+    group.node(1).note_failed_rebuild();
+    group.assert_alarm("damage_found", "quorate recover --from");
+}
+
+#[test]
+fn an_outvoted_node_does_not_trust_its_own_files() {
+    let group = Group::of(&[1, 2, 2]);
     assert_eq!(group.exchange(), [Found, Trusted, Trusted]);
-    group.node(1).note_snapshot(Index(10), 1);
-    assert_eq!(group.node(1).damage(), None);
+    group.node(1).note_damage("a bit");
+    assert!(!group.node(1).wants_rebuild());
 }
 
 #[test]

@@ -104,7 +104,7 @@ const TABLE: [Alarm; 22] = [
         disables: true,
         is_raised: |it| it.raft.lacks_state && it.findings.directory.is_none(),
         explain: |status| {
-            if status.has_alarm(STATE_WRONG) {
+            if status.has_alarm(STATE_WRONG) || status.has_alarm(DAMAGE_FOUND) {
                 return Some(format!("n{} only votes and stores the log", status.node));
             }
             Some(format!(

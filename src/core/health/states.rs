@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use quorate_raft::Trust;
+
 use super::{Signs, names};
 use crate::compare::{FILE, Stage, Standing};
 
@@ -28,8 +30,8 @@ pub(super) fn replaced(signs: &Signs<'_>) -> Option<String> {
     let Standing { stage, cause } = signs.comparison.standing();
     (stage == Stage::Healed).then(|| {
         format!(
-            "had a wrong state ({cause}), and has replaced it with a snapshot. Its clients may have \
-             got wrong answers. Test its memory and report this, then delete {FILE} in its data \
+            "had a wrong state ({cause}), and has replaced it. Its clients may have got wrong \
+             answers. Test its memory and report this, then delete {FILE} in its data \
              directory"
         )
     })
@@ -44,7 +46,8 @@ pub(super) fn differ(signs: &Signs<'_>) -> Option<String> {
         ));
     }
     let mut all = signs.comparison.differences(SETTLING);
-    all.retain(|(id, _)| signs.raft.membership.member(*id).is_some() && !stage.is_quarantine());
+    let serves = signs.comparison.trust() == Trust::Full;
+    all.retain(|(id, _)| signs.raft.membership.member(*id).is_some() && serves);
     let index = all.iter().map(|(_, index)| index).min()?;
     Some(format!(
         "has had another state than {} since index {index}. A node heals by itself only if a majority \
@@ -54,13 +57,24 @@ pub(super) fn differ(signs: &Signs<'_>) -> Option<String> {
 }
 
 pub(super) fn damaged(signs: &Signs<'_>) -> Option<String> {
-    let in_memory = signs.comparison.damage().filter(|_| !signs.comparison.stage().is_quarantine());
-    if let Some(cause) = in_memory {
-        return Some(format!("has damaged memory ({cause}), and writes no checkpoint: restart it"));
+    let comparison = signs.comparison;
+    if let Some(cause) = comparison.damage().filter(|_| comparison.wants_rebuild()) {
+        return Some(match comparison.trust() {
+            Trust::AfterSnapshot => format!(
+                "has damaged memory ({cause}), and cannot read its own files either. It serves \
+                 nobody until it has a snapshot from its leader. If no other node has the state, \
+                 stop it and run quorate recover --from DATA_DIR --out FILE"
+            ),
+            Trust::Full | Trust::Withdrawn => format!(
+                "has damaged memory ({cause}), and serves nobody until it has rebuilt its state \
+                 from its disk. That needs no action, but test its memory"
+            ),
+        });
     }
     let cause = signs.findings.checkpoint.as_ref()?;
     Some(format!(
-        "has a damaged checkpoint ({cause}), and may need a leader's state after a restart. Its \
-         memory still has the data: run quorate backup save FILE, check its disk, then restart it"
+        "has found damage in its checkpoint ({cause}), and writes a new one from memory. Check its \
+         disk, and keep it running until this alarm ends. If the alarm lasts, the disk may be full: \
+         run quorate backup save FILE"
     ))
 }

@@ -30,6 +30,8 @@ pub struct Conditions {
     pub is_memory_tight: bool,
     /// Whether a checkpoint would free the files of old values.
     pub wants_checkpoint: bool,
+    /// Whether a file that the checkpoint needs is damaged.
+    pub is_checkpoint_damaged: bool,
     /// Whether the process is about to stop.
     pub is_stopping: bool,
     /// Whether the state machine's thread has stopped responding.
@@ -70,6 +72,9 @@ impl Reported {
         // A checkpoint that is under way may free the space already.
         if conditions.wants_checkpoint && !raft.node.is_capturing() {
             raft.step(Input::Checkpoint);
+        }
+        if conditions.is_checkpoint_damaged && !raft.node.is_capturing() {
+            raft.step(Input::CheckpointDamaged);
         }
         let has_0_3 = raft.shared.members_reach(V0_3);
         let is_member = |id: &NodeId| raft.shared.status().membership.member(*id).is_some();

@@ -126,7 +126,7 @@ impl<H: Host> Consensus<H> {
 
     /// Begins or ends a [quarantine](crate::compare).
     pub(super) fn follow_trust(&mut self) {
-        let trust = self.shared.comparison.stage().trust();
+        let trust = self.shared.comparison.trust();
         if trust != self.node.trust() {
             self.step(Input::Trust(trust));
         }

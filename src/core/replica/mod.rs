@@ -260,6 +260,10 @@ impl<H: Host> Replica<H> {
             let done = self.await_checkpoint.extract_if(.., |(index, _)| *index <= position.index);
             self.out.answers.extend(done.map(|(_, reply)| (reply, Outcome::done())));
         }
+        if matches!(input, raft::Input::CaptureFailed) {
+            // Damaged memory must not be captured again.
+            self.raft.follow_trust();
+        }
         self.raft.step(input);
     }
 
@@ -336,8 +340,6 @@ impl<H: Host> Replica<H> {
         let result = if let Err(failure) = self.raft.shared.require_state() {
             // The client must not retry, since no other node can do this.
             Err(Failure { code: ErrorCode::Unsupported, ..failure })
-        } else if self.raft.shared.comparison.damage().is_some() {
-            Err(refusals::damaged_memory(status.id))
         } else if status.applied == status.checkpoint_index {
             Ok(Success::Empty)
         } else {

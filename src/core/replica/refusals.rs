@@ -99,11 +99,6 @@ pub(super) fn wrong_successor(to: NodeId) -> Failure {
     )
 }
 
-pub(super) fn damaged_memory(own: NodeId) -> Failure {
-    let text = format!("node {own} has damaged memory, and keeps its last checkpoint: restart it");
-    Failure::new(ErrorCode::Unsupported, text)
-}
-
 /// The error for a request that arrives while the node is stopping.
 #[must_use]
 pub fn leaving() -> Failure {

@@ -17,7 +17,7 @@ use crate::names::Names;
 use crate::space::{Full, LeaseRoom};
 use quorate_protocol::types::{Index, Moment, NodeId, StoreId};
 use quorate_protocol::wire::client::{ErrorCode, Failure, Leader};
-use quorate_raft::{Refusal, RoleKind, Status};
+use quorate_raft::{Refusal, RoleKind, Status, Trust};
 use quorate_state::kv::copy::CopyState;
 use quorate_state::kv::{Reach, ReadOp, Retention, StateMachine, Summary, WriteOp};
 use quorate_state::levels::V0_4;
@@ -204,7 +204,7 @@ impl Shared {
 
     /// How far the state has got. A wrong state is new enough for no question.
     pub fn mark(&self) -> Mark {
-        if self.comparison.stage().is_quarantine() {
+        if self.comparison.trust() != Trust::Full {
             return Mark { is_above_floor: false, answerable: Index(0), ..self.mark.copy() };
         }
         self.mark.copy()
@@ -260,7 +260,7 @@ impl Shared {
     /// # Errors
     /// If the node is in quarantine.
     pub fn require_trust(&self) -> Result<(), Failure> {
-        let is_wrong = self.comparison.stage().is_quarantine();
+        let is_wrong = self.comparison.trust() != Trust::Full;
         if is_wrong { Err(refusals::wrong_state(self.node())) } else { Ok(()) }
     }
 

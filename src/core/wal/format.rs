@@ -252,6 +252,12 @@ fn decode_head(head: &[u8]) -> Option<(Kind, usize)> {
     Some((Kind::of(kind)?, u32::from_le_bytes([a, b, c, d]) as usize))
 }
 
+/// Whether these bytes begin with a complete record whose checksum is valid.
+pub(super) fn is_record(bytes: &[u8], seed: u64) -> bool {
+    let whole = claimed_size(bytes).and_then(|size| bytes.get(..size));
+    whole.is_some_and(|whole| number(whole, 24) == Some(checksum(whole, seed)))
+}
+
 /// Decodes the record at `offset`, if it is complete and its checksum is valid.
 pub(super) fn decode_record(file: &Bytes, offset: usize, seed: u64) -> Option<LogRecord> {
     let (kind, length) = decode_head(file.get(offset..offset + RECORD)?)?;

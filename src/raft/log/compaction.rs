@@ -55,6 +55,8 @@ pub(crate) struct Compaction {
     pub(super) capturing: bool,
     /// An operator asked for a checkpoint, so the thresholds do not apply.
     pub(crate) asked: bool,
+    /// The checkpoint is damaged, so it is replaced even without new entries.
+    is_damaged: bool,
     /// The end of the rest (a pause) between two checkpoints. Until then a checkpoint is due only
     /// at `rest_ends_at`.
     pub(crate) rests_until: Moment,
@@ -130,6 +132,17 @@ impl Node {
         self.compaction.asked = true;
     }
 
+    pub(crate) fn checkpoint_damaged(&mut self) {
+        self.compaction.is_damaged = true;
+        self.checkpoint_asked();
+    }
+
+    /// The log keeps its entries, and the next checkpoint begins as soon as the state may be used.
+    pub(crate) fn capture_failed(&mut self) {
+        self.compaction.capturing = false;
+        self.checkpoint_asked();
+    }
+
     /// Whether to make a checkpoint after the entries of this drain are applied.
     pub(crate) fn capture(&mut self, now: Moment) -> bool {
         let Compaction { capturing, asked, .. } = self.compaction;
@@ -138,7 +151,8 @@ impl Node {
         if capturing || self.awaits_state() || !(due || asked) {
             return false;
         }
-        let is_new = self.applying.handed > self.compaction.checkpoint;
+        let is_damaged = std::mem::take(&mut self.compaction.is_damaged);
+        let is_new = self.applying.handed > self.compaction.checkpoint || is_damaged;
         self.compaction.asked = false;
         self.compaction.bytes = 0;
         // Without new entries, the previous checkpoint is still current.

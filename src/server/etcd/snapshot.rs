@@ -28,9 +28,9 @@ async fn backup(call: Call, encoding: Encoding) -> Result<Responses, Error> {
     }
     let head = view.backup_head(&state.clone().nameless());
     let revision = head.revision;
+    let copy = state.point_in_time();
     let planned = tasks::spawn_blocking(move || (file::snapshot(state, head), download));
     let ((mut remaining_bytes, pieces), download) = planned.await.map_err(|_| Error::STOPPED)?;
-    let view = Arc::clone(view);
     let mut pieces = pieces.fuse();
     let responses = std::iter::from_fn(move || {
         let _held = &download;
@@ -38,15 +38,21 @@ async fn backup(call: Call, encoding: Encoding) -> Result<Responses, Error> {
             return (std::mem::take(&mut remaining_bytes) > 0).then_some(Err(Error::UNREADABLE));
         };
         remaining_bytes -= blob.len() as u64;
-        if remaining_bytes == 0 {
-            view.note_backup(revision);
-        }
-        let version = version.clone();
-        Some(Ok(encoding.encode(&SnapshotResponse { header, remaining_bytes, blob, version })))
+        Some(Ok(SnapshotResponse { header, remaining_bytes, blob, version: version.clone() }))
     });
-    let responses = stream::iter(responses).then(async |response| {
-        tokio::task::yield_now().await;
-        response.map(Into::into)
+    let view = Arc::clone(view);
+    let mut copy = Some(copy);
+    let responses = stream::iter(responses).and_then(move |response| {
+        let view = Arc::clone(&view);
+        let last = copy.take_if(|_| response.remaining_bytes == 0);
+        async move {
+            tokio::task::yield_now().await;
+            if let Some(copy) = last {
+                view.verify(copy).await.map_err(|_| Error::INCOMPLETE_SNAPSHOT)?;
+                view.note_backup(revision);
+            }
+            Ok(encoding.encode(&response).into())
+        }
     });
     Ok(responses.boxed_local())
 }

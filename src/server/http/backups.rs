@@ -54,11 +54,17 @@ async fn backup(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
         let pieces = stream::try_unfold(
             (writer, client, slot),
             move |(mut writer, client, slot)| async move {
+                let view = &client.gateway.view;
+                let checked = match writer.before_its_end() {
+                    Some(copy) => view.verify(copy.point_in_time()).await,
+                    None => view.shared.require_trust(),
+                };
+                checked.map_err(|failure| io::Error::other(failure.message))?;
                 // The history's values may be in files.
                 let (piece, writer) =
                     tasks::spawn_blocking(move || (writer.next(), writer)).await?;
                 if piece.is_none() {
-                    client.gateway.view.note_backup(revision);
+                    view.note_backup(revision);
                 }
                 io::Result::Ok(piece.map(|piece| (piece, (writer, client, slot))))
             },

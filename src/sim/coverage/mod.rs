@@ -173,6 +173,22 @@ sometimes! {
     WrongStateStepDown,
     /// a snapshot replaced a wrong state
     WrongStateHealed,
+    /// a node's state was wrong for the second time, and an operator let it heal
+    WrongStateRepeated,
+    /// a checkpoint was refused because of a flipped bit
+    CheckpointMetABit,
+    /// a snapshot was not completed because of a flipped bit
+    SnapshotMetABit,
+    /// a member rebuilt its state from its own checkpoint and log
+    Rebuilt,
+    /// the only member rebuilt its state
+    RebuiltAlone,
+    /// a node could not rebuild its state, because its checkpoint was damaged too
+    RebuildNeededASnapshot,
+    /// a full checkpoint replaced a damaged one
+    CheckpointMended,
+    /// a node finished a pass that repacks its memory
+    Repacked,
     /// a node came back with a new disk
     NodeReplaced,
     /// a node that was added got everything in a snapshot

@@ -16,8 +16,6 @@ pub(super) struct EqualReplicas {
     base: u64,
     /// The first node's hash at each later index.
     hashes: Vec<(u64, NodeId)>,
-    /// The node that the plan has made wrong. I50 checks that one.
-    excused: Option<NodeId>,
 }
 
 impl Invariant for EqualReplicas {
@@ -37,10 +35,6 @@ impl Invariant for EqualReplicas {
                 self.base = index.0;
                 return Ok(());
             }
-            Fact::WentWrong { node } => {
-                self.excused = Some(*node);
-                return Ok(());
-            }
             _ => return Ok(()),
         };
         let place = usize::try_from(index - self.base - 1).unwrap_or(usize::MAX);
@@ -51,7 +45,7 @@ impl Invariant for EqualReplicas {
             self.hashes.push((*hash, *node));
             return Ok(());
         };
-        if first != hash && self.excused.is_none_or(|excused| ![*by, *node].contains(&excused)) {
+        if first != hash {
             return Err(format!("nodes {by} and {node} differ after applying {index}"));
         }
         Ok(())

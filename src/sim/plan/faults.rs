@@ -180,6 +180,35 @@ pub enum Fault {
         /// How long the node is down.
         down_ms: u64,
     },
+    /// A bit of a value flips in a node's memory. The node finds it when that value would leave
+    /// memory, or by its scrub.
+    FlipBit {
+        /// The affected node.
+        node: Target,
+        /// How long the scrub takes to get there.
+        ms: u64,
+    },
+    /// A running node's checkpoint becomes unreadable.
+    DamageCheckpoint {
+        /// The affected node.
+        node: Target,
+        /// How long the scrub takes to find that.
+        ms: u64,
+    },
+    /// A node's state begins to differ from the others', and matches its own hashes.
+    GoWrong {
+        /// The affected node.
+        node: Target,
+        /// How long it takes to set that state aside, once it is found.
+        ms: u64,
+    },
+    /// A node's state machine stops, while the rest of the node works.
+    Freeze {
+        /// The affected node.
+        node: Target,
+        /// How long the fault lasts.
+        ms: u64,
+    },
     /// An operator wants a checkpoint now.
     Checkpoint {
         /// The affected node.
@@ -244,6 +273,10 @@ impl Fault {
             Fault::Rot { .. } => "bit rot",
             Fault::Wipe { .. } => "disk wiped",
             Fault::LoseCheckpoint { .. } => "checkpoint lost",
+            Fault::FlipBit { .. } => "bit flipped in memory",
+            Fault::DamageCheckpoint { .. } => "checkpoint damaged",
+            Fault::GoWrong { .. } => "state gone wrong",
+            Fault::Freeze { .. } => "state machine frozen",
             Fault::Checkpoint { .. } => "checkpoint asked for",
             Fault::ClockJump { .. } => "clock jumped",
             Fault::StepDown { .. } => "told to step down",
@@ -281,6 +314,10 @@ impl Fault {
         "bit rot",
         "disk wiped",
         "checkpoint lost",
+        "bit flipped in memory",
+        "checkpoint damaged",
+        "state gone wrong",
+        "state machine frozen",
         "checkpoint asked for",
         "clock jumped",
         "told to step down",

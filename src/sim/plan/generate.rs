@@ -22,11 +22,33 @@ impl Plan {
     #[must_use]
     pub fn of_seed(seed: u64, wish: Wish) -> Self {
         let mut plan = Self::plain(seed, wish);
-        plan.draw_swarm(wish, &mut Chance::stream(plan.seed, "swarm", 0, 0));
+        plan.draw_swarm(wish, true);
+        plan.draw_bad_day(&mut Chance::stream(plan.seed, "bad day", 0, 0));
         plan
     }
 
-    /// The plan of a seed without its [`Swarm`]. Most records of planted bugs refer to these plans.
+    /// The plans that the record of a planted bug may mean by this seed. A feature that is added to
+    /// the seeds changes their runs, so the records keep the plans without it.
+    #[must_use]
+    pub fn on_record(seed: u64) -> Vec<Self> {
+        let wish = Wish::default();
+        let mut unnamed = Self::plain(seed, wish);
+        unnamed.members.names = false;
+        let mut unhurried = unnamed.clone();
+        unhurried.draw_swarm(wish, false);
+        let whole = Self::of_seed(seed, wish);
+        let mut plans = Vec::new();
+        for plan in
+            [unnamed, unhurried, Self::plain(seed, wish), whole.clone().without_bad_day(), whole]
+        {
+            if !plans.contains(&plan) {
+                plans.push(plan);
+            }
+        }
+        plans
+    }
+
+    /// The plan of a seed without its [`Swarm`].
     #[must_use]
     pub fn plain(seed: u64, wish: Wish) -> Self {
         let seed = seed & (u64::MAX >> 1);
@@ -67,8 +89,7 @@ impl Plan {
             freeze: None,
             wrong: None,
         };
-        // Names change the sizes of entries, so they avoid the seeds on record for other bugs.
-        plan.members.names = seed > 350 && seed % 5 == 1;
+        plan.members.names = seed % 5 == 1;
         plan.faults.extend(orders);
         plan.keep_little(&mut Chance::stream(seed, "memory", 0, 0));
         plan.faults.sort_by_key(|timed| timed.at_ms);

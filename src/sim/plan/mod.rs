@@ -4,6 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
+mod bad_days;
 mod faults;
 mod freeze;
 mod generate;

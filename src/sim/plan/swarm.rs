@@ -28,6 +28,8 @@ pub struct Swarm {
     pub batch_cost_ms: u64,
     /// Whether the leader freezes after healing, while a client writes with the plan's deadline.
     pub freezes_leader: bool,
+    /// Whether the nodes repack their memory all the time.
+    pub repacks: bool,
 }
 
 type Feature = fn(&mut Plan, &mut Chance);
@@ -51,11 +53,10 @@ const OTHERS: [Feature; 5] = [
 
 impl Plan {
     /// Draws the features. A theme that measures time gets only those that leave its bounds true.
-    pub(super) fn draw_swarm(&mut self, wish: Wish, chance: &mut Chance) {
+    pub(super) fn draw_swarm(&mut self, wish: Wish, may_hurry: bool) {
+        let chance = &mut Chance::stream(self.seed, "swarm", 0, 0);
         let mut hurry = Chance::stream(self.seed, "short deadlines", 0, 0);
-        // Short deadlines change the whole run, so they avoid most seeds on record for other bugs.
-        let is_hurried =
-            self.seed > 350 && Theme::of_seed(self.seed).is_none() && hurry.percent(20);
+        let is_hurried = may_hurry && Theme::of_seed(self.seed).is_none() && hurry.percent(20);
         match Theme::of_seed(self.seed) {
             None if is_hurried && self.storage.is_none() && hurry.percent(50) => {
                 self.run_ms = wish.run_ms.unwrap_or(3_000);

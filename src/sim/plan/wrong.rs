@@ -31,11 +31,8 @@ impl Plan {
         self.faults.sort_by_key(|timed| timed.at_ms);
         self.run_ms += faults_from_ms;
         self.nothing_else_is_slow();
-        // The wrong entry opens a session. It must need no token, and count towards no quota.
-        self.workload.wardens = 0;
-        self.storage = None;
         self.made_anew = false;
-        // A snapshot would spread the wrong state before it is found.
+        // A snapshot would spread the wrong state before it is found. Bad days try that.
         self.upkeep.trailing_entries = 50;
         self.upkeep.catch_up_bytes = 1 << 30;
     }

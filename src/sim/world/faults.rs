@@ -63,6 +63,12 @@ pub(crate) fn strike(
         | Fault::Full { .. }
         | Fault::Rot { .. }
         | Fault::Wipe { .. } => strike_disk(cluster, &timed.fault, &mut chance),
+        Fault::FlipBit { node, ms } => cluster.flip_bit(cluster.resolve(node), ms, &mut chance),
+        Fault::DamageCheckpoint { node, ms } => {
+            cluster.damage_checkpoint(cluster.resolve(node), ms);
+        }
+        Fault::GoWrong { node, ms } => cluster.go_wrong(cluster.resolve(node), ms),
+        Fault::Freeze { node, ms } => cluster.freeze(cluster.resolve(node), ms),
         Fault::Members(order) => operators.order(cluster, order, chance),
         Fault::ClientReset { client } => clients.cut_client(cluster, client, None),
         Fault::ClientSilence { client, requests_arrive } => {
@@ -86,6 +92,10 @@ fn role_of(cluster: &Cluster, fault: &Fault) -> &'static str {
         | Fault::Rot { node }
         | Fault::Wipe { node }
         | Fault::LoseCheckpoint { node, .. }
+        | Fault::FlipBit { node, .. }
+        | Fault::DamageCheckpoint { node, .. }
+        | Fault::GoWrong { node, .. }
+        | Fault::Freeze { node, .. }
         | Fault::Checkpoint { node }
         | Fault::ClockJump { node, .. }
         | Fault::Transfer { to: node }

@@ -117,7 +117,7 @@ pub(crate) enum Hop {
 #[derive(Clone, Debug)]
 pub(crate) enum Piece {
     /// The records that follow the name `after`.
-    Records { position: Position, number: u64, after: Bytes, bytes: Bytes, done: bool },
+    Records { position: Position, number: u64, after: Bytes, bytes: Bytes, done: bool, error: u64 },
     /// Answers the piece `number`: the receiver has all records up to `last`.
     Has { number: u64, last: Bytes },
     /// The receiver has the whole snapshot, or a newer state.

@@ -7,6 +7,7 @@ use super::digest::{self, Tally};
 use super::record::{self, KeyRecord, RecordError};
 use super::value::Value;
 use super::value::stored::{Decoded, Encoded, Form, Loader};
+use super::verify::Mismatch;
 
 /// The estimated memory of an item apart from its key and value: its revisions, its hash and its
 /// share of the map.
@@ -49,9 +50,21 @@ impl Item {
     }
 
     pub(super) fn hashed(mut self, key: &[u8]) -> Self {
-        let numbers = [self.create_revision, self.mod_revision, self.version, self.lease];
-        self.hash = digest::entry(key, [self.value.len() as u64, self.value.hash()], numbers);
+        self.hash = self.digest(key);
         self
+    }
+
+    fn digest(&self, key: &[u8]) -> u64 {
+        let numbers = [self.create_revision, self.mod_revision, self.version, self.lease];
+        digest::entry(key, [self.value.len() as u64, self.value.hash()], numbers)
+    }
+
+    /// Checks the key, the numbers and the value against the cached hash. `None` leaves out the bytes
+    /// of a large value.
+    pub(super) fn verify(&self, key: &[u8], form: Option<Form>) -> Result<(), Mismatch> {
+        let is_intact =
+            self.digest(key) == self.hash && form.is_none_or(|form| self.value.is_intact(form));
+        is_intact.then_some(()).ok_or("a key or a value in memory does not match its hash")
     }
 
     /// Converts the item to its stored form.

@@ -19,6 +19,7 @@
 //! | file or folder | contents |
 //! |---|---|
 //! | `snapshot/` | converts a state to records and back: snapshots, checkpoints and backups |
+//! | `verify.rs`, `scrub.rs` | check a state against its hashes: before it leaves memory; a little at a time |
 //! | `read/` | reads for clients, also at an old revision; lists for operators |
 //! | `state/` | applies entries; checks each command's token |
 //! | `sessions/` | the cluster clock and session expiry; at-most-once execution |
@@ -96,6 +97,7 @@ mod snapshot;
 mod state;
 pub mod users;
 mod value;
+mod verify;
 
 pub use access::{Access, StoredToken};
 pub use account::{Account, Claim, Growth, SMALL_GROWTH_BYTES, in_words, reserve_bytes};
@@ -122,13 +124,14 @@ pub use read::usage::{Folder, Folders, Holding};
 pub use record::{Record, RecordError};
 pub use record::{decode_reply, encode_reply};
 pub use repack::Repack;
-pub use scrub::{Mismatch, Scrub};
+pub use scrub::Scrub;
 pub use sessions::request_hash::{is_reused_id, lease_of_attempt};
 pub use snapshot::assembler::Assembler;
 pub use snapshot::builder::Builder;
-pub use snapshot::checkpoint::{Change, Changed, CheckpointStore};
+pub use snapshot::checkpoint::{Change, Changed, CheckpointStore, NotSaved};
 pub use snapshot::outline::Outline;
 pub use snapshot::restored::{Jump, first_revision, longest_jump};
+pub use snapshot::salvage::{Flaw, Salvager};
 pub use snapshot::versions::Versions;
 pub use snapshot::{Chunk, backup};
 pub use state::StateMachine;
@@ -138,6 +141,7 @@ pub use value::loan::Loan;
 pub use value::memory::MemoryFiles;
 pub use value::spill::{Replaced, Spill};
 pub use value::{Lost, Value};
+pub use verify::Mismatch;
 
 #[cfg(test)]
 mod tests;

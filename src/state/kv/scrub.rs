@@ -7,13 +7,10 @@ use bytes::Bytes;
 
 use super::state::StateMachine;
 use super::value::files::LargeValues;
+use super::verify::Mismatch;
 
 /// How many keys one step checks.
 const STEP_KEYS: usize = 128;
-
-/// Something in memory does not match its hash. This says what, but names no key: everybody may read
-/// alarms.
-pub type Mismatch = &'static str;
 
 /// How far one pass has got. The state may change between its steps.
 #[derive(Debug, Default)]
@@ -34,15 +31,13 @@ impl Scrub {
         let next = next.max(state.history().chunk_numbers().0);
         self.chunks = Some((next + 1, end));
         let chunk = state.history().chunk(next).filter(|_| next < end);
-        Ok(chunk.map(|chunk| chunk.values().collect()))
+        chunk.map(|chunk| chunk.verify(None).map(|()| chunk.values().collect())).transpose()
     }
 
     fn check_keys(&mut self, state: &StateMachine) -> Result<LargeValues, Mismatch> {
         let from = self.last_key.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
         let items: Vec<_> = state.data.from(from).take(STEP_KEYS).collect();
-        if items.iter().any(|(key, item)| (*item).clone().hashed(key).hash != item.hash) {
-            return Err("a key or a value in memory does not match its hash");
-        }
+        items.iter().try_for_each(|(key, item)| item.verify(key, None))?;
         self.last_key = items.last().map(|(key, _)| key.bytes());
         if items.len() < STEP_KEYS {
             self.chunks = Some(state.history().chunk_numbers());

@@ -56,10 +56,10 @@ impl Evictor {
     }
 
     /// Evicts now, and frees the evicted pages.
-    pub(super) fn release(&self) {
-        // These trees hold no data. The scrub or the next checkpoint reports a failing disk.
-        let _ = self.evict();
+    pub(super) fn release(&self) -> Result<(), sled::Error> {
+        self.evict()?;
         free_garbage();
+        Ok(())
     }
 
     fn evict(&self) -> Result<(), sled::Error> {
@@ -71,11 +71,11 @@ impl Evictor {
     }
 }
 
-/// Waits until the pages that this thread has evicted, replaced or dropped are freed.
+/// Waits until the pages that this thread has evicted or replaced are freed.
 ///
 /// sled frees them in order, during later work, and not while any thread is still in an earlier
-/// operation (`collect` in `crossbeam-epoch-0.9.21:src/internal.rs`). If its flusher waits for a
-/// processor, a checkpoint that went on would pile up as much garbage as it has data.
+/// operation (`collect` in `crossbeam-epoch-0.9.21:src/internal.rs`). If a thread of sled waits
+/// for a processor, a checkpoint that went on would pile up as much garbage as it has data.
 pub(super) fn free_garbage() {
     let marker = Arc::new(());
     let pending = Arc::downgrade(&marker);

@@ -5,11 +5,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_protocol::store::StoreError;
-use quorate_state::kv::{CheckpointStore, StateMachine};
+use quorate_state::kv::{CheckpointStore, Flaw, StateMachine, ValueStore};
 
-use super::pieces::Unreadable;
-use super::{CheckpointError, Current, SledCheckpoints, damaged, has_places, opening};
+use super::database::{Current, Database};
+use super::{CheckpointError, SledCheckpoints, damaged, fresh, has_places, opening};
 use crate::sled_db::{catching, io_error};
+use crate::sled_files;
+use crate::sled_mend::mend;
 use crate::trial::{Trial, WithoutRoom};
 use crate::values::ValueFiles;
 use crate::values::loading::load;
@@ -26,39 +28,60 @@ pub struct Loaded {
     /// The bytes of the whole state, and of the changes since.
     whole: u64,
     changed: u64,
-}
-
-/// Which runs of changes are loaded.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Runs {
-    All,
-    /// Those before the first damaged one, which gives an earlier checkpoint.
-    Readable,
+    /// The database, unless it was a copy. It is closed before its trial ends.
+    opened: Option<(Database, Trial)>,
 }
 
 impl Loaded {
-    /// Reads the records from a copy of the database in `path`, a folder of a data directory.
+    /// Reads the records from a [trial](crate::trial) of the database in `path`, a folder of a data
+    /// directory. Only a starting node may open the original.
     pub(crate) fn records(
         path: &Path,
         cache_bytes: u64,
-        runs: Runs,
         without_room: WithoutRoom,
     ) -> Result<Self, CheckpointError> {
         let empty = Self::empty(path)?;
-        match path.metadata() {
-            // A link to nowhere is a volume that is not mounted, and not a new directory.
-            Err(error) if error.kind() == io::ErrorKind::NotFound && !path.is_symlink() => {
-                return Ok(empty);
-            }
-            found => found.map_err(|error| io_error("read", path, &error))?,
+        if !exists(path)? {
+            return Ok(empty);
+        }
+        let data_dir = path.parent().unwrap_or(path);
+        let link = match without_room {
+            WithoutRoom::OpenOriginal => Trial::link(data_dir, path)?,
+            WithoutRoom::Fail => None,
         };
-        let trial = Trial::of(path.parent().unwrap_or(path), path, without_room)?;
+        let is_clean = link.is_some();
+        let mut trial = link.map_or_else(|| Trial::of(data_dir, path, without_room), Ok)?;
+        let (loaded, mut database) = opening(path, || {
+            let mut database = Database::open(&trial.path, cache_bytes)?;
+            Ok((empty.filled_from(&mut database)?, database))
+        })?;
+        // Otherwise each later start would need a copy too.
+        database.takes_runs &= is_clean;
+        let original =
+            trial.of_original(path).map_err(|it| io_error("remove", &trial.path, &it))?;
+        Ok(Self { opened: original.map(|trial| (database, trial)), ..loaded })
+    }
+
+    /// Like [`records`](Self::records), for a checkpoint that may be damaged. Returns all that can
+    /// still be read, and what is wrong with it.
+    pub(crate) fn salvage(
+        path: &Path,
+        cache_bytes: u64,
+    ) -> Result<(StateMachine, Vec<Flaw>), CheckpointError> {
+        if !exists(path)? {
+            return Ok(Default::default());
+        }
+        let values: Arc<dyn ValueStore> = Arc::new(ValueFiles::open(path)?);
+        let trial = Trial::of(path.parent().unwrap_or(path), path, WithoutRoom::Fail)?;
+        let db = trial.path.join("db");
+        mend(&db).map_err(|error| io_error("write", &db, &error))?;
         opening(path, || {
-            let mut store = SledCheckpoints::open_db(&trial.path, cache_bytes, empty.values())?;
-            if runs == Runs::Readable {
-                store.forget_damaged_runs()?;
+            let mut database = Database::open(&trial.path, cache_bytes)?;
+            // This needs less memory than salvaging.
+            if let Ok(Ok(state)) = catching(|| database.load(Arc::clone(&values))) {
+                return Ok((state.unwrap_or_default(), Vec::new()));
             }
-            empty.filled_from(&mut store)
+            database.salvage()?.finish(&values).map_err(|error| damaged(path, error.to_string()))
         })
     }
 
@@ -71,17 +94,14 @@ impl Loaded {
             current: Current::default(),
             whole: 0,
             changed: 0,
+            opened: None,
         })
     }
 
-    pub(super) fn filled_from(self, store: &mut SledCheckpoints) -> Result<Self, CheckpointError> {
-        let state = store.load()?.unwrap_or_default();
-        let SledCheckpoints { current, whole, changed, .. } = *store;
+    pub(super) fn filled_from(self, database: &mut Database) -> Result<Self, CheckpointError> {
+        let state = database.load(Arc::clone(&self.values) as _)?.unwrap_or_default();
+        let Database { current, whole, changed, .. } = *database;
         Ok(Self { state, current, whole, changed, ..self })
-    }
-
-    pub(super) fn values(&self) -> Arc<ValueFiles> {
-        Arc::clone(&self.values)
     }
 
     /// Reads the keys' current values into memory. If one cannot be read, `replay` applies the
@@ -113,44 +133,62 @@ impl Loaded {
     /// # Errors
     /// If the disk fails, or now returns other data.
     pub fn open(
-        self,
+        mut self,
         cache_bytes: u64,
     ) -> Result<(SledCheckpoints, StateMachine), CheckpointError> {
         let path = self.path.clone();
         opening(&path, || {
-            let store = SledCheckpoints::open_db(&path, cache_bytes, self.values())?;
-            if store.current != self.current {
+            let database = match self.opened.take() {
+                Some((mut database, trial)) => {
+                    trial.keep();
+                    let adopted = sled_files::adopt(&path, &database.db.conf);
+                    adopted.map_err(|error| io_error("write", &path, &error))?;
+                    database.db.path.clone_from(&path);
+                    database
+                }
+                None => Database { takes_runs: false, ..Database::open(&path, cache_bytes)? },
+            };
+            if database.current != self.current {
                 let error = io::Error::other("it has changed since it was checked");
                 return Err(io_error("open", &path, &error).into());
             }
-            self.resume(store)
+            self.resume(database, cache_bytes)
         })
     }
 
     pub(super) fn resume(
         self,
-        mut store: SledCheckpoints,
+        database: Database,
+        cache_bytes: u64,
     ) -> Result<(SledCheckpoints, StateMachine), CheckpointError> {
-        let Self { mut state, is_ahead, whole, changed, .. } = self;
-        if store.current.generation > 0 {
-            store.whole = whole;
-            store.changed = changed;
-            store.bytes = store.db.bytes()?;
+        let Self { mut state, is_ahead, whole, changed, values, path, .. } = self;
+        let database = Database { whole, changed, ..database };
+        let mut store = SledCheckpoints::new(database, values, cache_bytes);
+        fresh::remove_leftover(&path)?;
+        if store.database.current.generation > 0 {
+            store.bytes = store.database.db.bytes()?;
             store.has_places = has_places(&state);
             store.values.allow_waste_for(state.summary().state_bytes);
-            crate::aside::mark_as_used(&store.db.path)?;
+            crate::aside::mark_as_used(&path)?;
         }
-        store.drop_others().map_err(|error| store.unreadable(Unreadable::Sled(error)))?;
         if is_ahead {
             log::warn!(
                 "checkpoint: damaged values were replaced by replaying the log up to {}",
                 state.position()
             );
             drop(state.take_changes());
-            store.save(state.point_in_time(), None)?;
+            store.save(state.point_in_time(), None).map_err(|error| store.store_error(error))?;
         } else {
             store.values.end_checkpoint(store.values.begin_checkpoint())?;
         }
         Ok((store, state))
+    }
+}
+
+/// A link to nowhere is a volume that is not mounted, and not a new directory.
+fn exists(path: &Path) -> Result<bool, StoreError> {
+    match path.metadata() {
+        Err(error) if error.kind() == io::ErrorKind::NotFound && !path.is_symlink() => Ok(false),
+        found => found.map(|_| true).map_err(|error| io_error("read", path, &error)),
     }
 }

@@ -2,9 +2,9 @@
 //! `src/raft/log/compaction.rs`.
 //!
 //! A *run* is a sequence of records ([`quorate_state::kv::Record`]), stored in pieces in its own
-//! sled trees (`pieces.rs`). A *generation* is one run with the whole state, followed by one run of
-//! changes for each later checkpoint. The default tree names the current generation and its number
-//! of runs. It is written last, so a crash at any point leaves the previous checkpoint intact.
+//! sled trees (`pieces.rs`). A database holds one *generation*: a run with the whole state, followed
+//! by one run of changes for each later checkpoint. The default tree names the generation and its
+//! number of runs. It is written last, so a crash at any point leaves the previous checkpoint intact.
 //!
 //! ```text
 //!   default tree   "current" → generation 7, with 2 runs of changes
@@ -13,11 +13,11 @@
 //!   state-7.2.*    ...
 //! ```
 //!
-//! A checkpoint starts a new generation and removes the old one if there are too many runs, or if
-//! the changes would reach three quarters of the state's size. Their size is estimated from the
-//! mean record size. The data on disk is therefore at most about twice the size of the state, or
-//! three times if the changing records are unusually large. One more copy exists while a new
-//! generation is written.
+//! A full checkpoint replaces the database (`fresh.rs`). That happens if the database is damaged, if
+//! there are too many runs, or if the changes would reach three quarters of the state's size. Their
+//! size is estimated from the mean record size. The data on disk is therefore at most about twice the
+//! size of the state, or three times if the changing records are unusually large. One more copy exists
+//! while a fresh database is written.
 //!
 //! Once the history has a `Retention`, records hold only the places of large values, which are in
 //! plain files (`values.rs`). A large value is then written once, and the sizes above exclude such
@@ -31,27 +31,29 @@
 //!
 //! A node reads its checkpoint as [`Loaded`], which changes no file, and opens it after the verdict.
 
+mod database;
 mod eviction;
+mod fresh;
 mod loaded;
 mod loading;
 mod pieces;
 
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorate_protocol::store::StoreError;
 use quorate_state::kv::{
-    self, Change, Changes, CheckpointStore, LargeValues, Record, StateMachine, ValueStore,
+    self, Change, Changes, CheckpointStore, LargeValues, NotSaved, Record, StateMachine, ValueStore,
 };
-use xxhash_rust::xxh3::xxh3_64;
+use quorate_sync::Published;
 
-use self::eviction::{Evictor, free_garbage};
+use self::database::{Current, Database};
 pub use self::loaded::Loaded;
-pub(crate) use self::loaded::Runs;
-use self::pieces::{PART_BYTES, Part, Rests, Run, Writer};
-use super::sled_db::{Db, NotOpened, SEGMENT_BYTES, catching};
-use super::sled_scrub::SledScrub;
+use self::pieces::{Rests, Writer};
+use super::sled_db::{NotOpened, SEGMENT_BYTES, catching, io_error};
+use super::sled_scrub::{CurrentFile, SledScrub};
 use super::values::ValueFiles;
 
 /// Smaller states count as this size when the limit on changes is calculated.
@@ -62,12 +64,10 @@ const MOST_RUNS: u64 = 256;
 /// How many bytes of values are written between two syncs.
 const SYNC_VALUES_EVERY: usize = 4 << 20;
 
-const CURRENT: &[u8] = b"current";
-
 /// The checkpoints in one sled directory.
 pub struct SledCheckpoints {
-    evictor: Evictor,
-    db: Db,
+    database: Database,
+    file: CurrentFile,
     values: Arc<ValueFiles>,
     values_time: Duration,
     /// Whether the records refer to large values by their place in a file.
@@ -75,24 +75,8 @@ pub struct SledCheckpoints {
     /// The free disk space that the next checkpoint may use to move values.
     spare_bytes: u64,
     cache_bytes: u64,
-    /// The current checkpoint.
-    current: Current,
-    /// Whether the checkpoint has the single-tree layout of an earlier version.
-    in_one_tree: bool,
-    /// The bytes of the whole state, and of the changes since.
-    whole: u64,
-    changed: u64,
     bytes: u64,
     rests: bool,
-}
-
-/// Identifies the current checkpoint.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-struct Current {
-    /// The generation, which is part of each tree's name; 0 if there is no checkpoint yet.
-    generation: u64,
-    /// How many runs of changes follow the whole state.
-    runs: u64,
 }
 
 /// Why a directory holds no usable checkpoint.
@@ -123,10 +107,10 @@ impl SledCheckpoints {
     ) -> Result<(Self, Option<StateMachine>), CheckpointError> {
         opening(path, || {
             let empty = Loaded::empty(path)?;
-            let mut store = Self::open_db(path, cache_bytes, empty.values())?;
-            let (store, state) =
-                empty.filled_from(&mut store)?.with_values(1, |_| ())?.resume(store)?;
-            let state = (store.current.generation > 0).then_some(state);
+            let mut database = Database::open(path, cache_bytes)?;
+            let loaded = empty.filled_from(&mut database)?.with_values(1, |_| ())?;
+            let (store, state) = loaded.resume(database, cache_bytes)?;
+            let state = (store.database.current.generation > 0).then_some(state);
             Ok((store, state))
         })
     }
@@ -147,123 +131,114 @@ impl SledCheckpoints {
     /// A reader that checks the database's files, on any thread.
     #[must_use]
     pub fn scrub(&self) -> SledScrub {
-        SledScrub::new(&self.db.path, Arc::clone(&self.db.written))
+        SledScrub::new(&self.database.db.path, self.file())
+    }
+
+    pub(crate) fn file(&self) -> CurrentFile {
+        Arc::clone(&self.file)
     }
 
     /// Writes a checkpoint from all records of a state of about `state_bytes`, and closes it.
     ///
     /// # Errors
-    /// If the disk fails.
+    /// If the disk fails, or the records do not match their header.
     pub fn fill(
         mut self,
         records: impl Iterator<Item = Record>,
         state_bytes: u64,
     ) -> Result<(), StoreError> {
-        self.limit_cache(state_bytes)?;
-        self.save_all(records)
+        let fresh = self.write_fresh(records, state_bytes)?;
+        self.replace_with(fresh).map_err(|error| self.store_error(error))
     }
 
-    /// Starts evicting from sled's cache once the state is larger than the cache should be.
-    fn limit_cache(&mut self, state_bytes: u64) -> Result<(), StoreError> {
-        if state_bytes <= self.cache_bytes {
-            return Ok(());
-        }
-        self.evictor.enable(&self.db.db).map_err(|error| self.failed(error))
-    }
-
-    fn open_db(
-        path: &Path,
-        cache_bytes: u64,
-        values: Arc<ValueFiles>,
-    ) -> Result<Self, CheckpointError> {
-        let opened = |error| not_opened(path, NotOpened::of(path, error));
-        let db = Db::open(path, cache_bytes).map_err(|error| not_opened(path, error))?;
-        let current = db.db.get(CURRENT).map_err(opened)?;
-        let current = current.as_deref().map_or(Some(Current::default()), Current::decode);
-        let current =
-            current.ok_or_else(|| damaged(path, "its main record is unreadable".to_owned()))?;
-        let in_one_tree = db.db.tree_names().iter().any(|name| current.is_one_tree(name));
-        let evictor = Evictor::open(&db.db).map_err(opened)?;
-        Ok(Self {
-            evictor,
-            db,
+    fn new(database: Database, values: Arc<ValueFiles>, cache_bytes: u64) -> Self {
+        Self {
+            file: Arc::new(Published::new(Some(Arc::clone(&database.db.shared)))),
+            database,
             values,
             values_time: Duration::ZERO,
             has_places: false,
             spare_bytes: u64::MAX,
             cache_bytes,
-            current,
-            in_one_tree,
-            whole: 0,
-            changed: 0,
             bytes: 0,
             rests: false,
-        })
+        }
     }
 
-    /// Removes the trees of interrupted and replaced checkpoints.
-    fn drop_others(&self) -> Result<(), sled::Error> {
-        let mut names = self.db.db.tree_names();
-        // In another order, sled would copy parts out of half-empty segments just before they go.
-        names.sort_by_cached_key(|name| Part::of_tree(name));
-        for name in names {
-            let counts = match Part::of_tree(&name) {
-                Some(part) => self.current.counts(part.run),
-                None => !name.starts_with(b"state-") || self.current.is_one_tree(&name),
-            };
-            if !counts {
-                // This reads the whole tree into memory (`drop_tree` in `sled-0.34.7:src/db.rs`).
-                self.db.db.drop_tree(&name)?;
-                self.evictor.count(PART_BYTES)?;
-                free_garbage();
+    /// For a caller that cannot rebuild a damaged state.
+    fn store_error(&self, error: NotSaved) -> StoreError {
+        match error {
+            NotSaved::Disk(error) => error,
+            NotSaved::Memory(cause) => {
+                io_error("write", &self.database.db.path, &io::Error::other(cause))
             }
         }
-        Ok(())
     }
 
     /// Whether the next checkpoint should store only these changes. If most of the state has
     /// changed, a full checkpoint costs no more and frees all earlier runs.
     fn fits_as_changes(&self, state: &StateMachine, changes: &Changes) -> bool {
-        let usual = self.whole / state.record_count().max(1);
+        let Database { whole, changed, current, takes_runs, .. } = self.database;
+        let usual = whole / state.record_count().max(1);
         let new =
             changes.noted().saturating_mul(usual).saturating_add(changes.history_bytes(state));
-        let all = self.changed.saturating_add(new);
-        let keeps_form = !self.in_one_tree && self.has_places == has_places(state);
-        let is_sound = !self.values.damage().needs_checkpoint;
-        let has_room = self.current.runs < MOST_RUNS && keeps_form && is_sound;
-        self.current.generation > 0 && has_room && all < self.whole.max(LEAST_CHANGES) / 4 * 3
+        let is_sound = !self.is_damaged() && !self.values.damage().needs_checkpoint;
+        let has_room =
+            takes_runs && current.runs < MOST_RUNS && self.has_places == has_places(state);
+        is_sound && has_room && changed.saturating_add(new) < whole.max(LEAST_CHANGES) / 4 * 3
     }
 
     /// Writes what changed as one more run.
-    fn save_changes(&mut self, state: StateMachine, changes: Changes) -> Result<(), StoreError> {
-        let next = Current { runs: self.current.runs + 1, ..self.current };
+    fn save_changes(&mut self, state: StateMachine, changes: Changes) -> Result<(), NotSaved> {
+        let is_large = self.unwritten_bytes(&state) > self.cache_bytes;
         let changed = changes.records(&state);
+        state.verify_totals()?;
         drop(state);
         self.write_values(&changed.values())?;
-        let mut run = Writer::new(&self.db, &self.evictor, next.run(next.runs), self.rests);
-        for change in changed {
-            let written = match change {
+        changed.verify()?;
+        let database = &mut self.database;
+        let next = Current { runs: database.current.runs + 1, ..database.current };
+        let write = |run: &mut Writer<'_>| {
+            changed.into_iter().try_for_each(|change| match change {
                 Change::Now(record) => run.put(&record),
                 Change::Gone(name) => run.gone(&name),
-            };
-            written.map_err(|error| self.failed(error))?;
-        }
-        self.changed += run.finish().map_err(|error| self.failed(error))?;
-        self.make_current(next)
+            })
+        };
+        let added = catching(|| {
+            if is_large {
+                database.limit_cache()?;
+            }
+            database.add_run(next, self.rests, write)
+        });
+        // sled reads a few pages meanwhile, and may find damage before the scrub does.
+        let path = &database.db.path;
+        let error = match added {
+            Ok(Ok(())) => return Ok(database.db.complete_segment()?),
+            Ok(Err(error)) => NotOpened::of(path, error),
+            Err(panic) => NotOpened::of_panic(path, &panic),
+        };
+        Err(NotSaved::Disk(match error {
+            NotOpened::Store(StoreError::Io { path, error, full, .. }) => {
+                StoreError::Io { action: "write", path, error, full }
+            }
+            NotOpened::Store(error) => error,
+            NotOpened::Damaged(what) => {
+                database.note_damage();
+                io_error("write", path, &io::Error::other(what))
+            }
+        }))
     }
 
     /// Writes the whole state.
-    fn save_all(&mut self, records: impl Iterator<Item = Record>) -> Result<(), StoreError> {
-        let next = Current { generation: self.current.generation + 1, runs: 0 };
-        let mut run = Writer::new(&self.db, &self.evictor, next.run(0), self.rests);
-        for record in records {
-            run.put(&record).map_err(|error| self.failed(error))?;
-        }
-        self.whole = run.finish().map_err(|error| self.failed(error))?;
-        self.changed = 0;
-        self.make_current(next)?;
-        self.in_one_tree = false;
-        self.drop_others().map_err(|error| self.failed(error))
+    fn save_all(&mut self, state: StateMachine) -> Result<(), NotSaved> {
+        let bytes = self.unwritten_bytes(&state);
+        self.write_values(&state.checkpoint_values())?;
+        let fresh = self.write_fresh(state.checkpoint_records(), bytes)?;
+        state.verify_for_checkpoint()?;
+        self.has_places = has_places(&state);
+        drop(state);
+        self.values.sync()?;
+        self.replace_with(fresh)
     }
 
     fn write_values(&mut self, values: &LargeValues) -> Result<(), StoreError> {
@@ -288,47 +263,40 @@ impl SledCheckpoints {
     fn unwritten_bytes(&self, state: &StateMachine) -> u64 {
         let all = state.summary().state_bytes + state.history().bytes();
         let placed = if has_places(state) { self.values.used_bytes() } else { 0 };
-        all.saturating_sub(placed).max(self.whole.min(all))
-    }
-
-    /// Syncs the new run and its values, and then makes `next` the current checkpoint.
-    fn make_current(&mut self, next: Current) -> Result<(), StoreError> {
-        self.values.sync()?;
-        self.db.sync()?;
-        crate::aside::mark_as_used(&self.db.path)?;
-        self.db.db.insert(CURRENT, next.encode()).map_err(|error| self.failed(error))?;
-        self.current = next;
-        self.db.sync()
-    }
-
-    fn failed(&self, error: sled::Error) -> StoreError {
-        self.db.failed("write", error)
+        all.saturating_sub(placed).max(self.database.whole.min(all))
     }
 }
 
 impl CheckpointStore for SledCheckpoints {
-    fn save(&mut self, state: StateMachine, changes: Option<Changes>) -> Result<(), StoreError> {
-        self.limit_cache(self.unwritten_bytes(&state))?;
+    fn save(&mut self, state: StateMachine, changes: Option<Changes>) -> Result<(), NotSaved> {
         self.values.allow_waste_for(state.summary().state_bytes);
         // Moving values forces a full checkpoint, so reserve space for its records first.
-        let spare = self.spare_bytes.saturating_sub(self.whole);
+        let spare = self.spare_bytes.saturating_sub(self.database.whole);
         let moves_values = self.values.retire_emptiest(spare);
         let unnamed = self.values.begin_checkpoint();
         let moves_values = moves_values || unnamed.moves_values();
-        match changes {
-            Some(changes) if !moves_values && self.fits_as_changes(&state, &changes) => {
-                self.save_changes(state, changes)?;
-            }
-            Some(_) | None => {
-                self.write_values(&state.checkpoint_values())?;
-                self.save_all(state.checkpoint_records())?;
-                self.has_places = has_places(&state);
-                drop(state);
-            }
+        let saved = match changes.filter(|it| !moves_values && self.fits_as_changes(&state, it)) {
+            Some(changes) => self.save_changes(state, changes),
+            None => self.save_all(state),
+        };
+        // After a failure, the next changes would lack those of this checkpoint.
+        self.database.takes_runs = saved.is_ok();
+        saved?;
+        self.bytes = self.database.db.bytes()?;
+        Ok(self.values.end_checkpoint(unnamed)?)
+    }
+
+    fn load(&mut self) -> Result<StateMachine, String> {
+        let path = self.database.db.path.clone();
+        let loaded = opening(&path, || self.database.load(self.values()));
+        if matches!(loaded, Err(CheckpointError::Damaged { .. })) {
+            self.database.note_damage();
         }
-        self.evictor.release();
-        self.bytes = self.db.bytes()?;
-        self.values.end_checkpoint(unnamed)
+        loaded.map(Option::unwrap_or_default).map_err(|error| error.to_string())
+    }
+
+    fn is_damaged(&self) -> bool {
+        self.database.is_damaged()
     }
 
     /// Estimates the size of the whole state or of the changed records, plus one sled segment.
@@ -357,9 +325,7 @@ impl CheckpointStore for SledCheckpoints {
         self.spare_bytes = bytes;
     }
 
-    /// Also frees the pages that sled has cached since the last checkpoint.
     fn tidy(&mut self) -> Result<(), StoreError> {
-        self.evictor.release();
         self.values.remove_unused()
     }
 }
@@ -375,38 +341,6 @@ fn opening<T>(
 
 fn has_places(state: &StateMachine) -> bool {
     state.history().retention().is_some()
-}
-
-impl Current {
-    fn run(self, number: u64) -> Run {
-        Run { generation: self.generation, number }
-    }
-
-    fn counts(self, run: Run) -> bool {
-        run.generation == self.generation && run.number <= self.runs
-    }
-
-    /// The tree's name in the single-tree layout of an earlier version.
-    fn one_tree(self) -> String {
-        format!("state-{}", self.generation)
-    }
-
-    fn is_one_tree(self, name: &[u8]) -> bool {
-        name == self.one_tree().as_bytes()
-    }
-
-    fn encode(self) -> Vec<u8> {
-        let body = [self.generation.to_le_bytes(), self.runs.to_le_bytes()].concat();
-        [xxh3_64(&body).to_le_bytes().as_slice(), &body].concat()
-    }
-
-    fn decode(bytes: &[u8]) -> Option<Self> {
-        let (checksum, body) = bytes.split_first_chunk::<8>()?;
-        let (generation, runs) = body.split_first_chunk::<8>()?;
-        let generation = u64::from_le_bytes(*generation);
-        let runs = u64::from_le_bytes(runs.try_into().ok()?);
-        (xxh3_64(body).to_le_bytes() == *checksum).then_some(Self { generation, runs })
-    }
 }
 
 fn damaged(path: &Path, what: String) -> CheckpointError {

@@ -32,7 +32,7 @@ const PART: u32 = 8;
 const DOUBLED: u32 = 2;
 
 /// The size of the largest parts.
-pub(super) const PART_BYTES: usize = piece_bytes(DOUBLED) * PART as usize;
+const PART_BYTES: usize = piece_bytes(DOUBLED) * PART as usize;
 
 /// A part is one sled node. It must stay within half the size at which sled would move it to a
 /// separate file, which sled never syncs.
@@ -45,8 +45,7 @@ const fn piece_bytes(part: u32) -> usize {
 }
 
 /// The number of bytes between syncs. Without them sled's buffers grow without limit if the disk is
-/// slower than the writer. sled also overwrites segments whose pages it assumes are safe elsewhere,
-/// including pages of the current checkpoint.
+/// slower than the writer. sled also overwrites segments whose pages it assumes are safe elsewhere.
 const SYNC_EVERY: usize = 2 << 20;
 
 /// The longest rest after a sync.
@@ -241,6 +240,14 @@ fn checksum(key: &[u8], piece: &[u8]) -> u64 {
     hash.digest()
 }
 
+/// Whether a record may begin here: its lengths are possible, its name is of a known kind, and its
+/// value begins like a MessagePack array or map.
+fn looks_like_record(bytes: &[u8]) -> bool {
+    let [RECORD, a, b, 0, 0, _, _, _, 0..16, ref rest @ ..] = *bytes else { return false };
+    let value = rest.get(usize::from(u16::from_le_bytes([a, b])));
+    matches!((rest.first(), value), (Some(2..=6), Some(0x80..=0x9f | 0xdc | 0xdd)))
+}
+
 /// Why a run cannot be read.
 pub(super) enum Unreadable {
     Sled(sled::Error),
@@ -269,6 +276,8 @@ pub(super) struct Reader {
     at: usize,
     records: u64,
     bytes: u64,
+    /// The piece that was found in place of the expected one.
+    unexpected: Option<(sled::IVec, sled::IVec)>,
 }
 
 impl Reader {
@@ -277,7 +286,19 @@ impl Reader {
         let parts = parts.into_iter();
         let part = None;
         let buffer = vec![];
-        Self { evictor, run, parts, part, piece: 0, buffer, at: 0, records: 0, bytes: 0 }
+        let unexpected = None;
+        Self {
+            evictor,
+            run,
+            parts,
+            part,
+            piece: 0,
+            buffer,
+            at: 0,
+            records: 0,
+            bytes: 0,
+            unexpected,
+        }
     }
 
     /// A reader for a run in the single-tree layout.
@@ -298,6 +319,7 @@ impl Reader {
             let (written, piece) = stored.split_at_checked(8).ok_or("a piece is cut short")?;
             let key = key(self.run.number, self.piece);
             if *found != key || checksum(&key, piece).to_le_bytes() != written {
+                self.unexpected = Some((found, stored));
                 return Err("a piece is missing or its checksum is wrong".into());
             }
             self.buffer.drain(..std::mem::take(&mut self.at));
@@ -313,6 +335,9 @@ impl Reader {
 
     /// The next piece, from the current part or the one after it.
     fn next_piece(&mut self) -> Result<Option<(sled::IVec, sled::IVec)>, Unreadable> {
+        if let Some(piece) = self.unexpected.take() {
+            return Ok(Some(piece));
+        }
         loop {
             if let Some(next) = self.part.as_mut().and_then(Iterator::next) {
                 return next.map(Some).map_err(Unreadable::Sled);
@@ -320,6 +345,22 @@ impl Reader {
             let Some(part) = self.parts.next() else { return Ok(None) };
             self.part = Some(part.iter());
         }
+    }
+
+    /// After an error, goes to the next record in the next intact piece. Returns whether there is one.
+    pub(super) fn skip_damage(&mut self) -> bool {
+        while let Ok(Some((key, stored))) = self.next_piece() {
+            let Some((written, piece)) = stored.split_at_checked(8) else { continue };
+            let is_intact = checksum(&key, piece).to_le_bytes() == written;
+            let first = (0..piece.len()).find(|offset| looks_like_record(&piece[*offset..]));
+            if let (true, Some(number), Some(first)) = (is_intact, key.last_chunk(), first) {
+                self.piece = u32::from_be_bytes(*number) + 1;
+                self.buffer = piece.to_vec();
+                self.at = first;
+                return true;
+            }
+        }
+        false
     }
 
     fn number<const N: usize>(&mut self) -> Result<[u8; N], Unreadable> {

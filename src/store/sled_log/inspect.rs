@@ -10,7 +10,7 @@ use quorate_protocol::store::StoreError;
 use super::format::{Item, RECORD, next_item, parse_key, parse_record};
 use super::read::{DATABASE, WATERMARK, check, refused, without_panic};
 use super::{CACHE_BYTES, SledLog};
-use crate::sled_db::Db;
+use crate::sled_db::{Db, Space};
 use crate::trial::{Trial, WithoutRoom};
 use crate::watermark::Watermark;
 
@@ -70,6 +70,9 @@ fn with_copy<T>(
     let path = data_dir.join("log");
     let trial = Trial::of(data_dir, &path.join(DATABASE), without_room)?;
     without_panic(&path, || {
-        read(&Db::open(&trial.path, CACHE_BYTES).map_err(|error| refused(&path, error))?)
+        read(
+            &Db::open(&trial.path, CACHE_BYTES, Space::Reclaimed)
+                .map_err(|error| refused(&path, error))?,
+        )
     })
 }

@@ -13,7 +13,7 @@ use super::format::{
     next_item, parse_key, parse_record,
 };
 use crate::disk::make_dir;
-use crate::sled_db::{Db, NotOpened, catching, io_error};
+use crate::sled_db::{Db, NotOpened, Space, catching, io_error};
 use crate::watermark::{Mark, Watermark};
 
 /// The name of sled's directory inside the log's directory.
@@ -34,7 +34,8 @@ pub(super) fn open(
 ) -> Result<(SledLog, Recovered), StoreError> {
     make_dir(path).map_err(|error| io_error("create", path, &error))?;
     let watermark = Watermark::open(&path.join(WATERMARK))?;
-    let db = Db::open(&path.join(DATABASE), cache_bytes).map_err(|error| refused(path, error))?;
+    let db = Db::open(&path.join(DATABASE), cache_bytes, Space::Reclaimed)
+        .map_err(|error| refused(path, error))?;
     let mark = watermark.as_ref().map(Watermark::newest);
     match check(path, &db, mark, identity, keep)?.zip(watermark) {
         Some((scan, watermark)) => scan.into_log(db, watermark),

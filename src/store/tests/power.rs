@@ -79,7 +79,7 @@ fn a_loss_of_power_in_the_middle_of_a_checkpoint_leaves_the_one_before() {
     let mut losses = 0_u64;
     let mut saved: Vec<Option<(Position, u64)>> = vec![None];
     for round in 0..8 {
-        for key in 0..100 {
+        for key in 0..if round == 0 { 200 } else { 50 } {
             put(&mut state, key * 3 % 200, 100_000 + round * 1_000);
         }
         saved.push(Some((state.position(), state.hash())));
@@ -87,7 +87,14 @@ fn a_loss_of_power_in_the_middle_of_a_checkpoint_leaves_the_one_before() {
         let mut before = std::mem::take(&mut durable);
         let mut count = losses;
         let watcher = move |path: &Path, stage: SyncStage| {
+            // A fresh database takes no part until it is durable.
+            let is_fresh = path.ends_with("next");
+            let path = if is_fresh { path.parent().unwrap() } else { path };
             let db = std::fs::read(path.join("db")).unwrap();
+            if is_fresh {
+                assert_eq!(state_with(path, &db), Ok(may_be[0]));
+                return Ok(());
+            }
             if stage == SyncStage::Durable {
                 before = db;
                 return Ok(());

@@ -43,8 +43,12 @@ impl Nemesis<'_> {
                 | Fault::Replay { .. }
                 | Fault::ClientReset { .. }
                 | Fault::ClientSilence { .. } => self.begin_link(fault),
-                // Membership changes of real processes are tested in tests/members/.
-                Fault::Members(_) => None,
+                // tests/members/, tests/damage/ and tests/operator/ do these to real processes.
+                Fault::Members(_)
+                | Fault::FlipBit { .. }
+                | Fault::DamageCheckpoint { .. }
+                | Fault::GoWrong { .. }
+                | Fault::Freeze { .. } => None,
             },
             Any::Real(more) => self.begin_more(more),
         }

@@ -111,11 +111,11 @@ static int take(_Atomic int64_t *left) {
     return 0;
 }
 
-/* Like `take`, but spares the checkpoint while a single fault is pending. sled syncs and writes that
- * file in the background, and the node meets such a failure only at its next checkpoint. */
+/* Like `take`, but spares a replaced checkpoint while a single fault is pending. sled syncs that file
+ * when it closes it, and a failure then does no harm. */
 static int take_for(int fd, _Atomic int64_t *left) {
     char path[4096];
-    if (*left == 1 && path_of(fd, path) > 0 && strstr(path, "/state/db")) return 0;
+    if (*left == 1 && path_of(fd, path) > 0 && strstr(path, "/state/db (deleted)")) return 0;
     return take(left);
 }
 

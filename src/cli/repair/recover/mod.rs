@@ -2,9 +2,11 @@
 
 use std::path::Path;
 
+use bytes::Bytes;
 use quorate_core::verdict::Verdict;
 use quorate_node::notes::known_archives;
 use quorate_protocol::types::Index;
+use quorate_state::kv::Flaw;
 use quorate_state::kv::backup::Head;
 
 use crate::cli::args::{Common, RecoverArgs};
@@ -33,11 +35,9 @@ pub fn recover(common: &Common, args: &RecoverArgs) -> Result<(), Failed> {
     }
     damage(&found.verdict).inspect(|damage| warn(common.json(), damage));
     let missing = missing(&args.from, &found);
-    let Rebuilt { state, from, to, lost_keys } = found.best;
-    for key in lost_keys {
-        let name = str::from_utf8(&key).map_or_else(|_| format!("{key:?}"), |it| format!("{it:?}"));
-        warn(common.json(), &format!("the value of {name} is lost"));
-    }
+    let Rebuilt { state, from, to, lost_keys, flaws } = found.best;
+    let lost = lost_keys.iter().map(|key| format!("the value of {} is lost", quoted(key)));
+    flaws.iter().filter_map(warning).chain(lost).for_each(|text| warn(common.json(), &text));
     let state = state.nameless();
     let entries = to.index.0 - from.0;
     let head = Head::of(&state, data.cluster(), data.cluster_id(), env!("CARGO_PKG_VERSION"));
@@ -64,6 +64,36 @@ pub fn recover(common: &Common, args: &RecoverArgs) -> Result<(), Failed> {
     }
     warn(common.json(), &text);
     Ok(())
+}
+
+fn quoted(key: &Bytes) -> String {
+    str::from_utf8(key).map_or_else(|_| format!("{key:?}"), |it| format!("{it:?}"))
+}
+
+/// Names the keys that a flaw concerns.
+fn warning(flaw: &Flaw) -> Option<String> {
+    match flaw {
+        Flaw::Corrected(key) => Some(format!("a flipped bit of {} was corrected", quoted(key))),
+        Flaw::Unreadable(after, before) => {
+            let after = after.as_ref().map_or_else(|| "the start".to_owned(), quoted);
+            let before = before.as_ref().map_or_else(|| "the end".to_owned(), quoted);
+            Some(format!("the checkpoint's keys between {after} and {before} cannot be read"))
+        }
+        Flaw::MissingKeys(_) | Flaw::MissingSessions | Flaw::WrongHash => None,
+    }
+}
+
+/// What a flaw has cost.
+fn loss(flaw: &Flaw) -> Option<String> {
+    let later = "so later writes that depend on them may have had another outcome";
+    match flaw {
+        Flaw::Corrected(_) | Flaw::Unreadable(..) => None,
+        Flaw::MissingKeys(count) => Some(format!("the checkpoint lacks {count} keys, {later}")),
+        Flaw::MissingSessions => Some(format!("the checkpoint lacks sessions or leases, {later}")),
+        Flaw::WrongHash => {
+            Some("a key, a session or a lease in it is wrong, and nothing shows which".to_owned())
+        }
+    }
 }
 
 fn open(common: &Common, dir: &Path) -> Result<DataDir, DataDirError> {
@@ -102,7 +132,7 @@ fn damage(verdict: &Verdict) -> Option<String> {
 
 /// What the node had, and the backup lacks.
 pub(crate) fn missing(dir: &Path, found: &Salvage) -> String {
-    let Rebuilt { state, to, lost_keys, .. } = &found.best;
+    let Rebuilt { state, to, lost_keys, flaws, .. } = &found.best;
     let revision = state.revision().saturating_sub(lost_keys.len() as u64);
     let mut missing = Vec::new();
     if to.index < found.known {
@@ -119,6 +149,7 @@ pub(crate) fn missing(dir: &Path, found: &Salvage) -> String {
     if !lost_keys.is_empty() {
         missing.push(format!("the keys named above are missing ({} in all)", lost_keys.len()));
     }
+    missing.extend(flaws.iter().filter_map(loss));
     missing.extend(quarantine::objection(dir));
     missing.join(", and ")
 }

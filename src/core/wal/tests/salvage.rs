@@ -21,9 +21,21 @@ fn damage_before_the_checkpoint_costs_no_entry_after_it() {
     let (fs, entries) = replaced();
     fs.flip(PATH, 10, 1);
     fs.flip(PATH, 4_096 + 40, 1);
+    fs.flip(PATH, 4_096 + 41, 1);
     let found = salvage(&fs, &IDENTITY).unwrap();
     assert!(found.after(entries[1].position()).eq(&entries[2..]));
     assert_eq!(found.after(Position::default()).count(), 0);
+}
+
+#[test]
+fn one_flipped_bit_costs_no_entry() {
+    let (whole, entries) = replaced();
+    for offset in (4_096..5_000).step_by(3) {
+        let fs = whole.copy();
+        fs.flip(PATH, offset, 1);
+        let found = salvage(&fs, &IDENTITY).unwrap();
+        assert!(found.after(Position::default()).eq(&entries), "at {offset}");
+    }
 }
 
 #[test]

@@ -164,9 +164,8 @@ impl Hunt<'_> {
     fn by_seeds(&self, claim: Option<&str>) -> Option<Finding> {
         // A record does not say whether its run had a swarm, or quiet followers.
         let wish = Wish::default;
-        let recorded = self.recorded_seed.into_iter();
-        let recorded = recorded.flat_map(|it| [Plan::plain(it, wish()), Plan::of_seed(it, wish())]);
-        let recorded: Vec<Plan> = recorded.collect();
+        let recorded: Vec<Plan> =
+            self.recorded_seed.into_iter().flat_map(Plan::on_record).collect();
         let answering = recorded.clone().into_iter().map(|mut plan| {
             plan.knobs.quiet_followers = false;
             plan

@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_protocol::types::Position;
-use quorate_state::kv::{Builder, Change, Changes, LargeValues, Record, StateMachine, Writer};
+use quorate_state::kv::{
+    Builder, Change, Changes, LargeValues, Mismatch, Record, StateMachine, Writer,
+};
 
 use super::files::Files;
 
@@ -14,27 +16,41 @@ use super::files::Files;
 pub(crate) struct Checkpoint {
     position: Position,
     records: BTreeMap<Bytes, Bytes>,
+    /// See [`Process::error`](super::process::Process::error).
+    pub(crate) error: u64,
+    /// Only a full checkpoint ends this.
+    pub(crate) is_damaged: bool,
 }
 
 impl Checkpoint {
     /// A full checkpoint of a state.
-    pub(crate) fn of(state: &StateMachine, files: &Files) -> Self {
+    pub(crate) fn of(state: &StateMachine, files: &Files) -> Result<Self, Mismatch> {
         write(&state.checkpoint_values(), files);
         let records = state.checkpoint_records().map(|Record { name, value }| (name, value));
-        Self { position: state.position(), records: records.collect() }
+        let records = records.collect();
+        state.verify_for_checkpoint()?;
+        Ok(Self { position: state.position(), records, error: 0, is_damaged: false })
     }
 
     /// Updates the checkpoint with the changes since it was last written.
-    pub(crate) fn advance(&mut self, state: &StateMachine, changes: Changes, files: &Files) {
-        self.position = state.position();
+    pub(crate) fn advance(
+        &mut self,
+        state: &StateMachine,
+        changes: Changes,
+        files: &Files,
+    ) -> Result<(), Mismatch> {
         let changed = changes.records(state);
+        state.verify_totals()?;
         write(&changed.values(), files);
+        changed.verify()?;
+        self.position = state.position();
         for change in changed {
             match change {
                 Change::Now(Record { name, value }) => drop(self.records.insert(name, value)),
                 Change::Gone(name) => drop(self.records.remove(&name)),
             }
         }
+        Ok(())
     }
 
     /// The last entry that the checkpoint covers.

@@ -317,7 +317,7 @@ impl Cluster {
                 self.step(id, Input::LookedUp(outcomes));
             }
             Some(Work::Capture) => self.capture(id),
-            Some(Work::Install(state)) => self.install(id, *state),
+            Some(Work::Install(state, error)) => self.install(id, *state, error),
             None => {}
         }
     }
@@ -347,12 +347,11 @@ impl Cluster {
             if place == half && place > 0 && self.ends_at(id, Point::BetweenApplies) {
                 return;
             }
-            let misread = self.misread(id, entry);
+            self.go_wrong_if_due(id, entry);
             let Some(process) = &mut self.machine_mut(id).process else { return };
-            let result = process.state.apply(misread.as_ref().unwrap_or(entry));
-            let result = result.filter(|_| misread.is_none());
+            let result = process.state.apply(entry);
             if entry.index.0.is_multiple_of(compare::stride(entries.len())) {
-                process.shared.comparison.record(entry.index, process.state.hash());
+                process.shared.comparison.record(entry.index, process.hash());
             }
             process.relays.applied(now, entry, result.as_ref());
             if let Some((mailbox, result)) = process.mailbox.as_mut().zip(result.as_ref()) {

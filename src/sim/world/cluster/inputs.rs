@@ -57,8 +57,10 @@ impl Cluster {
         let now = self.now;
         let Some((process, local)) = self.wind(id) else { return false };
         process.waits.stepped(now, &input);
-        let is_wanted = process.replica.host().conditions.wants_checkpoint;
-        process.schedule.stepped(local, &input, process.replica.node(), is_wanted);
+        let Conditions { wants_checkpoint, is_checkpoint_damaged, .. } =
+            process.replica.host().conditions;
+        let host = Conditions { wants_checkpoint, is_checkpoint_damaged, ..Conditions::default() };
+        process.schedule.stepped(local, &input, process.replica.node(), &host);
         let is_request = matches!(input, Input::Propose(_) | Input::Read { .. });
         if let (Some(mailbox), Input::Raft(input)) = (&mut process.mailbox, &input) {
             mailbox.stepped(local, input, &process.replica.node().status());
@@ -108,6 +110,8 @@ impl Cluster {
             self.change_conditions(id);
             self.tend_freeze(id);
             self.compare_states(id);
+            self.scrub(id);
+            self.repack(id);
             self.tend_swarm(id);
             if self.step_alone(id, Input::Tick) {
                 self.schedule_drain(id);

@@ -55,8 +55,14 @@ impl Cluster {
         if let Some(power) = self.machine(id).power_goes {
             self.crash_floor(id, power);
         }
+        let is_unreadable = self.is_checkpoint_unreadable(id);
         let Self { plan, machines, observer, .. } = self;
         let machine = machines.get_mut(&id).expect("only nodes that are there are named");
+        machine.checkpoint.iter_mut().for_each(|checkpoint| checkpoint.is_damaged = is_unreadable);
+        // It may have stopped before it had recorded that its state is a copy.
+        let copied = machine.checkpoint.as_ref().filter(|checkpoint| checkpoint.error != 0);
+        machine.compared.is_false_witness |=
+            copied.is_some() && machine.compared.is_copy_unrecorded;
         if let Some(power) = machine.power_goes.take() {
             machine.lose_power(power, &plan.knobs);
         }
@@ -263,7 +269,9 @@ impl Cluster {
     /// Updates a node's mark. Call this when its state or its version has changed.
     pub(crate) fn set_mark(&self, node: NodeId) {
         if let Some(process) = &self.machine(node).process {
-            process.shared.set_mark(Mark::of(&process.state, self.floor(node)));
+            let mut mark = Mark::of(&process.state, self.floor(node));
+            mark.summary.hash = process.hash();
+            process.shared.set_mark(mark);
         }
     }
 

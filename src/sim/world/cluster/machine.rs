@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_core::compare::Standing;
 use quorate_core::floor::Floor;
 use quorate_core::fs::memory::{Crash, Faults, MemoryFs};
 use quorate_core::levels::Levels;
@@ -16,12 +15,14 @@ use quorate_protocol::types::{
     ClusterId, HardState, Index, Member, Membership, Moment, NodeId, Position, Term,
 };
 use quorate_raft::{Boot, Config, LogStore, Node, RoleKind, Status};
-use quorate_state::kv::{Spill, StateMachine};
+use quorate_state::kv::{Repack, Spill, StateMachine};
 use quorate_state::watch::{Bounds, Publisher};
 
 use super::audit::schedule::Schedule;
 use super::audit::waits::Waits;
 use super::checkpoint::Checkpoint;
+use super::comparing::Compared;
+use super::damage::Damage;
 use super::files::Files;
 use super::lives::FloorFile;
 use super::process::{Host, Mailbox, Process};
@@ -71,7 +72,7 @@ pub(crate) struct Machine {
     pub(crate) checkpoint: Option<Checkpoint>,
     pub(crate) files: Arc<Files>,
     pub(crate) floor_file: FloorFile,
-    pub(crate) standing: Standing,
+    pub(crate) compared: Compared,
     /// Whether the beginning of its log has ever been removed.
     pub(crate) trimmed: bool,
     /// Counts the starts. Events scheduled in an earlier epoch are ignored.
@@ -145,7 +146,7 @@ impl Machine {
             checkpoint: None,
             files: Arc::default(),
             floor_file: FloorFile::default(),
-            standing: Standing::default(),
+            compared: Compared::default(),
             trimmed: false,
             epoch: 0,
             process: None,
@@ -186,7 +187,8 @@ impl Machine {
         self.checkpoint = None;
         self.files = Arc::default();
         self.floor_file = FloorFile::default();
-        self.standing = Standing::default();
+        self.compared =
+            Compared { is_false_witness: self.compared.is_false_witness, ..Compared::default() };
         self.trimmed = false;
         self.full = false;
         self.armed = None;
@@ -200,7 +202,7 @@ impl Machine {
         state: &StateMachine,
         knobs: &Knobs,
     ) -> Result<(), StoreError> {
-        self.checkpoint = Some(Checkpoint::of(state, &self.files));
+        self.checkpoint = Some(Checkpoint::of(state, &self.files).expect("the state is intact"));
         self.fresh = false;
         let (mut wal, _) = Wal::open(Arc::new(self.fs.clone()), self.log_options(knobs))?;
         wal.reset(state.position())?;
@@ -247,7 +249,8 @@ impl Machine {
     /// Whether the node lacks the checkpoint that its log builds on.
     pub(crate) fn lacks_state(&self) -> bool {
         match self.status() {
-            _ if self.standing.stage.is_quarantine() => true,
+            _ if self.compared.standing.stage.is_quarantine() || self.is_wrong() => true,
+            _ if self.process.as_ref().is_some_and(|it| it.shared.require_trust().is_err()) => true,
             Some(status) => status.lacks_state,
             None => self.trimmed && self.checkpoint.is_none(),
         }
@@ -289,6 +292,7 @@ impl Machine {
         let options = self.log_options(knobs);
         // The node loads only the entries that it needs, but the invariants check the whole log.
         let mut all = inspect(&self.fs, &options)?;
+        let is_damaged = self.checkpoint.take_if(|checkpoint| checkpoint.is_damaged).is_some();
         let settled =
             self.checkpoint.as_ref().map_or(Index(0), |checkpoint| checkpoint.position().index);
         let in_pieces = plan.upkeep.loads_in_pieces;
@@ -296,7 +300,7 @@ impl Machine {
         let keep = Keep { after: settled, bytes };
         let found = scan(&self.fs, &options, keep)?;
         let mut state = self.load_state();
-        self.follow_verdict(&found.recovered, &state)?;
+        self.follow_verdict(&found.recovered, (!is_damaged).then_some(&state))?;
         let (mut wal, mut recovered) = Wal::resume(Arc::new(self.fs.clone()), options, found)?;
         if std::mem::take(&mut self.fresh) && !self.joins {
             let first = Boot::first(membership(plan.nodes));
@@ -346,6 +350,10 @@ impl Machine {
             since: self.clock.at(now),
             wal,
             state,
+            error: self.checkpoint.as_ref().map_or(0, |checkpoint| checkpoint.error),
+            damage: Damage::default(),
+            repack: Repack::default(),
+            frozen: 0..0,
             floor,
             publisher,
             spill: Spill::new(self.files.clone(), spill_bytes),
@@ -366,6 +374,7 @@ impl Machine {
             incoming: None,
             received: None,
             installs: false,
+            installed: Index(0),
             held_up: BTreeSet::new(),
             relays: Relays::default(),
             reported: BTreeMap::new(),
@@ -376,18 +385,23 @@ impl Machine {
         Ok((process, started))
     }
 
-    /// Fails unless the verdict lets the node start. Checkpoints are lost here, but never damaged, so
-    /// a verdict against one that exists is wrong.
-    fn follow_verdict(&self, log: &Recovered, state: &StateMachine) -> Result<(), StoreError> {
+    /// Fails unless the verdict lets the node start. `state` is `None` if the checkpoint was damaged.
+    /// A verdict against an intact one is wrong.
+    fn follow_verdict(
+        &self,
+        log: &Recovered,
+        state: Option<&StateMachine>,
+    ) -> Result<(), StoreError> {
         let evidence = Evidence {
             is_initialized: !self.fresh,
             has_joined: self.joins,
             log: Ok(Some(log)),
-            checkpoint: Ok(verdict::Checkpoint::of(state, self.id)),
+            checkpoint: state.map(|it| verdict::Checkpoint::of(it, self.id)).ok_or("damaged"),
             applied: self.floor_file.found(),
         };
         let what = match verdict::judge(&evidence) {
-            Verdict::Start => return Ok(()),
+            Verdict::Start if state.is_some() => return Ok(()),
+            Verdict::Start => "a damaged checkpoint is accepted".to_owned(),
             Verdict::Repair { .. } if self.checkpoint.is_none() => return Ok(()),
             Verdict::Repair { cause, .. } => cause,
             Verdict::Stop(damage) => damage.to_string(),
@@ -406,7 +420,8 @@ impl Machine {
     fn replica(&self, plan: &Plan, boot: Boot, now: u64) -> (Replica<Host>, Arc<Shared>) {
         let node = Node::new(self.config(plan), boot, self.clock.at(now));
         let shared = Arc::new(Shared::new(node.status(), Levels::default(), unlimited(self.id)));
-        shared.comparison.resume(self.standing.clone());
+        shared.comparison.resume(self.compared.standing.clone());
+        shared.comparison.resume_copies(&self.compared.copies);
         let config = replica::Config {
             history_bytes: plan.upkeep.history_bytes as u64,
             starts_times: plan.storage.is_some_and(|storage| storage.has_times),

@@ -7,6 +7,7 @@
 //! | `inputs.rs`, `driver.rs` | feed the replica, and carry out its effects, with crash points |
 //! | `storage.rs`, `checkpoint.rs`, `files.rs` | checkpoints, the quota, values in files |
 //! | `network.rs`, `handshake.rs`, `snapshots.rs` | links, versions and transfers between nodes |
+//! | `comparing.rs`, `damage.rs`, `freeze.rs` | wrong states; flipped bits and damaged checkpoints; frozen threads |
 //! | `swarm.rs` | shortages, orderly stops and aimed requests |
 //! | `timers.rs`, `audit/` | Raft's part of T1; I51 to I54 |
 
@@ -34,6 +35,7 @@ use swarm::Aim;
 pub(crate) mod audit;
 pub(crate) mod checkpoint;
 pub(crate) mod comparing;
+pub(crate) mod damage;
 mod driver;
 mod files;
 mod freeze;
@@ -79,6 +81,10 @@ pub(crate) struct Cluster {
     frozen_until: BTreeMap<NodeId, u64>,
     /// Whether a node has executed an entry wrongly.
     has_gone_wrong: bool,
+    /// See [`Plan::has_bad_day`].
+    pub(crate) has_bad_day: bool,
+    /// Whether the nodes have stopped comparing their states, at the end of a bad day.
+    pub(crate) is_day_over: bool,
     /// Whether clients have stopped sending and the cluster's clock has stopped advancing.
     pub(crate) silent: bool,
     /// Whether the store began with a backup, so that the observer lacks the start of its log.
@@ -112,6 +118,8 @@ impl Cluster {
             calm: false,
             frozen_until: BTreeMap::new(),
             has_gone_wrong: false,
+            has_bad_day: plan.has_bad_day(),
+            is_day_over: false,
             silent: false,
             is_restored: false,
             is_full: false,

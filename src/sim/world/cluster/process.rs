@@ -1,6 +1,7 @@
 //! What a running node holds in memory, and loses when it crashes.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -10,11 +11,12 @@ use quorate_core::wal::Wal;
 use quorate_protocol::types::{Entry, Index, Moment, NodeId, Position, Term, Ticket};
 use quorate_protocol::wire::client::OpResult;
 use quorate_raft::{self as raft, Message, Persist, Shortcut, Status};
-use quorate_state::kv::{Changes, ReadOp, Spill, StateMachine};
+use quorate_state::kv::{Changes, ReadOp, Repack, Spill, StateMachine};
 use quorate_state::watch::{Notice, Publisher};
 
 use super::audit::schedule::Schedule;
 use super::audit::waits::Waits;
+use super::damage::{Damage, Flip};
 use super::snapshots::{Incoming, Sending};
 use super::timers::Timers;
 use crate::coverage::{Coverage, Sometimes};
@@ -31,6 +33,11 @@ pub(crate) struct Process {
     pub(crate) shared: Arc<Shared>,
     pub(crate) wal: Wal,
     pub(crate) state: StateMachine,
+    /// What is [wrong](super::comparing) with the hash of the state; 0 if it is right.
+    pub(crate) error: u64,
+    pub(crate) damage: Damage,
+    pub(crate) repack: Repack,
+    pub(crate) frozen: Range<u64>,
     pub(crate) floor: Floor,
     pub(crate) publisher: Publisher,
     pub(crate) spill: Spill,
@@ -76,10 +83,12 @@ pub(crate) struct Process {
     pub(crate) sending: BTreeMap<NodeId, Sending>,
     /// The snapshot that is coming in.
     pub(crate) incoming: Option<Incoming>,
-    /// A complete snapshot that the core has not yet accepted or rejected.
-    pub(crate) received: Option<StateMachine>,
+    /// A complete snapshot that the core has not yet accepted or rejected, with its error.
+    pub(crate) received: Option<(StateMachine, u64)>,
     /// Whether an accepted snapshot is waiting to be installed.
     pub(crate) installs: bool,
+    /// The last index of a snapshot that is saved, until it has replaced the state.
+    pub(crate) installed: Index,
     /// The connections with a write that was refused because of an earlier one.
     pub(crate) held_up: BTreeSet<u64>,
     pub(crate) relays: Relays,
@@ -91,6 +100,13 @@ pub(crate) struct Process {
     pub(crate) leased: Vec<Ticket>,
     /// The time until which the core is idle, according to its last drain.
     pub(crate) rests_until: Option<Moment>,
+}
+
+impl Process {
+    /// The hash that the node takes its state to have.
+    pub(crate) fn hash(&self) -> u64 {
+        self.state.hash() ^ self.error
+    }
 }
 
 /// The connection number that represents a process's gateway.
@@ -167,8 +183,8 @@ pub(crate) enum Work {
     LookUp(Vec<Bytes>),
     /// Make a checkpoint of the state as it is then.
     Capture,
-    /// Replace the state with a snapshot.
-    Install(Box<StateMachine>),
+    /// Replace the state with a snapshot that has this error.
+    Install(Box<StateMachine>, u64),
 }
 
 /// A checkpoint that is waiting to be written.
@@ -176,6 +192,8 @@ pub(crate) struct Storing {
     pub(crate) state: StateMachine,
     /// The changes since the previous checkpoint; `None` when installing a snapshot.
     pub(crate) changes: Option<Changes>,
+    pub(crate) error: u64,
+    pub(crate) flip: Option<Flip>,
 }
 
 /// The caller that waits for the answer to a command.

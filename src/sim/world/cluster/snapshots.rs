@@ -8,6 +8,7 @@ use quorate_raft::{Follower, Input, ProgressState};
 use quorate_state::kv::{Builder, StateMachine};
 
 use super::Cluster;
+use super::damage::Flip;
 use super::process::Process;
 use crate::coverage::Sometimes;
 use crate::world::queue::{Event, Parcel, Piece};
@@ -15,6 +16,8 @@ use crate::world::queue::{Event, Parcel, Piece};
 /// A snapshot on its way out.
 pub(crate) struct Sending {
     state: StateMachine,
+    error: u64,
+    flip: Option<Flip>,
     /// The name of the last record that is known to have arrived.
     after: Bytes,
     /// The number of the last piece sent. Numbering continues across transfers.
@@ -45,7 +48,10 @@ impl Cluster {
             }
             let state = process.state.point_in_time();
             let number = process.pieces;
-            let sending = Sending { state, after: Bytes::new(), number, answered: number };
+            let error = process.error;
+            let flip = process.damage.flip.clone();
+            let sending =
+                Sending { state, error, flip, after: Bytes::new(), number, answered: number };
             process.sending.insert(peer, sending);
             let status = process.replica.node().status();
             let holds = |it: &Follower| {
@@ -77,10 +83,24 @@ impl Cluster {
         let after = sending.after.clone();
         let bytes = chunk.bytes;
         let done = chunk.done;
-        let piece = Piece::Records { position, number, after, bytes, done };
+        let piece = Piece::Records { position, number, after, bytes, done, error: sending.error };
+        let flip = sending.flip.as_ref().filter(|_| done);
+        if let Some(damaged) = flip.and_then(|flip| flip.applied_to(&sending.state)) {
+            process.sending.remove(&peer);
+            return self.check_last_piece(id, peer, &damaged);
+        }
         self.transmit(id, peer, &piece);
         let again = self.now + upkeep.resend_ms * 1_000;
         self.queue.push(again, Event::Resend { node: id, epoch, peer, number });
+    }
+
+    fn check_last_piece(&mut self, id: NodeId, peer: NodeId, damaged: &StateMachine) {
+        let Err(cause) = damaged.verify() else {
+            return self.observer.violated("I56", format!("node {id} sends a flipped bit"));
+        };
+        self.observer.sometimes(Sometimes::SnapshotMetABit);
+        self.note_damage(id, cause);
+        self.feed(id, Input::SnapshotFailed { peer });
     }
 
     /// A piece was not answered in time.
@@ -169,7 +189,9 @@ impl Cluster {
     }
 
     fn take_records(&mut self, id: NodeId, from: NodeId, piece: &Piece) -> Option<Piece> {
-        let Piece::Records { position, number, after, bytes, done } = piece else { return None };
+        let Piece::Records { position, number, after, bytes, done, error } = piece else {
+            return None;
+        };
         let position = *position;
         let number = *number;
         let Self { machines, observer, .. } = self;
@@ -211,24 +233,24 @@ impl Cluster {
         let state = process.incoming.take()?.builder.finish();
         let state = state.expect("a snapshot that came in whole is whole");
         assert!(state.position() == position, "the snapshot is not the announced one");
-        self.receive_snapshot(id, state);
+        self.receive_snapshot(id, state, *error);
         None
     }
 
-    fn receive_snapshot(&mut self, id: NodeId, state: StateMachine) {
+    fn receive_snapshot(&mut self, id: NodeId, state: StateMachine, error: u64) {
         let Some(process) = &mut self.machine_mut(id).process else { return };
         let (position, membership) = (state.position(), state.membership().cloned());
-        process.received = Some(state);
+        process.received = Some((state, error));
         let membership = membership.unwrap_or_default();
         self.feed(id, Input::SnapshotReceived { position, membership });
     }
 
     /// Delivers one of the node's earlier states as a snapshot, as if its transfer had been
     /// delayed. Real transfers are seldom overtaken by the log.
-    pub(crate) fn deliver_late_snapshot(&mut self, id: NodeId, state: StateMachine) {
+    pub(crate) fn deliver_late_snapshot(&mut self, id: NodeId, state: StateMachine, error: u64) {
         let is_idle = |it: &Process| it.received.is_none() && !it.installs;
         if self.is_late(id) && self.machine(id).process.as_ref().is_some_and(is_idle) {
-            self.receive_snapshot(id, state);
+            self.receive_snapshot(id, state, error);
         }
     }
 }

@@ -10,7 +10,7 @@ use quorate_core::replica;
 use quorate_protocol::types::{Index, NodeId};
 use quorate_protocol::wire::client::Failure;
 use quorate_raft::{Fetch, Input, Install, LogStore};
-use quorate_state::kv::{Changes, Claim, Command, StateMachine};
+use quorate_state::kv::{Changes, Claim, Command, Repack, StateMachine};
 use quorate_state::levels::V0_4;
 
 use super::Cluster;
@@ -91,9 +91,13 @@ impl Cluster {
     /// Starts a checkpoint of the current state.
     pub(crate) fn capture(&mut self, id: NodeId) {
         let Some(process) = &mut self.machine_mut(id).process else { return };
+        if process.shared.comparison.damage().is_some() {
+            return self.feed(id, Input::CaptureFailed);
+        }
         let changes = Some(process.state.take_changes());
         let state = process.state.point_in_time();
-        process.storing.push_back(Storing { state, changes });
+        let flip = process.damage.flip.clone();
+        process.storing.push_back(Storing { state, changes, error: process.error, flip });
         self.begin_store(id);
     }
 
@@ -121,46 +125,87 @@ impl Cluster {
         let now = self.now;
         let Some(process) = &mut self.machine_mut(id).process else { return };
         process.stores = false;
-        let Some(Storing { state, changes }) = process.storing.pop_front() else { return };
+        let Some(Storing { state, changes, error, flip }) = process.storing.pop_front() else {
+            return;
+        };
         let position = state.position();
         let state_bytes = state.summary().state_bytes;
-        // A checkpoint begun before a snapshot was installed must not replace that snapshot.
-        let newest = self.machine(id).checkpoint.as_ref().map(Checkpoint::position);
         let installs = changes.is_none();
-        let heals = installs && newest == Some(position);
-        if heals || newest.is_none_or(|newest| newest.index < position.index) {
-            self.save(id, &state, changes);
+        let is_intact = process.shared.comparison.damage().is_none();
+        // A checkpoint begun before a snapshot was installed must not replace that snapshot.
+        let is_outdated = !installs && position.index <= process.installed;
+        if installs {
+            process.installed = position.index;
+        }
+        if !is_outdated {
+            let damaged = flip.and_then(|flip| flip.applied_to(&state));
+            if !((installs || is_intact)
+                && self.save(id, damaged.as_ref().unwrap_or(&state), changes))
+            {
+                self.machine_mut(id).process.iter_mut().for_each(|it| it.damage.needs_full = true);
+                self.begin_store(id);
+                return self.feed(id, Input::CaptureFailed);
+            }
+            self.machine_mut(id)
+                .checkpoint
+                .iter_mut()
+                .for_each(|checkpoint| checkpoint.error = error);
             self.read_checkpoint_back(id, &state);
             self.observer.tell(now, &Fact::Captured { node: id, position });
         }
         self.begin_store(id);
         if installs {
             self.machine_mut(id).trimmed = true;
+            self.machine_mut(id).compared.is_copy_unrecorded = true;
             if self.ends_at(id, Point::Installed) {
                 return;
             }
-            return self.hand_to_state(id, Work::Install(Box::new(state)));
+            return self.hand_to_state(id, Work::Install(Box::new(state), error));
         }
         if !self.ends_at(id, Point::Captured) {
             let rest = self.rest();
             self.feed(id, Input::Captured { position, rest, state_bytes });
-            self.deliver_late_snapshot(id, state);
+            self.deliver_late_snapshot(id, state, error);
         }
     }
 
-    /// Writes a checkpoint. Now and then it first retires all value files, and then writes a full
-    /// checkpoint.
-    fn save(&mut self, id: NodeId, state: &StateMachine, changes: Option<Changes>) {
+    /// Writes a checkpoint, and returns whether the state has passed its check. Now and then it first
+    /// retires all value files, and then writes a full checkpoint.
+    fn save(&mut self, id: NodeId, state: &StateMachine, changes: Option<Changes>) -> bool {
         let percent = self.plan.storage.map_or(0, |storage| storage.retire_percent);
         let is_due = Chance::stream(self.plan.seed, "retire", id.0, self.now).percent(percent);
-        let Machine { checkpoint, files, .. } = self.machine_mut(id);
-        let retires = is_due && files.retire();
-        match (checkpoint, changes.filter(|_| !retires)) {
+        let Machine { checkpoint, files, process: Some(process), .. } = self.machine_mut(id) else {
+            return false;
+        };
+        let retires = is_due && state.verify().is_ok() && files.retire();
+        let mends = std::mem::take(&mut process.replica.host().conditions.is_checkpoint_damaged);
+        let is_full = retires || std::mem::take(&mut process.damage.needs_full);
+        let saved = match (checkpoint, changes.filter(|_| !is_full)) {
             (Some(checkpoint), Some(changes)) => checkpoint.advance(state, changes, files),
-            (checkpoint, _) => *checkpoint = Some(Checkpoint::of(state, files)),
+            (checkpoint, _) => Checkpoint::of(state, files).map(|new| *checkpoint = Some(new)),
+        };
+        for (hit, what) in [
+            (retires, Sometimes::FilesRetired),
+            (mends && saved.is_ok(), Sometimes::CheckpointMended),
+            (saved.is_err(), Sometimes::CheckpointMetABit),
+        ] {
+            if hit {
+                self.observer.sometimes(what);
+            }
         }
-        if retires {
-            self.observer.sometimes(Sometimes::FilesRetired);
+        saved.inspect_err(|cause| self.note_damage(id, cause)).is_ok()
+    }
+
+    /// Takes a step of a pass over the node's memory, and begins the next pass after it.
+    pub(super) fn repack(&mut self, id: NodeId) {
+        let repacks = self.plan.swarm.repacks && !self.is_frozen(id);
+        let Some(process) = self.machine_mut(id).process.as_mut().filter(|_| repacks) else {
+            return;
+        };
+        process.repack.step(&mut process.state);
+        if process.repack.is_done() {
+            process.repack = Repack::default();
+            self.observer.sometimes(Sometimes::Repacked);
         }
     }
 
@@ -175,7 +220,7 @@ impl Cluster {
     /// Handles the core's decision on a received snapshot.
     pub(crate) fn judged(&mut self, id: NodeId, install: Install) -> bool {
         let Some(process) = &mut self.machine_mut(id).process else { return false };
-        let Some(state) = process.received.take() else {
+        let Some((state, error)) = process.received.take() else {
             self.observer
                 .violated("ASSERT", format!("node {id} judges a snapshot that did not come"));
             return false;
@@ -189,7 +234,7 @@ impl Cluster {
             return true;
         }
         process.installs = true;
-        process.storing.push_back(Storing { state, changes: None });
+        process.storing.push_back(Storing { state, changes: None, error, flip: None });
         if self.ends_at(id, Point::Accepted) {
             return false;
         }
@@ -198,7 +243,7 @@ impl Cluster {
     }
 
     /// Replaces the state with a snapshot and answers the requests that waited for its index.
-    pub(crate) fn install(&mut self, id: NodeId, mut state: StateMachine) {
+    pub(crate) fn install(&mut self, id: NodeId, mut state: StateMachine, error: u64) {
         let now = self.now;
         let position = state.position();
         let hash = fingerprint(&state);
@@ -209,8 +254,11 @@ impl Cluster {
         let has_stream = process.mailbox.is_some() && process.publisher.count() > 0;
         process.publisher.replaced(&mut state);
         process.state = state;
+        process.error = error;
+        process.damage.flip = None;
+        process.installed = Index(0);
         process.state.current_values().load().expect("a snapshot's values are where they went");
-        process.shared.comparison.note_snapshot(position.index, process.state.hash());
+        process.shared.comparison.note_snapshot(position.index, process.hash());
         let timed = process.state.timed();
         process.installs = false;
         self.observer.tell(now, &Fact::Installed { node: id, position, hash });

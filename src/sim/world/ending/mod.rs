@@ -18,6 +18,7 @@ use crate::plan::{Ending, Power};
 use crate::world::World;
 use crate::world::cluster::machine::Machine;
 
+mod bad_day;
 mod failover;
 mod health;
 mod idle;
@@ -39,6 +40,9 @@ impl World {
         }
         self.cluster.wellness.disturb();
         let core = self.heal();
+        if self.cluster.has_bad_day {
+            self.await_mended(&core);
+        }
         self.settle(&core);
         self.await_preferred_leader(&core);
         self.probe(&core);

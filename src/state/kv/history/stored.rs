@@ -11,6 +11,7 @@ use super::forgotten::Forgotten;
 use super::retention::{Rule, second_of};
 use super::times::Stamp;
 use super::{Chunk, History, KeyChange};
+use crate::kv::Mismatch;
 use crate::kv::digest;
 use crate::kv::item::Item;
 use crate::kv::keyed::small_bytes::SmallBytes;
@@ -71,6 +72,13 @@ impl StoredChunk {
 
     pub(in crate::kv) fn values(&self) -> impl Iterator<Item = &Value> {
         self.chunk.values()
+    }
+
+    /// Checks the replaced items; see [`Item::verify`].
+    pub(in crate::kv) fn verify(&self, form: Option<Form>) -> Result<(), Mismatch> {
+        self.chunk.changes.iter().try_for_each(|change| {
+            change.before().map_or(Ok(()), |item| item.verify(change.key(), form))
+        })
     }
 }
 

@@ -130,6 +130,13 @@ impl Writer {
         let stage = NextPart::Chunks;
         Self { state, hash, after, head: Some(out.freeze()), stage }
     }
+
+    /// The state, if only the file's end is left to write. It is then time to
+    /// [verify](StateMachine::verify) it.
+    #[must_use]
+    pub fn before_its_end(&self) -> Option<&StateMachine> {
+        (self.stage == NextPart::End).then_some(&self.state)
+    }
 }
 
 impl Iterator for Writer {

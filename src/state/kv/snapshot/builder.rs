@@ -19,6 +19,7 @@ use crate::kv::record::{
 use crate::kv::sessions::Sessions;
 use crate::kv::state::StateMachine;
 use crate::kv::value::files::ValueStore;
+use crate::kv::value::memory::MemoryFiles;
 use crate::kv::value::stored::Loader;
 
 /// How many keys are added to the map at once.
@@ -39,6 +40,8 @@ pub struct Builder {
     keys: u64,
     /// Whether keys are only counted and hashed.
     skips_keys: bool,
+    /// If the history's parts are only counted, how many there were.
+    skipped_parts: Option<u64>,
     loader: Loader,
 }
 
@@ -66,6 +69,14 @@ impl Builder {
     /// Creates a builder for the state of an [`Outline`](crate::kv::Outline).
     pub(super) fn skipping_keys() -> Self {
         Self { skips_keys: true, ..Self::default() }
+    }
+
+    /// Creates a builder that only checks the records of a checkpoint, in little memory. Its state
+    /// lacks the keys and the history.
+    #[must_use]
+    pub fn verifying() -> Self {
+        let no_files = Self::of_checkpoint(Arc::new(MemoryFiles::default()));
+        Self { skips_keys: true, skipped_parts: Some(0), ..no_files }
     }
 
     /// How many keys were added.
@@ -133,7 +144,10 @@ impl Builder {
             Name::Session(session) => {
                 self.sessions.insert(session, &record::decode::<SessionRecord>(value)?);
             }
-            Name::History(part) => self.history.insert(part, value, &mut self.loader)?,
+            Name::History(part) => match &mut self.skipped_parts {
+                Some(count) => *count += 1,
+                None => self.history.insert(part, value, &mut self.loader)?,
+            },
             Name::Lease(lease) => {
                 self.data.leases.insert(lease, &record::decode::<LeaseRecord>(value)?);
             }
@@ -196,7 +210,24 @@ impl Builder {
     ///
     /// # Errors
     /// If records are missing, or the state hash does not match the header.
-    pub fn finish(mut self) -> Result<StateMachine, RecordError> {
+    pub fn finish(self) -> Result<StateMachine, RecordError> {
+        let built = self.build()?;
+        let Built { counts: [there, wanted], hash, .. } = built;
+        if there != wanted {
+            return Err(RecordError(format!(
+                "the numbers of keys, sessions, replies, leases and history parts are {there:?}, and should be {wanted:?}"
+            )));
+        }
+        if built.state.hash() != hash {
+            let ours = built.state.hash();
+            return Err(RecordError(format!(
+                "the state's hash is {ours:016x}, and should be {hash:016x}"
+            )));
+        }
+        Ok(built.state)
+    }
+
+    pub(super) fn build(mut self) -> Result<Built, RecordError> {
         self.loader.flush()?;
         self.data.load(&mut self.batch);
         let header = self.header.ok_or_else(|| RecordError("there is no header".to_owned()))?;
@@ -227,22 +258,20 @@ impl Builder {
             state.sessions.len(),
             state.sessions.replies_len(),
             state.data.leases.len(),
-            state.history().head().chunks,
+            self.skipped_parts.unwrap_or_else(|| state.history().head().chunks),
         ];
         let wanted = [keys, sessions, replies, leases, history.chunks];
-        if there != wanted {
-            return Err(RecordError(format!(
-                "the numbers of keys, sessions, replies, leases and history parts are {there:?}, and should be {wanted:?}"
-            )));
-        }
-        if state.hash() != hash {
-            let ours = state.hash();
-            return Err(RecordError(format!(
-                "the state's hash is {ours:016x}, and should be {hash:016x}"
-            )));
-        }
-        Ok(state)
+        Ok(Built { state, counts: [there, wanted], hash })
     }
+}
+
+/// A state that is not verified yet.
+pub(super) struct Built {
+    pub(super) state: StateMachine,
+    /// The numbers of keys, sessions, replies, leases and history parts: as found, and in the header.
+    pub(super) counts: [[u64; 5]; 2],
+    /// The hash in the header.
+    pub(super) hash: u64,
 }
 
 /// Verifies a chunk's checksum, and calls `each` with the name and value of each record.

@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_protocol::store::StoreError;
 
+use crate::kv::Mismatch;
 use crate::kv::changes::Changes;
 use crate::kv::history::History;
 use crate::kv::history::stored::StoredChunk;
@@ -22,6 +23,27 @@ use crate::kv::state::StateMachine;
 use crate::kv::value::files::LargeValues;
 use crate::kv::value::stored::Form;
 
+/// Why a checkpoint was not saved. The previous one is still current.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NotSaved {
+    /// The state does not match its hashes.
+    Memory(Mismatch),
+    /// The disk failed.
+    Disk(StoreError),
+}
+
+impl From<StoreError> for NotSaved {
+    fn from(error: StoreError) -> Self {
+        Self::Disk(error)
+    }
+}
+
+impl From<Mismatch> for NotSaved {
+    fn from(cause: Mismatch) -> Self {
+        Self::Memory(cause)
+    }
+}
+
 /// Stores a node's single checkpoint: its state as of one log entry.
 pub trait CheckpointStore: Send {
     /// Replaces the checkpoint atomically: after a crash, either the old or the new one exists. The
@@ -33,8 +55,20 @@ pub trait CheckpointStore: Send {
     /// exists.
     ///
     /// # Errors
-    /// If the disk fails. This is fatal, and the store must not be used again.
-    fn save(&mut self, state: StateMachine, changes: Option<Changes>) -> Result<(), StoreError>;
+    /// If the state is damaged, or the disk fails. The next call then writes the whole state.
+    fn save(&mut self, state: StateMachine, changes: Option<Changes>) -> Result<(), NotSaved>;
+
+    /// Reads the checkpoint again, and leaves its large values in their files. The state is empty if
+    /// there is no checkpoint.
+    ///
+    /// # Errors
+    /// Says why it cannot be read.
+    fn load(&mut self) -> Result<StateMachine, String>;
+
+    /// Whether the checkpoint's database is known to be damaged. The next `save` replaces it.
+    fn is_damaged(&self) -> bool {
+        false
+    }
 
     /// Estimates how many bytes of free disk space `save` needs.
     fn room(&self, state: &StateMachine, changes: Option<&Changes>) -> u64;
@@ -96,7 +130,7 @@ impl StateMachine {
             .collect()
     }
 
-    fn checkpoint_form(&self) -> Form {
+    pub(in crate::kv) fn checkpoint_form(&self) -> Form {
         if self.history().retention().is_some() { Form::Placed } else { Form::Whole }
     }
 }
@@ -207,6 +241,17 @@ impl Changed {
         let chunks = self.parts.iter().filter_map(|(_, chunk)| chunk.as_ref());
         let all = current.chain(chunks.flat_map(StoredChunk::values));
         all.filter(|_| self.form == Form::Placed).collect()
+    }
+
+    /// Checks the keys and the history against their hashes, once the [values](Self::values) are
+    /// written. [`StateMachine::verify_totals`] checks the other records.
+    ///
+    /// # Errors
+    /// If memory is damaged.
+    pub fn verify(&self) -> Result<(), Mismatch> {
+        self.keys.iter().try_for_each(|(key, item)| item.verify(key, Some(self.form)))?;
+        let mut chunks = self.parts.iter().filter_map(|(_, chunk)| chunk.as_ref());
+        chunks.try_for_each(|chunk| chunk.verify(Some(self.form)))
     }
 }
 

@@ -10,6 +10,7 @@ pub(super) mod builder;
 pub(super) mod checkpoint;
 pub(super) mod outline;
 pub(super) mod restored;
+pub(super) mod salvage;
 pub(super) mod versions;
 
 use std::ops::Bound;

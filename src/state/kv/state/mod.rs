@@ -430,7 +430,7 @@ impl StateMachine {
         self.mixed(self.recount(), digest::membership(self.membership()))
     }
 
-    fn mixed(&self, tally: Tally, members: u64) -> u64 {
+    pub(super) fn mixed(&self, tally: Tally, members: u64) -> u64 {
         let revision = self.data.revision();
         let clock_ms = self.sessions.clock_ms();
         let Position { term, index } = self.applied;

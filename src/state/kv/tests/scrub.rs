@@ -1,7 +1,12 @@
-//! The scrub finds damage that the state hash does not show.
+//! Damage that the state hash does not show: how it is found, and what can be salvaged.
+
+use std::sync::Arc;
 
 use super::{Replica, put};
-use crate::kv::{Command, LargeValues, MemoryFiles, Mismatch, Scrub, Value, Writer};
+use crate::kv::{
+    Command, Flaw, LargeValues, MemoryFiles, Mismatch, Salvager, Scrub, StateMachine, Value,
+    ValueStore, Writer,
+};
 
 /// Returns how many large values the pass has read.
 fn pass(replica: &Replica) -> Result<usize, Mismatch> {
@@ -52,4 +57,84 @@ fn a_damaged_file_is_found_for_current_and_for_old_values() {
     files.spoil();
     pass(&replica).unwrap();
     assert_eq!(write_all(), 1_200, "both values move to new files");
+}
+
+/// Keys with values of each form, and a history.
+fn filled() -> Replica {
+    let mut replica = Replica::default();
+    replica.apply(&Command::KeepHistory { bytes: 1 << 20 }).unwrap();
+    for (key, bytes) in [("inline", 5), ("small", 100), ("large", 1_000)] {
+        replica.write(put(key, &"x".repeat(bytes))).unwrap();
+    }
+    replica
+}
+
+#[test]
+fn a_flipped_bit_fails_the_checks_of_a_copy_and_of_its_changes_also_once_it_is_history() {
+    for key in ["inline", "small", "large"] {
+        let mut replica = filled();
+        assert_eq!(replica.state.verify(), Ok(()));
+        assert!(replica.state.flip_bit(key.as_bytes(), 17));
+        for _ in 0..2 {
+            assert!(replica.state.verify().is_err() && pass(&replica).is_err(), "{key}");
+            assert!(replica.state.verify_for_checkpoint().is_err(), "{key}");
+            assert!(
+                replica.state.take_changes().records(&replica.state).verify().is_err(),
+                "{key}"
+            );
+            replica.write(put(key, "new")).unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_flipped_hash_is_found_although_its_key_is_gone() {
+    let mut replica = Replica::default();
+    replica.write(put("key", "old")).unwrap();
+    replica.state.data.map.get_mut(b"key").unwrap().2.hash ^= 1;
+    replica.write(put("key", "new")).unwrap();
+    assert!(replica.state.verify_totals().is_err());
+}
+
+/// Changes a record's name and value.
+type Change = fn(&mut Vec<u8>, &mut Vec<u8>);
+
+/// Salvages the records after `change` has seen each of them.
+fn salvaged(
+    state: &StateMachine,
+    mut change: impl FnMut(&mut Vec<u8>, &mut Vec<u8>),
+) -> (u64, Vec<Flaw>) {
+    let mut salvager = Salvager::default();
+    for record in state.checkpoint_records() {
+        let (mut name, mut value) = (record.name.to_vec(), record.value.to_vec());
+        change(&mut name, &mut value);
+        salvager.set(&name, Some(&value));
+    }
+    let files: Arc<dyn ValueStore> = Arc::new(MemoryFiles::default());
+    let (state, flaws) = salvager.finish(&files).unwrap();
+    (state.recompute_hash(), flaws)
+}
+
+#[test]
+fn one_flipped_bit_of_a_stored_key_is_corrected_and_two_are_reported() {
+    let state = filled().state;
+    assert_eq!(salvaged(&state, |_, _| ()), (state.hash(), vec![]));
+    // A bit of the name, of the value, of the version, and two bits.
+    let changes: [Change; 4] = [
+        |name, _| name[1] ^= 16,
+        |_, value| value[5] ^= 4,
+        |_, value| *value.iter_mut().nth_back(1).unwrap() ^= 2,
+        |_, value| value[5] ^= 5,
+    ];
+    for key in ["inline", "small", "large"] {
+        for (number, change) in changes.into_iter().enumerate() {
+            let (hash, flaws) = salvaged(&state, |name, value| {
+                if name[1..] == *key.as_bytes() {
+                    change(name, value);
+                }
+            });
+            let flaw = if number < 3 { Flaw::Corrected(key.into()) } else { Flaw::WrongHash };
+            assert_eq!((hash == state.hash(), flaws), (number < 3, vec![flaw]), "{key}, {number}");
+        }
+    }
 }

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use quorate_protocol::store::StoreError;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{Large, Value};
+use super::{Large, Lost, Value};
 use crate::kv::Mismatch;
 
 /// Values are written in batches of about this size.
@@ -197,7 +197,8 @@ impl<'a> FromIterator<&'a Value> for LargeValues {
 
 impl LargeValues {
     /// Appends the values that are in no file or in a retired one, and calls `written` after each
-    /// batch with its size. Lost values stay where they are.
+    /// batch with its size. Lost values stay where they are. A checkpoint also leaves out damaged
+    /// values, so that its [check](crate::kv::StateMachine::verify_for_checkpoint) finds them.
     ///
     /// # Errors
     /// If the disk fails, or `written` does.
@@ -208,6 +209,7 @@ impl LargeValues {
         mut written: impl FnMut(usize) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
         let unwritten = self.0.iter().filter(|large| !large.has_lasting_place());
+        let unwritten = unwritten.filter(|large| writer != Writer::Checkpoint || large.is_intact());
         let mut unwritten =
             unwritten.filter_map(|large| Some((large, large.read().ok()?))).peekable();
         while unwritten.peek().is_some() {
@@ -251,6 +253,15 @@ impl LargeValues {
             (_, None) => {}
         }
         Ok(true)
+    }
+
+    /// Checks that the next value can be read, and drops it from the list. Returns whether there was
+    /// one.
+    ///
+    /// # Errors
+    /// If its file is damaged or missing.
+    pub fn read_next(&mut self) -> Result<bool, Lost> {
+        self.0.pop().map_or(Ok(false), |large| large.read().map(|_| true))
     }
 
     /// Loads the values that are only in files into memory. Values that were replaced stay in their

@@ -32,6 +32,7 @@ pub(super) mod stored;
 
 use files::Place;
 use loan::Lent;
+use stored::Form;
 
 /// Longer values are large. Replicas must agree on it, because the history's limits depend on it.
 const SMALL_BYTES: usize = 256;
@@ -186,6 +187,20 @@ impl Value {
         self.as_large().map_or_else(|| self.with(xxh3_64), |large| large.hash)
     }
 
+    /// Whether the bytes that a record of this form takes from memory match the remembered hash.
+    pub(super) fn is_intact(&self, form: Form) -> bool {
+        self.as_large().is_none_or(|large| {
+            form == Form::Placed && large.has_lasting_place() || large.is_intact()
+        })
+    }
+
+    /// A copy with other bytes, which remembers the same hash and place.
+    pub(super) fn with_damage(&self, bytes: &[u8]) -> Self {
+        let Some(large) = self.as_large() else { return Self::copied(bytes) };
+        let place = large.copies().place.clone();
+        Self::large(large.length, large.hash, Some(bytes.into()), place)
+    }
+
     /// The bytes, if the value is small.
     pub(super) fn as_small(&self) -> Option<&[u8]> {
         if let Kind::Small(bytes) = &self.0 { Some(bytes) } else { None }
@@ -236,6 +251,11 @@ impl Large {
             // The failure may come from another reader's loan, so try the file again.
             self.read_from(&place).unwrap_or_else(|_| place.fail())
         })
+    }
+
+    fn is_intact(&self) -> bool {
+        let bytes = self.copies().bytes.clone();
+        bytes.is_none_or(|bytes| xxh3_64(&bytes) == self.hash)
     }
 
     fn has_lasting_place(&self) -> bool {

@@ -40,11 +40,13 @@ fn what_a_save_that_was_cut_short_left_is_gone_and_harmless() {
     let (store, found) = open(dir.path()).unwrap();
     same(found.as_ref(), &state);
     drop(store);
-    assert_eq!(kept(dir.path()).1, 1);
+    std::fs::create_dir_all(dir.path().join("next/blobs")).unwrap();
     let mut store = open(dir.path()).unwrap().0;
+    assert!(!dir.path().join("next").exists());
     put(&mut state, 2, 100);
     save(&mut store, &mut state);
     drop(store);
+    assert_eq!(kept(dir.path()).1, 1);
     same(open(dir.path()).unwrap().1.as_ref(), &state);
 }
 
@@ -178,9 +180,7 @@ fn no_node_is_so_long_that_sled_moves_it_to_a_file_that_it_never_syncs() {
     let (mut store, _) = open(dir.path()).unwrap();
     let mut state = StateMachine::new();
     (0..200).for_each(|key| put(&mut state, key, 60_000));
-    // A background thread of sled moves the live data of old segments once a second.
     for round in 1..=20 {
-        std::thread::sleep(Duration::from_millis(150));
         (0..40).for_each(|key| put(&mut state, key * 5 + round % 5, 60_000));
         save(&mut store, &mut state);
         assert_eq!(unsynced_files(dir.path()), 0, "round {round}");

@@ -1,5 +1,6 @@
 //! A checkpoint either loads exactly as it was saved, or is rejected.
 
+mod damage;
 mod layout;
 mod scrub;
 mod values;
@@ -116,7 +117,7 @@ fn what_is_on_disk_stays_within_bounds_however_often_it_is_overwritten() {
             most = store.bytes();
         }
     }
-    // The values total one megabyte. sled frees segments in a background thread.
+    // The values total one megabyte.
     assert!(store.bytes() <= most.max(40 << 20) * 2, "{} bytes after {most}", store.bytes());
     drop(store);
     same(open(dir.path()).unwrap().1.as_ref(), &state);

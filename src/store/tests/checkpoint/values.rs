@@ -3,7 +3,7 @@
 use quorate_state::kv::{Retention, Spill, ValueStore, Writer};
 
 use super::*;
-use crate::checkpoint::{Loaded, Runs};
+use crate::checkpoint::Loaded;
 use crate::trial::WithoutRoom;
 
 const MIB: u64 = 1 << 20;
@@ -166,7 +166,7 @@ fn a_lost_value_that_the_log_has_replaced_is_reported_and_can_be_spilled() {
         drop(store);
         crate::locks::await_release(&path.join("db"));
         harm(&files(&path)[0]);
-        let loaded = Loaded::records(&path, CACHE, Runs::All, WithoutRoom::Fail).unwrap();
+        let loaded = Loaded::records(&path, CACHE, WithoutRoom::Fail).unwrap();
         let loaded = loaded.with_values(1, |state| put_alike(state, 1, 1_000)).unwrap();
         let (store, mut found) = loaded.open(CACHE).unwrap();
         Spill::new(store.values(), 0).add(found.take_replaced()).unwrap();
@@ -220,9 +220,7 @@ fn several_threads_load_all_values_and_miss_no_damaged_file() {
     save(&mut store, &mut state);
     drop(store);
     crate::locks::await_release(&path.join("db"));
-    let load = || {
-        Loaded::records(&path, CACHE, Runs::All, WithoutRoom::Fail).unwrap().with_values(3, |_| ())
-    };
+    let load = || Loaded::records(&path, CACHE, WithoutRoom::Fail).unwrap().with_values(3, |_| ());
     assert_eq!(files(&path).len(), 3);
     for file in files(&path) {
         flip_first_byte(&file);

@@ -7,15 +7,16 @@
 //! | `sizes.rs` | I52 |
 //! | `schedule.rs` | I53 |
 //! | `read_back.rs` | I54 |
+//! | `../damage.rs` | I56 |
 
-mod read_back;
+pub(super) mod read_back;
 pub(super) mod schedule;
 mod sizes;
 pub(crate) mod waits;
 pub(super) mod well;
 
 /// The id and the sentence of each claim that is checked inside the processes.
-pub const AUDITS: [(&str, &str); 4] = [
+pub const AUDITS: [(&str, &str); 5] = [
     (
         "I51",
         "while a cluster is well, a request waits only for links, disks, processors and the \
@@ -24,4 +25,9 @@ pub const AUDITS: [(&str, &str); 4] = [
     ("I52", "the size of a store, and what a write would add to it, are what the model computes"),
     ("I53", "a checkpoint begins when it is due by entries, bytes, time or request, and only then"),
     ("I54", "each checkpoint and snapshot reads back as the state that it was made from"),
+    (
+        "I56",
+        "a flipped bit never leaves memory, and a node mends its damaged state or checkpoint by \
+         itself, also when it is alone",
+    ),
 ];

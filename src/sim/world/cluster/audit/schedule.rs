@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use quorate_core::replica::{Effects, Operation};
+use quorate_core::replica::{Conditions, Effects, Operation};
 use quorate_protocol::types::{Entry, Index, Moment, NodeId};
 use quorate_raft::{self as raft, Node};
 
@@ -45,6 +45,8 @@ pub(crate) struct Schedule {
     is_installing: bool,
     by_request: Due,
     by_time: Due,
+    /// Whether the checkpoint is damaged, or the last one has failed. I56 checks that another follows.
+    is_owed: bool,
 }
 
 impl Schedule {
@@ -52,16 +54,16 @@ impl Schedule {
         Self { limits: limits.clone(), handed: applied, covered: applied, ..Self::default() }
     }
 
-    /// Notes an input before the replica gets it. `is_wanted` says whether the host wants a
-    /// checkpoint.
-    pub(crate) fn stepped(&mut self, now: Moment, input: &Input, node: &Node, is_wanted: bool) {
+    /// Notes an input before the replica gets it.
+    pub(crate) fn stepped(&mut self, now: Moment, input: &Input, node: &Node, host: &Conditions) {
         match *input {
             Input::Tick if !self.is_capturing => {
                 let is_idle = now.since(self.busy.0) >= Duration::from_secs(1);
                 let work = self.work * if is_idle { 20 } else { 1 };
                 let times = work.as_micros() / self.time_limit().as_micros();
                 self.by_time = self.by_time.max(self.due(now, times, node));
-                if is_wanted {
+                self.is_owed |= host.is_checkpoint_damaged;
+                if host.wants_checkpoint {
                     self.by_request = Due::Yes;
                 }
             }
@@ -79,6 +81,10 @@ impl Schedule {
             Input::Raft(raft::Input::Captured { rest, .. }) => {
                 self.is_capturing = false;
                 self.rests_until = now + rest;
+            }
+            Input::Raft(raft::Input::CaptureFailed) => {
+                self.is_capturing = false;
+                self.is_owed = true;
             }
             Input::Installed { position, rest, .. } => {
                 self.is_installing = false;
@@ -109,6 +115,8 @@ impl Schedule {
             true => Due::No,
             false => self.due(now, times, node).max(self.by_request).max(self.by_time),
         };
+        let due = if self.is_owed && !is_blocked { due.max(Due::Perhaps) } else { due };
+        self.is_owed &= !effects.capture;
         let is_missed = || due == Due::Yes && !node.status().lacks_state;
         let is_wrong = if effects.capture { due == Due::No } else { is_missed() };
         if is_wrong {

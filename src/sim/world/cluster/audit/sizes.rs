@@ -7,7 +7,6 @@ use quorate_state::kv::Claim;
 
 use crate::oracle::Sizes;
 use crate::world::cluster::Cluster;
-use crate::world::cluster::comparing::is_wrong;
 
 impl Cluster {
     fn checks_sizes(&self) -> bool {
@@ -17,7 +16,7 @@ impl Cluster {
     /// Checks a state that has applied an entry, or was just loaded.
     pub(crate) fn check_sizes(&mut self, node: NodeId) {
         let process = self.machine(node).process.as_ref().filter(|_| self.checks_sizes());
-        let Some(state) = process.map(|it| &it.state).filter(|it| !is_wrong(it)) else { return };
+        let Some(state) = process.map(|it| &it.state) else { return };
         let Some(expected) = self.observer.known().oracle.sizes_at(state.applied()) else { return };
         let summary = state.summary();
         let found = Sizes {

@@ -1,0 +1,99 @@
+//! Mends a copy of sled's file for `quorate recover`, so that sled reads on after the damage.
+//!
+//! A single flipped bit is corrected, because the checksum shows where it is. Wider damage is turned
+//! into a message that sled skips. The checksums of the pieces and the state's hash check the result.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+use crate::sled_db::SEGMENT_BYTES;
+use crate::sled_format::{
+    CANCELED, Head, MESSAGE_HEAD, SEGMENT, SEGMENT_HEAD, after, base_of, intact_message,
+};
+
+/// The polynomial of CRC-32, with its bits reversed.
+const POLYNOMIAL: u32 = 0xedb8_8320;
+
+/// Mends the file, if it exists.
+pub(crate) fn mend(path: &Path) -> io::Result<()> {
+    let file = match File::options().read(true).write(true).open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        file => file?,
+    };
+    for start in (0..file.metadata()?.len()).step_by(SEGMENT_BYTES) {
+        let mut found = Vec::with_capacity(SEGMENT_BYTES);
+        (&file).take(SEGMENT).read_to_end(&mut found)?;
+        let mut segment = found.clone();
+        mend_segment(&mut segment);
+        if segment != found {
+            file.write_all_at(&segment, start)?;
+        }
+    }
+    Ok(())
+}
+
+fn mend_segment(segment: &mut [u8]) {
+    let base = base_of(segment).or_else(|| try_each_bit(segment, SEGMENT_HEAD, base_of));
+    let Some(number) = base.map(|base| base / SEGMENT) else { return };
+    let mut offset = SEGMENT_HEAD;
+    while let Some(rest) = segment.get_mut(offset..) {
+        let head = intact_message(rest)
+            .or_else(|| try_each_bit(rest, MESSAGE_HEAD, intact_message))
+            .or_else(|| correct_body(rest))
+            .or_else(|| cancel(rest, number));
+        let Some(head) = head else { return };
+        offset = after(offset, head);
+    }
+}
+
+/// Flips the one bit among the first `count` bytes that makes `parse` succeed.
+fn try_each_bit<T>(
+    bytes: &mut [u8],
+    count: usize,
+    parse: impl Fn(&[u8]) -> Option<T>,
+) -> Option<T> {
+    (0..count.min(bytes.len()) * 8).find_map(|bit| {
+        bytes[bit / 8] ^= 1 << (bit % 8);
+        parse(bytes).or_else(|| {
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            None
+        })
+    })
+}
+
+/// A CRC is linear, so the effect of one flipped bit depends only on how many bits follow it.
+fn correct_body(message: &mut [u8]) -> Option<Head> {
+    let head = Head::of(message)?;
+    let syndrome = head.syndrome(message)?;
+    let shift = |crc: &u32| Some((crc >> 1) ^ if crc & 1 == 1 { POLYNOMIAL } else { 0 });
+    // The checksum covers the body, and then the head without the checksum itself.
+    let effects = std::iter::successors(Some(POLYNOMIAL), shift).skip((head.bytes - 4) * 8);
+    let mut bits = (head.bytes * 8..head.all_bytes * 8).rev().zip(effects);
+    let (bit, _) = bits.find(|(_, effect)| *effect == syndrome)?;
+    message[bit / 8] ^= 1 << (bit % 8);
+    intact_message(message)
+}
+
+/// Makes one canceled message of the bytes up to the next intact message of this segment.
+fn cancel(bytes: &mut [u8], segment: u64) -> Option<Head> {
+    // All three numbers get four bytes, and sled reads them like their shorter forms.
+    const HEAD_BYTES: usize = 17;
+    let is_next = |offset: &usize| {
+        let rest = &bytes[*offset..];
+        Head::of(rest).is_some_and(|head| {
+            head.kind != 0 && head.segment == segment && head.syndrome(rest) == Some(0)
+        })
+    };
+    let length = (HEAD_BYTES..bytes.len()).find(is_next)? - HEAD_BYTES;
+    let mut head = vec![0, 0, 0, 0, CANCELED];
+    for number in [length as u64, segment, 0] {
+        head.push(250);
+        head.extend_from_slice(&number.to_le_bytes()[..3]);
+    }
+    bytes[..HEAD_BYTES].copy_from_slice(&head);
+    let checksum = Head::of(bytes)?.syndrome(bytes)?;
+    bytes[..4].copy_from_slice(&checksum.to_le_bytes());
+    intact_message(bytes)
+}
