@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use quorate_harness::Cluster;
 use quorate_protocol::wire::client::{Admin, Op};
 
-use crate::load::{Shape, Writers, client, fill};
+use crate::load::{Shape, Writers, as_float, client, fill};
 use crate::{percentile, quorate};
 
 /// Measures writes while a state of `megabytes` is fully checkpointed, first by the leader and then
@@ -84,13 +84,17 @@ fn both(sorted: &[Duration]) -> String {
     format!("{} and {} ms", half.as_millis(), most.as_millis())
 }
 
-/// Measures the time from start to first answer, for a node with `keys` values of 256 bytes.
+/// Measures what a start costs a node with `keys` values of 100 bytes: the time until its first
+/// answer, the bytes that it writes, and the disk space.
 pub(crate) async fn boot(keys: u64) {
     let mut cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
-    fill(&cluster.endpoints(), keys, 256).await;
+    fill(&cluster.endpoints(), keys, 100).await;
     checkpoint(&cluster, 1).await;
-    for end in ["planned stop", "SIGKILL"] {
+    println!(
+        "| after a | first read, ms | written, MiB | checkpoint, MiB | log, MiB |\n|---|---|---|---|---|"
+    );
+    for end in ["planned stop", "SIGKILL"].repeat(3) {
         if end == "SIGKILL" {
             cluster.kill(1);
         } else {
@@ -99,17 +103,24 @@ pub(crate) async fn boot(keys: u64) {
         let started = Instant::now();
         cluster.start_node(1);
         cluster.leader().await;
-        let serves = started.elapsed();
-        let client = client(&cluster.endpoints()).await;
-        client.get("key/00000000").await.expect("a read");
-        println!(
-            "{keys} keys of 256 bytes, after a {end}: leads after {} ms, has answered a read after {} ms",
-            serves.as_millis(),
-            started.elapsed().as_millis()
-        );
+        client(&cluster.endpoints()).await.get("key/00000000").await.expect("a read");
+        let ms = started.elapsed().as_millis();
+        let status = cluster.status(1).await.expect("a status");
+        let [written, checkpoint, log] =
+            [written_bytes(&cluster), status.snapshot_bytes, status.log_bytes]
+                .map(|bytes| as_float(bytes) / f64::from(1 << 20));
+        println!("| {end} | {ms} | {written:.1} | {checkpoint:.0} | {log:.0} |");
     }
     let log = std::fs::read_to_string(cluster.log_of(1)).expect("its lines");
     log.lines()
         .filter(|l| l.contains("checkpoint:") || l.contains("log:"))
         .for_each(|l| println!("  {l}"));
+}
+
+/// What node 1 has sent to the disk since its start (`proc_pid_io(5)`).
+fn written_bytes(cluster: &Cluster) -> u64 {
+    let counts = std::fs::read_to_string(format!("/proc/{}/io", cluster.pid(1).as_raw_nonzero()));
+    let counts = counts.expect("this benchmark needs Linux");
+    let written = counts.lines().find_map(|line| line.strip_prefix("write_bytes: ")?.parse().ok());
+    written.expect("a count of bytes")
 }

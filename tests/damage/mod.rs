@@ -9,6 +9,8 @@ use std::process::Command;
 use quorate_harness::{Cluster, run, split, wait_for};
 
 mod every_file;
+#[cfg(target_os = "linux")]
+mod memory;
 mod states;
 mod stopped;
 
@@ -51,7 +53,7 @@ async fn a_log_without_its_newest_segment_is_refused_and_recover_says_what_is_mi
 
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn a_start_keeps_every_byte_of_a_damaged_checkpoint_and_recover_uses_the_older_one() {
+async fn a_start_keeps_every_byte_of_a_damaged_checkpoint_and_recover_corrects_its_bit() {
     let mut stopped = Stopped::new(1, "segments").await;
     assert!(spoil(&stopped.dir.join("state/db"), "<041>"));
     let before = files(&stopped.dir.join("state"));
@@ -63,6 +65,15 @@ async fn a_start_keeps_every_byte_of_a_damaged_checkpoint_and_recover_uses_the_o
         assert_eq!(files(&stopped.dir.join("state.damaged-1")), before);
         assert!(!stopped.dir.join("state.damaged-2").exists());
     }
+    stopped.recover().success();
+    assert_eq!(stopped.restored_keys().await.len(), KEYS);
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn recover_uses_the_older_checkpoint_if_the_newer_changes_cannot_be_read() {
+    let stopped = Stopped::new(1, "segments").await;
+    (0..2).for_each(|_| assert!(spoil(&stopped.dir.join("state/db"), "<041>")));
     let (code, said) = stopped.recover().code_and_text();
     assert!(code == Some(76) && said.contains("after revision 32 are missing"), "{said}");
     assert_eq!(stopped.restored_keys().await, Vec::from_iter(0..30));
@@ -73,7 +84,7 @@ async fn a_start_keeps_every_byte_of_a_damaged_checkpoint_and_recover_uses_the_o
 async fn recover_saves_all_but_the_lost_value_despite_a_damaged_log_and_identity() {
     let stopped = Stopped::new(1, "segments").await;
     spoil_all(&stopped.dir.join("state/values"), "<004>");
-    spoil_all(&stopped.dir.join("log"), "<059>");
+    (0..2).for_each(|_| spoil_all(&stopped.dir.join("log"), "<059>"));
     std::fs::write(stopped.dir.join("identity.toml"), [0xff; 100]).unwrap();
     let (code, said) = stopped.recover().code_and_text();
     assert!(code == Some(76) && said.contains("the value of \"key/4\" is lost"), "{said}");

@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tempfile::TempDir;
 
+mod checkpoints;
 mod etcd_flags;
 mod etcd_load;
 mod level_4;
