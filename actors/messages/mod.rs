@@ -16,7 +16,7 @@
 //! | [`Connected`], [`Disconnected`] | peer → raft |
 //! | [`Persist`], [`Fetch`] | raft → log store |
 //! | [`Persisted`], [`Fetched`] | log store → raft |
-//! | [`ReadLog`] | gateway → log store |
+//! | [`ReadLog`] | gateway, scrub → log store |
 //! | [`Transmit`] | raft → peer |
 //! | [`LinkUp`], [`LinkDown`] | dialling task → peer |
 //! | [`Apply`], [`Query`] | raft → state machine (reads that must wait: dispatch) |
@@ -31,7 +31,8 @@
 //! | [`CountWaiting`] | node → raft, forward, tunnel |
 //! | [`Flush`] | node → log store, dispatch |
 //! | [`SendProgress`] | node → state machine |
-//! | [`EndWatches`] | scrub → state machine |
+//! | [`EndWatches`], [`Rebuilt`] | scrub → state machine |
+//! | [`LoadCheckpoint`] | scrub → state machine → checkpoint |
 //! | [`Command`] | dispatch, forward → raft |
 //! | [`Introduced`] | accepted peer connection → raft |
 //! | [`Trim`] | raft → log store |
@@ -41,8 +42,8 @@
 //! | [`Discard`] | state machine → checkpoint |
 //! | [`Reload`] | checkpoint, state machine → state machine |
 //! | [`RepackSome`] | repack → state machine |
-//! | [`Tidy`] | snapshot, checkpoint → checkpoint |
-//! | [`Captured`] | checkpoint → raft |
+//! | [`Tidy`] | snapshot → checkpoint |
+//! | [`Captured`], [`CaptureFailed`] | checkpoint → raft |
 //! | [`Serve`], [`Install`] | raft → snapshot |
 //! | [`Taken`] | state machine → snapshot |
 //! | [`Offered`], [`PieceCame`] | accepted snapshot connection → snapshot |

@@ -274,7 +274,8 @@ pub(super) struct Reader {
     buffer: Vec<u8>,
     /// Where the next record begins in the buffer.
     at: usize,
-    records: u64,
+    /// How many records came before it; `None` once some were skipped.
+    records: Option<u64>,
     bytes: u64,
     /// The piece that was found in place of the expected one.
     unexpected: Option<(sled::IVec, sled::IVec)>,
@@ -295,7 +296,7 @@ impl Reader {
             piece: 0,
             buffer,
             at: 0,
-            records: 0,
+            records: Some(0),
             bytes: 0,
             unexpected,
         }
@@ -357,6 +358,7 @@ impl Reader {
                 self.piece = u32::from_be_bytes(*number) + 1;
                 self.buffer = piece.to_vec();
                 self.at = first;
+                self.records = None;
                 return true;
             }
         }
@@ -373,12 +375,12 @@ impl Reader {
         if kind == END {
             let count = u64::from_le_bytes(self.number()?);
             let over = self.at == self.buffer.len() && self.next_piece()?.is_none();
-            if count != self.records || !over {
+            if self.records.is_some_and(|read| read != count) || !over {
                 return Err("a checkpoint has the wrong length".into());
             }
             return Ok(None);
         }
-        self.records += 1;
+        self.records = self.records.map(|read| read + 1);
         match kind {
             GONE => {
                 let name = u32::from_le_bytes(self.number()?) as usize;
