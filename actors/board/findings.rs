@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_core::health::{Findings, Signs};
+use quorate_protocol::store::StoreError;
 use quorate_state::kv::Mismatch;
 use quorate_sync::{Current, Published};
 
@@ -26,6 +27,13 @@ impl SharedFindings {
 
     pub(crate) fn take_files_changed(&self) -> bool {
         self.files_changed.swap(false, Ordering::Relaxed)
+    }
+
+    /// Notes why the log could not be read. A start would refuse a damaged file.
+    pub(crate) fn note_log_error(&self, error: &StoreError) {
+        if let StoreError::Damaged { path, .. } = error {
+            self.update(|found| _ = found.damaged_segments.insert(path.clone()));
+        }
     }
 
     pub(crate) fn get(&self) -> Current<Findings> {

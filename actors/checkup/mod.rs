@@ -33,6 +33,9 @@ pub trait Inspector: Send {
     /// If it is not what the node has open, or a start would refuse it.
     fn directory(&self) -> Result<(), String>;
 
+    /// Whether the data directory has this file.
+    fn has_file(&self, path: &str) -> bool;
+
     /// Reads the configuration again, and puts usable certificates and secrets into `settings`.
     fn reload(&self, settings: &Settings, members: &Membership) -> Reloaded;
 
@@ -146,7 +149,10 @@ impl Checkup {
         }
         // While files are being replaced, they may not match each other for a moment.
         let is_repeated = std::mem::replace(&mut self.had_fault, fault.is_some());
+        let mut trimmed = view.findings.get().damaged_segments.clone();
+        trimmed.retain(|path| !self.inspector.has_file(path));
         view.findings.update(|found| {
+            found.damaged_segments.retain(|path| !trimmed.contains(path));
             found.restart = fault.clone().filter(|_| is_repeated);
             found.listed.clone_from(&listed);
         });

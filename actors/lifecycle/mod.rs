@@ -2,6 +2,7 @@
 //! `docs/architecture.md` lists the threads.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use actix::{Addr, Recipient};
@@ -38,6 +39,8 @@ pub use start::{start, state_thread};
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long a stopping node waits for requests in flight.
 const STOP_TIME: Duration = Duration::from_millis(1_500);
+/// How long it waits for a new checkpoint in place of a damaged one.
+const CHECKPOINT_TIME: Duration = Duration::from_secs(15);
 /// How long it waits for its timeline to be saved.
 const SAVE_TIME: Duration = Duration::from_secs(3);
 
@@ -110,6 +113,7 @@ impl Actors {
     pub async fn stop(&self) {
         self.gateway.view.departure.leave();
         self.hand_over().await;
+        self.await_intact_checkpoint().await;
         self.gateway.view.departure.stop();
         // Raft must still run: these calls need to find the leader, and to see their writes applied.
         let Gateway { tunnel, local, .. } = &*self.gateway;
@@ -128,6 +132,20 @@ impl Actors {
         let _ = local.state_machine.send(SendProgress).await;
         for thread in threads {
             let _ = thread.dispatch.send(Flush).await;
+        }
+    }
+
+    /// While the checkpoint is damaged, memory may have the only intact copy of the state.
+    async fn await_intact_checkpoint(&self) {
+        let view = &self.gateway.view;
+        let is_damaged = || view.space.is_checkpoint_damaged.load(Ordering::Relaxed);
+        let replaced = async {
+            while is_damaged() && view.shared.require_state().is_ok() {
+                sleep(POLL_INTERVAL).await;
+            }
+        };
+        if timeout(CHECKPOINT_TIME, replaced).await.is_err() {
+            log::warn!("node: the damaged checkpoint was not replaced in time");
         }
     }
 

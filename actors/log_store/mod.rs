@@ -212,6 +212,7 @@ impl Handler<Fetch> for LogStoreActor {
                 fail(&error);
             }
             log::warn!("log: {error}. Node {peer} gets a snapshot instead");
+            self.view.findings.note_log_error(&error);
             None
         });
         self.fetched.do_send(Fetched { peer, after, found });
@@ -222,7 +223,8 @@ impl Handler<ReadLog> for LogStoreActor {
     type Result = Result<Found, StoreError>;
     fn handle(&mut self, read: ReadLog, ctx: &mut Self::Context) -> Self::Result {
         self.sync(ctx);
-        log_feed::read(&mut *self.store, read.after, read.applied)
+        let found = log_feed::read(&mut *self.store, read.after, read.applied);
+        found.inspect_err(|error| self.view.findings.note_log_error(error))
     }
 }
 

@@ -105,6 +105,7 @@ impl StateMachineActor {
     pub(super) fn change<T>(&self, change: impl FnOnce(&mut StateMachine) -> T) -> T {
         let mut state = self.view.state.write();
         let result = change(&mut state);
+        state.damage().inspect(|cause| self.view.note_damage(cause));
         self.show(&state);
         result
     }

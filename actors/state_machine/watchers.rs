@@ -143,11 +143,14 @@ fn watch_count(listener: &Arc<Listener>) -> Option<&WatchCount> {
 }
 
 impl StateMachineActor {
-    /// Sends new events to the watches, for one slice of time.
+    /// Sends new events to the watches, for one slice of time. Those of a damaged state may be wrong.
     pub(super) fn publish_events(&mut self, ctx: &mut Context<Self>) {
         let slice = Slice::start();
         let state = self.view.state.read();
-        let notices = self.watchers.publisher.publish(&state, || slice.has_time());
+        let notices = match state.damage() {
+            None => self.watchers.publisher.publish(&state, || slice.has_time()),
+            Some(_) => self.watchers.publisher.end_all(),
+        };
         drop(state);
         self.watchers.send(notices);
         self.catch_up_later(ctx);

@@ -56,6 +56,10 @@ impl Inspector for Files {
         self.is_own_directory(&self.node, &self.wanted)
     }
 
+    fn has_file(&self, path: &str) -> bool {
+        self.node.data_dir.join(path).exists()
+    }
+
     fn reload(&self, settings: &Settings, members: &Membership) -> Reloaded {
         let reread =
             self.reread.as_ref().map(|reread| reread().map_err(|report| first_error(&report)));

@@ -2,6 +2,7 @@
 
 use std::os::unix::fs::FileExt;
 
+use quorate_client::Expect;
 use quorate_harness::bare::http;
 use quorate_harness::wait_until;
 
@@ -101,6 +102,20 @@ async fn a_single_node_rebuilds_its_state_before_it_finishes_a_checkpoint() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn a_write_that_depends_on_a_flipped_bit_gets_its_true_result_after_the_rebuild() {
+    let mut cluster = single_node().await.cluster;
+    let client = cluster.client().await;
+    write_and_flip(&cluster, 1).await;
+    let swap = client
+        .compare_and_swap("account", Expect::Value(value().into()), Some(value().into()))
+        .await;
+    assert!(swap.unwrap().swapped);
+    assert_eq!(client.get("account").await.unwrap().entry.unwrap().version, 2);
+    assert_mended(&mut cluster, 1).await;
+}
+
+#[tokio::test]
 #[ignore = "needs etcdctl"]
 async fn a_backup_with_a_flipped_bit_fails_in_each_tool() {
     let mut stopped = single_node().await;
@@ -153,4 +168,18 @@ async fn a_single_node_whose_files_are_damaged_too_serves_nothing_and_recover_sa
     stopped.cluster.stop(1);
     assert!(stopped.recover().err.contains("the value of \"key/4\" is lost"));
     assert_eq!(stopped.restored_keys().await.len(), KEYS - 1);
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn a_node_that_finds_its_log_damaged_says_that_it_cannot_restart() {
+    let mut stopped = single_node().await;
+    write_and_flip(&stopped.cluster, 1).await;
+    stopped.segments().iter().for_each(|segment| super::states::rot(segment, "<059>"));
+    assert_ne!(stopped.cluster.quorate(&["backup", "save", &stopped.backup()]).code, Some(0));
+    let doctor = || stopped.cluster.quorate(&["doctor"]).code_and_text().1;
+    wait_until("the alarm", || doctor().contains("would not come back after a restart: log/"));
+    stopped.cluster.stop(1);
+    stopped.recover();
+    assert_eq!(stopped.restored_keys().await.len(), KEYS);
 }

@@ -148,7 +148,11 @@ const TABLE: [Alarm; 22] = [
     },
     Alarm {
         cause: |it| {
-            let why = it.findings.restart.as_ref()?;
+            let damage = it.findings.damaged_segments.first().map(|path| format!(
+                "{path} is damaged. Keep the node running until it has trimmed that file and this \
+                 alarm ends, or run quorate backup save FILE and replace the node"
+            ));
+            let why = it.findings.restart.clone().or(damage)?;
             Some(format!("would not come back after a restart: {why}"))
         },
         ..Alarm::named(CANNOT_RESTART)

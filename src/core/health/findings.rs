@@ -1,6 +1,6 @@
 //! What a node's checks of itself have found, and how unfit that makes it as a leader.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::{Archives, Offset};
@@ -24,6 +24,8 @@ pub struct Findings {
     pub listed: Vec<NodeId>,
     /// What is wrong with the checkpoint's database.
     pub checkpoint: Option<String>,
+    /// The files of the log that are damaged, within the data directory.
+    pub damaged_segments: BTreeSet<String>,
     /// What is wrong with the files of large values.
     pub values: Option<String>,
     /// Whether this node's snapshot would contain a lost value, which a follower of version 0.4.0

@@ -17,6 +17,13 @@ use super::value::stored::Form;
 pub type Mismatch = &'static str;
 
 impl StateMachine {
+    /// The damage that a write has found. The state may differ from what its log gives from then on,
+    /// even if it matches its hashes again.
+    #[must_use]
+    pub fn damage(&self) -> Option<Mismatch> {
+        self.data.damage.get().copied()
+    }
+
     /// Checks all that a snapshot or a backup takes from memory, in linear time.
     ///
     /// # Errors
@@ -48,6 +55,7 @@ impl StateMachine {
     /// # Errors
     /// If memory is damaged.
     pub fn verify_totals(&self) -> Result<(), Mismatch> {
+        self.damage().map_or(Ok(()), Err)?;
         let hashes = self.data.from(Bound::Unbounded).map(|(_, item)| item.hash);
         if hashes.fold(0, u64::wrapping_add) != self.data.tally().hash {
             return Err("the hashes of the keys in memory do not add up");

@@ -41,10 +41,11 @@ impl Data {
     }
 
     fn key_meets(&self, Compare { key, relation, target }: &Compare) -> bool {
-        holds(self.map.get(key), *relation, target)
+        holds(self.checked(key, matches!(target, Target::Value(_))), *relation, target)
     }
 
     fn range_meets(&self, RangeCompare { keys, relation, target }: &RangeCompare) -> bool {
+        self.check_range(keys, usize::MAX, matches!(target, Target::Value(_)));
         let end = keys.end();
         let mut items = self.between(keys.start(), end.as_deref(), false).map(|(_, item)| item);
         let meets = |item| holds(item, *relation, target);

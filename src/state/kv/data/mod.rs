@@ -1,6 +1,7 @@
 //! The keys and their values, and the writes that change them.
 
 use std::ops::Bound;
+use std::sync::OnceLock;
 
 use bytes::Bytes;
 use quorate_protocol::types::Index;
@@ -17,9 +18,11 @@ use super::quotas::Quotas;
 use super::record;
 use super::value::Value;
 use super::value::stored::Form;
+use super::verify::Mismatch;
 use leases::{Leases, no_lease};
 use sums::Sums;
 
+mod checks;
 mod conditions;
 mod copying;
 mod effort;
@@ -47,13 +50,16 @@ pub(super) struct Data {
     sums: Sums,
     /// The latest copy of another store.
     pub(super) copy: Option<CopyState>,
+    /// What a write has found in a key that it depends on.
+    pub(super) damage: OnceLock<Mismatch>,
 }
 
 impl Default for Data {
     fn default() -> Self {
         let map = Keyed::default();
         let leases = Leases::default();
-        Self { map, leases, revision: FIRST_REVISION, sums: Sums::default(), copy: None }
+        let damage = OnceLock::new();
+        Self { map, leases, revision: FIRST_REVISION, sums: Sums::default(), copy: None, damage }
     }
 }
 
@@ -175,6 +181,7 @@ impl Data {
         changes: &mut Changes,
     ) -> OpResult {
         self.require_open()?;
+        self.check_write(&op)?;
         self.check_lease_room(&op)?;
         // A failed write or a copy may have left entries in the list of emptied leases.
         self.leases.set_emptied(Vec::new());
@@ -280,7 +287,9 @@ impl Data {
         let revision = self.revision;
         for key in &keys {
             self.revision = revision;
-            self.remove_with(key, lease, changes);
+            if self.check_leased(key, lease).is_ok() {
+                self.remove_with(key, lease, changes);
+            }
         }
         self.revision = revision + u64::from(!keys.is_empty());
         Some(keys.len() as u64)

@@ -206,6 +206,8 @@ impl Data {
         used: usize,
     ) -> Result<u64, Failure> {
         let most = limit.saturating_sub(used);
+        self.check_range(keys, most, false);
+        self.require_intact()?;
         let end = keys.end();
         let found = self.map.slots_between(keys.start(), end.as_deref());
         let count = found.take(most.saturating_add(1)).count();

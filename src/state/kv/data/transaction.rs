@@ -213,7 +213,7 @@ impl Data {
             }
             Step::Write(op) => self.write_within(op, run, changes)?,
             Step::Get(key) => {
-                let found = self.map.get(&key);
+                let found = self.checked(&key, true);
                 let entry = found.map(|item| item.entry(Bytes::copy_from_slice(&key)));
                 Success::Get { revision, index, entry }
             }
@@ -249,6 +249,7 @@ impl Data {
     /// Executes a write of a transaction. Each write starts from the revision before the
     /// transaction, so that all writes get the same next revision.
     fn write_within(&mut self, op: WriteOp, run: &mut Run, changes: &mut Changes) -> OpResult {
+        self.check_write(&op)?;
         if let WriteOp::Update { key, .. } = &op {
             // etcd reports a missing key before a missing lease, but only within a transaction.
             self.existing(key)?;

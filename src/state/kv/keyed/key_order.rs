@@ -55,6 +55,16 @@ impl KeyOrder {
         block.slots().get(block.search(bound, key, keys).ok()?).copied()
     }
 
+    /// The slot of the last key before `key`, and of the first key from it on.
+    pub(in crate::kv) fn around(&self, key: &[u8], keys: &impl Keys) -> [Option<Slot>; 2] {
+        let (bound, block) = self.block_of(key);
+        let at = block.search(bound, key, keys).unwrap_or_else(|at| at);
+        let (before, after) = block.slots().split_at(at);
+        let earlier = || self.blocks.range::<_, SmallBytes>(..bound).next_back()?.1.slots().last();
+        let later = || self.blocks.get_next(key)?.1.slots().first();
+        [before.last().or_else(earlier).copied(), after.first().or_else(later).copied()]
+    }
+
     /// Adds a slot that was just filled with a new key.
     pub(in crate::kv) fn insert(&mut self, slot: Slot, keys: &impl Keys) {
         let key = keys.key(slot);
@@ -90,11 +100,12 @@ impl KeyOrder {
         }
     }
 
-    /// Removes a key that is still in its slot.
-    pub(in crate::kv) fn remove(&mut self, key: &[u8], keys: &impl Keys) {
+    /// Removes a key that is still in its slot. This compares no keys, so a flipped bit in a
+    /// neighbour's name does no harm.
+    pub(in crate::kv) fn remove(&mut self, slot: Slot, keys: &impl Keys) {
         self.len -= 1;
-        let (bound, block) = self.block_to_change(key);
-        block.remove(block.search(bound, key, keys).expect("the key exists"));
+        let (bound, block) = self.block_to_change(keys.key(slot));
+        block.remove(block.slots().iter().position(|it| *it == slot).expect("the key exists"));
         if block.len < LEAST {
             let bound = bound.clone();
             self.merge(&bound, keys);
@@ -346,7 +357,7 @@ mod tests {
                 let found = model.remove(&key[..]);
                 prop_assert_eq!(order.get(key, &keys), found);
                 if found.is_some() {
-                    order.remove(key, &keys);
+                    order.remove(slot, &keys);
                 } else {
                     order.insert(slot, &keys);
                     model.insert(key, slot);

@@ -147,7 +147,7 @@ impl<V: Clone> Keyed<V> {
         self.index();
         let index = self.index.as_mut()?;
         let slot = index.remove(key, &self.slots)?;
-        self.order.remove(key, &self.slots);
+        self.order.remove(slot, &self.slots);
         self.slots.set(place(slot), None)
     }
 
@@ -223,6 +223,18 @@ impl<V: Clone> Keyed<V> {
         end: Option<&[u8]>,
     ) -> impl DoubleEndedIterator<Item = Slot> {
         self.order.range(Bound::Included(start), end, &self.slots)
+    }
+
+    /// The last key before `key`, and the first key from it on.
+    pub(super) fn around(&self, key: &[u8]) -> impl Iterator<Item = (&SmallBytes, &V)> {
+        self.order.around(key, &self.slots).into_iter().filter_map(|slot| self.at(slot?))
+    }
+
+    /// Changes a key's name as faulty memory would, without the order and the index.
+    #[cfg(test)]
+    pub(super) fn misname(&mut self, key: &[u8], name: &[u8]) {
+        let (slot, ..) = self.get_mut(key).unwrap();
+        self.slots.get_mut(place(slot)).unwrap().0 = SmallBytes::copied(name);
     }
 
     /// The key that is in a slot, and its value.
@@ -355,6 +367,8 @@ mod tests {
         let found = keyed.from(Bound::Excluded(from), |value| *value);
         assert!(found.map(bytes).eq(after.map(model_bytes)));
         assert_eq!(keyed.get(from), model.get(from));
+        let around = [model.range(..from.clone()).next_back(), model.range(from.clone()..).next()];
+        assert!(keyed.around(from).map(bytes).eq(around.into_iter().flatten().map(model_bytes)));
     }
 
     #[test]

@@ -251,7 +251,7 @@ impl StateMachine {
                 let result = self.execute(index, command);
                 self.overwrites.note(token, appends, before, self.extent());
                 self.settle_history();
-                Some(result)
+                Some(self.data.require_intact().and(result))
             }
             Err(error) => panic!(
                 "committed entry {index} cannot be applied, so this node must stop: {error} \

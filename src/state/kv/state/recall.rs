@@ -18,6 +18,9 @@ impl StateMachine {
     pub fn recall(&self, command: &Bytes, is_ordered: bool) -> Option<OpResult> {
         let write = Command::write_id(command)?;
         let command = decode_write(command)?;
+        if let Err(failure) = self.data.require_intact() {
+            return Some(Err(failure));
+        }
         if let Err(failure) = self.authorize_any(write.token, &command) {
             return is_ordered.then_some(Err(failure));
         }
@@ -35,6 +38,9 @@ impl StateMachine {
     #[must_use]
     pub fn first_reply(&self, command: &Bytes) -> Option<OpResult> {
         let write = Command::write_id(command)?;
+        if let Err(failure) = self.data.require_intact() {
+            return Some(Err(failure));
+        }
         if !self.sessions.contains(write.session) {
             return Some(Err(session_expired(write.session)));
         }
@@ -58,7 +64,7 @@ impl StateMachine {
     pub fn kept_reply(&self, token: u64, write: &Command) -> Option<OpResult> {
         let Command::Write { session, id, op, .. } = write else { return None };
         let reply = self.sessions.kept(*session, *id, RequestHash::of(op))?;
-        Some(self.authorize_any(token, write).and(reply))
+        Some(self.data.require_intact().and(self.authorize_any(token, write)).and(reply))
     }
 
     fn authorize_any(&self, token: u64, command: &Command) -> Result<(), Failure> {

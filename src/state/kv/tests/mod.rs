@@ -3,6 +3,7 @@
 mod access;
 mod account;
 mod batches;
+mod checks;
 mod command;
 mod copies;
 mod data;

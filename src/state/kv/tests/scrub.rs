@@ -75,24 +75,24 @@ fn a_flipped_bit_fails_the_checks_of_a_copy_and_of_its_changes_also_once_it_is_h
         let mut replica = filled();
         assert_eq!(replica.state.verify(), Ok(()));
         assert!(replica.state.flip_bit(key.as_bytes(), 17));
-        for _ in 0..2 {
+        for _ in 0..if key == "large" { 2 } else { 1 } {
             assert!(replica.state.verify().is_err() && pass(&replica).is_err(), "{key}");
             assert!(replica.state.verify_for_checkpoint().is_err(), "{key}");
             assert!(
                 replica.state.take_changes().records(&replica.state).verify().is_err(),
                 "{key}"
             );
-            replica.write(put(key, "new")).unwrap();
+            // Only a large value is replaced unseen.
+            assert_eq!(replica.write(put(key, "new")).is_ok(), key == "large");
         }
     }
 }
 
 #[test]
-fn a_flipped_hash_is_found_although_its_key_is_gone() {
+fn a_flipped_hash_fails_the_check_of_the_totals() {
     let mut replica = Replica::default();
     replica.write(put("key", "old")).unwrap();
     replica.state.data.map.get_mut(b"key").unwrap().2.hash ^= 1;
-    replica.write(put("key", "new")).unwrap();
     assert!(replica.state.verify_totals().is_err());
 }
 

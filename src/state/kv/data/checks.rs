@@ -1,0 +1,73 @@
+//! Checks the keys that a write depends on against their hashes.
+//!
+//! A flipped bit could give a write another outcome than the log gives it. All later revisions could
+//! then differ too, and a rebuild would undo acknowledged writes of other keys. So the first finding is
+//! [kept](crate::kv::StateMachine::damage), and no write gets its result from then on.
+//! Nor does any key change, since the map may be out of order.
+
+use quorate_protocol::wire::client::{ErrorCode, Expect, Failure, KeyRange};
+
+use super::Data;
+use crate::kv::command::write::WriteOp;
+use crate::kv::item::Item;
+use crate::kv::value::stored::Form;
+
+impl Data {
+    /// What a damaged state answers in place of a write's result. The rebuilt state has the true one.
+    pub(in crate::kv) fn require_intact(&self) -> Result<(), Failure> {
+        let text = "the node has found its memory damaged: retry with the same session and id";
+        self.damage.get().map_or(Ok(()), |_| Err(Failure::new(ErrorCode::UnknownOutcome, text)))
+    }
+
+    /// Checks the key of a write, if it has one.
+    pub(super) fn check_write(&self, op: &WriteOp) -> Result<(), Failure> {
+        let reads_value = matches!(
+            op,
+            WriteOp::Append { .. }
+                | WriteOp::Increment { .. }
+                | WriteOp::Update { value: None, .. }
+                | WriteOp::CompareAndSwap { expect: Expect::Value(_), .. }
+        );
+        op.key().inspect(|key| _ = self.checked(key, reads_value));
+        self.require_intact()
+    }
+
+    /// Looks up a key. The bytes of a large value are checked only with `reads_value`.
+    pub(super) fn checked(&self, key: &[u8], reads_value: bool) -> Option<&Item> {
+        let found = self.map.get(key);
+        match found {
+            Some(item) => self.check(key, item, reads_value),
+            None => self.check_around(key),
+        }
+        found
+    }
+
+    /// Checks the first keys of a range, and those that decide where it begins and ends.
+    pub(super) fn check_range(&self, keys: &KeyRange, most: usize, reads_values: bool) {
+        let end = keys.end();
+        self.check_around(keys.start());
+        end.as_deref().inspect(|end| self.check_around(end));
+        let slots = self.map.slots_between(keys.start(), end.as_deref()).take(most);
+        let items = slots.filter_map(|slot| self.map.at(slot));
+        items.for_each(|(key, item)| self.check(key, item, reads_values));
+    }
+
+    /// Checks a key that a lease lists. The list has its own copy of the name.
+    pub(super) fn check_leased(&self, key: &[u8], lease: u64) -> Result<(), Failure> {
+        if self.checked(key, false).is_none_or(|item| item.lease != lease) {
+            _ = self.damage.set("a lease in memory lists a key that it does not have");
+        }
+        self.require_intact()
+    }
+
+    /// A search for a key whose name has a flipped bit ends beside that key.
+    fn check_around(&self, key: &[u8]) {
+        self.map.around(key).for_each(|(key, item)| self.check(key, item, false));
+    }
+
+    fn check(&self, key: &[u8], item: &Item, reads_value: bool) {
+        if let Err(cause) = item.verify(key, reads_value.then_some(Form::Whole)) {
+            _ = self.damage.set(cause);
+        }
+    }
+}
