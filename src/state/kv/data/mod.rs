@@ -284,12 +284,13 @@ impl Data {
     /// or `None` if the lease does not exist.
     pub(super) fn end_lease(&mut self, lease: u64, changes: &mut Changes) -> Option<u64> {
         let keys = self.leases.end(lease, changes)?;
+        if keys.iter().any(|key| self.check_leased(key, lease).is_err()) {
+            return Some(0);
+        }
         let revision = self.revision;
         for key in &keys {
             self.revision = revision;
-            if self.check_leased(key, lease).is_ok() {
-                self.remove_with(key, lease, changes);
-            }
+            self.remove_with(key, lease, changes);
         }
         self.revision = revision + u64::from(!keys.is_empty());
         Some(keys.len() as u64)

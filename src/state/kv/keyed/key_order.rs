@@ -100,8 +100,8 @@ impl KeyOrder {
         }
     }
 
-    /// Removes a key that is still in its slot. This compares no keys, so a flipped bit in a
-    /// neighbour's name does no harm.
+    /// Removes a key that is still in its slot. The slot is found by its number, because a flipped
+    /// bit in a neighbour's name would mislead a search.
     pub(in crate::kv) fn remove(&mut self, slot: Slot, keys: &impl Keys) {
         self.len -= 1;
         let (bound, block) = self.block_to_change(keys.key(slot));
@@ -356,7 +356,7 @@ mod tests {
             for (slot, key) in (0..).zip(&keys).chain((0..).zip(&keys)) {
                 let found = model.remove(&key[..]);
                 prop_assert_eq!(order.get(key, &keys), found);
-                if found.is_some() {
+                if let Some(slot) = found {
                     order.remove(slot, &keys);
                 } else {
                     order.insert(slot, &keys);
