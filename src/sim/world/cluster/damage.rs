@@ -12,8 +12,7 @@ use quorate_raft::Trust;
 use quorate_state::kv::{Mismatch, Record, Scrub, Spill, StateMachine};
 
 use super::Cluster;
-use super::audit::read_back::compare;
-use super::machine::Machine;
+use super::machine::{Machine, fingerprint};
 use crate::chance::Chance;
 use crate::coverage::Sometimes;
 
@@ -170,14 +169,16 @@ impl Cluster {
         let Some(process) = &mut self.machine_mut(id).process else { return };
         process.publisher.replaced(&mut state);
         state.current_values().load().expect("a checkpoint's values are in their files");
-        let compared = compare(&process.state, Ok(state.point_in_time()));
+        // As between replicas, the records may differ in their summary of evicted removals.
+        let is_same = fingerprint(&state) == fingerprint(&process.state)
+            && state.summary() == process.state.summary();
         let is_alone = process.status.membership.members.len() == 1;
         process.state = state;
         process.error = error;
         process.damage.flip = None;
         process.shared.comparison.note_replaced(process.state.applied(), process.hash());
-        if let Err(what) = compared {
-            self.observer.violated("I56", format!("the rebuilt state of node {id} {what}"));
+        if !is_same {
+            self.observer.violated("I56", format!("the rebuilt state of node {id} differs"));
         }
         self.observer.sometimes(if is_alone {
             Sometimes::RebuiltAlone

@@ -9,7 +9,7 @@
 //! | `read_back.rs` | I54 |
 //! | `../damage.rs` | I56 |
 
-pub(super) mod read_back;
+mod read_back;
 pub(super) mod schedule;
 mod sizes;
 pub(crate) mod waits;

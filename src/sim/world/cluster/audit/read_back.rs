@@ -43,10 +43,7 @@ fn through_pieces(state: &StateMachine, bytes: usize) -> Result<StateMachine, Re
 }
 
 /// Compares the records, and also what a node derives from them, which no hash covers.
-pub(crate) fn compare(
-    state: &StateMachine,
-    loaded: Result<StateMachine, String>,
-) -> Result<(), String> {
+fn compare(state: &StateMachine, loaded: Result<StateMachine, String>) -> Result<(), String> {
     let loaded = loaded.map_err(|error| format!("cannot be read: {error}"))?;
     let first = Bytes::new();
     let memory = |it: &StateMachine| it.history().retention().map(|_| it.history().memory_bytes());
