@@ -125,7 +125,9 @@ async fn lead_elsewhere(cluster: &Cluster) {
 #[ignore = "needs root, to mount"]
 async fn a_full_disk_refuses_writes_and_serves_reads_and_a_restart_works_on_it() {
     let more = format!("min_free_bytes = {}\nsled_cache_bytes = {MIB}\n", 12 * MIB);
-    let (mut cluster, small) = one_on_a_small_disk(64 * MIB, &more);
+    let (mut cluster, small) = one_on_a_small_disk(96 * MIB, &more);
+    // Another program has a third of the disk, and frees it at the end.
+    std::fs::write(small.0.join("filler"), vec![1; 32 << 20]).unwrap();
     let client = cluster.client().await;
     client.put("key", "before").await.unwrap();
 
@@ -162,12 +164,15 @@ async fn a_full_disk_refuses_writes_and_serves_reads_and_a_restart_works_on_it()
     // The log's file grows 8 MiB ahead of its data. The node counts that as used, so it may have
     // raised the alarm early, and cleared it at the next measurement.
     let early_alarms = lines_with(&cluster, "writes are accepted");
+    let mut reserves = 0;
     for graceful in [false, true] {
         if graceful {
             assert_eq!(cluster.stop(1), Some(0));
         } else {
             cluster.kill(1);
         }
+        // A start frees old values until it has applied the log, and may set the reserve aside again.
+        reserves += usize::from(cluster.data_dir(1).join("reserve").exists());
         cluster.start_node(1);
         cluster.leader().await;
         let reader = cluster.client().await;
@@ -195,7 +200,8 @@ async fn a_full_disk_refuses_writes_and_serves_reads_and_a_restart_works_on_it()
     wait_until("the alarm's end", || {
         lines_with(&cluster, "writes are accepted") == early_alarms + 1
     });
-    assert_eq!(lines_with(&cluster, "frees its reserve"), 1);
+    assert!(reserves > 0);
+    assert_eq!(lines_with(&cluster, "frees its reserve"), reserves);
     assert_eq!(status_of_first(&cluster).await.alarms, Vec::<String>::new());
 }
 
@@ -306,7 +312,7 @@ async fn a_follower_whose_disk_is_full_ends_with_74_and_comes_back() {
     wait_for("the alarm's end", PATIENCE, is_well).await;
 }
 
-/// sled writes when it opens. If that write fails, the database must still open later.
+/// Whether such a start succeeds depends on the room that is left in the log's newest file.
 #[tokio::test]
 #[ignore = "needs root, to mount"]
 async fn a_start_without_any_space_loses_nothing() {
@@ -317,7 +323,6 @@ async fn a_start_without_any_space_loses_nothing() {
     );
     let (mut cluster, small) = one_on_a_small_disk(80 * MIB, &more);
     for round in 1..4 {
-        // Write another checkpoint into the sled segment that the previous start completed.
         let client = cluster.client().await;
         for number in 0..1_100 {
             client.put(format!("key/{}", number % 10), vec![b'v'; 1_000]).await.unwrap();
@@ -330,8 +335,16 @@ async fn a_start_without_any_space_loses_nothing() {
         // An earlier start has used up the reserve, and other programs have filled the disk again.
         drop(std::fs::remove_file(cluster.data_dir(1).join("reserve")));
         small.fill(0);
+        let starts = lines_with(&cluster, "serves clients at");
         cluster.start_node(1);
-        assert_eq!(cluster.exit_code(1, PATIENCE).await, 74);
+        wait_until("the start or its end", || {
+            !cluster.is_running(1) || lines_with(&cluster, "serves clients at") > starts
+        });
+        if cluster.is_running(1) {
+            cluster.kill(1);
+        } else {
+            assert_eq!(cluster.exit_code(1, PATIENCE).await, 74);
+        }
         small.empty();
         cluster.start_node(1);
         let client = cluster.client().await;

@@ -1,8 +1,8 @@
 //! The free space on a data directory's file system, and a reserve for restarts.
 //!
-//! sled completes a segment whenever it is opened, so a node could not restart on a completely full
-//! disk. The node therefore keeps a reserve file in its data directory while there is room, and
-//! deletes it if it starts on a full disk.
+//! A start may have to extend the log and sled's file, so it could fail on a completely full disk. The
+//! node therefore keeps a reserve file in its data directory while there is room, and deletes it if it
+//! starts on a full disk.
 
 use std::fs::{File, OpenOptions};
 use std::io;
