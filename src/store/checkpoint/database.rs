@@ -80,7 +80,7 @@ impl Database {
         self.db.db.insert(CURRENT, next.encode())?;
         self.db.make_durable()?;
         self.current = next;
-        self.evictor.release()
+        Ok(())
     }
 
     /// Starts evicting from sled's cache.

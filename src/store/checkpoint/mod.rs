@@ -208,7 +208,8 @@ impl SledCheckpoints {
             if is_large {
                 database.limit_cache()?;
             }
-            database.add_run(next, self.rests, write)
+            database.add_run(next, self.rests, write)?;
+            database.evictor.release()
         });
         // sled reads a few pages meanwhile, and may find damage before the scrub does.
         let path = &database.db.path;
