@@ -15,6 +15,7 @@ use crate::sled_format::{
 
 /// The polynomial of CRC-32, with its bits reversed.
 const POLYNOMIAL: u32 = 0xedb8_8320;
+const BLOCK: usize = 4_096;
 
 /// Mends the file, if it exists.
 pub(crate) fn mend(path: &Path) -> io::Result<()> {
@@ -37,12 +38,15 @@ pub(crate) fn mend(path: &Path) -> io::Result<()> {
 fn mend_segment(segment: &mut [u8]) {
     let base = base_of(segment).or_else(|| try_each_bit(segment, SEGMENT_HEAD, base_of));
     let Some(number) = base.map(|base| base / SEGMENT) else { return };
+    // Most of the last segment is zeros, in which no message begins.
+    let last_block = segment.chunks(BLOCK).rposition(|block| *block != [0; BLOCK][..block.len()]);
+    let used = last_block.map_or(0, |last| (last + 1) * BLOCK).min(segment.len());
     let mut offset = SEGMENT_HEAD;
     while let Some(rest) = segment.get_mut(offset..) {
         let head = intact_message(rest)
             .or_else(|| try_each_bit(rest, MESSAGE_HEAD, intact_message))
             .or_else(|| correct_body(rest))
-            .or_else(|| cancel(rest, number));
+            .or_else(|| cancel(rest, number, used.saturating_sub(offset)));
         let Some(head) = head else { return };
         offset = after(offset, head);
     }
@@ -76,8 +80,9 @@ fn correct_body(message: &mut [u8]) -> Option<Head> {
     intact_message(message)
 }
 
-/// Makes one canceled message of the bytes up to the next intact message of this segment.
-fn cancel(bytes: &mut [u8], segment: u64) -> Option<Head> {
+/// Makes one canceled message of the bytes up to the next intact message of this segment, which
+/// must begin in the first `used` bytes.
+fn cancel(bytes: &mut [u8], segment: u64, used: usize) -> Option<Head> {
     // All three numbers get four bytes, and sled reads them like their shorter forms.
     const HEAD_BYTES: usize = 17;
     let is_next = |offset: &usize| {
@@ -86,7 +91,7 @@ fn cancel(bytes: &mut [u8], segment: u64) -> Option<Head> {
             head.kind != 0 && head.segment == segment && head.syndrome(rest) == Some(0)
         })
     };
-    let length = (HEAD_BYTES..bytes.len()).find(is_next)? - HEAD_BYTES;
+    let length = (HEAD_BYTES..used).find(is_next)? - HEAD_BYTES;
     let mut head = vec![0, 0, 0, 0, CANCELED];
     for number in [length as u64, segment, 0] {
         head.push(250);

@@ -41,11 +41,11 @@ impl Harm {
     }
 }
 
-async fn damage_every_file(size: u64, engine: &str, below: &str) {
+async fn damage_every_file(size: u64, engine: &str, is_chosen: fn(&Path) -> bool) {
     let seed = std::env::var("QUORATE_SEED").map_or(1, |seed| seed.parse().unwrap());
     let mut stopped = Stopped::new(size, engine).await;
     let mut outcomes = Vec::new();
-    for name in files(&stopped.dir).into_keys().filter(|name| name.starts_with(below)) {
+    for name in files(&stopped.dir).into_keys().filter(|name| is_chosen(name)) {
         for harm in Harm::ALL {
             println!("seed {seed}: {harm:?} in {}", name.display());
             let ids = stopped.cluster.ids();
@@ -106,18 +106,24 @@ async fn serves_all_or_refuses(stopped: &mut Stopped, damaged: &Path) -> bool {
 
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn a_single_node_with_any_damaged_file_has_all_data_or_refuses() {
-    damage_every_file(1, "segments", "").await;
+async fn a_single_node_with_any_damaged_file_of_its_state_has_all_data_or_refuses() {
+    damage_every_file(1, "segments", |name| name.starts_with("state")).await;
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn a_single_node_with_any_other_damaged_file_has_all_data_or_refuses() {
+    damage_every_file(1, "segments", |name| !name.starts_with("state")).await;
 }
 
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn one_node_of_three_with_any_damaged_file_has_all_data_or_refuses() {
-    damage_every_file(3, "segments", "").await;
+    damage_every_file(3, "segments", |_| true).await;
 }
 
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_log_in_sled_with_any_damaged_file_has_all_data_or_refuses() {
-    damage_every_file(1, "sled", "log").await;
+    damage_every_file(1, "sled", |name| name.starts_with("log")).await;
 }
