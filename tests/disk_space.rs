@@ -124,10 +124,11 @@ async fn lead_elsewhere(cluster: &Cluster) {
 #[tokio::test]
 #[ignore = "needs root, to mount"]
 async fn a_full_disk_refuses_writes_and_serves_reads_and_a_restart_works_on_it() {
-    let more = format!("min_free_bytes = {}\nsled_cache_bytes = {MIB}\n", 12 * MIB);
-    let (mut cluster, small) = one_on_a_small_disk(96 * MIB, &more);
-    // Another program has a third of the disk, and frees it at the end.
-    std::fs::write(small.0.join("filler"), vec![1; 32 << 20]).unwrap();
+    // The limit is above the reserve of 16 MiB, so that freeing the reserve lets no write in.
+    let more = format!("min_free_bytes = {}\nsled_cache_bytes = {MIB}\n", 24 * MIB);
+    let (mut cluster, small) = one_on_a_small_disk(124 * MIB, &more);
+    // Another program has a part of the disk, and frees it at the end.
+    std::fs::write(small.0.join("filler"), vec![1; 48 << 20]).unwrap();
     let client = cluster.client().await;
     client.put("key", "before").await.unwrap();
 
@@ -143,7 +144,7 @@ async fn a_full_disk_refuses_writes_and_serves_reads_and_a_restart_works_on_it()
     assert!(sentence.contains("storage.min_free_bytes"), "{sentence}");
     assert!(written > 10 * MIB, "refused after {written} bytes already");
     assert!(cluster.is_running(1));
-    println!("refused after {} MiB of 64, keeping 12 free and 16 set aside", written / MIB);
+    println!("refused after {} MiB of 76, keeping 24 free and 16 set aside", written / MIB);
 
     // A checkpoint that is under way has been promised its room.
     let database = cluster.data_dir(1).join("state/db");
@@ -164,15 +165,12 @@ async fn a_full_disk_refuses_writes_and_serves_reads_and_a_restart_works_on_it()
     // The log's file grows 8 MiB ahead of its data. The node counts that as used, so it may have
     // raised the alarm early, and cleared it at the next measurement.
     let early_alarms = lines_with(&cluster, "writes are accepted");
-    let mut reserves = 0;
     for graceful in [false, true] {
         if graceful {
             assert_eq!(cluster.stop(1), Some(0));
         } else {
             cluster.kill(1);
         }
-        // A start frees old values until it has applied the log, and may set the reserve aside again.
-        reserves += usize::from(cluster.data_dir(1).join("reserve").exists());
         cluster.start_node(1);
         cluster.leader().await;
         let reader = cluster.client().await;
@@ -200,8 +198,7 @@ async fn a_full_disk_refuses_writes_and_serves_reads_and_a_restart_works_on_it()
     wait_until("the alarm's end", || {
         lines_with(&cluster, "writes are accepted") == early_alarms + 1
     });
-    assert!(reserves > 0);
-    assert_eq!(lines_with(&cluster, "frees its reserve"), reserves);
+    assert_eq!(lines_with(&cluster, "frees its reserve"), 1);
     assert_eq!(status_of_first(&cluster).await.alarms, Vec::<String>::new());
 }
 
