@@ -232,9 +232,8 @@ impl SledCheckpoints {
 
     /// Writes the whole state.
     fn save_all(&mut self, state: StateMachine) -> Result<(), NotSaved> {
-        let bytes = self.unwritten_bytes(&state);
         self.write_values(&state.checkpoint_values())?;
-        let fresh = self.write_fresh(state.checkpoint_records(), bytes)?;
+        let fresh = self.write_fresh(state.checkpoint_records(), self.unwritten_bytes(&state))?;
         state.verify_for_checkpoint()?;
         self.has_places = has_places(&state);
         drop(state);
