@@ -230,7 +230,8 @@ async fn a_panic_in_the_state_machine_ends_the_node() {
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_panic_on_the_checkpoint_thread_ends_the_node() {
     let config = Config::temporary().unwrap().set("raft.snapshot_bytes", 1 << 20);
-    panics_at("checkpoint:", config).await;
+    // Emptying a small cache would be most of this thread's work, at a low priority.
+    panics_at("checkpoint:", config.set("storage.sled_cache_bytes", 64 << 20)).await;
 }
 
 #[tokio::test]
