@@ -17,7 +17,7 @@ use crate::messages::{
 };
 use crate::metrics::Metrics;
 use crate::runtime::fatal::{disk_failed, exit, fatal, unwind_if_halted};
-use crate::runtime::{tasks, vitals};
+use crate::runtime::vitals;
 use crate::view::View;
 
 /// How often free space is measured while there is too little for a checkpoint.
@@ -183,10 +183,6 @@ impl CheckpointActor {
 
 impl Actor for CheckpointActor {
     type Context = Context<Self>;
-
-    fn started(&mut self, _: &mut Self::Context) {
-        tasks::lower_priority(tasks::CHECKPOINTS);
-    }
 
     fn stopped(&mut self, _: &mut Self::Context) {
         if !self.view.departure.is_stopping() {

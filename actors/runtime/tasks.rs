@@ -63,7 +63,7 @@ pub fn spawn_blocking<T: Send + 'static>(
     let fate = Fate::current();
     tokio::task::spawn_blocking(move || {
         fate.adopt_thread();
-        lower_priority(LONG_WORK);
+        lower_priority();
         guard(work)
     })
 }
@@ -138,22 +138,16 @@ impl OwnThread {
     }
 }
 
-/// The nice value of large reads and password hashes.
-const LONG_WORK: i32 = 5;
-/// The nice value of the snapshot thread. It still gets a share of a busy processor.
-pub(crate) const SNAPSHOTS: i32 = 10;
-/// The nice value of the checkpoint thread. It must not starve, or the log keeps growing.
-pub(crate) const CHECKPOINTS: i32 = 10;
-
-/// Lowers the calling thread's priority. Does nothing outside Linux, because other systems have one
-/// priority for the whole process.
-pub(crate) fn lower_priority(nice: i32) {
+/// Lowers the calling thread's priority, for large reads and password hashes. Does nothing outside
+/// Linux, because other systems have one priority for the whole process.
+///
+/// Checkpoints and snapshots keep the usual priority. Until they end, they hold memory and the log,
+/// and a follower waits for them.
+fn lower_priority() {
     #[cfg(target_os = "linux")]
-    if let Err(error) = rustix::process::setpriority_process(None, nice) {
+    if let Err(error) = rustix::process::setpriority_process(None, 5) {
         log::debug!("node: cannot lower a thread's priority: {error}");
     }
-    #[cfg(not(target_os = "linux"))]
-    let _ = nice;
 }
 
 /// Starts a thread of the calling thread's node. `work` must return once [`goes_on`] is false.

@@ -109,7 +109,6 @@ impl Actor for SnapshotActor {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        tasks::lower_priority(tasks::SNAPSHOTS);
         ctx.run_interval(POLL_INTERVAL, |actor, _| actor.discard_stale());
     }
 
