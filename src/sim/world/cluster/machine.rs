@@ -374,7 +374,7 @@ impl Machine {
             incoming: None,
             received: None,
             installs: false,
-            installed: Index(0),
+            accepted: Index(0),
             held_up: BTreeSet::new(),
             relays: Relays::default(),
             reported: BTreeMap::new(),

@@ -87,8 +87,8 @@ pub(crate) struct Process {
     pub(crate) received: Option<(StateMachine, u64)>,
     /// Whether an accepted snapshot is waiting to be installed.
     pub(crate) installs: bool,
-    /// The last index of a snapshot that is saved, until it has replaced the state.
-    pub(crate) installed: Index,
+    /// The last index of that snapshot.
+    pub(crate) accepted: Index,
     /// The connections with a write that was refused because of an earlier one.
     pub(crate) held_up: BTreeSet<u64>,
     pub(crate) relays: Relays,
@@ -194,6 +194,8 @@ pub(crate) struct Storing {
     pub(crate) changes: Option<Changes>,
     pub(crate) error: u64,
     pub(crate) flip: Option<Flip>,
+    /// Whether it was captured after a snapshot was accepted, which it must not overwrite.
+    pub(crate) is_outdated: bool,
 }
 
 /// The caller that waits for the answer to a command.

@@ -97,7 +97,9 @@ impl Cluster {
         let changes = Some(process.state.take_changes());
         let state = process.state.point_in_time();
         let flip = process.damage.flip.clone();
-        process.storing.push_back(Storing { state, changes, error: process.error, flip });
+        let is_outdated = process.installs && state.applied() <= process.accepted;
+        let error = process.error;
+        process.storing.push_back(Storing { state, changes, error, flip, is_outdated });
         self.begin_store(id);
     }
 
@@ -125,18 +127,12 @@ impl Cluster {
         let now = self.now;
         let Some(process) = &mut self.machine_mut(id).process else { return };
         process.stores = false;
-        let Some(Storing { state, changes, error, flip }) = process.storing.pop_front() else {
-            return;
-        };
+        let Some(storing) = process.storing.pop_front() else { return };
+        let Storing { state, changes, error, flip, is_outdated } = storing;
         let position = state.position();
         let state_bytes = state.summary().state_bytes;
         let installs = changes.is_none();
         let is_intact = process.shared.comparison.damage().is_none();
-        // A checkpoint begun before a snapshot was installed must not replace that snapshot.
-        let is_outdated = !installs && position.index <= process.installed;
-        if installs {
-            process.installed = position.index;
-        }
         if !is_outdated {
             let damaged = flip.and_then(|flip| flip.applied_to(&state));
             if !((installs || is_intact)
@@ -234,7 +230,9 @@ impl Cluster {
             return true;
         }
         process.installs = true;
-        process.storing.push_back(Storing { state, changes: None, error, flip: None });
+        process.accepted = install.position.index;
+        let storing = Storing { state, changes: None, error, flip: None, is_outdated: false };
+        process.storing.push_back(storing);
         if self.ends_at(id, Point::Accepted) {
             return false;
         }
@@ -256,7 +254,6 @@ impl Cluster {
         process.state = state;
         process.error = error;
         process.damage.flip = None;
-        process.installed = Index(0);
         process.state.current_values().load().expect("a snapshot's values are where they went");
         process.shared.comparison.note_snapshot(position.index, process.hash());
         let timed = process.state.timed();
