@@ -260,8 +260,8 @@ impl<H: Host> Replica<H> {
             let done = self.await_checkpoint.extract_if(.., |(index, _)| *index <= position.index);
             self.out.answers.extend(done.map(|(_, reply)| (reply, Outcome::done())));
         }
-        if matches!(input, raft::Input::CaptureFailed) {
-            // Damaged memory must not be captured again.
+        if matches!(input, raft::Input::CaptureFailed | raft::Input::SnapshotFailed { .. }) {
+            // Damaged memory must not be captured or sent again.
             self.raft.follow_trust();
         }
         self.raft.step(input);
