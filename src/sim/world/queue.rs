@@ -164,6 +164,9 @@ impl Ord for Scheduled {
     }
 }
 
+/// More events than this at one time are an endless loop.
+const MOST_AT_ONCE: u32 = 200_000;
+
 /// All scheduled events.
 #[derive(Default)]
 pub(crate) struct Queue {
@@ -171,6 +174,9 @@ pub(crate) struct Queue {
     order: u64,
     /// The creation order of the event that was popped last.
     newest: u64,
+    /// Its time, and how many events were popped at that time.
+    now: u64,
+    at_once: u32,
 }
 
 impl Queue {
@@ -184,6 +190,12 @@ impl Queue {
         self.heap.peek().filter(|next| next.at <= end)?;
         let next = self.heap.pop()?;
         self.newest = next.order;
+        self.at_once = if next.at == self.now { self.at_once + 1 } else { 1 };
+        self.now = next.at;
+        assert!(
+            self.at_once <= MOST_AT_ONCE,
+            "events follow each other for ever, and no time passes"
+        );
         Some((next.at, next.event))
     }
 
@@ -212,6 +224,16 @@ mod tests {
     fn wakes(queue: &mut Queue) -> Vec<u64> {
         let all = std::iter::from_fn(|| queue.pop_by(u64::MAX));
         all.map(|(_, event)| if let Event::Wake { client } = event { client } else { 0 }).collect()
+    }
+
+    #[test]
+    #[should_panic(expected = "no time passes")]
+    fn a_loop_in_which_no_time_passes_ends_the_run() {
+        let mut queue = Queue::default();
+        for _ in 0..=MOST_AT_ONCE {
+            queue.push(7, Event::Wake { client: 1 });
+            queue.pop_by(7);
+        }
     }
 
     #[test]
