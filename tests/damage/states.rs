@@ -5,11 +5,12 @@ use std::os::unix::fs::FileExt;
 use quorate_harness::bare::http;
 use quorate_harness::wait_until;
 use quorate_protocol::types::Payload;
-use quorate_protocol::wire::client::Status;
+use quorate_protocol::wire::client::{Admin, Status};
 use quorate_state::kv::{CheckpointStore, StateMachine};
 use quorate_store::checkpoint::SledCheckpoints;
 use quorate_store::data_dir::DataDir;
 use quorate_store::evidence::Examiner;
+use rustix::process::Signal;
 
 use super::*;
 
@@ -187,4 +188,55 @@ async fn a_damaged_checkpoint_is_replaced_and_its_alarm_ends() {
     .await;
     cluster.restart_all();
     assert_eq!(keys(cluster).await.len(), KEYS);
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn a_node_that_is_stopped_replaces_its_damaged_checkpoint_first() {
+    let Stopped { mut cluster, dir, .. } = Stopped::new(1, "segments").await;
+    cluster.start_node(1);
+    cluster.leader().await;
+    rot(&dir.join("state/db"), "<041>");
+    alarm(&cluster, 1, "damage_found").await;
+    cluster.signal(1, Signal::TERM);
+    assert_eq!(cluster.exit_code(1, PATIENCE).await, 0);
+    cluster.start_node(1);
+    assert_eq!(keys(&cluster).await.len(), KEYS);
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn a_leader_with_a_damaged_log_can_restart_once_its_alarm_has_ended() {
+    let settings = "segment_bytes = 1_048_576\n[raft]\nsnapshot_bytes = 1_048_576\n";
+    let mut cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 3, settings);
+    cluster.settled().await;
+    cluster.kill(3);
+    cluster.client().await.put("balance", "right").await.unwrap();
+    // After a restart, the entries that a checkpoint covers are only on disk.
+    for id in 1..=2 {
+        let has_all = |it: &Status| it.keys == 1 && it.snapshot_index == it.last_index;
+        wait_for("a checkpoint", PATIENCE, async || {
+            cluster.ask(id, Admin::Snapshot);
+            cluster.status(id).await.filter(has_all)
+        })
+        .await;
+    }
+    (1..=2).for_each(|id| cluster.kill(id));
+    (1..=2).for_each(|id| cluster.start_node(id));
+    let leader = cluster.leader().await;
+    let log = cluster.data_dir(leader).join("log");
+    files(&log).into_keys().for_each(|name| rot(&log.join(name), "balance"));
+    cluster.start_node(3);
+    alarm(&cluster, leader, "cannot_restart").await;
+
+    let client = cluster.client().await;
+    wait_for("no alarm", 3 * PATIENCE, async || {
+        client.put("filler", vec![1; 100_000]).await.unwrap();
+        cluster.ask(leader, Admin::Snapshot);
+        cluster.status(leader).await.filter(|it| !it.has_alarm("cannot_restart"))
+    })
+    .await;
+    cluster.restart_all();
+    cluster.settled().await;
+    assert!(stale_read(&cluster).1.contains("right"));
 }
