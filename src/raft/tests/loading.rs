@@ -23,14 +23,20 @@ fn disk() -> Vec<Entry> {
 }
 
 fn started() -> Solo {
+    started_after(Boot::default())
+}
+
+/// The log has the entries after the checkpoint of `boot`.
+fn started_after(boot: Boot) -> Solo {
     let config = Config { memory_bytes: MEMORY_BYTES, ..Config::new(NodeId(1), 7) };
     let mut entries = disk();
     let fitting = config.piece_bytes() / entries[99].weight();
     assert!((1..10).contains(&fitting));
     let mut unloaded = Unloaded::default();
-    entries.drain(..100 - fitting).for_each(|entry| unloaded.push(&entry));
+    let older = entries.drain(..100 - fitting).filter(|entry| entry.index > boot.base.index);
+    older.for_each(|entry| unloaded.push(&entry));
     let hard_state = HardState { term: Term(2), vote: None };
-    let boot = Boot { hard_state, unloaded, entries, ..Boot::default() };
+    let boot = Boot { hard_state, unloaded, entries, ..boot };
     Solo { node: Node::new(config, boot, Moment(0)), now: 0, seq: 0 }
 }
 
@@ -120,4 +126,17 @@ fn a_leader_that_cannot_read_its_own_log_steps_down() {
         solo.wait(100);
     }
     assert_eq!(solo.node.status().role, RoleKind::Follower);
+}
+
+#[test]
+fn a_follower_that_lacks_no_applied_entry_gets_the_log_however_short_the_state_is() {
+    let (base, state_membership) = (at(20, 1), Some(members()));
+    let mut solo = started_after(Boot { base, state: base, state_membership, ..Boot::default() });
+    solo.node.compaction.state_bytes = Some(1);
+    let term = solo.lead();
+    solo.feed([Input::Connected { peer: NodeId(3) }]);
+    let outcome = AppendOutcome::Rejected(base);
+    let effects = solo.hear(3, Message::AppendEntriesReply { term, prev: Index(100), outcome });
+    let fetches: Vec<_> = effects.fetches.iter().map(|it| (it.peer, it.after)).collect();
+    assert_eq!(fetches, [(NodeId(3), base.index)]);
 }

@@ -156,6 +156,8 @@ impl Model {
         assert_eq!(log.bytes(), self.entries.iter().map(Entry::weight).sum::<usize>());
         assert_eq!(log.durable(), Index(self.durable));
         assert_eq!(log.membership(), self.membership());
+        let change = self.entries.iter().rfind(|it| matches!(it.payload, Payload::Membership(_)));
+        assert_eq!(log.membership_index(), change.map_or(Index(0), |entry| entry.index));
         for index in 0..last.index.0 + 3 {
             assert_eq!(log.term_at(Index(index)), self.term_at(index), "at {index}");
             let held = self.entries.iter().find(|entry| entry.index.0 == index);

@@ -33,8 +33,8 @@ fn a_follower_is_patient_while_bytes_arrive_and_ignores_fast_heartbeats_without_
     assert_eq!(solo.node.status().role, RoleKind::PreCandidate);
 }
 
-#[test]
-fn reports_of_bytes_keep_a_leader_and_confirm_no_read() {
+/// A leader that has just sent a large append, and waits to confirm a read.
+fn sending_much() -> (Solo, Term) {
     let mut solo = Solo::new(3, &[], 1, None);
     let term = solo.lead();
     let outcome = AppendOutcome::Accepted(Index(2));
@@ -42,6 +42,19 @@ fn reports_of_bytes_keep_a_leader_and_confirm_no_read() {
     let large = Input::Propose(vec![(Ticket(1), vec![0; 100_000].into())]);
     solo.feed([large, Input::Read(vec![Ticket(2)])]);
     solo.sync();
+    (solo, term)
+}
+
+#[test]
+fn an_append_that_has_just_left_gives_a_leader_no_more_time() {
+    let (mut solo, term) = sending_much();
+    solo.hear(2, Message::HeartbeatReply { term, round: 0, last: Index(2) });
+    assert!(silence_endured(&mut solo) < 2_000);
+}
+
+#[test]
+fn reports_of_bytes_keep_a_leader_and_confirm_no_read() {
+    let (mut solo, term) = sending_much();
     for _ in 0..50 {
         solo.wait(100);
         let effects = solo.hear(2, Message::HeartbeatReply { term, round: 0, last: Index(2) });
