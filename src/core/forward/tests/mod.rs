@@ -5,7 +5,7 @@ mod timing;
 use bytes::Bytes;
 
 use super::*;
-use crate::wire::forward::{Answer, Decoder, Encoder};
+use crate::wire::forward::{ANSWERS_BYTES, Answer, Decoder, Encoder};
 use quorate_protocol::wire::client::{Admin, Success};
 use quorate_state::kv::{Command, WriteOp};
 
@@ -205,4 +205,15 @@ fn answers_arrive_unchanged_in_messages_of_a_bounded_size() {
     let messages = Encoder::default().answers(Term(3), answers.iter().cloned());
     let decoded: Vec<_> = messages.iter().map(|it| decoder.answers(it).unwrap()).collect();
     assert!(decoded == [0..1, 1..3, 3..4].map(|part| (Term(3), answers[part].to_vec())));
+}
+
+#[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+fn a_result_that_would_end_the_connection_is_answered_with_an_error() {
+    let result = Err(Failure::new(ErrorCode::BadRequest, "x".repeat(ANSWERS_BYTES)));
+    let answer = Answer { tag: 1, index: Index(2), result };
+    let messages = Encoder::default().answers(Term(3), [answer].into_iter());
+    assert!(messages[0].len() < ANSWERS_BYTES);
+    let (_, mut answers) = Decoder::default().answers(&messages[0]).unwrap();
+    assert!(answers.remove(0).result.unwrap_err().message.contains("was executed"));
 }

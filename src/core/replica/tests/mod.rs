@@ -84,8 +84,17 @@ fn put() -> bytes::Bytes {
 impl Solo {
     /// A leader whose log began with these commands.
     fn leader(old: &[bytes::Bytes], starts_times: bool) -> Self {
+        let mut solo = Self::first_of(1, old, starts_times);
+        solo.tick(200);
+        assert!(solo.state.store().is_known(), "it leads, and has named its store");
+        solo
+    }
+
+    /// Node 1 as it starts. No other voter ever answers.
+    fn first_of(voters: u64, old: &[bytes::Bytes], starts_times: bool) -> Self {
         let id = NodeId(1);
-        let members = Membership::of(vec![Member::voter(id, "", "")]);
+        let voters = (1..=voters).map(|id| Member::voter(NodeId(id), "", ""));
+        let members = Membership::of(voters.collect());
         let mut boot = Boot::first(members.clone());
         boot.entries.extend((2..).zip(old).map(|(index, command)| Entry {
             term: Term(1),
@@ -108,7 +117,7 @@ impl Solo {
             tickets_after: 0,
         };
         let replica = Replica::new(node, config, Arc::clone(&shared), Plain::default());
-        let mut solo = Self {
+        Self {
             replica,
             shared,
             state: StateMachine::new(),
@@ -116,10 +125,7 @@ impl Solo {
             now: Moment(0),
             apply_time: Duration::ZERO,
             captures: 0,
-        };
-        solo.tick(200);
-        assert!(solo.state.store().is_known(), "it leads, and has named its store");
-        solo
+        }
     }
 
     fn run(&mut self, input: Input<Plain>) {

@@ -1,6 +1,6 @@
 //! What a replica publishes for the other threads, and what it proposes unasked.
 
-use quorate_protocol::types::{Change, MemberRole};
+use quorate_protocol::types::{Change, MemberRole, StoreId};
 use quorate_protocol::wire::client::{Admin, Get};
 use quorate_state::levels::V0_4;
 
@@ -177,4 +177,28 @@ fn a_read_of_a_future_revision_does_not_wait_for_the_entries_of_a_deposed_leader
         ..old
     });
     assert_eq!(reads.ready(&shared, NOW), [future]);
+}
+
+#[test]
+fn a_node_does_not_campaign_while_its_log_lacks_the_number_that_it_has_adopted() {
+    let campaigns = |number| {
+        let Solo { mut replica, shared, .. } = Solo::first_of(3, &[], false);
+        shared.adopt_store(number, false);
+        (1..500).map(|tick| Moment(tick * 10_000)).any(|now| {
+            replica.step(now, Input::Tick);
+            let sent = replica.drain(now).messages;
+            sent.iter().any(|(_, message)| matches!(message, raft::Message::PreVote { .. }))
+        })
+    };
+    assert_eq!([StoreId::default(), StoreId(7)].map(campaigns), [true, false]);
+}
+
+#[test]
+fn a_copy_that_fails_for_damaged_memory_is_not_tried_again() {
+    for failure in [raft::Input::CaptureFailed, raft::Input::SnapshotFailed { peer: NodeId(2) }] {
+        let Solo { mut replica, shared, now, .. } = Solo::leader(&[], false);
+        shared.comparison.note_damage("a bit");
+        replica.step(now, failure.into());
+        assert_eq!(replica.node().trust(), raft::Trust::Withdrawn);
+    }
 }

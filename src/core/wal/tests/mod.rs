@@ -418,3 +418,15 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_start_keeps_only_the_newest_entries_that_fit_and_at_least_one() {
+    let weight = entry(1, 1, 100).weight();
+    for (bytes, first) in [(0, 5), (2 * weight - 1, 5), (2 * weight, 4), (5 * weight, 1)] {
+        let mut replay = Replay::new(Position::default(), Keep { after: Index(0), bytes });
+        (1..=5).for_each(|index| replay.append(entry(index, 1, 100)).unwrap());
+        let Replayed { entries, unloaded, .. } = replay.finish();
+        assert_eq!(entries, (first..=5).map(|index| entry(index, 1, 100)).collect::<Vec<_>>());
+        assert_eq!(unloaded.last().unwrap_or_default().index, Index(first - 1), "{bytes}");
+    }
+}
