@@ -127,6 +127,7 @@ mod tests {
         let held = [1, 2, 3, ANYBODY, 4].map(|holder| take_all(&mut shares, holder, 1_000));
         assert_eq!(held, [875, 110, 14, 1, 0]);
         assert_eq!(shares.remove(1, 900), 875);
+        shares.add(1, 0);
         assert_eq!((shares.largest(), shares.holders().count()), (Some((2, 110)), 3));
         assert_eq!(take_all(&mut shares, 4, 1_000), 766);
     }

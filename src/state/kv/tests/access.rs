@@ -260,3 +260,11 @@ fn small_overwrites_count_for_their_token_until_the_store_takes_new_data() {
         }
     }
 }
+
+#[test]
+fn a_token_is_found_by_its_name() {
+    let mut replica = Replica::default();
+    let [ann, bob] = ["ann", "bob"].map(|name| replica.create(name, Role::Writer, name));
+    let found = ["ann", "bob", "eve"].map(|name| replica.state.access().number(name));
+    assert_eq!(found, [Some(ann), Some(bob), None]);
+}

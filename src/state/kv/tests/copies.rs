@@ -153,3 +153,11 @@ fn a_revision_is_raised_above_a_number_and_never_lowered() {
     assert_refused(&mut replica, copy(CopyOp::Raise(HIGHEST)), "too high");
     assert_ne!(copy(CopyOp::Raise(1)).needs(), begin(BEGIN).needs(), "an operator may raise it");
 }
+
+#[test]
+fn a_copy_counts_as_compacted_only_where_its_source_was() {
+    for (compacted, expected) in [(0, None), (7, Some(7))] {
+        let replica = Replica::after([begin(Begin { compacted, ..BEGIN })]);
+        assert_eq!(replica.state.history().compacted(), expected);
+    }
+}

@@ -93,3 +93,10 @@ fn no_chain_of_restores_reaches_2_to_the_53() {
     assert_eq!(5 + longest_jump(5), INEXACT - 1);
     assert!(first_revision(1 << 60, NOW) > 1 << 60);
 }
+
+#[test]
+fn what_is_recovered_from_a_restore_that_never_started_does_not_wait_for_a_revision() {
+    let state = restored(Jump::ToClock).state;
+    assert!(state.awaits_revision());
+    assert!(!state.nameless().awaits_revision());
+}

@@ -138,3 +138,13 @@ fn one_flipped_bit_of_a_stored_key_is_corrected_and_two_are_reported() {
         }
     }
 }
+
+#[test]
+fn a_key_that_cannot_be_decoded_is_counted_as_missing() {
+    let (_, flaws) = salvaged(&filled().state, |name, value| {
+        if name[1..] == *b"small" {
+            value.clear();
+        }
+    });
+    assert_eq!(flaws, [Flaw::MissingKeys(1)]);
+}
