@@ -36,9 +36,13 @@ impl Score {
         let caught = count("caught");
         let harmless = count("harmless");
         let harmful = self.0.len() - harmless;
+        let others = match harmless {
+            0 => String::new(),
+            _ => format!(",\nnot counting {harmless} that did no harm"),
+        };
         format!(
             "At commit {}, tests and seeds caught **{caught} of {harmful} random bugs ({} %)** \
-             from cargo-mutants,\nnot counting {harmless} that did no harm.",
+             from cargo-mutants{others}.",
             self.0.first().map_or("none", |row| &row.commit),
             caught * 100 / harmful.max(1),
         )
