@@ -52,21 +52,16 @@ impl Evictor {
         if self.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes < EVERY_BYTES {
             return Ok(());
         }
-        self.evict()
+        self.release()
     }
 
     /// Evicts now, and frees the evicted pages.
     pub(super) fn release(&self) -> Result<(), sled::Error> {
-        self.evict()?;
-        free_garbage();
-        Ok(())
-    }
-
-    fn evict(&self) -> Result<(), sled::Error> {
         self.bytes.store(0, Ordering::Relaxed);
         for tree in self.trees.iter() {
             (0..ACCESSES).try_for_each(|_| tree.get([]).map(drop))?;
         }
+        free_garbage();
         Ok(())
     }
 }
