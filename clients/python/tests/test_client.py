@@ -148,7 +148,10 @@ def test_nothing_is_left_of_many_clients(endpoints):
         await asyncio.sleep(0.1)
         return len(os.listdir("/proc/self/fd")), len(asyncio.all_tasks())
 
-    assert asyncio.run(come_and_go(10)) == asyncio.run(come_and_go(200))
+    few, many = asyncio.run(come_and_go(10)), asyncio.run(come_and_go(200))
+    # The collector may close what an earlier test has dropped, so the descriptors can get fewer.
+    assert many[0] <= few[0]
+    assert many[1] == few[1]
 
 
 def test_a_cluster_for_a_test_of_a_failover():
