@@ -39,6 +39,7 @@ pub mod duplicates;
 pub mod findings;
 pub mod first_start;
 pub mod former;
+pub(crate) mod lag;
 pub mod leadership;
 pub mod levels;
 pub mod links;
@@ -89,6 +90,8 @@ pub struct Board {
     pub(crate) directory: Directory,
     /// Recent latencies of writes and log syncs.
     pub pulses: Pulses,
+    /// Until this moment the node counts as caught up, even if it lags a little.
+    pub(crate) keeps_up_until: AtomicU64,
     pub(crate) scrub_thread: OnceLock<Thread>,
     identity: Identity,
 }
@@ -156,6 +159,7 @@ impl Board {
             observer,
             directory,
             pulses: Pulses::default(),
+            keeps_up_until: AtomicU64::new(0),
             scrub_thread: OnceLock::new(),
             identity: Identity {
                 cluster: settings.cluster.clone(),

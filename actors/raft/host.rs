@@ -7,6 +7,7 @@ use std::time::UNIX_EPOCH;
 use quorate_core::replica::{self, Conditions, Observation, Yielding};
 
 use crate::board::Board;
+use crate::board::lag::{Lag, Progress};
 use crate::board::levels;
 use crate::messages::Question;
 use crate::messages::reply::{Connection, Reply};
@@ -15,6 +16,7 @@ use crate::runtime::supervisor;
 pub(super) struct Host {
     pub(super) board: Arc<Board>,
     pub(super) steps_aside: bool,
+    pub(super) lag: Lag,
 }
 
 impl replica::Host for Host {
@@ -77,7 +79,10 @@ impl replica::Host for Host {
     fn observe(&mut self, observation: Observation<'_, Reply>) {
         match observation {
             Observation::Publishes { old, new } => {
-                self.board.leadership.prepare(old, new, self.board.clock.now());
+                let now = self.board.clock.now();
+                self.board.leadership.prepare(old, new, now);
+                let until = self.lag.follow(now, Progress::of(new));
+                self.board.keeps_up_until.store(until.0, Ordering::Relaxed);
             }
             Observation::Published { old, new } => self.board.leadership.announce(old, new),
             Observation::RaisesRevision { from, to, is_by_clock } => {

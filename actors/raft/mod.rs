@@ -12,6 +12,7 @@ use quorate_raft::{self as raft, Note};
 use quorate_state::kv::DEFAULT_CLOCK_INTERVAL;
 
 use crate::board::Board;
+use crate::board::lag::Lag;
 use crate::board::levels::SavedLevels;
 use crate::board::witness::Witness;
 use crate::log_store::LogStoreActor;
@@ -80,7 +81,8 @@ impl RaftActor {
             snapshot_entries: settings.raft.snapshot_entries,
             tickets_after: 0,
         };
-        let host = Host { board: Arc::clone(&board), steps_aside: settings.step_aside };
+        let lag = Lag::new(settings.raft.heartbeat);
+        let host = Host { board: Arc::clone(&board), steps_aside: settings.step_aside, lag };
         Self {
             replica: Replica::new(node, config, Arc::clone(&board.shared), host),
             witness: Witness::new(&board),

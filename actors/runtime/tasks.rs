@@ -138,15 +138,20 @@ impl OwnThread {
     }
 }
 
-/// Lowers the calling thread's priority, for large reads and password hashes. Does nothing outside
-/// Linux, because other systems have one priority for the whole process.
+/// Puts the calling thread's priority a little below that of the process, for large reads and password
+/// hashes. It then gets a third as much of a busy core as another thread (sched(7)). Does nothing
+/// outside Linux, because other systems have one priority for the whole process.
 ///
-/// Checkpoints and snapshots keep the usual priority. Until they end, they hold memory and the log,
-/// and a follower waits for them.
+/// The threads that write checkpoints, send snapshots and repack keep the usual priority, because
+/// their work frees memory.
 fn lower_priority() {
     #[cfg(target_os = "linux")]
-    if let Err(error) = rustix::process::setpriority_process(None, 5) {
-        log::debug!("node: cannot lower a thread's priority: {error}");
+    {
+        use rustix::process::{getpid, getpriority_process, setpriority_process};
+        let usual = getpriority_process(Some(getpid()));
+        if let Err(error) = usual.and_then(|usual| setpriority_process(None, usual + 5)) {
+            log::debug!("node: cannot lower a thread's priority: {error}");
+        }
     }
 }
 

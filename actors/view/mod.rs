@@ -18,7 +18,7 @@ mod status;
 pub mod tokens;
 mod verifying;
 
-pub use readiness::STATE_HANGS;
+pub use readiness::{Check, STATE_HANGS};
 use state::SharedState;
 pub use status::ClusterTime;
 use tokens::AppliedAccess;

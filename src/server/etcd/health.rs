@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_actors::access::logins;
-use quorate_actors::runtime::supervisor;
+use quorate_actors::view::Check;
 use quorate_core::health::disables_node;
 use quorate_core::health::{Verdict, serving_verdict};
 use quorate_protocol::wire::client::{Failure, Status};
@@ -15,16 +14,16 @@ use super::members::is_learner;
 /// How long the check may take. A probe should get the reason before its own timeout.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// The options of a health check.
+/// The options of `/health`.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Check {
+pub(super) struct Health {
     /// Checks this node only, and needs no leader.
     pub(super) serializable: bool,
     /// Does not count a disk that is short of space.
     pub(super) ignores_space: bool,
 }
 
-impl Check {
+impl Health {
     /// Returns the reason if the node is not healthy.
     pub(super) async fn run(self, api: &Api) -> Result<(), String> {
         let late = |_| Err("RANGE ERROR:no quorum answered in time".to_owned());
@@ -32,24 +31,18 @@ impl Check {
     }
 
     async fn examine(self, api: &Api) -> Result<(), String> {
-        let view = &api.gateway.view;
         let failed = |failure: Failure| format!("RANGE ERROR:{}", failure.code);
-        if view.departure.is_announced() {
-            return Err("the node is stopping".to_owned());
-        }
-        no_thread_is_stuck()?;
+        passes(api, &[Check::NotStopping, Check::NotStuck])?;
         let own = api.gateway.figures();
         self.alarms(api, &own)?;
         if self.serializable {
             api.gateway.revision().await.map_err(failed)?;
-            return view.first_start.why_waiting().map_or(Ok(()), Err);
+            return passes(api, &[Check::Started]);
         }
         if own.leader.is_none() {
             return Err("RAFT NO LEADER".to_owned());
         }
-        if view.logins.are_awaited() {
-            return Err(logins::AWAITED.to_owned());
-        }
+        passes(api, &[Check::HasLogins])?;
         api.gateway.catch_up().await.map_err(failed)?;
         // Reads go on while the leader's disk is full, or the disks of its followers hang.
         let leader = api.gateway.leader_status().await.map_err(failed)?;
@@ -73,72 +66,63 @@ impl Check {
     }
 }
 
-fn no_thread_is_stuck() -> Result<(), String> {
-    supervisor::stuck().map_or(Ok(()), |stuck| Err(stuck.reason()))
+fn passes(api: &Api, checks: &[Check]) -> Result<(), String> {
+    api.gateway.view.first_failure(checks).map_or(Ok(()), Err)
 }
 
-/// One check of `/livez` or `/readyz`.
+/// One line of `/livez` or `/readyz`.
+pub(super) struct Probe {
+    pub(super) name: &'static str,
+    checks: &'static [Check],
+    /// What is tried if the checks pass.
+    then: Option<Trial>,
+}
+
 #[derive(Clone, Copy)]
-pub(super) enum Probe {
-    /// No thread stays stuck. No read is tried: it could wait for the log or a leader, and
-    /// restarting the node would not help with that.
-    Answers,
-    DataCorruption,
+enum Trial {
     SerializableRead,
     LinearizableRead,
+    /// Unlike [`Check::Votes`], this succeeds on a node that is not a member.
     NonLearner,
-    /// No planned stop has begun. etcd has no such check.
-    NotStopping,
 }
 
-pub(super) const LIVE: &[Probe] = &[Probe::Answers];
+/// No read is tried: it could wait for the log or a leader, and a restart would not help with that.
+pub(super) const LIVE: &[Probe] =
+    &[Probe { name: "serializable_read", checks: &[Check::Alive], then: None }];
+
+/// etcd has all but the last of these.
 pub(super) const READY: &[Probe] = &[
-    Probe::DataCorruption,
-    Probe::SerializableRead,
-    Probe::LinearizableRead,
-    Probe::NonLearner,
-    Probe::NotStopping,
+    Probe { name: "data_corruption", checks: &[Check::StateIsRight, Check::HasState], then: None },
+    Probe {
+        name: "serializable_read",
+        checks: &[Check::NotStuck],
+        then: Some(Trial::SerializableRead),
+    },
+    Probe { name: "linearizable_read", checks: &[], then: Some(Trial::LinearizableRead) },
+    Probe { name: "non_learner", checks: &[], then: Some(Trial::NonLearner) },
+    Probe { name: "not_stopping", checks: &[Check::NotStopping], then: None },
 ];
 
 impl Probe {
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Self::Answers | Self::SerializableRead => "serializable_read",
-            Self::DataCorruption => "data_corruption",
-            Self::LinearizableRead => "linearizable_read",
-            Self::NonLearner => "non_learner",
-            Self::NotStopping => "not_stopping",
-        }
-    }
-
-    /// Returns the reason if the check fails.
-    pub(super) async fn run(self, api: &Api) -> Result<(), String> {
+    /// Returns the reason if the probe fails.
+    pub(super) async fn run(&self, api: &Api) -> Result<(), String> {
+        passes(api, self.checks)?;
+        let Some(trial) = self.then else { return Ok(()) };
         let late = |_| Err(format!("no answer within {PATIENCE:?}"));
-        timeout(PATIENCE, self.examine(api)).await.unwrap_or_else(late)
+        timeout(PATIENCE, trial.run(api)).await.unwrap_or_else(late)
     }
+}
 
-    async fn examine(self, api: &Api) -> Result<(), String> {
-        let gateway = &api.gateway;
-        let unless = |fails: bool, why: &str| if fails { Err(why.to_owned()) } else { Ok(()) };
+impl Trial {
+    async fn run(self, Api { gateway, .. }: &Api) -> Result<(), String> {
         match self {
-            Self::Answers => supervisor::not_alive().map_or(Ok(()), Err),
-            Self::SerializableRead => {
-                no_thread_is_stuck()?;
-                gateway.revision().await.map(drop).map_err(|it| it.message)
-            }
+            Self::SerializableRead => gateway.revision().await.map(drop).map_err(|it| it.message),
             Self::LinearizableRead => gateway.catch_up().await.map(drop).map_err(|it| it.message),
-            Self::DataCorruption => {
-                unless(gateway.view.shared.require_trust().is_err(), "the state is wrong")?;
-                unless(gateway.view.raft().lacks_state, "the state was lost, and needs a snapshot")
-            }
             Self::NonLearner => {
                 let node = gateway.settings.id;
                 let learns =
                     gateway.view.members().iter().any(|it| it.id == node && is_learner(it));
-                unless(learns, "not supported for learner")
-            }
-            Self::NotStopping => {
-                unless(gateway.view.departure.is_announced(), "the node is stopping")
+                if learns { Err("not supported for learner".to_owned()) } else { Ok(()) }
             }
         }
     }

@@ -2,14 +2,18 @@
 
 use actix_web::http::header::RETRY_AFTER;
 use actix_web::{HttpRequest, HttpResponse, web};
-use quorate_actors::runtime::supervisor;
+use quorate_actors::view::Check;
 
 use super::body::nothing;
 use super::{Web, respond};
 
-pub(super) async fn healthz(request: HttpRequest, body: web::Payload) -> HttpResponse {
+pub(super) async fn healthz(
+    request: HttpRequest,
+    web: web::Data<Web>,
+    body: web::Payload,
+) -> HttpResponse {
     let asked = nothing(&request, body).await;
-    let answer = match supervisor::not_alive() {
+    let answer = match web.gateway.view.first_failure(&[Check::Alive]) {
         None => HttpResponse::Ok().body("ok\n"),
         Some(why) => HttpResponse::ServiceUnavailable().body(format!("not alive: {why}\n")),
     };
@@ -21,8 +25,7 @@ pub(super) async fn readyz(
     web: web::Data<Web>,
     body: web::Payload,
 ) -> HttpResponse {
-    let asked = nothing(&request, body).await;
-    respond(&request, asked.map(|()| ready_unless(web.gateway.view.not_ready())))
+    ready(&request, &web, body, &[]).await
 }
 
 /// Succeeds only on the leader, so a load balancer that uses it avoids redirects.
@@ -31,10 +34,7 @@ pub(super) async fn leaderz(
     web: web::Data<Web>,
     body: web::Payload,
 ) -> HttpResponse {
-    let asked = nothing(&request, body).await;
-    let view = &web.gateway.view;
-    let follows = || (!view.leads()).then(|| "this node does not lead".to_owned());
-    respond(&request, asked.map(|()| ready_unless(view.not_ready().or_else(follows))))
+    ready(&request, &web, body, &[Check::Leads]).await
 }
 
 /// Succeeds only on a voter, so that a PodDisruptionBudget does not count learners.
@@ -43,18 +43,22 @@ pub(super) async fn voterz(
     web: web::Data<Web>,
     body: web::Payload,
 ) -> HttpResponse {
-    let asked = nothing(&request, body).await;
-    let view = &web.gateway.view;
-    let votes = view.membership().1.votes(view.node());
-    let learns = || (!votes).then(|| "this node is not a voter".to_owned());
-    respond(&request, asked.map(|()| ready_unless(view.not_ready().or_else(learns))))
+    ready(&request, &web, body, &[Check::Votes]).await
 }
 
-fn ready_unless(obstacle: Option<String>) -> HttpResponse {
-    match obstacle {
+/// Succeeds if the node is ready and passes `more` checks.
+async fn ready(
+    request: &HttpRequest,
+    web: &Web,
+    body: web::Payload,
+    more: &[Check],
+) -> HttpResponse {
+    let asked = nothing(request, body).await;
+    let answer = match web.gateway.view.first_failure(&[&Check::READY, more].concat()) {
         None => HttpResponse::Ok().body("ready\n"),
         Some(why) => HttpResponse::ServiceUnavailable()
             .insert_header((RETRY_AFTER, "1"))
             .body(format!("not ready: {why}\n")),
-    }
+    };
+    respond(request, asked.map(|()| answer))
 }

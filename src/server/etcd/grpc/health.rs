@@ -11,7 +11,7 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
 use crate::etcd::encoding::Messages;
-use crate::etcd::health::Check;
+use crate::etcd::health::Health;
 use crate::etcd::outgoing::Responses;
 use crate::etcd::{Api, Call, Encoding};
 
@@ -92,6 +92,6 @@ pub(in crate::etcd) fn watch(call: Call, encoding: Encoding, mut requests: Messa
 /// Clients avoid a node that is not serving. A node with a full disk still counts as serving, or
 /// nobody could delete keys.
 async fn status(api: &Api) -> i32 {
-    let check = Check { ignores_space: true, ..Check::default() };
+    let check = Health { ignores_space: true, ..Health::default() };
     if check.run(api).await.is_ok() { SERVING } else { NOT_SERVING }
 }

@@ -13,7 +13,7 @@ use serde_json::json;
 use super::plain;
 use super::routes::wrong_method;
 use crate::etcd::Api;
-use crate::etcd::health::{Check, LIVE, Probe, READY};
+use crate::etcd::health::{Health, LIVE, Probe, READY};
 
 /// The routes, which answer even above the connection limit. Register them before Quorate's own
 /// `/readyz`, which takes no parameters.
@@ -52,8 +52,8 @@ async fn run(request: HttpRequest, api: web::Data<Rc<Api>>, all: &[Probe]) -> Ht
     let given = || parameters(request.query_string());
     let only = request.match_info().get("check");
     let is_wanted = |probe: &&Probe| match only {
-        Some(name) => probe.name() == name,
-        None => !given().any(|parameter| parameter == ("exclude", probe.name())),
+        Some(name) => probe.name == name,
+        None => !given().any(|parameter| parameter == ("exclude", probe.name)),
     };
     let wanted: Vec<&Probe> = all.iter().filter(is_wanted).collect();
     if only.is_some() && wanted.is_empty() {
@@ -63,8 +63,8 @@ async fn run(request: HttpRequest, api: web::Data<Rc<Api>>, all: &[Probe]) -> Ht
     let mut lines = String::new();
     for (probe, result) in wanted.iter().zip(&results) {
         let _ = match result {
-            Ok(()) => writeln!(lines, "[+]{} ok", probe.name()),
-            Err(why) => writeln!(lines, "[-]{} failed: {why}", probe.name()),
+            Ok(()) => writeln!(lines, "[+]{} ok", probe.name),
+            Err(why) => writeln!(lines, "[-]{} failed: {why}", probe.name),
         };
     }
     if results.iter().any(Result::is_err) {
@@ -78,7 +78,7 @@ async fn health(request: HttpRequest, api: web::Data<Rc<Api>>) -> HttpResponse {
     // Each option makes the check weaker, so ignoring an unknown one, as etcd does, is safe.
     let has = |option: &str| request.query_string().split('&').any(|given| given == option);
     let check =
-        Check { serializable: has("serializable=true"), ignores_space: has("exclude=NOSPACE") };
+        Health { serializable: has("serializable=true"), ignores_space: has("exclude=NOSPACE") };
     let (status, health, reason) = match check.run(&api).await {
         Ok(()) => (StatusCode::OK, "true", String::new()),
         Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, "false", reason),
