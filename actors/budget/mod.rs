@@ -1,21 +1,28 @@
 //! The resources that the clients of a node share and can use up. A caller that finds a budget busy
 //! waits for its turn. Budgets are taken in the order of the fields of `Budgets`, so no two callers
 //! wait for each other.
+//!
+//! Budgets decide whose turn it is. The memory that a turn stands for counts in the one [`Pool`].
 
 mod accounts;
 mod places;
+mod pool;
 mod queue;
 mod shares;
+mod table;
 #[cfg(test)]
 mod tests;
 
 pub use accounts::Owner;
 pub use places::{Kind, Place, Places};
+pub use pool::{
+    Account, CONNECTION_BYTES, Charge, FULL_SOCKET_BYTES, Pool, Purpose, STREAM_BYTES, WATCH_BYTES,
+};
 pub use queue::{Budget, Turn};
 pub use shares::Share;
 use shares::Shares;
-
-use std::sync::atomic::AtomicUsize;
+pub(crate) use table::InUse;
+pub use table::MemoryTable;
 
 use crate::settings::Queues;
 
@@ -59,8 +66,6 @@ pub struct Budgets {
     pub responses: Budget,
     /// The bytes of events that are encoded once for many streams. Nobody waits for it.
     shared_events: Shares,
-    /// The bytes of replies that wait for websockets.
-    pub(crate) unsent_replies: AtomicUsize,
 }
 
 impl Budgets {
@@ -78,19 +83,19 @@ impl Budgets {
             calls: of_calls(calls),
             strangers: of_calls(STRANGERS.min(calls)),
             renewals: of(RENEWALS, "limits.watches"),
-            requests: of(bytes, "limits.arriving_bytes"),
+            requests: of(bytes, "limits.arriving_bytes").of_memory(Purpose::Requests),
             large_reads: of(LARGE_READS, "limits.http_requests"),
             // A list of the whole store may exceed any budget, so two such lists never run together.
             lists: Budget::with_largest(
                 queues.list_bytes,
                 queues.list_bytes / 5 * 2,
                 "runtime.memory_bytes",
-            ),
+            )
+            .of_memory(Purpose::Lists),
             readers: of(LARGE_READS, "limits.http_requests"),
             long_writes: of(4 * LONG_WRITE_KEYS, "limits.http_requests"),
-            responses: of(bytes, "limits.arriving_bytes"),
+            responses: of(bytes, "limits.arriving_bytes").of_memory(Purpose::Lists),
             shared_events: Shares::of(bytes / 4),
-            unsent_replies: AtomicUsize::new(0),
         }
     }
 

@@ -10,6 +10,7 @@ use quorate_protocol::wire::client::{ErrorCode, Failure};
 use quorate_state::shares::{self, Shares};
 use quorate_sync::Mutex;
 
+use super::Pool;
 use crate::settings::Queues;
 
 /// A resource with a limit of its own.
@@ -23,6 +24,8 @@ pub enum Kind {
     Stream,
     /// Streams without a valid token, which stay open until their client has read the refusal.
     RefusedStream,
+    /// The bytes of memory of streams and watches.
+    Memory,
 }
 
 impl Kind {
@@ -32,6 +35,7 @@ impl Kind {
             Self::Connection => ("connections", "limits.connections"),
             Self::Websocket(_) => ("websockets from one address", "limits.connections_per_address"),
             Self::Stream | Self::RefusedStream => ("streams", "limits.watches"),
+            Self::Memory => ("bytes in streams and watches", "runtime.memory_bytes"),
         }
     }
 }
@@ -40,6 +44,7 @@ impl Kind {
 #[derive(Debug)]
 pub struct Places {
     queues: Queues,
+    pool: Arc<Pool>,
     held: Mutex<BTreeMap<Kind, Shares>>,
     /// Until this moment, the next gRPC connection is taken for one that was just displaced.
     pub(crate) redial_until: AtomicU64,
@@ -54,8 +59,13 @@ pub struct Place {
 }
 
 impl Places {
-    pub(crate) fn new(queues: &Queues) -> Arc<Self> {
-        Arc::new(Self { queues: *queues, held: Mutex::default(), redial_until: AtomicU64::new(0) })
+    pub(crate) fn new(queues: &Queues, pool: &Arc<Pool>) -> Arc<Self> {
+        Arc::new(Self {
+            queues: *queues,
+            pool: Arc::clone(pool),
+            held: Mutex::default(),
+            redial_until: AtomicU64::new(0),
+        })
     }
 
     pub(crate) fn limit(&self, kind: Kind) -> u64 {
@@ -63,6 +73,7 @@ impl Places {
             Kind::Connection => self.queues.connections,
             Kind::Websocket(_) => self.queues.connections_per_address,
             Kind::Stream | Kind::RefusedStream => self.queues.watches.watches,
+            Kind::Memory => return self.pool.for_streams(),
         };
         limit as u64
     }
@@ -72,8 +83,15 @@ impl Places {
     /// # Errors
     /// If the holder has its whole share, or no place is free.
     pub fn take(self: &Arc<Self>, kind: Kind, holder: u64) -> Result<Place, Failure> {
-        self.change(kind, |shares| self.charge(kind, shares, holder))?;
+        self.change(kind, |shares| {
+            self.check_share(kind, shares, holder).map(|()| shares.add(holder, 1))
+        })?;
         Ok(Place { places: Arc::clone(self), kind, holder })
+    }
+
+    /// Checks that a holder may take more of a resource.
+    pub(crate) fn check(&self, kind: Kind, holder: u64) -> Result<(), Failure> {
+        self.change(kind, |shares| self.check_share(kind, shares, holder))
     }
 
     /// Charges a connection to another holder, if that one's share has room.
@@ -113,12 +131,9 @@ impl Places {
         result
     }
 
-    fn charge(&self, kind: Kind, shares: &mut Shares, holder: u64) -> Result<(), Failure> {
-        if !shares.allows(holder, self.limit(kind)) {
-            return Err(self.refusal(kind, shares, holder));
-        }
-        shares.add(holder, 1);
-        Ok(())
+    fn check_share(&self, kind: Kind, shares: &Shares, holder: u64) -> Result<(), Failure> {
+        let is_allowed = shares.allows(holder, self.limit(kind));
+        if is_allowed { Ok(()) } else { Err(self.refusal(kind, shares, holder)) }
     }
 
     fn refusal(&self, kind: Kind, shares: &Shares, holder: u64) -> Failure {

@@ -8,11 +8,12 @@ use quorate_sync::{Mutex, MutexGuard};
 use tokio::time::timeout;
 
 use super::accounts::{Accounts, Owner};
+use super::pool::{Account, Charge, Purpose};
 use crate::runtime::logging::Repeated;
 
-/// An amount that all threads of a node share.
+/// An amount that all threads of a node share. If it is one of bytes, it has their purpose.
 #[derive(Clone, Debug)]
-pub struct Budget(Arc<Inner>);
+pub struct Budget(Arc<Inner>, Option<Purpose>);
 
 #[derive(Debug)]
 struct Inner {
@@ -32,6 +33,7 @@ pub struct Turn {
     budget: Budget,
     owner: Owner,
     amount: usize,
+    charge: Option<Charge>,
 }
 
 impl Budget {
@@ -48,13 +50,25 @@ impl Budget {
 
     fn of(total: usize, largest: usize, most_waiting: usize, setting: &'static str) -> Self {
         let accounts = Mutex::new(Accounts::of(total));
-        Self(Arc::new(Inner {
-            largest,
-            most_waiting,
-            setting,
-            accounts,
-            refusals: Repeated::default(),
-        }))
+        Self(
+            Arc::new(Inner {
+                largest,
+                most_waiting,
+                setting,
+                accounts,
+                refusals: Repeated::default(),
+            }),
+            None,
+        )
+    }
+
+    /// Makes this a budget of bytes, whose turns can be [charged](Turn::charged_to).
+    pub(super) fn of_memory(self, purpose: Purpose) -> Self {
+        Self(self.0, Some(purpose))
+    }
+
+    fn turn(&self, owner: Owner, amount: usize) -> Turn {
+        Turn { budget: self.clone(), owner, amount, charge: None }
     }
 
     /// Waits for a turn. A large amount is capped, by default at a quarter of the total, so that it
@@ -67,7 +81,7 @@ impl Budget {
         let turn = {
             let mut accounts = self.accounts();
             if accounts.take_now(owner, amount) {
-                return Ok(Turn { budget: self.clone(), owner, amount });
+                return Ok(self.turn(owner, amount));
             }
             accounts.join(owner, amount, self.0.most_waiting)
         };
@@ -78,7 +92,7 @@ impl Budget {
     pub(crate) fn take_now(&self, owner: Owner, amount: usize) -> Option<Turn> {
         let amount = self.counted(amount);
         let is_taken = self.accounts().take_now(owner, amount);
-        is_taken.then(|| Turn { budget: self.clone(), owner, amount })
+        is_taken.then(|| self.turn(owner, amount))
     }
 
     fn counted(&self, amount: usize) -> usize {
@@ -128,6 +142,19 @@ impl Budget {
     }
 }
 
+impl Turn {
+    pub(crate) fn uncharge(&mut self) {
+        self.charge = None;
+    }
+
+    /// Counts the turn for a connection, if it is one of bytes. The turn itself may be for fewer
+    /// `bytes` than were asked for.
+    pub fn charged_to(mut self, account: &Arc<Account>, bytes: usize) -> Self {
+        self.charge = self.budget.1.map(|purpose| account.charge(purpose, bytes as u64));
+        self
+    }
+}
+
 impl Drop for Turn {
     fn drop(&mut self) {
         let mut accounts = self.budget.accounts();
@@ -139,7 +166,7 @@ impl Drop for Turn {
             && let Some((owner, (amount, to))) = accounts.next_waiter()
         {
             left = left.saturating_sub(amount);
-            granted.push((to, Turn { budget: self.budget.clone(), owner, amount }));
+            granted.push((to, self.budget.turn(owner, amount)));
         }
         // Unlock first: a turn that nobody receives is dropped, and that takes the lock again.
         drop(accounts);

@@ -18,6 +18,7 @@ impl Top {
             all.keys.extend(node.keys);
             all.prefixes.extend(node.prefixes);
             all.slowest.extend(node.slowest);
+            all.memory.extend(node.memory);
         }
         all.programs = standing_out(all.programs, &all.clients, &all.total);
         all.more_clients += rank(&mut all.clients, |row| row, order, &all.total);

@@ -4,7 +4,7 @@
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use quorate_core::gateway::Way;
@@ -79,12 +79,7 @@ impl Meter {
         self.safe_until.store((self.register.view.clock.now() + LOGIN).0, Relaxed);
     }
 
-    pub(super) fn cut(&self) {
-        self.is_closed.store(true, SeqCst);
-        self.socket_task.wake();
-    }
-
-    fn speaks_grpc(&self) -> bool {
+    pub(super) fn speaks_grpc(&self) -> bool {
         self.way.load(Relaxed) == Way::EtcdGrpc as u8
     }
 

@@ -5,9 +5,8 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64};
-use std::task::Waker;
 use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
@@ -21,14 +20,17 @@ use super::report::Scope;
 use super::samples::Samples;
 use super::tally::{Counts, Identity, Owner, Slow, Tally};
 use super::{Register, WatchCount, holder, text};
-use crate::budget::Kind;
+use crate::budget::{Account, Kind};
 
 /// Up to this many leases are kept without checking whether they have ended.
 const FEW_LEASES: usize = 32;
+/// About the most input that a gRPC call has beside its message.
+const HEADER_BYTES: usize = 1 << 10;
 
 /// The counters of one client connection. On drop, they are added to those of closed connections.
 pub struct Meter {
-    from: SocketAddr,
+    pub(super) from: SocketAddr,
+    account: Arc<Account>,
     pub(super) register: Arc<Register>,
     /// The address or token whose share has this connection.
     pub(super) holder: AtomicU64,
@@ -52,6 +54,7 @@ pub struct Meter {
     has_program: AtomicBool,
     pub(super) is_repair: AtomicBool,
     pub(super) is_closed: AtomicBool,
+    pub(super) is_reset: AtomicBool,
     pub(super) socket_task: AtomicWaker,
     tally: Mutex<Tally>,
 }
@@ -66,6 +69,7 @@ impl Meter {
         register.places.change(Kind::Connection, |shares| shares.add(holder, 1));
         Self {
             from,
+            account: Account::of(register.view.pool()),
             holder: AtomicU64::new(holder),
             safe_until: AtomicU64::new((opened + holder::FIRST_CALL).0),
             register,
@@ -83,19 +87,28 @@ impl Meter {
             has_program: AtomicBool::new(false),
             is_repair: AtomicBool::new(false),
             is_closed: AtomicBool::new(false),
+            is_reset: AtomicBool::new(false),
             socket_task: AtomicWaker::new(),
             tally: Mutex::new(tally),
         }
     }
 
+    /// The connection's memory.
+    pub fn account(&self) -> &Arc<Account> {
+        &self.account
+    }
+
     /// Counts bytes from the client.
     pub fn received(&self, bytes: usize) {
         raise(&self.received_bytes, bytes as u64);
+        self.account.add_input(bytes);
     }
 
     /// Counts bytes to the client.
     pub fn sent(&self, bytes: usize) {
         raise(&self.sent_bytes, bytes as u64);
+        // Pings and acknowledgements never become requests, and must not add up.
+        self.account.remove_input(bytes);
     }
 
     /// Records the protocol. From the first call on, the connection counts as a client's.
@@ -145,6 +158,8 @@ impl Meter {
 
     /// Counts a request. `activity` is called only for a sample.
     pub(crate) fn count(&self, activity: impl FnOnce() -> Activity) {
+        // gRPC reports its messages itself. The other protocols read their requests in order.
+        self.account.remove_input(if self.speaks_grpc() { HEADER_BYTES } else { usize::MAX });
         let number = raise(&self.requests, 1);
         if number >= self.next_sample.load(Relaxed) {
             let samples = &mut self.tally().current.samples;
@@ -181,24 +196,6 @@ impl Meter {
 
     pub(crate) fn asks_for_watch(&self, watch: &Activity) {
         self.tally().watched = Some(watch.kept());
-    }
-
-    /// Whether the node has closed the connection. The socket must then fail.
-    pub fn is_closed(&self) -> bool {
-        self.is_closed.load(SeqCst)
-    }
-
-    /// Wakes the socket's task when the node closes the connection.
-    pub fn wake_when_closed(&self, task: &Waker) {
-        self.socket_task.register(task);
-        if self.is_closed() {
-            task.wake_by_ref();
-        }
-    }
-
-    pub(super) fn close(&self) {
-        log::info!("client: closing the connection of {} for an operator", self.describe());
-        self.cut();
     }
 
     /// The client's program, address and user, in a few words.

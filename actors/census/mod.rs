@@ -11,7 +11,7 @@
 //! the one before it. A closed connection is added to the others of its host, token and program, so
 //! a program that connects for each request is seen too.
 //!
-//! Nothing is stored, and only `holder` decides how a request is served.
+//! Nothing is stored, and only `holder` and `shedding` decide how a client is served.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
@@ -29,14 +29,17 @@ use crate::view::View;
 
 mod activity;
 mod busy;
+mod closing;
 mod cluster;
 mod habit;
 mod holder;
+mod memory;
 mod meter;
 mod programs;
 mod ranking;
 mod report;
 mod samples;
+pub(crate) mod shedding;
 mod survey;
 mod tally;
 #[cfg(test)]
@@ -47,7 +50,7 @@ mod watch_count;
 pub(crate) use activity::Activity;
 pub use meter::Meter;
 pub use report::{
-    Busy, ClientRow, Habit, Holder, Order, Question, Rates, Scope, SlowRow, Top, Who,
+    Busy, ClientRow, Habit, Holder, MemoryRow, Order, Question, Rates, Scope, SlowRow, Top, Who,
 };
 use tally::{Identity, Slow, Tally};
 pub(crate) use watch_count::WatchCount;

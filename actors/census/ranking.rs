@@ -33,6 +33,7 @@ impl Rates {
         self.waiting_ms_per_s += other.waiting_ms_per_s;
         self.watches += other.watches;
         self.leases += other.leases;
+        self.memory_bytes += other.memory_bytes;
     }
 
     /// The number that `order` sorts by, given the sum of all clients.

@@ -90,6 +90,40 @@ pub struct Top {
     pub prefixes: Vec<Busy>,
     /// The slowest requests of the last minute, one for each operation of a host's program.
     pub slowest: Vec<SlowRow>,
+    /// Where each node's memory is.
+    pub memory: Vec<MemoryRow>,
+}
+
+/// Where a node's memory is. The figures for clients are estimates from their usual costs.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct MemoryRow {
+    /// The node.
+    pub node: u64,
+    /// The most that it may use.
+    pub limit_bytes: u64,
+    /// All that it uses; 0 if it cannot measure that.
+    pub used_bytes: u64,
+    /// The data.
+    pub data_bytes: u64,
+    /// The history.
+    pub history_bytes: u64,
+    /// Open connections.
+    pub connections_bytes: u64,
+    /// Streams, waiting locks and watches.
+    pub streams_bytes: u64,
+    /// Requests that are arriving, waiting or being executed.
+    pub requests_bytes: u64,
+    /// Lists, replies and events that are not sent yet.
+    pub replies_bytes: u64,
+    /// The sockets' queues.
+    pub sockets_bytes: u64,
+    /// The most that the last four may take together now.
+    pub allowance_bytes: u64,
+    /// The client that has most of those four, among those that the caller may know of.
+    pub largest: Option<Who>,
+    /// How much that client has.
+    pub largest_bytes: u64,
 }
 
 /// Names a client.
@@ -144,6 +178,8 @@ pub struct Rates {
     pub watches: u64,
     /// Leases that were granted or renewed through the connection, and have not ended.
     pub leases: u64,
+    /// The memory that is held for the client, beyond its connection.
+    pub memory_bytes: u64,
 }
 
 /// One open connection, or the closed ones of one host, token and program.

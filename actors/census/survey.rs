@@ -13,7 +13,7 @@ use super::ranking::{rank, slowest};
 use super::report::{Busy, ClientRow, Habit, Holder, Question, Rates, Scope, SlowRow, Top, Who};
 use super::samples::Sample;
 use super::tally::{Identity, Slow, Tally};
-use super::{Census, programs, text};
+use super::{Census, memory, programs, text};
 use crate::runtime::tasks;
 
 /// The most keys and prefixes in a node's report. The cluster's report shows fewer of them.
@@ -68,10 +68,11 @@ impl Census {
         }
         let (keys, prefixes) = busiest(&clients);
         let slowest = self.slowest(&clients, scope);
+        let memory = vec![memory::row(&self.own.view, clients.iter().map(|it| &it.row))];
         let programs = programs::of_node(clients.iter().map(|it| (&it.row, &it.tally)), &total);
         let more_clients = rank(&mut clients, |found| &found.row, order, &total);
         let clients = clients.into_iter().map(Found::into_row).collect();
-        Top { total, clients, more_clients, programs, keys, prefixes, slowest }
+        Top { total, clients, more_clients, programs, keys, prefixes, slowest, memory }
     }
 
     fn open_clients(&self, scope: Scope) -> Vec<Found> {
@@ -85,6 +86,7 @@ impl Census {
                     let mut found = self.found(meter.address(), tally, time);
                     found.row.rates.connections = 1;
                     found.row.rates.watches = meter.watches.get() as u64;
+                    found.row.rates.memory_bytes = meter.account().held();
                     all.push(found);
                 }
             }

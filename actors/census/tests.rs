@@ -113,8 +113,9 @@ fn a_client_with_most_watches_comes_before_busier_ones_and_the_rest_is_counted()
 #[test]
 fn thousands_of_program_names_fill_a_bounded_table_and_all_are_counted() {
     // No task ends this census's periods, so it forgets nothing, however slow the machine is.
-    let places = Places::new(&crate::settings::Queues::default());
-    let census = Census::new(&fixture::view(u64::MAX, 0), &Gauge::default(), &places);
+    let view = fixture::view(u64::MAX, 0);
+    let places = Places::new(&crate::settings::Queues::default(), view.pool());
+    let census = Census::new(&view, &Gauge::default(), &places);
     census.all.set(vec![Arc::clone(&census.own)]);
     for number in 0..3_000 {
         let meter = census.accept(SocketAddr::from(([127, 0, 0, 1], number)));

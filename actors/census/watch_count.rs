@@ -15,7 +15,7 @@ impl WatchCount {
         self.0.store(self.get().saturating_add_signed(change), Relaxed);
     }
 
-    pub(super) fn get(&self) -> usize {
+    pub(crate) fn get(&self) -> usize {
         self.0.load(Relaxed)
     }
 }

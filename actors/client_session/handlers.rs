@@ -8,6 +8,7 @@ use quorate_state::watch::Notice;
 
 use super::socket::Outgoing;
 use super::{ClientSessionActor, Phase};
+use crate::gateway::Watches;
 use crate::messages::{
     Answered, Close, Drain, Frame, Noticed, PartArrived, SocketClosed, Unbound, WatchEnd, Written,
 };
@@ -50,6 +51,7 @@ impl Handler<Frame> for ClientSessionActor {
     type Result = ();
     fn handle(&mut self, Frame(frame): Frame, ctx: &mut Self::Context) {
         self.is_arriving = false;
+        self.undecoded.add(frame.len());
         self.frames.push_back(Requests::new(&frame, &self.gateway.limits));
         self.take_requests(ctx);
     }
@@ -87,6 +89,7 @@ impl Handler<Noticed> for ClientSessionActor {
     type Result = ();
     fn handle(&mut self, Noticed(notices): Noticed, ctx: &mut Self::Context) {
         self.output.notices.extend(notices);
+        self.watches.iter().for_each(Watches::recount);
         // Answers stay, because the connection closes only when all its requests are answered.
         if self.token_refusal().is_some() || self.drops_events {
             self.output.notices.retain(|(_, notice)| !matches!(notice, Notice::Event(_)));

@@ -20,7 +20,7 @@ use quorate_protocol::wire::client::{Decoded, Failure, Malformed, OpResult, Rela
 use tokio::sync::mpsc;
 
 use crate::access::caller::Caller;
-use crate::budget::{LONG_WRITE_KEYS, Place};
+use crate::budget::{Charge, LONG_WRITE_KEYS, Place, Purpose};
 use crate::gateway::{Batch, Client, Gateway, Watches};
 use crate::messages::reply::{Connection, Reply};
 use crate::messages::{Drain, WatchEnd};
@@ -65,6 +65,7 @@ pub struct ClientSessionActor {
     gate: Gate,
     /// Received frames that are not decoded yet.
     frames: VecDeque<Requests>,
+    undecoded: Charge,
     /// Whether a message has begun to arrive.
     is_arriving: bool,
     unanswered: u64,
@@ -110,20 +111,23 @@ impl ClientSessionActor {
     ) -> Self {
         let meter = gateway.census.meter(from);
         let host = from.map(|from| from.ip());
-        let client = Client::new(&gateway, Way::Native, Caller::with_token(None), host);
+        let client = Client::new(&gateway, Way::Native, Caller::with_token(None), host)
+            .metered(meter.clone());
+        let account = client.account();
         Self {
             connection,
-            client: Rc::new(client.metered(meter.clone())),
+            client: Rc::new(client),
             place: None,
             phase: Phase::New,
             gate,
             frames: VecDeque::new(),
+            undecoded: account.charge(Purpose::Requests, 0),
             is_arriving: false,
             unanswered: 0,
             timers: Timers::new(&gateway.metrics.requests, meter),
             ranges: BTreeSet::new(),
             long_writes: BTreeMap::new(),
-            output: Output::new(outgoing, Arc::clone(&gateway)),
+            output: Output::new(outgoing, Arc::clone(&gateway), &account),
             draining: false,
             watches: None,
             narrowings: 0,
@@ -147,8 +151,9 @@ impl ClientSessionActor {
         self.unanswered >= window
             || self.output.answers.len() as u64 >= window
             || self.ranges.len() >= RANGES
+            || (!self.ranges.is_empty() && self.gateway.has_many_unsent_replies())
             || self.long_writes.values().sum::<usize>() >= 2 * LONG_WRITE_KEYS
-            || (self.output.is_held_back() && self.output.answers.len() >= RANGES)
+            || self.output.is_held_back()
             || self.output.unsent() >= self.gateway.settings.queues.reply_bytes
             || (is_in_tunnel && self.gateway.tunnel_load.is_full())
     }
@@ -181,6 +186,9 @@ impl ClientSessionActor {
             && let Some(failure) = self.token_refusal()
         {
             self.end_for(WatchEnd::Rights, 1008, &failure.message);
+        }
+        if self.frames.is_empty() {
+            self.undecoded.set(0);
         }
         self.gate.set(self.frames.is_empty() && !self.full());
         self.close_when_answered(ctx);
@@ -221,7 +229,7 @@ impl ClientSessionActor {
         count(&self.gateway.metrics, &mut self.timers, id, &result);
         self.ranges.remove(&id);
         self.long_writes.remove(&id);
-        self.output.answers.push_back((id, result));
+        self.output.add_answer(id, result);
         self.drain_soon(ctx);
     }
 

@@ -2,17 +2,17 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::{Bytes, BytesMut};
 use quorate_core::tunnel::SignsOfLife;
 use quorate_protocol::wire::client::{
-    OpResult, encode_answer, encode_hello_answer, encode_reply, encode_watch_answer,
+    OpResult, Success, encode_answer, encode_hello_answer, encode_reply, encode_watch_answer,
 };
 use quorate_state::watch::Notice;
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::socket::Outgoing;
+use crate::budget::{Account, Charge, Purpose};
 use crate::gateway::{Gateway, Watches};
 use crate::view::View;
 
@@ -22,49 +22,69 @@ const MESSAGE_BYTES: usize = 64 << 10;
 /// its answers.
 const EVENT_BYTES: usize = 4 * MESSAGE_BYTES;
 
+/// How many short answers may wait while the node has many unsent replies.
+const FEW_ANSWERS: usize = 8;
+
 /// What waits to be sent. Add to its queues, call both `flush` methods, and report what the socket
 /// has taken to [`Self::written`].
 pub(super) struct Output {
     pub(super) answers: VecDeque<(u64, OpResult)>,
+    /// The memory of the ranges among them, which have copies of their keys.
+    pages: Charge,
     pub(super) notices: VecDeque<(u64, Notice)>,
     pub(super) signs: SignsOfLife,
     socket: UnboundedSender<Outgoing>,
     gateway: Arc<Gateway>,
     /// Bytes handed to the socket's task and not yet written.
-    unsent: usize,
+    unsent: Charge,
     /// The length of the last message, used to size the next buffer.
     usual: usize,
 }
 
 impl Output {
-    pub(super) fn new(socket: UnboundedSender<Outgoing>, gateway: Arc<Gateway>) -> Self {
+    pub(super) fn new(
+        socket: UnboundedSender<Outgoing>,
+        gateway: Arc<Gateway>,
+        account: &Arc<Account>,
+    ) -> Self {
         let answers = VecDeque::new();
         let notices = VecDeque::new();
         let signs = SignsOfLife::default();
-        Self { answers, notices, signs, socket, gateway, unsent: 0, usual: 0 }
+        Self {
+            answers,
+            notices,
+            signs,
+            socket,
+            gateway,
+            pages: account.charge(Purpose::Lists, 0),
+            unsent: account.charge(Purpose::Replies, 0),
+            usual: 0,
+        }
+    }
+
+    pub(super) fn add_answer(&mut self, id: u64, result: OpResult) {
+        self.pages.add(page_bytes(&result));
+        self.answers.push_back((id, result));
     }
 
     pub(super) fn unsent(&self) -> usize {
-        self.unsent
+        usize::try_from(self.unsent.bytes()).unwrap_or(usize::MAX)
     }
 
     pub(super) fn written(&mut self, bytes: usize) {
-        let bytes = bytes.min(self.unsent);
-        self.unsent -= bytes;
-        self.gateway.budgets.unsent_replies.fetch_sub(bytes, Ordering::Relaxed);
+        self.unsent.remove(bytes);
     }
 
     /// Whether fewer than `most` bytes wait. While many wait on the whole node, each socket gets one
     /// message at a time.
     fn has_room(&self, most: usize) -> bool {
-        let all = || self.gateway.budgets.unsent_replies.load(Ordering::Relaxed) as u64;
-        self.unsent == 0
-            || (self.unsent < most && all() < self.gateway.settings.queues.arriving_bytes)
+        self.unsent() == 0 || (self.unsent() < most && !self.gateway.has_many_unsent_replies())
     }
 
-    /// Whether answers wait because of the replies of all sockets together.
+    /// Whether enough answers wait because of the replies of all sockets together.
     pub(super) fn is_held_back(&self) -> bool {
-        !self.has_room(usize::MAX)
+        let has_enough = self.answers.len() >= FEW_ANSWERS || self.pages.bytes() > 0;
+        has_enough && !self.has_room(usize::MAX)
     }
 
     /// Sends answers until `most` bytes wait for the socket, and calls `sent` for each.
@@ -80,6 +100,7 @@ impl Output {
             while message.len() < MESSAGE_BYTES
                 && let Some((id, result)) = self.answers.pop_front()
             {
+                self.pages.remove(page_bytes(&result));
                 let result =
                     result.map_err(|it| if has_session { it } else { it.without_session() });
                 if id == 0 {
@@ -134,8 +155,7 @@ impl Output {
     }
 
     fn send_replies(&mut self, message: BytesMut) {
-        self.unsent += message.len();
-        self.gateway.budgets.unsent_replies.fetch_add(message.len(), Ordering::Relaxed);
+        self.unsent.add(message.len());
         self.usual = message.len().min(2 * MESSAGE_BYTES);
         self.send(Outgoing::Replies(message.freeze()));
     }
@@ -157,8 +177,7 @@ impl Output {
     }
 }
 
-impl Drop for Output {
-    fn drop(&mut self) {
-        self.written(self.unsent);
-    }
+fn page_bytes(result: &OpResult) -> usize {
+    let Ok(Success::Range { entries, .. }) = result else { return 0 };
+    entries.iter().map(|entry| size_of_val(entry) + entry.key.len()).sum()
 }

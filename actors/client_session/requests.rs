@@ -7,7 +7,9 @@ use std::rc::Rc;
 use actix::prelude::*;
 use quorate_core::gateway::RenewalCheck;
 use quorate_protocol::types::{Index, Moment};
-use quorate_protocol::wire::client::{ErrorCode, Failure, LeaseOp, Op, OpResult, Request, Success};
+use quorate_protocol::wire::client::{
+    ErrorCode, Failure, LeaseOp, Op, OpResult, Request, Success, WatchOp,
+};
 use quorate_state::kv::{Command, ReadOp, WriteOp};
 
 use super::{ClientSessionActor, Phase};
@@ -134,6 +136,11 @@ impl ClientSessionActor {
                 return self.answer(id, Ok(Success::Members(self.gateway.view.members())), ctx);
             }
             Op::Watch(op) => {
+                if let WatchOp::Begin(_) = op
+                    && let Err(failure) = self.client.may_hold_more()
+                {
+                    return self.answer(id, Err(failure), ctx);
+                }
                 // The answer arrives in order with the watch's events.
                 self.unanswered += 1;
                 let inbox = || Inbox::Session(ctx.address().recipient());

@@ -28,7 +28,9 @@ impl Notices {
     }
 
     pub(super) fn add(&mut self, notices: Vec<(Arc<Listener>, Noticed)>) {
-        for (to, noticed) in notices {
+        for (to, mut noticed) in notices {
+            // The list may wait for a slow client, and its spare capacity is larger than one notice.
+            noticed.0.shrink_to_fit();
             let queue = self.by_socket.entry(to.socket).or_insert_with(|| {
                 self.turns.push_back(to.socket);
                 VecDeque::new()

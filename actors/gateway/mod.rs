@@ -48,6 +48,7 @@ mod backups;
 mod batch;
 mod calls;
 mod client;
+mod memory;
 mod metering;
 mod retries;
 mod selections;
@@ -59,6 +60,7 @@ mod watches;
 pub(crate) use batch::Batch;
 pub(crate) use client::Bound;
 pub use client::{Client, WriteId};
+pub use memory::StreamMemory;
 pub use watches::Watches;
 
 /// The most backups that are downloaded at a time. Each keeps its own copy of the state in memory.
@@ -126,7 +128,7 @@ impl Gateway {
     ) -> Self {
         let own = ThreadActors::start(0, &local, dialler);
         let settings = Arc::clone(&dialler.settings);
-        let places = Places::new(&settings.queues);
+        let places = Places::new(&settings.queues, local.view.pool());
         Self {
             view: Arc::clone(&local.view),
             limits: settings.limits,

@@ -2,7 +2,7 @@
 //! from a copy of the state on another thread, so that it holds up no other read or write.
 
 use quorate_protocol::wire::client::{ErrorCode, Failure, Get, OpResult, Range, Success};
-use quorate_state::kv::{Found, Lost, ReadOp, Selection, Value};
+use quorate_state::kv::{Found, Lost, Page, ReadOp, Selection, Value};
 
 use super::Client;
 use crate::census::Activity;
@@ -11,11 +11,13 @@ use quorate_core::replica::refusals::leaving;
 
 /// The most keys and changes that a small read visits.
 const STEPS: u64 = 4_096;
-/// The estimated memory of an entry in a list, including a small value that only the list keeps
-/// alive.
+/// The estimated memory of an entry in a list, without its copy of the key. It includes a small value
+/// that only the list keeps alive.
 const ENTRY_BYTES: usize = 384;
 /// A list of at most this many entries needs no turn; the limit on calls bounds their total size.
 const FEW_ENTRIES: usize = 128;
+/// How many keys at each end of a range show how long its keys are.
+const SAMPLED_KEYS: usize = 32;
 /// Smaller counts are not remembered, because counting again is as fast.
 const REMEMBERED_FROM: u64 = 256;
 
@@ -107,15 +109,28 @@ impl Client {
         let Ok(Found { result: Success::Range { entries, .. }, .. }) = result else {
             return true;
         };
-        entries.len() <= FEW_ENTRIES || self.take_list_now(entries.len() * ENTRY_BYTES)
+        let bytes = || entries.iter().map(|entry| ENTRY_BYTES + entry.key.len()).sum();
+        entries.len() <= FEW_ENTRIES || self.take_list_now(bytes())
     }
 
     async fn select_large(&self, selection: Selection) -> Result<Found, Failure> {
         let entries = self.most_entries(&selection.range).await?;
         if entries > FEW_ENTRIES {
-            self.take_list(entries * ENTRY_BYTES).await?;
+            self.take_list(entries * (ENTRY_BYTES + self.mean_key_bytes(&selection.range))).await?;
         }
         self.select_from_copy(selection).await
+    }
+
+    /// Estimates the length of a range's keys.
+    fn mean_key_bytes(&self, range: &Range) -> usize {
+        let page = Page { entries: SAMPLED_KEYS, bytes: usize::MAX };
+        let mean = |reverse| {
+            let sample = Range { keys_only: true, reverse, ..Range::of(range.keys.clone()) };
+            let found = self.gateway.view.state.read().range(&sample, page);
+            let Ok(Success::Range { entries, .. }) = found else { return 0 };
+            entries.iter().map(|entry| entry.key.len()).sum::<usize>() / entries.len().max(1)
+        };
+        mean(false).max(mean(true))
     }
 
     /// The most entries that a range can return. Unless the range has a low limit, its keys are

@@ -1,7 +1,7 @@
 //! The parts of the node's [budgets](crate::budget) that one call holds.
 
 use std::cell::{Cell, RefCell};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate_core::gateway::Way;
 use quorate_protocol::wire::client::Failure;
@@ -13,6 +13,9 @@ use crate::budget::{Budget, LONG_WRITE_KEYS, Owner, Turn};
 
 /// How long a request by HTTP waits for a turn. A call by gRPC waits until its own deadline.
 const PATIENCE: Duration = Duration::from_secs(5);
+
+/// How often a list that waits for memory looks again.
+const HEADROOM_INTERVAL: Duration = Duration::from_millis(25);
 
 /// The turns that a client keeps until it is dropped, or releases its slot.
 #[derive(Default)]
@@ -33,10 +36,19 @@ impl Client {
 
     /// Waits for the client's turn to take `amount` of a budget.
     pub async fn take(&self, budget: &Budget, amount: usize) -> Result<Turn, Failure> {
-        match budget.take_now(self.owner(), amount) {
-            Some(turn) => Ok(turn),
+        let turn = match budget.take_now(self.owner(), amount) {
+            Some(turn) => turn,
             // Boxed, so that the future of every call stays small.
-            None => Box::pin(self.waiting(self.wait_for_turn(budget, amount))).await,
+            None => Box::pin(self.waiting(self.wait_for_turn(budget, amount))).await?,
+        };
+        Ok(self.charged(turn, amount))
+    }
+
+    /// Counts a turn's memory for this client's connection.
+    pub fn charged(&self, turn: Turn, bytes: usize) -> Turn {
+        match self.meter() {
+            Some(meter) => turn.charged_to(meter.account(), bytes),
+            None => turn,
         }
     }
 
@@ -95,17 +107,33 @@ impl Client {
         self.keep(&self.turns.large_read, &self.gateway.budgets.large_reads, 1).await
     }
 
-    /// Waits until the client may hold a list of this many bytes. Returns at once if it already has
-    /// a turn for a list.
+    /// Waits until the client may hold a list of this many bytes, and the node has memory for it. It
+    /// needs no second turn if it has one for a list.
     pub(super) async fn take_list(&self, bytes: usize) -> Result<(), Failure> {
-        self.keep(&self.turns.list, &self.gateway.budgets.lists, bytes).await
+        let lists = &self.gateway.budgets.lists;
+        self.keep(&self.turns.list, lists, bytes).await?;
+        // A list may be as large as the data, and is built faster than a shortage would be noticed.
+        let end = Instant::now() + PATIENCE;
+        while !self.gateway.view.pool().take_headroom(bytes as u64) {
+            if Instant::now() >= end || self.turns.has_left.get() {
+                return Err(lists.refusal());
+            }
+            tokio::time::sleep(HEADROOM_INTERVAL).await;
+        }
+        Ok(())
     }
 
     /// Like [`Self::take_list`], but returns false instead of waiting.
     pub(super) fn take_list_now(&self, bytes: usize) -> bool {
         let mut turn = self.turns.list.borrow_mut();
-        *turn = turn.take().or_else(|| self.gateway.budgets.lists.take_now(self.owner(), bytes));
+        let take = || self.gateway.budgets.lists.take_now(self.owner(), bytes);
+        *turn = turn.take().or_else(|| Some(self.charged(take()?, bytes)));
         turn.is_some()
+    }
+
+    /// Stops counting the list's memory, because its response counts it from now on.
+    pub fn uncharge_list(&self) {
+        self.turns.list.borrow_mut().iter_mut().for_each(Turn::uncharge);
     }
 
     /// Ends a read. A call with a slot keeps its list's turn for the response. A call without a

@@ -1,23 +1,32 @@
 //! A client's connection to the node's watches.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
-use quorate_protocol::wire::client::{Failure, Op, Watch, WatchOp};
+use quorate_protocol::wire::client::{Failure, Op, Watch, WatchOp, Watched};
 use quorate_state::watch::StreamOp;
 
-use super::{Client, Gateway};
-use crate::census::{Activity, Meter};
+use super::{Client, Gateway, StreamMemory};
+use crate::budget::WATCH_BYTES;
+use crate::census::{Activity, Meter, WatchCount};
 use crate::messages::{Attention, Inbox, Listener, WatchEnd, Watching};
+
+/// How many copies of its keys a watch may need: in its stream, in itself, and in the indexes.
+const KEY_COPIES: u64 = 4;
 
 /// The watches of one websocket or stream. They end when it is dropped.
 ///
-/// Call [`Client::may_begin_watch`] before a watch is asked for, and [`Client::may_watch`] when the
-/// rights have changed. Report sent events to [`Self::sent`]: the node pauses watches that lag.
+/// Call [`Client::may_begin_watch`] and [`Client::may_hold_more`] before a watch is asked for, and
+/// [`Client::may_watch`] when the rights have changed. Report sent events to [`Self::sent`]: the node
+/// pauses watches that lag.
 pub struct Watches {
     gateway: Arc<Gateway>,
     connection: u64,
     listener: Arc<Listener>,
     meter: Option<Arc<Meter>>,
+    memory: StreamMemory,
+    /// How many watches were asked for, and the sum of their sizes. Each that runs counts as the mean.
+    asked: Cell<(u64, u64)>,
     /// The number and size of the sent events that still count as queued.
     events: usize,
     bytes: usize,
@@ -39,9 +48,20 @@ impl Client {
             token: self.token(),
             meter: meter.as_ref().map(Arc::downgrade).unwrap_or_default(),
             count,
+            running: WatchCount::default(),
             inbox,
         });
-        Watches { gateway, connection, listener, meter, events: 0, bytes: 0, end: WatchEnd::Closed }
+        Watches {
+            gateway,
+            connection,
+            listener,
+            meter,
+            memory: self.hold(0),
+            asked: Cell::default(),
+            events: 0,
+            bytes: 0,
+            end: WatchEnd::Closed,
+        }
     }
 
     /// Checks that the caller has the right to a new watch.
@@ -57,6 +77,14 @@ impl Client {
 
 fn begin(watch: &Watch) -> Op {
     Op::Watch(WatchOp::Begin(watch.clone().into()))
+}
+
+fn memory_of(watch: &Watch) -> u64 {
+    let keys = match &watch.keys {
+        Watched::Key(key) | Watched::Prefix(key) => 2 * key.len(),
+        Watched::Range { start, end } => start.len() + end.len(),
+    };
+    WATCH_BYTES + KEY_COPIES * keys as u64
 }
 
 impl Watches {
@@ -78,10 +106,19 @@ impl Watches {
 
     /// Counts the request that begins this watch, or one that ends a watch.
     fn count(&self, watch: Option<&Watch>) {
+        if let Some(watch) = watch {
+            self.asked.update(|(count, bytes)| (count + 1, bytes + memory_of(watch)));
+        }
         let Some(meter) = &self.meter else { return };
         let activity = watch.map(|watch| Activity::of_watch(&watch.keys));
         activity.iter().for_each(|activity| meter.asks_for_watch(activity));
         meter.count(|| activity.unwrap_or_else(|| Activity::named("unwatch")));
+    }
+
+    /// Updates the memory that the watches count as. Call it when one may have begun or ended.
+    pub fn recount(&self) {
+        let (count, bytes) = self.asked.get();
+        self.memory.set(self.listener.running.get() as u64 * bytes.checked_div(count).unwrap_or(0));
     }
 
     fn send(&self, what: Attention) {

@@ -117,6 +117,8 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
     scrub::start(start.state_files, Arc::clone(&gateway));
     repack::start(Arc::clone(&gateway));
     start_announcing(&upkeep, Arc::clone(&gateway));
+    let shedding = Arc::clone(&gateway);
+    upkeep.call(|| drop(tasks::spawn(crate::census::shedding::run(shedding))));
     tasks::spawn(peer::recheck::keep_checking(dialler.clone()));
     // It holds the directory's lock, so it must end after the other threads that write there.
     let (files, mailbox) = (start.incarnations, Some(writes));

@@ -47,8 +47,17 @@ pub(crate) struct Listener {
     pub(crate) token: u64,
     /// Only a client thread may upgrade it; see [`WatchCount`].
     pub(crate) meter: Weak<Meter>,
+    /// The watches of the whole socket, and those of this listener.
     pub(crate) count: Option<WatchCount>,
+    pub(crate) running: WatchCount,
     pub(crate) inbox: Inbox,
+}
+
+impl Listener {
+    /// Counts the watches that have begun and ended.
+    pub(crate) fn count_watches(&self, change: isize) {
+        self.count.iter().chain([&self.running]).for_each(|count| count.change(change));
+    }
 }
 
 /// The receiver of notices. The limits on watches bound its queue.

@@ -55,6 +55,8 @@ pub struct Metrics {
     pub checkpoints: Counter,
     /// The durations of checkpoints.
     pub checkpoint_seconds: Histogram,
+    /// Connections that the node has closed to free memory.
+    pub connections_shed: Counter,
     /// Passes that have repacked the memory.
     pub repacks: Counter,
     /// The bytes that they have moved.
@@ -127,6 +129,11 @@ impl Default for Metrics {
             ),
             log_syncs: registered(&mut all, "log_syncs", "Syncs of the log"),
             checkpoints: registered(&mut all, "checkpoints", "Checkpoints saved"),
+            connections_shed: registered(
+                &mut all,
+                "connections_shed",
+                "Connections closed to free memory",
+            ),
             repacks: registered(&mut all, "repacks", "Passes that have repacked the memory"),
             repacked_bytes: registered(&mut all, "repacked_bytes", "Bytes moved in memory"),
             applied_entries: registered(&mut all, "applied_entries", "Entries applied"),

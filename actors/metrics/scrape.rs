@@ -114,6 +114,9 @@ impl Scrape<'_> {
         self.each("prefix_quota_bytes", "The quota of a prefix", "prefix", limits);
         let help = "The memory that the node may use";
         self.one("memory_limit_bytes", help, self.view.memory_bytes());
+        let parts = crate::census::MemoryRow::of(self.view).parts();
+        let parts = parts.map(|(part, bytes)| (part, bytes as f64));
+        self.each("memory_part_bytes", "What that memory is used for", "part", parts);
     }
 
     fn reach(&mut self) {

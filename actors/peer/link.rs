@@ -144,7 +144,9 @@ async fn open(dial: &mut Dial) -> Result<(Socket, Response), NoConnection> {
     let stream = dialled.map_err(plain)?;
     keepalive::watch(stream.tcp(), None);
     if dial.path == RAFT_PATH {
-        limit_unsent(stream.tcp());
+        // A backlog must stay in this process. The kernel would go on sending it after a crash, and
+        // the followers would think that the leader is alive.
+        crate::sockets::queues::limit_unsent(stream.tcp(), 128 << 10);
     }
     if let Some(certificate) = stream.certificate() {
         judge_certificate(&dial.settings, &dial.board, certificate, (dial.peer, &dial.way.address))
@@ -183,17 +185,6 @@ async fn open(dial: &mut Dial) -> Result<(Socket, Response), NoConnection> {
     let stream = BufWriter::with_capacity(WRITE_BYTES, stream);
     let upgraded = client_async_with_config(request, stream, Some(config)).await;
     upgraded.map_err(no_peer)
-}
-
-/// Limits the unsent bytes in the kernel, so that a backlog stays in this process. The kernel would
-/// continue to send it after a crash, and the followers would think that the leader is alive.
-fn limit_unsent(stream: &tokio::net::TcpStream) {
-    #[cfg(target_os = "linux")]
-    if let Err(error) = socket2::SockRef::from(stream).set_tcp_notsent_lowat(128 << 10) {
-        log::debug!("tcp: cannot limit the unsent bytes: {error}");
-    }
-    #[cfg(not(target_os = "linux"))]
-    let _ = stream;
 }
 
 /// Writes frames until either side closes the connection. Returns the reason.

@@ -11,6 +11,7 @@ use quorate_raft as raft;
 use quorate_state::kv::Page;
 use quorate_state::watch::Bounds;
 
+use crate::budget::MemoryTable;
 use crate::sockets::tls::Tls;
 
 #[cfg(test)]
@@ -95,7 +96,7 @@ impl Settings {
     /// The most bytes of values that one read may hold at once. A plain range holds only a few.
     #[must_use]
     pub fn most_read_bytes(&self) -> usize {
-        usize::try_from(self.room.memory_bytes / 16).unwrap_or(usize::MAX).min(256 << 20)
+        usize::try_from(self.room.table.total / 16).unwrap_or(usize::MAX).min(256 << 20)
     }
 }
 
@@ -116,8 +117,8 @@ impl std::fmt::Debug for Settings {
 /// A node's memory, and the limits that are derived from it.
 #[derive(Clone, Copy, Debug)]
 pub struct Room {
-    /// How much memory the node may use.
-    pub memory_bytes: u64,
+    /// How much memory the node may use, and for what.
+    pub table: MemoryTable,
     /// The capacity that the node reports to the other members, until it has measured its disk.
     pub capacity: Capacity,
     /// How the node combines the members' reports.
@@ -128,10 +129,14 @@ pub struct Room {
 }
 
 /// A measurement of the node's process.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct Memory {
-    /// The memory in use, apart from what the kernel can reclaim.
+    /// The process's own pages, apart from those that the kernel can reclaim.
     pub used_bytes: u64,
+    /// What its cgroup is charged for the sockets' queues; `None` if the kernel does not say.
+    pub socket_bytes: Option<u64>,
+    /// What its cgroup is charged for other memory of the kernel that cannot be reclaimed.
+    pub kernel_bytes: u64,
     /// The current memory limit; `None` if the configuration sets the limit.
     pub limit_bytes: Option<u64>,
 }
@@ -140,7 +145,12 @@ pub struct Memory {
 impl Default for Room {
     fn default() -> Self {
         let capacity = Capacity::UNLIMITED;
-        Self { memory_bytes: u64::MAX, capacity, policy: Policy::UNLIMITED, measure: None }
+        Self {
+            table: MemoryTable::of(u64::MAX, 0, 0),
+            capacity,
+            policy: Policy::UNLIMITED,
+            measure: None,
+        }
     }
 }
 

@@ -6,6 +6,7 @@ use futures_util::StreamExt;
 
 pub mod guard;
 pub mod keepalive;
+pub mod queues;
 pub mod tls;
 
 /// Returns the next binary message, or the reason why the connection ended.

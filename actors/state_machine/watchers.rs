@@ -11,7 +11,6 @@ use quorate_state::kv::StateMachine;
 use quorate_state::watch::{Notice, Notices, Publisher, StreamOp};
 
 use super::StateMachineActor;
-use crate::census::WatchCount;
 use crate::messages::{
     Attention, CatchUp, EndWatches, Holdings, ListHoldings, Listener, Loaded, Noticed, Notify,
     SendProgress, WatchEnd, Watching,
@@ -81,10 +80,8 @@ impl Watchers {
                 self.publisher.request(connection, id, &op, now, &mut self.view.state.write())
             }
         };
-        if let Some(count) =
-            departed.as_ref().or(self.listeners.get(&connection)).and_then(watch_count)
-        {
-            count.change(self.publisher.count().cast_signed() - before.cast_signed());
+        if let Some(listener) = departed.as_ref().or(self.listeners.get(&connection)) {
+            listener.count_watches(self.publisher.count().cast_signed() - before.cast_signed());
         }
         self.ended(connection, before.saturating_sub(self.publisher.count()), why);
         self.send(notices);
@@ -131,15 +128,10 @@ impl Watchers {
             }
         }
         if ends > 0 {
-            let count = self.listeners.get(&connection).and_then(watch_count);
-            count.inspect(|count| count.change(-ends.cast_signed()));
+            self.listeners.get(&connection).inspect(|it| it.count_watches(-ends.cast_signed()));
             self.ended(connection, ends, WatchEnd::Compacted);
         }
     }
-}
-
-fn watch_count(listener: &Arc<Listener>) -> Option<&WatchCount> {
-    listener.count.as_ref()
 }
 
 impl StateMachineActor {

@@ -48,6 +48,7 @@ pub fn prepare(
 ) -> Result<Start, Error> {
     let measure = memory::gauge(config, share);
     let config = &memory::fitted(config, share);
+    memory::warning(config).inspect(|warning| log::warn!("memory: {warning}"));
     // An embedded node may have glibc's allocator. That reuses freed memory only within an arena, and
     // hands an exited thread's arena to the next new thread (`arena_thread_freeres`), which here is
     // the state machine's. If any other thread loaded the state, overwrites would double its memory.

@@ -26,6 +26,12 @@ pub fn quota_bytes(config: &Config) -> u64 {
     crate::memory::room(&fitted).capacity.quota_bytes
 }
 
+/// A warning if the limits of this configuration cannot fit in a node's memory on this machine.
+#[must_use]
+pub fn memory_warning(config: &Config) -> Option<String> {
+    crate::memory::warning(&crate::memory::fitted(config, crate::open_files::Share::All))
+}
+
 /// The members as the configuration lists them, in order of their ids.
 #[must_use]
 pub fn membership(config: &Config) -> Membership {

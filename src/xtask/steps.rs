@@ -193,7 +193,9 @@ pub(crate) static RELEASE: [Step; 9] = [
         name: "memory",
         summary: "under a cgroup's limit, resident memory follows the data with both allocators",
         needs: &[needs::C, needs::ROOT],
-        work: Work::Last(".ci/measure dist drift; .ci/measure release drift"),
+        work: Work::Last(
+            ".ci/measure dist drift; .ci/measure release drift; .ci/measure dist mixed",
+        ),
     },
     Step {
         name: "coverage",

@@ -22,9 +22,11 @@ use crate::runtime::tasks;
 
 mod inodes;
 mod memory;
+mod pressure;
 
 use inodes::InodeGauge;
 pub(crate) use memory::MemoryGauge;
+pub(crate) use pressure::Shortage;
 
 /// The alarm in `status` of a node that refuses writes for lack of space.
 pub use quorate_protocol::wire::client::LOW_SPACE;

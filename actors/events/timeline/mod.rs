@@ -37,6 +37,8 @@ pub const LEASE: &str = "lease";
 pub const EXPIRY: &str = "expiry";
 /// The quota of a prefix has refused a write.
 pub const QUOTA: &str = "quota";
+/// The node has closed connections to free memory.
+pub const MEMORY: &str = "memory";
 /// Tokens, users or roles have changed.
 pub const ACCESS: &str = "access";
 /// A rollback has begun or ended.

@@ -37,8 +37,10 @@ pub fn config(common: &Common, command: &ConfigCommand) -> Result<(), Failed> {
         },
         ConfigCommand::Check => {
             let (config, warnings) = load_for(common, None)?;
+            let mut warnings: Vec<_> = warnings.iter().map(ToString::to_string).collect();
+            warnings.extend(quorate_node::settings::memory_warning(&config));
             if common.json() {
-                let warnings: Vec<_> = warnings.iter().map(|it| redact(&it.to_string())).collect();
+                let warnings: Vec<_> = warnings.iter().map(|it| redact(it)).collect();
                 return print_line(json!({
                     "file": config.name(), "cluster": config.cluster.name, "nodes": config.nodes.len(),
                     "warnings": warnings, "certificates": check_certificates(&config)?,
@@ -136,7 +138,7 @@ fn hosts(words: &[String]) -> Result<Vec<String>, Failed> {
     Ok(hosts)
 }
 
-fn warn(warnings: &[crate::config::Warning]) {
+fn warn(warnings: &[impl ToString]) {
     for warning in warnings {
         say(format_args!("warning: {}", warning.to_string().trim()));
     }

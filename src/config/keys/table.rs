@@ -211,7 +211,7 @@ pub const KEYS: &[Key] = &[
     key(
         "limits.connections",
         int(100_000, 1, 1_000_000, "connections"),
-        "The most client connections to a node, by any protocol. The default is at most one for each 200 KB of memory, and any value is lowered to what the limit on open files allows. Requests on further connections get status 503.",
+        "The most client connections to a node, by any protocol. The default is lower with less than 20 GiB of memory, and any value is lowered to what the limit on open files allows. Requests on further connections get status 503.",
     ),
     key(
         "limits.connections_per_address",
@@ -261,7 +261,7 @@ pub const KEYS: &[Key] = &[
     key(
         "limits.watches",
         int(1_000_000, 1, 10_000_000, "watches"),
-        "The most watches on a node. The default is at most one for each 20 KB of memory. Further watches are refused as `overloaded`, and the client tries another node.",
+        "The most watches on a node. The default is lower with less than 16 GiB of memory, and also depends on how much of it the data leaves. Further watches are refused as `overloaded`, and the client tries another node.",
     ),
     key(
         "limits.watches_per_session",

@@ -1,5 +1,5 @@
 //! Lets a request notice that its client has closed the connection. Also counts the connection's
-//! bytes, and closes the connection when an operator asks.
+//! bytes and memory, and closes the connection when the node or an operator asks.
 //!
 //! The web server goes on serving a client that has only stopped sending, and cannot tell it from
 //! one that is gone until a write fails. An idle watch or a waiting lock writes nothing.
@@ -10,9 +10,11 @@ use std::net::Shutdown;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use actix_web::HttpRequest;
 use actix_web::dev::Extensions;
+use quorate_actors::budget::{CONNECTION_BYTES, Charge, FULL_SOCKET_BYTES, Purpose};
 use quorate_actors::census::Meter;
 use quorate_net::Stream;
 use socket2::SockRef;
@@ -20,6 +22,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::sync::watch::{Receiver, Sender};
 
 use super::OnConnection;
+use super::pacing::Pacing;
 
 /// Whether a connection's input has ended, or a request by HTTP/2 was canceled.
 #[derive(Clone)]
@@ -46,22 +49,48 @@ pub(crate) struct Observed {
     ended: Sender<bool>,
     /// Counts the connection's bytes. Present only on the client address.
     meter: Option<Arc<Meter>>,
+    _open: Option<Charge>,
+    /// Counts from a write that the socket does not take until all is flushed.
+    full: Option<Charge>,
+    pacing: Option<Pacing>,
 }
 
 impl Observed {
     pub(crate) fn new(stream: Stream, data: Extensions, meter: Option<Arc<Meter>>) -> Self {
         let ended = Sender::new(false);
-        Self { stream, data: Cell::new(data), peeked: Vec::new(), ended, meter }
+        let charge = |purpose, bytes| meter.as_ref().map(|it| it.account().charge(purpose, bytes));
+        let (_open, full) =
+            (charge(Purpose::Connections, CONNECTION_BYTES), charge(Purpose::Sockets, 0));
+        let pacing = meter.as_ref().map(|meter| Pacing::new(meter.account().pool()));
+        Self {
+            stream,
+            data: Cell::new(data),
+            peeked: Vec::new(),
+            ended,
+            meter,
+            _open,
+            full,
+            pacing,
+        }
     }
 
-    /// Polls the stream, unless an operator has closed the connection.
+    fn set_full(&self, is_full: bool) {
+        self.full.iter().for_each(|full| full.set(if is_full { FULL_SOCKET_BYTES } else { 0 }));
+    }
+
+    /// Polls the stream, unless the node has closed the connection.
     fn poll_open<T>(
         &mut self,
         context: &mut Context<'_>,
         poll: impl FnOnce(Pin<&mut Stream>, &mut Context<'_>) -> Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
         if self.meter.as_ref().is_some_and(|meter| meter.is_closed()) {
-            let _ = SockRef::from(self.stream.tcp()).shutdown(Shutdown::Both);
+            let socket = SockRef::from(self.stream.tcp());
+            // Without a reset, the kernel keeps the unsent bytes after the socket is closed.
+            let _ = match self.meter.as_ref().is_some_and(|meter| meter.is_reset()) {
+                true => socket.set_linger(Some(Duration::ZERO)),
+                false => socket.shutdown(Shutdown::Both),
+            };
             self.ended.send_replace(true);
             return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
         }
@@ -99,8 +128,14 @@ impl AsyncRead for Observed {
             buffer.put_slice(self.peeked.drain(..count).as_slice());
             return Poll::Ready(Ok(()));
         }
-        let polled = self.poll_open(context, |stream, context| stream.poll_read(context, buffer));
-        self.meter.iter().for_each(|meter| meter.received(room - buffer.remaining()));
+        let is_paused = self.pacing.as_mut().is_some_and(|it| it.poll_ready(context).is_pending());
+        let polled = self.poll_open(context, |stream, context| match is_paused {
+            true => Poll::Pending,
+            false => stream.poll_read(context, buffer),
+        });
+        let count = room - buffer.remaining();
+        self.meter.iter().for_each(|meter| meter.received(count));
+        self.pacing.iter_mut().for_each(|pacing| pacing.received(count));
         if polled.is_ready() && room > 0 && buffer.remaining() == room {
             self.ended.send_replace(true);
         }
@@ -115,14 +150,18 @@ impl AsyncWrite for Observed {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let polled = self.poll_open(context, |stream, context| stream.poll_write(context, bytes));
-        if let (Poll::Ready(Ok(count)), Some(meter)) = (&polled, &self.meter) {
-            meter.sent(*count);
+        match (&polled, &self.meter) {
+            (Poll::Ready(Ok(count)), Some(meter)) => meter.sent(*count),
+            (Poll::Pending, _) => self.set_full(true),
+            _ => {}
         }
         polled
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.poll_open(context, AsyncWrite::poll_flush)
+        let polled = self.poll_open(context, AsyncWrite::poll_flush);
+        self.set_full(polled.is_pending());
+        polled
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -16,7 +16,7 @@ use actix_web::http::header::USER_AGENT;
 use actix_web::{HttpMessage, HttpRequest};
 use quorate_actors::budget::SPARE;
 use quorate_actors::settings::Queues;
-use quorate_actors::sockets::keepalive;
+use quorate_actors::sockets::{keepalive, queues};
 use quorate_net::Stream;
 use quorate_net::tls::CertificateDer;
 use quorate_protocol::wire::client::REPAIR_PROGRAM;
@@ -24,9 +24,12 @@ use socket2::SockRef;
 
 pub(crate) mod door;
 pub(crate) mod hangup;
+mod pacing;
 
 /// The most open peer connections. Each member needs a few, and one for each of its client threads.
 const PEERS: usize = 256;
+/// The most unsent bytes that the kernel takes for a client. Further events wait in the history.
+const UNSENT_BYTES: u32 = 64 << 10;
 
 /// The TCP connections of a node.
 #[derive(Clone, Debug)]
@@ -141,6 +144,9 @@ impl Connections {
             let _ = SockRef::from(stream).shutdown(Shutdown::Both);
         } else {
             keepalive::watch(stream, (!counted.of_peer).then_some(self.0.patience));
+        }
+        if !counted.of_peer {
+            queues::limit_unsent(stream, UNSENT_BYTES);
         }
         if let Some(why) = counted.surplus() {
             kept.insert(Surplus(why));

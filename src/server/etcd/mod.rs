@@ -79,7 +79,7 @@ impl Shared {
             arriving,
             raised_alarms: Mutex::default(),
             hashing: Arc::new(Semaphore::new(1)),
-            passwords: auth::Hashing::new(settings.room.memory_bytes),
+            passwords: auth::Hashing::new(settings.room.table.total),
             grpc: grpc::Common::default(),
             unfinished: unfinished::Unfinished::default(),
             series: Arc::new(series::Series::new()),

@@ -111,7 +111,7 @@ pub(super) fn serve(common: &Common, args: &NodeArgs, launch: Launch) -> Result<
     allocator::begin();
     let mut start = boot::prepare(&config, node, launcher, joins, Share::All, reread)?;
     etcd.iter().try_for_each(FromFlags::save)?;
-    allocator::fit(start.settings.room.memory_bytes);
+    allocator::fit(start.settings.room.table.total);
     reloads.serve(common.clone(), config.clone(), id, log, tls.clone()).map_err(no_signals)?;
     start.settings.tls = tls;
     start.settings.web.root_password = root_password;

@@ -1,6 +1,6 @@
 //! Lays a report out as lines of text.
 
-use quorate_actors::census::{Busy, ClientRow, Habit, SlowRow, Who};
+use quorate_actors::census::{Busy, ClientRow, Habit, MemoryRow, SlowRow, Who};
 use quorate_actors::runtime::logging::is_unprintable;
 use quorate_server::ui::ClusterTop;
 
@@ -52,6 +52,33 @@ const SLOWEST: [Column<SlowRow>; 6] = [
     column("USER", 0, Text(|it| cut(&it.client.user, PROGRAM_CHARS))),
     column("PROGRAM", 2, Text(|it| cut(&it.client.program, PROGRAM_CHARS))),
 ];
+
+const MEMORY: [Column<MemoryRow>; 13] = [
+    column("MEMORY, MIB", 0, Text(|it| format!("n{}", it.node))),
+    column("LIMIT", 0, Number(|it| mib(it.limit_bytes))),
+    column("USED", 0, Number(|it| mib(it.used_bytes))),
+    column("DATA", 0, Number(|it| mib(it.data_bytes))),
+    column("HISTORY", 3, Number(|it| mib(it.history_bytes))),
+    column("CONNECTIONS", 4, Number(|it| mib(it.connections_bytes))),
+    column("STREAMS", 1, Number(|it| mib(it.streams_bytes))),
+    column("REQUESTS", 1, Number(|it| mib(it.requests_bytes))),
+    column("REPLIES", 1, Number(|it| mib(it.replies_bytes))),
+    column("SOCKETS", 1, Number(|it| mib(it.sockets_bytes))),
+    column("OTHER", 5, Number(|it| it.parts().last().map_or(0.0, |(_, bytes)| mib(*bytes)))),
+    column("ALLOWANCE", 6, Number(|it| mib(it.allowance_bytes))),
+    column("MOST BY", 2, Text(largest_holder)),
+];
+
+/// Whole MiB, so that the columns of an idle node are left out.
+fn mib(bytes: u64) -> f64 {
+    (bytes >> 20) as f64
+}
+
+fn largest_holder(row: &MemoryRow) -> String {
+    let who = row.largest.as_ref().filter(|_| mib(row.largest_bytes) > 0.0);
+    who.map(|who| format!("{}{}: {}", name(who), user(who), short(mib(row.largest_bytes))))
+        .unwrap_or_default()
+}
 
 /// The report with all its clients.
 pub(super) fn whole(report: &ClusterTop, width: Option<usize>) -> Vec<String> {
@@ -139,6 +166,7 @@ fn others(report: &ClusterTop, most: usize, width: Option<usize>) -> Vec<String>
         table(&keys, first(&report.top.keys, most), width),
         table(&prefixes, first(&report.top.prefixes, most), width),
         table(&SLOWEST, first(&report.top.slowest, most), width),
+        table(&MEMORY, first(&report.top.memory, most), width),
     ];
     tables.into_iter().flat_map(section).collect()
 }

@@ -1,19 +1,36 @@
 //! Counts the responses that wait for their clients. A connection has thousands of streams, so
 //! the limit on connections does not bound them.
+//!
+//! Streams encode events only while little waits on their connection. So a client that stops reading
+//! costs the same, however many streams it has, and its events stay in the history.
 
 use std::cell::Cell;
 use std::rc::Rc;
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
 
-use tokio::sync::Notify;
+use quorate_actors::budget::{Account, Charge, Purpose};
+use tokio::sync::{Mutex, Notify};
 
 use super::progress::Progress;
 use crate::etcd::Api;
 
+/// No events are encoded while this many bytes wait for the connection.
+const EVENT_BYTES: u64 = 128 << 10;
+/// The memory of a queued message, beyond its bytes.
+const MESSAGE_BYTES: usize = 256;
+
 /// The bytes of one connection's unsent responses.
 pub(super) struct Backlog {
     api: Rc<Api>,
-    bytes: Cell<usize>,
+    unsent: Charge,
+    /// The part of `unsent` that only waits for single streams whose client does not read them. It
+    /// must not hold up the connection's other streams.
+    stalled_bytes: Cell<u64>,
+    /// Whether all that HTTP/2's windows allow has been sent.
+    is_flushed: Cell<bool>,
+    flushed: Notify,
+    /// The streams that wait to encode events. The first one holds the lock.
+    pub(super) line: Mutex<()>,
     /// When the client last read a piece of a long response.
     pub(super) progress: Progress,
     shrunk: Notify,
@@ -26,10 +43,14 @@ pub(super) struct Queued {
 }
 
 impl Backlog {
-    pub(super) fn new(api: &Rc<Api>) -> Rc<Self> {
+    pub(super) fn new(api: &Rc<Api>, account: &Arc<Account>) -> Rc<Self> {
         Rc::new(Self {
             api: Rc::clone(api),
-            bytes: Cell::new(0),
+            unsent: account.charge(Purpose::Replies, 0),
+            stalled_bytes: Cell::new(0),
+            is_flushed: Cell::new(true),
+            flushed: Notify::new(),
+            line: Mutex::new(()),
             progress: Progress::new(),
             shrunk: Notify::new(),
         })
@@ -43,7 +64,39 @@ impl Backlog {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.bytes.get() == 0
+        self.unsent.bytes() == 0
+    }
+
+    pub(super) fn has_room_for_events(&self) -> bool {
+        self.unsent.bytes() < self.stalled_bytes.get() + EVENT_BYTES
+    }
+
+    /// Notes that all which waits now belongs to streams that are not read.
+    pub(super) fn note_stalled(&self) {
+        self.stalled_bytes.set(self.unsent.bytes());
+    }
+
+    /// Notes whether the socket has taken all that could be sent.
+    pub(super) fn set_flushed(&self, is_flushed: bool) {
+        if !self.is_flushed.replace(is_flushed) && is_flushed {
+            self.flushed.notify_waiters();
+        }
+    }
+
+    pub(super) fn is_flushed(&self) -> bool {
+        self.is_flushed.get()
+    }
+
+    /// Waits until the socket has taken all that can be sent.
+    pub(super) async fn flushed(&self) {
+        while !self.is_flushed() {
+            self.flushed.notified().await;
+        }
+    }
+
+    /// Whether a stream may be waiting in [`Self::flushed`].
+    pub(super) fn awaits_flush(&self) -> bool {
+        !self.is_flushed() && self.line.try_lock().is_err()
     }
 
     /// Counts a message in the metrics.
@@ -53,27 +106,26 @@ impl Backlog {
 
     /// A connection may exceed its own limit for as long as the node has room.
     fn is_full(&self) -> bool {
-        let queues = &self.api.settings.queues;
-        self.bytes.get() > queues.reply_bytes
-            && self.api.shared.grpc.backlog.load(Ordering::Relaxed) as u64 > queues.arriving_bytes
+        self.unsent.bytes() > self.api.settings.queues.reply_bytes as u64
+            && self.api.gateway.has_many_unsent_replies()
     }
 
     /// Counts a response, but only up to the size limit of a request: one long message must not
     /// block the connection's other calls.
     pub(super) fn add(self: &Rc<Self>, bytes: usize) -> Queued {
-        let bytes = bytes.min(self.api.request_bytes());
-        self.bytes.update(|sum| sum + bytes);
-        self.api.shared.grpc.backlog.fetch_add(bytes, Ordering::Relaxed);
+        let bytes = bytes.min(self.api.request_bytes()) + MESSAGE_BYTES;
+        self.unsent.add(bytes);
         Queued { backlog: Rc::clone(self), bytes }
     }
 }
 
 impl Drop for Queued {
     fn drop(&mut self) {
-        self.backlog.bytes.update(|sum| sum - self.bytes);
-        self.backlog.api.shared.grpc.backlog.fetch_sub(self.bytes, Ordering::Relaxed);
+        let Backlog { unsent, stalled_bytes, shrunk, .. } = &*self.backlog;
+        unsent.remove(self.bytes);
+        stalled_bytes.update(|stalled| stalled.min(unsent.bytes()));
         if !self.backlog.is_full() {
-            self.backlog.shrunk.notify_waiters();
+            shrunk.notify_waiters();
         }
     }
 }

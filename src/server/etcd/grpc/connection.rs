@@ -4,6 +4,7 @@ use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use h2::Reason;
 use h2::server::{Builder, Connection};
+use quorate_actors::budget::Account;
 use quorate_actors::runtime::logging::or_unknown;
 use quorate_core::gateway::Way;
 use quorate_net::tls::certificate::common_name;
@@ -22,9 +24,9 @@ use super::authority::AnyAuthority;
 use super::backlog::Backlog;
 use super::elsewhere::Elsewhere;
 use super::exchange::{Client, exchange};
+use super::intake::{Intake, STREAM_WINDOW};
 use super::liveness::{FIRST_PATIENCE, Liveness};
-use super::requests::{Intake, STREAM_WINDOW};
-use super::responses::Piece;
+use super::piece::Piece;
 use super::slices::Slices;
 use super::socket::Socket;
 use super::web::{Web, WebServer};
@@ -73,6 +75,8 @@ async fn open(api: Rc<Api>, web: Web, socket: Observed) {
     let data = &web.data;
     let meter = api.gateway.census.meter(from);
     meter.iter().for_each(|meter| meter.speaks(Way::EtcdGrpc));
+    let account = meter.as_ref().map(|meter| Arc::clone(meter.account()));
+    let account = account.unwrap_or_else(|| Account::of(api.gateway.view.pool()));
     let client = Client {
         credentials: Credentials {
             certificate_name: data.get().and_then(|it: &PeerCertificate| common_name(&it.0)),
@@ -88,8 +92,8 @@ async fn open(api: Rc<Api>, web: Web, socket: Observed) {
             requires_leader: false,
         },
         surplus: data.get().and_then(Counted::surplus),
-        backlog: Backlog::new(&api),
-        intake: Intake::new(&api),
+        backlog: Backlog::new(&api, &account),
+        intake: Intake::new(&api, account),
         elsewhere: Elsewhere::default(),
         api,
         web,
@@ -163,10 +167,13 @@ async fn run(
                 break;
             }
         }
-        if let Poll::Ready(Err(error)) = socket.poll_send(context) {
-            return Poll::Ready(Err(error.to_string()));
-        }
+        let is_sent = socket.poll_send(context).map_err(|error| error.to_string())?.is_ready();
+        client.backlog.set_flushed(is_sent);
         advance(&mut calls, &slices, context);
+        // `h2` does not wake this task for a message whose stream has no window.
+        if is_sent && client.backlog.awaits_flush() {
+            context.waker().wake_by_ref();
+        }
         if std::mem::replace(&mut window, client.intake.window()) != window {
             connection.set_target_window_size(window);
         }

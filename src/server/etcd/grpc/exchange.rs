@@ -17,9 +17,11 @@ use tokio::time::{Instant, timeout_at};
 
 use super::backlog::Backlog;
 use super::elsewhere::{Elsewhere, TRY_ANOTHER};
+use super::intake::Intake;
 use super::metadata::{Metadata, is_grpc};
-use super::requests::{Intake, Requests};
-use super::responses::{Piece, Responses};
+use super::piece::Piece;
+use super::requests::Requests;
+use super::responses::Responses;
 use super::web::{self, Web};
 use crate::etcd::call::nearest_code;
 use crate::etcd::method::{Handler, Method, Streaming};
@@ -60,7 +62,7 @@ impl Client {
         let crowded = |_| {
             Error::new(Code::Unavailable, "quorate: too many calls are waiting on this connection")
         };
-        let _waiting = self.intake.leave_unread().map_err(crowded)?;
+        let _waiting = self.intake.leave_unread(usize::MAX).map_err(crowded)?;
         work.await
     }
 }
@@ -205,6 +207,9 @@ impl Exchange<'_> {
             // calls wait for.
             let patience =
                 message.has_turn().then_some(self.client.api.settings.queues.client_patience);
+            if message.has_parts() {
+                self.responses.turn(patience).await?;
+            }
             self.responses.send(message, patience).await?;
             self.responses.room().await?;
         }

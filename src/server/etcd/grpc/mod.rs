@@ -12,8 +12,10 @@ mod elsewhere;
 mod exchange;
 mod gzip;
 pub(super) mod health;
+mod intake;
 mod liveness;
 mod metadata;
+mod piece;
 mod progress;
 mod requests;
 mod responses;
@@ -27,8 +29,7 @@ pub(crate) use web::WebServer;
 /// What all gRPC connections of a node share.
 #[derive(Default)]
 pub(super) struct Common {
-    backlog: AtomicUsize,
-    /// See [`requests::Unread`].
+    /// See [`intake::Unread`].
     unread_requests: AtomicUsize,
     health: health::Watchers,
 }

@@ -1,20 +1,17 @@
 //! Reads a call's messages, with limits on their size, on the time they take to arrive, and on
 //! their total memory. Each message follows a compression flag and four bytes of length.
 
-use std::cell::Cell;
 use std::rc::Rc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use futures_util::{StreamExt, stream};
 use h2::RecvStream;
-use quorate_actors::budget::SMALL_REQUEST_BYTES;
+use quorate_actors::budget::{Charge, Purpose, SMALL_REQUEST_BYTES};
 use quorate_etcd::{Code, Error};
-use tokio::sync::Semaphore;
 
 use super::gzip;
-use super::progress::Progress;
+use super::intake::{CALL_BYTES, Intake};
 use crate::etcd::encoding::Messages;
 use crate::etcd::method::{Handler, Method};
 use crate::etcd::{Api, Call};
@@ -23,25 +20,6 @@ use crate::etcd::{Api, Call};
 const PATIENCE: Duration = Duration::from_secs(10);
 /// The longest request of a call that needs no token.
 const OPEN_BYTES: usize = SMALL_REQUEST_BYTES;
-/// How many requests without a token a connection may be sending at a time.
-const OPEN_REQUESTS: usize = 16;
-/// The most unread request bytes of a stream, and of a connection's running calls.
-pub(super) const STREAM_WINDOW: u32 = 256 << 10;
-const CONNECTION_WINDOW: u32 = 2 << 20;
-
-/// What the requests of one connection share.
-pub(super) struct Intake {
-    api: Rc<Api>,
-    progress: Progress,
-    /// How many requests are [`Unread`].
-    unread: Cell<u32>,
-    /// Bounds the partly read requests that have no slot.
-    open_requests: Semaphore,
-}
-
-/// A request that must wait before it is read. Its bytes must not use up the flow-control window
-/// that the running calls need, so the connection's window is larger meanwhile.
-pub(super) struct Unread<'a>(&'a Intake);
 
 pub(super) struct Requests {
     body: RecvStream,
@@ -52,49 +30,13 @@ pub(super) struct Requests {
     /// Whether the message whose length was read last is compressed.
     is_packed: bool,
     intake: Rc<Intake>,
+    /// The memory of the last message, unless a turn counts it.
+    memory: Option<Charge>,
 }
 
 impl Api {
     pub(super) fn request_bytes(&self) -> usize {
         usize::try_from(self.gateway.limits.request_bytes).unwrap_or(usize::MAX)
-    }
-}
-
-impl Intake {
-    pub(super) fn new(api: &Rc<Api>) -> Rc<Self> {
-        Rc::new(Self {
-            api: Rc::clone(api),
-            progress: Progress::new(),
-            unread: Cell::new(0),
-            open_requests: Semaphore::new(OPEN_REQUESTS),
-        })
-    }
-
-    /// The window that the connection needs now.
-    pub(super) fn window(&self) -> u32 {
-        let most = u32::MAX / 2;
-        self.unread.get().saturating_mul(STREAM_WINDOW).saturating_add(CONNECTION_WINDOW).min(most)
-    }
-
-    /// Counts a request as unread. Fails if this connection has more unread requests than the node
-    /// has room left for.
-    pub(super) fn leave_unread(&self) -> Result<Unread<'_>, Error> {
-        let queues = &self.api.settings.queues;
-        let most = (2 * queues.arriving_bytes / u64::from(STREAM_WINDOW)).max(1_024);
-        let all = self.api.shared.grpc.unread_requests.fetch_add(1, Ordering::Relaxed) as u64;
-        let own = u64::from(self.unread.replace(self.unread.get() + 1));
-        let unread = Unread(self);
-        if own > 0 && all + own >= most {
-            return Err(self.api.gateway.budgets.requests.refusal().into());
-        }
-        Ok(unread)
-    }
-}
-
-impl Drop for Unread<'_> {
-    fn drop(&mut self) {
-        self.0.unread.update(|unread| unread - 1);
-        self.0.api.shared.grpc.unread_requests.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -115,7 +57,15 @@ impl Requests {
             }
         };
         let intake = Rc::clone(intake);
-        Self { body, unread: Bytes::new(), limit, takes_gzip, is_packed: false, intake }
+        Self {
+            body,
+            unread: Bytes::new(),
+            limit,
+            takes_gzip,
+            is_packed: false,
+            intake,
+            memory: None,
+        }
     }
 
     /// Reads the request of a call that needs no token, and then waits for its slot. Anybody could
@@ -141,7 +91,7 @@ impl Requests {
         let begun = async {
             let length = self.in_time(async |this| this.first_length().await).await?;
             if length > SMALL_REQUEST_BYTES {
-                return Ok(Err((length, intake.leave_unread()?)));
+                return Ok(Err((length, intake.leave_unread(length)?)));
             }
             self.in_time(async |this| this.last(length).await).await.map(Ok)
         };
@@ -194,6 +144,7 @@ impl Requests {
     /// The requests of a stream.
     pub(super) fn all(self) -> Messages {
         let requests = stream::try_unfold(self, async |mut requests| {
+            requests.memory = None;
             if !requests.has_more().await? {
                 return Ok(None);
             }
@@ -205,6 +156,9 @@ impl Requests {
     }
 
     async fn message(&mut self, length: usize) -> Result<Bytes, Error> {
+        let is_counted = (CALL_BYTES..=SMALL_REQUEST_BYTES).contains(&length);
+        self.memory =
+            is_counted.then(|| self.intake.account.charge(Purpose::Requests, length as u64));
         // A copy, because a key that is kept would keep the connection's whole buffer alive.
         let mut message = Vec::with_capacity(length);
         while message.len() < length {
@@ -247,6 +201,7 @@ impl Requests {
         while self.unread.is_empty() {
             let Some(frame) = self.body.data().await else { return Ok(false) };
             self.unread = frame.map_err(|_| Error::CANCELED)?;
+            self.intake.account.remove_input(self.unread.len());
             let released = self.body.flow_control().release_capacity(self.unread.len());
             released.map_err(|_| Error::CANCELED)?;
         }

@@ -2,22 +2,23 @@
 
 use std::fmt::Write;
 use std::future::poll_fn;
-use std::io::Cursor;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use bytes::buf::Chain;
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
+use futures_util::FutureExt;
 use h2::server::SendResponse;
 use h2::{Reason, SendStream};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use pin_project_lite::pin_project;
 use quorate_etcd::{Code, Error};
+use tokio::time::timeout;
 
-use super::backlog::{Backlog, Queued};
+use super::backlog::Backlog;
+use super::piece::Piece;
 use crate::etcd::outgoing::Outgoing;
 
 const STATUS: HeaderName = HeaderName::from_static("grpc-status");
@@ -25,7 +26,9 @@ const MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 const ACCEPT_ENCODING: HeaderName = HeaderName::from_static("grpc-accept-encoding");
 /// Clients limit the size of headers, some to 8 KiB, and escapes triple a text's length.
 const ERROR_TEXT_BYTES: usize = 2 << 10;
-const PREFIX_BYTES: usize = 5;
+/// How long the first stream in line waits for a window. A client may shrink the window of a stream
+/// that it does not read, and then the others must go first.
+const WINDOW_PATIENCE: Duration = Duration::from_millis(100);
 
 pub(super) struct Responses<'a> {
     respond: SendResponse<Piece>,
@@ -94,7 +97,42 @@ impl<'a> Responses<'a> {
         self.queue(Piece::new(length, piece, Some(queued)))
     }
 
+    /// Waits until the stream may encode events. With `patience`, it fails as [`Self::send`] does.
+    pub(super) async fn turn(&mut self, patience: Option<Duration>) -> Result<(), Error> {
+        let backlog = self.backlog;
+        if backlog.has_room_for_events() && backlog.line.try_lock().is_ok() {
+            return Ok(());
+        }
+        let turn = Box::pin(async {
+            while !self.wait_in_line().await? {
+                self.room().await?;
+            }
+            backlog.progress.made();
+            Ok(())
+        });
+        let Some(patience) = patience else { return turn.await };
+        backlog.progress.within(patience, turn).await.ok_or(Error::DEADLINE_EXCEEDED)?
+    }
+
+    /// Returns whether it is the stream's turn. If not, it has left the line for lack of a window.
+    async fn wait_in_line(&mut self) -> Result<bool, Error> {
+        let backlog = self.backlog;
+        let _first = self.unless_canceled(backlog.line.lock().map(Ok)).await?;
+        while !backlog.has_room_for_events() {
+            if !backlog.is_flushed() {
+                self.unless_canceled(backlog.flushed().map(Ok)).await?;
+            } else if self.room().now_or_never().transpose()?.is_some() {
+                // The connection's window is open, so what is left waits for its own streams.
+                backlog.note_stalled();
+            } else if timeout(WINDOW_PATIENCE, self.room()).await.ok().transpose()?.is_none() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     fn queue(&mut self, piece: Piece) -> Result<(), Error> {
+        self.backlog.set_flushed(false);
         self.start()?.send_data(piece, false).map_err(|_| Error::CANCELED)
     }
 
@@ -221,36 +259,4 @@ fn percent_encoded(text: &str) -> HeaderValue {
         }
     }
     HeaderValue::from_str(encoded.trim()).expect("printable ASCII is valid in a header")
-}
-
-/// A message, or a part of one, that waits in the connection's queue.
-pub(super) struct Piece {
-    bytes: Chain<Cursor<[u8; PREFIX_BYTES]>, Bytes>,
-    _queued: Option<Queued>,
-}
-
-impl Piece {
-    /// The first piece of a message gets a prefix with the `length` of the whole message.
-    fn new(length: Option<u32>, bytes: Bytes, queued: Option<Queued>) -> Self {
-        let mut prefix = Cursor::new([0; PREFIX_BYTES]);
-        match length {
-            Some(length) => prefix.get_mut()[1..].copy_from_slice(&length.to_be_bytes()),
-            None => prefix.advance(PREFIX_BYTES),
-        }
-        Self { bytes: prefix.chain(bytes), _queued: queued }
-    }
-}
-
-impl Buf for Piece {
-    fn remaining(&self) -> usize {
-        self.bytes.remaining()
-    }
-
-    fn chunk(&self) -> &[u8] {
-        self.bytes.chunk()
-    }
-
-    fn advance(&mut self, count: usize) {
-        self.bytes.advance(count);
-    }
 }

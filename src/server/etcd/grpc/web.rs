@@ -43,7 +43,10 @@ pub(super) struct Web {
 pub(super) async fn serve(client: &Client, request: Request<RecvStream>, mut out: Responses<'_>) {
     // This limits the number of waiting requests, and enlarges the connection's window for their
     // bodies.
-    let Ok(waiting) = client.intake.leave_unread() else {
+    let length =
+        request.headers().get(CONTENT_LENGTH).and_then(|it| it.to_str().ok()?.parse().ok());
+    let length = if request.body().is_end_stream() { length.or(Some(0)) } else { length };
+    let Ok(waiting) = client.intake.leave_unread(length.unwrap_or(usize::MAX)) else {
         return out.refuse_plain(StatusCode::SERVICE_UNAVAILABLE);
     };
     if out.unless_canceled(client.backlog.room().map(Ok)).await.is_err() {

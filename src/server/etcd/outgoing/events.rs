@@ -65,7 +65,7 @@ impl Outgoing {
         }
         // A watch must not fail because the node is busy, so this waits for as long as it takes.
         let turn = call.gateway().budgets.responses.take(call.client.owner(), held);
-        let turn = call.client.waiting(turn).await?;
+        let turn = call.client.charged(call.client.waiting(turn).await?, held);
         Ok(Self { turn: Some(turn), ..outgoing })
     }
 

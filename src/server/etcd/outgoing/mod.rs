@@ -134,6 +134,11 @@ impl Outgoing {
         Self { is_spoiled: Some(Arc::clone(flag)), ..self }
     }
 
+    /// Whether the response is encoded only as it is sent. Until then it takes little memory.
+    pub(super) fn has_parts(&self) -> bool {
+        self.parts.is_some()
+    }
+
     pub(super) fn has_turn(&self) -> bool {
         self.turn.is_some()
     }

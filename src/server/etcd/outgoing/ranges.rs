@@ -61,7 +61,9 @@ impl Outgoing {
         } else {
             elsewhere(move || Self::of_range(encoding, listed)).await?
         };
-        Ok(Self { turn: Some(take_turn(call, held).await?), ..outgoing })
+        let turn = take_turn(call, held).await?;
+        call.client.uncharge_list();
+        Ok(Self { turn: Some(turn), ..outgoing })
     }
 
     /// Builds a range's response. Also returns the memory that the response holds.

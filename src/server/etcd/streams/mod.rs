@@ -4,7 +4,8 @@
 use std::future::ready;
 
 use futures_util::{Stream, StreamExt, stream};
-use quorate_actors::budget::{Kind, Place};
+use quorate_actors::budget::{Kind, Place, STREAM_BYTES};
+use quorate_actors::gateway::StreamMemory;
 use quorate_etcd::{Code, Error};
 
 use super::call::Call;
@@ -24,20 +25,26 @@ pub(super) use watch::watch;
 pub(super) struct OpenStream {
     pub(super) call: Call,
     _place: Place,
+    _memory: StreamMemory,
     /// Whether the stream needs this node's state to advance, and not only a leader.
     follows_state: bool,
     conditions: tokio::sync::watch::Receiver<Conditions>,
 }
 
 impl OpenStream {
-    /// Refuses the call if the node or its token has too many streams.
+    /// Refuses the call if the node or its token has too many streams, or no memory for more.
     pub(super) fn new(call: Call) -> Result<Self, Error> {
         let kind = if call.client.caller().is_ok() { Kind::Stream } else { Kind::RefusedStream };
         let place = call.gateway().places.take(kind, call.client.owner().token);
         let place =
             place.map_err(|failure| Error::new(Code::ResourceExhausted, failure.message))?;
+        // Clients retry after `UNAVAILABLE`, which suits a shortage that is not their fault.
+        let is_tight = call.gateway().view.pool().is_tight();
+        let code = if is_tight { Code::Unavailable } else { Code::ResourceExhausted };
+        call.client.may_hold_more().map_err(|failure| Error::new(code, failure.message))?;
         call.client.release_slot();
         Ok(Self {
+            _memory: call.client.hold(STREAM_BYTES),
             conditions: conditions::subscribe(&call.api),
             call,
             _place: place,

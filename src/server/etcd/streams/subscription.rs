@@ -43,6 +43,7 @@ impl Subscription {
             self.watches.report();
         }
         let Noticed(notices) = self.receiver.recv().await.expect("the watches hold a sender");
+        self.watches.recount();
         self.is_asked = notices.iter().any(|(_, notice)| matches!(notice, Notice::Report));
         for bytes in notices.iter().filter_map(|(_, notice)| queued_bytes(notice)) {
             self.events += 1;

@@ -110,7 +110,11 @@ impl Watching {
         let allowed = match self.stream.watch_of(&request) {
             Some(watch) => {
                 let call = &self.open.call;
-                call.client.may_begin_watch(&watch).await.map_err(|failure| call.error(failure))
+                // The first watch was admitted with its stream, which is of no use without it.
+                let is_first = !self.stream.has_watches();
+                let has_memory = |()| if is_first { Ok(()) } else { call.client.may_hold_more() };
+                let allowed = call.client.may_begin_watch(&watch).await.and_then(has_memory);
+                allowed.map_err(|failure| call.error(failure))
             }
             None => Ok(()),
         };

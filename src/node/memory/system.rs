@@ -1,6 +1,6 @@
-//! Finds out how much memory the node may use, and fits its quota and its limits into that.
+//! Asks the system how much memory the node may use, and how much it uses.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::fs::File;
 use std::io::Read;
 use std::os::unix::fs::FileExt;
@@ -9,83 +9,70 @@ use std::process::Command;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
-use quorate_actors::settings::{Memory, Room};
-use quorate_config::Config;
-use quorate_core::capacity::{Capacity, Policy};
+use quorate_actors::settings::Memory;
 
-use crate::open_files::Share;
-
-const MIB: u64 = 1 << 20;
 /// The memory size to assume if the system does not report it.
 const UNKNOWN_BYTES: u64 = 4 << 30;
-/// The most that an embedded node takes by default.
-const EMBEDDED_BYTES: u64 = 2 << 30;
 /// How long a running node caches the memory limit before it reads the limit again.
 const LIMIT_KEPT: Duration = Duration::from_secs(2);
 
-/// Returns the configuration with `runtime.memory_bytes` filled in. Default limits that are too
-/// large for that memory are lowered.
-pub(crate) fn fitted(config: &Config, share: Share) -> Config {
-    let memory = match (config.runtime.memory_bytes, share) {
-        (0, Share::All) => available(Path::new("/")),
-        (0, Share::Half) => (available(Path::new("/")) / 4).min(EMBEDDED_BYTES),
-        (given, _) => given,
-    };
-    let mut fitted = config.clone();
-    fitted.runtime.memory_bytes = memory;
-    let Config { raft, limits, storage, .. } = &mut fitted;
-    let request = limits.request_bytes;
-    let defaults = [
-        ("limits.arriving_bytes", &mut limits.arriving_bytes, memory / 64),
-        ("limits.reply_bytes", &mut limits.reply_bytes, (memory / 256).max(MIB)),
-        ("limits.http_requests", &mut limits.http_requests, (memory >> 21).max(64)),
-        ("limits.connections", &mut limits.connections, (memory / 200_000).max(256)),
-        ("limits.watches", &mut limits.watches, (memory / 20_000).max(1_000)),
-        ("raft.uncommitted_bytes", &mut raft.uncommitted_bytes, (memory / 64).max(2 * request)),
-        ("raft.inflight_bytes", &mut raft.inflight_bytes, (memory / 64).max(2 * request)),
-        ("raft.snapshot_bytes", &mut raft.snapshot_bytes, (memory / 8).max(8 * MIB)),
-        ("raft.memory_bytes", &mut raft.memory_bytes, (memory / 64).max(MIB)),
-        ("storage.sled_cache_bytes", &mut storage.sled_cache_bytes, (memory / 128).max(MIB)),
-    ];
-    for (_, value, most) in defaults.into_iter().filter(|(key, ..)| !config.is_set(key)) {
-        *value = most.min(*value);
-    }
-    fitted
+/// What the kernel keeps for a cgroup and cannot reclaim, apart from the sockets' queues (`memory.stat`
+/// in the kernel's admin-guide/cgroup-v2).
+const OF_KERNEL: [&str; 4] = ["kernel_stack", "pagetables", "percpu", "slab_unreclaimable"];
+
+/// Where a node's memory is limited.
+struct Limit {
+    bytes: u64,
+    /// The figures of its cgroup, if that is of version 2 and has a limit. Version 1 charges sockets
+    /// separately, and by default without a limit.
+    figures: Option<PathBuf>,
 }
 
-/// What a node with this [fitted] configuration can hold.
-pub(crate) fn room(config: &Config) -> Room {
-    let memory = config.runtime.memory_bytes;
-    let has_own_quota = config.storage.quota_bytes > 0;
-    let default = Capacity::of_memory(memory);
-    let quota_bytes = if has_own_quota { config.storage.quota_bytes } else { default.quota_bytes };
-    Room {
-        memory_bytes: memory,
-        capacity: Capacity { quota_bytes, ..default },
-        measure: None,
-        policy: Policy {
-            has_own_quota,
-            has_own_history: config.is_set("storage.history_bytes"),
-            recent_ms: config.storage.history_ms,
-            least_reply_bytes: Policy::LEAST_REPLY_BYTES,
-        },
-    }
-}
-
-/// How a node measures its memory while it runs. `config` must not be [fitted] yet.
-pub(crate) fn gauge(config: &Config, share: Share) -> Option<fn() -> Memory> {
-    match (config.runtime.memory_bytes, share) {
-        (_, Share::Half) => None,
-        (0, Share::All) => {
-            Some(|| Memory { used_bytes: used(), limit_bytes: Some(recent_limit()) })
+impl Limit {
+    fn below(root: &Path) -> Self {
+        let files = all_limit_files(root);
+        let of_version_2 = || {
+            files
+                .iter()
+                .filter(|file| file.ends_with("memory.max") || file.ends_with("memory.high"))
+        };
+        let is_limited = of_version_2().any(|file| limit_in(&read(file)).is_some());
+        let own = of_version_2().next().filter(|_| is_limited);
+        Self {
+            bytes: lowest(root, &files),
+            figures: own.map(|file| file.with_file_name("memory.stat")),
         }
-        (_, Share::All) => Some(|| Memory { used_bytes: used(), limit_bytes: None }),
     }
+
+    fn measure(&self) -> Memory {
+        let figures = self.figures.as_deref().map(read).unwrap_or_default();
+        let figure = |name: &str| {
+            figures
+                .lines()
+                .find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse::<u64>().ok())
+        };
+        Memory {
+            used_bytes: used(),
+            socket_bytes: figure("sock"),
+            kernel_bytes: OF_KERNEL.into_iter().filter_map(figure).sum(),
+            limit_bytes: Some(self.bytes),
+        }
+    }
+}
+
+/// Measures all that the kernel charges the node. Finding the limit means reading a dozen files, so it
+/// is cached for a while.
+pub(super) fn measure() -> Memory {
+    thread_local!(static KNOWN: RefCell<Option<(Instant, Limit)>> = const { RefCell::new(None) });
+    KNOWN.with_borrow_mut(|known| {
+        known.take_if(|(at, _)| at.elapsed() >= LIMIT_KEPT);
+        known.get_or_insert_with(|| (Instant::now(), Limit::below(Path::new("/")))).1.measure()
+    })
 }
 
 /// The process's memory apart from mapped files, which the kernel drops before it kills a process
 /// (`resident` minus `shared` in proc_pid_statm(5)). It is 0 where the system does not say.
-fn used() -> u64 {
+pub(super) fn used() -> u64 {
     thread_local!(static FIGURES: RefCell<Option<File>> = const { RefCell::new(None) });
     let pages = FIGURES.with_borrow_mut(|file| {
         *file = file.take().or_else(|| File::open("/proc/self/statm").ok());
@@ -105,21 +92,19 @@ fn read(path: &Path) -> String {
     text
 }
 
-/// Finding the limit means reading a dozen files, so it is cached for a while.
-fn recent_limit() -> u64 {
-    thread_local!(static KNOWN: Cell<Option<(Instant, u64)>> = const { Cell::new(None) });
-    let known = KNOWN.get().filter(|(at, _)| at.elapsed() < LIMIT_KEPT);
-    let (at, limit) = known.unwrap_or_else(|| (Instant::now(), available(Path::new("/"))));
-    KNOWN.set(Some((at, limit)));
-    limit
+/// The lowest of the machine's memory and the limits of the process's cgroups, below `root`.
+pub(super) fn available(root: &Path) -> u64 {
+    lowest(root, &all_limit_files(root))
 }
 
-/// The lowest of the machine's memory and the limits of the process's cgroups, below `root`.
-fn available(root: &Path) -> u64 {
+fn all_limit_files(root: &Path) -> Vec<PathBuf> {
     let mounts = read(&root.join("proc/self/mountinfo"));
     let groups = read(&root.join("proc/self/cgroup"));
-    let files = groups.lines().flat_map(|group| limit_files(root, group, &mounts));
-    let limits = files.filter_map(|file| limit_in(&read(&file)));
+    groups.lines().flat_map(|group| limit_files(root, group, &mounts)).collect()
+}
+
+fn lowest(root: &Path, files: &[PathBuf]) -> u64 {
+    let limits = files.iter().filter_map(|file| limit_in(&read(file)));
     let machine = kibibytes(&read(&root.join("proc/meminfo")), "MemTotal:");
     limits.fold(machine.or(*MAC_BYTES).unwrap_or(UNKNOWN_BYTES), u64::min)
 }
@@ -176,6 +161,10 @@ mod tests {
     use super::*;
 
     fn available_with(files: &[(&str, &str)]) -> u64 {
+        available(root_with(files).path())
+    }
+
+    fn root_with(files: &[(&str, &str)]) -> tempfile::TempDir {
         let root = tempfile::tempdir().unwrap();
         for (path, text) in [("proc/meminfo", "MemTotal:        8388608 kB\n")].iter().chain(files)
         {
@@ -183,7 +172,27 @@ mod tests {
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, text).unwrap();
         }
-        available(root.path())
+        root
+    }
+
+    #[test]
+    fn the_sockets_of_a_limited_cgroup_count() {
+        let measured = |limit| {
+            let root = root_with(&[
+                ("proc/self/mountinfo", "35 24 0:30 / /cgroup rw - cgroup2 cgroup2 rw\n"),
+                ("proc/self/cgroup", "0::/pod/node\n"),
+                ("cgroup/pod/memory.max", limit),
+                ("cgroup/pod/memory.stat", "sock 1\n"),
+                (
+                    "cgroup/pod/node/memory.stat",
+                    "kernel 9\nkernel_stack 20\npagetables 3\nsock_throttled 8\nsock 700\n",
+                ),
+            ]);
+            let memory = Limit::below(root.path()).measure();
+            (memory.socket_bytes, memory.kernel_bytes, memory.limit_bytes)
+        };
+        assert_eq!(measured("5000\n"), (Some(700), 23, Some(5_000)));
+        assert_eq!(measured("max\n"), (None, 0, Some(8 << 30)));
     }
 
     #[test]

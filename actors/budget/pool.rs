@@ -1,0 +1,282 @@
+//! Counts the memory that clients cause, for each connection and for the whole node.
+//!
+//! Whatever holds memory for a client keeps a [`Charge`] on the [`Account`] of its connection. New
+//! streams and watches are refused while the pool is full. If clients hold more than their
+//! allowance while memory is short, the node closes the connections that hold most.
+
+use std::cell::Cell;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
+
+/// The memory of an idle connection. `tests/pool/costs.rs` compares these costs with the heap.
+pub const CONNECTION_BYTES: u64 = 40 << 10;
+/// The memory of a stream of etcd's API, without its watches.
+pub const STREAM_BYTES: u64 = 12 << 10;
+/// The memory of a watch, without its keys.
+pub const WATCH_BYTES: u64 = 640;
+/// The memory of a socket that takes no more bytes: the kernel's queue, and the buffers before it.
+pub const FULL_SOCKET_BYTES: u64 = 192 << 10;
+
+/// The most that counts as [`Purpose::Input`] of one connection: HTTP/2's window. Longer requests have
+/// charges of their own.
+const MOST_INPUT_BYTES: u64 = 2 << 20;
+
+/// What memory is used for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// Open connections.
+    Connections,
+    /// Streams, waiting locks and watches.
+    Streams,
+    /// Input that was received and is not a request yet, wherever it waits.
+    Input,
+    /// Requests that are waiting or being executed.
+    Requests,
+    /// Long lists and responses that are being encoded.
+    Lists,
+    /// Encoded replies and events that wait for their sockets.
+    Replies,
+    /// Sockets whose clients do not read.
+    Sockets,
+}
+
+/// Bytes for each [`Purpose`].
+#[derive(Debug, Default)]
+struct Sums([AtomicU64; 7]);
+
+impl Sums {
+    fn of(&self, purpose: Purpose) -> &AtomicU64 {
+        &self.0[purpose as usize]
+    }
+
+    fn beyond_connections(&self) -> u64 {
+        self.0[1..].iter().map(|sum| sum.load(Relaxed)).sum()
+    }
+}
+
+/// The memory of all clients of a node. It has no lock, so every thread may use it.
+#[derive(Debug)]
+pub struct Pool {
+    sums: Sums,
+    /// The most that clients may hold now, beyond their connections.
+    allowance: AtomicU64,
+    /// The part of the allowance that streams must leave free for requests and replies.
+    reserve: AtomicU64,
+    is_tight: AtomicBool,
+    /// How many more bytes may be read from clients before the memory is measured again.
+    input: AtomicI64,
+    /// How many more bytes long lists may take until then.
+    headroom: AtomicU64,
+}
+
+/// Without a limit.
+impl Default for Pool {
+    fn default() -> Self {
+        let (sums, reserve, is_tight) = Default::default();
+        Self {
+            sums,
+            allowance: AtomicU64::new(u64::MAX),
+            reserve,
+            is_tight,
+            input: AtomicI64::new(i64::MAX),
+            headroom: AtomicU64::new(u64::MAX),
+        }
+    }
+}
+
+impl Pool {
+    /// How many bytes are held for one purpose.
+    pub fn bytes(&self, purpose: Purpose) -> u64 {
+        self.sums.of(purpose).load(Relaxed)
+    }
+
+    /// How many bytes are held beyond the connections themselves.
+    pub(crate) fn held(&self) -> u64 {
+        self.sums.beyond_connections()
+    }
+
+    /// The most that clients may hold now, beyond their connections.
+    pub(crate) fn allowance(&self) -> u64 {
+        self.allowance.load(Relaxed)
+    }
+
+    /// The most that streams and watches may hold now.
+    pub(crate) fn for_streams(&self) -> u64 {
+        self.allowance().saturating_sub(self.reserve.load(Relaxed))
+    }
+
+    /// Whether the allowance has shrunk because the node is near its limit.
+    pub fn is_tight(&self) -> bool {
+        self.is_tight.load(Relaxed)
+    }
+
+    /// Counts bytes from a client. Returns whether more may be read at full speed.
+    pub fn take_input(&self, bytes: usize) -> bool {
+        let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
+        self.input.fetch_sub(bytes, Relaxed) > bytes
+    }
+
+    /// Sets how many bytes may be read at full speed from now on.
+    pub fn allow_input(&self, bytes: u64) {
+        self.input.store(i64::try_from(bytes).unwrap_or(i64::MAX), Relaxed);
+    }
+
+    /// Returns whether this many bytes can be allocated at once, and if so, counts them.
+    pub(crate) fn take_headroom(&self, bytes: u64) -> bool {
+        self.headroom.fetch_update(Relaxed, Relaxed, |free| free.checked_sub(bytes)).is_ok()
+    }
+
+    pub(crate) fn set_headroom(&self, bytes: u64) {
+        self.headroom.store(bytes, Relaxed);
+    }
+
+    pub(crate) fn resize(&self, allowance: u64, reserve: u64, is_tight: bool) {
+        self.allowance.store(allowance, Relaxed);
+        self.reserve.store(reserve, Relaxed);
+        self.is_tight.store(is_tight, Relaxed);
+    }
+}
+
+/// The memory of one connection.
+#[derive(Debug)]
+pub struct Account {
+    pool: Arc<Pool>,
+    sums: Sums,
+}
+
+impl Account {
+    /// An empty account.
+    pub fn of(pool: &Arc<Pool>) -> Arc<Self> {
+        Arc::new(Self { pool: Arc::clone(pool), sums: Sums::default() })
+    }
+
+    /// The pool that it is a part of.
+    #[must_use]
+    pub fn pool(&self) -> &Arc<Pool> {
+        &self.pool
+    }
+
+    /// Counts bytes until the result is dropped.
+    pub fn charge(self: &Arc<Self>, purpose: Purpose, bytes: u64) -> Charge {
+        let charge = Charge { account: Arc::clone(self), purpose, bytes: Cell::new(0) };
+        charge.set(bytes);
+        charge
+    }
+
+    /// Whether the connection holds less for this purpose than the pool has free. So a greedy one
+    /// leaves half of the pool to the others.
+    pub fn has_room_for(&self, purpose: Purpose) -> bool {
+        self.bytes(purpose) < self.pool.allowance().saturating_sub(self.pool.held())
+    }
+
+    /// Counts bytes that were read from the socket. Only the connection's thread may call this.
+    pub(crate) fn add_input(&self, bytes: usize) {
+        self.set_input((self.bytes(Purpose::Input) + bytes as u64).min(MOST_INPUT_BYTES));
+    }
+
+    /// Notes that up to this many bytes of input are gone. Only the connection's thread may call this.
+    pub fn remove_input(&self, bytes: usize) {
+        self.set_input(self.bytes(Purpose::Input).saturating_sub(bytes as u64));
+    }
+
+    fn set_input(&self, bytes: u64) {
+        self.change(Purpose::Input, self.bytes(Purpose::Input), bytes);
+    }
+
+    fn change(&self, purpose: Purpose, from: u64, to: u64) {
+        if from != to {
+            // Atomic sums wrap around, so adding a wrapped difference also subtracts.
+            self.sums.of(purpose).fetch_add(to.wrapping_sub(from), Relaxed);
+            self.pool.sums.of(purpose).fetch_add(to.wrapping_sub(from), Relaxed);
+        }
+    }
+
+    pub(crate) fn bytes(&self, purpose: Purpose) -> u64 {
+        self.sums.of(purpose).load(Relaxed)
+    }
+
+    /// How many bytes are held beyond the connection itself.
+    pub(crate) fn held(&self) -> u64 {
+        self.sums.beyond_connections()
+    }
+}
+
+impl Drop for Account {
+    fn drop(&mut self) {
+        self.set_input(0);
+    }
+}
+
+/// Bytes that count for a connection until this value is dropped.
+#[derive(Debug)]
+#[must_use]
+pub struct Charge {
+    account: Arc<Account>,
+    purpose: Purpose,
+    bytes: Cell<u64>,
+}
+
+impl Charge {
+    /// How many bytes are counted.
+    pub fn bytes(&self) -> u64 {
+        self.bytes.get()
+    }
+
+    /// Changes how many bytes are counted.
+    pub fn set(&self, bytes: u64) {
+        self.account.change(self.purpose, self.bytes.replace(bytes), bytes);
+    }
+
+    /// Counts more bytes.
+    pub fn add(&self, bytes: usize) {
+        self.set(self.bytes() + bytes as u64);
+    }
+
+    /// Counts fewer bytes.
+    pub fn remove(&self, bytes: usize) {
+        self.set(self.bytes().saturating_sub(bytes as u64));
+    }
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn charges_count_for_their_connection_and_the_node_until_they_are_dropped() {
+        quorate_sync::forbid_locks();
+        let pool = Arc::new(Pool::default());
+        pool.resize(100, 0, false);
+        let (one, other) = (Account::of(&pool), Account::of(&pool));
+        let _open = one.charge(Purpose::Connections, 1_000);
+        let requests = one.charge(Purpose::Requests, 60);
+        let replies = other.charge(Purpose::Replies, 7);
+        assert_eq!((one.held(), other.held(), pool.held()), (60, 7, 67));
+        assert!(!one.has_room_for(Purpose::Requests) && other.has_room_for(Purpose::Requests));
+        requests.remove(20);
+        drop(replies);
+        assert_eq!((one.held(), other.held(), pool.held()), (40, 0, 40));
+        assert!(one.has_room_for(Purpose::Requests));
+    }
+
+    #[test]
+    fn input_counts_up_to_a_window_and_ends_with_its_connection() {
+        let pool = Arc::new(Pool::default());
+        let account = Account::of(&pool);
+        account.add_input(5);
+        account.remove_input(9);
+        account.add_input(3);
+        assert_eq!(pool.held(), 3);
+        account.add_input(9 << 20);
+        assert_eq!(pool.held(), MOST_INPUT_BYTES);
+        drop(account);
+        assert_eq!(pool.held(), 0);
+    }
+}

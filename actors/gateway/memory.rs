@@ -1,0 +1,75 @@
+//! Admits a client's streams and watches by the memory that they take.
+
+use std::sync::Arc;
+
+use quorate_protocol::wire::client::Failure;
+
+use super::{Client, Gateway};
+use crate::budget::{Account, Charge, Kind, Places, Purpose};
+
+/// A connection with fewer bytes than this in streams and watches gets more even if the pool is full.
+/// Clients without a token have no shares, and one that leaks must not lock the others out.
+const MODEST_BYTES: u64 = 32 << 10;
+
+/// The memory of some streams or watches. It counts for their connection and for their token.
+pub struct StreamMemory {
+    places: Arc<Places>,
+    token: u64,
+    charge: Charge,
+}
+
+impl Gateway {
+    /// Whether so many replies wait on the whole node that no connection may queue much.
+    pub fn has_many_unsent_replies(&self) -> bool {
+        self.view.pool().bytes(Purpose::Replies) >= self.settings.queues.arriving_bytes
+    }
+}
+
+impl Client {
+    /// The memory of this client's connection.
+    pub fn account(&self) -> Arc<Account> {
+        match self.meter() {
+            Some(meter) => Arc::clone(meter.account()),
+            None => Account::of(self.gateway.view.pool()),
+        }
+    }
+
+    /// Checks that the node has memory for another stream or watch of this client.
+    pub fn may_hold_more(&self) -> Result<(), Failure> {
+        let Gateway { view, places, .. } = &*self.gateway;
+        // Near the limit, only a token that holds as little in all is still modest.
+        let held = match view.pool().is_tight() {
+            true => places.shares(Kind::Memory).of(self.token()),
+            false => self.account().bytes(Purpose::Streams),
+        };
+        if held < MODEST_BYTES { Ok(()) } else { places.check(Kind::Memory, self.token()) }
+    }
+
+    /// Counts memory of streams or watches until the result is dropped.
+    pub fn hold(&self, bytes: u64) -> StreamMemory {
+        let charge = self.account().charge(Purpose::Streams, 0);
+        let places = Arc::clone(&self.gateway.places);
+        let memory = StreamMemory { places, token: self.token(), charge };
+        memory.set(bytes);
+        memory
+    }
+}
+
+impl StreamMemory {
+    pub(super) fn set(&self, bytes: u64) {
+        let before = self.charge.bytes();
+        if bytes != before {
+            self.charge.set(bytes);
+            self.places.change(Kind::Memory, |shares| {
+                shares.remove(self.token, before);
+                shares.add(self.token, bytes);
+            });
+        }
+    }
+}
+
+impl Drop for StreamMemory {
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}
