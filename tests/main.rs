@@ -28,6 +28,7 @@ mod mit_raft;
 mod mit_snapshots;
 mod operator;
 mod playground;
+mod pool;
 mod programs;
 mod readme;
 mod relay;

@@ -49,18 +49,19 @@ pub(crate) async fn run(mebibytes: u64, seeds: Range<u64>, nodes: u64) {
     assert!(failed.is_empty(), "too much memory stays with the seeds {failed:?}");
 }
 
-struct Run {
-    cluster: Cluster,
+/// Nodes in cgroups of their own.
+pub(crate) struct Run {
+    pub(crate) cluster: Cluster,
     groups: Vec<Cgroup>,
     chance: Chance,
     /// The most that a node had after any write.
-    peak_mib: Cell<u64>,
+    pub(crate) peak_mib: Cell<u64>,
     /// The lease of all keys; 0 for none.
     lease: i64,
 }
 
 impl Run {
-    async fn start(mebibytes: u64, seed: u64, nodes: u64) -> Self {
+    pub(crate) async fn start(mebibytes: u64, seed: u64, nodes: u64) -> Self {
         let mut run = Self {
             cluster: Setup::new(quorate(), nodes).prepare(),
             groups: (0..nodes).map(|_| Cgroup::new(mebibytes << 20, quorate())).collect(),
@@ -108,6 +109,25 @@ impl Run {
         settled.iter().zip(&allowed).all(|(settled, allowed)| settled <= allowed)
     }
 
+    /// Fills the store once, with the seed's shape of data.
+    pub(crate) async fn fill_for_seed(&mut self, seed: u64) {
+        let (_, keys, values) = &SHAPES[usize::try_from(seed).unwrap_or(0) % SHAPES.len()];
+        let [key, value] = [keys, values].map(|it| self.chance.between(it.start, it.end));
+        self.fill(0, key, value).await;
+    }
+
+    /// Gives each node this many thousandths of a core.
+    pub(crate) fn limit_processors(&mut self, millicores: u64) {
+        for (id, group) in (1..).zip(&mut self.groups) {
+            group.limit_processor(self.cluster.pid(id).as_raw_nonzero().get(), millicores);
+        }
+    }
+
+    pub(crate) fn note_peak(&self) {
+        let sizes = self.groups.iter().map(Cgroup::anonymous_mib);
+        self.peak_mib.set(sizes.fold(self.peak_mib.get(), u64::max));
+    }
+
     /// Adds keys, up to nine tenths of the quota.
     async fn fill(&self, round: u64, key_bytes: u64, value_bytes: u64) -> Vec<String> {
         let status = self.cluster.status(1).await.expect("the node runs");
@@ -150,7 +170,7 @@ impl Run {
                 result.inspect_err(|it| assert!(is_no_space(it), "was a node killed? {it:?}")).ok()
             };
             wait_for("room for a write", MINUTE, attempt).await;
-            self.peak_mib.set(self.resident_mib().into_iter().fold(self.peak_mib.get(), u64::max));
+            self.note_peak();
         };
         let each = (500_000 / length.unwrap_or(0).max(1)).min(128);
         stream::iter(keys.chunks(each)).for_each_concurrent(4, send).await;

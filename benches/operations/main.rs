@@ -29,10 +29,11 @@
 //! $ cargo bench --features jemalloc --bench operations -- footprint 2000 10  # MB, rounds of overwrites
 //! $ cargo bench --features jemalloc --bench operations -- greedy 256 1000000 # MiB of memory, longest value
 //! $ cargo bench --features jemalloc --bench operations -- drift 256 6 0 3 # as root; MiB, seeds, first seed, nodes
+//! $ cargo bench --features jemalloc --bench operations -- mixed 256 6 0 1 # the same, with greedy clients
 //! $ cargo bench --features jemalloc --bench operations -- costs        # instructions; `costs record` keeps them
 //! ```
 //!
-//! Only `costs` and `drift` have thresholds, because timings depend on the machine.
+//! Only `costs`, `drift` and `mixed` have thresholds, because timings depend on the machine.
 
 #![expect(clippy::print_stdout, reason = "it prints what it measures")]
 
@@ -49,6 +50,7 @@ mod hindered;
 mod large;
 mod load;
 mod memory;
+mod mixed;
 mod picture;
 mod scale;
 mod stalls;
@@ -102,9 +104,14 @@ async fn main() {
             drift::run(number(256), first..first + word(2).unwrap_or(6), word(4).unwrap_or(3))
                 .await;
         }
+        Some("mixed") => {
+            let first = word(3).unwrap_or(0);
+            mixed::run(number(256), first..first + word(2).unwrap_or(6), word(4).unwrap_or(1))
+                .await;
+        }
         _ => println!(
             "kills|stops|growth|pause|checkpoints|catchup|absences|replacements|newcomers|newcomer|boot|keys|values|nodes|sessions|\
-             slow|picture|saturated|stalls|crowds|overwrites|footprint|greedy|drift|costs [NUMBER [OUTSTANDING]]"
+             slow|picture|saturated|stalls|crowds|overwrites|footprint|greedy|drift|mixed|costs [NUMBER [OUTSTANDING]]"
         ),
     }
 }

@@ -14,6 +14,7 @@ use quorate_etcd::messages::{
     WatchResponse,
 };
 use quorate_net::tls::{Security, dial};
+use tokio::sync::watch;
 use tokio::time::timeout;
 
 pub use crate::wait::PATIENCE;
@@ -69,6 +70,31 @@ impl Grpc {
         connecting.await.expect("a connection")
     }
 
+    /// Connects with this window for each stream and 64 times as much in all. The result includes a
+    /// switch that stops the connection, as if its process were paused.
+    pub async fn pausable(address: &str, window: u32) -> Result<(Self, Pause), Status> {
+        let socket = dial(address, 0, &Security::Clear).await.map_err(broken)?;
+        let mut builder = Builder::new();
+        builder
+            .initial_window_size(window)
+            .initial_connection_window_size(64 * window.max(1 << 10));
+        let (sender, mut connection) = builder.handshake(socket).await.map_err(broken)?;
+        let (pause, mut is_paused) = watch::channel(false);
+        tokio::spawn(async move {
+            while is_paused.wait_for(|it| !it).await.is_ok() {
+                tokio::select! {
+                    _ = &mut connection => return,
+                    _ = is_paused.changed() => {}
+                }
+            }
+        });
+        Ok((Self::of(sender), Pause(pause)))
+    }
+
+    fn of(sender: SendRequest<Bytes>) -> Self {
+        Self { sender, metadata: HeaderMap::new() }.with("content-type", "application/grpc")
+    }
+
     async fn connect(
         address: &str,
         security: &Security,
@@ -79,7 +105,7 @@ impl Grpc {
         let handshake = builder.initial_connection_window_size(1 << 30).handshake(socket);
         let (sender, connection) = handshake.await.map_err(broken)?;
         tokio::spawn(connection);
-        Ok(Self { sender, metadata: HeaderMap::new() }.with("content-type", "application/grpc"))
+        Ok(Self::of(sender))
     }
 
     /// A client on the same connection that also sends this metadata.
@@ -102,7 +128,8 @@ impl Grpc {
         self.try_open(method).expect("the connection is open")
     }
 
-    fn try_open(&self, method: &str) -> Result<Call, Status> {
+    /// Like [`Self::open`], on a connection that may have broken.
+    pub fn try_open(&self, method: &str) -> Result<Call, Status> {
         let mut request = Request::post(format!("http://etcd{method}")).body(()).map_err(broken)?;
         *request.headers_mut() = self.metadata.clone();
         let (head, requests) = self.sender.clone().send_request(request, false).map_err(broken)?;
@@ -142,7 +169,25 @@ impl Grpc {
     }
 }
 
+/// Stops and resumes a connection, and closes it when it is dropped.
+#[derive(Debug)]
+pub struct Pause(watch::Sender<bool>);
+
+impl Pause {
+    /// Whether the connection neither reads nor writes.
+    pub fn set(&self, is_paused: bool) {
+        self.0.send_replace(is_paused);
+    }
+}
+
 impl Call {
+    /// Sends bytes of the request's body, unless the node has ended the call.
+    #[must_use]
+    pub fn offering(mut self, bytes: Bytes) -> Self {
+        drop(self.requests.send_data(bytes, false));
+        self
+    }
+
     /// Sends bytes of the request's body.
     #[must_use]
     pub fn sending(mut self, bytes: Vec<u8>, is_last: bool) -> Self {

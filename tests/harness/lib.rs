@@ -19,6 +19,7 @@
 //! * [`json`] is a client of etcd's JSON API.
 //! * [`heap`] counts the bytes that a node or a command has allocated.
 //! * [`heavy`] has loads that keep a node busy for a long time.
+//! * [`hogs`] has clients that make a node hold memory.
 //! * [`observer`] watches all keys and checks that no change is missed.
 //! * [`history`] writes the recorded calls to a file, for independent checkers.
 //!
@@ -43,6 +44,7 @@ pub mod grpc;
 pub mod heap;
 pub mod heavy;
 pub mod history;
+pub mod hogs;
 pub mod json;
 pub mod judge;
 pub mod ledger;
