@@ -95,7 +95,7 @@ impl Budgets {
             readers: of(LARGE_READS, "limits.http_requests"),
             long_writes: of(4 * LONG_WRITE_KEYS, "limits.http_requests"),
             responses: of(bytes, "limits.arriving_bytes").of_memory(Purpose::Lists),
-            shared_events: Shares::of(bytes / 4),
+            shared_events: Shares::of(bytes),
         }
     }
 

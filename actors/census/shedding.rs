@@ -43,7 +43,7 @@ pub(crate) async fn run(gateway: Arc<Gateway>) {
         let held: u64 = candidates.iter().map(|it| it.bytes).sum();
         let wanted = match shortage {
             Shortage::OfClients if held <= view.pool().allowance() => 0,
-            Shortage::OfClients => held - view.pool().for_streams(),
+            Shortage::OfClients => held.saturating_sub(view.pool().for_streams()),
             // A few quiet clients cannot be the cause.
             Shortage::Critical if held < view.memory_bytes() / 100 => 0,
             Shortage::Critical => held / SUSPECTED_PART,

@@ -1,5 +1,7 @@
 //! Raises the alarm for a token that holds most of a resource, and frees what revoked tokens hold.
 
+use std::time::Duration;
+
 use quorate_core::health::Greed;
 use quorate_core::wire::forward::Request;
 use quorate_state::kv::Command;
@@ -15,8 +17,11 @@ const CLOSED_AT_ONCE: usize = 2_048;
 /// interrupted can be resolved only while their sessions last.
 const FEW_SESSIONS: u64 = 32;
 
+/// How long the alarm lasts after the node has closed connections to free memory.
+const CLOSING_ALARM: Duration = Duration::from_secs(60);
+
 pub(super) fn examine(gateway: &Gateway) {
-    let cause = greed(gateway);
+    let cause = greed(gateway).or_else(|| closing(gateway));
     if gateway.view.findings.get().greed != cause {
         gateway.view.findings.update(|found| found.greed.clone_from(&cause));
     }
@@ -24,6 +29,15 @@ pub(super) fn examine(gateway: &Gateway) {
     if gateway.view.leads() {
         close_abandoned_sessions(gateway);
     }
+}
+
+fn closing(Gateway { view, .. }: &Gateway) -> Option<String> {
+    let text = "has closed connections within the last minute, because its memory ran short: quorate \
+                events names them. Stop their programs, or give the node more memory";
+    view.memory()
+        .pressure
+        .has_closed_within(CLOSING_ALARM, view.clock.now())
+        .then(|| text.to_owned())
 }
 
 fn greed(Gateway { view, settings, places, .. }: &Gateway) -> Option<String> {

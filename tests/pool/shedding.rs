@@ -35,6 +35,9 @@ async fn stalled_watchers_are_closed_and_named_and_a_modest_watcher_misses_nothi
     let _hoard = Hog::StalledJson.hoard(cluster.endpoint(1), "", 800).await;
     let record = write_until_closed(&cluster, 50_000).await;
     assert!(record.contains("of 256 MiB") && record.contains("127.0.0.1:"), "{record}");
+    let complains =
+        async || cluster.quorate(&["doctor"]).text().contains("closed connections").then_some(());
+    wait_for("the doctor's complaint", PATIENCE, complains).await;
     let appended = modest.get("modest").await.unwrap().entry.unwrap().value.len();
     let mut lengths = Vec::new();
     while lengths.len() < appended {

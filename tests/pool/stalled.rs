@@ -81,3 +81,18 @@ async fn streams_that_lag_by_many_small_events_take_a_few_kib_more() {
     let each = cluster.heap(1).live.saturating_sub(before) / 2_000;
     assert!(each < 8 << 10, "{each} bytes");
 }
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn stalled_watchers_of_a_large_value_hold_up_no_other_watcher_and_no_large_read() {
+    let (cluster, node) = started(setup(256)).await;
+    let mut stalled = Vec::new();
+    for _ in 0..40 {
+        let other = Grpc::at(cluster.endpoint(1)).await;
+        stalled.push((streams(&other, 5).await, other));
+    }
+    publish(&node.unhindered(), 12, 1_200_000).await;
+    assert_eq!(node.unhindered().everything().await.unwrap().kvs.len(), 1);
+    let row = account(&cluster);
+    assert!(bytes(&row, "replies") < 20 * MIB, "{row}");
+}

@@ -76,6 +76,12 @@ impl Pressure {
         self.closed.set((self.returning_bytes(now) + bytes, now));
     }
 
+    /// Whether connections were closed within this time.
+    pub(crate) fn has_closed_within(&self, time: Duration, now: Moment) -> bool {
+        let (bytes, closed) = self.closed.copy();
+        bytes > 0 && now.since(closed) < time
+    }
+
     /// How many bytes are about to be returned by connections that were closed.
     pub(super) fn returning_bytes(&self, now: Moment) -> u64 {
         let (bytes, closed) = self.closed.copy();

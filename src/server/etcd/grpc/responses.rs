@@ -75,7 +75,7 @@ impl<'a> Responses<'a> {
         backlog.count_sent(message.length());
         // A response that holds a turn is counted by the budget for responses instead, until only
         // its last piece is left.
-        let queued = (!message.has_turn()).then(|| backlog.add(message.length()));
+        let queued = (!message.has_turn()).then(|| backlog.add(message.held_bytes()));
         let mut piece = message.piece().await.unwrap_or_default();
         self.is_mid_message = true;
         while message.length() > 0 {

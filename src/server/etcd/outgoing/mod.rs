@@ -139,6 +139,12 @@ impl Outgoing {
         self.parts.is_some()
     }
 
+    /// The most memory that a response without a turn takes while it is sent. Beyond two pieces, its
+    /// parts are shared with other streams.
+    pub(super) fn held_bytes(&self) -> usize {
+        if self.has_parts() { self.length.min(2 * self.piece_bytes) } else { self.length }
+    }
+
     pub(super) fn has_turn(&self) -> bool {
         self.turn.is_some()
     }
