@@ -340,12 +340,13 @@ impl Cluster {
         }
     }
 
-    /// The state of all nodes, if they have applied the same index.
+    /// The state of all nodes, if they have applied the same index. New nodes agree on index 0 before
+    /// their cluster has begun, and that does not count.
     fn common_state(&self, statuses: &[Status]) -> Option<(u64, String)> {
         let first = statuses.first()?.state_hash.clone();
         let all = statuses.len() == self.addresses.len();
         let is_level = statuses.iter().all(|status| status.state_hash.index == first.index);
-        if !all || !is_level {
+        if !all || !is_level || first.index == 0 {
             return None;
         }
         for status in statuses {
