@@ -107,12 +107,12 @@ impl MemoryTable {
         (self.total / 10 * 9).saturating_sub(used_bytes).max(self.total / 100)
     }
 
-    /// Whether so much is used that clients lose what exceeds their allowance.
+    /// Whether the node closes connections if clients exceed their allowance.
     pub(crate) fn is_enforced(&self, used_bytes: u64) -> bool {
         self.percent(used_bytes) >= ENFORCED_PERCENT
     }
 
-    /// Whether so much is used that the allowance shrinks.
+    /// Whether the node is near its limit, where the allowance shrinks.
     pub(crate) fn is_tight(&self, used_bytes: u64) -> bool {
         self.percent(used_bytes) > SHRINKS_FROM_PERCENT
     }

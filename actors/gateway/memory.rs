@@ -19,7 +19,7 @@ pub struct StreamMemory {
 }
 
 impl Gateway {
-    /// Whether so many replies wait on the whole node that no connection may queue much.
+    /// Whether the node's unsent replies have reached `limits.arriving_bytes`.
     pub fn has_many_unsent_replies(&self) -> bool {
         self.view.pool().bytes(Purpose::Replies) >= self.settings.queues.arriving_bytes
     }

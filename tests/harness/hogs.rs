@@ -1,5 +1,5 @@
 //! Clients that each make a node hold memory in another way. They take what they get: a refusal or a
-//! closed connection is no failure. All their watches are of the key [`WATCHED`].
+//! closed connection is not an error. All their watches are of the key [`WATCHED`].
 
 use std::any::Any;
 use std::time::Duration;
