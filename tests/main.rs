@@ -16,6 +16,7 @@ mod etcd;
 mod failover;
 mod faults;
 mod first_hour;
+mod first_mistakes;
 mod gateway;
 mod http;
 mod inputs;

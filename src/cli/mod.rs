@@ -13,6 +13,7 @@ pub mod data;
 pub mod locks;
 pub mod repair;
 pub mod shared;
+pub mod usage;
 
 use clap::CommandFactory;
 
@@ -64,6 +65,9 @@ pub fn run(cli: Cli) -> Result<(), Failed> {
     }
     if frees_resources(&command) {
         connect::use_spare_places();
+    }
+    if let Command::Watch(args) = &command {
+        data::patterns::check_watch(&common, args);
     }
     execute(&common, command).map_err(|failed| connect::explained(&common, failed))
 }

@@ -453,8 +453,8 @@ fn not_utf8(name: &str, error: &std::string::FromUtf8Error) -> ConfigErrors {
 
 fn unreadable(name: &str, error: &std::io::Error) -> ConfigErrors {
     let what = format!("cannot be read: {error}");
-    let help =
-        "run where config.toml is, put it in /etc/quorate, or name another file with --config FILE";
+    let help = "run where config.toml is, put it in /etc/quorate, or name another file with \
+                --config FILE. `quorate config init` writes a new one";
     let problem = report::Problem::new(name.to_owned(), &what, Some(help));
     ConfigErrors { file: name.to_owned(), problems: vec![problem] }
 }

@@ -290,6 +290,7 @@ fn node_type(key: &str) -> &'static str {
         "priority" => "expected an integer, 0 to 65535",
         "dial" => "expected a table, such as { 2 = \"127.0.0.1:9102\" }",
         "insecure_listen" => "expected true or false",
+        "client" | "peer" => "expected \"host:port\", in quotes",
         _ => "expected a string",
     }
 }
@@ -308,15 +309,38 @@ fn unknown<'a>(
     if LATER.contains(&name) {
         return later(source, span, name);
     }
-    let remark = match nearest(name, names) {
-        Some(near) => {
-            let short = near.rsplit('.').next().unwrap_or(near);
-            let kind = find(near).map(|key| format!(" ({})", key.kind.describe()));
-            format!("did you mean `{short}`?{}", kind.unwrap_or_default())
-        }
-        None => "no such key; `quorate config print` lists all".to_owned(),
-    };
+    let remark = misplaced(name).or_else(|| Some(similar(name, nearest(name, names)?)));
+    let remark =
+        remark.unwrap_or_else(|| "no such key; `quorate config print` lists all".to_owned());
     source.with_excerpt(span, format!("unknown key `{}`", quotable(name)), remark)
+}
+
+/// Splits a key's name into its section, which may be empty, and the rest.
+fn parts(name: &str) -> (&str, &str) {
+    name.rsplit_once('.').unwrap_or(("", name))
+}
+
+/// Says where a setting belongs that exists in another section.
+fn misplaced(name: &str) -> Option<String> {
+    let (_, own) = parts(name);
+    if ["port", "host", "address", "bind"].contains(&own) {
+        return Some(
+            "each [[node]] has client = \"host:port\" and peer = \"host:port\"".to_owned(),
+        );
+    }
+    let keys = KEYS.iter().map(|key| parts(key.name));
+    let keys = keys.chain(NODE_KEYS.iter().map(|(key, _)| ("[node]", *key)));
+    let homes: Vec<&str> = keys.filter(|(_, key)| *key == own).map(|(home, _)| home).collect();
+    (!homes.is_empty()).then(|| format!("move it to [{}]", homes.join("] or [")))
+}
+
+/// Suggests the key `near` in place of `name`.
+fn similar(name: &str, near: &str) -> String {
+    let (section, short) = parts(near);
+    let is_here = section.is_empty() || section == parts(name).0;
+    let place = if is_here { String::new() } else { format!(" in [{section}]") };
+    let kind = find(near).map(|key| format!(" ({})", key.kind.describe()));
+    format!("did you mean `{short}`{place}?{}", kind.unwrap_or_default())
 }
 
 fn integer(value: &DeValue<'_>) -> Option<i64> {

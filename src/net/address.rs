@@ -7,6 +7,12 @@ use std::net::IpAddr;
 /// # Errors
 /// A phrase that says what is wrong with the address.
 pub fn address_of(address: &str) -> Result<(), &'static str> {
+    if address.parse::<u16>().is_ok() {
+        return Err("has a port but no host, such as 127.0.0.1");
+    }
+    if address.contains('/') {
+        return Err(if address.contains("://") { "has a scheme" } else { "has a path" });
+    }
     let (host, port) = address.rsplit_once(':').ok_or("has no port")?;
     let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
     let host_is_fine = match bare {

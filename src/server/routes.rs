@@ -157,7 +157,8 @@ impl HttpServiceFactory for Routes {
             http::ui::front_page().wrap(from_fn(admitted)).register(config);
         }
         if self.etcd {
-            json::other_versions().wrap(from_fn(admitted)).register(config);
+            let signpost = http::signpost(self.keys, self.page);
+            json::other_versions(&signpost).wrap(from_fn(admitted)).register(config);
         }
         let others = http::others(self.keys, self.page, web::get().to(native::upgrade));
         others.wrap(from_fn(admitted)).register(config);

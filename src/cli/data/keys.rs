@@ -12,10 +12,10 @@ use serde_json::{Value, json};
 use crate::cli::args::{
     AppendArgs, CasArgs, Common, DelArgs, Format, Freshness, GetArgs, IncrArgs, PutArgs,
 };
-use crate::cli::data::range;
+use crate::cli::data::{patterns, range};
 use crate::cli::shared::connect::{self, short};
 use crate::cli::shared::output::{
-    Failed, entry_json, escape, exit, insert_bytes, print_bytes, print_line,
+    Failed, entry_json, escape, exit, hint, insert_bytes, print_bytes, print_line,
 };
 use crate::cli::shared::times;
 
@@ -130,7 +130,9 @@ pub async fn get(common: &Common, args: &GetArgs) -> Result<(), Failed> {
     match entry {
         None if args.exists => Err(Failed::silent(exit::NO)),
         None => {
-            let text = format!("no key \"{}\" (revision {revision})", escape(&get.key));
+            let advice = patterns::for_key("range", &args.key);
+            let advice = advice.map(|advice| format!(": {advice}")).unwrap_or_default();
+            let text = format!("no key \"{}\" (revision {revision}){advice}", escape(&get.key));
             Err(Failed::new(exit::NO, "not_found", text))
         }
         Some(_) if args.exists => Ok(()),
@@ -205,7 +207,11 @@ pub async fn del(common: &Common, args: &DelArgs) -> Result<(), Failed> {
         print_line(total)?;
     }
     session.close().await;
-    if total == 0 { Err(Failed::silent(exit::NO)) } else { Ok(()) }
+    if total == 0 {
+        hint(common, args.keys.iter().find_map(|key| patterns::for_key("del", key)));
+        return Err(Failed::silent(exit::NO));
+    }
+    Ok(())
 }
 
 /// Runs `quorate cas`.

@@ -4,6 +4,7 @@ pub mod bulk;
 pub mod export;
 pub mod history;
 pub mod keys;
+pub(crate) mod patterns;
 pub mod range;
 pub(crate) mod read_ahead;
 pub mod txn;

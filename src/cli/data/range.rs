@@ -9,10 +9,11 @@ use quorate_client::{
 use serde_json::{Value, json};
 
 use crate::cli::args::{Common, DelArgs, Format, Freshness, ListArgs, RangeArgs};
+use crate::cli::data::patterns;
 use crate::cli::shared::confirm::confirm;
 use crate::cli::shared::connect::{key, short};
 use crate::cli::shared::output::{
-    Failed, entry_json, escape, exit, insert_bytes, is_read, print_line, print_table,
+    Failed, entry_json, escape, exit, hint, insert_bytes, is_read, print_line, print_table,
     unread_is_fine,
 };
 use crate::cli::shared::say::say;
@@ -51,13 +52,6 @@ pub async fn range(common: &Common, args: &RangeArgs) -> Result<(), Failed> {
         Some(_) => KeyRange::Prefix(bytes(&args.prefix)?),
         None => KeyRange::Between { start: bytes(&args.start)?, end: bytes(&args.end)? },
     };
-    if let (Some(pattern), None) =
-        (args.start.as_deref().and_then(|key| key.strip_suffix('*')), &args.end)
-    {
-        say(format_args!(
-            "a star is not a wildcard, so this prints all keys from that key onward. For a prefix: quorate range --prefix '{pattern}'"
-        ));
-    }
     let consistency = match args.consistency {
         Freshness::Linearizable => Consistency::Linearizable,
         Freshness::Stale => Consistency::Stale,
@@ -73,6 +67,7 @@ pub async fn range(common: &Common, args: &RangeArgs) -> Result<(), Failed> {
     let client = short::reader(common, consistency).await?;
     if args.count {
         let found = client.page(range).await?;
+        hint(common, patterns::for_range(args, found.count == 0));
         return if common.json() {
             print_line(json!({"count": found.count, "revision": found.revision}))
         } else {
@@ -92,6 +87,7 @@ async fn pages(
     let one_value = common.json() && common.output != Format::Jsonl;
     let mut pages = client.pages(Range { limit: args.limit.unwrap_or(0), ..range }).await?;
     let mut is_first = true;
+    let mut is_empty = true;
     let mut unclear = 0;
     if one_value {
         print_part("{\"entries\":[")?;
@@ -105,6 +101,7 @@ async fn pages(
         } else {
             print_entries(common, args, &entries)?;
         }
+        is_empty &= entries.is_empty();
         unclear += entries.iter().filter(|entry| is_unclear(entry, args.keys)).count();
     }
     if one_value {
@@ -116,6 +113,7 @@ async fn pages(
         ))?;
     }
     warn_if_torn(common, &pages);
+    hint(common, patterns::for_range(args, is_empty));
     if unclear > 0
         && !common.json()
         && common.output != Format::Table
@@ -246,5 +244,9 @@ pub async fn delete_prefix(common: &Common, args: &DelArgs, prefix: &str) -> Res
     } else {
         print_line(removed.deleted)?;
     }
-    if removed.deleted == 0 { Err(Failed::silent(exit::NO)) } else { Ok(()) }
+    if removed.deleted == 0 {
+        hint(common, patterns::for_star("del", &escape(&prefix)));
+        return Err(Failed::silent(exit::NO));
+    }
+    Ok(())
 }

@@ -214,6 +214,13 @@ pub fn warn(json: bool, message: &str) {
     }
 }
 
+/// Writes advice about a valid command to stderr, unless only the result or JSON is wanted.
+pub(crate) fn hint(common: &Common, advice: Option<String>) {
+    if let Some(advice) = advice.filter(|_| !common.quiet && !common.json()) {
+        warn(false, &advice);
+    }
+}
+
 /// Whether a character breaks the line or changes the direction of the text after it.
 fn changes_layout(character: char) -> bool {
     matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')

@@ -81,9 +81,17 @@ pub(super) async fn no_keys(request: HttpRequest) -> HttpResponse {
     respond(&request, Err(Failure::new(ErrorCode::NotFound, "no such path: http.enabled is false")))
 }
 
-/// The response for an unknown path.
-pub(super) async fn no_path() -> HttpResponse {
-    HttpResponse::NotFound().json(json!({"code": "not_found", "message": "no such path"}))
+/// The response for an unknown path. The parameters are those of [`signpost`].
+pub(super) async fn no_path(keys: bool, page: bool) -> HttpResponse {
+    let message = format!("no such path: {}", signpost(keys, page));
+    HttpResponse::NotFound().json(json!({"code": "not_found", "message": message}))
+}
+
+/// Names the paths to begin with. `keys` is `http.enabled`, and `page` is `http.ui`.
+pub(crate) fn signpost(keys: bool, page: bool) -> String {
+    let keys = if keys { ", /v1/kv/KEY for a key" } else { "" };
+    let page = if page { ", or /ui/ in a browser" } else { "" };
+    format!("try /v1/status{keys}{page}")
 }
 
 /// The response if too many connections are open. It closes the connection.

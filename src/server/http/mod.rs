@@ -39,7 +39,7 @@ pub(crate) mod top;
 pub(crate) mod ui;
 mod writes;
 
-pub(crate) use answers::{overloaded, respond};
+pub(crate) use answers::{overloaded, respond, signpost};
 use body::nothing;
 pub(crate) use clients::meter;
 pub(crate) use middleware::middleware;
@@ -88,7 +88,8 @@ pub(crate) fn others(keys: bool, page: bool, session: Route) -> Scope {
     let pages = if page { ui::routes() } else { vec![] };
     let scope = pages.into_iter().fold(scope, Scope::service);
     let scope = surveys::routes().into_iter().fold(scope, Scope::service).service(quotas::route());
-    let scope = scope.service(members::route()).default_service(web::to(answers::no_path));
+    let no_path = web::to(move || answers::no_path(keys, page));
+    let scope = scope.service(members::route()).default_service(no_path);
     if !keys {
         return scope.service(web::resource(["/v1/kv", "/v1/kv/{key:.*}"]).to(answers::no_keys));
     }

@@ -73,6 +73,9 @@ fn unknown(name: &str, known: &[&str]) -> Failure {
     let near = known.iter().filter(|other| likeness(other) > 0.8);
     let near = near.max_by(|a, b| likeness(a).total_cmp(&likeness(b)));
     let remark = match (near, known) {
+        _ if ["recurse", "recursive", "keys"].contains(&name) => {
+            "GET /v1/kv?prefix=PREFIX lists keys".to_owned()
+        }
         (Some(near), _) => format!("did you mean `{near}`?"),
         (None, []) => "it takes none".to_owned(),
         (None, known) => format!("it takes `{}`", known.join("`, `")),

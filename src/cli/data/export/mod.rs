@@ -6,10 +6,11 @@ use quorate_client::{Client, KeyRange, Range};
 use serde_json::{Map, Value};
 
 use crate::cli::args::{Common, ExportArgs, Then};
+use crate::cli::data::patterns;
 use crate::cli::data::range::warn_if_torn;
 use crate::cli::repair::backup::{self, saved};
 use crate::cli::shared::connect::{key, run, short};
-use crate::cli::shared::output::{Failed, exit, insert_bytes, is_read, print_line, warn};
+use crate::cli::shared::output::{Failed, exit, hint, insert_bytes, is_read, print_line, warn};
 use crate::cli::shared::{private, times};
 
 mod http;
@@ -41,7 +42,10 @@ pub fn export(common: &Common, args: &ExportArgs) -> Result<(), Failed> {
         let client = short::sessionless(common).await?;
         has_connected = true;
         let range = Range { revision, ..Range::of(KeyRange::Prefix(prefix.clone())) };
-        print_range(common, &client, range).await
+        if print_range(common, &client, range).await? == 0 && is_read() {
+            hint(common, patterns::for_empty_export(args.prefix.text()));
+        }
+        Ok(())
     });
     match result {
         Err(failed) if !has_connected && failed.exit == exit::UNREACHABLE => {
@@ -51,17 +55,20 @@ pub fn export(common: &Common, args: &ExportArgs) -> Result<(), Failed> {
     }
 }
 
-async fn print_range(common: &Common, client: &Client, range: Range) -> Result<(), Failed> {
+/// Returns how many keys it has printed.
+async fn print_range(common: &Common, client: &Client, range: Range) -> Result<usize, Failed> {
     let mut pages = client.pages(range).await?;
+    let mut count = 0;
     while is_read()
         && let Some(entries) = pages.next().await?
     {
+        count += entries.len();
         for entry in entries {
             print_entry(common, &entry.key, &entry.value, entry.lease != 0)?;
         }
     }
     warn_if_torn(common, &pages);
-    Ok(())
+    Ok(count)
 }
 
 fn print_entry(common: &Common, key: &[u8], value: &[u8], is_leased: bool) -> Result<(), Failed> {

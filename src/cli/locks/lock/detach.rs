@@ -11,7 +11,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::cli::shared::output::Failed;
+use crate::cli::shared::output::{Failed, exit};
 
 /// When started under this name, the program only calls setsid(2) and executes the job.
 const NAME: &str = "quorate-lock-job";
@@ -47,7 +47,22 @@ pub fn become_job_if_asked() {
         Ok(_) => Command::new(&program).args(words).exec(),
         Err(error) => error.into(),
     };
-    let failed = Failed::file(&program.to_string_lossy(), &error);
+    let failed = not_started(&program.to_string_lossy(), &error);
     failed.print(false);
     std::process::exit(failed.exit);
+}
+
+/// The failure of a job whose program could not be started.
+pub(super) fn not_started(program: &str, error: &io::Error) -> Failed {
+    let advice = match error.kind() {
+        io::ErrorKind::NotFound if program.contains([' ', '=', ';', '|']) => {
+            ". No shell reads the command: for that, write -- sh -c 'COMMAND'"
+        }
+        io::ErrorKind::NotFound if !program.contains('/') => {
+            ". It is not in PATH: for a file in this directory, begin with ./"
+        }
+        io::ErrorKind::PermissionDenied => ". If it is a script, allow that with chmod +x",
+        _ => "",
+    };
+    Failed::new(exit::DISK, "file", format!("cannot run \"{program}\": {error}{advice}"))
 }

@@ -36,7 +36,7 @@ pub(super) async fn run(
     words: &[String],
 ) -> Result<(), Failed> {
     let mut job =
-        Job::start(held, program, words).map_err(|error| Failed::file(program, &error))?;
+        Job::start(held, program, words).map_err(|error| detach::not_started(program, &error))?;
     let Ok(status) = held.lease().during(job.finish(endings)).await else {
         job.end(held.lease().ttl() / 20).await;
         return Err(lost("the lock was lost, so the command was ended"));

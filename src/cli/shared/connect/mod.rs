@@ -1,6 +1,6 @@
 //! Turns command-line arguments into endpoints, clients, keys and values.
 
-use std::io::{self, Read};
+use std::io::{self, IsTerminal, Read};
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -15,12 +15,16 @@ use crate::cli::args::{Common, Escapes};
 use crate::cli::shared::access;
 use crate::cli::shared::config_file::{is_there, load};
 use crate::cli::shared::output::{Failed, exit, unescape};
+use crate::cli::shared::say::say;
 use crate::config::address_of;
 
+mod advice;
 pub(crate) mod cluster_filter;
 pub(crate) mod http;
 pub(crate) mod refusal;
 pub(crate) mod short;
+
+pub use advice::explained;
 
 /// The cluster's name in the built-in configuration.
 const DEFAULT_NAME: &str = "demo";
@@ -77,30 +81,6 @@ fn without_http(endpoint: &str) -> Result<String, Failed> {
         ));
     }
     Ok(address.trim_end_matches('/').to_owned())
-}
-
-/// Adds a hint if a failure is probably caused by a missing token or missing endpoints.
-#[must_use]
-pub fn explained(common: &Common, failed: Failed) -> Failed {
-    let has_unread_token = !access::has_token() && std::env::var_os("QUORATE_TOKEN").is_some();
-    if failed.exit == exit::NOT_PERMITTED && has_unread_token {
-        let hint =
-            "QUORATE_TOKEN is not read: write the token to a file, and set QUORATE_TOKEN_FILE";
-        return Failed { message: format!("{}. {hint}", failed.message), ..failed };
-    }
-    let guessed = common.endpoints.is_empty()
-        && common.config.is_none()
-        && !is_there(common.config_file())
-        && failed.exit == exit::UNREACHABLE;
-    if !guessed {
-        return failed;
-    }
-    let message = format!(
-        "{}. There is no config.toml here, so 127.0.0.1:7101 to 7103 were tried: name others with \
-         --endpoints or QUORATE_ENDPOINTS, or begin with `quorate cluster`",
-        failed.message
-    );
-    Failed { message, ..failed }
 }
 
 /// Parses the addresses that the user gave in the option `place`. Extra spaces, empty items and
@@ -252,12 +232,17 @@ fn read_value(text: Option<&str>, escapes: &Escapes) -> Result<Bytes, Failed> {
     let read_file = |path| read_bounded(std::fs::File::open(path)?, LONGEST_VALUE_BYTES);
     match text {
         None | Some("-") => {
+            if text.is_none() && io::stdin().is_terminal() {
+                say(
+                    "quorate: no VALUE follows the key: type it and press Ctrl-D, or Ctrl-C to stop",
+                );
+            }
             let bytes = read_bounded(io::stdin().lock(), LONGEST_VALUE_BYTES)
                 .map_err(|error| Failed::file("standard input", &error))?;
             // Probably an unset shell variable in a job without standard input, not an empty value.
             if text.is_none() && bytes.is_empty() {
-                let text =
-                    "there is no VALUE, and standard input is empty. Write '' for an empty value";
+                let text = "there is no VALUE, and standard input is empty. Put a space between \
+                            the key and the value. Write '' for an empty value";
                 return Err(Failed::usage(text));
             }
             Ok(bytes)

@@ -15,10 +15,12 @@ pub(crate) fn calls() -> Resource {
     web::resource(["/v3/{call:.*}", "/v3beta/{call:.*}"]).to(serve)
 }
 
-/// The paths at which clients look for older versions of the API.
-pub(crate) fn other_versions() -> Resource {
+/// The paths at which clients look for older versions of the API. The answer is etcd's, with a
+/// second line for people.
+pub(crate) fn other_versions(signpost: &str) -> Resource {
+    let text = format!("404 page not found\nThis is Quorate: {signpost}\n");
     web::resource(["/", "/v2/{call:.*}", "/v3alpha/{call:.*}"])
-        .to(|| async { plain(StatusCode::NOT_FOUND, "404 page not found\n") })
+        .to(move || std::future::ready(plain(StatusCode::NOT_FOUND, text.clone())))
 }
 
 async fn serve(request: HttpRequest, body: web::Payload, api: web::Data<Rc<Api>>) -> HttpResponse {

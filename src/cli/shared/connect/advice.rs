@@ -1,0 +1,70 @@
+//! Adds the next step to a failure to reach or enter the cluster.
+
+use std::net::SocketAddr;
+use std::path::Path;
+
+use crate::cli::args::Common;
+use crate::cli::shared::access;
+use crate::cli::shared::config_file::{LOCAL_CONFIG, is_there};
+use crate::cli::shared::output::{Failed, exit};
+
+/// The variables that people set in place of `QUORATE_ENDPOINTS`.
+const UNREAD: [&str; 3] = ["ETCDCTL_ENDPOINTS", "QUORATE_ENDPOINT", "QUORATE_ADDR"];
+
+/// Adds a hint if a failure is probably caused by a missing token, by wrong endpoints, or by nodes
+/// that were not started.
+#[must_use]
+pub fn explained(common: &Common, failed: Failed) -> Failed {
+    let hint = match failed.exit {
+        exit::NOT_PERMITTED if !access::has_token() && is_set("QUORATE_TOKEN") => Some(
+            "QUORATE_TOKEN is not read: write the token to a file, and set QUORATE_TOKEN_FILE"
+                .to_owned(),
+        ),
+        exit::UNREACHABLE => for_unreachable(common, &failed),
+        _ => None,
+    };
+    let Some(hint) = hint else { return failed };
+    Failed { message: format!("{}. {hint}", failed.message), ..failed }
+}
+
+fn for_unreachable(common: &Common, failed: &Failed) -> Option<String> {
+    let is_silent = ["no node answers", ": 0 of "].iter().any(|it| failed.message.contains(it));
+    if failed.code == "no_leader" && !is_silent {
+        return Some("For the next steps, run `quorate doctor`".to_owned());
+    }
+    if !common.endpoints.is_empty() {
+        return is_silent.then(|| check_addresses("--endpoints (or QUORATE_ENDPOINTS)"));
+    }
+    if is_silent && let Some(name) = UNREAD.iter().find(|name| is_set(name)) {
+        return Some(format!("{name} is not read: set QUORATE_ENDPOINTS"));
+    }
+    let file = common.config_file();
+    if common.config.is_none() && !is_there(file) {
+        let text = "There is no config.toml here, so 127.0.0.1:7101 to 7103 were tried: name others \
+                    with --endpoints or QUORATE_ENDPOINTS, or begin with `quorate cluster`";
+        return Some(text.to_owned());
+    }
+    // Nodes on other machines, and those of a service manager, are not started by hand.
+    if is_silent && file == Path::new(LOCAL_CONFIG) && is_on_loopback(common) {
+        let text = "If the nodes are not running, start them in another terminal: all with \
+                    `quorate cluster`, or each with `quorate node --id ID`";
+        return Some(text.to_owned());
+    }
+    is_silent.then(|| check_addresses(&file.to_string_lossy()))
+}
+
+fn check_addresses(place: &str) -> String {
+    format!("Check that the nodes run, and that {place} has their client addresses")
+}
+
+fn is_on_loopback(common: &Common) -> bool {
+    let is_loopback = |address: &String| {
+        address.starts_with("localhost:")
+            || address.parse::<SocketAddr>().is_ok_and(|it| it.ip().is_loopback())
+    };
+    super::endpoints(common).is_ok_and(|all| all.iter().all(is_loopback))
+}
+
+fn is_set(variable: &str) -> bool {
+    std::env::var_os(variable).is_some()
+}
