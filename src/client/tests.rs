@@ -212,7 +212,9 @@ async fn a_write_without_an_answer_is_unknown_and_a_read_is_not() {
     assert!(read.is_certain(), "{read}");
 }
 
+/// Linux refuses a connection to a port that is only bound. macOS does not answer.
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn a_cluster_that_is_not_there_is_unreachable() {
     // The port stays bound, so that nothing else can listen on it.
     let socket = tokio::net::TcpSocket::new_v4().expect("a socket");

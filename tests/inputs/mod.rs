@@ -9,6 +9,7 @@ use std::process::{Command, Output};
 use quorate_harness::Cluster;
 use tempfile::TempDir;
 
+mod causes;
 mod certificates;
 mod commands;
 mod etcd;

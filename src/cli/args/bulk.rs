@@ -18,7 +18,7 @@ pub struct CellArgs {
     /// In `KEY<tab>VALUE` lines, treat quotes as part of the data
     #[arg(long, group = "cells")]
     pub plain: bool,
-    /// Skip the first line of a table, which names its columns
+    /// Skip the first line of a table, which names its columns. The keys must be in the first column
     #[arg(long)]
     pub header: bool,
     /// Skip keys that had a lease, such as locks. Otherwise they are imported without it, and never

@@ -168,7 +168,9 @@ pub struct WatchArgs {
     #[arg(long, value_name = "REVISION")]
     pub until_revision: Option<u64>,
     /// Run this shell command for each event in turn, instead of printing the event. It gets the
-    /// variables QUORATE_EVENT (put or delete), QUORATE_KEY, QUORATE_VALUE and QUORATE_REVISION
+    /// variables QUORATE_EVENT (put or delete), QUORATE_KEY, QUORATE_VALUE and QUORATE_REVISION.
+    /// The value also comes on standard input. A variable that would exceed 64 KiB or hold a NUL
+    /// byte is left unset, with a warning. If the command fails, the watch ends with its exit code
     #[arg(long, value_name = "CMD")]
     pub exec: Option<String>,
     /// Whether to decode escape sequences

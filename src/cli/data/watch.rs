@@ -12,6 +12,7 @@ use serde_json::{Map, Value};
 use crate::cli::args::{Common, WatchArgs};
 use crate::cli::shared::connect::{self, builder};
 use crate::cli::shared::output::{Failed, escape, insert_bytes, is_read, print_line};
+use crate::cli::shared::say::say;
 
 /// How often the node reports its revision when `--until-revision` is set.
 const PROGRESS_MS: u64 = 200;
@@ -77,7 +78,8 @@ async fn present(
             let revision = entry.mod_revision;
             let event = Event { kind: EventKind::Put, entry, previous: None };
             match &command {
-                Some(command) => execute(command, revision, &event),
+                // Keys are not listed in the order of their revisions, so `--from` would miss some.
+                Some(command) => execute(command, revision, &event, "--present"),
                 None => print(json, revision, &event),
             }
         })
@@ -93,8 +95,9 @@ async fn show(
     event: Event,
 ) -> Result<(), Failed> {
     if let Some(command) = args.exec.clone() {
+        let resume = format!("--from {revision}");
         // Run on another thread to keep the connection alive.
-        let run = tokio::task::spawn_blocking(move || execute(&command, revision, &event));
+        let run = tokio::task::spawn_blocking(move || execute(&command, revision, &event, &resume));
         return run.await.unwrap_or_else(|error| Err(Failed::file("the command", &error.into())));
     }
     print(common.json(), revision, &event)
@@ -139,18 +142,24 @@ pub fn as_json(revision: u64, event: &Event) -> Value {
 }
 
 /// Runs the command for an event. The value is also passed on standard input, which allows any
-/// bytes.
-fn execute(command: &str, revision: u64, event: &Event) -> Result<(), Failed> {
+/// bytes. `resume` is the option with which a new watch repeats this event and misses no other.
+fn execute(command: &str, revision: u64, event: &Event, resume: &str) -> Result<(), Failed> {
     let failed = |error| Failed::file("the command", &error);
     let mut shell = Command::new("sh");
     shell.arg("-c").arg(command).stdin(Stdio::piped());
     shell.env("QUORATE_EVENT", event.kind.as_str()).env("QUORATE_REVISION", revision.to_string());
-    for (name, bytes) in [("QUORATE_KEY", &event.entry.key), ("QUORATE_VALUE", &event.entry.value)]
-    {
-        if is_variable(bytes) {
-            shell.env(name, OsStr::from_bytes(bytes));
-        } else {
+    for (name, bytes, advice) in [
+        ("QUORATE_KEY", &event.entry.key, "Without --exec, --json prints any key"),
+        ("QUORATE_VALUE", &event.entry.value, "The command gets the value on standard input"),
+    ] {
+        if let Some(why) = unfit_for_variable(bytes) {
+            let key = escape(&event.entry.key);
+            say(format_args!(
+                "quorate: {name} is not set for \"{key}\" at revision {revision}: {why}. {advice}"
+            ));
             shell.env_remove(name);
+        } else {
+            shell.env(name, OsStr::from_bytes(bytes));
         }
     }
     let mut child = shell.spawn().map_err(failed)?;
@@ -163,7 +172,7 @@ fn execute(command: &str, revision: u64, event: &Event) -> Result<(), Failed> {
         return Ok(());
     }
     let text =
-        format!("the command ended with {status} at revision {revision}: resume with --from");
+        format!("the command ended with {status} at revision {revision}: resume with {resume}");
     Err(Failed::new(
         status.code().unwrap_or(crate::cli::shared::output::exit::INTERNAL),
         "command",
@@ -171,6 +180,10 @@ fn execute(command: &str, revision: u64, event: &Event) -> Result<(), Failed> {
     ))
 }
 
-fn is_variable(bytes: &Bytes) -> bool {
-    !bytes.contains(&0) && bytes.len() <= VARIABLE_BYTES
+/// Why an environment variable cannot hold these bytes.
+fn unfit_for_variable(bytes: &Bytes) -> Option<String> {
+    if bytes.len() > VARIABLE_BYTES {
+        return Some(format!("it would have {} bytes, the limit is {VARIABLE_BYTES}", bytes.len()));
+    }
+    bytes.contains(&0).then(|| "a variable cannot hold a NUL byte".to_owned())
 }

@@ -38,6 +38,14 @@ impl Environment {
         names.iter().find_map(|name| self.variables.get(*name)).map(String::as_str)
     }
 
+    /// Expands a leading `~/`.
+    pub(super) fn path(&self, path: &str) -> PathBuf {
+        match (path.strip_prefix("~/"), &self.home) {
+            (Some(rest), Some(home)) => home.join(rest),
+            _ => PathBuf::from(path),
+        }
+    }
+
     /// Reads the files as they are now.
     pub(super) fn settings(&self) -> io::Result<Settings<'_>> {
         let profile = self.variable(&["AWS_PROFILE", "AWS_DEFAULT_PROFILE"]).unwrap_or("default");
@@ -74,15 +82,12 @@ impl Settings<'_> {
     fn read(&mut self, name: &str, variable: &str) -> io::Result<()> {
         let named = self.environment.variable(&[variable]);
         let usual = format!("~/.aws/{name}");
-        let path = named.unwrap_or(&usual);
-        let path = match (path.strip_prefix("~/"), &self.environment.home) {
-            (Some(rest), Some(home)) => home.join(rest),
-            _ => PathBuf::from(path),
-        };
+        let path = self.environment.path(named.unwrap_or(&usual));
         match std::fs::read(&path) {
             Ok(bytes) => {
-                if let Some(line) = self.parse(&String::from_utf8_lossy(&bytes)) {
-                    self.unread = Some(format!("line {line} of {} is not valid", path.display()));
+                if let Some((line, why)) = self.parse(&String::from_utf8_lossy(&bytes)) {
+                    self.unread =
+                        Some(format!("line {line} of {} is not valid ({why})", path.display()));
                 }
             }
             Err(error) => {
@@ -99,8 +104,8 @@ impl Settings<'_> {
         Ok(())
     }
 
-    /// Returns the number of the first line that is not valid.
-    fn parse(&mut self, text: &str) -> Option<usize> {
+    /// Returns the number of the first line that is not valid, and the reason.
+    fn parse(&mut self, text: &str) -> Option<(usize, &'static str)> {
         let mut section = None;
         let mut parent: Option<(String, usize)> = None;
         let mut first_invalid = None;
@@ -129,10 +134,23 @@ impl Settings<'_> {
                     keys.0.insert(key, value.to_owned());
                 }
             } else {
-                first_invalid.get_or_insert(number);
+                first_invalid.get_or_insert((number, flaw(line)));
             }
         }
         first_invalid
+    }
+}
+
+/// Why a line is not valid. It may hold a secret, so it is not quoted.
+fn flaw(line: &str) -> &'static str {
+    if line.contains(['\0', char::REPLACEMENT_CHARACTER]) {
+        "the file is not UTF-8"
+    } else if line.starts_with('[') {
+        "it has no closing ]"
+    } else if line.contains(['=', ':']) {
+        "it needs a section such as [default] above it"
+    } else {
+        "it has no ="
     }
 }
 

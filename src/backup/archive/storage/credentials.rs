@@ -9,10 +9,11 @@ use quorate_sync::Mutex;
 use rusty_s3::Credentials;
 
 use super::aws::{Section, Settings, invalid};
-use super::endpoint;
 use super::sts::{Proof, Role};
+use super::{endpoint, missing};
 
-const KEYS: [&str; 3] = ["aws_access_key_id", "aws_secret_access_key", "aws_session_token"];
+pub(super) const KEYS: [&str; 3] =
+    ["aws_access_key_id", "aws_secret_access_key", "aws_session_token"];
 /// The most profiles in a chain of `source_profile`.
 const LONGEST_CHAIN: usize = 8;
 const PROCESS_PATIENCE: Duration = Duration::from_secs(30);
@@ -39,13 +40,16 @@ impl Source {
     pub(super) fn of(settings: &Settings<'_>) -> io::Result<Self> {
         let variable = |name: &str| settings.environment.variable(&[&name.to_ascii_uppercase()]);
         if variable(KEYS[0]).is_some() {
-            return credentials_of(KEYS.map(variable)).map(Self::Fixed).ok_or_else(missing);
+            return credentials_of(KEYS.map(variable))
+                .map(Self::Fixed)
+                .ok_or_else(|| missing::error(settings));
         }
         if let Some(source) = Self::in_profile(settings, settings.profile, 1)? {
             return Ok(source);
         }
         let file = settings.get(&["AWS_WEB_IDENTITY_TOKEN_FILE"], &["web_identity_token_file"]);
-        let (arn, file) = variable("AWS_ROLE_ARN").zip(file).ok_or_else(missing)?;
+        let (arn, file) =
+            variable("AWS_ROLE_ARN").zip(file).ok_or_else(|| missing::error(settings))?;
         Self::role(settings, &Section::default(), arn, Proof::TokenFile(file.into()))
     }
 
@@ -61,10 +65,8 @@ impl Source {
             None => file.map(|file| Proof::TokenFile(file.into())),
         };
         let proof = proof.filter(|_| profile.word("mfa_serial").is_none()).ok_or_else(|| {
-            invalid(format!(
-                "role_arn in the profile {name} needs web_identity_token_file, or a source_profile \
-                 with credentials. credential_source and mfa_serial are not supported"
-            ))
+            let cause = missing::of_role(settings, profile);
+            invalid(format!("role_arn in the profile {name} cannot be used: {cause}"))
         })?;
         Self::role(settings, profile, arn, proof).map(Some)
     }
@@ -174,16 +176,6 @@ pub(super) fn credentials_of(parts: [Option<&str>; 3]) -> Option<Credentials> {
         Some(token) => Credentials::new_with_token(key?, secret?, token),
         None => Credentials::new(key?, secret?),
     })
-}
-
-fn missing() -> io::Error {
-    io::Error::new(
-        ErrorKind::PermissionDenied,
-        "there are no credentials for S3: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or \
-         AWS_ROLE_ARN and AWS_WEB_IDENTITY_TOKEN_FILE, or put keys in ~/.aws/credentials as UTF-8, \
-         under the profile in AWS_PROFILE. SSO, instance roles and EKS Pod Identity need a \
-         credential_process",
-    )
 }
 
 /// The program's output holds secrets, so it is never shown.

@@ -7,6 +7,7 @@ mod credentials;
 mod directory;
 mod endpoint;
 mod link;
+mod missing;
 mod s3;
 mod sts;
 #[cfg(test)]

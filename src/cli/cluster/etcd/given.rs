@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::table::{self, Value};
-use super::{bitnami, refused, yaml};
+use super::{bitnami, refused, stray, yaml};
 use crate::cli::shared::output::{Failed, escape};
 use crate::config::keys::nearest;
 
@@ -39,9 +39,11 @@ impl Given {
                     "gateway" | "grpc-proxy" => {
                         format!("Quorate has no {word}: run etcd's {word} in front of it")
                     }
-                    _ => "an argument is not a flag. To give a switch a value, use =, as in \
-                        --debug=false"
-                        .to_owned(),
+                    _ => format!(
+                        "an argument is not a flag{}. To give a switch a value, use =, as in \
+                         --debug=false",
+                        stray::clause(word, stray::is_hard_to_see)
+                    ),
                 }));
             };
             let (name, value) =
@@ -70,7 +72,13 @@ impl Given {
             Value::Text => value.contains(char::is_control).then_some("one line of text"),
         };
         if let Some(wanted) = wanted {
-            return Err(Failed::usage(format!("--{name} takes {wanted}")));
+            let cause = match kind {
+                Value::Text => stray::clause(value, char::is_control),
+                Value::Switch | Value::Number | Value::Time => {
+                    stray::clause(value, stray::is_outside_words)
+                }
+            };
+            return Err(Failed::usage(format!("--{name} takes {wanted}{cause}")));
         }
         // Only this flag adds to its earlier values.
         let earlier = self.text(flag).filter(|_| *flag == "feature-gates");

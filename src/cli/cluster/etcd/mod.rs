@@ -16,6 +16,7 @@ mod members;
 pub(crate) mod saved;
 mod security;
 mod settings;
+mod stray;
 mod table;
 mod takeover;
 #[cfg(test)]
@@ -69,11 +70,13 @@ pub fn etcd(common: &Common, flags: &[String]) -> Result<(), Failed> {
     let prints = line.is_on("print-config");
     let signals = (!prints).then(node::listen).transpose()?;
     let given = line.with_environment(&given::environment()?)?;
-    let mut notes = table::judge(&given)?;
-    let work = if prints { Work::Nothing } else { Work::find(common, &given)? };
-    let mut translation = Translation::of(&given, work.place(), prints, &mut notes)?;
+    let explain = |failed| stray::explain(&given, failed);
+    let mut notes = table::judge(&given).map_err(explain)?;
+    let work = if prints { Work::Nothing } else { Work::find(common, &given).map_err(explain)? };
+    let mut translation =
+        Translation::of(&given, work.place(), prints, &mut notes).map_err(explain)?;
     let text = translation.text();
-    let (mut config, warnings) = parse(common, &text, &translation)?;
+    let (mut config, warnings) = parse(common, &text, &translation).map_err(explain)?;
     let Some(signals) = signals else {
         notes.iter().for_each(|note| warn(false, note));
         return print_bytes(text.as_bytes(), true);

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use yaml_rust2::parser::{Event, MarkedEventReceiver, Parser};
-use yaml_rust2::scanner::Marker;
+use yaml_rust2::scanner::{Marker, ScanError};
 use yaml_rust2::{Yaml, YamlLoader};
 
 use super::given::Given;
-use super::refused;
 use super::table::{self, Value};
+use super::{refused, stray};
 use crate::cli::shared::connect::read_bounded;
 use crate::cli::shared::output::{Failed, escape};
 use crate::cli::shared::records::start::is_utf16;
@@ -57,8 +57,9 @@ impl MarkedEventReceiver for UniqueKeys {
 
 pub(super) fn parse(text: &str) -> Result<Given, String> {
     let mut keys = UniqueKeys::default();
-    let parsed = Parser::new_from_str(text.trim_start_matches('\u{feff}')).load(&mut keys, true);
-    parsed.map_err(|error| format!("line {} is not YAML", error.marker().line()))?;
+    let text = text.trim_start_matches('\u{feff}');
+    let parsed = Parser::new_from_str(text).load(&mut keys, true);
+    parsed.map_err(|error| syntax_error(text, &error))?;
     let documents = keys.loader.documents();
     if keys.has_keys && documents.is_empty() {
         return Err("every key must be a word".to_owned());
@@ -69,6 +70,13 @@ pub(super) fn parse(text: &str) -> Result<Given, String> {
         Some(document) => add(&mut given, "", document)?,
     }
     Ok(given)
+}
+
+fn syntax_error(text: &str, error: &ScanError) -> String {
+    let number = error.marker().line();
+    let line = text.lines().nth(number.saturating_sub(1)).unwrap_or_default();
+    let cause = stray::clause(line, stray::is_hard_to_see);
+    format!("line {number} is not YAML{cause} ({})", escape(error.info().as_bytes()))
 }
 
 fn add(given: &mut Given, section: &str, keys: &Yaml) -> Result<(), String> {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::Record;
+use super::{CR_ALONE, Record};
 use crate::cli::shared::output::unescape;
 
 /// How the cells of tab-separated lines are written.
@@ -41,9 +41,7 @@ pub(super) fn record(line: &[u8], cells: Cells) -> Result<Record, String> {
         );
     }
     if cells == Cells::Undecided && holds_lines(value) {
-        return Err(
-            "the lines end with CR alone: run tr '\\r' '\\n' < FILE | quorate import".to_owned()
-        );
+        return Err(CR_ALONE.to_owned());
     }
     let bytes = |cell: &[u8]| match cells {
         Cells::Escaped => {
@@ -61,17 +59,6 @@ fn holds_lines(value: &[u8]) -> bool {
     let mut pieces =
         value.split(|byte| *byte == b'\r').skip(1).filter(|piece| !piece.is_empty()).peekable();
     pieces.peek().is_some() && pieces.all(|piece| piece.contains(&b'\t'))
-}
-
-/// Whether a table's first record looks like the names of its columns.
-pub(super) fn looks_like_header(record: &Record) -> bool {
-    let is_one_of = |cell: &[u8], names: &[&str]| {
-        names.iter().any(|name| cell.trim_ascii().eq_ignore_ascii_case(name.as_bytes()))
-    };
-    is_one_of(
-        &record.key,
-        &["key", "keys", "value", "values", "name", "id", "path", "setting", "parameter"],
-    ) || is_one_of(&record.value, &["value", "values", "content", "wert", "valeur", "valor"])
 }
 
 /// Warnings about content that is stored literally but may be a mistake.

@@ -5,8 +5,8 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use serde_json::{Map, Value};
 
-use super::Record;
 use super::origin::Origin;
+use super::{CR_ALONE, Record};
 use crate::cli::shared::suggestions::meant;
 
 /// The fields that hold a record's data.
@@ -45,7 +45,7 @@ pub(super) enum Lost {
 /// Parses a record.
 pub(super) fn record(text: &[u8], origin: &mut Origin) -> Result<(Record, Lost), String> {
     let text = std::str::from_utf8(text).map_err(|_| NOT_UTF8)?;
-    let value: Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
+    let value: Value = serde_json::from_str(text).map_err(|error| syntax_error(text, &error))?;
     let object = value.as_object().ok_or("a record is a JSON object")?;
     let is_set = |name| object.get(name).is_some_and(|it| !it.is_null() && it != 0 && it != "0");
     let lost = if is_set("lease") { Lost::Lease } else { Lost::Nothing };
@@ -68,6 +68,10 @@ pub(super) fn record(text: &[u8], origin: &mut Origin) -> Result<(Record, Lost),
     }
     check_fields(object)?;
     Ok((Record { key: field(object, "key")?, value: field(object, "value")? }, lost))
+}
+
+fn syntax_error(text: &str, error: &serde_json::Error) -> String {
+    if text.contains("}\r{") { CR_ALONE.to_owned() } else { error.to_string() }
 }
 
 /// Decodes a base64 field. A missing or null field is empty.

@@ -9,10 +9,11 @@ use bytes::Bytes;
 use quorate_client::Limits;
 use quorate_protocol::wire::client::is_line_key;
 
-use crate::cli::shared::output::{Failed, escape, exit};
+use crate::cli::shared::output::{Failed, exit};
 use crate::cli::shared::say::say;
 
 mod cells;
+mod header;
 mod json;
 mod objects;
 mod origin;
@@ -22,6 +23,8 @@ pub use cells::Cells;
 
 /// The longest line to accept. A value has at most 64 MiB, and escaping can turn one byte into six.
 const LONGEST_BYTES: u64 = 512 << 20;
+
+const CR_ALONE: &str = "the lines end with CR alone: run tr '\\r' '\\n' < FILE | quorate import";
 
 /// A key and its value, read from the input.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,6 +52,7 @@ pub struct Records {
     origin: Origin,
     /// The next line that is not blank names the columns.
     skip_header: bool,
+    header: Header,
     /// Whether to leave out keys that had a lease.
     skip_leased: bool,
     /// Whether the latest record had a lease.
@@ -113,6 +117,7 @@ impl Records {
             remarks: Vec::new(),
             origin: Origin::default(),
             skip_header: false,
+            header: Header::default(),
             skip_leased: false,
             had_lease: false,
             only_keys: None,
@@ -212,12 +217,8 @@ impl Records {
         Ok(Some(line))
     }
 
-    /// Parses the record that begins with this line.
-    fn parse(&mut self, mut line: Vec<u8>) -> Result<Record, Failed> {
-        let text = line.trim_ascii_start();
-        if is_object(&line) {
-            return self.object(text);
-        }
+    /// Reads the rest of the table's row that begins with this line.
+    fn row(&mut self, mut line: Vec<u8>) -> Result<Vec<u8>, Failed> {
         let first = self.line;
         while self.cells == Cells::Quoted && cells::is_open(&line) {
             // A quoted cell may have several lines.
@@ -231,20 +232,45 @@ impl Records {
         if line.last() == Some(&b'\r') {
             line.pop();
         }
-        let record = cells::record(&line, self.cells);
-        if let Ok(record) = &record
-            && first == 1
-            && cells::looks_like_header(record)
-        {
-            let key = escape(&record.key);
-            self.remark(&format!(
-                "\"{key}\" is treated as an ordinary record: --header skips the line"
-            ));
+        Ok(line)
+    }
+
+    fn report(&mut self, verdict: Verdict) -> Result<(), Failed> {
+        if let Some(warning) = verdict.map_err(|what| self.wrong(&what))? {
+            self.remark(&warning);
         }
-        if let (Ok(record), Cells::Undecided, false) = (&record, self.cells, self.quiet) {
-            cells::doubts(record).into_iter().for_each(|doubt| self.remark(doubt));
+        Ok(())
+    }
+
+    /// Checks and drops the header that begins with this line.
+    fn read_header(&mut self, line: Vec<u8>) -> Result<(), Failed> {
+        if line.trim_ascii_end().contains(&b'\r') && !cells::is_open(&line) {
+            return Err(self.wrong(CR_ALONE));
         }
-        self.validate(record)
+        let row = self.row(line)?;
+        if row.contains(&b'\n') {
+            // A stray quote must not make records a part of the header.
+            cells::record(&row, self.cells).map_err(|what| self.wrong(&what))?;
+        }
+        let verdict = self.header.skip(&row);
+        self.report(verdict)
+    }
+
+    /// Parses the record that begins with this line.
+    fn parse(&mut self, line: Vec<u8>) -> Result<Record, Failed> {
+        if is_object(&line) {
+            return self.object(line.trim_ascii_start());
+        }
+        let first = self.line;
+        let row = self.row(line)?;
+        let record = cells::record(&row, self.cells);
+        let record = record.map_err(|what| self.wrong(&self.header.explain(&row, &what)))?;
+        let verdict = self.header.check(&record, first);
+        self.report(verdict)?;
+        if self.cells == Cells::Undecided && !self.quiet {
+            cells::doubts(&record).into_iter().for_each(|doubt| self.remark(doubt));
+        }
+        self.validate(Ok(record))
     }
 }
 
@@ -339,9 +365,8 @@ impl Records {
                 Err(failed) => return Some(Err(failed)),
                 Ok(Some(line)) if is_blank(&line) => {}
                 Ok(Some(line)) if std::mem::take(&mut self.skip_header) && !is_object(&line) => {
-                    if line.trim_ascii_end().contains(&b'\r') && !cells::is_open(&line) {
-                        let text = "the lines end in CR alone: convert them with tr '\\r' '\\n'";
-                        return Some(Err(self.wrong(text)));
+                    if let Err(failed) = self.read_header(line) {
+                        return Some(Err(failed));
                     }
                 }
                 Ok(Some(line)) => return Some(self.parse(line)),
@@ -353,6 +378,7 @@ impl Records {
 #[cfg(test)]
 mod tests;
 
+use header::{Header, Verdict};
 use json::Lost;
 use objects::Objects;
 use origin::Origin;

@@ -87,6 +87,7 @@ fn what_holds_no_text_is_named_with_what_helps() {
 #[test]
 fn lines_that_end_with_a_carriage_return_alone_are_named() {
     assert!(read("a\t1\rb\t2\rc\t3").unwrap_err().contains("CR alone"));
+    assert!(read("{\"key\":\"a\"}\r{\"key\":\"b\"}").unwrap_err().contains("CR alone"));
     assert_eq!(read_as(b"a\t1\rb\t2", Cells::Plain), pairs(&[("a", "1\rb\t2")]));
     assert_eq!(read("a\tone\rtwo"), pairs(&[("a", "one\rtwo")]));
 }

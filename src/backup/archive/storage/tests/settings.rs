@@ -97,6 +97,30 @@ fn a_role_without_a_usable_source_is_refused() {
 }
 
 #[test]
+fn missing_credentials_are_refused_with_the_setting_at_fault() {
+    for (variables, file, why) in [
+        ("AWS_PROFILE=prd", "[prod]", "the profile prd is missing"),
+        ("", "[prod]", "the profile default is missing"),
+        ("", "aws_access_key_id = hidden", "a section such as [default]"),
+        ("", "[default", "no closing ]"),
+        ("", "[\0d\0", "not UTF-8"),
+        ("", "[default]\naws_access_key_id hidden", "has no ="),
+        ("", "[default]\naws_access_key_id = hidden", "has no aws_secret_access_key"),
+        ("", "[default]\naws_secret_access_key = hidden", "has no aws_access_key_id."),
+        ("", "[default]\nsso_session = a", "uses SSO"),
+        ("", "[default]\nrole_arn = a\nsource_profile = b", "the profile b is missing"),
+        ("AWS_ACCESS_KEY_ID=hidden", "", "AWS_SECRET_ACCESS_KEY is not"),
+        ("AWS_SECRET_ACCESS_KEY=hidden", "", "AWS_ACCESS_KEY_ID is not"),
+        ("AWS_ROLE_ARN=a", "", "AWS_WEB_IDENTITY_TOKEN_FILE is not"),
+        ("AWS_SHARED_CREDENTIALS_FILE=~/keys", "", "~/keys, which does not exist"),
+    ] {
+        let (_home, environment) = home(variables, file);
+        let said = Source::of(&environment.settings().unwrap()).err().unwrap().to_string();
+        assert!(said.contains(why) && !said.contains("hidden"), "{why}: {said}");
+    }
+}
+
+#[test]
 fn a_web_identity_is_renewed_early_and_outlives_a_failure_of_sts() {
     let sts =
         Mock::start(|request| match request.body.split_once("WebIdentityToken=").unwrap().1 {

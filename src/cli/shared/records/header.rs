@@ -1,0 +1,94 @@
+//! Checks the line that names a table's columns, so that no title, header or swapped column is
+//! silently taken as data, and no record is silently skipped.
+//!
+//! Any word can be a key, so only a clear mistake is an error. A doubt is a warning.
+
+use super::Record;
+use crate::cli::shared::output::escape;
+
+const KEY_NAMES: [&str; 7] = ["key", "keys", "name", "id", "path", "setting", "parameter"];
+const VALUE_NAMES: [&str; 6] = ["value", "values", "content", "wert", "valeur", "valor"];
+/// The most rows that a title is expected to have.
+const TITLE_ROWS: u64 = 5;
+
+/// An error, or perhaps a warning.
+pub(super) type Verdict = Result<Option<String>, String>;
+
+/// What the rows so far show about a table's header.
+#[derive(Default)]
+pub(super) struct Header {
+    /// Whether the skipped line had unknown names, and so may have been a title.
+    may_be_title: bool,
+    /// The rows checked so far, including a skipped one.
+    rows: u64,
+}
+
+impl Header {
+    /// Checks the line that `--header` skips.
+    pub(super) fn skip(&mut self, line: &[u8]) -> Verdict {
+        self.rows += 1;
+        let cells: Vec<&[u8]> = line.trim_ascii_end().split(|byte| *byte == b'\t').collect();
+        // The other cells are never shown: if the line is a record, its value may be a secret.
+        let first = escape(bare(cells.first().copied().unwrap_or_default()));
+        let doubt = match cells[..] {
+            [key, value] if are_names(key, value) => return Ok(None),
+            [value, key, ..] if are_names(key, value) => {
+                return Err(format!(
+                    "the first column is \"{first}\", so values would become keys: put the column \
+                     of the keys first"
+                ));
+            }
+            [_, _] => format!("the keys are taken from the column \"{first}\""),
+            [_] => "it has one cell, like a title. The next line is taken as a record".to_owned(),
+            _ => format!("it has {} columns, not two. The keys are in \"{first}\"", cells.len()),
+        };
+        self.may_be_title = true;
+        Ok(Some(format!("--header skips this line: {doubt}")))
+    }
+
+    /// Checks a record that begins on this line.
+    pub(super) fn check(&mut self, Record { key, value }: &Record, line: u64) -> Verdict {
+        self.rows += 1;
+        let is_header = are_names(key, value) || are_names(value, key);
+        if is_header && self.may_be_title && self.rows <= TITLE_ROWS + 1 {
+            return Err(format!(
+                "this line names the columns, so --header has skipped a title. Leave the title \
+                 out: tail -n +{line} FILE | quorate import --header"
+            ));
+        }
+        let advice = match self.rows {
+            1 if has_a_name(key, value) => "--header skips the line",
+            _ if is_header => "if it names the columns, remove the line and any title above it",
+            _ => return Ok(None),
+        };
+        Ok(Some(format!("\"{}\" is treated as an ordinary record: {advice}", escape(key))))
+    }
+
+    /// Adds advice to the error of a line that may be a title.
+    pub(super) fn explain(&self, line: &[u8], error: &str) -> String {
+        let is_at_top = self.rows == u64::from(self.may_be_title);
+        if is_at_top && !line.contains(&b'\t') {
+            return format!("{error}. If the line is a title, remove it");
+        }
+        error.to_owned()
+    }
+}
+
+fn are_names(key: &[u8], value: &[u8]) -> bool {
+    is_one_of(key, &KEY_NAMES) && is_one_of(value, &VALUE_NAMES)
+}
+
+fn has_a_name(key: &[u8], value: &[u8]) -> bool {
+    is_one_of(key, &KEY_NAMES) || [key, value].iter().any(|cell| is_one_of(cell, &VALUE_NAMES))
+}
+
+fn is_one_of(cell: &[u8], names: &[&str]) -> bool {
+    let cell = bare(cell);
+    names.iter().any(|name| cell.eq_ignore_ascii_case(name.as_bytes()))
+}
+
+/// A cell without the spaces and quotes around it.
+fn bare(cell: &[u8]) -> &[u8] {
+    let cell = cell.trim_ascii();
+    cell.strip_prefix(b"\"").and_then(|it| it.strip_suffix(b"\"")).unwrap_or(cell).trim_ascii()
+}
