@@ -111,6 +111,7 @@ fn deaf() -> [Stdio; 2] {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn exit_codes_do_not_depend_on_a_readable_stderr() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
@@ -136,6 +137,7 @@ async fn exit_codes_do_not_depend_on_a_readable_stderr() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn a_failed_output_exits_with_74_and_a_closed_pipe_keeps_the_exit_code() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;

@@ -62,6 +62,7 @@ fn get(key: &'static str) -> Op {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn a_paused_leader_acknowledges_nothing_and_serves_no_stale_read() {
     let cluster = Cluster::start(crate::program(), 3, "");
     cluster.client().await.put("key", "before").await.unwrap();

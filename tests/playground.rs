@@ -118,7 +118,9 @@ fn a_node_whose_disk_fails_ends_itself_and_comes_back() {
     assert_eq!(code, Some(0), "{last}");
 }
 
+/// Only Linux sends a process a signal when its parent dies.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn killing_the_playground_stops_its_nodes() {
     let playground = Playground::start(quorate(), &["--nodes", "1"]);
     let address = playground.page["http://".len()..].replace("/ui/", "");

@@ -83,7 +83,7 @@ fn the_round_with_the_median_share_is_shown() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn the_threads_of_a_process_are_read() {
     let id = std::process::id();
     assert!(threads::read(id).contains_key(&id));

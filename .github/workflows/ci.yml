@@ -45,12 +45,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        include:
-          - machine: ubuntu-24.04-arm
-            tests: cargo test --locked
-          # Many other tests read /proc or call GNU's tools.
-          - machine: macos-15
-            tests: "cargo test --locked --test nodes -- failover:: released:: --skip a_paused_leader_acknowledges"
+        machine: [ubuntu-24.04-arm, macos-15]
     runs-on: ${{ matrix.machine }}
     timeout-minutes: 60
     steps:
@@ -59,7 +54,7 @@ jobs:
           persist-credentials: false
       - name: Install the pinned toolchain
         run: rustup toolchain install
-      - run: ${{ matrix.tests }}
+      - run: cargo test --locked
 
   advisories:
     runs-on: ubuntu-24.04

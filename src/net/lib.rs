@@ -97,7 +97,9 @@ mod tests {
         connected.expect("an end before the kernel gives up")?.peer_addr()
     }
 
+    /// Linux drops packets at a full backlog. Other systems may refuse them.
     #[tokio::test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
     async fn a_name_is_reached_although_its_first_addresses_drop_packets() {
         let (dead, _kept) = dropping();
         let (also_dead, _too) = dropping();
@@ -119,7 +121,9 @@ mod tests {
         assert_eq!(found, [one, other, one]);
     }
 
+    /// Linux refuses a connection to a port that is only bound. macOS does not answer.
     #[tokio::test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
     async fn an_unreachable_host_fails_with_the_reason() {
         // The port stays bound, so that nothing else can listen on it.
         let socket = tokio::net::TcpSocket::new_v4().expect("a socket");

@@ -299,6 +299,7 @@ async fn concurrent_backups_are_complete_and_harm_no_other_file() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn a_backup_follows_its_path_and_keeps_the_type_of_an_existing_target() {
     let (cluster, room) = filled_with_room(50).await;
     let shell = |script: &str| {
@@ -454,6 +455,7 @@ async fn a_partial_restore_is_completed_by_running_it_again() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn a_restore_says_what_it_did_only_when_all_is_done() {
     let (_source, name) = saved(20).await;
     let mut new = Setup::new(quorate(), 3).prepare();

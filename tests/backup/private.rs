@@ -20,7 +20,9 @@ fn open_file(path: &Path) -> File {
     file
 }
 
+/// Only on Linux is `/dev/stdout` a link to the redirected file.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn an_output_that_existed_or_was_redirected_becomes_private() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.quorate(&["put", "key", "secret"]).success();
@@ -58,7 +60,8 @@ async fn archives_and_plans_are_private_in_folders_that_existed() {
     drop(follower);
     cluster.quorate(&["put", "p/key", "secret"]).success();
     cluster.quorate(&split("rollback --prefix p/ --to 2 --force --yes")).success();
-    let open = run(Command::new("find").args(folders).args(["-perm", "/077"])).trimmed().success();
+    let any_bit = split("-perm -40 -o -perm -20 -o -perm -10 -o -perm -4 -o -perm -2 -o -perm -1");
+    let open = run(Command::new("find").args(folders).args(any_bit)).trimmed().success();
     assert_eq!(open, archive.place, "only the user's own folder keeps its mode");
 }
 

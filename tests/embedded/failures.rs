@@ -97,6 +97,7 @@ async fn assert_restarts(config: Config, acknowledged: i64) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn a_failing_sync_ends_the_node_and_is_not_acknowledged() {
     with_failing_disk(async |disk, dir| {
         let (ended, count) = halt(Config::alone(dir), || disk.fail_syncs(i64::MAX)).await;

@@ -117,6 +117,7 @@ fn signals() -> Vec<u64> {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_node_leaves_signals_logger_hook_limits_and_output_alone() {
     static HOOK_WAS_CALLED: AtomicBool = AtomicBool::new(false);
     if let Some(mut command) = own_process() {

@@ -97,7 +97,9 @@ async fn metrics_of_a_leader() -> String {
     text
 }
 
+/// A node counts its memory and its open files only on Linux.
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn a_leader_exports_every_metric_of_the_alerts_and_the_dashboard() {
     let text = metrics_of_a_leader().await;
     let samples = text.lines().filter(|line| !line.starts_with('#'));

@@ -5,9 +5,8 @@ use quorate_harness::wait_until;
 use super::*;
 
 pub(super) fn command(cluster: &Cluster, words: &[&str]) -> Command {
-    // Reset the signals, or the command would ignore those that the test runner ignores.
-    let mut command = Command::new("env");
-    command.args(["--default-signal", env!("CARGO_BIN_EXE_quorate"), "--timeout-ms", "30000"]);
+    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+    command.args(["--timeout-ms", "30000"]);
     command.args(words).current_dir(cluster.dir.path());
     command.stdin(Stdio::null()).env_remove("QUORATE_ENDPOINTS");
     command
@@ -84,6 +83,7 @@ fn descendants_in_other_groups_and_sessions_end_with_the_job() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_job_that_asks_at_the_terminal_fails_instead_of_stopping() {
     let cluster = cluster(1);
     assert_eq!(places(&cluster), 0);

@@ -5,6 +5,7 @@
 use std::path::{Path, PathBuf};
 
 mod build;
+mod linux;
 mod skips;
 
 /// Every file and folder of the project, as a path from its root.

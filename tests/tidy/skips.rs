@@ -29,7 +29,7 @@ fn silent_skips(text: &str) -> Vec<&str> {
     found
 }
 
-fn is_test_attribute(line: &str) -> bool {
+pub(crate) fn is_test_attribute(line: &str) -> bool {
     ["#[test]", "#[tokio::test", "#[actix_rt::test"].iter().any(|it| line.trim().starts_with(it))
 }
 

@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    #[cfg(target_os = "linux")]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
     fn each_measurement_is_a_new_one() {
         let before = used();
         let block = std::hint::black_box(vec![1_u8; 256 << 20]);

@@ -166,7 +166,9 @@ fn a_grown_cluster_is_restored_as_one_by_the_manuals_steps() {
     wait_until("health", || hosts[2].machine.quorate("doctor --config data").code == Some(0));
 }
 
+/// The manual's steps use GNU's `mv -T`.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn files_without_the_other_members_are_refused_and_the_printed_command_replaces_them() {
     let mut hosts = grown(2, "http");
     let snapshot = hosts[0].backup("--format etcd");

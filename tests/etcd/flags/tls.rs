@@ -183,6 +183,7 @@ fn a_peer_certificate_for_another_host_gets_the_members_only_if_the_check_is_ski
 
 /// Connections to a loopback address come from 127.0.0.1, which stands in for NAT here.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn members_connect_from_any_address_but_an_unknown_peer_does_not() {
     let machine = Machine::new();
     let authority = Authority::new(&machine, "ca");
