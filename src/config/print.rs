@@ -89,13 +89,11 @@ pub fn shipped(data: &str) -> String {
          # Override a key with a variable (QUORATE__RAFT__HEARTBEAT_MS=50) or a flag (--set raft.heartbeat_ms=50).\n\
          # `quorate config print` also lists a few internal keys that this file leaves out.\n",
     );
+    out.push_str(&nodes(data));
     let mut section = "";
     for key in KEYS.iter().filter(|key| !INTERNAL.contains(&key.name)) {
         let (part, name) = key.name.split_once('.').unwrap_or(("", key.name));
         if part != section {
-            if section == "cluster" {
-                out.push_str(&nodes(data));
-            }
             out.push_str(&format!("\n[{part}]\n"));
             section = part;
         }
@@ -124,17 +122,18 @@ fn described(key: &Key, name: &str) -> String {
 }
 
 fn nodes(data: &str) -> String {
-    let mut out = String::from("\n# Each node:\n");
-    for (name, doc) in NODE_KEYS {
-        out.push_str(&format!("#   {name:<17} {doc}\n"));
-    }
+    let mut out = String::from(
+        "\n# Start one with `quorate node --id 1`, or all three with `quorate cluster`.\n",
+    );
     for id in 1..=3 {
         out.push_str(&format!(
             "[[node]]\nid = {id}\nclient = \"127.0.0.1:710{id}\"\npeer = \"127.0.0.1:720{id}\"\ndata_dir = \"{data}/n{id}\"\n\n"
         ));
     }
-    out.truncate(out.trim_end().len());
-    out.push('\n');
+    out.push_str("# The keys of a node:\n");
+    for (name, doc) in NODE_KEYS {
+        out.push_str(&format!("#   {name:<17} {doc}\n"));
+    }
     out
 }
 
