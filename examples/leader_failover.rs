@@ -5,7 +5,7 @@
 //! frozen leader is the harder case: its connections stay open, so only its silence gives it away.
 //! At the end, all tokens are read back. `failover.txt` shows a failover in `quorate playground`.
 //!
-//! `cargo run --release --example leader_failover`
+//! `cargo run --example leader_failover`
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};

@@ -1,7 +1,7 @@
 //! Coordination between programs: a lock that rejects late writes from its former holder, a view
 //! that lists live services, and a queue that redelivers an item when its consumer gives up.
 //!
-//! `cargo run --release --example lock`
+//! `cargo run --example lock`
 
 use std::process::ExitCode;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! The shortest program: one node, one client, a few operations.
 //!
-//! `cargo run --release --example quickstart`
+//! `cargo run --example quickstart`
 
 use std::process::ExitCode;
 

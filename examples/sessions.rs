@@ -7,7 +7,7 @@
 //!
 //! Uses the wire protocol directly, to show what `quorate-client` does automatically.
 //!
-//! `cargo run --release --example sessions`
+//! `cargo run --example sessions`
 
 use std::process::ExitCode;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Runs the README's commands in order, as a reader would.
+//! Runs the README's commands in order, as a reader would. `examples/test_readme.py` runs those that
+//! need Python, an example or the default ports.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -8,9 +9,11 @@ use std::process::{Command, Stdio};
 
 use quorate_harness::Cluster;
 
+const README: &str = include_str!("../README.md");
+
 /// The commands in a section of the README, each with the output shown for it.
-fn commands(text: &str, part: &str) -> Vec<(String, String)> {
-    let part = text.split("\n## ").find(|found| found.starts_with(part)).unwrap();
+fn commands(part: &str) -> Vec<(String, String)> {
+    let part = README.split("\n## ").find(|found| found.starts_with(part)).unwrap();
     let mut commands: Vec<(String, String)> = Vec::new();
     for block in part.split("```console\n").skip(1) {
         for line in block.split("```").next().unwrap().lines() {
@@ -40,12 +43,11 @@ fn without_numbers(text: &str) -> String {
 async fn each_command_of_the_readme_does_what_it_shows() {
     let cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 3, "");
     cluster.leader().await;
-    let text = include_str!("../README.md");
     let folder = Path::new(env!("CARGO_BIN_EXE_quorate")).parent().unwrap();
     let mut path = OsString::from(folder);
     path.push(":");
     path.push(std::env::var_os("PATH").unwrap());
-    let commands = commands(text, "Try it");
+    let commands = commands("Try it");
     assert!(commands.len() >= 8, "{commands:?}");
     for (command, shown) in commands {
         let command = (1..=3).fold(command, |command, id| {
@@ -58,10 +60,27 @@ async fn each_command_of_the_readme_does_what_it_shows() {
         let said = String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).into_owned();
         assert!(output.status.success(), "{command}: {said}");
         // A write prints nothing when its output is a pipe.
-        if !said.is_empty() {
+        if !(said.is_empty() && shown.starts_with("OK ")) {
             let said = without_numbers(said.trim_end());
             let shown = without_numbers(shown.trim_end());
             assert_eq!(said, shown, "{command}");
         }
     }
+}
+
+/// CI runs the scenarios themselves among the slow tests.
+#[test]
+fn the_command_for_the_mit_labs_selects_as_many_tests_as_it_shows() {
+    let (command, shown) = commands("How it is tested").remove(0);
+    let filters = command.strip_prefix("cargo test --test nodes -- ").unwrap().split(' ');
+    let mut list = Command::new(std::env::current_exe().unwrap());
+    let listed = list.arg("--list").args(filters).output().unwrap().stdout;
+    let count = String::from_utf8(listed).unwrap().matches(": test\n").count();
+    assert!(shown.contains(&format!("ok. {count} passed; 0 failed")), "{count} tests: {shown}");
+}
+
+#[test]
+fn the_three_nodes_are_on_the_first_screen_of_the_configuration() {
+    let screen = include_str!("../config.toml").lines().take(24);
+    assert_eq!(screen.filter(|line| line.starts_with("data_dir = ")).count(), 3);
 }

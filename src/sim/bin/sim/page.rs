@@ -36,8 +36,13 @@ pub(crate) fn write() -> ExitCode {
 fn pages(ledger: &Ledger) -> Vec<(&'static str, Vec<Part>)> {
     let score = Score::read();
     let proof = format!("{}\n{}", proof(ledger), score.headline());
+    let commits = format!(
+        "The runs are of commit {}, and the random bugs of commit {}.",
+        newest(ledger).next().map_or("none", |campaign| &campaign.commit),
+        score.commit(),
+    );
     let reliability = vec![
-        ("proof", proof.clone()),
+        ("proof", format!("{proof}\n{commits}")),
         ("survivors", score.survivors()),
         ("hunt", ledger.hunt.as_ref().map(hunt).unwrap_or_default()),
         ("totals", totals(ledger)),
@@ -90,11 +95,10 @@ fn proof(ledger: &Ledger) -> String {
         count => format!("{count} violations"),
     };
     format!(
-        "**{} runs, {} simulated cluster-hours, {} faults: {violations}** at commit {}.",
+        "**{} runs, {} simulated cluster-hours, {} faults: {violations}.**",
         grouped(sum(|campaign| campaign.runs)),
         grouped(sum(|campaign| campaign.virtual_ms) / 3_600_000),
         grouped(sum(fault_count)),
-        newest(ledger).next().map_or("none", |campaign| &campaign.commit),
     )
 }
 

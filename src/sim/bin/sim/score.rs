@@ -31,6 +31,11 @@ impl Score {
         Self(rows)
     }
 
+    /// The commit that the round tested.
+    pub(crate) fn commit(&self) -> &str {
+        self.0.first().map_or("none", |row| &row.commit)
+    }
+
     pub(crate) fn headline(&self) -> String {
         let count = |verdict: &str| self.0.iter().filter(|row| row.verdict == verdict).count();
         let caught = count("caught");
@@ -41,9 +46,8 @@ impl Score {
             _ => format!(",\nnot counting {harmless} that did no harm"),
         };
         format!(
-            "At commit {}, tests and seeds caught **{caught} of {harmful} random bugs ({} %)** \
+            "Tests and seeds caught **{caught} of {harmful} random bugs ({} %)** \
              from cargo-mutants{others}.",
-            self.0.first().map_or("none", |row| &row.commit),
             caught * 100 / harmful.max(1),
         )
     }
@@ -73,7 +77,8 @@ mod tests {
         let rows = ["1\ta\tcaught", "2\tb\tcaught", "2\tb\tsurvived", "2\tb\tharmless"];
         let lines = rows.map(|row| format!("\n{row}\tsrc/raft/log/mod.rs:1:2: replace |\twhy"));
         let score = Score::of(&lines.concat());
-        assert!(score.headline().contains("b, tests and seeds caught **1 of 2 random bugs (50 %)"));
+        assert_eq!(score.commit(), "b");
+        assert!(score.headline().contains("Tests and seeds caught **1 of 2 random bugs (50 %)"));
         assert!(
             score.survivors().ends_with("| why |\n| raft::log | `replace \\|` | none: why |\n")
         );
