@@ -107,7 +107,9 @@ async fn watches_count_with_their_keys() {
 #[cfg(target_os = "linux")]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn lists_count_with_their_keys() {
-    let (cluster, node) = started(setup(256).count_heap()).await;
+    // The counting allocator may keep freed pages. With less memory, those or a slow checkpoint would
+    // leave no room for even one list.
+    let (cluster, node) = started(setup(512).count_heap()).await;
     let key = |number| format!("{:.<4000}", format!("k/{number}"));
     for first in (0..15_000).step_by(100) {
         join_all((first..first + 100).map(async |it| node.put(&key(it), 1).await.unwrap())).await;
