@@ -25,11 +25,3 @@ pub fn check() -> Result<(), String> {
         other => Err(format!("lying disks should violate I6 or I17, but gave {other:?}")),
     }
 }
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn disks_that_lie_are_found_out() {
-        super::check().unwrap();
-    }
-}

@@ -173,20 +173,3 @@ pub struct Torture {
     /// The state's hash, equal on all nodes, and its index.
     pub state: String,
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn old_campaigns_become_one_sum_and_those_of_the_newest_commit_stay() {
-        let mut ledger = Ledger::default();
-        for commit in "a b c d e f g g g g g".split(' ').map(str::to_owned) {
-            let faults = [("crash".to_owned(), 2)].into();
-            ledger.add_campaign(Campaign { commit, violations: 1, faults, ..Campaign::default() });
-        }
-        let commits: Vec<&str> = ledger.campaigns.iter().map(|it| &*it.commit).collect();
-        assert_eq!(commits, ["all up to c", "d", "e", "f", "g", "g", "g", "g", "g"]);
-        assert_eq!((ledger.campaigns[0].violations, ledger.campaigns[0].faults["crash"]), (3, 6));
-    }
-}

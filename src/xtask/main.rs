@@ -34,7 +34,10 @@ Options of mutants, besides --install:
 ";
 
 /// The test programs that start no node, besides the unit tests.
-const QUICK: [&str; 6] = ["paper", "protocol_doc", "runs", "scripts", "tidy", "vectors"];
+const QUICK: [&str; 4] = ["quorate_*", "simulator", "specification", "tidy"];
+/// `--lib` would build these packages' tests, which `cargo test` does not build there.
+const NOT_QUICK: [&str; 5] =
+    ["quorate-protocol", "quorate-raft", "quorate-state", "quorate-core", "quorate-core-bench"];
 
 fn main() -> ExitCode {
     let words: Vec<String> = std::env::args().skip(1).collect();
@@ -62,7 +65,9 @@ fn main() -> ExitCode {
 
 fn quick(names: &[&str]) -> Result<(), String> {
     let programs = QUICK.iter().flat_map(|name| ["--test", name]);
-    let words = ["test", "--quiet", "--lib", "--bins"].into_iter().chain(programs);
+    let excluded = NOT_QUICK.iter().flat_map(|name| ["--exclude", name]);
+    let words = ["test", "--quiet", "--workspace", "--lib", "--bins"].into_iter();
+    let words = words.chain(excluded).chain(programs);
     shell::cargo(&words.chain(["--"]).chain(names.iter().copied()).collect::<Vec<_>>())
 }
 

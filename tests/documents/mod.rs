@@ -71,19 +71,18 @@ fn every_command_and_flag_on_the_pages_exists() {
     assert!(count > 60, "only {count} commands were found");
 }
 
-/// Whether a Cargo target exists: a test, benchmark or example as a file or folder, or a package or
-/// binary in a manifest.
+/// Whether a Cargo target exists: a benchmark or example as a file or folder, or a package, binary
+/// or test in a manifest.
 fn is_there(option: &str, name: &str) -> bool {
-    let folders = match option {
-        "--test" if ["nodes", "embedded", "tidy"].contains(&name) => return true,
-        "--test" => ["src/core/tests", "src/sim/tests"].as_slice(),
-        "--bench" => &["benches"],
-        "--example" => &["examples"],
-        "-p" | "--bin" => {
+    let folder = match option {
+        "--bench" => "benches",
+        "--example" => "examples",
+        "-p" | "--bin" | "--test" => {
             let manifests = [
                 "Cargo.toml",
                 "src/core/Cargo.toml",
                 "src/sim/Cargo.toml",
+                "tests/core/Cargo.toml",
                 "tests/second_opinion/Cargo.toml",
             ];
             let line = format!("name = \"{name}\"");
@@ -92,10 +91,8 @@ fn is_there(option: &str, name: &str) -> bool {
         }
         _ => return true,
     };
-    folders.iter().any(|folder| {
-        let path = root().join(folder).join(name);
-        path.is_dir() || path.with_extension("rs").is_file()
-    })
+    let path = root().join(folder).join(name);
+    path.is_dir() || path.with_extension("rs").is_file()
 }
 
 #[test]

@@ -177,13 +177,3 @@ impl Run {
 fn put() -> WriteOp {
     WriteOp::Put { key: "new".into(), value: "1".into(), return_previous: false, lease: 0 }
 }
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn a_copy_equals_its_source() {
-        for seed in 0..20 {
-            super::run(seed).unwrap_or_else(|what| panic!("seed {seed}: {what}"));
-        }
-    }
-}

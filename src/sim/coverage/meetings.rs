@@ -6,7 +6,7 @@ use super::{Coverage, Sometimes};
 const SOON_US: u64 = 500_000;
 
 /// The sign that a limit is reached, and its meetings with a restart, a snapshot and a new leader.
-pub(crate) const MEETINGS: [(Sometimes, [Sometimes; 3]); 5] = {
+pub const MEETINGS: [(Sometimes, [Sometimes; 3]); 5] = {
     use Sometimes::*;
     [
         (QuotaRefused, [QuotaMetRestart, QuotaMetSnapshot, QuotaMetElection]),

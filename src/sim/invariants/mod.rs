@@ -59,8 +59,6 @@ mod i50_wrong_states;
 mod i55_changes_take_effect;
 mod renewals;
 mod rounds;
-#[cfg(test)]
-mod tests;
 
 /// A claim that is checked with every fact.
 pub trait Invariant {

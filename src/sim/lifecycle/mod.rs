@@ -150,15 +150,3 @@ impl Site {
         self.nodes.get(&id).map_or_else(|| &self.stopped[&id], |node| &node.directory)
     }
 }
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn the_claims_hold_in_many_lives() {
-        let seeds = std::env::var("QUORATE_SEEDS").map_or(30, |count| count.parse().unwrap());
-        let broken: Vec<_> = (1..=seeds)
-            .flat_map(|seed| super::run(seed).into_iter().map(move |it| (seed, it)))
-            .collect();
-        assert!(broken.is_empty(), "{broken:#?}");
-    }
-}

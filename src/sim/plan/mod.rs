@@ -338,26 +338,3 @@ pub struct DiskPlan {
     /// How many of a million syncs take a hundred times as long.
     pub slow_millionths: u64,
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_plan_survives_its_text() {
-        for seed in 0..300 {
-            let plan = Plan::of_seed(seed, Wish::default());
-            let text = plan.to_text();
-            assert_eq!(Plan::from_text(&text).unwrap(), plan, "{text}");
-        }
-    }
-
-    #[test]
-    fn every_kind_of_fault_is_drawn() {
-        let plans = (0..400).map(|seed| Plan::of_seed(seed, Wish::default()));
-        let drawn: Vec<Timed> = plans.flat_map(|plan| plan.faults).collect();
-        for kind in Fault::KINDS {
-            assert!(drawn.iter().any(|timed| timed.fault.kind() == *kind), "never: {kind}");
-        }
-    }
-}

@@ -223,24 +223,3 @@ impl Plan {
         self.swarm.low_disk_percent = 40;
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::coverage::meetings::MEETINGS;
-
-    #[test]
-    #[ignore = "slow: `cargo xtask ci slow` runs it"]
-    fn a_hundred_seeds_reach_each_limit_with_a_restart_a_snapshot_and_a_new_leader() {
-        let mut missing: Vec<_> = MEETINGS.into_iter().flat_map(|(_, all)| all).collect();
-        let plans = (1..=100).map(|seed| Plan::of_seed(seed, Wish::default()));
-        for plan in plans.filter(|plan| plan.storage.is_some()) {
-            let coverage = crate::world::run(&plan, false).watch.coverage;
-            missing.retain(|what| coverage.count(*what) == 0);
-            if missing.is_empty() {
-                return;
-            }
-        }
-        panic!("never reached: {missing:?}");
-    }
-}

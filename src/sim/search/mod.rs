@@ -53,8 +53,6 @@ mod reactions;
 mod reduce;
 mod start;
 mod state;
-#[cfg(test)]
-mod tests;
 
 use std::fmt;
 

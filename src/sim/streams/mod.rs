@@ -270,20 +270,3 @@ fn apply(state: &mut StateMachine, command: &Command) {
     let result = state.apply(&entry);
     assert!(matches!(result, Some(Ok(_))), "{command:?} gives {result:?}");
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_claim_holds_in_runs_that_skip_revisions() {
-        let mut coverage = Coverage::default();
-        for seed in 0..200 {
-            assert_eq!(run(seed, &mut coverage), Ok(()), "seed {seed}");
-            if seed >= 20 && coverage.count(Sometimes::StreamSkippedQuietRevisions) > 0 {
-                return;
-            }
-        }
-        panic!("no run skipped a revision");
-    }
-}

@@ -74,16 +74,3 @@ fn one_of(chance: &mut Chance, set: Set) -> Option<usize> {
 fn host_at(address: &str) -> usize {
     address.parse().expect("an address is a number")
 }
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use super::*;
-
-    #[test]
-    fn takeovers_keep_their_claims_and_end_by_each_procedure() {
-        let run = |seed| run(seed).unwrap_or_else(|broken| panic!("seed {seed}: {broken:?}"));
-        assert_eq!((0..200).map(run).collect::<BTreeSet<_>>().len(), 3);
-    }
-}

@@ -103,14 +103,3 @@ fn rebuilt(state: &StateMachine) -> Result<StateMachine, RecordError> {
     state.records(&Bytes::new()).try_for_each(|record| builder.add(&record.name, &record.value))?;
     builder.finish()
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn users_get_the_verdicts_of_the_model() {
-        let run = |seed| run(seed).unwrap_or_else(|what| panic!("seed {seed}: {what}"));
-        assert_eq!((0..40).flat_map(run).collect::<BTreeSet<_>>().len(), 4);
-    }
-}

@@ -22,6 +22,8 @@ const SETTINGS: &str = "CARGO_TARGET_DIR=../build CARGO_INCREMENTAL=1 CARGO_TERM
 /// Together, these take less than a minute of processor time.
 const SEEDS: [&str; 3] = ["--seeds 10", "--gateways 20", "--from 11 --seeds 50"];
 
+const SPECIFICATION: &str = "-p quorate-core-tests --test specification";
+
 /// nextest's exit code for a failed test.
 const TEST_FAILED: i32 = 100;
 /// The exit code of cargo and nextest for a failed build.
@@ -43,8 +45,8 @@ impl Bench {
         bench.restore()?;
         if read("passed") != commit {
             println!("checking the copy without a mutant; the output is in target/mutants/log");
-            let all = "-p quorate-raft -p quorate-state -p quorate-core --tests --run-ignored all";
-            if bench.check(&[all.to_owned()])?.0 != Verdict::Survived {
+            let units = "-p quorate-raft -p quorate-state -p quorate-core --lib --run-ignored all";
+            if bench.check(&[units.to_owned(), SPECIFICATION.to_owned()])?.0 != Verdict::Survived {
                 return Err(format!("{}\ncommit {commit} fails without a mutant", read("log")));
             }
             write("passed", commit)?;
@@ -148,8 +150,8 @@ fn tests_for(file: &str) -> Vec<String> {
         format!("-p quorate-{own} --lib -E '{useful} and not {near}'"),
     ];
     // The core builds on the other two crates.
-    let targets = if own == "core" { "--test '*'" } else { "--tests" };
-    tests.push(format!("-p quorate-core {targets} -E '{useful}'"));
+    tests.extend((own != "core").then(|| format!("-p quorate-core --lib -E '{useful}'")));
+    tests.push(SPECIFICATION.to_owned());
     tests.push(format!("-p quorate-{own} --lib --run-ignored only -E '{useful}'"));
     tests
 }

@@ -27,7 +27,7 @@
 //! 7. **Python and JavaScript clients.** Under `clients/`, extend `quorate/client.py`,
 //!    `quorate/sync/client.py`, `txn.py`, `store.js` and `txn.js`. Add a read to `READS` in
 //!    `calls.py` and `call.js`. Add cases to `clients/scenarios.json` and to
-//!    `src/core/tests/vectors.rs`, which generates `clients/vectors.json`.
+//!    `tests/core/vectors.rs`, which generates `clients/vectors.json`.
 //! 8. **Simulator.** Send the operation in `src/sim/habits.rs`, and model it in `src/sim/oracle/mod.rs`
 //!    (from the documentation, not from the code) and in `src/sim/history/`.
 //! 9. **Cluster tests.** Extend `tests/harness/history.rs` and `tests/second_opinion`.

@@ -24,9 +24,6 @@ const SEEDS: u64 = 4_000;
 /// How many other seeds are tried for a saved plan that no longer finds its bug.
 const SEEDS_OF_A_PLAN: u64 = 100;
 
-/// The packages whose tests may find a bug.
-const CORE: [&str; 4] = ["quorate-protocol", "quorate-raft", "quorate-state", "quorate-core"];
-
 /// The options of the hunt, which `sim --hunt` and `sim --record` pass to the copy.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -121,8 +118,10 @@ impl Hunt<'_> {
         let as_expected = self.expected.and_then(|finder| match finder {
             Finder::Claim(claim) => self.by_seeds(Some(claim)),
             Finder::Plan(_) => self.by_plan(),
-            Finder::Script(_) => self.by_tests(&["--test", "scripts"], Some(finder)),
-            Finder::Test(test) => self.by_tests(&["--lib", test], Some(finder)),
+            Finder::Script(_) => {
+                self.by_tests(&["--test", "specification", "scripts::"], Some(finder))
+            }
+            Finder::Test(test) => self.by_tests(&[test], Some(finder)),
         });
         let by_any =
             || self.by_plan().or_else(|| self.by_seeds(None)).or_else(|| self.by_tests(&[], None));
@@ -208,8 +207,7 @@ impl Hunt<'_> {
     fn by_tests(&self, chosen: &[&str], expected: Option<Finder<'_>>) -> Option<Finding> {
         let failures = |bug: &str| {
             let mut tests = Command::new("cargo");
-            let packages = CORE.iter().flat_map(|package| ["-p", package]);
-            tests.args(["test", "--no-fail-fast"]).args(packages).args(chosen);
+            tests.args(["test", "--no-fail-fast", "-p", "quorate-core-tests"]).args(chosen);
             tests.args(["--", "--include-ignored", "--skip", "on_demand_"]);
             // Do not save failures caused by a planted bug as regression cases.
             tests.env("QUORATE_MUTANT", bug).env("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "1");

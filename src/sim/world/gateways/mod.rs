@@ -193,32 +193,3 @@ fn plan(seed: u64, faults: Faults, chance: &mut Chance) -> Plan {
     }
     plan
 }
-
-#[cfg(test)]
-mod tests {
-    use crate::coverage::{Coverage, Sometimes};
-
-    #[test]
-    #[ignore = "slow: `cargo xtask ci slow` runs it"]
-    fn the_claims_hold_in_runs_that_reach_each_of_their_situations() {
-        let mut coverage = Coverage::default();
-        let own = Sometimes::ForwardExecuted..=Sometimes::OldReportOfAPeer;
-        let mut missing = Vec::new();
-        for seed in 0..1_000 {
-            let observer = crate::world::run_gateways(seed, false).watch;
-            assert_eq!(observer.violation, None, "sim --gateways 1 --from {seed}");
-            coverage.add(&observer.coverage);
-            missing = coverage.missing();
-            missing.retain(|what| own.contains(what));
-            if missing.is_empty() {
-                return;
-            }
-        }
-        panic!("never reached: {missing:?}");
-    }
-
-    #[test]
-    fn a_leader_may_wait_longer_for_a_quorum_after_its_heartbeat_of_an_earlier_term_arrives() {
-        assert_eq!(crate::world::run_gateways(6_400_258_569, false).watch.violation, None);
-    }
-}

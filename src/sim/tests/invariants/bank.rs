@@ -5,7 +5,7 @@ use quorate_protocol::client::Outcome;
 use quorate_protocol::wire::client::{KeyValue, Op, Success};
 
 use super::*;
-use crate::bank::{NAME, account, read_all};
+use quorate_sim::bank::{NAME, account, read_all};
 
 /// A read result with these balances at the given revision.
 fn books(revision: u64, balances: [i64; 4]) -> Success {

@@ -3,7 +3,7 @@
 use quorate_raft::AppendOutcome;
 
 use super::*;
-use crate::plan::{Freeze, Frozen, Plan, Slowness, Wish};
+use quorate_sim::plan::{Freeze, Frozen, Plan, Slowness, Wish};
 
 #[test]
 fn a_narrow_link_excuses_no_resend_and_no_election_until_the_first_fault() {

@@ -14,7 +14,7 @@ use quorate_protocol::wire::client::{
     encode_request, encode_result,
 };
 
-const PAGE: &str = include_str!("../../../docs/protocol.md");
+const PAGE: &str = include_str!("../../docs/protocol.md");
 
 /// The words of a line such as `put id=1 key=a value=1`. `message=` takes the rest of the line.
 struct Line<'a> {

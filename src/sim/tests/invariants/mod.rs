@@ -8,9 +8,9 @@ use quorate_protocol::wire::client::OpResult;
 use quorate_raft::{Boot, Message, Persist, RoleKind, Status};
 use quorate_state::kv::{Command, WriteOp};
 
-use super::{Invariant, all};
-use crate::facts::Fact;
-use crate::known::Known;
+use quorate_sim::facts::Fact;
+use quorate_sim::invariants::{Invariant, all};
+use quorate_sim::known::Known;
 
 mod bank;
 mod clients;

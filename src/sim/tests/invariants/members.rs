@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::*;
-use crate::facts::Lease;
 use quorate_protocol::types::Change;
 use quorate_raft::{Follower, ProgressState};
+use quorate_sim::facts::Lease;
 
 fn entry(index: u64, term: u64, membership: &Membership) -> Entry {
     let payload = Payload::Membership(membership.clone());

@@ -293,6 +293,6 @@ fn the_clients_vectors_are_what_this_codec_writes() {
     let there = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
         there == text,
-        "clients/vectors.json is out of date: QUORATE_REWRITE=1 cargo test --test vectors"
+        "clients/vectors.json is out of date: QUORATE_REWRITE=1 cargo test --test specification vectors::"
     );
 }

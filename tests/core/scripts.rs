@@ -28,15 +28,13 @@
 //! and a blank line, run the test with `QUORATE_REWRITE=1`, and then read every line of what it
 //! wrote: is this what the paper says? Only then is the file a test. Name it after the claim.
 
-mod script;
-
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use script::{file, notation, runner};
+use crate::script::{file, notation, runner};
 
 fn scripts() -> Vec<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts");
     let files = fs::read_dir(&folder).expect("the folder of the scripts");
     let mut paths: Vec<PathBuf> = files.map(|file| file.expect("a file").path()).collect();
     paths.retain(|path| path.extension().is_some_and(|extension| extension == "txt"));
@@ -72,7 +70,7 @@ fn every_script_prints_what_it_says() {
             println!("\n{}\n{why}", path.display());
         }
     }
-    let again = "QUORATE_REWRITE=1 cargo test --test scripts";
+    let again = "QUORATE_REWRITE=1 cargo test --test specification scripts::";
     assert_eq!(
         failed, 0,
         "{failed} scripts differ: - is expected, + is what happens. If what happens is right, \
