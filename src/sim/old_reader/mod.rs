@@ -7,6 +7,7 @@
 #![expect(dead_code, reason = "fields are decoded to check their shape, and never used")]
 
 use bytes::Bytes;
+use quorate_protocol::wire::whole;
 use serde::Deserialize;
 
 mod v0_2;
@@ -18,13 +19,12 @@ mod v0_3;
 /// The error that would stop a node of that version.
 pub fn read(level: u64, command: &[u8]) -> Result<(), String> {
     let [1, body @ ..] = command else { return Err("it is not of format 1".to_owned()) };
-    let decoded = match level {
-        0 => rmp_serde::from_slice::<Command>(body).map(drop),
-        1 => rmp_serde::from_slice::<v0_2::Command>(body).map(drop),
-        2 => rmp_serde::from_slice::<v0_3::Command>(body).map(drop),
+    match level {
+        0 => whole::from_slice::<Command>(body).map(drop),
+        1 => whole::from_slice::<v0_2::Command>(body).map(drop),
+        2 => whole::from_slice::<v0_3::Command>(body).map(drop),
         _ => Ok(()),
-    };
-    decoded.map_err(|error| error.to_string())
+    }
 }
 
 #[derive(Deserialize)]

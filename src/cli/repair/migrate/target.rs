@@ -8,6 +8,7 @@ use quorate_etcd::Code;
 use quorate_etcd::messages::{
     COPY_REPORT, COPY_STEP, CopyReport, CopyRequest, Empty, LeaseLeasesResponse,
 };
+use quorate_protocol::wire::whole;
 use quorate_state::kv::copy::{CopyOp, CopyState, CopyStep, Stage};
 
 use super::Halt;
@@ -59,7 +60,7 @@ impl Target {
             let text = format!("the cluster is named {:?}, and not {name:?}", report.cluster);
             return Err(Failed::new(exit::CONFIG, "wrong_cluster", text));
         }
-        let copy = rmp_serde::from_slice(&report.copy).map_err(|error| {
+        let copy = whole::from_slice(&report.copy).map_err(|error| {
             Failed::new(
                 exit::INTERNAL,
                 "internal",

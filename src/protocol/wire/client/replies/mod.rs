@@ -12,6 +12,7 @@ use super::{
 };
 use crate::types::{NodeId, StoreId};
 use crate::wire::scan::{Reader, Token, value_len};
+use crate::wire::whole;
 
 mod introduction;
 mod multi_key;
@@ -162,7 +163,7 @@ pub fn decode_success(op: &Op, ok: &[u8]) -> Result<Success, String> {
         }
         Op::Status => {
             let status: Status =
-                rmp_serde::from_slice(ok.0).map_err(|error| format!("status: {error}"))?;
+                whole::from_slice(ok.0).map_err(|error| format!("status: {error}"))?;
             Ok(Success::Status(Box::new(status)))
         }
         Op::Admin(Admin::TransferLeadership { .. } | Admin::Snapshot) => {
@@ -170,7 +171,7 @@ pub fn decode_success(op: &Op, ok: &[u8]) -> Result<Success, String> {
         }
         Op::Members | Op::Admin(_) => {
             let [members] = ok.pick(["members"])?;
-            let rows: Vec<MemberInfo> = rmp_serde::from_slice(members.present()?)
+            let rows: Vec<MemberInfo> = whole::from_slice(members.present()?)
                 .map_err(|error| format!("members: {error}"))?;
             Ok(Success::Members(rows))
         }
