@@ -23,13 +23,17 @@ const MAILBOX: usize = 16;
 
 /// Polls `future` under [`attempt`]. Once the node has halted, it is never polled again.
 pub fn guarded<F: Future>(future: F) -> impl Future<Output = F::Output> {
-    let mut future = Box::pin(future);
+    poll_guarded(Box::pin(future))
+}
+
+fn poll_guarded<F: Future + ?Sized>(mut future: Pin<Box<F>>) -> impl Future<Output = F::Output> {
     poll_fn(move |context| attempt(|| future.as_mut().poll(context)).unwrap_or(Poll::Pending))
 }
 
 /// Starts a task on the calling thread.
 pub fn spawn<F: Future + 'static>(future: F) -> JoinHandle<F::Output> {
-    actix_rt::spawn(guarded(future))
+    // With `dyn`, tokio's code for a task is compiled once for each type of result.
+    actix_rt::spawn(poll_guarded::<dyn Future<Output = F::Output>>(Box::pin(future)))
 }
 
 /// Has the supervisor watch the calling thread, for as long as that thread runs tasks.
@@ -61,11 +65,11 @@ pub fn spawn_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> JoinHandle<T> {
     let fate = Fate::current();
-    tokio::task::spawn_blocking(move || {
+    tokio::task::spawn_blocking::<Box<dyn FnOnce() -> T + Send>, T>(Box::new(move || {
         fate.adopt_thread();
         lower_priority();
         guard(work)
-    })
+    }))
 }
 
 /// Starts an actor on the calling thread.

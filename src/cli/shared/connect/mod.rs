@@ -1,6 +1,7 @@
 //! Turns command-line arguments into endpoints, clients, keys and values.
 
 use std::io::{self, IsTerminal, Read};
+use std::pin::{Pin, pin};
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -194,7 +195,8 @@ pub fn shows_token<B>(request: RequestBuilder<B>) -> RequestBuilder<B> {
 pub fn run<T>(work: impl Future<Output = Result<T, Failed>>) -> Result<T, Failed> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Failed::file("the runtime", &error))?;
-    runtime.block_on(work)
+    // With `dyn`, tokio's scheduler is not compiled again for each command.
+    runtime.block_on::<Pin<&mut dyn Future<Output = _>>>(pin!(work))
 }
 
 /// Converts a key argument to bytes.
