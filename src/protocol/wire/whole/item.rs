@@ -1,5 +1,5 @@
-//! A parsed value as a serde deserializer. It maps values to types as rmp-serde 1.3 does (its
-//! `decode.rs`), but refuses 128-bit numbers, extension types and names in binary form.
+//! A parsed value as a serde deserializer. It maps values to types as rmp-serde 1.3 does
+//! (`rmp-serde:src/decode.rs`), but refuses 128-bit numbers, extension types and binary names.
 
 use std::marker::PhantomData;
 
