@@ -265,6 +265,7 @@ fn trimming() -> Vec<Step> {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn the_power_may_go_after_any_operation_of_a_trim_or_a_reset() {
     const PLENTY: usize = 1_000_000;
     let all = PLENTY - tried(trimming(), PLENTY).left.load(Ordering::Relaxed);

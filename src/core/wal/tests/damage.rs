@@ -61,6 +61,7 @@ fn any_flipped_bit_is_named_or_of_no_consequence() {
 /// The documented exception: a synced batch whose mark was lost in a power cut may be mistaken for
 /// a torn tail. No older batch may be.
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn only_a_last_batch_without_its_mark_may_be_given_up() {
     let mut log = Tried::new(1 << 20, usize::MAX);
     for step in [Step::Term, Step::Append(3, 40), Step::Sync] {
@@ -93,6 +94,7 @@ fn only_a_last_batch_without_its_mark_may_be_given_up() {
 
 /// A truncated segment is reported as damage. Only the last may instead give an earlier state.
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn any_file_cut_anywhere_is_named_or_gives_a_state_the_log_was_in() {
     let log = written();
     let states = states();

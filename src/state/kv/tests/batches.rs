@@ -57,6 +57,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
+    #[ignore = "slow: `cargo xtask ci slow` runs it"]
     fn a_batch_does_what_its_entries_do_one_by_one(
         few in any::<bool>(),
         log in prop::collection::vec(any_command(), 1..3 * AHEAD),

@@ -146,6 +146,7 @@ fn sent_as_snapshot(state: &StateMachine) -> StateMachine {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn old_revisions_match_a_plain_model_through_compactions_restarts_and_snapshots() {
     for seed in 0..24 {
         println!("seed {seed}");
