@@ -13,7 +13,7 @@ use quorate_state::kv::StateMachine;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{BACKUPS, Client};
-use crate::access::caller::Caller;
+use crate::gateway::auth::caller::Caller;
 use crate::messages::ReadLog;
 use crate::runtime::clock::unix_ms;
 

@@ -11,11 +11,11 @@ use quorate_state::kv::copy::{Stage, takes_no_writes};
 use quorate_state::kv::{Command, ReadOp, WriteOp};
 
 use super::client::{Client, WriteId};
-use crate::access::audit;
-use crate::census::Activity;
-use crate::forward::Call;
+use crate::gateway::auth::audit;
+use crate::gateway::forward::Call;
 use crate::messages::reply::Reply;
 use crate::messages::{self, Dispatch, PassOn, Question, Submit};
+use crate::monitoring::client_stats::Activity;
 use crate::runtime::supervisor;
 
 /// The requests of one client that arrived together. Each is answered through its [`Reply`], also

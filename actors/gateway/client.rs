@@ -15,9 +15,9 @@ use quorate_protocol::wire::client::{Admin, Failure, Op};
 
 use super::Gateway;
 use super::metering::Metering;
-use super::turns::Turns;
-use crate::access::audit::Act;
-use crate::access::caller::Caller;
+use super::permits::Turns;
+use crate::gateway::auth::audit::Act;
+use crate::gateway::auth::caller::Caller;
 
 /// A write's id in its client's session. The default is a write without a session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_protocol::wire::client::Failure;
 
 use super::{Client, Gateway};
-use crate::budget::{Account, Charge, Kind, Places, Purpose};
+use crate::shared::budget::{Account, Charge, Kind, Places, Purpose};
 
 /// A connection with fewer bytes than this in streams and watches gets more even if the pool is full.
 /// Clients without a token have no shares, and one that leaks must not lock the others out.

@@ -1,4 +1,4 @@
-//! Tells the [census](crate::census) what a client does, and decides who may see it.
+//! Tells the [census](crate::monitoring::client_stats) what a client does, and decides who may see it.
 
 use std::cell::Cell;
 use std::pin::pin;
@@ -10,7 +10,7 @@ use quorate_protocol::types::Moment;
 use quorate_protocol::wire::client::{ErrorCode, Failure, LeaseOp, Op};
 
 use super::{Client, Gateway};
-use crate::census::{Activity, Meter, Question, Scope, Top};
+use crate::monitoring::client_stats::{Activity, Meter, Question, Scope, Top};
 
 /// A client's link to the meter of its connection.
 #[derive(Default)]

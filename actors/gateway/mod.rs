@@ -27,34 +27,38 @@ use quorate_state::kv::{ReadOp, StateMachine};
 use quorate_sync::Published;
 use tokio::sync::Semaphore;
 
-use crate::access::strangers::Strangers;
-use crate::budget::{Budgets, Places};
-use crate::census::Census;
-use crate::dispatch::DispatchActor;
-use crate::forward::local::Local;
-use crate::forward::{Call, ForwardActor, lane};
+use crate::gateway::auth::failed_logins::Strangers;
+use crate::gateway::dispatch::DispatchActor;
+use crate::gateway::forward::local::Local;
+use crate::gateway::forward::{Call, ForwardActor, incoming};
+use crate::gateway::tunnel::TunnelActor;
 use crate::messages::reply::{ClientThread, Outcome, Reply};
 use crate::messages::{Dispatch, Holdings, ListHoldings, Load, Question, Submit};
-use crate::metrics::Metrics;
-use crate::peer::dial::Dialler;
+use crate::monitoring::client_stats::Census;
+use crate::monitoring::metrics::Metrics;
+use crate::peer_actor::dial::Dialler;
 use crate::runtime::logging::Repeated;
 use crate::runtime::tasks;
-use crate::settings::Settings;
-use crate::tunnel::TunnelActor;
-use crate::view::View;
+use crate::shared::budget::{Budgets, Places};
+use crate::shared::settings::Settings;
+use crate::shared::view::View;
 use quorate_core::replica::refusals::leaving;
 
+pub mod auth;
 mod backups;
 mod batch;
 mod calls;
 mod client;
+pub(crate) mod dispatch;
+pub(crate) mod forward;
 mod memory;
 mod metering;
+mod permits;
+mod ranges;
 mod retries;
-mod selections;
+mod scans;
 mod shares;
-mod surveys;
-mod turns;
+pub(crate) mod tunnel;
 mod watches;
 
 pub(crate) use batch::Batch;
@@ -242,7 +246,7 @@ impl Gateway {
         stream: &mut AggregatedMessageStream,
         is_member: impl AsyncFn() -> bool,
     ) -> String {
-        lane::serve(&self.local, self.limits.window, peer, session, stream, is_member).await
+        incoming::serve(&self.local, self.limits.window, peer, session, stream, is_member).await
     }
 
     /// Executes a call of the node itself. The answer comes no later than the call's deadline.

@@ -6,9 +6,9 @@ use quorate_state::kv::{Command, DEFAULT_CLOCK_INTERVAL, session_lifetime_ms};
 use quorate_state::shares::{self, ANYBODY};
 
 use super::Client;
-use crate::access::caller::Caller;
-use crate::board::levels::session_number;
-use crate::budget::{Kind, Place, SPARE};
+use crate::gateway::auth::caller::Caller;
+use crate::shared::budget::{Kind, Place, SPARE};
+use crate::shared::node_status::levels::session_number;
 
 /// One in this many of `limits.sessions` is kept from HTTP and gRPC clients without a token. Their
 /// sessions are not tied to a connection, so they leak most easily.

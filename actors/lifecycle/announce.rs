@@ -9,8 +9,8 @@ use quorate_protocol::wire::client::Admin;
 use tokio::time::sleep;
 
 use super::POLL_INTERVAL;
-use crate::forward::Call;
 use crate::gateway::Gateway;
+use crate::gateway::forward::Call;
 
 /// How often a node that has started checks what the cluster has on record.
 const INTERVAL: Duration = Duration::from_millis(500);

@@ -17,18 +17,18 @@ use quorate_state::kv::{CheckpointStore, StateMachine, ValueStore};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-use crate::checkup::{Finish, Inspector};
-use crate::events::timeline;
-use crate::forward::Call;
+use crate::background::housekeeping::{Finish, Inspector};
+use crate::background::scrub::StateFiles;
+use crate::background::snapshot::SnapshotActor;
 use crate::gateway::Gateway;
-use crate::log_store::LogStoreActor;
+use crate::gateway::forward::Call;
+use crate::log_store_actor::LogStoreActor;
 use crate::messages::{CountWaiting, Flush, HandOver, SendProgress, Stop};
-use crate::peer::dial::Dialler;
-use crate::raft::RaftActor;
+use crate::monitoring::events::timeline;
+use crate::peer_actor::dial::Dialler;
+use crate::raft_actor::RaftActor;
 use crate::runtime::tasks::OwnThread;
-use crate::scrub::StateFiles;
-use crate::settings::Settings;
-use crate::snapshot::SnapshotActor;
+use crate::shared::settings::Settings;
 
 mod announce;
 mod start;

@@ -13,35 +13,35 @@ use quorate_raft::LogStore;
 use quorate_state::kv::{CheckpointStore, StateMachine, newest_access};
 
 use super::{Actors, Start};
-use crate::access::logins::Logins;
-use crate::board::Board;
-use crate::board::directory::Directory;
-use crate::board::first_start::FirstStart;
-use crate::board::observer::Observer;
-use crate::board::space::Space;
-use crate::checkpoint::{self, CheckpointActor};
-use crate::checkup;
-use crate::directory::DirectoryActor;
-use crate::forward::local::Local;
+use crate::background::checkpoint::{self, CheckpointActor};
+use crate::background::housekeeping;
+use crate::background::metadata_writer::DirectoryActor;
+use crate::background::repack_memory;
+use crate::background::scrub;
+use crate::background::snapshot::{self, SnapshotActor};
 use crate::gateway::Gateway;
-use crate::log_store::{self, LogStoreActor};
+use crate::gateway::auth::logins::Logins;
+use crate::gateway::forward::local::Local;
+use crate::gateway::tunnel::TunnelActor;
+use crate::log_store_actor::{self, LogStoreActor};
 use crate::messages::Tick;
-use crate::metrics::Metrics;
-use crate::observer::ObserverActor;
-use crate::peer;
-use crate::peer::dial::Dialler;
-use crate::raft::{Below, PeerFactory, Peers, RaftActor};
-use crate::repack;
+use crate::monitoring::metrics::Metrics;
+use crate::monitoring::observer::ObserverActor;
+use crate::peer_actor;
+use crate::peer_actor::dial::Dialler;
+use crate::raft_actor::{Below, PeerFactory, Peers, RaftActor};
 use crate::runtime::clock::Clock;
-use crate::runtime::pace::Pace;
+use crate::runtime::sockets::tls;
 use crate::runtime::tasks::{self, OwnThread};
-use crate::scrub;
-use crate::settings::Settings;
-use crate::snapshot::{self, SnapshotActor};
-use crate::sockets::tls;
-use crate::state_machine::{self, Announcer, Gate, StateMachineActor};
-use crate::tunnel::TunnelActor;
-use crate::view::View;
+use crate::runtime::tick_schedule::Pace;
+use crate::shared::node_status::Board;
+use crate::shared::node_status::first_start::FirstStart;
+use crate::shared::node_status::metadata::Directory;
+use crate::shared::node_status::observer::Observer;
+use crate::shared::node_status::space::Space;
+use crate::shared::settings::Settings;
+use crate::shared::view::View;
+use crate::state_machine_actor::{self, Announcer, Gate, StateMachineActor};
 
 /// Starts the state machine's thread. It must be the first thread after the one that has loaded the
 /// state: glibc then gives it the same arena, so that it reuses the memory of the values it replaces.
@@ -83,7 +83,7 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
     let raft = context.address();
     let dialler = Dialler { settings: Arc::clone(&settings), board: Arc::clone(&board) };
     let log_store = start_log(start.log_store, &settings, &raft, &view, &metrics);
-    let above = peer::Above {
+    let above = peer_actor::Above {
         connected: raft.clone().recipient(),
         disconnected: raft.clone().recipient(),
         received: raft.clone().recipient(),
@@ -113,13 +113,13 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
         Local { raft: raft.clone(), log_store: log_store.clone(), state_machine, announcer, view };
     let upkeep = OwnThread::named("upkeep");
     let gateway = start_gateway(&upkeep, local, dialler.clone(), metrics);
-    let checkup = start.inspector.map(|it| checkup::start(it, Arc::clone(&gateway)));
+    let checkup = start.inspector.map(|it| housekeeping::start(it, Arc::clone(&gateway)));
     scrub::start(start.state_files, Arc::clone(&gateway));
-    repack::start(Arc::clone(&gateway));
+    repack_memory::start(Arc::clone(&gateway));
     start_announcing(&upkeep, Arc::clone(&gateway));
     let shedding = Arc::clone(&gateway);
-    upkeep.call(|| drop(tasks::spawn(crate::census::shedding::run(shedding))));
-    tasks::spawn(peer::recheck::keep_checking(dialler.clone()));
+    upkeep.call(|| drop(tasks::spawn(crate::monitoring::client_stats::shedding::run(shedding))));
+    tasks::spawn(peer_actor::recheck::keep_checking(dialler.clone()));
     // It holds the directory's lock, so it must end after the other threads that write there.
     let (files, mailbox) = (start.incarnations, Some(writes));
     OwnThread::named("directory").start(|| DirectoryActor { board, files, first_start, mailbox });
@@ -169,8 +169,10 @@ fn start_log(
     view: &Arc<View>,
     metrics: &Metrics,
 ) -> Addr<LogStoreActor> {
-    let above =
-        log_store::Above { raft: raft.clone().recipient(), fetched: raft.clone().recipient() };
+    let above = log_store_actor::Above {
+        raft: raft.clone().recipient(),
+        fetched: raft.clone().recipient(),
+    };
     let view = Arc::clone(view);
     let metrics = metrics.clone();
     let settings = Arc::clone(settings);
@@ -214,7 +216,7 @@ fn start_states(
     let counted = metrics.clone();
     let checkpoint = OwnThread::named("checkpoint")
         .start(move || CheckpointActor::new(store, above, for_checkpoints, counted));
-    let above = state_machine::Above {
+    let above = state_machine_actor::Above {
         applied: raft.clone().recipient(),
         capture_failed: raft.clone().recipient(),
         installed: vec![raft.clone().recipient(), snapshots.clone().recipient()],

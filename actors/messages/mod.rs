@@ -50,7 +50,7 @@
 //! | [`SnapshotStarted`], [`SnapshotSent`], [`SnapshotFailed`] | sending task → raft, snapshot |
 //! | [`SnapshotComes`], [`SnapshotReceived`] | snapshot → raft |
 //! | [`SendingEnded`] | sending task → snapshot |
-//! | [`Below`](crate::snapshot::Below) | node → snapshot |
+//! | [`Below`](crate::background::snapshot::Below) | node → snapshot |
 //! | [`Saved`] | checkpoint → snapshot |
 //! | [`Replace`] | snapshot → state machine |
 //! | [`Installed`] | state machine → raft, snapshot |

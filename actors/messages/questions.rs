@@ -11,7 +11,7 @@ use quorate_protocol::wire::client::{Failure, Lease};
 use quorate_state::kv::{Holder, ReadOp, StateMachine};
 
 use super::reply::Reply;
-use crate::census::Meter;
+use crate::monitoring::client_stats::Meter;
 
 /// For each watch, its connection's number and a description of its keys.
 pub type Watches = Vec<(u64, String)>;

@@ -12,7 +12,7 @@ use quorate_protocol::wire::client::{ErrorCode, Failure, Success};
 use tokio::sync::oneshot;
 
 use super::{Answered, Deliver, Notify};
-use crate::access::audit::Act;
+use crate::gateway::auth::audit::Act;
 
 /// The return address of a client's connection.
 #[derive(Debug)]

@@ -9,7 +9,7 @@ use quorate_state::watch::{Notice, StreamOp};
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::reply::ClientThread;
-use crate::census::{Meter, WatchCount};
+use crate::monitoring::client_stats::{Meter, WatchCount};
 
 /// A message from a connection about its watches.
 #[derive(Message)]

@@ -1,14 +1,16 @@
-//! What a node runs on: its threads and tasks, its clock, its log, and its end after a fatal error.
+//! What a node runs on: its threads and tasks, its sockets, its clock, its log, and its end
+//! after a fatal error.
 
 pub mod clock;
 pub mod fatal;
 pub mod histogram;
-mod kernel;
 pub mod logging;
-pub mod pace;
-pub mod slice;
+mod procfs;
+pub mod sockets;
 pub mod supervisor;
 pub mod tasks;
+pub(crate) mod thread_progress;
 mod threads;
-pub mod values;
-pub(crate) mod vitals;
+pub mod tick_schedule;
+pub mod time_slice;
+pub mod value_reads;

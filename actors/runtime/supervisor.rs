@@ -13,8 +13,8 @@ use quorate_raft::Trouble;
 use tokio::time::{sleep, timeout};
 
 use super::fatal::{Fate, exit, fatal, with_vitals};
-use super::vitals::{SUPERVISOR, Vitals, progress};
-use super::{kernel, tasks};
+use super::thread_progress::{SUPERVISOR, Vitals, progress};
+use super::{procfs, tasks};
 
 /// How long a stuck node tries to stop in order.
 const STOP_TIME: Duration = Duration::from_secs(5);
@@ -26,7 +26,7 @@ pub fn start() {
         let mut watch = Watch::default();
         loop {
             let signs = fate.vitals().take_signs();
-            fate.vitals().publish(watch.round(&signs, kernel::samples));
+            fate.vitals().publish(watch.round(&signs, procfs::samples));
             fate.vitals().is_state_silent.store(watch.is_state_silent(&signs), Relaxed);
             if !tasks::pause(ROUND) {
                 return;

@@ -15,8 +15,8 @@ use quorate_core::health::threads::ROUND;
 use tokio::task::JoinHandle;
 
 use super::fatal::{Fate, attempt, exit, fatal, guard, has_halted, unwind_if_halted};
+use super::thread_progress::progress;
 use super::threads::{Thread, name_thread};
-use super::vitals::progress;
 
 /// actix's default (`actix:src/mailbox.rs`). `do_send` ignores it.
 const MAILBOX: usize = 16;

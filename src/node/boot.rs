@@ -26,7 +26,7 @@ use quorate_store::presence::Presence;
 use quorate_store::space::FileSystem;
 use quorate_store::trial::WithoutRoom;
 
-use crate::inspector::{Files, Reread};
+use crate::file_checks::{Files, Reread};
 use crate::open_files::{self, Share};
 use crate::settings::{cluster_id, membership, settings};
 use crate::start::{Launcher, decide_opened};

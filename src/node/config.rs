@@ -12,7 +12,7 @@ use quorate_sync::Mutex;
 use tempfile::TempDir;
 
 use crate::Error;
-use crate::inspector::Reread;
+use crate::file_checks::Reread;
 use crate::loopback::{self, Addresses};
 
 /// The most nodes of a temporary cluster.

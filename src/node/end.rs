@@ -10,7 +10,7 @@ use quorate_actors::runtime::fatal::{Fate, attempt};
 use quorate_sync::{Mutex, Published};
 use tokio::sync::watch;
 
-use crate::life::{self, Owner};
+use crate::lifecycle::{self, Owner};
 use crate::{Config, Ended, Error, ErrorKind};
 
 /// How long to wait for a node that is dropped or has failed. A disk that hangs must not hang the
@@ -45,10 +45,10 @@ impl End {
         let live = move || {
             let on_halt = Arc::clone(&own);
             let fate = Fate::begin(move |halted| on_halt.fail(Ended::of(&halted)));
-            let lived = attempt(|| life::live(&config, &mut owner, &fate)).unwrap_or(Ok(()));
+            let lived = attempt(|| lifecycle::live(&config, &mut owner, &fate)).unwrap_or(Ok(()));
             fate.await_report();
             if own.reason.borrow().is_none() {
-                own.reason.send_replace(Some(life::outcome(&lived, &owner)));
+                own.reason.send_replace(Some(lifecycle::outcome(&lived, &owner)));
             }
             own.advance(Stage::Gone);
         };

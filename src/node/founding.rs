@@ -6,8 +6,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use quorate_actors::board::first_start::FirstStart;
 use quorate_actors::lifecycle::Start;
+use quorate_actors::shared::node_status::first_start::FirstStart;
 use quorate_config::{Config, Node};
 use quorate_core::founding::{FIRST_TERM, Founding, founders};
 use quorate_core::wal::Keep;

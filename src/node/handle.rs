@@ -9,7 +9,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::end::End;
 use crate::leadership::Observer;
-use crate::life::{Owner, Started};
+use crate::lifecycle::{Owner, Started};
 use crate::questions::Question;
 use crate::{Config, Ended, Error, Health, Leadership, LeadershipChanges};
 

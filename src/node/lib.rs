@@ -7,7 +7,7 @@ mod error;
 mod handle;
 mod health;
 mod leadership;
-mod life;
+mod lifecycle;
 mod loopback;
 mod memory;
 mod questions;
@@ -18,13 +18,13 @@ pub mod boot;
 #[doc(hidden)]
 pub mod exposure;
 #[doc(hidden)]
-pub mod founding;
+pub mod file_checks;
 #[doc(hidden)]
-pub mod inspector;
+pub mod founding;
 #[doc(hidden)]
 pub mod join;
 #[doc(hidden)]
-pub mod notes;
+pub mod last_heard;
 #[doc(hidden)]
 pub mod open_files;
 #[doc(hidden)]

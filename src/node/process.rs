@@ -1,6 +1,6 @@
 //! This process's resource usage, as reported by the kernel.
 
-use quorate_actors::settings::ProcessUse;
+use quorate_actors::shared::settings::ProcessUse;
 use rustix::param::page_size;
 use rustix::time::{ClockId, clock_gettime};
 

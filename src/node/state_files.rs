@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_actors::scrub::StateFiles;
+use quorate_actors::background::scrub::StateFiles;
 use quorate_client::Bytes;
 use quorate_core::compare::Standing;
 use quorate_protocol::store::Scrubbed;

@@ -8,7 +8,7 @@ use std::io::{self, Read, Write};
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use quorate_actors::events::timeline::{Earlier, Record, Unsaved};
+use quorate_actors::monitoring::events::timeline::{Earlier, Record, Unsaved};
 use quorate_actors::runtime::clock::millis;
 
 /// Beyond this size, the file is written anew with the records that are still kept.

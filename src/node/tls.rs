@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use quorate_actors::sockets::tls::{Keyrings, Tls};
+use quorate_actors::runtime::sockets::tls::{Keyrings, Tls};
 use quorate_config::{Config, Node};
 use quorate_net::tls::certificate::{day, judge_peer, names_host};
 use quorate_net::tls::chain::Fault;

@@ -22,14 +22,14 @@ use actix_web::dev::{AppConfig, Extensions};
 use actix_web::middleware::from_fn;
 use actix_web::{App, Error, HttpResponse};
 use futures_util::{FutureExt, TryFutureExt};
-use quorate_actors::census::Census;
+use quorate_actors::monitoring::client_stats::Census;
 use quorate_actors::runtime::tasks::guarded;
-use quorate_actors::settings::{PROBE_CONNECTIONS, Settings};
+use quorate_actors::shared::settings::{PROBE_CONNECTIONS, Settings};
 use quorate_net::Stream;
 
 use crate::accept::Connections;
-use crate::accept::door::Door;
 use crate::accept::hangup::Observed;
+use crate::accept::tls_detection::Door;
 use crate::browsers::hosts;
 use crate::etcd::grpc::WebServer;
 use crate::etcd::{Api, json};

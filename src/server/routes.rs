@@ -10,10 +10,10 @@ use actix_web::http::header::ORIGIN;
 use actix_web::middleware::{Next, from_fn};
 use actix_web::{Error, HttpResponse, web};
 use quorate_actors::lifecycle::Actors;
+use quorate_actors::runtime::sockets::guard::Arriving;
 use quorate_actors::runtime::supervisor;
 use quorate_actors::runtime::tasks;
-use quorate_actors::settings::Settings;
-use quorate_actors::sockets::guard::Arriving;
+use quorate_actors::shared::settings::Settings;
 use quorate_core::wire::forward::FORWARD_PATH;
 use quorate_core::wire::peer::{PICTURE_PATH, RAFT_PATH, SNAPSHOT_PATH};
 

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use actix_web::dev::{Server, ServerHandle};
 use futures_util::future::{join_all, try_join_all};
-use quorate_actors::board::first_start::FirstStart;
 use quorate_actors::lifecycle::{self, Start};
 use quorate_actors::runtime::fatal::{Fate, guard};
 use quorate_actors::runtime::{supervisor, tasks};
+use quorate_actors::shared::node_status::first_start::FirstStart;
 use quorate_sync::Mutex;
 use tokio::time::{sleep, timeout};
 

@@ -3,7 +3,7 @@
 use std::io;
 use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
 
-use quorate_actors::settings::{FurtherAddress, Web};
+use quorate_actors::shared::settings::{FurtherAddress, Web};
 use socket2::{Domain, Socket, Type};
 
 use crate::routes::Address;

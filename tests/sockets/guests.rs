@@ -2,8 +2,8 @@
 //! date. Their number is limited, because any program that reaches the peer address can pose as
 //! one.
 
-use quorate_actors::board::levels::{HEADER, LEVEL};
-use quorate_actors::peer::handshake::{nonce, prove};
+use quorate_actors::peer_actor::handshake::{nonce, prove};
+use quorate_actors::shared::node_status::levels::{HEADER, LEVEL};
 use quorate_core::wire::peer::{
     Handshake, PROTOCOL_VERSION, PeerHello, Prover, RAFT_PATH, decode_handshake, encode_handshake,
 };

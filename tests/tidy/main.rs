@@ -165,8 +165,15 @@ fn every_message_is_in_the_table_of_messages() {
 
 #[test]
 fn actors_below_raft_do_not_know_raft() {
-    for below in ["log_store/", "state_machine/", "peer/", "view/", "metrics/", "runtime/"]
-        .map(|it| format!("actors/{it}"))
+    for below in [
+        "log_store_actor/",
+        "state_machine_actor/",
+        "peer_actor/",
+        "shared/",
+        "monitoring/",
+        "runtime/",
+    ]
+    .map(|it| format!("actors/{it}"))
     {
         let files: Vec<_> =
             all().into_iter().filter(|(name, _)| name.starts_with(&below)).collect();
@@ -179,7 +186,12 @@ fn actors_below_raft_do_not_know_raft() {
 
 #[test]
 fn raft_and_its_peers_get_no_view_and_touch_no_file() {
-    let places = ["actors/raft/", "actors/peer/", "actors/board/", "src/server/peers/"];
+    let places = [
+        "actors/raft_actor/",
+        "actors/peer_actor/",
+        "actors/shared/node_status/",
+        "src/server/peers/",
+    ];
     for (name, text) in
         all().iter().filter(|(name, _)| places.iter().any(|it| name.starts_with(it)))
     {
@@ -201,7 +213,7 @@ fn the_actors_keep_at_most_ten_locks() {
 
 #[test]
 fn raft_actor_only_carries_out_effects() {
-    let files = all().into_iter().filter(|(name, _)| name.starts_with("actors/raft/"));
+    let files = all().into_iter().filter(|(name, _)| name.starts_with("actors/raft_actor/"));
     let text: String = files.map(|(_, text)| text).collect();
     assert!((1..=700).contains(&text.lines().count()), "decisions belong in src/core/replica");
     assert!(!text.contains("Command::"), "only the replica builds commands");

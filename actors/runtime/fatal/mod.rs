@@ -27,8 +27,8 @@ use actix_web::dev::ServerHandle;
 use quorate_protocol::store::StoreError;
 use quorate_sync::Published;
 
+use super::thread_progress::Vitals;
 use super::threads::{Threads, name_thread};
-use super::vitals::Vitals;
 
 /// The node's exit codes.
 pub mod exit {

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use quorate_actors::census::Order;
+use quorate_actors::monitoring::client_stats::Order;
 
 /// The arguments of `top`.
 #[derive(Debug, Args)]

@@ -14,17 +14,17 @@ use actix_rt::net::TcpStream;
 use actix_web::dev::{Extensions, ServiceRequest};
 use actix_web::http::header::USER_AGENT;
 use actix_web::{HttpMessage, HttpRequest};
-use quorate_actors::budget::SPARE;
-use quorate_actors::settings::Queues;
-use quorate_actors::sockets::{keepalive, queues};
+use quorate_actors::runtime::sockets::{keepalive, queues};
+use quorate_actors::shared::budget::SPARE;
+use quorate_actors::shared::settings::Queues;
 use quorate_net::Stream;
 use quorate_net::tls::CertificateDer;
 use quorate_protocol::wire::client::REPAIR_PROGRAM;
 use socket2::SockRef;
 
-pub(crate) mod door;
 pub(crate) mod hangup;
 mod pacing;
+pub(crate) mod tls_detection;
 
 /// The most open peer connections. Each member needs a few, and one for each of its client threads.
 const PEERS: usize = 256;

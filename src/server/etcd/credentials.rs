@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use quorate_actors::access::caller::Caller;
-use quorate_actors::census::Meter;
+use quorate_actors::gateway::auth::caller::Caller;
+use quorate_actors::monitoring::client_stats::Meter;
 use quorate_core::gateway::Way;
 use quorate_etcd::Error;
 
@@ -32,7 +32,7 @@ pub(super) struct Credentials {
     /// Whether a stream must end when the node has no leader: the metadata `hasleader`.
     pub(super) requires_leader: bool,
     /// The API version that etcd's own client reports in its metadata.
-    pub(super) version: super::series::ClientVersion,
+    pub(super) version: super::metrics::ClientVersion,
 }
 
 impl Credentials {

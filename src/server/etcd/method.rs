@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
-use quorate_actors::metrics::Timer;
+use quorate_actors::monitoring::metrics::Timer;
 use quorate_actors::runtime::logging::or_unknown;
 use quorate_actors::runtime::supervisor;
 use quorate_etcd::{Code, Error};
@@ -14,8 +14,8 @@ use quorate_raft::Inability;
 use super::call::nearest_code;
 use super::encoding::Messages;
 use super::methods::METHODS;
+use super::metrics::Handled;
 use super::outgoing::{Outgoing, Responses};
-use super::series::Handled;
 use super::{Api, Call, Credentials, Encoding};
 
 const WATCH_PATH: &str = "/etcdserverpb.Watch/Watch";
@@ -76,7 +76,7 @@ impl Method {
         Self { refuses_inside: true, ..self }
     }
 
-    /// A name that is neither in `Op::NAMES` nor in `MORE_NAMES` (`actors/metrics/requests.rs`) counts
+    /// A name that is neither in `Op::NAMES` nor in `MORE_NAMES` (`actors/monitoring/metrics/requests.rs`) counts
     /// as `other`.
     pub(super) const fn counted(self, operation: &'static str) -> Self {
         Self { operation, ..self }
@@ -114,7 +114,7 @@ impl Method {
 
     /// Counts a call in the series that have etcd's names. It counts as running until the result is
     /// dropped.
-    pub(super) fn count(&self, api: &Api, version: super::series::ClientVersion) -> Handled {
+    pub(super) fn count(&self, api: &Api, version: super::metrics::ClientVersion) -> Handled {
         let place = METHODS.iter().position(|method| std::ptr::eq(method, self));
         api.shared.series.start(place.expect("every method is in the table"), version)
     }

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_actors::gateway::Gateway;
-use quorate_actors::settings::Settings;
-use quorate_actors::sockets::guard::Arriving;
+use quorate_actors::runtime::sockets::guard::Arriving;
+use quorate_actors::shared::settings::Settings;
 use quorate_sync::Mutex;
 use tokio::sync::Semaphore;
 
@@ -22,6 +22,7 @@ mod encoding;
 pub(crate) mod grpc;
 mod header;
 mod health;
+mod in_flight;
 pub(crate) mod json;
 mod kv;
 mod leader;
@@ -31,13 +32,12 @@ mod maintenance;
 mod members;
 mod method;
 mod methods;
+mod metrics;
 mod outgoing;
 mod range_stream;
-mod series;
 mod sessions;
 mod snapshot;
 mod streams;
-mod unfinished;
 
 pub(crate) use auth::require_logins;
 use call::Call;
@@ -62,8 +62,8 @@ pub(crate) struct Shared {
     hashing: Arc<Semaphore>,
     passwords: auth::Hashing,
     grpc: grpc::Common,
-    pub(crate) unfinished: unfinished::Unfinished,
-    series: Arc<series::Series>,
+    pub(crate) unfinished: in_flight::Unfinished,
+    series: Arc<metrics::Series>,
 }
 
 impl Api {
@@ -81,8 +81,8 @@ impl Shared {
             hashing: Arc::new(Semaphore::new(1)),
             passwords: auth::Hashing::new(settings.room.table.total),
             grpc: grpc::Common::default(),
-            unfinished: unfinished::Unfinished::default(),
-            series: Arc::new(series::Series::new()),
+            unfinished: in_flight::Unfinished::default(),
+            series: Arc::new(metrics::Series::new()),
         }
     }
 }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use actix_http::RequestHead;
 use actix_web::http::header::{AUTHORIZATION, HeaderName, ORIGIN, USER_AGENT};
-use quorate_actors::access::caller::Caller;
-use quorate_actors::census::Meter;
+use quorate_actors::gateway::auth::caller::Caller;
 use quorate_actors::gateway::{Client, Gateway};
+use quorate_actors::monitoring::client_stats::Meter;
 use quorate_core::gateway::Way;
 use quorate_protocol::wire::client::Failure;
 

@@ -1,7 +1,7 @@
 //! What an operator asks after an incident: the timeline, the time, and who holds a lease.
 
 use actix_web::{HttpRequest, HttpResponse, Resource, web};
-use quorate_actors::census::Scope;
+use quorate_actors::monitoring::client_stats::Scope;
 use quorate_protocol::wire::client::Op;
 use serde_json::json;
 

@@ -22,6 +22,7 @@ mod clients;
 mod conditions;
 pub(crate) mod events;
 pub(crate) mod exposition;
+mod fast_path;
 pub(crate) mod idempotency;
 mod keys;
 pub(crate) mod members;
@@ -32,9 +33,8 @@ mod params;
 mod probes;
 mod quotas;
 mod revisions;
+mod scans;
 pub(crate) mod sessions;
-mod shortcut;
-mod surveys;
 pub(crate) mod top;
 pub(crate) mod ui;
 mod writes;
@@ -42,10 +42,10 @@ mod writes;
 pub(crate) use answers::{overloaded, respond, signpost};
 use body::nothing;
 pub(crate) use clients::meter;
+pub(crate) use fast_path::Shortcut;
 pub(crate) use middleware::middleware;
 use params::bad_request;
 pub(crate) use params::{acked, idempotency, no_params};
-pub(crate) use shortcut::Shortcut;
 
 /// The context shared by all HTTP handlers.
 #[derive(Clone)]
@@ -87,7 +87,7 @@ pub(crate) fn others(keys: bool, page: bool, session: Route) -> Scope {
     let scope = scope.service(at("/v1/session/{id}", "DELETE, OPTIONS").delete(sessions::close));
     let pages = if page { ui::routes() } else { vec![] };
     let scope = pages.into_iter().fold(scope, Scope::service);
-    let scope = surveys::routes().into_iter().fold(scope, Scope::service).service(quotas::route());
+    let scope = scans::routes().into_iter().fold(scope, Scope::service).service(quotas::route());
     let no_path = web::to(move || answers::no_path(keys, page));
     let scope = scope.service(members::route()).default_service(no_path);
     if !keys {

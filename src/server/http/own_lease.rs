@@ -1,8 +1,8 @@
 //! The lease that a put with `ttl_ms` gets.
 
 use actix_http::RequestHead;
-use quorate_actors::board::levels;
 use quorate_actors::gateway::{Client, WriteId};
+use quorate_actors::shared::node_status::levels;
 use quorate_protocol::wire::client::{ErrorCode, Failure, LeaseOp, Put};
 use quorate_state::kv::{WriteOp, is_reused_id, lease_of_attempt};
 

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::body::no_body;
 use super::conditions::unconditional;
 use super::params::{Params, acked, bad_request, idempotency};
-use super::surveys::{serve, with_bytes};
+use super::scans::{serve, with_bytes};
 use super::{Web, at, respond};
 
 pub(super) fn route() -> Resource {

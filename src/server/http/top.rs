@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use actix_web::{HttpRequest, HttpResponse, Resource, web};
-use quorate_actors::census::{Order, Question};
+use quorate_actors::monitoring::client_stats::{Order, Question};
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::Failure;
 use serde_json::json;

@@ -3,7 +3,7 @@
 use actix_ws::{AggregatedMessage, AggregatedMessageStream, Session};
 use bytes::Bytes;
 use futures_util::StreamExt;
-use quorate_actors::peer::handshake::{
+use quorate_actors::peer_actor::handshake::{
     KNOWN_BY_OTHER_DISK, admit, judge_certificate, judge_hello, judge_restore, nonce, proof_holds,
     prove, refused, stop_if_outlived,
 };

@@ -9,22 +9,22 @@ use actix_web::http::header::{HeaderName, HeaderValue};
 use actix_web::{HttpRequest, HttpResponse, Route, web};
 use actix_ws::{AggregatedMessage, AggregatedMessageStream, CloseCode, CloseReason, Session};
 use futures_util::StreamExt;
-use quorate_actors::board::Board;
-use quorate_actors::board::first_start;
-use quorate_actors::board::levels;
+use quorate_actors::background::snapshot::SnapshotActor;
 use quorate_actors::messages::{BytesArrived, Introduced, Received, Silenced};
-use quorate_actors::peer::complaints::plain_end;
-use quorate_actors::peer::handshake::{
+use quorate_actors::peer_actor::dial_errors::plain_end;
+use quorate_actors::peer_actor::handshake::{
     NAME_HEADER, RESTORED_HEADER, STORE_HEADER, admit, store_in, store_in_ping,
 };
-use quorate_actors::peer::link::LONGEST_HANDSHAKE;
-use quorate_actors::peer::pings::answer_ping;
-use quorate_actors::raft::RaftActor;
+use quorate_actors::peer_actor::link::LONGEST_HANDSHAKE;
+use quorate_actors::peer_actor::pings::answer_ping;
+use quorate_actors::raft_actor::RaftActor;
 use quorate_actors::runtime::logging::Repeated;
+use quorate_actors::runtime::sockets::guard::{FrameLimit, guarded};
 use quorate_actors::runtime::tasks;
-use quorate_actors::settings::{Settings, peer_frame_bytes};
-use quorate_actors::snapshot::SnapshotActor;
-use quorate_actors::sockets::guard::{FrameLimit, guarded};
+use quorate_actors::shared::node_status::Board;
+use quorate_actors::shared::node_status::first_start;
+use quorate_actors::shared::node_status::levels;
+use quorate_actors::shared::settings::{Settings, peer_frame_bytes};
 use quorate_core::handshake::{Disk, Peer};
 use quorate_core::wire::peer::{HANDSHAKE_BYTES, Handshake, decode_messages, encode_handshake};
 use quorate_protocol::types::{Moment, NodeId, StoreId};
@@ -32,10 +32,10 @@ use quorate_protocol::types::{Moment, NodeId, StoreId};
 use crate::accept::PeerCertificate;
 use crate::ui::Reporter;
 
+mod certificate_host;
 mod handshake;
 pub(crate) mod members;
 mod snapshots;
-mod source;
 pub(crate) mod takeover;
 
 /// The context shared by all incoming peer connections.

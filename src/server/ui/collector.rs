@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{SinkExt, StreamExt};
-use quorate_actors::events::Event;
-use quorate_actors::peer::dial::{Dial, Dialler, Socket};
-use quorate_actors::peer::link::connect;
+use quorate_actors::monitoring::events::Event;
+use quorate_actors::peer_actor::dial::{Dial, Dialler, Socket};
+use quorate_actors::peer_actor::link::connect;
 use quorate_actors::runtime::clock::millis;
 use quorate_actors::runtime::tasks;
 use quorate_core::wire::peer::{decode_picture, encode_picture};
@@ -18,7 +18,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use tokio_tungstenite::tungstenite::Message;
 
-use super::pace::Pace;
+use super::last_seen::Pace;
 use super::playground::{PROOF, Playground, PlaygroundReply};
 use super::report::{EVENTS, Report, ReportRequest, Reporter};
 

@@ -1,7 +1,7 @@
 //! The header of the page: the cluster's health as this node sees it.
 
 use quorate_actors::runtime::clock::millis;
-use quorate_actors::view::View;
+use quorate_actors::shared::view::View;
 use quorate_core::health::{
     Condition, Health, Verdict, alarms, assess, election_timeout, names, quorum,
 };
@@ -10,8 +10,8 @@ use quorate_protocol::wire::client::Status;
 use serde_json::{Value, json};
 
 use super::collector::{NodeState, Nodes};
-use super::pace::has_contact;
-use super::signs;
+use super::last_seen::has_contact;
+use super::node_badges;
 
 /// A shorter gap between writes is not shown.
 const STALL_MS: u64 = 1_000;
@@ -28,10 +28,10 @@ pub(super) fn add_health(scene: &mut Value, states: &Nodes, view: &View) {
     let crown = sight.leader().map(|leader| NodeId(leader.node));
     scene["health"] = sight.headline(view);
     scene["alarms"] = json!(alarms);
-    scene["stalled"] = json!(sight.stalled_ms().map(signs::rounded));
+    scene["stalled"] = json!(sight.stalled_ms().map(node_badges::rounded));
     scene["missing"] = json!(sight.is_in_minority().then(|| sight.missing()));
     for id in states.keys() {
-        signs::add(&mut scene["nodes"][id.to_string()], *id, states, crown);
+        node_badges::add(&mut scene["nodes"][id.to_string()], *id, states, crown);
     }
 }
 

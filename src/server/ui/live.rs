@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorate_actors::runtime::clock::millis;
-use quorate_actors::view::View;
+use quorate_actors::shared::view::View;
 use quorate_protocol::types::NodeId;
 use serde_json::{Map, Value, json};
 
 use super::collector::{Collector, NodeState, Viewer};
 use super::health::add_health;
+use super::history::{Film, Story, replay, sentence};
 use super::report::Report;
-use super::story::{Film, Story, replay, sentence};
 
 /// The most events in one update.
 const NEWEST: usize = 50;
@@ -89,7 +89,7 @@ impl Feed {
         }
         new.sort_by_key(|(at, node, event)| (*at, *node, event.number));
         let surplus = new.len().saturating_sub(NEWEST);
-        let row = |(at, node, event): &(u64, u64, &quorate_actors::events::Event)| {
+        let row = |(at, node, event): &(u64, u64, &quorate_actors::monitoring::events::Event)| {
             let text = sentence(&[*node], event);
             json!([since_1970(*at, view), node, event.what, event.term, text, event.other])
         };

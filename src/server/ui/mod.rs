@@ -1,7 +1,7 @@
 //! The web UI, which every node serves at `/ui/`.
 //!
 //! `report` describes one node, and `collector` gathers the reports of all nodes while a page is
-//! open. From them, `live` builds the updates for a browser, `health` the headline, and `story` the
+//! open. From them, `live` builds the updates for a browser, `health` the headline, and `history` the
 //! account of the past. The browser's files are in `page/`, and the routes in `http/ui/`. `top` asks
 //! all nodes about their clients, for the page and for `quorate top`.
 
@@ -11,12 +11,12 @@ mod bundle;
 mod collector;
 mod first_reports;
 mod health;
+mod history;
+mod last_seen;
 mod live;
-mod pace;
+mod node_badges;
 mod playground;
 mod report;
-mod signs;
-mod story;
 mod top;
 
 pub use collector::Collector;

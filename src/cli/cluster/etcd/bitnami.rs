@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::Path;
 
-use quorate_actors::settings::RootPassword;
+use quorate_actors::shared::settings::RootPassword;
 
 use super::given::{Given, environment};
 use super::refused;

@@ -3,8 +3,8 @@
 
 use std::io;
 
-use quorate_actors::sockets::tls::Tls;
-use quorate_node::inspector::Reread;
+use quorate_actors::runtime::sockets::tls::Tls;
+use quorate_node::file_checks::Reread;
 use quorate_protocol::types::NodeId;
 use signal_hook::consts::{SIGHUP, SIGUSR1};
 use signal_hook::iterator::Signals;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use quorate_actors::census::Order;
+use quorate_actors::monitoring::client_stats::Order;
 use quorate_server::ui::ClusterTop;
 use ureq::{Agent, Error, RequestBuilder};
 

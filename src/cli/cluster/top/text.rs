@@ -1,6 +1,6 @@
 //! Lays a report out as lines of text.
 
-use quorate_actors::census::{Busy, ClientRow, Habit, MemoryRow, SlowRow, Who};
+use quorate_actors::monitoring::client_stats::{Busy, ClientRow, Habit, MemoryRow, SlowRow, Who};
 use quorate_actors::runtime::logging::is_unprintable;
 use quorate_server::ui::ClusterTop;
 

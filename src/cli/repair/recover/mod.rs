@@ -4,7 +4,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use quorate_core::verdict::Verdict;
-use quorate_node::notes::known_archives;
+use quorate_node::last_heard::known_archives;
 use quorate_protocol::types::Index;
 use quorate_state::kv::Flaw;
 use quorate_state::kv::backup::Head;

@@ -2,7 +2,7 @@
 
 use quorate_backup::verified::Verified;
 use quorate_core::wal::Keep;
-use quorate_node::notes::expect_archives;
+use quorate_node::last_heard::expect_archives;
 use quorate_node::settings::cluster_id;
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{ClusterId, HardState};

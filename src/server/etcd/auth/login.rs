@@ -1,7 +1,7 @@
 //! Exchanges a name and a password for a token. It writes nothing to the log, except for `rehash.rs`.
 
-use quorate_actors::access::caller::Caller;
-use quorate_actors::access::{login_token, logins};
+use quorate_actors::gateway::auth::caller::Caller;
+use quorate_actors::gateway::auth::{login_token, logins};
 use quorate_etcd::messages::{AuthenticateRequest, AuthenticateResponse};
 use quorate_etcd::{Code, Error};
 use quorate_protocol::wire::client::Mode;

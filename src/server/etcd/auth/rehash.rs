@@ -1,7 +1,7 @@
 //! Gives a user that was copied from etcd a login token, at its first login. Its bcrypt hash is
 //! kept, so that the user can be moved back to etcd.
 
-use quorate_actors::access::caller::Caller;
+use quorate_actors::gateway::auth::caller::Caller;
 use quorate_actors::gateway::{Client, WriteId};
 use quorate_etcd::Error;
 use quorate_protocol::wire::client::ErrorCode;

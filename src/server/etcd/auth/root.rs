@@ -4,10 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_actors::access::logins;
 use quorate_actors::gateway::Gateway;
+use quorate_actors::gateway::auth::logins;
 use quorate_actors::runtime::tasks;
-use quorate_actors::settings::RootPassword;
+use quorate_actors::shared::settings::RootPassword;
 use quorate_protocol::wire::client::Mode;
 use quorate_state::kv::users::{ROOT, UserChange, UserOp};
 use quorate_state::levels::V0_5;

@@ -8,10 +8,10 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use quorate_actors::budget::{Account, Charge, Purpose};
+use quorate_actors::shared::budget::{Account, Charge, Purpose};
 use tokio::sync::{Mutex, Notify};
 
-use super::progress::Progress;
+use super::stream_timeouts::Progress;
 use crate::etcd::Api;
 
 /// No events are encoded while this many bytes wait for the connection.

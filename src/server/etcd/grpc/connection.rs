@@ -13,8 +13,8 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use h2::Reason;
 use h2::server::{Builder, Connection};
-use quorate_actors::budget::Account;
 use quorate_actors::runtime::logging::or_unknown;
+use quorate_actors::shared::budget::Account;
 use quorate_core::gateway::Way;
 use quorate_net::tls::certificate::common_name;
 use tokio::task::coop::unconstrained;
@@ -22,17 +22,17 @@ use tokio::time::{sleep, timeout};
 
 use super::authority::AnyAuthority;
 use super::backlog::Backlog;
-use super::elsewhere::Elsewhere;
 use super::exchange::{Client, exchange};
-use super::intake::{Intake, STREAM_WINDOW};
 use super::liveness::{FIRST_PATIENCE, Liveness};
-use super::piece::Piece;
-use super::slices::Slices;
+use super::response_bytes::Piece;
+use super::retry_elsewhere::Elsewhere;
 use super::socket::Socket;
+use super::time_slices::Slices;
+use super::unread_requests::{Intake, STREAM_WINDOW};
 use super::web::{Web, WebServer};
 use crate::accept::hangup::Observed;
 use crate::accept::{Counted, PeerCertificate};
-use crate::etcd::series::ClientVersion;
+use crate::etcd::metrics::ClientVersion;
 use crate::etcd::{Api, Credentials};
 
 /// The memory for unread short frames. Go's client renews all its leases at once, a frame each,

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::etcd::Credentials;
 use crate::etcd::method::Method;
-use crate::etcd::series::ClientVersion;
+use crate::etcd::metrics::ClientVersion;
 use crate::http::idempotency;
 
 static ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");

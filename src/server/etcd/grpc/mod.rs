@@ -8,19 +8,19 @@ use std::sync::atomic::AtomicUsize;
 mod authority;
 mod backlog;
 mod connection;
-mod elsewhere;
 mod exchange;
 mod gzip;
 pub(super) mod health;
-mod intake;
 mod liveness;
 mod metadata;
-mod piece;
-mod progress;
 mod requests;
+mod response_bytes;
 mod responses;
-mod slices;
+mod retry_elsewhere;
 mod socket;
+mod stream_timeouts;
+mod time_slices;
+mod unread_requests;
 mod web;
 
 pub(crate) use connection::serve;
@@ -29,7 +29,7 @@ pub(crate) use web::WebServer;
 /// What all gRPC connections of a node share.
 #[derive(Default)]
 pub(super) struct Common {
-    /// See [`intake::Unread`].
+    /// See [`unread_requests::Unread`].
     unread_requests: AtomicUsize,
     health: health::Watchers,
 }

@@ -7,11 +7,11 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use futures_util::{StreamExt, stream};
 use h2::RecvStream;
-use quorate_actors::budget::{Charge, Purpose, SMALL_REQUEST_BYTES};
+use quorate_actors::shared::budget::{Charge, Purpose, SMALL_REQUEST_BYTES};
 use quorate_etcd::{Code, Error};
 
 use super::gzip;
-use super::intake::{CALL_BYTES, Intake};
+use super::unread_requests::{CALL_BYTES, Intake};
 use crate::etcd::encoding::Messages;
 use crate::etcd::method::{Handler, Method};
 use crate::etcd::{Api, Call};

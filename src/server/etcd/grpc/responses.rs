@@ -18,7 +18,7 @@ use quorate_etcd::{Code, Error};
 use tokio::time::timeout;
 
 use super::backlog::Backlog;
-use super::piece::Piece;
+use super::response_bytes::Piece;
 use crate::etcd::outgoing::Outgoing;
 
 const STATUS: HeaderName = HeaderName::from_static("grpc-status");

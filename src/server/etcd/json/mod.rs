@@ -59,7 +59,7 @@ fn credentials_of(
         is_encrypted: matches!(request.of_connection(), Some(Scheme("https"))),
         idempotency: Some(key).filter(|(session, _)| *session != 0),
         acked,
-        version: super::series::ClientVersion::default(),
+        version: super::metrics::ClientVersion::default(),
     })
 }
 

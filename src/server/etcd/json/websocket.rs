@@ -9,10 +9,10 @@ use actix_ws::{AggregatedMessage, AggregatedMessageStream, CloseCode, Closed, It
 use bytes::Bytes;
 use futures_util::stream::{self, LocalBoxStream};
 use futures_util::{StreamExt, TryStreamExt};
-use quorate_actors::client_session::outbox::Outbox;
-use quorate_actors::metrics::Timer;
+use quorate_actors::client_session_actor::outbox::Outbox;
+use quorate_actors::monitoring::metrics::Timer;
+use quorate_actors::runtime::sockets::guard::{FrameLimit, guarded};
 use quorate_actors::runtime::tasks;
-use quorate_actors::sockets::guard::{FrameLimit, guarded};
 use quorate_etcd::{Code, Error, json};
 use tokio::sync::mpsc;
 use tokio::time::timeout;

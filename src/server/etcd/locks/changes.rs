@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use quorate_actors::runtime::values;
+use quorate_actors::runtime::value_reads;
 use quorate_etcd::Error;
 use quorate_protocol::wire::client::{ErrorCode, Event, Watch, Watched};
 use quorate_state::kv::LargeValues;
@@ -39,7 +39,8 @@ impl Changes {
     pub(super) async fn next(&mut self) -> Result<Option<Event>, Error> {
         while self.events.is_empty() {
             if let Some(next) = self.unread.front() {
-                let _loan = values::load(LargeValues::on_disk(next.values(0, usize::MAX))).await;
+                let _loan =
+                    value_reads::load(LargeValues::on_disk(next.values(0, usize::MAX))).await;
                 let Ok(events) = next.read_events(0).collect() else { return Ok(None) };
                 self.events = events;
                 self.unread.pop_front();

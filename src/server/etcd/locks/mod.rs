@@ -14,7 +14,7 @@ use super::kv;
 
 mod changes;
 pub(super) mod elections;
-mod once;
+mod idempotency;
 mod queue;
 mod requests;
 mod sharing;

@@ -3,7 +3,7 @@
 //! A call and its retries use one key, and no node can tell which of them the client still waits
 //! for: a call that was given up may arrive last. So the key [counts its calls](super::sharing).
 //! A call that gives up takes back only its own share, and the last one removes the key.
-//! Of the attempts under one `Idempotency-Key`, [only one may create the key](super::once).
+//! Of the attempts under one `Idempotency-Key`, [only one may create the key](super::idempotency).
 
 use bytes::Bytes;
 use quorate_actors::runtime::tasks;
@@ -17,7 +17,7 @@ use quorate_state::kv::WriteOp;
 use tokio::sync::oneshot;
 
 use super::changes::Changes;
-use super::{once, requests, sharing};
+use super::{idempotency, requests, sharing};
 use crate::etcd::call::Call;
 use crate::etcd::streams::OpenStream;
 use crate::etcd::{kv, leases};
@@ -92,7 +92,7 @@ impl Waiter {
             (self.place.lease, self.keyed.as_ref().and_then(|it| it.idempotency))
         {
             // Other attempts may hold the lock with this lease, so it is never revoked.
-            self.place.lease = once::lease(&self.call, key, LEASE_SECONDS).await?;
+            self.place.lease = idempotency::lease(&self.call, key, LEASE_SECONDS).await?;
         } else if self.place.lease == 0 {
             let grant = LeaseGrantRequest { ttl: LEASE_SECONDS, id: 0 };
             self.place.lease = leases::grant(&self.call, grant).await?.id;
@@ -122,7 +122,7 @@ impl Waiter {
     async fn join(&mut self, value: Option<&Bytes>) -> Result<bool, Error> {
         if let Some(keyed) = &self.keyed {
             self.read_for_write().await?;
-            if let Some(revision) = once::take_place(keyed, &self.place, value).await? {
+            if let Some(revision) = idempotency::take_place(keyed, &self.place, value).await? {
                 self.joined(revision);
                 return Ok(false);
             }
@@ -131,7 +131,7 @@ impl Waiter {
             let (_, found) = self.read_for_write().await?;
             let Some(existing) = found else {
                 if self.keyed.is_some() {
-                    return Err(once::place_is_gone(&self.call, self.place.lease).await);
+                    return Err(idempotency::place_is_gone(&self.call, self.place.lease).await);
                 }
                 let put = requests::put(&self.place, value.cloned().unwrap_or_default());
                 let create = requests::if_created(&self.place, put);

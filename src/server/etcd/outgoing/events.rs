@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use quorate_actors::budget::{Budgets, Share};
+use quorate_actors::shared::budget::{Budgets, Share};
 use quorate_etcd::watch::{Message, event};
 use quorate_etcd::{Error, json};
 use quorate_state::kv::{KeyChange, LargeValues, Lost, Value};
@@ -51,7 +51,7 @@ impl Outgoing {
         let budgets = &call.gateway().budgets;
         let (held, outgoing) = if message.shared.iter().any(|it| takes_long(it, encoding)) {
             let budgets = Arc::clone(budgets);
-            let turn = Box::pin(quorate_actors::runtime::values::turn()).await;
+            let turn = Box::pin(quorate_actors::runtime::value_reads::turn()).await;
             let prepare = move || {
                 let _held = turn;
                 Self::of_events(encoding, message, &budgets)

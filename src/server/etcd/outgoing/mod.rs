@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::{self, LocalBoxStream, Stream};
 use prost::Message;
-use quorate_actors::budget::Turn;
-use quorate_actors::runtime::{tasks, values};
+use quorate_actors::runtime::{tasks, value_reads};
+use quorate_actors::shared::budget::Turn;
 use quorate_etcd::Error;
 use quorate_state::kv::{LargeValues, Lost};
 use serde::Serialize;
@@ -168,7 +168,7 @@ impl Outgoing {
 
     /// The next piece, if any is left.
     pub(super) async fn piece(&mut self) -> Option<Bytes> {
-        let _loan = values::load(self.values_on_disk(self.piece_bytes)).await;
+        let _loan = value_reads::load(self.values_on_disk(self.piece_bytes)).await;
         self.read_piece()
     }
 
@@ -178,7 +178,7 @@ impl Outgoing {
 
     /// All bytes, for a transport that cannot send pieces.
     pub(super) async fn whole(self) -> Bytes {
-        let _loan = values::load(self.values_on_disk(self.length)).await;
+        let _loan = value_reads::load(self.values_on_disk(self.length)).await;
         self.read_whole()
     }
 

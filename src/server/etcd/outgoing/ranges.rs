@@ -4,7 +4,7 @@ use std::vec::IntoIter;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
-use quorate_actors::runtime::values;
+use quorate_actors::runtime::value_reads;
 use quorate_etcd::messages::{KeyValue, RangeResponse};
 use quorate_etcd::{Error, json};
 use quorate_state::kv::{LargeValues, Lost, Value};
@@ -25,7 +25,7 @@ impl Listed {
     /// Reads all values.
     pub(in crate::etcd) async fn whole(mut self) -> Result<RangeResponse, Error> {
         let on_disk = LargeValues::on_disk(self.values.iter().map(|(_, value)| value));
-        let _loan = values::load(on_disk).await;
+        let _loan = value_reads::load(on_disk).await;
         for (position, value) in self.values {
             self.range.kvs[position].value = value.read().map_err(|Lost| Error::UNREADABLE)?;
         }

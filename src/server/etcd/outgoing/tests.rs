@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
-use quorate_actors::budget::Budgets;
-use quorate_actors::settings::Queues;
+use quorate_actors::shared::budget::Budgets;
+use quorate_actors::shared::settings::Queues;
 use quorate_etcd::messages::{KeyValue, RangeResponse, ResponseHeader, WatchResponse};
 use quorate_etcd::watch::{self, event};
 use quorate_protocol::types::{Entry, Payload, Term};

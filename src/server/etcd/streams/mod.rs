@@ -4,8 +4,8 @@
 use std::future::ready;
 
 use futures_util::{Stream, StreamExt, stream};
-use quorate_actors::budget::{Kind, Place, STREAM_BYTES};
 use quorate_actors::gateway::StreamMemory;
+use quorate_actors::shared::budget::{Kind, Place, STREAM_BYTES};
 use quorate_etcd::{Code, Error};
 
 use super::call::Call;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::stream::{self, Fuse, StreamExt};
 use quorate_actors::messages::WatchEnd;
-use quorate_actors::runtime::values;
+use quorate_actors::runtime::value_reads;
 use quorate_etcd::messages::Response;
 use quorate_etcd::watch::{Message, WatchStream};
 use quorate_etcd::{Code, Error};
@@ -73,7 +73,7 @@ impl Watching {
     /// Requests and notices are taken only while no response waits, which bounds the responses.
     async fn next(&mut self) -> Result<Outgoing, Error> {
         loop {
-            let loan = values::load(self.stream.values_on_disk()).await;
+            let loan = value_reads::load(self.stream.values_on_disk()).await;
             self.check_rights()?;
             let message = self.stream.next_message();
             drop(loan);

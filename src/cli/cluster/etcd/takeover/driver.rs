@@ -6,7 +6,7 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::Instant;
 
-use quorate_actors::board::levels::draw;
+use quorate_actors::shared::node_status::levels::draw;
 use quorate_backup::etcd_directory::{DATABASE, EtcdDirectory};
 use quorate_backup::verified::Verified;
 use quorate_etcd::takeover::{Action, Conversion, Input, Report, Start, Takeover, cluster_name};

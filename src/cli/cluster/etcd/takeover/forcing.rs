@@ -7,7 +7,7 @@ use std::io;
 use std::path::Path;
 use std::thread::sleep;
 
-use quorate_actors::board::levels::draw;
+use quorate_actors::shared::node_status::levels::draw;
 use quorate_backup::verified::Verified;
 use quorate_etcd::takeover::{Stage, forcing};
 use quorate_protocol::types::{ClusterId, Membership, NodeId};
@@ -60,7 +60,7 @@ pub(super) fn force(site: &Site<'_>) -> Result<(), Failed> {
     let name = data.cluster().to_owned();
     let state = found.best.state.nameless();
     let head = Head::of(&state, &name, former, env!("CARGO_PKG_VERSION"));
-    let head = Head { archives: quorate_node::notes::known_archives(dir), ..head };
+    let head = Head { archives: quorate_node::last_heard::known_archives(dir), ..head };
     let (backup, state) = Verified::of_state(site.common, dir, head, state)?;
     let state = state.restored(site.alone(id), Jump::ToClock);
     let replacing = Replacing::of(data);

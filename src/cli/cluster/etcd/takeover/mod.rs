@@ -15,7 +15,7 @@ mod peers;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use quorate_actors::sockets::tls::Tls;
+use quorate_actors::runtime::sockets::tls::Tls;
 use quorate_backup::etcd_directory::{self, EtcdDirectory};
 use quorate_core::start::{
     Answers, Decision, EtcdFlags, EtcdLog, Files, Flags, Part, Question, Step, decide,

@@ -3,8 +3,8 @@
 use std::io::{self, Read};
 use std::time::Duration;
 
-use quorate_actors::board::first_start;
-use quorate_actors::sockets::tls::Tls;
+use quorate_actors::runtime::sockets::tls::Tls;
+use quorate_actors::shared::node_status::first_start;
 use quorate_etcd::takeover::{Caller, Stage};
 use rustls::{AlertDescription, CertificateError};
 use sha2::{Digest, Sha256};

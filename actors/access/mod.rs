@@ -1,9 +1,0 @@
-//! Who a client is, what it may do, and the record of what operators did.
-
-#![expect(clippy::missing_errors_doc, reason = "each error is the refusal that the client gets")]
-
-pub(crate) mod audit;
-pub mod caller;
-pub mod login_token;
-pub mod logins;
-pub mod strangers;

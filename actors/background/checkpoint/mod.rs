@@ -1,0 +1,229 @@
+//! CheckpointActor writes the state to disk, on its own thread, which may block for seconds. It
+//! works on a point-in-time copy, so no other actor waits for it.
+//!
+//! Raft decides when a checkpoint is due, in `src/raft/log/compaction.rs`.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use actix::prelude::*;
+use quorate_protocol::store::StoreError;
+use quorate_protocol::types::Index;
+use quorate_state::kv::{Changes, CheckpointStore, NotSaved, StateMachine};
+
+use crate::messages::{
+    CaptureFailed, Captured, Discard, LoadCheckpoint, Reload, Save, Saved, Tidy,
+};
+use crate::monitoring::metrics::Metrics;
+use crate::runtime::fatal::{disk_failed, exit, fatal, unwind_if_halted};
+use crate::runtime::thread_progress;
+use crate::shared::view::View;
+
+/// How often free space is measured while there is too little for a checkpoint.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The pause after a checkpoint, as a multiple of its duration. Slow checkpoints then take at most
+/// a twentieth of the time.
+const RESTS: u32 = 19;
+
+/// The pause before a damaged checkpoint is replaced again, after the disk has failed.
+const RETRY: Duration = Duration::from_secs(10);
+
+/// The actor that saves checkpoints.
+pub struct CheckpointActor {
+    store: Box<dyn CheckpointStore>,
+    above: Above,
+    view: Arc<View>,
+    metrics: Metrics,
+    /// The last index of a snapshot that is saved, until it has replaced the state.
+    installed: Index,
+}
+
+/// The recipients of a CheckpointActor's events.
+pub struct Above {
+    /// Notified when a checkpoint is durable.
+    pub captured: Recipient<Captured>,
+    /// Notified when a checkpoint is not saved.
+    pub failed: Recipient<CaptureFailed>,
+    /// Notified when a received snapshot is durable.
+    pub saved: Recipient<Saved>,
+}
+
+impl CheckpointActor {
+    /// Creates the actor for an open checkpoint store.
+    pub fn new(
+        store: Box<dyn CheckpointStore>,
+        above: Above,
+        view: Arc<View>,
+        metrics: Metrics,
+    ) -> Self {
+        view.space.checkpoint_bytes.store(store.bytes(), Ordering::Relaxed);
+        Self { store, above, view, metrics, installed: Index(0) }
+    }
+
+    /// Waits until the disk has room for a checkpoint: a long log is better than a full disk. Later
+    /// messages wait too, which does no harm, since a received snapshot would not fit either.
+    fn await_room(&self, needed: u64, is_wanted: impl Fn() -> bool) {
+        while !self.is_ending() && self.view.shared.is_directory_lost() {
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        let mut warned = false;
+        while !self.is_ending() && !self.has_room_for(needed) && is_wanted() {
+            if !std::mem::replace(&mut warned, true) {
+                let lacking = if self.view.space.inodes.has_room() {
+                    format!("space: it needs about {} MiB", needed >> 20)
+                } else {
+                    "inodes".to_owned()
+                };
+                log::warn!("checkpoint: postponed until the disk has more free {lacking}");
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    /// How long the next checkpoint may be delayed, given the duration and size of the last one.
+    /// Zero if space is short, because a delay makes both the log and the next checkpoint grow.
+    fn rest(&self, took: Duration, room: u64) -> Duration {
+        let log_bytes = self.view.space.log_bytes.load(Ordering::Relaxed);
+        self.view.measure_disk();
+        let growth = room.saturating_add(log_bytes).saturating_mul(4);
+        if self.view.space.has_plenty_for(growth) { took * RESTS } else { Duration::ZERO }
+    }
+
+    /// Durably saves a state as the checkpoint. Returns how long the next checkpoint may be
+    /// delayed.
+    fn save(
+        &mut self,
+        state: StateMachine,
+        changes: Option<Changes>,
+        room: u64,
+    ) -> Result<Duration, NotSaved> {
+        let started = Instant::now();
+        let position = state.position();
+        self.store.offer_room(self.view.space.room().saturating_sub(room));
+        let saved = self.store.save(state, changes);
+        self.view.space.is_checkpoint_damaged.store(self.store.is_damaged(), Ordering::Relaxed);
+        saved?;
+        let took = started.elapsed();
+        self.metrics.checkpoints.inc();
+        self.metrics.checkpoint_seconds.observe(took.as_secs_f64());
+        self.view.space.checkpoint_bytes.store(self.store.bytes(), Ordering::Relaxed);
+        log::debug!("checkpoint: durable up to {position} in {} ms", took.as_millis());
+        // The time spent on writing values does not lengthen the pause: a longer pause would only
+        // leave more values to write.
+        Ok(self.rest(took.saturating_sub(self.store.values_time()), room))
+    }
+
+    fn save_own(&mut self, state: StateMachine, changes: Option<Changes>) {
+        let is_intact = |view: &View| view.shared.comparison.damage().is_none();
+        let room = self.store.room(&state, changes.as_ref());
+        self.await_room(room, || is_intact(&self.view));
+        // A stopping node does not need another checkpoint, unless it could not start from this one.
+        if self.is_ending() && !self.store.is_damaged() {
+            return;
+        }
+        let state_bytes = state.summary().state_bytes;
+        let done = Captured { position: state.position(), rest: Duration::ZERO, state_bytes };
+        // A state captured before a snapshot was installed must not overwrite that snapshot.
+        if done.position.index <= self.installed {
+            return self.above.captured.do_send(done);
+        }
+        match is_intact(&self.view).then(|| self.save(state, changes, room)) {
+            Some(Ok(rest)) => return self.above.captured.do_send(Captured { rest, ..done }),
+            Some(Err(NotSaved::Memory(cause))) => self.view.note_damage(cause),
+            Some(Err(NotSaved::Disk(error))) => self.survive(&error),
+            None => {}
+        }
+        self.above.failed.do_send(CaptureFailed);
+    }
+
+    /// A failed disk ends the node, unless its memory has the only intact copy of the state.
+    fn survive(&self, error: &StoreError) {
+        if !self.store.is_damaged() {
+            disk_failed(error);
+        }
+        log::warn!("checkpoint: {error}. It is damaged, and is replaced as soon as possible");
+        self.view.findings.update(|found| _ = found.checkpoint.get_or_insert(error.to_string()));
+        let started = Instant::now();
+        while !self.is_ending() && started.elapsed() < RETRY {
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    fn save_snapshot(&mut self, state: StateMachine) {
+        let room = self.store.room(&state, None);
+        self.await_room(room, || true);
+        self.installed = self.installed.max(state.applied());
+        match self.save(state, None, room) {
+            Ok(rest) => self.above.saved.do_send(Saved { rest }),
+            Err(NotSaved::Disk(error)) => disk_failed(&error),
+            Err(NotSaved::Memory(cause)) => fatal(
+                exit::INTERNAL,
+                format_args!(
+                    "a received snapshot is damaged ({cause}), so this node stops. Test its memory, then start it again"
+                ),
+            ),
+        }
+    }
+
+    fn has_room_for(&self, bytes: u64) -> bool {
+        self.view.measure_disk();
+        self.view.space.has_room_for(bytes)
+    }
+
+    /// Never returns if the node has halted.
+    fn is_ending(&self) -> bool {
+        unwind_if_halted();
+        // A wait for free space may last for ever, and a restart would not end it.
+        thread_progress::progress();
+        self.view.departure.is_stopping()
+    }
+}
+
+impl Actor for CheckpointActor {
+    type Context = Context<Self>;
+
+    fn stopped(&mut self, _: &mut Self::Context) {
+        if !self.view.departure.is_stopping() {
+            fatal(exit::INTERNAL, "CheckpointActor ended, so this node stops");
+        }
+    }
+}
+
+impl Handler<Save> for CheckpointActor {
+    type Result = ();
+    fn handle(&mut self, Save { state, changes, install }: Save, _: &mut Self::Context) {
+        if install { self.save_snapshot(state) } else { self.save_own(state, changes) }
+    }
+}
+
+impl Handler<LoadCheckpoint> for CheckpointActor {
+    type Result = ();
+    fn handle(&mut self, LoadCheckpoint(reply): LoadCheckpoint, _: &mut Self::Context) {
+        drop(reply.send(self.store.load()));
+    }
+}
+
+impl Handler<Discard> for CheckpointActor {
+    type Result = ();
+    fn handle(&mut self, Discard { old, new, reader }: Discard, _: &mut Self::Context) {
+        drop(old);
+        if new.applied() >= self.installed {
+            self.installed = Index(0);
+        }
+        reader.do_send(Reload(new.current_values().by_place()));
+    }
+}
+
+impl Handler<Tidy> for CheckpointActor {
+    type Result = ();
+    fn handle(&mut self, _: Tidy, _: &mut Self::Context) {
+        if !self.view.shared.is_directory_lost() {
+            self.store.tidy().unwrap_or_else(|error| disk_failed(&error));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,63 @@
+//! Creates an admin token for somebody who has lost theirs.
+//!
+//! The node acts in the name of an admin that the cluster still has on record, so the log gets only
+//! entries that a client could have caused too. A cluster that requires tokens always has such an
+//! admin.
+
+use std::time::Duration;
+
+use quorate_protocol::store::TokenRequest;
+use quorate_protocol::wire::client::rights::told;
+use quorate_protocol::wire::client::{AccessOp, Grant, Token};
+use quorate_state::kv::WriteOp;
+
+use crate::gateway::Gateway;
+use crate::gateway::auth::audit::Act;
+use crate::gateway::forward::Call;
+
+/// The timeout of a recovery, which is longer than its three calls can take.
+const PATIENCE: Duration = Duration::from_secs(20);
+
+/// Executes a request of the system's user `user`, and blocks until its outcome is known.
+pub(super) fn execute(gateway: &Gateway, request: &TokenRequest, user: u32) -> Result<(), String> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
+    runtime.map_err(|error| error.to_string())?.block_on(async {
+        let done = tokio::time::timeout(PATIENCE, replace(gateway, request, user)).await;
+        done.map_err(|_| "the cluster did not answer in time".to_owned())?
+    })
+}
+
+async fn replace(gateway: &Gateway, request: &TokenRequest, user: u32) -> Result<(), String> {
+    let TokenRequest { name, hash, revoke } = request;
+    if !Token::is_name(name) {
+        return Err(format!("a token's name has 1 to {} bytes and no spaces", Token::NAME_BYTES));
+    }
+    gateway.catch_up().await.map_err(|failure| failure.message)?;
+    let tokens = gateway.view.access.get().map(|(access, _)| access.told().tokens);
+    if let Some(lost) =
+        revoke.as_ref().filter(|it| !tokens.iter().flatten().any(|token| token.name == **it))
+    {
+        let names: Vec<_> = tokens.into_iter().flatten().map(|token| token.name).collect();
+        return Err(format!("there is no token {lost:?}, only: {}", names.join(", ")));
+    }
+    let token = Token { name: name.clone(), grant: Grant::all(), ends_at: 0 };
+    change(gateway, AccessOp::Create { token, hash: *hash }, None, user).await?;
+    let Some(lost) = revoke else { return Ok(()) };
+    let revoked = change(gateway, AccessOp::Revoke(lost.clone()), Some(lost), user).await;
+    revoked.map_err(|why| format!("{lost:?} was not revoked: {why}"))
+}
+
+/// Makes a change in the name of any admin but `except`.
+async fn change(
+    gateway: &Gateway,
+    op: AccessOp,
+    except: Option<&String>,
+    user: u32,
+) -> Result<(), String> {
+    let access = gateway.view.access.get();
+    let token = access.and_then(|(access, _)| access.admin_except(except)).unwrap_or(0);
+    let act = Act::local(&gateway.view, &told(&op), user);
+    let outcome = gateway.forward(Call::Write { token, op: WriteOp::Access(Box::new(op)) }).await;
+    act.ended(outcome.index, outcome.result.as_ref().map(drop));
+    outcome.result.map(drop).map_err(|failure| failure.message)
+}

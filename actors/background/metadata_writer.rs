@@ -1,0 +1,102 @@
+//! DirectoryActor writes the data directory's small files: the store's number, the members' disks, the
+//! levels and the first start. It has its own thread, so that their syncs delay neither
+//! heartbeats nor the log.
+
+use std::io;
+use std::sync::Arc;
+
+use actix::{Actor, AsyncContext, Context, StreamHandler};
+use futures_util::stream::poll_fn;
+use quorate_core::founding::Record;
+use quorate_protocol::store::Incarnations;
+use quorate_protocol::types::{Index, NodeId, StoreId};
+use tokio::sync::{mpsc, oneshot};
+
+use crate::runtime::fatal::{exit, fatal};
+use crate::shared::node_status::Board;
+use crate::shared::node_status::metadata::Write;
+
+/// Others reach it through [`Directory`](crate::shared::node_status::metadata::Directory).
+pub(crate) struct DirectoryActor {
+    pub(crate) board: Arc<Board>,
+    pub(crate) files: Box<dyn Incarnations>,
+    pub(crate) first_start: Option<Box<dyn Record>>,
+    pub(crate) mailbox: Option<mpsc::UnboundedReceiver<Write>>,
+}
+
+impl DirectoryActor {
+    fn remember(&mut self, member @ (node, added): (NodeId, Index), incarnation: u64) {
+        let disks = &self.board.directory.disks;
+        if disks.get().contains_key(&member) || self.board.shared.is_directory_lost() {
+            return;
+        }
+        if let Err(error) = self.files.remember(node, added, incarnation) {
+            fatal(
+                exit::DISK,
+                format_args!("disk error: cannot remember the incarnation of node {node}: {error}"),
+            );
+        }
+        disks.set(self.files.known());
+    }
+
+    /// A number that the log has can be found there again. If a handshake waits, the log lacks it.
+    fn remember_store(&mut self, number: StoreId, waiting: Option<oneshot::Sender<()>>) {
+        let recorded = &self.board.directory.store;
+        if recorded.copy() != number && !self.board.shared.is_directory_lost() {
+            let written = self.files.remember_store(number).map(|()| recorded.set(number));
+            if let (Err(error), Some(_)) = (&written, &waiting) {
+                fatal(exit::DISK, format_args!("disk error: cannot record the store: {error}"));
+            }
+            warn_if_unsaved("the store's number", written);
+        }
+        let _ = waiting.map(|done| done.send(()));
+    }
+
+    fn require_level(&mut self, level: u64) {
+        warn_if_unsaved("which level the data needs", self.files.require_level(level));
+    }
+
+    fn record_first_start(&mut self, write: impl FnOnce(&mut Box<dyn Record>) -> io::Result<()>) {
+        if let Some(Err(error)) = self.first_start.as_mut().map(write) {
+            fatal(exit::DISK, format_args!("disk error: cannot record the first start: {error}"));
+        }
+    }
+}
+
+impl Actor for DirectoryActor {
+    type Context = Context<Self>;
+
+    fn started(&mut self, ctx: &mut Self::Context) {
+        if let Some(mut mailbox) = self.mailbox.take() {
+            ctx.add_stream(poll_fn(move |task| mailbox.poll_recv(task)));
+        }
+    }
+}
+
+impl StreamHandler<Write> for DirectoryActor {
+    fn handle(&mut self, write: Write, _: &mut Self::Context) {
+        match write {
+            Write::Disk { member, incarnation, done, .. } => {
+                self.remember(member, incarnation);
+                let _ = done.send(());
+            }
+            Write::Store { number, done } => self.remember_store(number, done.map(|it| it.0)),
+            Write::RequiredLevel(level) => self.require_level(level),
+            Write::CommonLevel(level) => {
+                warn_if_unsaved("which version the members run", self.files.remember_level(level));
+            }
+            Write::RefusedBy(nodes) => self.record_first_start(|record| record.refused(&nodes)),
+            Write::Begun => self.record_first_start(|record| record.begun()),
+            Write::Halt(why) => fatal(exit::WRONG_DATA_DIRECTORY, why),
+            Write::Outlived(why) => {
+                fatal(exit::WRONG_DATA_DIRECTORY, self.files.record_outlived(&why));
+            }
+        }
+    }
+}
+
+fn warn_if_unsaved(what: &str, result: io::Result<()>) {
+    if let Err(error) = result {
+        log::warn!("node: cannot save {what}: {error}");
+    }
+}

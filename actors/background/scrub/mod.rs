@@ -1,0 +1,79 @@
+//! The thread that looks after the state's integrity. It reads the state and its files again, slowly,
+//! does the disk's part of a [quarantine](quorate_core::compare), and rebuilds a damaged state.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_core::compare::Standing;
+use quorate_protocol::store::Scrubbed;
+use quorate_protocol::types::Index;
+
+use crate::gateway::Gateway;
+use crate::monitoring::events::timeline;
+use crate::runtime::tasks;
+use crate::shared::view::View;
+
+mod passes;
+mod quarantine;
+mod rebuild;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// The files that this thread uses. Every call may block.
+pub trait StateFiles: Send {
+    /// The stored standing; `None` if its file is missing.
+    fn standing(&self) -> Option<Standing>;
+
+    /// Stores the standing durably.
+    ///
+    /// # Errors
+    /// Any I/O error.
+    fn save_standing(&self, standing: &Standing) -> io::Result<()>;
+
+    /// Keeps the backup of a wrong state, and returns its path.
+    ///
+    /// # Errors
+    /// Any I/O error, also one among `pieces`.
+    fn set_aside(
+        &self,
+        applied: Index,
+        pieces: &mut dyn Iterator<Item = io::Result<Bytes>>,
+    ) -> io::Result<PathBuf>;
+
+    /// Makes the next reads of large values come from the disk.
+    fn forget_cached_values(&self);
+
+    /// Checks a little more of the checkpoint.
+    fn scrub_checkpoint(&mut self) -> Scrubbed;
+}
+
+/// Starts the thread.
+pub(crate) fn start(mut files: Box<dyn StateFiles>, gateway: Arc<Gateway>) {
+    tasks::spawn_thread("scrub", move || {
+        let view = &gateway.view;
+        view.scrub_thread.get_or_init(std::thread::current);
+        let mut keeper = quarantine::Keeper::new(&*files);
+        let mut passes = passes::Passes::new();
+        let mut rebuilder = rebuild::Rebuilder::default();
+        while tasks::goes_on() {
+            rebuilder.follow(&gateway);
+            keeper.follow(&*files, &gateway);
+            if view.shared.require_state().is_ok() {
+                passes.work(&mut *files, view);
+            } else {
+                passes = passes::Passes::new();
+            }
+            std::thread::park_timeout(INTERVAL);
+        }
+        keeper.save(&*files, view);
+    });
+}
+
+/// Reports a finding or its cure at once. A small state is cured before the alarms are next looked at.
+fn announce(view: &View, what: &str) {
+    log::warn!("state: this node {what}");
+    view.observer.record(timeline::ALARM, format!("n{} {what}.", view.node()));
+}

@@ -1,0 +1,162 @@
+//! Handles `hello`: checks the token, enters a tunnel if the client is relayed, and then opens a
+//! session, resumes one, or continues without a session.
+
+use std::rc::Rc;
+
+use actix::prelude::*;
+use quorate_core::gateway::Way;
+use quorate_protocol::wire::client::{Failure, Hello, Relay, Success, Welcome};
+use quorate_state::kv::Command;
+
+use super::{ClientSessionActor, Phase};
+use crate::gateway::auth::caller::Caller;
+use crate::gateway::{Batch, Bound, Client};
+use crate::messages::reply::Outcome;
+use crate::messages::{Bind, Unbind};
+
+/// The current step in answering `hello`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Greeting {
+    /// The token is unknown, so the node catches up before it checks again. Holds the requested
+    /// session.
+    Proves(Option<u64>),
+    /// The node decides whether to relay the connection. Holds the requested session.
+    Binds(Option<u64>),
+    /// A session with this number is being opened. With 0, its log index becomes its number.
+    Opens(u64),
+    /// An existing session is being renewed through the log.
+    Resumes(u64),
+    /// The session exists, and the state machine is asked for its next unused request id.
+    Recalls(u64),
+}
+
+impl ClientSessionActor {
+    pub(super) fn greet(&mut self, hello: &Hello, ctx: &mut Context<Self>) {
+        if let Some(client) = &hello.client {
+            log::debug!("client: connection {} is {client}", self.connection);
+            self.client.meter().inspect(|meter| meter.rename(client.as_bytes()));
+        }
+        self.round_trip.get_or_insert(self.gateway.view.clock.now().since(self.kept_alive));
+        self.relay = hello.relay;
+        let caller = Caller::with_token(hello.token.as_deref());
+        let client = Client::new(&self.gateway, Way::Native, caller, self.client.from);
+        self.client = Rc::new(client.metered(self.client.meter().cloned()));
+        if self.client.caller().is_ok() {
+            return self.bind(hello.session, ctx);
+        }
+        self.phase = Phase::Greeting(Greeting::Proves(hello.session));
+        self.spawn(0, async |client| client.authenticate().await.map(|()| Success::Empty), ctx);
+    }
+
+    /// Takes a place in the token's share, and one in the tunnel if the client wants that.
+    fn bind(&mut self, session: Option<u64>, ctx: &mut Context<Self>) {
+        self.place = None;
+        match self.client.charge_websocket() {
+            Ok(place) => self.place = place,
+            Err(failure) => {
+                self.end(1013, "too many connections".to_owned());
+                return self.refuse(failure, ctx);
+            }
+        }
+        let wish = self.relay.filter(|wish| *wish != Relay::Never);
+        let Some(wish) = wish.filter(|_| !self.gateway.view.leads()) else {
+            return self.enter(session, ctx);
+        };
+        self.phase = Phase::Greeting(Greeting::Binds(session));
+        let reply = self.reply(0, ctx);
+        self.gateway.tunnel.do_send(Bind {
+            connection: self.connection,
+            wish,
+            from: self.client.from,
+            round_trip: self.round_trip.unwrap_or_default(),
+            unbound: ctx.address().recipient(),
+            reply,
+        });
+    }
+
+    pub(super) fn unbind(&mut self) {
+        let is_binding = matches!(self.phase, Phase::Greeting(Greeting::Binds(_)));
+        if self.client.bind(None).is_some() || is_binding {
+            self.gateway.tunnel.do_send(Unbind(self.connection));
+        }
+    }
+
+    /// Opens or resumes the session.
+    fn enter(&mut self, session: Option<u64>, ctx: &mut Context<Self>) {
+        self.client.identify();
+        let (command, greeting) = match session {
+            Some(0) => {
+                self.phase = Phase::Open(0);
+                return self.answer(0, Ok(Success::Hello(self.welcome(0, 0))), ctx);
+            }
+            None => match self.client.new_session() {
+                Ok((command, number)) => (command, Greeting::Opens(number)),
+                Err(failure) => return self.refuse(failure, ctx),
+            },
+            Some(session) => (Command::KeepAlive { session }, Greeting::Resumes(session)),
+        };
+        self.phase = Phase::Greeting(greeting);
+        let reply = self.reply(0, ctx);
+        let mut batch = Batch::of(&self.client);
+        batch.session(command, reply);
+        batch.send();
+    }
+
+    fn refuse(&mut self, failure: Failure, ctx: &mut Context<Self>) {
+        self.phase = Phase::New;
+        self.unbind();
+        self.hello_failure = Some(failure.clone());
+        self.answer(0, Err(failure), ctx);
+    }
+
+    fn welcome(&self, session: u64, next_id: u64) -> Welcome {
+        let view = &self.gateway.view;
+        Welcome {
+            session,
+            node: view.node(),
+            leader: view.leader(),
+            cluster: view.cluster().to_owned(),
+            version: view.version().to_owned(),
+            limits: self.gateway.limits,
+            store: view.store().0,
+            next_id,
+        }
+    }
+
+    /// Takes the outcome of one step of `hello`, and starts the next or answers the client.
+    pub(super) fn greeted(
+        &mut self,
+        greeting: Greeting,
+        outcome: Outcome,
+        ctx: &mut Context<Self>,
+    ) {
+        if let Err(failure) = outcome.result {
+            return self.refuse(failure, ctx);
+        }
+        let (session, next_id) = match greeting {
+            Greeting::Proves(session) => return self.bind(session, ctx),
+            Greeting::Binds(session) => {
+                if let tunnel @ 1.. = outcome.index.0 {
+                    self.client.bind(Some(Bound { connection: self.connection, tunnel }));
+                    // The sign shows the client that it is relayed. An older follower also accepts
+                    // a sessionless client, but does not relay.
+                    self.output.send_sign();
+                }
+                return self.enter(session, ctx);
+            }
+            Greeting::Opens(0) => (outcome.index.0, 0),
+            Greeting::Opens(number) => (number, 0),
+            Greeting::Resumes(session) => {
+                self.phase = Phase::Greeting(Greeting::Recalls(session));
+                let reply = self.reply(0, ctx);
+                let mut batch = Batch::of(&self.client);
+                batch.next_id(session, reply);
+                return batch.send();
+            }
+            Greeting::Recalls(session) => (session, outcome.index.0),
+        };
+        self.phase = Phase::Open(session);
+        self.kept_alive = self.gateway.view.clock.now();
+        self.answer(0, Ok(Success::Hello(self.welcome(session, next_id))), ctx);
+    }
+}

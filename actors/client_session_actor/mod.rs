@@ -1,0 +1,281 @@
+//! ClientSessionActor serves one client connection. It decodes requests, hands them to the gateway
+//! in batches, and packs the answers into as few messages as possible.
+//!
+//! At most `window` requests may be unanswered, and at most `reply_bytes` of replies may wait for
+//! the socket. At either limit the actor stops decoding, and the socket is not read.
+//!
+//! A request passes through `socket`, `handlers` and `requests` (`hello` for `hello`). Its answer
+//! returns to `handlers`, and leaves through `output` and `socket`, as do watch events.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::prelude::*;
+use quorate_core::gateway::Way;
+use quorate_protocol::types::Moment;
+use quorate_protocol::wire::client::{Decoded, Failure, Malformed, OpResult, Relay, Requests};
+use tokio::sync::mpsc;
+
+use crate::gateway::auth::caller::Caller;
+use crate::gateway::{Batch, Client, Gateway, Watches};
+use crate::messages::reply::{Connection, Reply};
+use crate::messages::{Drain, WatchEnd};
+use crate::monitoring::metrics::{Metrics, Timers};
+use crate::shared::budget::{Charge, LONG_WRITE_KEYS, Place, Purpose};
+
+mod handlers;
+mod hello;
+pub mod outbox;
+mod output;
+mod requests;
+pub mod socket;
+mod waiting;
+
+use hello::Greeting;
+use output::Output;
+use socket::{Gate, Outgoing};
+
+/// The most range reads that a connection may have in flight, since each can be large.
+const RANGES: usize = 8;
+
+/// The phase of a connection's life.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    /// No `hello` yet.
+    New,
+    /// `hello` is being answered.
+    Greeting(Greeting),
+    /// In a session; 0 is sessionless.
+    Open(u64),
+    /// `bye` is being answered, or the socket is to be closed.
+    Leaving,
+}
+
+/// The actor of one connection.
+pub struct ClientSessionActor {
+    connection: u64,
+    gateway: Arc<Gateway>,
+    client: Rc<Client>,
+    /// The connection's place in its token's share, from `hello` on.
+    place: Option<Place>,
+    phase: Phase,
+    gate: Gate,
+    /// Received frames that are not decoded yet.
+    frames: VecDeque<Requests>,
+    undecoded: Charge,
+    /// Whether a message has begun to arrive.
+    is_arriving: bool,
+    unanswered: u64,
+    timers: Timers,
+    /// The ids of the unanswered range reads.
+    ranges: BTreeSet<u64>,
+    /// The unanswered long writes by their ids, with the keys that each visits.
+    long_writes: BTreeMap<u64, usize>,
+    output: Output,
+    draining: bool,
+    /// Present once the client has asked for a watch.
+    watches: Option<Watches>,
+    /// The caller's [`Caller::narrowings`] at the last check.
+    narrowings: u64,
+    /// Whether pending reads may have been permitted before the token's limits applied.
+    has_unchecked_reads: bool,
+    /// Whether the connection is closing because its watches may exceed its rights.
+    drops_events: bool,
+    /// What `hello` said about relaying. A client that sets this option understands signs of life.
+    relay: Option<Relay>,
+    has_sign_timer: bool,
+    /// The time from the websocket's upgrade to the first `hello`.
+    round_trip: Option<Duration>,
+    /// When the session was last kept alive through the log; at first, when the websocket opened.
+    kept_alive: Moment,
+    bye: Option<u64>,
+    /// Why `hello` failed. Requests sent after it get the same error.
+    hello_failure: Option<Failure>,
+    /// The close code and reason to send once all requests are answered.
+    closing: Option<(u16, String)>,
+    /// The return address that this connection's requests share.
+    replies_to: Option<Arc<Connection>>,
+}
+
+impl ClientSessionActor {
+    /// Creates the actor for a connection, given its number and the client's address.
+    pub fn new(
+        connection: u64,
+        from: Option<SocketAddr>,
+        gateway: Arc<Gateway>,
+        gate: Gate,
+        outgoing: mpsc::UnboundedSender<Outgoing>,
+    ) -> Self {
+        let meter = gateway.census.meter(from);
+        let host = from.map(|from| from.ip());
+        let client = Client::new(&gateway, Way::Native, Caller::with_token(None), host)
+            .metered(meter.clone());
+        let account = client.account();
+        Self {
+            connection,
+            client: Rc::new(client),
+            place: None,
+            phase: Phase::New,
+            gate,
+            frames: VecDeque::new(),
+            undecoded: account.charge(Purpose::Requests, 0),
+            is_arriving: false,
+            unanswered: 0,
+            timers: Timers::new(&gateway.metrics.requests, meter),
+            ranges: BTreeSet::new(),
+            long_writes: BTreeMap::new(),
+            output: Output::new(outgoing, Arc::clone(&gateway), &account),
+            draining: false,
+            watches: None,
+            narrowings: 0,
+            has_unchecked_reads: false,
+            drops_events: false,
+            relay: None,
+            has_sign_timer: false,
+            round_trip: None,
+            kept_alive: gateway.view.clock.now(),
+            bye: None,
+            hello_failure: None,
+            closing: None,
+            replies_to: None,
+            gateway,
+        }
+    }
+
+    fn full(&self) -> bool {
+        let window = self.gateway.limits.window;
+        let is_in_tunnel = self.client.tunnel().is_some() && self.unanswered > 0;
+        self.unanswered >= window
+            || self.output.answers.len() as u64 >= window
+            || self.ranges.len() >= RANGES
+            || (!self.ranges.is_empty() && self.gateway.has_many_unsent_replies())
+            || self.long_writes.values().sum::<usize>() >= 2 * LONG_WRITE_KEYS
+            || self.output.is_held_back()
+            || self.output.unsent() >= self.gateway.settings.queues.reply_bytes
+            || (is_in_tunnel && self.gateway.tunnel_load.is_full())
+    }
+
+    /// Decodes and hands over as many requests as the limits allow.
+    fn take_requests(&mut self, ctx: &mut Context<Self>) {
+        let client = Rc::clone(&self.client);
+        let mut batch = Batch::of(&client);
+        while !self.full()
+            && self.closing.is_none()
+            && matches!(self.phase, Phase::New | Phase::Open(_))
+        {
+            let Some(requests) = self.frames.front_mut() else { break };
+            match requests.next() {
+                None => drop(self.frames.pop_front()),
+                Some(Ok(Decoded::Request(request))) => self.route(request, &mut batch, ctx),
+                Some(Ok(Decoded::Refused { id, failure })) => self.answer(id, Err(failure), ctx),
+                Some(Err(Malformed { close_code, reason })) => self.end(close_code, reason),
+            }
+            // `hello` brings a new client, which needs a batch of its own.
+            if !Rc::ptr_eq(&client, &self.client) {
+                batch.send();
+                return self.take_requests(ctx);
+            }
+        }
+        batch.send();
+        self.close_if_stuck(ctx);
+        self.show_life(ctx);
+        if self.frames.is_empty()
+            && let Some(failure) = self.token_refusal()
+        {
+            self.end_for(WatchEnd::Rights, 1008, &failure.message);
+        }
+        if self.frames.is_empty() {
+            self.undecoded.set(0);
+        }
+        self.gate.set(self.frames.is_empty() && !self.full());
+        self.close_when_answered(ctx);
+    }
+
+    /// Stops handling requests, and closes the connection once the earlier ones are answered.
+    fn end(&mut self, code: u16, reason: String) {
+        self.frames.clear();
+        self.closing.get_or_insert((code, reason));
+    }
+
+    /// Like [`Self::end`], for a cause that the watches report.
+    fn end_for(&mut self, why: WatchEnd, code: u16, reason: &str) {
+        self.watches.iter_mut().for_each(|watches| watches.end = why);
+        self.end(code, reason.to_owned());
+    }
+
+    fn close_when_answered(&mut self, ctx: &mut Context<Self>) {
+        if self.unanswered == 0
+            && self.output.answers.is_empty()
+            && let Some((code, reason)) = self.closing.take()
+        {
+            self.close(code, &reason, ctx);
+        }
+    }
+
+    fn reply(&mut self, id: u64, ctx: &mut Context<Self>) -> Reply {
+        self.unanswered += 1;
+        let connection = self.replies_to.get_or_insert_with(|| {
+            let answers = ctx.address().recipient();
+            let window = self.gateway.limits.window;
+            Arc::new(Connection { number: self.connection, window, answers })
+        });
+        Reply::session(connection, id)
+    }
+
+    fn answer(&mut self, id: u64, result: OpResult, ctx: &mut Context<Self>) {
+        count(&self.gateway.metrics, &mut self.timers, id, &result);
+        self.ranges.remove(&id);
+        self.long_writes.remove(&id);
+        self.output.add_answer(id, result);
+        self.drain_soon(ctx);
+    }
+
+    fn drain_soon(&mut self, ctx: &mut Context<Self>) {
+        if !std::mem::replace(&mut self.draining, true) {
+            ctx.notify(Drain);
+        }
+    }
+
+    /// Hands answers and events to the socket, until too many bytes wait there.
+    fn flush(&mut self) {
+        let Gateway { view, metrics, settings, .. } = &*self.gateway;
+        let has_session = self.phase != Phase::Open(0);
+        self.output.flush_answers(settings.queues.reply_bytes, has_session, view, |id, result| {
+            if let Phase::Open(session) = self.phase {
+                log::trace!("request {session}:{id} answered, ok: {}", result.is_ok());
+            }
+            if self.bye == Some(id) && result.is_ok() {
+                self.phase = Phase::Leaving;
+            }
+        });
+        if let Some(watches) = &mut self.watches {
+            self.output.flush_notices(view, watches, |id, result| {
+                self.unanswered -= 1;
+                self.timers.advance(view.clock.now());
+                count(metrics, &mut self.timers, id, result);
+            });
+        }
+        if self.phase == Phase::Leaving && self.bye.take().is_some() {
+            self.end(1000, "bye".to_owned());
+        }
+    }
+
+    fn close(&mut self, code: u16, reason: &str, ctx: &mut Context<Self>) {
+        if code != 1000 {
+            log::debug!("client: connection {} closed: {code} {reason}", self.connection);
+        }
+        self.phase = Phase::Leaving;
+        self.frames.clear();
+        self.output.close(Some(code), reason);
+        ctx.stop();
+    }
+}
+
+fn count(metrics: &Metrics, timers: &mut Timers, id: u64, result: &OpResult) {
+    let code = result.as_ref().err().map(|failure| failure.code);
+    code.inspect(|code| metrics.failed(code.as_str()));
+    timers.finish(id, code);
+}

@@ -1,0 +1,163 @@
+//! The audit log: one line for each operator action, large delete and broken lock, with the token,
+//! address, action and result.
+
+use std::net::IpAddr;
+
+use quorate_protocol::types::Index;
+use quorate_protocol::wire::client::rights::{shown, told};
+use quorate_protocol::wire::client::{Failure, KeyRange, OpResult, Success};
+use quorate_state::kv::WriteOp;
+use quorate_state::kv::copy::CopyOp;
+
+use crate::monitoring::events::timeline::{self, Incident, LARGE_DELETE};
+use crate::runtime::logging::or_unknown;
+use crate::shared::node_status::observer::Observer;
+use crate::shared::view::View;
+
+/// Describes a write that may remove many keys, by the first range or lease that it names.
+pub(crate) fn describe_removal(op: &WriteOp) -> Option<String> {
+    match op {
+        WriteOp::DeleteRange { keys: KeyRange::Prefix(prefix), .. } => {
+            Some(format!("delete the prefix {}", shown(prefix)))
+        }
+        WriteOp::DeleteRange { keys: KeyRange::Between { start, end }, .. } => {
+            Some(format!("delete from {} to {}", shown(start), shown(end)))
+        }
+        WriteOp::RevokeLease { lease } => Some(format!("revoke lease {lease}")),
+        WriteOp::Transaction(transaction) => {
+            let deletes = transaction.writes().filter(|op| matches!(op, WriteOp::Delete { .. }));
+            let last_needed = deletes.zip(1..).find(|(_, count)| *count == LARGE_DELETE);
+            let among = last_needed.and_then(|(op, _)| op.key());
+            let single = among.map(|key| format!("delete {} and other keys", shown(key)));
+            transaction.writes().find_map(describe_removal).or(single)
+        }
+        _ => None,
+    }
+}
+
+fn deleted(success: &Success) -> u64 {
+    match success {
+        Success::Delete { deleted, .. } | Success::DeleteRange { deleted, .. } => *deleted,
+        Success::Transaction { results, .. } => results.iter().map(deleted).sum(),
+        _ => 0,
+    }
+}
+
+/// Describes a write that is an operator's action. Changes to etcd's users are described elsewhere.
+pub(crate) fn describe(op: &WriteOp) -> Option<String> {
+    match op {
+        WriteOp::Access(access) => Some(told(access)),
+        WriteOp::Compact { revision } => Some(format!("compact {revision}")),
+        WriteOp::SetQuota { prefix, bytes: 0 } => {
+            Some(format!("quota remove {}", prefix.escape_ascii()))
+        }
+        WriteOp::SetQuota { prefix, bytes } => {
+            Some(format!("quota set {} {bytes}", prefix.escape_ascii()))
+        }
+        WriteOp::Copy(op) => match &**op {
+            CopyOp::Begin(begin) => Some(format!("migrate from cluster {:x}", begin.source)),
+            CopyOp::Step(..) => op.finishes().then(|| "migrate --finish".to_owned()),
+            CopyOp::Raise(revision) => Some(format!("raise the revision above {revision}")),
+        },
+        WriteOp::Put { .. }
+        | WriteOp::Append { .. }
+        | WriteOp::Update { .. }
+        | WriteOp::Delete { .. }
+        | WriteOp::CompareAndSwap { .. }
+        | WriteOp::Increment { .. }
+        | WriteOp::DeleteRange { .. }
+        | WriteOp::Transaction(_)
+        | WriteOp::GrantLease { .. }
+        | WriteOp::RevokeLease { .. }
+        | WriteOp::EndLeaseWhenEmpty { .. }
+        | WriteOp::Users(_) => None,
+    }
+}
+
+/// Chooses an action's kind in the timeline, by the first word of its description.
+fn kind_of(what: &str) -> &'static str {
+    match what.split([' ', '_']).next().unwrap_or_default() {
+        "token" | "access" | "user" | "role" | "auth" => timeline::ACCESS,
+        "delete" => timeline::DELETE,
+        "revoke" => timeline::LEASE,
+        "rollback" => timeline::ROLLBACK,
+        "compact" => timeline::COMPACTION,
+        _ => timeline::ACTION,
+    }
+}
+
+/// An operator action whose result is not logged yet. If it succeeds, it is in the timeline too.
+#[derive(Debug)]
+pub(crate) struct Act {
+    who: String,
+    text: String,
+    kind: &'static str,
+    observer: Observer,
+    /// If this is not 0, the action is logged only if it removes at least that many keys.
+    least_removed: u64,
+}
+
+impl Act {
+    pub(crate) fn new(view: &View, what: &str, by: &str, from: Option<IpAddr>) -> Self {
+        Self::by(view, what, format!("{by:?} from {}", or_unknown(from)))
+    }
+
+    /// An action that a user of this machine asked for through the data directory.
+    pub(crate) fn local(view: &View, what: &str, user: u32) -> Self {
+        Self::by(view, what, format!("auth recover by system user {user}"))
+    }
+
+    fn by(view: &View, what: &str, who: String) -> Self {
+        let observer = view.observer.clone();
+        let text = format!("{who}: {what}");
+        Self { who, text, kind: kind_of(what), observer, least_removed: 0 }
+    }
+
+    /// The same action, logged only if it removes many keys.
+    pub(crate) fn if_large(self) -> Self {
+        Self { least_removed: LARGE_DELETE, ..self }
+    }
+
+    /// Marks the action as the revocation of another client's lease, which is logged if it removes
+    /// any key. The log names `key` as an example.
+    pub(crate) fn breaking(self, key: Option<&[u8]>) -> Self {
+        let key = key.map(|key| format!(" with the key {}", shown(key))).unwrap_or_default();
+        Self { text: self.text + &key, least_removed: 1, ..self }
+    }
+
+    /// Logs the result of a request.
+    pub(crate) fn answered(self, index: Index, result: &OpResult) {
+        match result {
+            _ if self.least_removed == 0 => self.ended(index, result.as_ref().map(drop)),
+            Ok(success) if deleted(success) >= self.least_removed => {
+                let revision = success.place().map_or(0, |(revision, _)| revision);
+                let keys = deleted(success);
+                let plural = if keys == 1 { "" } else { "s" };
+                let text =
+                    format!("{}: removed {keys} key{plural}, at revision {revision}", self.text);
+                log::info!("audit: {text}");
+                self.observer.report(match self.kind {
+                    timeline::DELETE => Incident::Delete { who: self.who, text, keys, revision },
+                    kind => Incident::Plain { kind, text },
+                });
+            }
+            Ok(_) | Err(_) => {}
+        }
+    }
+
+    /// Logs the action's result, with its log index if it has one.
+    pub(crate) fn ended(self, index: Index, result: Result<(), &Failure>) {
+        if result.is_ok() {
+            self.observer.record(self.kind, self.text.clone());
+        }
+        match result {
+            Ok(()) if index.0 != 0 => {
+                log::info!("audit: {}: done, at log index {index}", self.text);
+            }
+            Ok(()) => log::info!("audit: {}: done", self.text),
+            // The client retries after these errors, and the retry is logged instead.
+            Err(failure) if failure.code.is_refusal() => {}
+            Err(failure) => log::info!("audit: {}: refused, {}", self.text, failure.code),
+        }
+    }
+}

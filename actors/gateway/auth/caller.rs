@@ -1,0 +1,258 @@
+//! Authenticates a caller as a token or a user, and notices when its rights change or end.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use quorate_core::gateway;
+use quorate_protocol::types::StoreId;
+use quorate_protocol::wire::client::rights::{Rights, needs};
+use quorate_protocol::wire::client::{ErrorCode, Failure, Grant, Lease, Mode, Op};
+use quorate_state::kv::users::ROOT;
+use quorate_state::kv::{Access, ReadOp, WriteOp};
+use subtle::ConstantTimeEq;
+
+use super::login_token::Presented;
+use super::logins::AWAITED;
+use crate::runtime::clock::unix_ms;
+use crate::shared::view::View;
+
+/// The name in messages and logs for a caller without a token.
+const ANYBODY: &str = "anybody";
+
+/// A client, with the token that it presented, if any.
+#[derive(Clone, Debug)]
+pub struct Caller {
+    shown: Option<Proof>,
+    /// The number of the token or user; 0 without a valid token.
+    token: u64,
+    name: String,
+    /// The caller's rights; `None` until it is authenticated.
+    rights: Option<Rights>,
+    ends_at: u64,
+    /// The tokens' change counter at the last successful check.
+    seen: Option<u64>,
+    narrowings: u64,
+    /// Whether its login had expired at the first check. A stream or a waiting call outlasts its
+    /// login, as in etcd.
+    has_expired: Option<bool>,
+}
+
+/// What a caller presented.
+#[derive(Clone, Debug)]
+enum Proof {
+    /// One of Quorate's own tokens, or the login token of `root`. Other users are not accepted,
+    /// because they can lose rights within a session. Their retry would then be refused, and a
+    /// native client would conclude that the write was never executed.
+    Token(Presented),
+    /// One of Quorate's own tokens, or the login token of any user.
+    Login(Presented),
+    /// The name in a verified certificate.
+    Certificate(String),
+}
+
+/// The token or user that a proof stands for.
+struct Identity<'a> {
+    number: u64,
+    name: &'a str,
+    ends_at: u64,
+}
+
+impl Proof {
+    fn user<'a>(&self, access: &'a Access, store: StoreId) -> Option<Identity<'a>> {
+        // The duration of this look-up depends only on the hash, so it does not reveal a token.
+        let name = match self {
+            Self::Token(token) => token.user(access, store).filter(|name| *name == ROOT)?,
+            Self::Login(token) => token.user(access, store)?,
+            Self::Certificate(name) => name,
+        };
+        let (name, user) = access.users().users.get_key_value(name)?;
+        access.users().is_enabled.then_some(Identity { number: user.number, name, ends_at: 0 })
+    }
+
+    fn token<'a>(&self, access: &'a Access) -> Option<Identity<'a>> {
+        // Compare with every token in constant time, so that the timing reveals nothing.
+        let (number, token) = access.tokens().fold(None, |found, (number, known)| {
+            let is_it = match self {
+                Self::Token(token) | Self::Login(token) => {
+                    bool::from(known.hash[..].ct_eq(&token.hash[..]))
+                }
+                Self::Certificate(name) => known.token.name == *name,
+            };
+            if is_it { Some((number, &known.token)) } else { found }
+        })?;
+        Some(Identity { number, name: &token.name, ends_at: token.ends_at })
+    }
+}
+
+impl Caller {
+    /// Creates a caller whose token is not checked yet.
+    pub fn with_token(token: Option<&str>) -> Self {
+        Self::with(token.map(|token| Proof::Token(Presented::of(token))))
+    }
+
+    /// Like [`Self::with_token`], but the token may also be the login token of any user.
+    pub fn with_login(token: &str) -> Self {
+        Self::with(Some(Proof::Login(Presented::of(token))))
+    }
+
+    /// Creates a caller whose verified certificate stands for the user or token with this name.
+    pub fn with_certificate(name: &str) -> Self {
+        Self::with(Some(Proof::Certificate(name.to_owned())))
+    }
+
+    fn with(shown: Option<Proof>) -> Self {
+        let name = ANYBODY.to_owned();
+        Self {
+            shown,
+            token: 0,
+            name,
+            rights: None,
+            ends_at: 0,
+            seen: None,
+            narrowings: 0,
+            has_expired: None,
+        }
+    }
+
+    /// The token's number, for the log.
+    pub fn token(&self) -> u64 {
+        self.token
+    }
+
+    /// The caller's name for the log.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Checks the token. The result is cached until the tokens change or this token expires.
+    ///
+    /// # Errors
+    /// If the token is not valid, or a token is required and none was presented.
+    pub fn authenticate(&mut self, view: &View) -> Result<(), Failure> {
+        let is_over = self.ends_at != 0 && now() >= self.ends_at;
+        if self.seen == Some(view.access.changes()) && !is_over {
+            return Ok(());
+        }
+        let was_limited = self.is_limited();
+        self.rights = None;
+        // Read this before the tokens, which may otherwise be those from before the wait ended.
+        let awaits_logins = view.logins.are_awaited();
+        let Some((access, changes)) = view.access.get() else {
+            return Err(unknown("this node has not loaded the tokens yet"));
+        };
+        if awaits_logins && access.mode() != Mode::Require {
+            return Err(unknown(AWAITED));
+        }
+        let shown = self.shown.as_ref().filter(|_| access.mode() != Mode::Off);
+        let user = shown.and_then(|shown| shown.user(&access, view.store()));
+        if let (Some(_), Some(Proof::Token(token) | Proof::Login(token))) = (&user, shown)
+            && *self.has_expired.get_or_insert_with(|| !view.logins.admit(token.stamp(), unix_ms()))
+        {
+            return Err(unknown("the login has expired"));
+        }
+        if let Some(token) = user.or_else(|| shown?.token(&access)) {
+            if token.ends_at != 0 && now() >= token.ends_at {
+                return Err(unknown(&format!("token \"{}\" has expired", token.name)));
+            }
+            self.token = token.number;
+            self.name = token.name.to_owned();
+            self.ends_at = token.ends_at;
+            self.rights = access.rights(token.number).cloned();
+        } else {
+            self.token = 0;
+            self.name = ANYBODY.to_owned();
+            self.ends_at = 0;
+            self.rights = access.of_anybody().map(Rights::Grant);
+        }
+        if self.rights.is_none() {
+            return Err(unknown(match &self.shown {
+                Some(Proof::Token(token)) if token.user(&access, view.store()).is_some() => {
+                    "a user's login token works only in etcd's API, while users are enabled"
+                }
+                Some(_) => "the token is not known here, or was revoked",
+                None => "the cluster asks for a token, but the client sent none",
+            }));
+        }
+        self.seen = Some(changes);
+        self.narrowings += u64::from(!was_limited && self.is_limited());
+        Ok(())
+    }
+
+    /// Checks that the caller may perform `op`.
+    ///
+    /// # Errors
+    /// A failure that names the missing right.
+    pub fn may(&self, op: &Op) -> Result<(), Failure> {
+        self.rights()?.check(&self.name, || needs(op))
+    }
+
+    /// Like [`Self::may`], for a read.
+    pub(crate) fn may_read(&self, op: &ReadOp) -> Result<(), Failure> {
+        self.rights()?.check(&self.name, || op.needs())
+    }
+
+    /// Like [`Self::may`], for a write.
+    pub fn may_write(&self, op: &WriteOp) -> Result<(), Failure> {
+        self.rights()?.check(&self.name, || op.needs())
+    }
+
+    /// Whether the caller has a genuine login token that is too old.
+    pub(crate) fn has_expired(&self) -> bool {
+        self.has_expired == Some(true)
+    }
+
+    /// Whether the last check has succeeded.
+    pub(crate) fn is_authenticated(&self) -> bool {
+        self.rights.is_some()
+    }
+
+    pub(crate) fn rights(&self) -> Result<&Rights, Failure> {
+        self.rights.as_ref().ok_or_else(|| unknown("the token has not been checked"))
+    }
+
+    /// The caller's role and prefixes, unless it is a user with roles.
+    pub fn grant(&self) -> Option<&Grant> {
+        match self.rights.as_ref()? {
+            Rights::Grant(grant) => Some(grant),
+            Rights::Roles(_) => None,
+        }
+    }
+
+    /// See [`gateway::may_gain_rights`].
+    pub(crate) fn may_gain_rights(&self) -> bool {
+        self.rights.as_ref().is_some_and(gateway::may_gain_rights)
+    }
+
+    /// How many times the caller's rights have shrunk from all keys to some, as when authentication
+    /// is turned on.
+    pub(crate) fn narrowings(&self) -> u64 {
+        self.narrowings
+    }
+
+    /// Whether the caller's rights cover only some keys.
+    pub(crate) fn is_limited(&self) -> bool {
+        self.rights.as_ref().is_none_or(|rights| !rights.is_for_all_keys())
+    }
+
+    /// Whether the caller is one of etcd's users, and may not use all keys.
+    pub(crate) fn is_limited_user(&self) -> bool {
+        matches!(self.rights, Some(Rights::Roles(_))) && self.is_limited()
+    }
+
+    /// See [`Rights::restrict`].
+    pub(crate) fn restrict(&self, lease: &mut Lease) -> bool {
+        match &self.rights {
+            Some(rights) => rights.restrict(lease),
+            None => lease.keys.take().is_none(),
+        }
+    }
+}
+
+fn unknown(why: &str) -> Failure {
+    let text = format!("{why}: see --token-file, QUORATE_TOKEN_FILE or `Authorization: Bearer`");
+    Failure::new(ErrorCode::Unauthenticated, text)
+}
+
+/// Seconds since 1970, by this node's clock.
+fn now() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
+}

@@ -1,0 +1,115 @@
+//! The forms of a user's login token.
+//!
+//! * `SECRET.STORE` never expires. The secret is derived from the password, so it is the same in a
+//!   restored store. The suffix only makes the client log in again there.
+//! * `MASKED.STORE.USER.ISSUED` can [expire](super::logins). The mask depends on the time of the login
+//!   and on the stored password, which every node has and the holder has not. So the holder can neither
+//!   change the time nor make a token of the first form, and a login writes nothing to the log.
+
+use hmac::{Hmac, Mac};
+use quorate_protocol::types::StoreId;
+use quorate_protocol::wire::client::TokenHash;
+use quorate_state::kv::Access;
+use quorate_state::kv::users::Password;
+use quorate_state::levels::V0_4;
+use sha2::{Digest, Sha256};
+
+use crate::runtime::clock::unix_ms;
+use crate::shared::view::View;
+
+/// The token that a login of the user `name` returns; `None` if the user is gone. It has no store
+/// suffix while any member is too old to accept suffixes.
+pub fn issue(name: &str, secret: String, view: &View) -> Option<String> {
+    let store = view.store();
+    if !view.logins.expire() {
+        let has_suffix = store.is_known() && view.members_reach(V0_4);
+        return Some(if has_suffix { format!("{secret}.{store:x}") } else { secret });
+    }
+    let (access, _) = view.access.get()?;
+    let user = access.users().users.get(name)?;
+    let stamp = Stamp { issued_ms: unix_ms(), user: user.number };
+    let masked = stamp.mask(bytes_of(&secret)?, user.password.as_ref()?);
+    Some(format!("{masked}.{store:x}.{:x}.{:x}", stamp.user, stamp.issued_ms))
+}
+
+/// When a login took place, and the number of its user.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Stamp {
+    pub(super) issued_ms: u64,
+    pub(super) user: u64,
+}
+
+impl Stamp {
+    /// Masks a secret, or unmasks it.
+    fn mask(self, secret: [u8; 32], password: &Password) -> String {
+        let key = [&password.salt[..], &password.token_hash].concat();
+        let mac = Hmac::<Sha256>::new_from_slice(&key).expect("HMAC takes a key of any length");
+        let mask = mac.chain_update(self.issued_ms.to_be_bytes()).finalize().into_bytes();
+        let bytes = secret.iter().zip(mask).map(|(byte, mask)| byte ^ mask);
+        let digits = bytes.flat_map(|byte| [byte >> 4, byte & 15]);
+        "qt_".chars().chain(digits.filter_map(|it| char::from_digit(it.into(), 16))).collect()
+    }
+}
+
+fn bytes_of(secret: &str) -> Option<[u8; 32]> {
+    let digits = secret.strip_prefix("qt_").filter(|digits| digits.len() == 64)?;
+    let byte = |at: usize| u8::from_str_radix(digits.get(2 * at..2 * at + 2)?, 16).ok();
+    (0..32).map(byte).collect::<Option<Vec<_>>>()?.try_into().ok()
+}
+
+/// A token that a caller presented, which may be a login token.
+#[derive(Clone, Debug)]
+pub(super) struct Presented {
+    /// The hash of the whole text, by which Quorate's own tokens are known.
+    pub(super) hash: TokenHash,
+    /// The store that the token names, and its secret.
+    login: Option<(StoreId, Secret)>,
+}
+
+#[derive(Clone)]
+enum Secret {
+    Hashed(TokenHash),
+    Masked([u8; 32], Stamp),
+}
+
+impl std::fmt::Debug for Secret {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("..")
+    }
+}
+
+fn parse(token: &str) -> Option<(StoreId, Secret)> {
+    let (secret, suffix) = token.split_once('.')?;
+    let mut numbers = suffix.splitn(3, '.').map(|it| u64::from_str_radix(it, 16).ok());
+    let store = StoreId(numbers.next()??);
+    let Some(user) = numbers.next() else {
+        return Some((store, Secret::Hashed(Sha256::digest(secret).into())));
+    };
+    let stamp = Stamp { user: user?, issued_ms: numbers.next()?? };
+    Some((store, Secret::Masked(bytes_of(secret)?, stamp)))
+}
+
+impl Presented {
+    pub(super) fn of(token: &str) -> Self {
+        Self { hash: Sha256::digest(token).into(), login: parse(token) }
+    }
+
+    /// The name of the user that got this token from `store`, however long ago.
+    pub(super) fn user<'a>(&self, access: &'a Access, store: StoreId) -> Option<&'a String> {
+        let hash = match &self.login {
+            None => self.hash,
+            Some((named, _)) if *named != store => return None,
+            Some((_, Secret::Hashed(hash))) => *hash,
+            Some((_, Secret::Masked(masked, stamp))) => {
+                let user = access.users().users.get(access.name(stamp.user)?)?;
+                Sha256::digest(stamp.mask(*masked, user.password.as_ref()?)).into()
+            }
+        };
+        access.user_with_token(&hash)
+    }
+
+    /// It can be trusted only if the token has a [user](Self::user).
+    pub(super) fn stamp(&self) -> Option<Stamp> {
+        if let Some((_, Secret::Masked(_, stamp))) = self.login { Some(stamp) } else { None }
+    }
+}

@@ -1,0 +1,74 @@
+//! Hands requests to this node's own actors, whether they come from its clients or another node.
+
+use std::sync::Arc;
+
+use actix::Addr;
+use quorate_core::wire::forward::Request;
+use quorate_protocol::types::{Index, Position};
+use quorate_state::kv::ReadOp;
+
+use crate::log_store_actor::LogStoreActor;
+use crate::messages::reply::Reply;
+use crate::messages::{Command, Committed, Proposal, Propose, Query, Question, Renew};
+use crate::raft_actor::RaftActor;
+use crate::shared::view::View;
+use crate::state_machine_actor::reads::answer_from_mark;
+use crate::state_machine_actor::{Announcer, StateMachineActor};
+
+/// The actors that execute requests on this node.
+#[derive(Clone)]
+pub(crate) struct Local {
+    pub(crate) raft: Addr<RaftActor>,
+    pub(crate) log_store: Addr<LogStoreActor>,
+    pub(crate) state_machine: Addr<StateMachineActor>,
+    pub(crate) announcer: Announcer,
+    pub(crate) view: Arc<View>,
+}
+
+impl Local {
+    /// Starts requests that need the leader. They are refused if this node is not the leader.
+    pub(crate) fn execute(&self, requests: impl Iterator<Item = (Request, Reply)>) {
+        let mut proposals = Vec::with_capacity(requests.size_hint().0);
+        let mut renewals = Vec::new();
+        for (request, reply) in requests {
+            match request {
+                Request::Ordered { place, command, .. } => {
+                    proposals.push(Proposal { command, reply, place });
+                }
+                Request::Propose(command) => {
+                    proposals.push(Proposal { command, reply, place: None });
+                }
+                Request::Forget(_) => reply.succeed(Index(0)),
+                Request::Renew(lease) => {
+                    let op = ReadOp::Lease(lease, false);
+                    renewals.push((lease, Question::Read { op, asked: None, reply }));
+                }
+                Request::Status if self.view.leads() => self.query([Question::Status { reply }]),
+                Request::Status => reply.fail(self.view.not_leader()),
+                Request::Admin(admin) => self.raft.do_send(Command { what: admin.into(), reply }),
+            }
+        }
+        if !proposals.is_empty() {
+            self.raft.do_send(Propose(proposals));
+        }
+        if !renewals.is_empty() {
+            self.raft.do_send(Renew(renewals));
+        }
+    }
+
+    /// Asks the state machine, which answers from what it has applied.
+    pub(crate) fn query(&self, questions: impl IntoIterator<Item = Question>) {
+        let questions = questions.into_iter().map(|question| (Index(0), question));
+        self.state_machine.do_send(Query(questions.collect()));
+    }
+
+    /// Applies the log up to a committed position, and then answers with the applied index.
+    pub(crate) fn apply_up_to(&self, position: Position, reply: Reply) {
+        let question = Question::Read { op: ReadOp::catch_up(), asked: None, reply };
+        let unanswered = answer_from_mark(&self.view.shared, vec![(position.index, question)]);
+        if !unanswered.is_empty() {
+            self.raft.do_send(Committed(position));
+            self.state_machine.do_send(Query(unanswered));
+        }
+    }
+}

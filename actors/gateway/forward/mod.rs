@@ -1,0 +1,250 @@
+//! ForwardActor wraps a [`Forwarder`], which sends calls to the leader and retries them. Each thread
+//! that serves clients has its own.
+//!
+//! `link` is the connection to another node that leads, and `incoming` is its accepting side. `local`
+//! hands requests to this node's actors. The [tunnel](crate::gateway::tunnel) uses the same three modules.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::prelude::*;
+use quorate_core::forward::{Config, Finished, Forwarder, Route};
+use quorate_core::wire::forward::{Answer, Request};
+use quorate_protocol::types::{Moment, NodeId};
+use quorate_state::kv::ReadOp;
+
+use crate::messages::reply::{Answers, Connection, Outcome, Reply};
+use crate::messages::{Answered, CountWaiting, Drain, Question, Read, Returned, Submit};
+use crate::peer_actor::dial::Dialler;
+use crate::runtime::{supervisor, tasks};
+use crate::shared::budget::SPARE;
+use crate::shared::node_status::levels::{draw, session_number};
+use quorate_core::replica::refusals::leaving;
+
+pub(crate) mod batching;
+pub(crate) mod incoming;
+pub(crate) mod link;
+pub(crate) mod local;
+
+use batching::{Gathering, LONGEST_WAIT};
+use link::Links;
+use local::Local;
+pub(crate) use quorate_core::forward::Call;
+
+/// How many calls may wait in addition to `limits.http_requests`, for renewals and locks. The
+/// gateway queues callers before this limit is reached.
+const STREAM_CALLS: usize = 16_384;
+/// How many replies one of the node's sessions may cache.
+const WINDOW: u64 = 8_192;
+/// The time to live of the node's own sessions. The setting for clients' sessions is not used,
+/// because a call may take longer than that.
+const SESSION_TTL_MS: u64 = 60_000;
+/// The tag of the query that reports the applied index. The forwarder's tags start at 1.
+pub(crate) const APPLIED: u64 = 0;
+
+/// A return address whose number is above those of the clients' connections.
+pub(crate) fn return_address(answers: Recipient<Answered>) -> Arc<Connection> {
+    Arc::new(Connection { number: draw(), window: WINDOW, answers })
+}
+
+/// The actor that executes calls through the current leader.
+pub(crate) struct ForwardActor {
+    forwarder: Forwarder<Reply>,
+    local: Local,
+    links: Links,
+    /// Receives the answers from this node's own actors.
+    connection: Arc<Connection>,
+    is_drain_due: bool,
+    gathering: Gathering,
+    /// Ends the wait of the calls that are being gathered.
+    gathering_timer: Option<SpawnHandle>,
+    /// The one timer for all calls, and the pause that it was set for.
+    timer: Option<(SpawnHandle, Duration)>,
+}
+
+impl ForwardActor {
+    /// Creates the actor whose address is `own`.
+    pub(crate) fn new(own: Addr<Self>, local: Local, dialler: Dialler) -> Self {
+        let queues = dialler.settings.queues;
+        let config = Config {
+            calls: queues.http_requests.saturating_add(STREAM_CALLS),
+            bytes: usize::try_from(queues.arriving_bytes.saturating_mul(2)).unwrap_or(usize::MAX),
+            window: WINDOW,
+            session_ttl_ms: SESSION_TTL_MS,
+            // These sessions are few, and a client that leaks its own must not stop all others.
+            max_sessions: queues.sessions + SPARE as u64,
+            value_bytes: dialler.settings.limits.value_bytes,
+        };
+        Self {
+            forwarder: Forwarder::new(config),
+            links: Links::new(dialler, own.clone()),
+            connection: return_address(own.recipient()),
+            local,
+            is_drain_due: false,
+            gathering: Gathering::default(),
+            gathering_timer: None,
+            timer: None,
+        }
+    }
+
+    /// Schedules one drain for all input that arrives together. Returns the time.
+    fn wake(&mut self, ctx: &mut Context<Self>) -> Moment {
+        if !std::mem::replace(&mut self.is_drain_due, true) {
+            ctx.notify(Drain);
+        }
+        self.local.view.clock.now()
+    }
+
+    /// Like [`Self::wake`], but a busy node waits for more calls.
+    fn gather(&mut self, calls: usize, ctx: &mut Context<Self>) -> Moment {
+        self.gathering.arrived(calls);
+        if self.is_drain_due || !self.gathering.should_wait() {
+            return self.wake(ctx);
+        }
+        self.gathering_timer.get_or_insert_with(|| {
+            ctx.run_later(LONGEST_WAIT, |actor, ctx| {
+                actor.gathering_timer = None;
+                actor.act(ctx);
+            })
+        });
+        self.local.view.clock.now()
+    }
+
+    fn act(&mut self, ctx: &mut Context<Self>) {
+        if let Some(timer) = self.gathering_timer.take() {
+            ctx.cancel_future(timer);
+        }
+        let now = self.local.view.clock.now();
+        let route = self.links.route(now, || self.forwarder.needs_leader());
+        self.forwarder.observe(&self.local.view.raft());
+        let effects = self.forwarder.drain(now, route, || session_number(&self.local.view));
+        self.gathering.drained(effects.finished.len());
+        match route.filter(|_| !effects.requests.is_empty()) {
+            Some(Route { connection: link::LOCAL, .. }) => {
+                let reply = |(tag, request)| (request, Reply::session(&self.connection, tag));
+                self.local.execute(effects.requests.into_iter().map(reply));
+            }
+            Some(route) => self.send(now, route.leader, effects.requests),
+            None => {}
+        }
+        self.read(now, effects.reads);
+        if let Some(position) = effects.committed {
+            self.local.apply_up_to(position, Reply::session(&self.connection, APPLIED));
+        }
+        let mut answers = Answers::default();
+        for Finished { waiter, index, result } in effects.finished {
+            answers.add(waiter, Outcome { index, result });
+        }
+        answers.send();
+        self.set_timer(now, ctx);
+    }
+
+    /// Sends requests to the leader on another node. If the leader is distant, this node may apply
+    /// a write before the answer arrives, and then uses its own result.
+    fn send(&self, now: Moment, leader: NodeId, requests: Vec<(u64, Request)>) {
+        if self.local.view.peers.round_trips.is_distant(leader) {
+            for (tag, request) in &requests {
+                let Request::Propose(command) = request else { continue };
+                self.local.announcer.expect(now, command, &self.connection, *tag);
+            }
+        }
+        self.links.send(leader, requests);
+    }
+
+    fn read(&self, now: Moment, reads: Vec<(u64, ReadOp)>) {
+        if reads.is_empty() {
+            return;
+        }
+        let questions = reads.into_iter().map(|(tag, op)| {
+            let reply = Reply::session(&self.connection, tag);
+            Question::Read { op, asked: Some(now), reply }
+        });
+        self.local.raft.do_send(Read { questions: questions.collect(), may_use_lease: false });
+    }
+
+    fn set_timer(&mut self, now: Moment, ctx: &mut Context<Self>) {
+        let Some(pause) = self.forwarder.pause_on_route(now) else { return };
+        if let Some((slower, _)) = self.timer.take_if(|(_, set)| *set > pause) {
+            ctx.cancel_future(slower);
+        }
+        if self.timer.is_none() {
+            let timer = ctx.run_later(pause, |actor, ctx| {
+                actor.timer = None;
+                actor.act(ctx);
+            });
+            self.timer = Some((timer, pause));
+        }
+    }
+}
+
+impl Actor for ForwardActor {
+    type Context = Context<Self>;
+
+    fn started(&mut self, ctx: &mut Self::Context) {
+        let (mut leaders, own) = (self.local.view.leadership.subscribe(), ctx.address());
+        tasks::spawn(async move {
+            while leaders.changed().await.is_ok() {
+                own.do_send(Drain);
+            }
+        });
+    }
+}
+
+impl Handler<Submit> for ForwardActor {
+    type Result = ();
+    fn handle(&mut self, Submit(calls): Submit, ctx: &mut Self::Context) {
+        if self.local.view.departure.is_stopping() {
+            return calls.into_iter().for_each(|(_, reply)| reply.fail(leaving()));
+        }
+        let now = self.gather(calls.len(), ctx);
+        for (call, reply) in calls {
+            // An operator's command may be the remedy.
+            match supervisor::refusal().filter(|_| !matches!(call, Call::Admin(_))) {
+                Some(refusal) => reply.fail(refusal),
+                None => self.forwarder.submit(now, call, reply),
+            }
+        }
+    }
+}
+
+impl Handler<Answered> for ForwardActor {
+    type Result = ();
+    fn handle(&mut self, Answered(outcomes): Answered, ctx: &mut Self::Context) {
+        let now = self.wake(ctx);
+        for (tag, Outcome { index, result }) in outcomes {
+            match tag {
+                APPLIED => self.forwarder.applied(index),
+                tag => self.forwarder.answered(now, Answer { tag, index, result }, None),
+            }
+        }
+    }
+}
+
+impl Handler<Returned> for ForwardActor {
+    type Result = ();
+    fn handle(&mut self, Returned { term, answers }: Returned, ctx: &mut Self::Context) {
+        let now = self.wake(ctx);
+        for answer in answers {
+            self.forwarder.answered(now, answer, Some(term));
+        }
+    }
+}
+
+impl Handler<CountWaiting> for ForwardActor {
+    type Result = usize;
+    fn handle(&mut self, _: CountWaiting, ctx: &mut Self::Context) -> usize {
+        let waiting = self.forwarder.wind_down();
+        self.act(ctx);
+        // Without a leader the sessions are left to expire: the whole cluster may be stopping.
+        let is_closing = self.forwarder.needs_leader() && self.local.view.leader().is_some();
+        waiting + usize::from(is_closing)
+    }
+}
+
+impl Handler<Drain> for ForwardActor {
+    type Result = ();
+    fn handle(&mut self, _: Drain, ctx: &mut Self::Context) {
+        self.is_drain_due = false;
+        self.act(ctx);
+    }
+}

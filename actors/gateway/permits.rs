@@ -1,0 +1,164 @@
+//! The parts of the node's [budgets](crate::shared::budget) that one call holds.
+
+use std::cell::{Cell, RefCell};
+use std::time::{Duration, Instant};
+
+use quorate_core::gateway::Way;
+use quorate_protocol::wire::client::Failure;
+use quorate_state::kv::WriteOp;
+use tokio::sync::Notify;
+
+use super::Client;
+use crate::shared::budget::{Budget, LONG_WRITE_KEYS, Owner, Turn};
+
+/// How long a request by HTTP waits for a turn. A call by gRPC waits until its own deadline.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// How often a list that waits for memory looks again.
+const HEADROOM_INTERVAL: Duration = Duration::from_millis(25);
+
+/// The turns that a client keeps until it is dropped, or releases its slot.
+#[derive(Default)]
+pub(super) struct Turns {
+    slot: RefCell<Option<Turn>>,
+    large_request: RefCell<Option<Turn>>,
+    large_read: RefCell<Option<Turn>>,
+    list: RefCell<Option<Turn>>,
+    has_left: Cell<bool>,
+    left: Notify,
+}
+
+impl Client {
+    /// The owner that this client's turns are charged to.
+    pub fn owner(&self) -> Owner {
+        Owner { token: self.token(), connection: self.socket }
+    }
+
+    /// Waits for the client's turn to take `amount` of a budget.
+    pub async fn take(&self, budget: &Budget, amount: usize) -> Result<Turn, Failure> {
+        let turn = match budget.take_now(self.owner(), amount) {
+            Some(turn) => turn,
+            // Boxed, so that the future of every call stays small.
+            None => Box::pin(self.waiting(self.wait_for_turn(budget, amount))).await?,
+        };
+        Ok(self.charged(turn, amount))
+    }
+
+    /// Counts a turn's memory for this client's connection.
+    pub fn charged(&self, turn: Turn, bytes: usize) -> Turn {
+        match self.meter() {
+            Some(meter) => turn.charged_to(meter.account(), bytes),
+            None => turn,
+        }
+    }
+
+    async fn wait_for_turn(&self, budget: &Budget, amount: usize) -> Result<Turn, Failure> {
+        let patience = (self.way() != Way::EtcdGrpc).then_some(PATIENCE);
+        tokio::select! {
+            turn = budget.take_within(patience, self.owner(), amount), if !self.turns.has_left.get() => turn,
+            () = self.turns.left.notified(), if !self.turns.has_left.get() => Err(budget.overloaded()),
+            else => Err(budget.overloaded()),
+        }
+    }
+
+    /// Notes that the client has left. Work that has started continues, but waits for no more turns.
+    pub fn leave(&self) {
+        self.turns.has_left.set(true);
+        self.turns.left.notify_waiters();
+    }
+
+    /// Waits for one of `limits.http_requests`. Callers without a valid token have a few slots of
+    /// their own.
+    pub async fn take_slot(&self) -> Result<(), Failure> {
+        let budgets = &self.gateway.budgets;
+        let budget = if self.caller().is_ok() { &budgets.calls } else { &budgets.strangers };
+        self.keep(&self.turns.slot, budget, 1).await
+    }
+
+    /// Waits until the client may send a request of this many bytes. Returns at once if it already
+    /// has that turn.
+    pub async fn take_large_request(&self, bytes: usize) -> Result<(), Failure> {
+        self.keep(&self.turns.large_request, &self.gateway.budgets.requests, bytes).await
+    }
+
+    /// How many keys a write would visit in the state machine; 0 if it is brief.
+    pub(crate) fn work_of(&self, op: &WriteOp) -> usize {
+        if !op.has_ranges() {
+            return 0;
+        }
+        let keys = self.gateway.view.state.read().work_of(op, LONG_WRITE_KEYS as u64);
+        usize::try_from(keys).unwrap_or(LONG_WRITE_KEYS)
+    }
+
+    /// Waits until the client may send a write, if it is a long one.
+    pub(super) async fn take_work(&self, op: &WriteOp) -> Result<Option<Turn>, Failure> {
+        match self.work_of(op) {
+            0 => Ok(None),
+            keys => Box::pin(self.take(&self.gateway.budgets.long_writes, keys)).await.map(Some),
+        }
+    }
+
+    /// Waits until the client may hold several ranges in memory. Returns at once if it already has
+    /// that turn.
+    pub async fn take_large_read(&self) -> Result<(), Failure> {
+        // Give the list's turn back first, because budgets must be taken in order. The next range
+        // takes a new turn for its own size.
+        self.turns.list.take();
+        self.keep(&self.turns.large_read, &self.gateway.budgets.large_reads, 1).await
+    }
+
+    /// Waits until the client may hold a list of this many bytes, and the node has memory for it. It
+    /// needs no second turn if it has one for a list.
+    pub(super) async fn take_list(&self, bytes: usize) -> Result<(), Failure> {
+        let lists = &self.gateway.budgets.lists;
+        self.keep(&self.turns.list, lists, bytes).await?;
+        // A list may be as large as the data, and is built faster than a shortage would be noticed.
+        let end = Instant::now() + PATIENCE;
+        while !self.gateway.view.pool().take_headroom(bytes as u64) {
+            if Instant::now() >= end || self.turns.has_left.get() {
+                return Err(lists.refusal());
+            }
+            tokio::time::sleep(HEADROOM_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::take_list`], but returns false instead of waiting.
+    pub(super) fn take_list_now(&self, bytes: usize) -> bool {
+        let mut turn = self.turns.list.borrow_mut();
+        let take = || self.gateway.budgets.lists.take_now(self.owner(), bytes);
+        *turn = turn.take().or_else(|| Some(self.charged(take()?, bytes)));
+        turn.is_some()
+    }
+
+    /// Stops counting the list's memory, because its response counts it from now on.
+    pub fn uncharge_list(&self) {
+        self.turns.list.borrow_mut().iter_mut().for_each(Turn::uncharge);
+    }
+
+    /// Ends a read. A call with a slot keeps its list's turn for the response. A call without a
+    /// slot may wait indefinitely, so it gives that turn back.
+    pub(super) fn end_read(&self) {
+        if self.turns.slot.borrow().is_none() {
+            self.turns.list.take();
+        }
+    }
+
+    /// Gives all turns back. A call that may wait indefinitely needs a limit of its own.
+    pub fn release_slot(&self) {
+        let Turns { slot, large_request, large_read, list, .. } = &self.turns;
+        [slot, large_request, large_read, list].into_iter().for_each(|turn| drop(turn.take()));
+    }
+
+    async fn keep(
+        &self,
+        place: &RefCell<Option<Turn>>,
+        budget: &Budget,
+        amount: usize,
+    ) -> Result<(), Failure> {
+        if place.borrow().is_none() {
+            place.replace(Some(self.take(budget, amount).await?));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,166 @@
+//! Reads complete ranges. A small one is read at once, by the client's own task. A large one is read
+//! from a copy of the state on another thread, so that it holds up no other read or write.
+
+use quorate_protocol::wire::client::{ErrorCode, Failure, Get, OpResult, Range, Success};
+use quorate_state::kv::{Found, Lost, Page, ReadOp, Selection, Value};
+
+use super::Client;
+use crate::monitoring::client_stats::Activity;
+use crate::runtime::tasks;
+use quorate_core::replica::refusals::leaving;
+
+/// The most keys and changes that a small read visits.
+const STEPS: u64 = 4_096;
+/// The estimated memory of an entry in a list, without its copy of the key. It includes a small value
+/// that only the list keeps alive.
+const ENTRY_BYTES: usize = 384;
+/// A list of at most this many entries needs no turn; the limit on calls bounds their total size.
+const FEW_ENTRIES: usize = 128;
+/// How many keys at each end of a range show how long its keys are.
+const SAMPLED_KEYS: usize = 32;
+/// Smaller counts are not remembered, because counting again is as fast.
+const REMEMBERED_FROM: u64 = 256;
+
+impl Client {
+    /// Like [`Self::read`] for a selection, but leaves its large values for the caller to read.
+    /// Values in files are verified first, because a response cannot report a failure once it has
+    /// begun.
+    pub async fn select(&self, selection: Box<Selection>) -> Result<Found, Failure> {
+        let revision = selection.range.revision;
+        let selected = self.select_unverified(selection).await?;
+        if selected.values.iter().all(|(_, value)| value.is_in_memory()) {
+            return Ok(selected);
+        }
+        let thread = self.take(&self.gateway.budgets.readers, 1).await?;
+        let verifying = tasks::spawn_blocking(move || {
+            let _held = thread;
+            selected.values.iter().try_for_each(|(_, value)| value.verify()).map(|()| selected)
+        });
+        verifying.await.map_err(|_| leaving())?.map_err(|Lost| self.unreadable(revision))
+    }
+
+    fn unreadable(&self, revision: u64) -> Failure {
+        self.gateway.view.state.read().unreadable(revision)
+    }
+
+    async fn select_unverified(&self, selection: Box<Selection>) -> Result<Found, Failure> {
+        let op = ReadOp::Select(selection.clone());
+        self.refresh(|caller| caller.may_read(&op)).await?;
+        let began = self.gateway.view.clock.now();
+        let result = self.select_checked(&op, &selection).await;
+        // Check the rights again, because this node may have been behind at the first check.
+        self.caller()?.may_read(&op)?;
+        self.finished(&Activity::of_range(&selection.range.keys), began);
+        result
+    }
+
+    /// Reads a selection with all its values. Values in files are read on another thread, unless
+    /// they are too large for one response.
+    pub(super) async fn select_whole(&self, selection: Box<Selection>) -> OpResult {
+        let revision = selection.range.revision;
+        let selected = self.select_unverified(selection).await?;
+        let values = selected.values.iter().map(|(_, value)| value);
+        let cold: usize = values.filter(|value| !value.is_in_memory()).map(Value::len).sum();
+        let most = self.gateway.settings.most_read_bytes();
+        if cold == 0 {
+            return selected.whole().map_err(|Lost| self.unreadable(revision));
+        }
+        if cold > most {
+            let text = format!(
+                "the range has over {most} bytes of old values: read it outside of a transaction. \
+                 If the request has a sort target, also set its sort order"
+            );
+            return Err(Failure::new(ErrorCode::TooLarge, text));
+        }
+        let _turn = self.take(&self.gateway.budgets.responses, cold).await?;
+        let whole = tasks::spawn_blocking(move || selected.whole()).await.map_err(|_| leaving())?;
+        whole.map_err(|Lost| self.unreadable(revision))
+    }
+
+    /// Executes `op`, which is this selection.
+    async fn select_checked(&self, op: &ReadOp, selection: &Selection) -> Result<Found, Failure> {
+        let Range { consistency, revision, min_revision, max_age_ms, .. } = selection.range;
+        // Start with a read of no key: it waits, or fails, exactly as the selection would.
+        let nothing = Get { consistency, revision, min_revision, max_age_ms, ..Get::default() };
+        let ready = self.send(|batch, reply| match batch.admit_read(op, false) {
+            Ok(route) => batch.route_read(ReadOp::Get(nothing), route, reply),
+            Err(failure) => reply.fail(failure),
+        });
+        ready.await.result?;
+        let shared = &self.gateway.view.state;
+        let result = match self.select_small(selection).filter(|it| self.may_hold(it)) {
+            Some(result) => result,
+            None => self.select_large(selection.clone()).await,
+        };
+        self.end_read();
+        let selected = result.inspect_err(|failure| shared.note_failure(failure))?;
+        shared.counts().remember(&selection.range, &selected.result, REMEMBERED_FROM);
+        Ok(selected)
+    }
+
+    fn select_small(&self, selection: &Selection) -> Option<Result<Found, Failure>> {
+        let shared = &self.gateway.view.state;
+        let state = shared.read();
+        let known = shared.counts().nearest(&selection.range, state.revision()).cloned();
+        state.select_within(selection, known.as_ref(), STEPS)
+    }
+
+    fn may_hold(&self, result: &Result<Found, Failure>) -> bool {
+        let Ok(Found { result: Success::Range { entries, .. }, .. }) = result else {
+            return true;
+        };
+        let bytes = || entries.iter().map(|entry| ENTRY_BYTES + entry.key.len()).sum();
+        entries.len() <= FEW_ENTRIES || self.take_list_now(bytes())
+    }
+
+    async fn select_large(&self, selection: Selection) -> Result<Found, Failure> {
+        let entries = self.most_entries(&selection.range).await?;
+        if entries > FEW_ENTRIES {
+            // A few long keys may be all that the sample has, but no list is larger than the data.
+            let data_bytes = self.gateway.view.shared.mark().summary.state_bytes;
+            let bytes = entries * (ENTRY_BYTES + self.mean_key_bytes(&selection.range));
+            let bytes = bytes.min(usize::try_from(data_bytes).unwrap_or(usize::MAX));
+            self.take_list(bytes.max(entries * ENTRY_BYTES)).await?;
+        }
+        self.select_from_copy(selection).await
+    }
+
+    /// Estimates the length of a range's keys.
+    fn mean_key_bytes(&self, range: &Range) -> usize {
+        let page = Page { entries: SAMPLED_KEYS, bytes: usize::MAX };
+        let mean = |reverse| {
+            let sample = Range { keys_only: true, reverse, ..Range::of(range.keys.clone()) };
+            let found = self.gateway.view.state.read().range(&sample, page);
+            let Ok(Success::Range { entries, .. }) = found else { return 0 };
+            entries.iter().map(|entry| entry.key.len()).sum::<usize>() / entries.len().max(1)
+        };
+        mean(false).max(mean(true))
+    }
+
+    /// The most entries that a range can return. Unless the range has a low limit, its keys are
+    /// counted, which is far cheaper than listing them.
+    async fn most_entries(&self, range: &Range) -> Result<usize, Failure> {
+        let most = match range.limit {
+            _ if range.count_only => 0,
+            1..=STEPS => range.limit,
+            limit => {
+                let counting = Selection::of(Range { count_only: true, ..range.clone() });
+                let counted = self.select_from_copy(counting).await?.result;
+                let count = if let Success::Range { count, .. } = counted { count } else { 0 };
+                if limit == 0 { count } else { count.min(limit) }
+            }
+        };
+        Ok(usize::try_from(most).unwrap_or(0))
+    }
+
+    async fn select_from_copy(&self, selection: Selection) -> Result<Found, Failure> {
+        let thread = self.take(&self.gateway.budgets.readers, 1).await?;
+        let shared = &self.gateway.view.state;
+        let state = shared.read().point_in_time();
+        let known = shared.counts().nearest(&selection.range, state.revision()).cloned();
+        let reading = tasks::spawn_blocking(move || {
+            (state.select(&selection, known.as_ref()), drop(thread)).0
+        });
+        reading.await.map_err(|_| leaving())?
+    }
+}

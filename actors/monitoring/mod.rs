@@ -1,0 +1,13 @@
+//! What a node records for its operators.
+//!
+//! | module | subject |
+//! |---|---|
+//! | [`metrics`] | the series of `/metrics` |
+//! | [`client_stats`] | who uses the node, and for what: `quorate top` |
+//! | [`events`] | what has happened: `quorate events` and the web UI |
+//! | `observer` | ObserverActor, which owns the events and the metrics' history |
+
+pub mod client_stats;
+pub mod events;
+pub mod metrics;
+pub(crate) mod observer;

@@ -1,0 +1,95 @@
+//! ObserverActor owns what a node remembers for people: Raft's events, the timeline and the metrics'
+//! history. It takes no lock and touches no file, so it goes on while the state or the disk hangs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::{Actor, AsyncContext, Context, StreamHandler};
+use futures_util::stream::poll_fn;
+use quorate_core::health::explained;
+use quorate_protocol::wire::client::{QUOTA_REACHED, Status};
+use tokio::sync::mpsc;
+
+use crate::monitoring::events::EventLog;
+use crate::monitoring::events::timeline::{BACKUP, CALM_MS, Earlier, Timeline};
+use crate::monitoring::metrics::Metrics;
+use crate::runtime::clock::unix_ms;
+use crate::shared::node_status::observer::{Message, Past};
+use crate::shared::view::View;
+
+/// How often the alarms are checked and the history is extended.
+const INTERVAL: Duration = Duration::from_millis(500);
+
+/// Others reach it through [`Observer`](crate::shared::node_status::observer::Observer).
+pub(crate) struct ObserverActor {
+    view: Arc<View>,
+    metrics: Metrics,
+    events: EventLog,
+    timeline: Timeline,
+    mailbox: Option<mpsc::Receiver<Message>>,
+}
+
+impl ObserverActor {
+    pub(crate) fn new(
+        view: Arc<View>,
+        metrics: Metrics,
+        earlier: Earlier,
+        mailbox: mpsc::Receiver<Message>,
+    ) -> Self {
+        // Rates count from the first sample, so it is taken before any client is served.
+        metrics.extend_history(&view);
+        let timeline = Timeline::after(view.node(), earlier);
+        Self { view, metrics, events: EventLog::default(), timeline, mailbox: Some(mailbox) }
+    }
+
+    fn observe(&mut self, ctx: &mut Context<Self>) {
+        let is_calm = self.view.with_signs(|signs| signs.alarms(&signs.causes()).is_empty());
+        let raised = if is_calm { Vec::new() } else { raised(&self.view.status()) };
+        self.timeline.follow_alarms(unix_ms(), raised);
+        self.view.observer.alarms.set(self.timeline.alarms());
+        self.timeline.end_series(unix_ms());
+        self.metrics.extend_history(&self.view);
+        ctx.run_later(INTERVAL, Self::observe);
+    }
+}
+
+impl Actor for ObserverActor {
+    type Context = Context<Self>;
+
+    fn started(&mut self, ctx: &mut Self::Context) {
+        quorate_sync::forbid_locks();
+        if let Some(mut mailbox) = self.mailbox.take() {
+            ctx.add_stream(poll_fn(move |task| mailbox.poll_recv(task)));
+        }
+        ctx.run_later(INTERVAL, Self::observe);
+    }
+}
+
+impl StreamHandler<Message> for ObserverActor {
+    fn handle(&mut self, message: Message, _: &mut Self::Context) {
+        match message {
+            Message::Event(event) => self.events.add(event),
+            Message::Incident { time_ms, incident } => self.timeline.note(time_ms, incident),
+            Message::Recall { after, most, timeline_ms, reply } => drop(reply.send(Past {
+                events: self.events.since(after, most),
+                timeline: timeline_ms.map(|time_ms| self.timeline.since(time_ms)),
+                backup_ms: self.timeline.last(BACKUP),
+            })),
+            Message::TakeUnsaved { wants_all, reply } => {
+                if self.view.departure.is_stopping() {
+                    self.timeline.end_series(u64::MAX);
+                }
+                drop(reply.send(self.timeline.take_unsaved(wants_all)));
+            }
+        }
+    }
+}
+
+/// The current alarms, with their texts. The quota alarm is left out just after a start, because
+/// the node replays old states, in which the store may have been full.
+fn raised(status: &Status) -> Vec<(String, String)> {
+    let is_catching_up = status.not_ready.is_some() && status.uptime_ms < CALM_MS;
+    let mut raised = explained(status);
+    raised.retain(|(alarm, _)| alarm != QUOTA_REACHED || !is_catching_up);
+    raised
+}

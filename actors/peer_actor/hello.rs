@@ -1,0 +1,168 @@
+//! The dialling side of the peer handshake, including the reaction to a refusal.
+
+use std::sync::Arc;
+
+use futures_util::{SinkExt, StreamExt};
+use quorate_core::founding::Answer;
+use quorate_core::handshake::{Disk, Peer};
+use quorate_core::wire::peer::{
+    Challenge, Handshake, RAFT_PATH, Refused, RefusedWhy, decode_handshake, encode_handshake,
+};
+use quorate_protocol::types::StoreId;
+use tokio_tungstenite::tungstenite::Message;
+
+use super::dial::{Dial, Socket};
+use super::dial_errors::NoConnection;
+use super::handshake::{
+    FORCED, KNOWN_BY_OTHER_DISK, admit, compare_timeouts, hello, judge_challenge,
+};
+use crate::runtime::fatal::{exit, fatal};
+use crate::shared::node_status::metadata::Write;
+
+/// `store` is the number that the peer has sent in its response.
+pub(super) async fn shake_hands(
+    dial: &mut Dial,
+    socket: &mut Socket,
+    store: StoreId,
+) -> Result<(), NoConnection> {
+    let settings = Arc::clone(&dial.settings);
+    let hello = hello(&settings, dial.peer, dial.board.added());
+    let challenge = match exchange(socket, &Handshake::Hello(hello.clone())).await? {
+        Handshake::Challenge(challenge) => challenge,
+        other => return Err(turned_away(dial, other, store)),
+    };
+    let proof = judge_challenge(&settings, &hello, &challenge).map_err(NoConnection::unverified)?;
+    if dial.path == RAFT_PATH {
+        compare_timeouts(&hello, &challenge);
+    }
+    let Challenge { incarnation, added, .. } = challenge;
+    let peer = Peer { disk: Disk { node: dial.peer, incarnation, added }, store };
+    dial.board.judge(|own| own.judge(peer)).map_err(|it| refuse(dial, it, store))?;
+    match exchange(socket, &Handshake::Proof(proof)).await? {
+        Handshake::Welcome => admit(&dial.board, peer).await.map_err(|it| refuse(dial, it, store)),
+        other => Err(turned_away(dial, other, store)),
+    }
+}
+
+fn refuse(dial: &Dial, refused: Refused, store: StoreId) -> NoConnection {
+    dial.board.peers.conflicts.refused(dial.peer, refused.why, &dial.way.address, store);
+    NoConnection::unverified(refused.reason)
+}
+
+/// Handles a refusal. This node halts if the peer says that it was removed, or that it had another
+/// disk, since its log and votes are then lost. It does not halt while it hears a leader: then it
+/// is a member, and the refusing peer is out of date.
+fn turned_away(dial: &Dial, answer: Handshake, store: StoreId) -> NoConnection {
+    let Handshake::Refused(refused) = answer else {
+        return NoConnection::unverified("an unexpected answer during the handshake".to_owned());
+    };
+    if dial.is_empty()
+        && let Some(why) = advice_without_data(dial, &refused)
+    {
+        return NoConnection { why, answer: Answer::Refused, is_late: false };
+    }
+    if refused.reason.ends_with(KNOWN_BY_OTHER_DISK) {
+        dial.board.peers.conflicts.refuses_disk(dial.peer);
+    }
+    if refused.why == RefusedWhy::Incarnation {
+        dial.board.peers.conflicts.refuses_disk(dial.peer);
+    } else if refused.reason.contains(FORCED) {
+        dial.board.peers.conflicts.other_cluster(dial.peer, &dial.way.address, store);
+    } else {
+        dial.board.peers.conflicts.refused(dial.peer, refused.why, &dial.way.address, store);
+    }
+    // Otherwise the old members could elect a leader once the node that has left them is down.
+    if let Some(file) = &dial.settings.outlived_file
+        && refused.reason.contains(FORCED)
+        && !dial.hears_leader()
+    {
+        let why = format!(
+            "{}. This directory may have writes that node {} lacks, so first save them: quorate \
+             recover --from {} --out FILE. To use this data after all, remove {}",
+            refused.reason,
+            dial.peer,
+            file.parent().unwrap_or(file).display(),
+            file.display()
+        );
+        dial.board.directory.write(Write::Outlived(why));
+        return NoConnection::unverified(refused.reason);
+    }
+    let code = match refused.why {
+        RefusedWhy::Incarnation => Some(exit::WRONG_DATA_DIRECTORY),
+        RefusedWhy::Removed => Some(exit::REMOVED),
+        RefusedWhy::Version
+        | RefusedWhy::Cluster
+        | RefusedWhy::Node
+        | RefusedWhy::Secret
+        | RefusedWhy::Malformed => None,
+    };
+    if let Some(code) = code
+        && dial.stands_alone()
+    {
+        fatal(code, format_args!("node {} refuses this node: {}", dial.peer, refused.reason))
+    }
+    NoConnection::unverified(format!("refused: {}", refused.reason))
+}
+
+/// The final error message for a node without data, if this refusal ends its first start.
+fn advice_without_data(dial: &Dial, Refused { why, reason }: &Refused) -> Option<String> {
+    let id = dial.settings.id;
+    let peer = dial.peer;
+    let (_, members) = dial.board.membership();
+    let own = members.member(id)?;
+    let join = format!("quorate node --id {id} --join {}", members.member(peer)?.client);
+    match why {
+        RefusedWhy::Cluster | RefusedWhy::Incarnation
+            if !dial.settings.web.etcd_name.is_empty() =>
+        {
+            Some(format!(
+                "this node has no data, and its cluster has begun without this directory or with \
+                 other members. Run `etcdctl member remove` and `member add`, and start it with \
+                 --initial-cluster-state existing. If all members are new, give them the same \
+                 --initial-cluster and --initial-cluster-token. The refusal was: {reason}"
+            ))
+        }
+        RefusedWhy::Cluster => Some(format!(
+            "{reason}. This node has no data, and does not begin a second cluster. To add it to \
+             the cluster of node {peer}: `quorate member add {id} --peer {} --client {}` (or \
+             `quorate member replace {id}` if it is a member), then `{join}`. If all nodes are \
+             new, give them the same cluster.name and [[node]] list and start them again",
+            own.peer, own.client
+        )),
+        RefusedWhy::Incarnation => Some(format!(
+            "{reason} (run `{join}`; you need not empty this directory first). If a majority of \
+             the disks is lost, keep the directory of node {peer} and see `quorate recover --help`"
+        )),
+        RefusedWhy::Removed
+        | RefusedWhy::Version
+        | RefusedWhy::Node
+        | RefusedWhy::Secret
+        | RefusedWhy::Malformed => None,
+    }
+}
+
+async fn exchange(socket: &mut Socket, message: &Handshake) -> Result<Handshake, NoConnection> {
+    say(socket, message).await.map_err(NoConnection::silent)?;
+    hear(socket).await.map_err(NoConnection::silent)
+}
+
+async fn say(socket: &mut Socket, message: &Handshake) -> Result<(), String> {
+    let sent = socket.send(Message::Binary(encode_handshake(message))).await;
+    sent.map_err(|error| error.to_string())
+}
+
+async fn hear(socket: &mut Socket) -> Result<Handshake, String> {
+    loop {
+        match socket.next().await {
+            Some(Ok(Message::Binary(bytes))) => return decode_handshake(&bytes),
+            Some(Ok(Message::Ping(_) | Message::Pong(_))) => {}
+            Some(Ok(Message::Close(frame))) => {
+                let reason = frame.map(|frame| frame.reason.to_string()).unwrap_or_default();
+                return Err(format!("closed during the handshake: {reason}"));
+            }
+            Some(Ok(_)) => return Err("not a handshake".to_owned()),
+            Some(Err(error)) => return Err(error.to_string()),
+            None => return Err("closed during the handshake".to_owned()),
+        }
+    }
+}

@@ -1,0 +1,228 @@
+//! RaftActor gives a [`Replica`] a mailbox, and leaves all decisions to it.
+//!
+//! `handlers` turns each message into an input. One drain then carries out all effects: messages to
+//! the `peers`, writes to the log store, entries to the state machine, and answers to the clients.
+
+use std::sync::Arc;
+
+use actix::prelude::*;
+use quorate_core::replica::{self, Replica};
+use quorate_protocol::types::{Index, Moment};
+use quorate_raft::{self as raft, Note};
+use quorate_state::kv::DEFAULT_CLOCK_INTERVAL;
+
+use crate::background::snapshot::SnapshotActor;
+use crate::log_store_actor::LogStoreActor;
+use crate::messages::reply::Answers;
+use crate::messages::{
+    Apply, Capture, Drain, Fetch, Install, LookUp, Persist, Purpose, Query, Question, Recall,
+    Serve, Trim,
+};
+use crate::monitoring::metrics::Metrics;
+use crate::runtime::fatal::{diverged, exit, fatal};
+use crate::runtime::tick_schedule::{Pace, Rests};
+use crate::shared::node_status::Board;
+use crate::shared::node_status::event_recorder::Witness;
+use crate::shared::node_status::lag::Lag;
+use crate::shared::node_status::levels::SavedLevels;
+use crate::state_machine_actor::StateMachineActor;
+use crate::state_machine_actor::reads::answer_from_mark;
+
+mod handlers;
+mod host;
+mod peers;
+
+use host::Host;
+pub(crate) use peers::{PeerFactory, Peers};
+
+type Input = replica::Input<Host>;
+type Effects = replica::Effects<Host>;
+
+/// The actors that RaftActor sends commands to.
+pub(crate) struct Below {
+    pub(crate) log_store: Addr<LogStoreActor>,
+    pub(crate) state_machine: Addr<StateMachineActor>,
+    pub(crate) snapshots: Addr<SnapshotActor>,
+    pub(crate) peers: Peers,
+}
+
+/// The actor that runs Raft.
+pub struct RaftActor {
+    replica: Replica<Host>,
+    below: Below,
+    board: Arc<Board>,
+    witness: Witness,
+    metrics: Metrics,
+    rests: Rests,
+    saved_levels: SavedLevels,
+    /// The most inputs between two drains, and how many there were since the last.
+    batch: usize,
+    absorbed: usize,
+}
+
+impl RaftActor {
+    /// Creates the actor for a recovered node.
+    pub(crate) fn new(
+        mut node: raft::Node,
+        below: Below,
+        metrics: Metrics,
+        pace: Arc<Pace>,
+    ) -> Self {
+        let dialler = &below.peers.factory.dialler;
+        let (settings, board) = (&dialler.settings, Arc::clone(&dialler.board));
+        let address = settings.peer_advertise.clone();
+        node.step(board.clock.now(), raft::Input::Advertised { node: settings.id, address });
+        let config = replica::Config {
+            history_bytes: settings.queues.history_bytes as u64,
+            starts_times: settings.queues.history_times,
+            retains: true,
+            clock_interval: DEFAULT_CLOCK_INTERVAL,
+            held_bytes: settings.raft.uncommitted_bytes,
+            snapshot_entries: settings.raft.snapshot_entries,
+            tickets_after: 0,
+        };
+        let lag = Lag::new(settings.raft.heartbeat);
+        let host = Host { board: Arc::clone(&board), steps_aside: settings.step_aside, lag };
+        Self {
+            replica: Replica::new(node, config, Arc::clone(&board.shared), host),
+            witness: Witness::new(&board),
+            metrics,
+            rests: Rests::new(pace),
+            saved_levels: SavedLevels::new(&board),
+            batch: settings.queues.batch,
+            absorbed: 0,
+            board,
+            below,
+        }
+    }
+
+    fn absorb(&mut self, input: Input, ctx: &mut Context<Self>) {
+        self.replica.step(self.board.clock.now(), input);
+        self.absorbed += 1;
+        if self.absorbed == 1 {
+            ctx.notify(Drain);
+        } else if self.absorbed > self.batch {
+            self.act(ctx);
+            self.absorbed = 1;
+        }
+    }
+
+    fn tick(&mut self, ctx: &mut Context<Self>) {
+        let now = self.board.clock.now();
+        self.rests.ticked(now);
+        self.absorb(Input::Tick, ctx);
+        let status = self.board.raft();
+        self.below.peers.disconnect_former(&status);
+        self.witness.tick(now, &status);
+        self.metrics.waiting.set(self.replica.waiting() as u64);
+        self.saved_levels.follow(&self.board);
+    }
+
+    /// Carries out one drain. Returns whether a tick should follow the last drain of a batch.
+    fn act(&mut self, ctx: &mut Context<Self>) -> bool {
+        let now = self.board.clock.now();
+        let mut effects = self.replica.drain(now);
+        if let Some(why) = effects.halt.take() {
+            fatal(exit::WRONG_DATA_DIRECTORY, why);
+        }
+        if let Some(membership) = effects.membership.take() {
+            self.below.peers.follow(membership);
+        }
+        for note in &effects.notes {
+            if matches!(note, Note::Diverged { .. }) {
+                diverged(note);
+            }
+            self.metrics.elections.count(note);
+            self.witness.note(note);
+            if matches!(note, Note::SteppedDown { .. }) {
+                self.below.peers.drop_backlogs();
+            }
+        }
+        self.below.peers.transmit(std::mem::take(&mut effects.messages));
+        for persist in effects.persists.drain(..) {
+            self.below.log_store.do_send(Persist(persist));
+        }
+        self.change_state(&mut effects, ctx);
+        self.compact(&mut effects);
+        self.release_reads(effects.reads, now);
+        if !effects.answers.is_empty() {
+            let mut answers = Answers::default();
+            effects.answers.into_iter().for_each(|(reply, outcome)| answers.add(reply, outcome));
+            answers.send();
+        }
+        effects.refused.into_iter().for_each(|(question, failure)| question.refuse(failure));
+        effects.write_took.inspect(|took| self.board.pulses.writes.beat(now, *took));
+        self.rests.schedule(now, || self.replica.rests_until(now), || self.replica.waits_until(now))
+    }
+
+    /// Sends the state machine its entries, and then the requests that depend on them.
+    fn change_state(&self, effects: &mut Effects, ctx: &Context<Self>) {
+        let state_machine = &self.below.state_machine;
+        if let Some(replica::Apply { entries, waiting }) = effects.apply.take() {
+            state_machine.do_send(Apply { entries, waiting });
+        }
+        if !effects.renewed.is_empty() {
+            state_machine.do_send(Query(std::mem::take(&mut effects.renewed)));
+        }
+        if let Some(commands) = effects.look_up.take() {
+            state_machine.do_send(LookUp { commands, to: ctx.address().recipient() });
+        }
+        if effects.capture {
+            state_machine.do_send(Capture { purpose: Purpose::Checkpoint });
+        }
+        if !effects.repeats.is_empty() {
+            let repeats = std::mem::take(&mut effects.repeats);
+            state_machine.do_send(Recall { repeats, otherwise: ctx.address().recipient() });
+        }
+    }
+
+    /// Passes on the replica's commands about the log and snapshots.
+    fn compact(&self, effects: &mut Effects) {
+        if let Some(through) = effects.trim.take() {
+            self.below.log_store.do_send(Trim(through));
+        }
+        for fetch in effects.fetches.drain(..) {
+            self.below.log_store.do_send(Fetch(fetch));
+        }
+        if let Some(followers) = effects.snapshots.take() {
+            let address = |id| Some((id, self.below.peers.address(id)?));
+            let followers = followers.into_iter().filter_map(address).collect();
+            self.below.snapshots.do_send(Serve(followers));
+        }
+        if let Some(verdict) = effects.install.take() {
+            self.below.snapshots.do_send(Install(verdict));
+        }
+    }
+
+    fn release_reads(&self, reads: Vec<(Index, Question)>, now: Moment) {
+        if reads.is_empty() {
+            return;
+        }
+        let mut batch = None;
+        for (_, question) in &reads {
+            if let Question::Read { asked: Some(asked), .. } = question
+                && batch.replace(*asked) != Some(*asked)
+            {
+                self.metrics.confirm_seconds.observe(now.since(*asked).as_secs_f64());
+            }
+        }
+        let unanswered = answer_from_mark(&self.board.shared, reads);
+        if !unanswered.is_empty() {
+            self.below.state_machine.do_send(Query(unanswered));
+        }
+    }
+}
+
+impl Actor for RaftActor {
+    type Context = Context<Self>;
+
+    fn started(&mut self, _: &mut Self::Context) {
+        quorate_sync::forbid_locks();
+    }
+
+    fn stopped(&mut self, _: &mut Self::Context) {
+        if !self.board.departure.is_stopping() {
+            fatal(exit::INTERNAL, "RaftActor ended, so this node stops");
+        }
+    }
+}

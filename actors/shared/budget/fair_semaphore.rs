@@ -1,0 +1,175 @@
+//! A semaphore that no single client can use up.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_protocol::wire::client::{ErrorCode, Failure};
+use quorate_sync::{Mutex, MutexGuard};
+use tokio::time::timeout;
+
+use super::accounts::{Accounts, Owner};
+use super::memory_pool::{Account, Charge, Purpose};
+use crate::runtime::logging::Repeated;
+
+/// An amount that all threads of a node share. If it is one of bytes, it has their purpose.
+#[derive(Clone, Debug)]
+pub struct Budget(Arc<Inner>, Option<Purpose>);
+
+#[derive(Debug)]
+struct Inner {
+    /// Larger amounts are counted as this amount, so that they can still get a turn.
+    largest: usize,
+    most_waiting: usize,
+    /// The key of config.toml that a refusal names.
+    setting: &'static str,
+    accounts: Mutex<Accounts<Turn>>,
+    refusals: Repeated,
+}
+
+/// A part of a budget, which is held until this value is dropped.
+#[derive(Debug)]
+#[must_use]
+pub struct Turn {
+    budget: Budget,
+    owner: Owner,
+    amount: usize,
+    charge: Option<Charge>,
+}
+
+impl Budget {
+    /// Creates a budget of `total`, for which about `most_waiting` callers may wait.
+    #[must_use]
+    pub fn new(total: usize, most_waiting: usize, setting: &'static str) -> Self {
+        Self::of(total, total.div_ceil(4), most_waiting, setting)
+    }
+
+    /// Like [`Self::new`], but amounts count up to `largest`, which must be at most half of `total`.
+    pub(super) fn with_largest(total: usize, largest: usize, setting: &'static str) -> Self {
+        Self::of(total, largest, usize::MAX, setting)
+    }
+
+    fn of(total: usize, largest: usize, most_waiting: usize, setting: &'static str) -> Self {
+        let accounts = Mutex::new(Accounts::of(total));
+        Self(
+            Arc::new(Inner {
+                largest,
+                most_waiting,
+                setting,
+                accounts,
+                refusals: Repeated::default(),
+            }),
+            None,
+        )
+    }
+
+    /// Makes this a budget of bytes, whose turns can be [charged](Turn::charged_to).
+    pub(super) fn of_memory(self, purpose: Purpose) -> Self {
+        Self(self.0, Some(purpose))
+    }
+
+    fn turn(&self, owner: Owner, amount: usize) -> Turn {
+        Turn { budget: self.clone(), owner, amount, charge: None }
+    }
+
+    /// Waits for a turn. A large amount is capped, by default at a quarter of the total, so that it
+    /// always fits.
+    ///
+    /// # Errors
+    /// If too many callers wait, and this connection has its share of them.
+    pub async fn take(&self, owner: Owner, amount: usize) -> Result<Turn, Failure> {
+        let amount = self.counted(amount);
+        let turn = {
+            let mut accounts = self.accounts();
+            if accounts.take_now(owner, amount) {
+                return Ok(self.turn(owner, amount));
+            }
+            accounts.join(owner, amount, self.0.most_waiting)
+        };
+        turn.ok_or_else(|| self.refusal())?.await.map_err(|_| self.refusal())
+    }
+
+    /// A turn, if there is one without waiting.
+    pub(crate) fn take_now(&self, owner: Owner, amount: usize) -> Option<Turn> {
+        let amount = self.counted(amount);
+        let is_taken = self.accounts().take_now(owner, amount);
+        is_taken.then(|| self.turn(owner, amount))
+    }
+
+    fn counted(&self, amount: usize) -> usize {
+        amount.min(self.0.largest)
+    }
+
+    /// Like [`Self::take`], for a caller that has no deadline of its own.
+    ///
+    /// # Errors
+    /// Also if `patience` runs out.
+    pub async fn take_within(
+        &self,
+        patience: Option<Duration>,
+        owner: Owner,
+        amount: usize,
+    ) -> Result<Turn, Failure> {
+        let Some(patience) = patience else { return self.take(owner, amount).await };
+        timeout(patience, self.take(owner, amount)).await.unwrap_or_else(|_| Err(self.refusal()))
+    }
+
+    /// Whether no turn is held, and no clone of this budget exists.
+    #[must_use]
+    pub fn is_unused(&self) -> bool {
+        Arc::strong_count(&self.0) == 1
+    }
+
+    /// The error for a caller that cannot wait. The log names the setting too, because etcd's
+    /// clients must get etcd's exact error text, which cannot name it.
+    pub fn refusal(&self) -> Failure {
+        let setting = self.0.setting;
+        if self.0.refusals.is_due(setting) {
+            log::warn!("client: a request was refused, because too many are waiting ({setting})");
+        }
+        self.overloaded()
+    }
+
+    pub(crate) fn overloaded(&self) -> Failure {
+        let setting = self.0.setting;
+        let text = format!(
+            "too many requests are waiting ({setting}): nothing was done, retry after a pause"
+        );
+        Failure::new(ErrorCode::Overloaded, text)
+    }
+
+    fn accounts(&self) -> MutexGuard<'_, Accounts<Turn>> {
+        self.0.accounts.lock()
+    }
+}
+
+impl Turn {
+    pub(crate) fn uncharge(&mut self) {
+        self.charge = None;
+    }
+
+    /// Counts the turn for a connection, if it is one of bytes. The turn itself may be for fewer
+    /// `bytes` than were asked for.
+    pub fn charged_to(mut self, account: &Arc<Account>, bytes: usize) -> Self {
+        self.charge = self.budget.1.map(|purpose| account.charge(purpose, bytes as u64));
+        self
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        let mut accounts = self.budget.accounts();
+        accounts.give_back(self.owner, self.amount);
+        // Only the returned amount is passed on, which avoids a search through all waiters.
+        let mut granted = Vec::new();
+        let mut left = self.amount;
+        while left > 0
+            && let Some((owner, (amount, to))) = accounts.next_waiter()
+        {
+            left = left.saturating_sub(amount);
+            granted.push((to, self.budget.turn(owner, amount)));
+        }
+        // Unlock first: a turn that nobody receives is dropped, and that takes the lock again.
+        drop(accounts);
+        granted.into_iter().for_each(|(to, turn)| drop(to.send(turn)));
+    }
+}

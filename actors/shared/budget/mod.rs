@@ -1,0 +1,107 @@
+//! The resources that the clients of a node share and can use up. A caller that finds a budget busy
+//! waits for its turn. Budgets are taken in the order of the fields of `Budgets`, so no two callers
+//! wait for each other.
+//!
+//! Budgets decide whose turn it is. The memory that a turn stands for counts in the one [`Pool`].
+
+mod accounts;
+mod connection_slots;
+mod fair_semaphore;
+mod memory_pool;
+mod memory_table;
+mod shares;
+#[cfg(test)]
+mod tests;
+
+pub use accounts::Owner;
+pub use connection_slots::{Kind, Place, Places};
+pub use fair_semaphore::{Budget, Turn};
+pub use memory_pool::{
+    Account, CONNECTION_BYTES, Charge, FULL_SOCKET_BYTES, Pool, Purpose, STREAM_BYTES, WATCH_BYTES,
+};
+pub(crate) use memory_table::InUse;
+pub use memory_table::MemoryTable;
+pub use shares::Share;
+use shares::Shares;
+
+use crate::shared::settings::Queues;
+
+/// How many connections and sessions are kept beyond their limits, for operators.
+pub const SPARE: usize = 16;
+
+/// How many calls may wait for each one that runs.
+const WAITING_PER_CALL: usize = 16;
+/// The most calls without a valid token that run at a time.
+const STRANGERS: usize = 64;
+/// The most lease renewals in progress. They are all applied with one advance of the cluster clock.
+const RENEWALS: usize = 4_096;
+/// The most large ranges that are read at a time, and the most transactions that hold some.
+const LARGE_READS: usize = 8;
+/// The most visited keys that one write is charged for. A connection may have two writes of this
+/// size in progress.
+pub(crate) const LONG_WRITE_KEYS: usize = 1 << 16;
+/// Requests up to this size need no turn; the limit on calls bounds their total size.
+pub const SMALL_REQUEST_BYTES: usize = 64 << 10;
+
+/// A node's budgets.
+#[derive(Debug)]
+pub struct Budgets {
+    /// Calls by HTTP and of etcd's API.
+    pub(crate) calls: Budget,
+    /// Such calls without a valid token, while the cluster requires one.
+    pub(crate) strangers: Budget,
+    /// Renewals from the streams of etcd's API.
+    pub renewals: Budget,
+    /// The bytes of large requests, until they are executed.
+    pub requests: Budget,
+    /// Transactions that hold large ranges.
+    pub(crate) large_reads: Budget,
+    /// The memory for the entries of long ranges, until they are sent.
+    pub(crate) lists: Budget,
+    /// The threads that read large ranges.
+    pub(crate) readers: Budget,
+    /// The keys that long writes visit in the state machine, until they are answered.
+    pub(crate) long_writes: Budget,
+    /// The bytes of large responses of etcd's API, until they are sent.
+    pub responses: Budget,
+    /// The bytes of events that are encoded once for many streams. Nobody waits for it.
+    shared_events: Shares,
+}
+
+impl Budgets {
+    /// The budgets of a node with these bounds.
+    #[must_use]
+    pub fn of(queues: &Queues) -> Self {
+        let calls = queues.http_requests;
+        let bytes = usize::try_from(queues.arriving_bytes).unwrap_or(usize::MAX);
+        let of_calls = |total: usize| {
+            Budget::new(total, total.saturating_mul(WAITING_PER_CALL), "limits.http_requests")
+        };
+        // Other budgets need no limit on waiters: only calls and streams wait, which are limited.
+        let of = |total, setting| Budget::new(total, usize::MAX, setting);
+        Self {
+            calls: of_calls(calls),
+            strangers: of_calls(STRANGERS.min(calls)),
+            renewals: of(RENEWALS, "limits.watches"),
+            requests: of(bytes, "limits.arriving_bytes").of_memory(Purpose::Requests),
+            large_reads: of(LARGE_READS, "limits.http_requests"),
+            // A list of the whole store may exceed any budget, so two such lists never run together.
+            lists: Budget::with_largest(
+                queues.list_bytes,
+                queues.list_bytes / 5 * 2,
+                "runtime.memory_bytes",
+            )
+            .of_memory(Purpose::Lists),
+            readers: of(LARGE_READS, "limits.http_requests"),
+            long_writes: of(4 * LONG_WRITE_KEYS, "limits.http_requests"),
+            responses: of(bytes, "limits.arriving_bytes").of_memory(Purpose::Lists),
+            shared_events: Shares::of(bytes),
+        }
+    }
+
+    /// The right to keep this many bytes of encoded events for several streams, if there is room.
+    #[must_use]
+    pub fn share_events(&self, bytes: usize) -> Option<Share> {
+        self.shared_events.take(bytes)
+    }
+}

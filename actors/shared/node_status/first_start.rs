@@ -1,0 +1,162 @@
+//! Keeps a node without data out of Raft until [`Founding`] lets it begin. Dialling tasks report
+//! each attempt here, and the server checks the gate before it forwards a message.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use quorate_core::founding::{Answer, Founding, Obstacle, Record, Verdict};
+use quorate_protocol::types::{Moment, NodeId};
+use quorate_raft::Message;
+use quorate_sync::Published;
+
+use super::metadata::{Directory, Write};
+use crate::runtime::logging::Repeated;
+use crate::runtime::tasks;
+
+/// The header by which a dialling node says that it has no data. Older versions ignore it.
+pub const HEADER: &str = "x-quorate-first-start";
+/// Nodes that are started together find each other within this time, and log nothing about it.
+const QUIET: Duration = Duration::from_secs(1);
+/// How long a refused node keeps answering, so that the other empty nodes learn of the conflict
+/// too. Otherwise they would consider it down and begin without it.
+const LINGER: Duration = Duration::from_secs(1);
+
+/// The start of an empty node whose configuration lists other nodes.
+#[derive(Debug)]
+pub struct FirstStart {
+    /// Decides when the node may begin.
+    pub founding: Founding,
+    /// Where refusals are stored.
+    pub record: Box<dyn Record>,
+}
+
+/// Whether this node takes part in Raft. It is open except during a first start.
+#[derive(Debug, Default)]
+pub struct Gate {
+    closed: AtomicBool,
+    /// Only Raft's thread changes it.
+    state: Published<Option<Progress>>,
+    said: Repeated,
+}
+
+#[derive(Clone, Debug)]
+struct Progress {
+    founding: Founding,
+    directory: Directory,
+    since: Moment,
+    verdict: Verdict,
+}
+
+impl Gate {
+    /// Closes the gate; called before any connection is made.
+    pub(crate) fn close(&self, now: Moment, founding: Founding, directory: Directory) {
+        let verdict = founding.verdict(now);
+        self.state.set(Some(Progress { founding, directory, since: now, verdict }));
+        self.closed.store(true, Ordering::SeqCst);
+    }
+
+    /// Whether the node must neither vote nor serve.
+    pub fn is_closed(&self) -> bool {
+        self.closed.load(Ordering::SeqCst)
+    }
+
+    /// Whether this process started without data.
+    pub(crate) fn was_closed(&self) -> bool {
+        self.state.get().is_some()
+    }
+
+    /// Why the node does not serve, if its first start is the reason.
+    pub fn why_waiting(&self) -> Option<String> {
+        if !self.is_closed() {
+            return None;
+        }
+        self.state.copy().as_ref().map(Progress::sentence)
+    }
+
+    /// Notes how an attempt to connect has ended; `why` is the reason of a failure.
+    pub(crate) fn answered(&self, now: Moment, peer: NodeId, answer: Answer, why: &str) {
+        let Some(mut state) = self.state.copy() else { return };
+        let founding = &mut state.founding;
+        let is_known = founding.refused_by().contains(&peer);
+        founding.answered(now, peer, answer);
+        if !is_known && founding.refused_by().contains(&peer) {
+            state.directory.write(Write::RefusedBy(founding.refused_by().clone()));
+        }
+        let verdict = founding.verdict(now);
+        if matches!(verdict, Verdict::End(_)) && !matches!(state.verdict, Verdict::End(_)) {
+            state.verdict = verdict;
+            self.closed.store(true, Ordering::SeqCst);
+            let why = format!("node {peer} refuses this node: {why}");
+            tasks::spawn(end(state.directory.clone(), why));
+        }
+        self.reconsider(now, &mut state);
+        self.state.set(Some(state));
+    }
+
+    /// Notes the messages of a peer, which may show that the cluster runs already.
+    pub fn overheard(&self, now: Moment, messages: &[Message]) {
+        if let Some(mut state) = self.state.copy() {
+            messages.iter().for_each(|message| state.founding.overheard(message));
+            self.reconsider(now, &mut state);
+            self.state.set(Some(state));
+        }
+    }
+
+    fn reconsider(&self, now: Moment, state: &mut Progress) {
+        if !matches!(state.verdict, Verdict::Wait(_)) {
+            return;
+        }
+        state.verdict = state.founding.verdict(now);
+        let sentence = state.sentence();
+        if let Verdict::Begin { without } = &state.verdict {
+            state.directory.write(Write::Begun);
+            self.closed.store(false, Ordering::SeqCst);
+            let level = if without.is_empty() { log::Level::Info } else { log::Level::Warn };
+            log::log!(level, "node: {sentence}");
+        } else if now.since(state.since) >= QUIET && self.said.is_due(&sentence) {
+            log::warn!("node: {sentence}");
+        }
+    }
+}
+
+impl Progress {
+    fn sentence(&self) -> String {
+        let what = match &self.verdict {
+            Verdict::Begin { without } if without.is_empty() => "all listed nodes agree".to_owned(),
+            Verdict::Begin { without } => format!(
+                "beginning without {}. Data that a missing node may have is not part of this \
+                 cluster: run quorate doctor when all nodes are up",
+                named(without)
+            ),
+            Verdict::End(node) => format!("node {node} refuses this node, so this node stops"),
+            Verdict::Wait(Obstacle::RefusedEarlier(node)) => format!(
+                "waiting for node {node}, which refused an earlier start and may have the data. \
+                 Start it; if it is gone for good, take it out of the [[node]] list"
+            ),
+            Verdict::Wait(Obstacle::Unverified(node)) => format!(
+                "waiting for node {node}, which runs and may have data, but fails the handshake. \
+                 Correct its TLS, secret or address (the log says which), or stop it"
+            ),
+            Verdict::Wait(Obstacle::Silent(nodes)) if self.founding.wait() == Duration::MAX => {
+                format!("waiting for {}, which may have data (cluster.first_start)", named(nodes))
+            }
+            Verdict::Wait(Obstacle::Silent(nodes)) => format!(
+                "waiting for {}, which may have data. A majority begins without the others after \
+                 {}s (cluster.first_start_wait_ms)",
+                named(nodes),
+                self.founding.wait().as_secs_f64()
+            ),
+        };
+        format!("first start: {what}")
+    }
+}
+
+async fn end(directory: Directory, why: String) {
+    tokio::time::sleep(LINGER).await;
+    directory.write(Write::Halt(why));
+}
+
+fn named(nodes: &[NodeId]) -> String {
+    let ids: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
+    format!("{} {}", if ids.len() == 1 { "node" } else { "nodes" }, ids.join(", "))
+}

@@ -1,0 +1,266 @@
+//! What the parts of a node publish for each other. No thread ever waits here, so this is all that
+//! RaftActor and the PeerActors see of the node.
+//!
+//! | published by | part |
+//! |---|---|
+//! | Raft's thread | Raft's status, `leadership`, `peers`, `first_start` |
+//! | StateMachineActor | the state's mark |
+//! | SnapshotActor | `transfers` |
+//! | DirectoryActor | `metadata` |
+//! | ObserverActor | `observer` |
+//! | the thread that measures each | `space`, `findings`, `pulses`, the members' levels and capacities |
+//!
+//! Raft's status may be a few milliseconds old here, so use it only for decisions that the replica
+//! checks again. The mark is exact: it is published before anything is answered that depends on it.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::thread::Thread;
+use std::time::Duration;
+
+use quorate_core::capacity::Capacities;
+use quorate_core::levels::Levels;
+use quorate_core::replica::Shared;
+use quorate_protocol::types::{ClusterId, NodeId, StoreId};
+use quorate_protocol::wire::client::{Failure, Leader};
+use quorate_raft::Status;
+use quorate_sync::{Current, Published};
+
+use crate::monitoring::events::timeline;
+use crate::runtime::clock::Clock;
+use crate::runtime::sockets::tls::Tls;
+use crate::shared::settings::Settings;
+
+pub mod cluster_conflicts;
+pub mod duplicate_members;
+pub(crate) mod event_recorder;
+pub mod findings;
+pub mod first_start;
+pub mod former_addresses;
+pub(crate) mod lag;
+pub mod latencies;
+pub mod leadership;
+pub mod levels;
+mod members;
+pub mod metadata;
+pub mod observer;
+pub mod peer_links;
+pub mod peer_traffic;
+pub mod shutdown_stage;
+pub mod space;
+
+use first_start::Gate;
+use latencies::Pulses;
+pub use members::Standing;
+use metadata::Directory;
+use observer::Observer;
+use peer_links::{ReturnPaths, RoundTrips};
+use space::{MemoryGauge, Space};
+
+/// The value of [`Transfers::receiving`] while no snapshot is being received.
+pub const NOT_RECEIVING: u64 = 101;
+
+/// The state that all parts of a node can read.
+#[derive(Debug)]
+pub struct Board {
+    /// The node's clock.
+    pub clock: Clock,
+    /// What the replica publishes: Raft's status, the state's mark, the levels and the quota.
+    pub shared: Arc<Shared>,
+    /// The changes of leader and members.
+    pub leadership: leadership::Leadership,
+    /// What is known of the connections to other nodes.
+    pub peers: PeerLinks,
+    /// The snapshots and backups on their way.
+    pub transfers: Transfers,
+    /// The used and the free disk space.
+    pub space: Space,
+    /// Whether a node without data takes part yet.
+    pub first_start: Gate,
+    /// How far a planned stop has come.
+    pub departure: shutdown_stage::Departure,
+    /// What the node's checks of itself have found.
+    pub findings: findings::SharedFindings,
+    /// The node's certificates.
+    pub tls: Tls,
+    /// The way to the events and the timeline.
+    pub observer: Observer,
+    /// The way to the small files of the data directory.
+    pub(crate) directory: Directory,
+    /// Recent latencies of writes and log syncs.
+    pub pulses: Pulses,
+    /// Until this moment the node counts as caught up, even if it lags a little.
+    pub(crate) keeps_up_until: AtomicU64,
+    pub(crate) scrub_thread: OnceLock<Thread>,
+    identity: Identity,
+}
+
+/// What a node knows of its connections to other nodes.
+#[derive(Debug, Default)]
+pub struct PeerLinks {
+    /// The round trips to the peers.
+    pub round_trips: RoundTrips,
+    /// What the connections have carried.
+    pub traffic: peer_traffic::Traffic,
+    /// The way back on each incoming Raft connection.
+    pub return_paths: ReturnPaths,
+    /// The peers that belong to another cluster, or to another founding of this one.
+    pub conflicts: cluster_conflicts::Conflicts,
+    /// The members that are connected twice.
+    pub duplicates: duplicate_members::Duplicates,
+}
+
+/// The copies of the whole state that a node sends or receives.
+#[derive(Debug, Default)]
+pub struct Transfers {
+    /// The progress of each outgoing snapshot, in percent.
+    pub sending: Published<BTreeMap<NodeId, u64>>,
+    /// The progress of the incoming snapshot in percent, or [`NOT_RECEIVING`].
+    pub receiving: AtomicU64,
+    /// The highest index of a snapshot that a leader has offered. Heartbeats do not show a follower
+    /// how far it is behind, because their commit index is capped at the end of the follower's log.
+    pub(crate) offered: AtomicU64,
+    /// When a backup was last downloaded to its end, in seconds since 1970; 0 if none was.
+    pub(crate) backed_up: AtomicU64,
+}
+
+#[derive(Debug)]
+struct Identity {
+    cluster: String,
+    cluster_id: ClusterId,
+    version: String,
+    directory_level: u64,
+    memory: MemoryGauge,
+}
+
+impl Board {
+    /// Creates the board of a starting node.
+    pub(crate) fn new(
+        clock: Clock,
+        settings: &Settings,
+        raft: Status,
+        space: Space,
+        observer: Observer,
+        directory: Directory,
+    ) -> Self {
+        let capacities = Capacities::new(settings.id, settings.room.capacity, settings.room.policy);
+        Self {
+            clock,
+            shared: Arc::new(Shared::new(raft, Levels::default(), capacities)),
+            leadership: leadership::Leadership::default(),
+            peers: PeerLinks::default(),
+            transfers: Transfers { receiving: NOT_RECEIVING.into(), ..Transfers::default() },
+            space,
+            first_start: Gate::default(),
+            departure: shutdown_stage::Departure::default(),
+            findings: findings::SharedFindings::default(),
+            tls: settings.tls.clone(),
+            observer,
+            directory,
+            pulses: Pulses::default(),
+            keeps_up_until: AtomicU64::new(0),
+            scrub_thread: OnceLock::new(),
+            identity: Identity {
+                cluster: settings.cluster.clone(),
+                cluster_id: settings.cluster_id,
+                version: settings.version.clone(),
+                directory_level: settings.directory_level,
+                memory: MemoryGauge::new(settings.room),
+            },
+        }
+    }
+
+    /// The latest published Raft status.
+    pub fn raft(&self) -> Current<Status> {
+        self.shared.status()
+    }
+
+    /// The cluster's name.
+    pub fn cluster(&self) -> &str {
+        &self.identity.cluster
+    }
+
+    /// The cluster's id.
+    pub fn cluster_id(&self) -> ClusterId {
+        self.identity.cluster_id
+    }
+
+    /// The binary's version.
+    pub fn version(&self) -> &str {
+        &self.identity.version
+    }
+
+    /// The level that the data directory needed at the start.
+    pub(crate) fn directory_level(&self) -> u64 {
+        self.identity.directory_level
+    }
+
+    /// This node's id.
+    pub fn node(&self) -> NodeId {
+        self.shared.node()
+    }
+
+    /// Whether this node leads, as far as it knows.
+    pub fn leads(&self) -> bool {
+        self.shared.leads()
+    }
+
+    /// The leader and its client address, if known.
+    pub fn leader(&self) -> Option<Leader> {
+        self.shared.leader()
+    }
+
+    /// The error for a request that only the leader can answer.
+    pub fn not_leader(&self) -> Failure {
+        self.shared.not_leader(|| self.first_start.why_waiting())
+    }
+
+    /// The time since the node last lost a leader; `None` if it has lost none since its start.
+    pub fn since_leader_lost(&self) -> Option<Duration> {
+        self.leadership.since_lost(self.clock.now())
+    }
+
+    /// Whether new writes are reaching this node, as far as it knows.
+    pub fn is_kept_up(&self) -> bool {
+        let now = self.clock.now();
+        self.raft().is_kept_up(now)
+    }
+
+    /// Whether the other members may have a working quorum without this node. A silent peer may be
+    /// cut off or down, so a peer counts as down only if its machine refuses connections.
+    pub fn others_may_serve(&self) -> bool {
+        self.raft()
+            .others_may_serve(|peer| self.peers.traffic.of(peer).is_down.load(Ordering::Relaxed))
+    }
+
+    /// The time since this node heard from the leader, or, on the leader, from a quorum.
+    pub fn contact_age(&self) -> Option<Duration> {
+        let now = self.clock.now();
+        self.raft().leader_contact.map(|contact| now.since(contact))
+    }
+
+    /// The store's number, as applied here.
+    pub fn store(&self) -> StoreId {
+        self.shared.mark().store
+    }
+
+    /// The store's number for entity tags and etcd's headers, which always need one. The cluster's
+    /// id is used until the store has a number, which it gets only once no member runs 0.1.0.
+    pub fn store_or_stand_in(&self) -> StoreId {
+        Some(self.store()).filter(|store| store.is_known()).unwrap_or(StoreId(self.cluster_id().0))
+    }
+
+    /// Has a new stage of the quarantine stored at once.
+    pub(crate) fn wake_scrub(&self) {
+        self.scrub_thread.get().inspect(|thread| thread.unpark());
+    }
+
+    /// Notes that a client has received the end of a backup of this revision.
+    pub fn note_backup(&self, revision: u64) {
+        self.observer
+            .record(timeline::BACKUP, format!("A backup of revision {revision} was sent."));
+        let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+        self.transfers.backed_up.store(now.as_secs(), Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,276 @@
+//! Follows the node's memory while it runs: its limit, which may be changed, and its use.
+//!
+//! Its [table](MemoryTable) should keep a node well below its limit. If the node still nears the limit,
+//! it [repacks](crate::background::repack_memory) its memory, allows its clients less, and slows writes if it leads. Nearer
+//! still, it reports that to the leader, which then slows writes and treats the store as full.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::thread::Thread;
+use std::time::Duration;
+
+use quorate_core::capacity::Capacity;
+use quorate_core::waste::Reading;
+use quorate_protocol::types::Moment;
+use quorate_state::kv::in_words;
+
+use super::pressure::Pressure;
+use crate::runtime::logging::Repeated;
+use crate::runtime::tasks;
+use crate::shared::budget::{InUse, MemoryTable, Pool, Purpose};
+use crate::shared::node_status::Board;
+use crate::shared::settings::{Memory, Room};
+
+/// How many times as often a node measures its memory once half of it is used.
+const CLOSE_LOOKS: u32 = 8;
+
+/// The node's memory.
+#[derive(Debug)]
+pub(crate) struct MemoryGauge {
+    room: Room,
+    limit_bytes: AtomicU64,
+    /// The process's own pages, its sockets, and all that the kernel would charge it.
+    used_bytes: AtomicU64,
+    socket_bytes: AtomicU64,
+    charged_bytes: AtomicU64,
+    pool: Arc<Pool>,
+    pub(crate) pressure: Pressure,
+    /// A copy of [`Capacity::lacks_memory`] that is cheap enough to read for each message.
+    is_lacking: AtomicBool,
+    is_repack_asked: AtomicBool,
+    pub(crate) repack_thread: OnceLock<Thread>,
+    warnings: Repeated,
+}
+
+impl MemoryGauge {
+    pub(crate) fn new(room: Room) -> Self {
+        Self {
+            room,
+            limit_bytes: AtomicU64::new(room.table.total),
+            used_bytes: AtomicU64::new(0),
+            socket_bytes: AtomicU64::new(0),
+            charged_bytes: AtomicU64::new(0),
+            pool: Arc::default(),
+            pressure: Pressure::default(),
+            is_lacking: AtomicBool::new(false),
+            is_repack_asked: AtomicBool::new(false),
+            repack_thread: OnceLock::new(),
+            warnings: Repeated::default(),
+        }
+    }
+
+    pub(crate) fn is_lacking(&self) -> bool {
+        self.is_lacking.load(Ordering::Acquire)
+    }
+
+    /// The table for the current limit.
+    pub(crate) fn table(&self) -> MemoryTable {
+        self.room.table.resized(self.limit_bytes.load(Ordering::Relaxed))
+    }
+
+    /// All that the kernel would charge the node; 0 if it cannot measure that.
+    pub(crate) fn charged_bytes(&self) -> u64 {
+        self.charged_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn socket_bytes(&self) -> u64 {
+        self.socket_bytes.load(Ordering::Relaxed).max(self.pool.bytes(Purpose::Sockets))
+    }
+
+    /// What the kernel charges for sockets beyond what the pool has counted.
+    pub(crate) fn uncounted_socket_bytes(&self) -> u64 {
+        self.socket_bytes().saturating_sub(self.pool.bytes(Purpose::Sockets))
+    }
+
+    /// Whether [`Board::repack_now`] was called since the last call of this.
+    pub(crate) fn take_request(&self) -> bool {
+        self.is_repack_asked.swap(false, Ordering::Relaxed)
+    }
+
+    fn wake_repack(&self) {
+        self.repack_thread.get().inspect(|thread| thread.unpark());
+    }
+
+    fn uses_tenths(&self, tenths: u64) -> bool {
+        self.charged_bytes() > self.limit_bytes.load(Ordering::Relaxed) / 10 * tenths
+    }
+
+    fn is_tight(&self) -> bool {
+        self.uses_tenths(8)
+    }
+
+    /// Whether the memory could run out before the next regular measurement.
+    fn needs_close_looks(&self) -> bool {
+        let is_measured = self.room.measure.is_some();
+        self.uses_tenths(5) || (is_measured && self.pool.held() > self.table().least())
+    }
+
+    /// Takes a new limit, and returns the node's capacity with it.
+    fn follow_limit(&self, mut own: Capacity, limit_bytes: Option<u64>) -> Capacity {
+        let limit = limit_bytes.unwrap_or(self.room.table.total);
+        if self.limit_bytes.swap(limit, Ordering::Relaxed) != limit {
+            log::info!("memory: the limit is now {}", in_words(limit));
+            let default = Capacity::of_memory(limit);
+            own.history_memory_bytes = default.history_memory_bytes;
+            if !self.room.policy.has_own_quota {
+                own.quota_bytes = default.quota_bytes;
+            }
+        }
+        own
+    }
+
+    /// Stores a measurement, and returns all that is charged.
+    fn follow_use(&self, memory: Memory) -> u64 {
+        let sockets = memory.socket_bytes.unwrap_or_else(|| self.pool.bytes(Purpose::Sockets));
+        let charged = memory.used_bytes + memory.kernel_bytes + sockets;
+        self.socket_bytes.store(sockets, Ordering::Relaxed);
+        self.charged_bytes.store(charged, Ordering::Relaxed);
+        if self.used_bytes.swap(memory.used_bytes, Ordering::Relaxed) < memory.used_bytes {
+            self.wake_repack();
+        }
+        charged
+    }
+
+    /// Sets the clients' allowance, and has connections closed if that is needed. Returns how many
+    /// bytes could be freed that way, which must not make the store full.
+    fn follow_clients(&self, used: InUse, now: Moment) -> u64 {
+        let table = self.table();
+        let allowance = table.allowance(used);
+        self.pool.resize(allowance, table.least() / 2, table.is_tight(used.total));
+        self.pool.set_headroom(table.headroom(used.total));
+        self.pool.allow_input(table.input(used.total));
+        let held = self.pool.held() + self.uncounted_socket_bytes();
+        self.pressure.judge(&table, used.total, held.saturating_sub(allowance));
+        self.pool.held().saturating_sub(table.least()) + self.pressure.returning_bytes(now)
+    }
+}
+
+impl Board {
+    pub(crate) fn memory(&self) -> &MemoryGauge {
+        &self.identity.memory
+    }
+
+    /// The memory that clients cause.
+    pub fn pool(&self) -> &Arc<Pool> {
+        &self.memory().pool
+    }
+
+    /// Starts a pass that repacks the memory. If one is under way, another follows it.
+    pub fn repack_now(&self) {
+        self.memory().is_repack_asked.store(true, Ordering::Relaxed);
+        self.memory().wake_repack();
+    }
+
+    /// The latest measurement, with the size of the data.
+    pub(crate) fn memory_reading(&self) -> Reading {
+        let mark = self.shared.mark();
+        Reading {
+            used_bytes: self.memory().used_bytes.load(Ordering::Relaxed),
+            data_bytes: mark.summary.state_bytes + mark.history.memory_bytes,
+            limit_bytes: self.memory_bytes(),
+            revision: mark.summary.revision,
+        }
+    }
+
+    /// Whether writes should be slowed.
+    pub(crate) fn is_memory_tight(&self) -> bool {
+        self.memory().is_tight()
+            || self.shared.capacities().lacking_memory(&self.raft().membership).is_some()
+    }
+
+    /// Like [`tasks::pause`], but measures the memory meanwhile if it could run out.
+    pub(super) fn follow_memory_for(&self, time: Duration) -> bool {
+        let looks = if self.memory().needs_close_looks() { CLOSE_LOOKS } else { 1 };
+        (0..looks).all(|look| {
+            if look > 0 {
+                self.measure_memory();
+            }
+            tasks::pause(time / looks)
+        })
+    }
+
+    /// How much memory the node may use.
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        self.identity.memory.limit_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Measures the memory. Only the thread that measures the disk changes the node's capacity.
+    pub(super) fn measure_memory(&self) {
+        let gauge = &self.identity.memory;
+        let memory = gauge.room.measure.map(|measure| measure());
+        let own = self.shared.capacities().own();
+        let own = gauge.follow_limit(own, memory.and_then(|it| it.limit_bytes));
+        let mark = self.shared.mark();
+        let used = InUse {
+            total: memory.map_or(0, |memory| gauge.follow_use(memory)),
+            data: mark.summary.state_bytes,
+            history: mark.history.memory_bytes,
+            connections: gauge.pool.bytes(Purpose::Connections),
+        };
+        let of_clients = gauge.follow_clients(used, self.clock.now());
+        if memory.is_some() {
+            self.report_memory(
+                own.measured(used.total.saturating_sub(of_clients), self.memory_bytes()),
+            );
+        }
+    }
+
+    fn report_memory(&self, own: Capacity) {
+        let (gauge, limit) = (self.memory(), self.memory_bytes());
+        self.shared.change_capacities(|all| all.learn(self.node(), own));
+        gauge.is_lacking.store(own.lacks_memory, Ordering::Release);
+        if gauge.is_tight() && self.shared.leads() && gauge.warnings.is_due("tight") {
+            log::warn!(
+                "memory: {} of {} are used, so writes are slowed. If this lasts, give the node more \
+                 memory",
+                in_words(gauge.charged_bytes()),
+                in_words(limit)
+            );
+        }
+        let low = own.lacks_memory.then_some(limit);
+        if self.findings.get().low_memory_of != low {
+            self.findings.update(|found| found.low_memory_of = low);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_core::capacity::Policy;
+
+    use super::*;
+    use crate::shared::node_status::space::Shortage;
+
+    fn gauge(total: u64, has_own_quota: bool) -> MemoryGauge {
+        let policy = Policy { has_own_quota, ..Policy::UNLIMITED };
+        let (table, capacity) = (MemoryTable::of(total, 0, 0), Capacity::of_memory(total));
+        MemoryGauge::new(Room { table, capacity, policy, measure: None })
+    }
+
+    #[test]
+    fn a_lowered_limit_lowers_a_default_quota_and_counts_for_the_shortage() {
+        for (has_own_quota, quota_bytes) in [(false, 80 << 20), (true, 464 << 20)] {
+            let gauge = gauge(1 << 30, has_own_quota);
+            let capacity = gauge.room.capacity;
+            gauge.follow_use(Memory { used_bytes: 240 << 20, ..Memory::default() });
+            assert_eq!((gauge.follow_limit(capacity, None), gauge.is_tight()), (capacity, false));
+            let lowered = gauge.follow_limit(capacity, Some(256 << 20));
+            assert_eq!((lowered.quota_bytes, gauge.is_tight()), (quota_bytes, true));
+        }
+    }
+
+    #[test]
+    fn sockets_that_the_kernel_charges_are_a_shortage_even_without_an_account() {
+        for (socket_bytes, shortage) in [(None, None), (Some(200 << 20), Some(Shortage::OfClients))]
+        {
+            let gauge = gauge(256 << 20, false);
+            let total = gauge.follow_use(Memory {
+                used_bytes: 30 << 20,
+                socket_bytes,
+                ..Memory::default()
+            });
+            gauge.follow_clients(InUse { total, ..InUse::default() }, Moment(0));
+            assert_eq!(gauge.pressure.take_shortage(), shortage);
+        }
+    }
+}

@@ -1,0 +1,39 @@
+//! A view for tests that start no node.
+
+use std::sync::Arc;
+
+use quorate_protocol::store::FreeSpace;
+use quorate_protocol::types::Moment;
+use quorate_raft as raft;
+use quorate_state::kv::MemoryFiles;
+
+use super::View;
+use crate::runtime::clock::Clock;
+use crate::shared::node_status::Board;
+use crate::shared::node_status::metadata::Directory;
+use crate::shared::node_status::observer::Observer;
+use crate::shared::node_status::space::Space;
+
+#[derive(Debug)]
+struct Free(u64);
+
+impl FreeSpace for Free {
+    fn free_bytes(&self) -> std::io::Result<u64> {
+        Ok(self.0)
+    }
+
+    fn place(&self) -> String {
+        "nowhere".to_owned()
+    }
+}
+
+/// The view of a starting node whose disk has `free` bytes and must keep `reserve` bytes free.
+pub(crate) fn view(free: u64, reserve: u64) -> Arc<View> {
+    let settings = crate::shared::settings::fixture::settings(1, None);
+    let node = raft::Node::new(settings.raft.clone(), raft::Boot::default(), Moment(0));
+    let space = Space::new(Box::new(Free(free)), Arc::new(MemoryFiles::default()), reserve);
+    let (observer, directory) =
+        (Observer::new().0, Directory::new([].into(), Default::default()).0);
+    let board = Board::new(Clock::start(), &settings, node.status(), space, observer, directory);
+    Arc::new(View::of(Arc::new(board), Default::default()))
+}

@@ -1,0 +1,216 @@
+//! StateMachineActor applies committed entries, and answers the requests that wait for them. It is
+//! the only one that changes the [shared state](crate::shared::view::state).
+
+use std::cell::RefCell;
+use std::sync::Arc;
+
+use actix::prelude::*;
+use quorate_core::floor::Source;
+use quorate_core::replica::{self, Mark, Reads};
+use quorate_state::kv::{Spill, StateMachine, Summary};
+
+use crate::background::checkpoint::CheckpointActor;
+use crate::messages::reply::Answers;
+use crate::messages::{
+    Applied, Apply, Capture, CaptureFailed, Installed, LookUp, LookedUp, ProposeAgain, Purpose,
+    Query, Question, Recall, Save, Taken,
+};
+use crate::monitoring::metrics::Metrics;
+use crate::runtime::fatal::{exit, fatal};
+use crate::runtime::logging::Repeated;
+use crate::shared::settings::Queues;
+use crate::shared::view::View;
+
+mod applying;
+mod floor;
+mod forwarded;
+mod incidents;
+pub(crate) mod reads;
+mod repacking;
+mod replacing;
+mod watchers;
+
+pub(crate) use floor::Gate;
+pub(crate) use forwarded::Announcer;
+use forwarded::Forwarded;
+use watchers::Watchers;
+
+/// How many bytes of replaced values stay in memory.
+const RECENT_VALUES_BYTES: usize = 4 << 20;
+
+/// The actor that changes the key-value state.
+pub struct StateMachineActor {
+    gate: Gate,
+    above: Above,
+    checkpoint: Addr<CheckpointActor>,
+    view: Arc<View>,
+    metrics: Metrics,
+    reads: Reads<Question>,
+    watchers: Watchers,
+    spill: RefCell<Spill>,
+    forwarded: RefCell<Forwarded>,
+    /// The prefixes whose refusals were reported lately.
+    refusals: Repeated,
+    /// The count of expired keys after the last batch.
+    expired_keys: u64,
+}
+
+/// The recipients of a StateMachineActor's events.
+pub struct Above {
+    /// Notified when entries are applied.
+    pub applied: Recipient<Applied>,
+    /// Notified when a damaged state is not captured.
+    pub capture_failed: Recipient<CaptureFailed>,
+    /// Notified when a snapshot has replaced the state.
+    pub installed: Vec<Recipient<Installed>>,
+    /// Receives a state that was captured for a snapshot.
+    pub taken: Recipient<Taken>,
+}
+
+impl StateMachineActor {
+    /// Creates the actor for a recovered state, and shares that state.
+    pub fn new(
+        mut state: StateMachine,
+        gate: Gate,
+        above: Above,
+        checkpoint: Addr<CheckpointActor>,
+        view: Arc<View>,
+        metrics: Metrics,
+        queues: &Queues,
+    ) -> Self {
+        let watchers = Watchers::of(&mut state, queues, Arc::clone(&view), metrics.clone());
+        // The start has made the log agree with the checkpoint.
+        gate.record(state.position(), Source::Log);
+        let reads = Reads::default();
+        let spill = Spill::new(Arc::clone(&view.space.values), RECENT_VALUES_BYTES).into();
+        let actor = Self {
+            gate,
+            above,
+            checkpoint,
+            view,
+            metrics,
+            reads,
+            watchers,
+            spill,
+            forwarded: RefCell::default(),
+            refusals: Repeated::default(),
+            expired_keys: state.expired_keys(),
+        };
+        actor.change(|shared| *shared = state);
+        actor
+    }
+
+    pub(crate) fn announcer(&self) -> Announcer {
+        self.forwarded.borrow().announcer.clone()
+    }
+
+    /// Publishes a new state's tokens and mark in the view.
+    fn show(&self, state: &StateMachine) {
+        self.view.access.show(state.access(), state.position());
+        self.view.shared.set_mark(Mark::of(state, self.gate.floor));
+    }
+
+    /// After the state has advanced, sends these answers, then the waiting reads and watch events.
+    fn publish(&mut self, answers: Answers, ctx: &mut Context<Self>) {
+        let ready = self.reads.ready(&self.view.shared, self.view.clock.now());
+        self.answer(ready, answers);
+        self.publish_events(ctx);
+        self.release_held(ctx);
+    }
+
+    /// Sends these answers, and those to the questions.
+    fn answer(&self, questions: Vec<Question>, mut answers: Answers) {
+        if !questions.is_empty() {
+            let state = self.view.state.read();
+            for question in questions {
+                reads::answer(&self.view, &state, question, &mut answers);
+            }
+        }
+        answers.send();
+    }
+}
+
+impl Actor for StateMachineActor {
+    type Context = Context<Self>;
+
+    fn started(&mut self, ctx: &mut Self::Context) {
+        self.refuse_overdue(ctx);
+    }
+
+    fn stopped(&mut self, _: &mut Self::Context) {
+        if !self.view.departure.is_stopping() {
+            fatal(exit::INTERNAL, "StateMachineActor ended, so this node stops");
+        }
+    }
+}
+
+impl Handler<Apply> for StateMachineActor {
+    type Result = ();
+    fn handle(&mut self, Apply { entries, waiting }: Apply, ctx: &mut Self::Context) {
+        let started = self.view.clock.now();
+        let Summary { clock_ms, revision, .. } = self.view.shared.mark().summary;
+        entries.last().inspect(|last| self.gate.record(last.position(), Source::Log));
+        let mut answers = Answers::default();
+        let (replaced, copy) = self.apply(&entries, waiting, &mut answers);
+        self.metrics.applied_entries.inc_by(entries.len() as u64);
+        let took = self.view.clock.now().since(started);
+        self.metrics.apply_seconds.observe(took.as_secs_f64());
+        let state = self.view.state.read();
+        let (applied, expired) =
+            (replica::Applied::of(&state, clock_ms, took), state.expired_keys());
+        drop(state);
+        self.report_expiry(&entries, revision, expired);
+        self.above.applied.do_send(Applied(applied));
+        self.publish(answers, ctx);
+        drop(copy);
+        self.spill(replaced);
+    }
+}
+
+impl Handler<Capture> for StateMachineActor {
+    type Result = ();
+    fn handle(&mut self, Capture { purpose }: Capture, _: &mut Self::Context) {
+        match purpose {
+            // The copy could reach CheckpointActor after the rebuild, with changes that it lacks.
+            Purpose::Checkpoint if self.view.shared.comparison.damage().is_some() => {
+                self.above.capture_failed.do_send(CaptureFailed);
+            }
+            Purpose::Checkpoint => {
+                let changes = Some(self.view.state.write().take_changes());
+                let state = self.view.state.read().point_in_time();
+                self.checkpoint.do_send(Save { state, changes, install: false });
+            }
+            Purpose::Snapshot => {
+                self.above.taken.do_send(Taken(self.view.state.read().point_in_time()));
+            }
+        }
+    }
+}
+
+impl Handler<Query> for StateMachineActor {
+    type Result = ();
+    fn handle(&mut self, Query(questions): Query, _: &mut Self::Context) {
+        let ready = self.reads.ask(&self.view.shared, self.view.clock.now(), questions);
+        self.answer(ready, Answers::default());
+    }
+}
+
+impl Handler<Recall> for StateMachineActor {
+    type Result = ();
+    fn handle(&mut self, Recall { repeats, otherwise }: Recall, _: &mut Self::Context) {
+        let mut answers = Answers::default();
+        let answer = |reply, outcome| answers.add(reply, outcome);
+        let unanswered = replica::recall(&self.view.state.read(), repeats, answer);
+        answers.send();
+        if !unanswered.is_empty() {
+            otherwise.do_send(ProposeAgain(unanswered));
+        }
+    }
+}
+
+impl Handler<LookUp> for StateMachineActor {
+    type Result = ();
+    fn handle(&mut self, LookUp { commands, to }: LookUp, _: &mut Self::Context) {
+        to.do_send(LookedUp(replica::look_up(&self.view.state.read(), &commands)));
+    }
+}

@@ -1,0 +1,127 @@
+//! Answers questions from the applied state, on whichever thread has them.
+
+use std::sync::Arc;
+
+use quorate_core::replica::{Mark, Shared};
+use quorate_protocol::types::Index;
+use quorate_protocol::wire::client::{Consistency, ErrorCode, Failure, Success};
+use quorate_state::kv::{Found, Lost, ReadOp, StateMachine};
+
+use crate::messages::Question;
+use crate::messages::reply::{Answers, Outcome, Reply};
+use crate::runtime::{tasks, value_reads};
+use crate::shared::view::View;
+
+/// Answers a question. `state` must be new enough for it. An answer with values that are in files is
+/// sent later, so that nobody else waits for the disk.
+pub(crate) fn answer(
+    view: &Arc<View>,
+    state: &StateMachine,
+    question: Question,
+    answers: &mut Answers,
+) {
+    let index = state.applied();
+    match question {
+        Question::Read { op, asked, reply } => {
+            asked.inspect(|asked| view.shared.note_confirmed(*asked));
+            match find(view, state, &op) {
+                Ok(found) if !found.values.is_empty() => {
+                    tasks::spawn(answer_from_disk(Arc::clone(view), op, found, index, reply));
+                }
+                found => answers.add(reply, Outcome { index, result: found.map(|it| it.result) }),
+            }
+        }
+        Question::NextId { session, reply } => {
+            let next_id = state.next_id(session);
+            let index = Index(next_id.as_ref().map_or(0, |id| *id));
+            answers.add(reply, Outcome { index, result: next_id.map(|_| Success::Empty) });
+        }
+        Question::Status { reply } => {
+            let result = Ok(Success::Status(Box::new(view.status())));
+            answers.add(reply, Outcome { index, result });
+        }
+    }
+}
+
+/// Answers the confirmed reads that only wait for their index to be applied, if that index is
+/// applied. These reads then do not wait for the state machine's current work. Returns the other
+/// questions.
+pub(crate) fn answer_from_mark(
+    shared: &Shared,
+    all: Vec<(Index, Question)>,
+) -> Vec<(Index, Question)> {
+    let Mark { summary, answerable, .. } = shared.mark();
+    let mut answers = Answers::default();
+    let others = all.into_iter().filter_map(|(index, question)| match question {
+        Question::Read { op, asked, reply }
+            if (Index(1)..=answerable).contains(&index) && op == ReadOp::catch_up() =>
+        {
+            asked.inspect(|asked| shared.note_confirmed(*asked));
+            let index = summary.applied;
+            let found = Success::Get { revision: summary.revision, index: index.0, entry: None };
+            answers.add(reply, Outcome { index, result: Ok(found) });
+            None
+        }
+        question => Some((index, question)),
+    });
+    let others = others.collect();
+    answers.send();
+    others
+}
+
+fn find(view: &View, state: &StateMachine, op: &ReadOp) -> Result<Found, Failure> {
+    if op.consistency() == Consistency::Stale && op.min_revision() > state.revision() {
+        return Err(too_old(view, state.revision(), op.min_revision()));
+    }
+    state.find(op).inspect_err(|failure| view.state.note_failure(failure))
+}
+
+async fn answer_from_disk(view: Arc<View>, op: ReadOp, found: Found, index: Index, reply: Reply) {
+    let _loan = value_reads::load(found.on_disk()).await;
+    let result = found.whole().map_err(|Lost| view.state.read().unreadable(op.revision()));
+    let result = result.inspect_err(|failure| view.state.note_failure(failure));
+    reply.send(Outcome { index, result });
+}
+
+/// Answers questions about single keys. Without any, it takes no lock.
+pub(crate) fn answer_keys(view: &Arc<View>, questions: Vec<Question>, answers: &mut Answers) {
+    if !questions.is_empty() {
+        let state = view.state.read();
+        state.fetch(questions.iter().filter_map(Question::key));
+        questions.into_iter().for_each(|question| answer(view, &state, question, answers));
+    }
+}
+
+/// Takes out and answers the questions of probes and of `status`. They must not wait for the
+/// state's lock, which a stuck thread may hold. The state must be new enough for them.
+pub(crate) fn answer_probes(view: &View, questions: &mut Vec<Question>, answers: &mut Answers) {
+    let catch_up = ReadOp::catch_up();
+    let is_probe = |it: &mut Question| match it {
+        Question::Read { op, asked, .. } => *op == catch_up && asked.is_none(),
+        Question::Status { .. } => true,
+        Question::NextId { .. } => false,
+    };
+    for question in questions.extract_if(.., is_probe) {
+        let summary = view.shared.mark().summary;
+        let index = summary.applied;
+        let (reply, found) = match question {
+            Question::Status { reply } => (reply, Success::Status(Box::new(view.status()))),
+            Question::Read { reply, .. } | Question::NextId { reply, .. } => {
+                (reply, Success::Get { revision: summary.revision, index: index.0, entry: None })
+            }
+        };
+        answers.add(reply, Outcome { index, result: Ok(found) });
+    }
+}
+
+fn too_old(view: &View, here: u64, wanted: u64) -> Failure {
+    let node = view.node();
+    if view.leads() {
+        let text = format!("min_revision is {wanted}, but the store is only at {here}");
+        return Failure::new(ErrorCode::BadRequest, text);
+    }
+    let message = format!(
+        "node {node} is at revision {here}, and has not reached {wanted} yet: ask the leader"
+    );
+    Failure { code: ErrorCode::NotLeader, message, leader: view.leader(), revision: None }
+}

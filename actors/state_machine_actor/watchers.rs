@@ -1,0 +1,269 @@
+//! Connects the node's watches to the client threads that receive their events. This thread only
+//! finds out who gets which events; those threads encode and send them.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::prelude::*;
+use quorate_protocol::wire::client::WatchOp;
+use quorate_state::kv::StateMachine;
+use quorate_state::watch::{Notice, Notices, Publisher, StreamOp};
+
+use super::StateMachineActor;
+use crate::messages::{
+    Attention, CatchUp, EndWatches, Holdings, ListHoldings, Listener, Loaded, Noticed, Notify,
+    SendProgress, WatchEnd, Watching,
+};
+use crate::monitoring::metrics::Metrics;
+use crate::runtime::time_slice::Slice;
+use crate::runtime::{tasks, value_reads};
+use crate::shared::settings::Queues;
+use crate::shared::view::View;
+
+/// How often to check whether progress notices are due.
+const PROGRESS: Duration = Duration::from_millis(100);
+
+/// The watches, and the recipient for each connection that has any.
+pub(super) struct Watchers {
+    publisher: Publisher,
+    view: Arc<View>,
+    metrics: Metrics,
+    listeners: HashMap<u64, Arc<Listener>>,
+    /// Whether a `CatchUp` is scheduled.
+    catching_up: bool,
+    /// Whether the periodic check is scheduled.
+    tended: bool,
+}
+
+impl Watchers {
+    /// Starts without watches, and makes the state keep its recent events.
+    pub(super) fn of(
+        state: &mut StateMachine,
+        queues: &Queues,
+        view: Arc<View>,
+        metrics: Metrics,
+    ) -> Self {
+        let publisher = Publisher::of(state, queues.watches, queues.history_bytes);
+        let listeners = HashMap::new();
+        Self { publisher, view, metrics, listeners, catching_up: false, tended: false }
+    }
+
+    /// Prepares a state that replaces the current one.
+    pub(super) fn replaced(&mut self, state: &mut StateMachine) {
+        self.publisher.replaced(state);
+    }
+
+    fn attend(&mut self, Watching { connection, what }: Watching) {
+        let before = self.publisher.count();
+        let why = match what {
+            Attention::Ended(why) | Attention::Streamed(_, _, why) => why,
+            Attention::Asked(..) | Attention::Taken { .. } => WatchEnd::Cancelled,
+        };
+        let now = self.view.clock.now();
+        let mut departed = None;
+        let notices = match what {
+            Attention::Taken { events, bytes } => {
+                return self.publisher.taken(connection, events, bytes);
+            }
+            Attention::Ended(_) => {
+                self.publisher.end(connection);
+                departed = self.listeners.remove(&connection);
+                Notices::default()
+            }
+            Attention::Streamed(op, to, _) => {
+                self.connect(connection, to);
+                self.publisher.stream_request(connection, op, now, &mut self.view.state.write())
+            }
+            Attention::Asked(id, op, to) => {
+                self.connect(connection, to);
+                self.publisher.request(connection, id, &op, now, &mut self.view.state.write())
+            }
+        };
+        if let Some(listener) = departed.as_ref().or(self.listeners.get(&connection)) {
+            listener.count_watches(self.publisher.count().cast_signed() - before.cast_signed());
+        }
+        self.ended(connection, before.saturating_sub(self.publisher.count()), why);
+        self.send(notices);
+    }
+
+    fn connect(&mut self, connection: u64, to: Arc<Listener>) {
+        self.listeners.entry(connection).or_insert_with(|| {
+            self.publisher.connect(connection, to.token);
+            to
+        });
+    }
+
+    /// Logs and counts the end of some watches. By default, watches that the client ended itself
+    /// are not logged.
+    fn ended(&self, connection: u64, count: usize, why: WatchEnd) {
+        self.metrics.watches.set(i64::try_from(self.publisher.count()).unwrap_or(i64::MAX));
+        if count > 0 {
+            let is_own = matches!(why, WatchEnd::Cancelled | WatchEnd::Closed);
+            let level = if is_own { log::Level::Debug } else { log::Level::Info };
+            let reason = why.as_str();
+            log::log!(level, "watch: {count} watch(es) of connection {connection} ended: {reason}");
+            self.metrics.watches_ended(why.as_str(), count);
+        }
+    }
+
+    /// Sends each client thread one message.
+    fn send(&self, notices: Notices) {
+        let mut threads: BTreeMap<usize, (_, Vec<_>)> = BTreeMap::new();
+        for (connection, notices) in notices {
+            self.note_failures(connection, &notices);
+            let Some(to) = self.listeners.get(&connection) else { continue };
+            let (_, list) = threads.entry(to.thread.number).or_insert((&to.thread, Vec::new()));
+            list.push((Arc::clone(to), Noticed(notices)));
+        }
+        threads.into_values().for_each(|(thread, list)| thread.notices.do_send(Notify(list)));
+    }
+
+    fn note_failures(&self, connection: u64, notices: &[(u64, Notice)]) {
+        let mut ends = 0;
+        for (_, notice) in notices {
+            if let Notice::End(failure) | Notice::Answer(Err(failure)) = notice {
+                self.view.state.note_failure(failure);
+                ends += usize::from(matches!(notice, Notice::End(_)));
+            }
+        }
+        if ends > 0 {
+            self.listeners.get(&connection).inspect(|it| it.count_watches(-ends.cast_signed()));
+            self.ended(connection, ends, WatchEnd::Compacted);
+        }
+    }
+}
+
+impl StateMachineActor {
+    /// Sends new events to the watches, for one slice of time. Those of a damaged state may be wrong.
+    pub(super) fn publish_events(&mut self, ctx: &mut Context<Self>) {
+        let slice = Slice::start();
+        let state = self.view.state.read();
+        let notices = match state.damage() {
+            None => self.watchers.publisher.publish(&state, || slice.has_time()),
+            Some(_) => self.watchers.publisher.end_all(),
+        };
+        drop(state);
+        self.watchers.send(notices);
+        self.catch_up_later(ctx);
+    }
+
+    /// Drops a part of the evicted history, and schedules what is left to do.
+    fn catch_up_later(&mut self, ctx: &mut Context<Self>) {
+        let mut needs_trim = self.view.state.read().history().needs_trim();
+        if needs_trim {
+            let mut state = self.view.state.write();
+            state.trim_history();
+            needs_trim = state.history().needs_trim();
+        }
+        let Watchers { publisher, catching_up, .. } = &mut self.watchers;
+        if (needs_trim || publisher.has_work()) && !std::mem::replace(catching_up, true) {
+            tasks::send_after_others(ctx.address(), CatchUp);
+        }
+    }
+
+    /// Prepares the history for a watch that starts at an old revision, without holding up the
+    /// readers.
+    fn open_history(&mut self, what: &Attention) {
+        let (watch, is_stream) = match what {
+            Attention::Asked(_, WatchOp::Begin(begin), _) => (&begin.watch, false),
+            Attention::Streamed(StreamOp::Begin(_, watch), ..) => (watch, true),
+            _ => return,
+        };
+        let state = self.view.state.read();
+        let from = self.watchers.publisher.first_revision(&state, watch, is_stream);
+        let takes_long =
+            from >= state.history().oldest() && state.history().opening_takes_long(from);
+        drop(state);
+        if takes_long {
+            self.aside(|state| state.open_history(from));
+        }
+    }
+
+    /// Runs the periodic check while there are watches, and for a while after the last one ends.
+    fn tend_watches(&mut self, ctx: &mut Context<Self>) {
+        if self.watchers.publisher.is_at_rest()
+            || std::mem::replace(&mut self.watchers.tended, true)
+        {
+            return;
+        }
+        ctx.run_later(PROGRESS, |actor, ctx| {
+            let Self { watchers, view, metrics, .. } = actor;
+            watchers.tended = false;
+            watchers.publisher.rest(&mut view.state.write());
+            view.watches.set(watchers.publisher.shares().clone());
+            metrics.watch_lag.set(watchers.publisher.lag().cast_signed());
+            // A node that is cut off does not know how stale its state is.
+            if view.is_kept_up() {
+                let notices = watchers.publisher.progress(view.clock.now());
+                watchers.send(notices);
+            }
+            actor.tend_watches(ctx);
+        });
+    }
+}
+
+impl Handler<Watching> for StateMachineActor {
+    type Result = ();
+    fn handle(&mut self, message: Watching, ctx: &mut Self::Context) {
+        let Some(message) = self.pass_watching(message, ctx) else { return };
+        self.open_history(&message.what);
+        self.watchers.attend(message);
+        self.catch_up_later(ctx);
+        self.tend_watches(ctx);
+    }
+}
+
+impl Handler<CatchUp> for StateMachineActor {
+    type Result = ();
+    fn handle(&mut self, _: CatchUp, ctx: &mut Self::Context) {
+        let slice = Slice::start();
+        let notices =
+            self.watchers.publisher.catch_up(&self.view.state.read(), || slice.has_time());
+        self.watchers.send(notices);
+        self.watchers.catching_up = false;
+        if let Some(wanted) = self.watchers.publisher.wanted_values() {
+            let own = ctx.address();
+            tasks::spawn(async move { own.do_send(Loaded(value_reads::load(Some(wanted)).await)) });
+        }
+        self.catch_up_later(ctx);
+    }
+}
+
+impl Handler<Loaded> for StateMachineActor {
+    type Result = ();
+    fn handle(&mut self, Loaded(loan): Loaded, ctx: &mut Self::Context) {
+        self.watchers.publisher.loaded(loan);
+        self.catch_up_later(ctx);
+    }
+}
+
+impl Handler<SendProgress> for StateMachineActor {
+    type Result = ();
+    fn handle(&mut self, _: SendProgress, _: &mut Self::Context) {
+        let notices = self.watchers.publisher.leave(&self.view.state.read());
+        self.watchers.send(notices);
+    }
+}
+
+impl Handler<EndWatches> for StateMachineActor {
+    type Result = ();
+    fn handle(&mut self, _: EndWatches, ctx: &mut Self::Context) {
+        let notices = self.watchers.publisher.end_all();
+        self.watchers.send(notices);
+        self.check_deadlines(ctx);
+    }
+}
+
+impl Handler<ListHoldings> for StateMachineActor {
+    type Result = MessageResult<ListHoldings>;
+    fn handle(&mut self, _: ListHoldings, _: &mut Self::Context) -> Self::Result {
+        let watches = |most| self.watchers.publisher.listed(most);
+        let mut held = Holdings::of(&self.view.state.read(), watches);
+        for (connection, _) in &held.watches {
+            let listener = self.watchers.listeners.get(connection);
+            held.meters.extend(listener.map(|listener| (*connection, listener.meter.clone())));
+        }
+        MessageResult(held)
+    }
+}
