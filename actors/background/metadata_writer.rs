@@ -13,6 +13,7 @@ use quorate_protocol::types::{Index, NodeId, StoreId};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::runtime::fatal::{exit, fatal};
+use crate::runtime::log_target;
 use crate::shared::node_status::Board;
 use crate::shared::node_status::metadata::Write;
 
@@ -97,6 +98,6 @@ impl StreamHandler<Write> for DirectoryActor {
 
 fn warn_if_unsaved(what: &str, result: io::Result<()>) {
     if let Err(error) = result {
-        log::warn!("node: cannot save {what}: {error}");
+        log::warn!(target: log_target::METADATA_WRITER, "node: cannot save {what}: {error}");
     }
 }

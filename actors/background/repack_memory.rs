@@ -10,6 +10,7 @@ use quorate_state::kv::{Repack, in_words};
 
 use crate::gateway::Gateway;
 use crate::messages::RepackSome;
+use crate::runtime::log_target;
 use crate::runtime::tasks;
 
 /// The thread shows its progress this often. A rise of the memory wakes it sooner.
@@ -33,6 +34,7 @@ pub(crate) fn start(gateway: Arc<Gateway>) {
             gateway.metrics.repacked_bytes.inc_by(pass.moved_bytes());
             gateway.metrics.repacks.inc();
             log::debug!(
+                target: log_target::REPACK_MEMORY,
                 "memory: moved {} in {worked:.0?}; {} were resident for {} of data",
                 in_words(pass.moved_bytes()),
                 in_words(before.used_bytes),

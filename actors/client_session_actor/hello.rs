@@ -13,6 +13,7 @@ use crate::gateway::auth::caller::Caller;
 use crate::gateway::{Batch, Bound, Client};
 use crate::messages::reply::Outcome;
 use crate::messages::{Bind, Unbind};
+use crate::runtime::log_target;
 
 /// The current step in answering `hello`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +34,10 @@ pub(super) enum Greeting {
 impl ClientSessionActor {
     pub(super) fn greet(&mut self, hello: &Hello, ctx: &mut Context<Self>) {
         if let Some(client) = &hello.client {
-            log::debug!("client: connection {} is {client}", self.connection);
+            log::debug!(
+                target: log_target::SESSION_HELLO,
+                "client: connection {} is {client}", self.connection
+            );
             self.client.meter().inspect(|meter| meter.rename(client.as_bytes()));
         }
         self.round_trip.get_or_insert(self.gateway.view.clock.now().since(self.kept_alive));

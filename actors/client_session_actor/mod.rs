@@ -24,6 +24,7 @@ use crate::gateway::{Batch, Client, Gateway, Watches};
 use crate::messages::reply::{Connection, Reply};
 use crate::messages::{Drain, WatchEnd};
 use crate::monitoring::metrics::{Metrics, Timers};
+use crate::runtime::log_target;
 use crate::shared::budget::{Charge, LONG_WRITE_KEYS, Place, Purpose};
 
 mod handlers;
@@ -245,7 +246,10 @@ impl ClientSessionActor {
         let has_session = self.phase != Phase::Open(0);
         self.output.flush_answers(settings.queues.reply_bytes, has_session, view, |id, result| {
             if let Phase::Open(session) = self.phase {
-                log::trace!("request {session}:{id} answered, ok: {}", result.is_ok());
+                log::trace!(
+                    target: log_target::SESSION,
+                    "request {session}:{id} answered, ok: {}", result.is_ok()
+                );
             }
             if self.bye == Some(id) && result.is_ok() {
                 self.phase = Phase::Leaving;
@@ -265,7 +269,10 @@ impl ClientSessionActor {
 
     fn close(&mut self, code: u16, reason: &str, ctx: &mut Context<Self>) {
         if code != 1000 {
-            log::debug!("client: connection {} closed: {code} {reason}", self.connection);
+            log::debug!(
+                target: log_target::SESSION,
+                "client: connection {} closed: {code} {reason}", self.connection
+            );
         }
         self.phase = Phase::Leaving;
         self.frames.clear();

@@ -17,6 +17,7 @@ use crate::gateway::{Batch, Client, WriteId};
 use crate::messages::reply::{Outcome, Reply};
 use crate::messages::{Inbox, WatchEnd};
 use crate::monitoring::client_stats::Activity;
+use crate::runtime::log_target;
 use crate::runtime::tasks;
 use crate::shared::node_status::levels::draw;
 
@@ -34,6 +35,7 @@ impl ClientSessionActor {
             (Phase::New, Op::Hello(hello)) => self.greet(hello, ctx),
             (Phase::Open(session), op) if !matches!(op, Op::Hello(_)) => {
                 log::trace!(
+                    target: log_target::SESSION_REQUESTS,
                     "request {session}:{id} {name} came in on connection {}",
                     self.connection
                 );

@@ -18,6 +18,7 @@ use quorate_raft::LogStore;
 use crate::messages::{Drain, Fetch, Fetched, Flush, Persist, Persisted, ReadLog, Vouch};
 use crate::monitoring::metrics::Metrics;
 use crate::runtime::fatal::{exit, fatal};
+use crate::runtime::log_target;
 use crate::runtime::logging::trace;
 use crate::runtime::thread_progress;
 use crate::shared::settings::Settings;
@@ -137,7 +138,7 @@ impl LogStoreActor {
             self.view.findings.update(|found| found.note_sync(now, is_slow.then_some(took)));
         }
         if is_slow {
-            log::warn!("log: a sync took {} ms", took.as_millis());
+            log::warn!(target: log_target::LOG_STORE, "log: a sync took {} ms", took.as_millis());
         }
     }
 }
@@ -211,7 +212,10 @@ impl Handler<Fetch> for LogStoreActor {
             if peer == self.view.node() {
                 fail(&error);
             }
-            log::warn!("log: {error}. Node {peer} gets a snapshot instead");
+            log::warn!(
+                target: log_target::LOG_STORE,
+                "log: {error}. Node {peer} gets a snapshot instead"
+            );
             self.view.findings.note_log_error(&error);
             None
         });

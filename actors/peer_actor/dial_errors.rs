@@ -9,6 +9,7 @@ use tokio_tungstenite::tungstenite;
 use tokio_tungstenite::tungstenite::http::StatusCode;
 
 use super::dial::Dial;
+use crate::runtime::log_target;
 use crate::runtime::logging::Repeated;
 
 /// The reason if nothing listens at a peer's address.
@@ -49,7 +50,10 @@ impl Complaints {
     pub(super) fn say(&mut self, dial: &Dial, error: &str) {
         let since = *self.since.get_or_insert_with(Instant::now);
         if since.elapsed() >= PATIENCE && self.said.is_due(error) {
-            log::warn!("peer: cannot reach node {} at {}: {error}", dial.peer, dial.way.address);
+            log::warn!(
+                target: log_target::PEER_DIAL_ERRORS,
+                "peer: cannot reach node {} at {}: {error}", dial.peer, dial.way.address
+            );
         }
     }
 }

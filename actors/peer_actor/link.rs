@@ -28,6 +28,7 @@ use super::handshake::{STORE_HEADER, judge_certificate, store_in, store_ping};
 use super::hello::shake_hands;
 use super::pings::Pings;
 use crate::messages::{LinkDown, LinkUp, Received};
+use crate::runtime::log_target;
 use crate::runtime::sockets::keepalive;
 use crate::runtime::sockets::tls::to_peers;
 use crate::shared::node_status::first_start;
@@ -72,7 +73,10 @@ pub(crate) async fn keep_connected(
         let started = Instant::now();
         let ended = match connect(&mut dial, patience).await {
             Ok(socket) => {
-                log::info!("peer: connected to node {} at {}", dial.peer, dial.way.address);
+                log::info!(
+                    target: log_target::PEER_LINK,
+                    "peer: connected to node {} at {}", dial.peer, dial.way.address
+                );
                 pause = SHORTEST_PAUSE;
                 patience = SHORTEST_HANDSHAKE;
                 said = Complaints::default();
@@ -88,6 +92,7 @@ pub(crate) async fn keep_connected(
                     () = hang_up.notified() => "the queued entries are outdated".to_owned(),
                 };
                 log::info!(
+                    target: log_target::PEER_LINK,
                     "peer: lost the connection to node {}: {}",
                     dial.peer,
                     plain_end(&ended)
@@ -103,7 +108,10 @@ pub(crate) async fn keep_connected(
                 error.why
             }
         };
-        log::trace!("peer: node {}: {ended} after {:?}", dial.peer, started.elapsed());
+        log::trace!(
+            target: log_target::PEER_LINK,
+            "peer: node {}: {ended} after {:?}", dial.peer, started.elapsed()
+        );
         down.do_send(LinkDown);
         dial.board.peers.traffic.of(dial.peer).failures.inc();
         let millis = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);

@@ -8,6 +8,7 @@ use quorate_core::replica::{self, Conditions, Observation, Yielding};
 
 use crate::messages::Question;
 use crate::messages::reply::{Connection, Reply};
+use crate::runtime::log_target;
 use crate::runtime::supervisor;
 use crate::shared::node_status::Board;
 use crate::shared::node_status::lag::{Lag, Progress};
@@ -86,9 +87,13 @@ impl replica::Host for Host {
             }
             Observation::Published { old, new } => self.board.leadership.announce(old, new),
             Observation::RaisesRevision { from, to, is_by_clock } => {
-                log::info!("raft: raising the restored store's revision from {from} to {to}");
+                log::info!(
+                    target: log_target::RAFT_HOST,
+                    "raft: raising the restored store's revision from {from} to {to}"
+                );
                 if !is_by_clock {
                     log::warn!(
+                        target: log_target::RAFT_HOST,
                         "raft: the new revision is normally taken from the time, but this \
                          machine's clock is wrong or behind the backup's revision. The revisions \
                          may overlap those of another restored cluster: see `restore \

@@ -17,6 +17,7 @@ use crate::messages::{
 };
 use crate::monitoring::metrics::Metrics;
 use crate::runtime::fatal::{disk_failed, exit, fatal, unwind_if_halted};
+use crate::runtime::log_target;
 use crate::runtime::thread_progress;
 use crate::shared::view::View;
 
@@ -76,7 +77,10 @@ impl CheckpointActor {
                 } else {
                     "inodes".to_owned()
                 };
-                log::warn!("checkpoint: postponed until the disk has more free {lacking}");
+                log::warn!(
+                    target: log_target::CHECKPOINT,
+                    "checkpoint: postponed until the disk has more free {lacking}"
+                );
             }
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -109,7 +113,10 @@ impl CheckpointActor {
         self.metrics.checkpoints.inc();
         self.metrics.checkpoint_seconds.observe(took.as_secs_f64());
         self.view.space.checkpoint_bytes.store(self.store.bytes(), Ordering::Relaxed);
-        log::debug!("checkpoint: durable up to {position} in {} ms", took.as_millis());
+        log::debug!(
+            target: log_target::CHECKPOINT,
+            "checkpoint: durable up to {position} in {} ms", took.as_millis()
+        );
         // The time spent on writing values does not lengthen the pause: a longer pause would only
         // leave more values to write.
         Ok(self.rest(took.saturating_sub(self.store.values_time()), room))
@@ -143,7 +150,10 @@ impl CheckpointActor {
         if !self.store.is_damaged() {
             disk_failed(error);
         }
-        log::warn!("checkpoint: {error}. It is damaged, and is replaced as soon as possible");
+        log::warn!(
+            target: log_target::CHECKPOINT,
+            "checkpoint: {error}. It is damaged, and is replaced as soon as possible"
+        );
         self.view.findings.update(|found| _ = found.checkpoint.get_or_insert(error.to_string()));
         let started = Instant::now();
         while !self.is_ending() && started.elapsed() < RETRY {

@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 use crate::gateway::Gateway;
 use crate::monitoring::events::timeline::{Earlier, Unsaved};
 use crate::runtime::clock::unix_ms;
+use crate::runtime::log_target;
 use crate::runtime::tasks;
 use crate::shared::settings::Settings;
 
@@ -191,10 +192,10 @@ impl Checkup {
     fn log_alarms(&mut self) {
         let causes = self.gateway.view.with_signs(|signs| signs.causes());
         for (alarm, cause) in causes.iter().filter(|(it, _)| !self.logged.contains_key(*it)) {
-            log::warn!("alarm: {alarm}: this node {cause}");
+            log::warn!(target: log_target::HOUSEKEEPING, "alarm: {alarm}: this node {cause}");
         }
         for alarm in self.logged.keys().filter(|alarm| !causes.contains_key(*alarm)) {
-            log::info!("alarm: {alarm} has ended");
+            log::info!(target: log_target::HOUSEKEEPING, "alarm: {alarm} has ended");
         }
         self.logged = causes;
     }

@@ -13,6 +13,7 @@ use quorate_protocol::types::Index;
 
 use crate::gateway::Gateway;
 use crate::monitoring::events::timeline;
+use crate::runtime::log_target;
 use crate::runtime::tasks;
 use crate::shared::view::View;
 
@@ -74,6 +75,6 @@ pub(crate) fn start(mut files: Box<dyn StateFiles>, gateway: Arc<Gateway>) {
 
 /// Reports a finding or its cure at once. A small state is cured before the alarms are next looked at.
 fn announce(view: &View, what: &str) {
-    log::warn!("state: this node {what}");
+    log::warn!(target: log_target::SCRUB, "state: this node {what}");
     view.observer.record(timeline::ALARM, format!("n{} {what}.", view.node()));
 }

@@ -8,6 +8,7 @@ use quorate_state::kv::{LargeValues, Mismatch, Scrub};
 use rustix::time::{ClockId, clock_gettime};
 
 use super::StateFiles;
+use crate::runtime::log_target;
 use crate::shared::view::View;
 
 /// The pause before each pass.
@@ -50,7 +51,7 @@ impl Passes {
             });
         }
         if !goes_on {
-            log::debug!("scrub: a pass has ended");
+            log::debug!(target: log_target::SCRUB_PASSES, "scrub: a pass has ended");
             *self = Self::new();
             if view.findings.get().checkpoint.is_some() {
                 self.next = Part::Checkpoint;

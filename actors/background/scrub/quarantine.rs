@@ -8,6 +8,7 @@ use quorate_state::kv::backup::Writer;
 use super::{StateFiles, announce};
 use crate::gateway::Gateway;
 use crate::messages::EndWatches;
+use crate::runtime::log_target;
 use crate::runtime::logging::Repeated;
 use crate::runtime::tasks;
 use crate::shared::view::View;
@@ -59,7 +60,10 @@ impl Keeper {
         match files.save_standing(&standing) {
             Ok(()) => self.saved = standing.stage,
             Err(error) if self.warnings.is_due(FILE) => {
-                log::warn!("state: cannot save {FILE}: {error}");
+                log::warn!(
+                    target: log_target::SCRUB_QUARANTINE,
+                    "state: cannot save {FILE}: {error}"
+                );
             }
             Err(_) => {}
         }

@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 
 use super::SnapshotActor;
 use crate::messages::{Offered, SnapshotReceived, Tidy};
+use crate::runtime::log_target;
 use crate::shared::node_status::NOT_RECEIVING;
 
 pub(super) struct Receiving {
@@ -77,11 +78,15 @@ impl SnapshotActor {
         }
         let (builder, bytes) = match self.receiving.take() {
             Some(known) if known.position == position && known.from == from => {
-                log::info!("snapshot: resuming {position} from node {from}");
+                log::info!(
+                    target: log_target::SNAPSHOT_INCOMING,
+                    "snapshot: resuming {position} from node {from}"
+                );
                 (known.builder, known.bytes)
             }
             _ => {
                 log::info!(
+                    target: log_target::SNAPSHOT_INCOMING,
                     "snapshot: receiving {position} with {records} records from node {from}"
                 );
                 (Builder::of_snapshot(Arc::clone(&self.view.space.values)), 0)
@@ -107,7 +112,10 @@ impl SnapshotActor {
         receiving.bytes += bytes.len() as u64;
         if receiving.builder.writes_files() && !self.view.space.has_room_for(ROUNDED) {
             self.lacks_room_for = Some(receiving.bytes);
-            log::warn!("snapshot: refused, as there is {NO_ROOM}");
+            log::warn!(
+                target: log_target::SNAPSHOT_INCOMING,
+                "snapshot: refused, as there is {NO_ROOM}"
+            );
             return Err(NO_ROOM.to_owned());
         }
         receiving.builder.add_chunk(bytes).map_err(|error| error.to_string())?;
@@ -137,13 +145,19 @@ impl SnapshotActor {
         match receiving.builder.finish() {
             Ok(state) if own.is_other(state.store()) => {
                 let why = format!("it is of store {:x}, not {:x}", state.store(), own.number());
-                log::warn!("snapshot: refused the one from node {}: {why}", receiving.from);
+                log::warn!(
+                    target: log_target::SNAPSHOT_INCOMING,
+                    "snapshot: refused the one from node {}: {why}", receiving.from
+                );
                 self.view.peers.conflicts.other_cluster(receiving.from, "", state.store());
                 drop(reply.send(SnapshotMessage::Refused(why)));
             }
             Ok(_) if !self.may_store(receiving.bytes.saturating_sub(written)) => {
                 self.lacks_room_for = Some(receiving.bytes);
-                log::warn!("snapshot: refused, as there is {NO_ROOM}");
+                log::warn!(
+                    target: log_target::SNAPSHOT_INCOMING,
+                    "snapshot: refused, as there is {NO_ROOM}"
+                );
                 drop(reply.send(SnapshotMessage::Refused(NO_ROOM.to_owned())));
             }
             Ok(state) => {
@@ -154,7 +168,10 @@ impl SnapshotActor {
                 self.above.received.do_send(SnapshotReceived { position, membership });
             }
             Err(error) => {
-                log::warn!("snapshot: refused the one from node {}: {error}", receiving.from);
+                log::warn!(
+                    target: log_target::SNAPSHOT_INCOMING,
+                    "snapshot: refused the one from node {}: {error}", receiving.from
+                );
                 drop(reply.send(SnapshotMessage::Refused(error.to_string())));
             }
         }

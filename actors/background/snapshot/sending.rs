@@ -15,6 +15,7 @@ use tokio_tungstenite::tungstenite;
 use crate::messages::{SendingEnded, SnapshotFailed, SnapshotSent, SnapshotStarted};
 use crate::peer_actor::dial::{Dial, Socket};
 use crate::peer_actor::link::{LONGEST_HANDSHAKE, connect};
+use crate::runtime::log_target;
 use crate::shared::view::View;
 
 /// The approximate size of a piece.
@@ -68,7 +69,10 @@ pub async fn send(mut dial: Dial, state: Arc<StateMachine>, recipients: Recipien
             Err(Broken { why, progressed, is_final }) => {
                 // Log each reason once: during an installation it repeats five times a second.
                 if why != said {
-                    log::info!("snapshot: sending to node {peer} was interrupted: {why}");
+                    log::info!(
+                        target: log_target::SNAPSHOT_SENDING,
+                        "snapshot: sending to node {peer} was interrupted: {why}"
+                    );
                     said = why;
                 }
                 if is_final {

@@ -10,6 +10,7 @@ use quorate_state::kv::WriteOp;
 use quorate_state::kv::copy::CopyOp;
 
 use crate::monitoring::events::timeline::{self, Incident, LARGE_DELETE};
+use crate::runtime::log_target;
 use crate::runtime::logging::or_unknown;
 use crate::shared::node_status::observer::Observer;
 use crate::shared::view::View;
@@ -135,7 +136,7 @@ impl Act {
                 let plural = if keys == 1 { "" } else { "s" };
                 let text =
                     format!("{}: removed {keys} key{plural}, at revision {revision}", self.text);
-                log::info!("audit: {text}");
+                log::info!(target: log_target::AUDIT, "audit: {text}");
                 self.observer.report(match self.kind {
                     timeline::DELETE => Incident::Delete { who: self.who, text, keys, revision },
                     kind => Incident::Plain { kind, text },
@@ -152,12 +153,18 @@ impl Act {
         }
         match result {
             Ok(()) if index.0 != 0 => {
-                log::info!("audit: {}: done, at log index {index}", self.text);
+                log::info!(
+                    target: log_target::AUDIT,
+                    "audit: {}: done, at log index {index}", self.text
+                );
             }
-            Ok(()) => log::info!("audit: {}: done", self.text),
+            Ok(()) => log::info!(target: log_target::AUDIT, "audit: {}: done", self.text),
             // The client retries after these errors, and the retry is logged instead.
             Err(failure) if failure.code.is_refusal() => {}
-            Err(failure) => log::info!("audit: {}: refused, {}", self.text, failure.code),
+            Err(failure) => log::info!(
+                target: log_target::AUDIT,
+                "audit: {}: refused, {}", self.text, failure.code
+            ),
         }
     }
 }

@@ -18,6 +18,7 @@ use tokio_tungstenite::tungstenite::Message;
 use crate::messages::{Drain, Returned};
 use crate::peer_actor::dial::{Dial, Dialler, Socket};
 use crate::peer_actor::link::{LONGEST_HANDSHAKE, connect};
+use crate::runtime::log_target;
 use crate::runtime::tasks;
 
 /// The connection number in the route of a node that leads.
@@ -140,6 +141,7 @@ async fn run(
             Err(error) if dial.since.elapsed() >= TIMEOUT => {
                 if dial.board.raft().leader == Some(dial.peer) {
                     log::warn!(
+                        target: log_target::FORWARD_LINK,
                         "forward: cannot pass requests to the leader, node {} (versions up to \
                          0.2.0 do not accept them): {}",
                         dial.peer,
@@ -155,7 +157,10 @@ async fn run(
     is_up.store(true, Ordering::Relaxed);
     owner.changed.do_send(Drain);
     if let Err(why) = carry(socket, queue, &owner.answers).await {
-        log::debug!("forward: lost the connection to node {}: {why}", dial.peer);
+        log::debug!(
+            target: log_target::FORWARD_LINK,
+            "forward: lost the connection to node {}: {why}", dial.peer
+        );
     }
     owner.changed.do_send(Drain);
 }

@@ -10,6 +10,7 @@ use quorate_raft::Status;
 
 use super::{Bound, TunnelActor, UNTAGGED, distance};
 use crate::messages::{Bind, Unbind, Unbound};
+use crate::runtime::log_target;
 
 impl TunnelActor {
     /// Decides on the connections that wait.
@@ -29,7 +30,10 @@ impl TunnelActor {
                 Admission::Redirect => bind.reply.fail(self.local.view.not_leader()),
                 Admission::Direct => bind.reply.succeed(Index(0)),
                 Admission::Through(tunnel) => {
-                    log::debug!("client: connection {} is relayed to the leader", bind.connection);
+                    log::debug!(
+                        target: log_target::TUNNEL_ADMITTING,
+                        "client: connection {} is relayed to the leader", bind.connection
+                    );
                     let is_demanded = situation.is_demanded(bind.wish);
                     self.bound
                         .insert(bind.connection, Bound { unbound: bind.unbound, is_demanded });

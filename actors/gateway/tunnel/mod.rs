@@ -18,6 +18,7 @@ use crate::gateway::forward::{APPLIED, return_address};
 use crate::messages::reply::{Answers, Connection, Outcome, Reply};
 use crate::messages::{Answered, Bind, CountWaiting, Drain, PassOn, Returned, Share, Unbound};
 use crate::peer_actor::dial::Dialler;
+use crate::runtime::log_target;
 use crate::shared::node_status::NOT_RECEIVING;
 use quorate_core::replica::refusals::leaving;
 
@@ -99,7 +100,10 @@ impl TunnelActor {
     fn follow_leader(&mut self, now: Moment) {
         let write_delay = self.local.view.raft().write_delay;
         if self.tunnels.is_stuck(now, write_delay) {
-            log::warn!("forward: relayed requests take too long: redirecting their clients");
+            log::warn!(
+                target: log_target::TUNNEL,
+                "forward: relayed requests take too long: redirecting their clients"
+            );
             self.suspended_until = now + TIMEOUT;
         }
         if self.local.view.transfers.receiving.load(Ordering::Relaxed) != NOT_RECEIVING {

@@ -14,6 +14,7 @@ use quorate_state::kv::in_words;
 use super::{Census, Meter};
 use crate::gateway::Gateway;
 use crate::monitoring::events::timeline;
+use crate::runtime::log_target;
 use crate::runtime::logging::Repeated;
 use crate::runtime::sockets::queues;
 use crate::shared::budget::{CONNECTION_BYTES, FULL_SOCKET_BYTES, Purpose};
@@ -51,7 +52,10 @@ pub(crate) async fn run(gateway: Arc<Gateway>) {
         let chosen = choose(candidates, wanted);
         if let Some(text) = report(&gateway, &chosen) {
             if warnings.is_due("closed") {
-                log::warn!("memory: {text} `quorate top` shows what clients hold");
+                log::warn!(
+                    target: log_target::SHEDDING,
+                    "memory: {text} `quorate top` shows what clients hold"
+                );
             }
             view.observer.record(timeline::MEMORY, text);
             gateway.metrics.connections_shed.inc_by(chosen.len() as u64);

@@ -6,6 +6,7 @@ use quorate_core::wire::peer::{Refused, RefusedWhy};
 use quorate_protocol::types::{Member, StoreId};
 
 use super::refused;
+use crate::runtime::log_target;
 use crate::shared::node_status::Board;
 
 /// The header in which each side sends its store's number, or 0. Older versions ignore it.
@@ -64,7 +65,10 @@ pub async fn admit(board: &Board, peer: Peer) -> Result<(), Refused> {
         let store = board.shared.store_number();
         let written = if peer.store.is_known() && !store.number().is_known() {
             if board.shared.adopt_store(peer.store, has_met) {
-                log::debug!("peer: node {} has named the store {:x}", peer.disk.node, peer.store);
+                log::debug!(
+                    target: log_target::HANDSHAKE_ADMISSION,
+                    "peer: node {} has named the store {:x}", peer.disk.node, peer.store
+                );
             }
             continue;
         } else if store.is_missing_in_log() && board.directory.store.copy() != store.number() {

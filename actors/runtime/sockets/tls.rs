@@ -9,6 +9,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use quorate_net::tls::certificate::day;
 use quorate_net::tls::{End, Keyring, Security};
 
+use crate::runtime::log_target;
 use crate::runtime::logging::Repeated;
 
 /// How many seconds before a certificate expires the alarm is raised.
@@ -96,7 +97,10 @@ pub(crate) fn warn_of_ends(tls: &Tls) {
     for (_, end) in ends(tls).iter().filter(|(_, end)| is_near(end)) {
         let file = end.file.display();
         let day = day(end.at);
-        log::warn!("tls: the certificate in {file} expires on {day}: see `quorate certs --help`");
+        log::warn!(
+            target: log_target::TLS,
+            "tls: the certificate in {file} expires on {day}: see `quorate certs --help`"
+        );
     }
 }
 
@@ -123,6 +127,6 @@ impl Collector for Ends {
 /// Logs a warning about refused connections, at most once a minute.
 pub fn complain(said: &Repeated, sentence: &str) {
     if said.is_due(sentence) {
-        log::warn!("{sentence}");
+        log::warn!(target: log_target::TLS, "{sentence}");
     }
 }

@@ -9,6 +9,7 @@ use tokio::time::timeout;
 
 use super::accounts::{Accounts, Owner};
 use super::memory_pool::{Account, Charge, Purpose};
+use crate::runtime::log_target;
 use crate::runtime::logging::Repeated;
 
 /// An amount that all threads of a node share. If it is one of bytes, it has their purpose.
@@ -124,7 +125,10 @@ impl Budget {
     pub fn refusal(&self) -> Failure {
         let setting = self.0.setting;
         if self.0.refusals.is_due(setting) {
-            log::warn!("client: a request was refused, because too many are waiting ({setting})");
+            log::warn!(
+                target: log_target::FAIR_SEMAPHORE,
+                "client: a request was refused, because too many are waiting ({setting})"
+            );
         }
         self.overloaded()
     }

@@ -15,6 +15,7 @@ use quorate_state::kv::in_words;
 use super::Board;
 use crate::monitoring::events::sentences::sentence;
 use crate::monitoring::events::{Event, EventKind, timeline};
+use crate::runtime::log_target;
 
 /// A longer gap between two ticks means that the process did not run.
 const STANDSTILL: Duration = Duration::from_millis(500);
@@ -129,13 +130,17 @@ impl Witness {
         let quota = self.board.shared.quota_bytes();
         let (logged_quota, is_full) = &mut self.quota;
         if std::mem::replace(logged_quota, quota) != quota {
-            log::info!("quota: {}, the lowest of the members", in_words(quota));
+            log::info!(
+                target: log_target::EVENT_RECORDER,
+                "quota: {}, the lowest of the members", in_words(quota)
+            );
         }
         // A store may cross its quota with every write, so the recovery is logged only once there
         // is some room.
         if !*is_full && size >= quota {
             *is_full = true;
             log::warn!(
+                target: log_target::EVENT_RECORDER,
                 "quota: the store has {} of data, and its quota is {} (storage.quota_bytes): writes \
                  that add data are refused. To make room, {}; or raise the quota",
                 in_words(size),
@@ -144,7 +149,7 @@ impl Witness {
             );
         } else if *is_full && size < quota - quota / 32 {
             *is_full = false;
-            log::info!("quota: the store has room again");
+            log::info!(target: log_target::EVENT_RECORDER, "quota: the store has room again");
         }
     }
 
@@ -153,10 +158,14 @@ impl Witness {
     fn log_disk(&mut self, hangs: bool) {
         match (std::mem::replace(&mut self.disk_hangs, hangs), hangs) {
             (false, true) => log::warn!(
+                target: log_target::EVENT_RECORDER,
                 "alarm: {DISK_HANGS}: this node has waited for its disk for more than a second: look \
                  at that disk"
             ),
-            (true, false) => log::info!("alarm: {DISK_HANGS} has ended"),
+            (true, false) => log::info!(
+                target: log_target::EVENT_RECORDER,
+                "alarm: {DISK_HANGS} has ended"
+            ),
             (false, false) | (true, true) => {}
         }
     }
@@ -222,13 +231,13 @@ fn log_note(note: &Note) {
         | Note::WentBack { .. }
         | Note::Dropped { .. }
         | Note::NeedsSnapshot { .. } => {
-            log::warn!("raft: {note}");
+            log::warn!(target: log_target::EVENT_RECORDER, "raft: {note}");
         }
         Note::Voted { .. }
         | Note::AsksPreVotes { .. }
         | Note::WouldVote { .. }
         | Note::NoVote { .. }
-        | Note::Serves { .. } => log::debug!("raft: {note}"),
+        | Note::Serves { .. } => log::debug!(target: log_target::EVENT_RECORDER, "raft: {note}"),
         Note::Follows { .. }
         | Note::Campaigns { .. }
         | Note::Leads { .. }
@@ -238,6 +247,6 @@ fn log_note(note: &Note) {
         | Note::Transfers { .. }
         | Note::TransferFailed { .. }
         | Note::Installed { .. }
-        | Note::Truncated { .. } => log::info!("raft: {note}"),
+        | Note::Truncated { .. } => log::info!(target: log_target::EVENT_RECORDER, "raft: {note}"),
     }
 }

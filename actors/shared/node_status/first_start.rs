@@ -10,6 +10,7 @@ use quorate_raft::Message;
 use quorate_sync::Published;
 
 use super::metadata::{Directory, Write};
+use crate::runtime::log_target;
 use crate::runtime::logging::Repeated;
 use crate::runtime::tasks;
 
@@ -112,9 +113,9 @@ impl Gate {
             state.directory.write(Write::Begun);
             self.closed.store(false, Ordering::SeqCst);
             let level = if without.is_empty() { log::Level::Info } else { log::Level::Warn };
-            log::log!(level, "node: {sentence}");
+            log::log!(target: log_target::FIRST_START, level, "node: {sentence}");
         } else if now.since(state.since) >= QUIET && self.said.is_due(&sentence) {
-            log::warn!("node: {sentence}");
+            log::warn!(target: log_target::FIRST_START, "node: {sentence}");
         }
     }
 }

@@ -10,6 +10,7 @@ use quorate_protocol::wire::client::{ErrorCode, Failure};
 use quorate_state::kv::{Counts, StateMachine};
 use quorate_sync::{Mutex, MutexGuard, Rank, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use crate::runtime::log_target;
 use crate::runtime::logging::Repeated;
 
 /// The state, and what its readers share.
@@ -60,6 +61,7 @@ impl SharedState {
     pub(crate) fn note_failure(&self, failure: &Failure) {
         if failure.code == ErrorCode::Compacted && self.compacted.is_due("compacted") {
             log::warn!(
+                target: log_target::VIEW_STATE,
                 "history: a client was refused ({}); unless the history was compacted on purpose, \
                  raise storage.history_bytes or storage.history_ms",
                 failure.message

@@ -18,6 +18,7 @@ use quorate_protocol::store::FreeSpace;
 use quorate_state::kv::ValueStore;
 
 use super::Board;
+use crate::runtime::log_target;
 use crate::runtime::tasks;
 
 mod inodes;
@@ -111,7 +112,10 @@ impl Space {
             Err(error) => {
                 if !self.warned.swap(true, Ordering::Relaxed) {
                     let place = self.disk.place();
-                    log::warn!("disk: cannot measure how much space {place} has left: {error}");
+                    log::warn!(
+                        target: log_target::SPACE,
+                        "disk: cannot measure how much space {place} has left: {error}"
+                    );
                 }
             }
         }
@@ -145,7 +149,10 @@ impl Space {
         self.free.store(free, Ordering::Relaxed);
         if self.low.load(Ordering::Relaxed) && free >= self.enough() {
             self.low.store(false, Ordering::Relaxed);
-            log::info!("disk: {} free again: writes are accepted", mib(free));
+            log::info!(
+                target: log_target::SPACE,
+                "disk: {} free again: writes are accepted", mib(free)
+            );
         }
     }
 
@@ -158,6 +165,7 @@ impl Space {
     fn judge(&self, free: u64) -> bool {
         if free < self.least && !self.low.swap(true, Ordering::Relaxed) {
             log::warn!(
+                target: log_target::SPACE,
                 "disk: {} free, storage.min_free_bytes is {}: this node refuses writes while it is \
                  the leader. Free some space. Until then, a voter with enough space takes over as \
                  leader",
