@@ -1,0 +1,40 @@
+//! The log targets that differ from their modules' paths. Users name targets in `RUST_LOG` and find
+//! them in JSON logs, so a target stays when its module moves.
+
+pub(crate) const AUDIT: &str = "quorate_actors::access::audit";
+pub(crate) const CHECKPOINT: &str = "quorate_actors::checkpoint";
+pub(crate) const CLOSING: &str = "quorate_actors::census::closing";
+pub(crate) const EVENT_RECORDER: &str = "quorate_actors::board::witness";
+pub(crate) const FAIR_SEMAPHORE: &str = "quorate_actors::budget::queue";
+pub(crate) const FIRST_START: &str = "quorate_actors::board::first_start";
+pub(crate) const FORWARD_LINK: &str = "quorate_actors::forward::link";
+pub(crate) const HANDSHAKE_ADMISSION: &str = "quorate_actors::peer::handshake::admission";
+pub(crate) const HOUSEKEEPING: &str = "quorate_actors::checkup";
+pub(crate) const KEEPALIVE: &str = "quorate_actors::sockets::keepalive";
+pub(crate) const LEVELS: &str = "quorate_actors::board::levels";
+pub(crate) const LOG_STORE: &str = "quorate_actors::log_store";
+pub(crate) const METADATA_WRITER: &str = "quorate_actors::directory";
+pub(crate) const PEER_DIAL_ERRORS: &str = "quorate_actors::peer::complaints";
+pub(crate) const PEER_HANDSHAKE: &str = "quorate_actors::peer::handshake";
+pub(crate) const PEER_LINK: &str = "quorate_actors::peer::link";
+pub(crate) const PEER_PINGS: &str = "quorate_actors::peer::pings";
+pub(crate) const QUEUES: &str = "quorate_actors::sockets::queues";
+pub(crate) const RAFT_HOST: &str = "quorate_actors::raft::host";
+pub(crate) const RAFT_PEERS: &str = "quorate_actors::raft::peers";
+pub(crate) const REPACK_MEMORY: &str = "quorate_actors::repack";
+pub(crate) const SCRUB: &str = "quorate_actors::scrub";
+pub(crate) const SCRUB_PASSES: &str = "quorate_actors::scrub::passes";
+pub(crate) const SCRUB_QUARANTINE: &str = "quorate_actors::scrub::quarantine";
+pub(crate) const SESSION: &str = "quorate_actors::client_session";
+pub(crate) const SESSION_HELLO: &str = "quorate_actors::client_session::greeting";
+pub(crate) const SESSION_REQUESTS: &str = "quorate_actors::client_session::requests";
+pub(crate) const SHEDDING: &str = "quorate_actors::census::shedding";
+pub(crate) const SNAPSHOT_INCOMING: &str = "quorate_actors::snapshot::incoming";
+pub(crate) const SNAPSHOT_SENDING: &str = "quorate_actors::snapshot::sending";
+pub(crate) const SPACE: &str = "quorate_actors::board::space";
+pub(crate) const SPACE_MEMORY: &str = "quorate_actors::board::space::memory";
+pub(crate) const TLS: &str = "quorate_actors::sockets::tls";
+pub(crate) const TUNNEL: &str = "quorate_actors::tunnel";
+pub(crate) const TUNNEL_ADMITTING: &str = "quorate_actors::tunnel::admitting";
+pub(crate) const VIEW_STATE: &str = "quorate_actors::view::state";
+pub(crate) const WATCHERS: &str = "quorate_actors::state_machine::watchers";
