@@ -2,17 +2,12 @@
 //!
 //! A run without `--rate` fills the processors, so only tests of the closed loop leave it out.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-use std::path::Path;
 use std::process::Command;
 
 use quorate_harness::{Cluster, PATIENCE, free_addresses, run, split, wait_for};
 use serde_json::Value;
 
-fn quorate() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_quorate"))
-}
+use crate::quorate;
 
 /// Runs a one-second benchmark, checks what must hold for every run, and returns its JSON.
 fn bench(cluster: &Cluster, words: &str) -> Value {

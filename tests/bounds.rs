@@ -6,7 +6,6 @@
 //! unbounded queue fails the test.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
@@ -16,11 +15,9 @@ use quorate_harness::disk::Shim;
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
 use quorate_protocol::wire::client::{ErrorCode, Get, Hello, KeyRange, Op, Put, Range, Replies};
 
-const MIB: usize = 1 << 20;
+use crate::quorate;
 
-fn quorate() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_quorate"))
-}
+const MIB: usize = 1 << 20;
 
 fn put(key: impl Into<String>, bytes: usize) -> Op {
     let key = key.into().into();

@@ -1,13 +1,14 @@
 //! The client's `Store` API: borrowed keys, complete scans, and a local copy that stays up to date.
 
-use std::path::Path;
 use std::time::Duration;
 
 use quorate_client::{Client, Error, EventKind, Expect, Increment, KeyRange, Op};
 use quorate_harness::{Cluster, PATIENCE, free_addresses};
 
+use crate::quorate;
+
 fn cluster(size: u64) -> Cluster {
-    Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), size, "")
+    Cluster::start(quorate(), size, "")
 }
 
 #[tokio::test]

@@ -1,8 +1,6 @@
 //! The command line as scripts see it: output, exit codes, binary data, and an import that runs
 //! through failovers.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
 use std::ffi::OsStr;
 use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
@@ -13,9 +11,7 @@ use quorate_harness::{Cluster, PATIENCE, Setup, free_addresses, run, wait_for};
 use quorate_protocol::wire::client::Status;
 use serde_json::Value;
 
-fn quorate() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_quorate"))
-}
+use crate::quorate;
 
 fn with_config(config: &Path, words: &[&str]) -> Command {
     let mut command = Command::new(quorate());

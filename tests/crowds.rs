@@ -2,7 +2,6 @@
 //! all lose their leader at the same moment.
 
 use std::net::TcpStream;
-use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::future::join_all;
@@ -11,12 +10,10 @@ use quorate_harness::bare::{Socket, allow_open_files};
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
 use quorate_protocol::wire::client::{Op, Put};
 
+use crate::quorate;
+
 /// Enough for one end of each connection, plus the process's other files.
 const OPEN_FILES: u64 = 4_096;
-
-fn quorate() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_quorate"))
-}
 
 fn put(key: &str, value: String) -> Op {
     Op::Put(Put { key: key.to_owned().into(), value: value.into(), ..Put::default() })

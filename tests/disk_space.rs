@@ -1,8 +1,6 @@
 //! Fills a small file system under a node. Writes are refused with a clear error before it is full,
 //! reads and restarts keep working, and writes resume when space is freed.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
 use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -14,11 +12,9 @@ use quorate_harness::bare::{Socket, http};
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for, wait_until};
 use quorate_protocol::wire::client::{ErrorCode, LOW_SPACE, Op, Put, Status};
 
-const MIB: u64 = 1 << 20;
+use crate::quorate;
 
-fn quorate() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_quorate"))
-}
+const MIB: u64 = 1 << 20;
 
 /// A small file system in memory, mounted where a node keeps its data.
 struct Small(PathBuf);

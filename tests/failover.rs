@@ -1,8 +1,6 @@
 //! Kills and pauses real processes under load. No acknowledged write may be lost or doubled, and no
 //! read may be stale.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
 use std::time::{Duration, Instant};
 
 use quorate_client::Client;
@@ -10,6 +8,8 @@ use quorate_harness::load::Load;
 use quorate_harness::{Cluster, PATIENCE, wait_for};
 use quorate_protocol::wire::client::{Consistency, Get, Op, Put, Success};
 use rustix::process::{Signal, WaitId, WaitIdOptions, waitid};
+
+use crate::quorate;
 
 /// Keeps the leader in place while the machine stalls.
 const STEADY: &str = "[raft]\nelection_timeout_ms = 3_000\n";
@@ -24,7 +24,7 @@ fn kills() -> u32 {
 
 #[tokio::test]
 async fn failover_loses_and_doubles_no_write() {
-    let mut cluster = Cluster::start(crate::program(), 3, "");
+    let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;
     let load = Load::start(8, &cluster.endpoints()).await;
     load.next_ack().await;
@@ -64,7 +64,7 @@ fn get(key: &'static str) -> Op {
 #[tokio::test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn a_paused_leader_acknowledges_nothing_and_serves_no_stale_read() {
-    let cluster = Cluster::start(crate::program(), 3, "");
+    let cluster = Cluster::start(quorate(), 3, "");
     cluster.client().await.put("key", "before").await.unwrap();
     let old = cluster.leader().await;
     let old_client = pinned(&cluster, old).await;
@@ -97,7 +97,7 @@ async fn a_paused_leader_acknowledges_nothing_and_serves_no_stale_read() {
 /// Whether the leader answers a read while its followers are paused.
 async fn answers_alone(lease_reads: bool, consistency: Consistency) -> bool {
     let more = format!("[raft]\nelection_timeout_ms = 4_000\nlease_reads = {lease_reads}\n");
-    let cluster = Cluster::start(crate::program(), 3, &more);
+    let cluster = Cluster::start(quorate(), 3, &more);
     let leader = cluster.leader().await;
     let client = pinned(&cluster, leader).await;
     // The followers confirm this read, which begins a read lease.
@@ -129,7 +129,7 @@ async fn a_leader_answers_alone_only_a_lease_read_with_lease_reads_on_and_not_fo
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_paused_follower_comes_back_without_disturbing_the_leader() {
-    let cluster = Cluster::start(crate::program(), 3, STEADY);
+    let cluster = Cluster::start(quorate(), 3, STEADY);
     let leader = cluster.leader().await;
     let term = wait_for("a status", PATIENCE, async || cluster.status(leader).await).await.term;
     let follower = *cluster.addresses.keys().find(|id| **id != leader).unwrap();
@@ -158,7 +158,7 @@ async fn a_paused_follower_comes_back_without_disturbing_the_leader() {
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_leader_without_a_quorum_refuses_and_the_cluster_comes_back() {
-    let mut cluster = Cluster::start(crate::program(), 3, "");
+    let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.client().await.put("key", "with a quorum").await.unwrap();
     let leader = cluster.leader().await;
     let others: Vec<u64> = cluster.addresses.keys().copied().filter(|id| *id != leader).collect();
@@ -185,7 +185,7 @@ async fn a_leader_without_a_quorum_refuses_and_the_cluster_comes_back() {
 
 #[tokio::test]
 async fn all_nodes_killed_at_once_come_back_with_everything() {
-    let mut cluster = Cluster::start(crate::program(), 3, "");
+    let mut cluster = Cluster::start(quorate(), 3, "");
     let client = cluster.client().await;
     for number in 0..50u32 {
         client.put(format!("key/{number}"), format!("{number}")).await.unwrap();
@@ -209,7 +209,7 @@ async fn all_nodes_killed_at_once_come_back_with_everything() {
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_stopping_node_answers_requests_in_flight_and_exits_with_0() {
-    let mut cluster = Cluster::start(crate::program(), 3, "");
+    let mut cluster = Cluster::start(quorate(), 3, "");
     let leader = cluster.leader().await;
     let load = Load::start(4, &cluster.endpoints()).await;
     load.next_ack().await;
@@ -234,7 +234,7 @@ fn unread_bytes(address: &str) -> u64 {
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_client_that_is_given_one_address_outlives_that_node_unless_it_must_not_learn() {
-    let mut cluster = Cluster::start(crate::program(), 3, "");
+    let mut cluster = Cluster::start(quorate(), 3, "");
     let leader = cluster.leader().await;
     let builder = || Client::builder().endpoint(cluster.endpoint(leader));
     let learning = builder().deadline(PATIENCE).start().unwrap();

@@ -1,10 +1,7 @@
 //! Injects each of the harness's faults into real nodes. Checks that the fault takes effect and
 //! that the cluster handles it as documented.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
 use std::collections::BTreeSet;
-use std::path::Path;
 
 use quorate_client::{Client, Watch, Watched};
 use quorate_harness::disk::Shim;
@@ -12,12 +9,14 @@ use quorate_harness::proxy::{Place, Rules, Way};
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for, wait_until};
 use quorate_state::levels::{LEVEL, V0_4};
 
+use crate::quorate;
+
 /// Keeps the leader in place while the machine stalls.
 const STEADY: &str = "[raft]\nelection_timeout_ms = 3_000\n";
 
 fn setup(size: u64) -> Setup {
     let shim = Shim::compile().unwrap();
-    Setup::new(Path::new(env!("CARGO_BIN_EXE_quorate")), size).proxies(1).disk_faults(shim)
+    Setup::new(quorate(), size).proxies(1).disk_faults(shim)
 }
 
 /// Three nodes that write nothing but their log and state. A new node saves its levels in the

@@ -1,8 +1,6 @@
 //! A new user's first steps with only the binary, including typical mistakes in arguments and
 //! files.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
@@ -12,9 +10,7 @@ use quorate_harness::{
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-fn quorate() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_quorate"))
-}
+use crate::quorate;
 
 /// A command that runs in `folder`, without `QUORATE_ENDPOINTS`.
 fn command(folder: &Path, words: &[&str]) -> Command {

@@ -1,7 +1,5 @@
 //! A new user's mistakes, each with the next step that its answer must name.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -9,7 +7,7 @@ use quorate_harness::bare::http;
 use quorate_harness::{Cluster, Finished, Setup, run};
 use tempfile::TempDir;
 
-use crate::program;
+use crate::quorate;
 
 /// Command lines that cannot be parsed. A unit test parses each command that these hints advise.
 const WRONG_USAGE: &[(&str, &str)] = &[
@@ -49,7 +47,7 @@ const WRONG_USAGE: &[(&str, &str)] = &[
 /// Runs `quorate ARGUMENTS` through a shell.
 fn typed(folder: &Path, arguments: &str) -> Finished {
     let mut shell = Command::new("sh");
-    shell.arg("-c").arg(format!("exec \"$0\" {arguments}")).arg(program());
+    shell.arg("-c").arg(format!("exec \"$0\" {arguments}")).arg(quorate());
     shell.env_remove("QUORATE_ENDPOINTS").env_remove("ETCDCTL_ENDPOINTS");
     run(shell.current_dir(folder).stdin(Stdio::null()))
 }
@@ -74,7 +72,7 @@ fn wrong_usage_is_answered_with_the_problem_and_the_next_step() {
 
 #[test]
 fn a_command_that_reaches_no_node_says_what_to_start_or_to_check() {
-    let cluster = Setup::new(program(), 1).prepare();
+    let cluster = Setup::new(quorate(), 1).prepare();
     let named = format!("--endpoints {} get a", cluster.endpoint(1));
     for (arguments, code, hint) in [
         ("get a", 69, "`quorate cluster`"),
@@ -109,7 +107,7 @@ fn a_misplaced_setting_is_sent_to_its_section() {
 
 #[tokio::test]
 async fn a_mistake_at_a_running_node_gets_advice_that_works() {
-    let cluster = Cluster::start(program(), 1, "");
+    let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     let folder = cluster.dir.path();
     let patient = |arguments: &str| format!("--timeout-ms 60000 {arguments}");

@@ -1,8 +1,5 @@
 //! Expiring keys, leases, locks and history on the command line.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -10,8 +7,10 @@ use futures_util::future::try_join_all;
 use quorate_harness::{Cluster, run, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::quorate;
+
 fn command(cluster: &Cluster, words: &[&str]) -> Command {
-    let mut command = Command::new(Path::new(env!("CARGO_BIN_EXE_quorate")));
+    let mut command = Command::new(quorate());
     command.current_dir(cluster.dir.path()).args(["--config", "config.toml"]);
     command.args(["--timeout-ms", "30000"]).args(words);
     command.stdin(Stdio::null()).env_remove("QUORATE_ENDPOINTS");
@@ -29,7 +28,7 @@ fn exit_code(process: &mut Child) -> Option<i32> {
 }
 
 fn started(size: u64) -> Cluster {
-    Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), size, "")
+    Cluster::start(quorate(), size, "")
 }
 
 #[tokio::test]

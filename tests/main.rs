@@ -1,6 +1,8 @@
 //! The tests with real nodes, as one program: it is linked once, and tests that wait run beside
 //! each other. `tests/README.md` says what each module covers.
 
+#![expect(clippy::unwrap_used, reason = "tests")]
+
 mod backup;
 mod bad_input;
 mod bench;
@@ -55,9 +57,8 @@ use quorate_harness::heap::{self, Heap};
 #[global_allocator]
 static ALLOCATOR: PeakAlloc = PeakAlloc;
 
-/// The binary of the tests that also check other builds, such as an older one or one for arm64.
-/// `QUORATE_PROGRAM` selects it.
-fn program() -> &'static Path {
+/// The binary under test. `QUORATE_PROGRAM` selects another build, such as one for arm64.
+fn quorate() -> &'static Path {
     static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| {
         let built = || env!("CARGO_BIN_EXE_quorate").into();
         std::env::var_os("QUORATE_PROGRAM").unwrap_or_else(built).into()

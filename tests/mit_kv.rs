@@ -4,9 +4,6 @@
 //! The course accepts an "unknown" verdict from its checker; these tests do not. Log size limits
 //! are scaled: the smallest configurable bound replaces the course's 1,000 bytes.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -23,6 +20,8 @@ use quorate_protocol::client::Outcome;
 use quorate_protocol::wire::client::{Append, Get, Op, Put, Success};
 use quorate_raft::Random;
 use tokio::time::sleep;
+
+use crate::quorate;
 
 /// A checkpoint after a thousand entries or a mebibyte, and files of a mebibyte: the course's
 /// `maxraftstate`.
@@ -58,7 +57,7 @@ struct Generic {
 }
 
 fn lab(servers: u64, more: &str) -> Lab {
-    Lab::start(Path::new(env!("CARGO_BIN_EXE_quorate")), servers, more)
+    Lab::start(quorate(), servers, more)
 }
 
 fn client(lab: &Lab, seed: u64) -> Client {

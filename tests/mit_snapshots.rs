@@ -4,13 +4,13 @@
 //! The course takes a snapshot every ten commands and allows 2,000 bytes of log. These tests use
 //! the smallest configurable bound, a thousand entries, and send correspondingly more commands.
 
-use std::path::Path;
-
 use quorate_client::Client;
 use quorate_harness::course::{Lab, length};
 use quorate_harness::proxy::Rules;
 use quorate_harness::{PATIENCE, wait_for};
 use quorate_protocol::wire::client::{Op, Put};
+
+use crate::quorate;
 
 /// A checkpoint after at most a thousand entries, a short tail, no entries kept for absent nodes,
 /// and 1 MiB files.
@@ -35,7 +35,7 @@ enum Away {
 }
 
 fn lab() -> Lab {
-    Lab::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 3, SMALL)
+    Lab::start(quorate(), 3, SMALL)
 }
 
 /// Sends `count` commands at once and checks that each is acknowledged.

@@ -1,7 +1,5 @@
 //! `quorate playground`: each command works, no write is lost, and no process or file is left over.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
 use std::path::Path;
 use std::process::Command;
 
@@ -9,9 +7,7 @@ use quorate_harness::bare::http;
 use quorate_harness::playground::{Playground, first_port};
 use quorate_harness::{Finished, run, wait_until};
 
-fn quorate() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_quorate"))
-}
+use crate::quorate;
 
 /// Runs a script and checks that the playground leaves no files.
 fn play(script: &str) -> Finished {

@@ -1,13 +1,12 @@
 //! Runs the README's commands in order, as a reader would. `examples/test_readme.py` runs those that
 //! need Python, an example or the default ports.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
 use std::ffi::OsString;
-use std::path::Path;
 use std::process::{Command, Stdio};
 
 use quorate_harness::Cluster;
+
+use crate::quorate;
 
 const README: &str = include_str!("../README.md");
 
@@ -41,9 +40,9 @@ fn without_numbers(text: &str) -> String {
 
 #[tokio::test]
 async fn each_command_of_the_readme_does_what_it_shows() {
-    let cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 3, "");
+    let cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;
-    let folder = Path::new(env!("CARGO_BIN_EXE_quorate")).parent().unwrap();
+    let folder = quorate().parent().unwrap();
     let mut path = OsString::from(folder);
     path.push(":");
     path.push(std::env::var_os("PATH").unwrap());

@@ -1,8 +1,6 @@
 //! TLS clusters: which connections they accept, how they migrate to TLS, and how certificates are
 //! renewed.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -18,9 +16,7 @@ use rcgen::{CertificateParams, DnType, Issuer, KeyPair, date_time_ymd};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinHandle;
 
-fn quorate() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_quorate"))
-}
+use crate::quorate;
 
 fn done(config: &Path, words: &[&str]) -> String {
     let (code, text) =

@@ -14,8 +14,6 @@
 //! $ QUORATE_HISTORY=histories ...                         # save the histories
 //! ```
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -35,6 +33,8 @@ use quorate_protocol::client::Outcome;
 use quorate_protocol::wire::client::{Consistency, Get, Op, Put, Success};
 use quorate_sim::history::Operation;
 use tokio::sync::Mutex;
+
+use crate::quorate;
 
 /// The mean time between faults, which gives 250 faults in 12 minutes.
 const GAP_MS: u64 = 2_880;
@@ -97,7 +97,7 @@ struct Run {
 /// takes longer on a busy machine.
 async fn run(plan: &Plan, threads: u64, answers: u64, needed: &[&str]) -> Run {
     let shim = Shim::compile().unwrap();
-    let setup = Setup::new(crate::program(), plan.nodes).proxies(plan.seed).disk_faults(shim);
+    let setup = Setup::new(quorate(), plan.nodes).proxies(plan.seed).disk_faults(shim);
     let mut cluster = setup.more(&settings(threads)).start();
     cluster.leader().await;
     let started = Instant::now();
@@ -292,7 +292,7 @@ async fn the_stored_fault_plans_pass() {
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn serializable_reads_that_are_passed_off_as_linearizable_are_rejected() {
     let _alone = ONE_AT_A_TIME.lock().await;
-    let setup = Setup::new(crate::program(), 3).more("[raft]\nelection_timeout_ms = 3_000\n");
+    let setup = Setup::new(quorate(), 3).more("[raft]\nelection_timeout_ms = 3_000\n");
     let cluster = setup.proxies(1).start();
     let leader = cluster.leader().await;
     let recorder = Arc::default();

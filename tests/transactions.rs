@@ -1,9 +1,6 @@
 //! Multi-key operations on real processes: the commands, and a bank whose total stays constant
 //! while leaders are killed.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -11,9 +8,7 @@ use quorate_client::{Client, Consistency, Error, KeyRange, KeyValue, Range, Txn}
 use quorate_harness::{Cluster, PATIENCE, run_with_input, split, wait_for};
 use serde_json::Value;
 
-fn quorate() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_quorate"))
-}
+use crate::quorate;
 
 #[tokio::test]
 async fn ranges_are_printed_counted_and_removed() {

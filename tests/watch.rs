@@ -1,10 +1,7 @@
 //! Watches on real processes, with killed leaders, clients that do not read, and thousands of
 //! watchers.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -16,9 +13,7 @@ use quorate_harness::load::Load;
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
 use quorate_protocol::wire::client::{Hello, Op, Replies, WatchOp, decode_event};
 
-fn quorate() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_quorate"))
-}
+use crate::quorate;
 
 fn prefix(prefix: &'static str) -> Watch {
     Watch::of(Watched::Prefix(prefix.into()))

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use quorate_harness::{Cluster, Setup, run, split, wait_until};
 
 use super::archive::{Archive, await_status, started};
-use super::quorate;
+use crate::quorate;
 
 /// Every file and folder below a folder.
 fn names(dir: &Path) -> BTreeSet<PathBuf> {

@@ -1,7 +1,5 @@
 //! Backups of running clusters, recovery from a surviving node, and restores into new clusters.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
 mod archive;
 mod encrypted;
 mod identity;
@@ -20,16 +18,14 @@ use std::time::Duration;
 use quorate_harness::{Cluster, Finished, PATIENCE, Running, Setup, run, wait_for, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::quorate;
+
 /// A checkpoint every thousand entries, so that a directory holds a checkpoint and later entries.
 const SMALL: &str = "
 [raft]
 snapshot_entries = 1_000
 trailing_entries = 10
 ";
-
-fn quorate() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_quorate"))
-}
 
 async fn fill(cluster: &Cluster, count: u32) {
     let client = cluster.client().await;

@@ -8,7 +8,7 @@ use std::process::Command;
 use quorate_harness::{Cluster, Running, Setup, run, split, wait_until};
 
 use super::archive::Archive;
-use super::quorate;
+use crate::quorate;
 
 fn mode(path: &Path) -> u32 {
     path.metadata().unwrap().permissions().mode() & 0o777

@@ -9,7 +9,7 @@ use quorate_harness::{Cluster, Running, Setup, free_addresses, run, wait_until};
 use quorate_raft::Random;
 
 use super::archive::{Archive, await_status};
-use super::quorate;
+use crate::quorate;
 
 const KEY: &str = "key-of-the-test";
 const SECRET: &str = "secret-of-the-test";

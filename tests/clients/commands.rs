@@ -7,6 +7,7 @@ use quorate_client::{Grant, Role};
 use quorate_harness::{PATIENCE, Running, split, wait_for, wait_until};
 
 use super::secured;
+use crate::quorate;
 
 /// They use a session, a watch connection and HTTP.
 const COMMANDS: [&str; 3] =
@@ -61,7 +62,7 @@ async fn commands_keep_a_working_token_and_switch_to_a_new_one() {
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn lease_keep_outlasts_a_stall_that_is_longer_than_its_timeout() {
-    let cluster = quorate_harness::Cluster::start(crate::program(), 1, "");
+    let cluster = quorate_harness::Cluster::start(quorate(), 1, "");
     let lease = cluster.client().await.lease_grant(Duration::from_secs(30)).await.unwrap().lease;
     let line = format!("--timeout-ms 4000 lease keep {lease}");
     let mut keeper = Running::start(&mut cluster.command(&split(&line)));

@@ -1,8 +1,6 @@
 //! The clients of all languages behave alike. Each passes `clients/scenarios.json` against real
 //! nodes, and follows the protocol's rules for clients under the faults that a seed draws.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
 use std::path::{Path, PathBuf};
 use std::process::Command;
 

@@ -1,7 +1,6 @@
 //! Behaviour of the Rust client that the shared scenarios cannot express.
 
 use std::cell::Cell;
-use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -9,9 +8,10 @@ use quorate_client::{Builder, Client, Error, ErrorCode, LockError, Txn};
 use quorate_harness::{Cluster, free_addresses, wait_until};
 
 use super::{PATIENCE, QUICK, secured};
+use crate::quorate;
 
 fn node() -> Cluster {
-    Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 1, QUICK)
+    Cluster::start(quorate(), 1, QUICK)
 }
 
 fn secure_builder(cluster: &Cluster) -> Builder {
@@ -141,7 +141,7 @@ async fn the_release_reports_a_loss_that_the_work_did_not_notice() {
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_lease_is_renewed_while_its_connection_is_clogged() {
     use quorate_harness::proxy::{Place, Way};
-    let cluster = quorate_harness::Setup::new(crate::program(), 1).proxies(0).start();
+    let cluster = quorate_harness::Setup::new(quorate(), 1).proxies(0).start();
     cluster.leader().await;
     let builder = Client::builder().endpoints(cluster.endpoints()).deadline(PATIENCE);
     let client = builder.silence(PATIENCE).connect().await.unwrap();

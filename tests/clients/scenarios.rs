@@ -2,7 +2,6 @@
 //! inject between them.
 
 use std::collections::HashMap;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorate_harness::Cluster;
@@ -13,6 +12,7 @@ use tokio::task::JoinSet;
 
 use super::driver::{Came, Driver};
 use super::{Language, PATIENCE, QUICK, clients, secured};
+use crate::quorate;
 
 struct Stage<'a> {
     cluster: Cluster,
@@ -66,7 +66,7 @@ pub(crate) async fn play_mixed(languages: [Language; 2]) {
 
 impl<'a> Stage<'a> {
     async fn plain(languages: [Language; 2]) -> Self {
-        let cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 3, QUICK);
+        let cluster = Cluster::start(quorate(), 3, QUICK);
         cluster.leader().await;
         let drivers = languages.map(|language| Driver::start(language(), &cluster));
         Self::open(cluster, drivers.into(), "open").await

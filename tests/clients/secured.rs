@@ -1,7 +1,7 @@
 //! A node that requires TLS and a token, and the operator's steps to replace both.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use quorate_client::{Grant, Security};
@@ -9,6 +9,7 @@ use quorate_harness::{Cluster, Setup};
 use quorate_net::tls::{Files, Keyring, Role};
 
 use super::QUICK;
+use crate::quorate;
 
 pub(crate) fn ca(cluster: &Cluster) -> PathBuf {
     cluster.dir.path().join("certs/ca.pem")
@@ -21,8 +22,7 @@ pub(crate) fn token_file(cluster: &Cluster) -> PathBuf {
 /// Starts the node. The token file holds a token named `first`.
 pub(crate) async fn start() -> Cluster {
     let settings = format!("{QUICK}[tls]\nmode = \"require\"\n");
-    let program = Path::new(env!("CARGO_BIN_EXE_quorate"));
-    let mut cluster = Setup::new(program, 1).more(&settings).prepare();
+    let mut cluster = Setup::new(quorate(), 1).more(&settings).prepare();
     cluster.quorate(&["certs", "init"]).success();
     cluster.quorate(&["certs", "node", "1"]).success();
     let keyring = Keyring::open(Files { ca: ca(&cluster), own: None }, Role::Client).unwrap();

@@ -1,7 +1,5 @@
 //! What a node, `doctor` and `recover` do with a damaged data directory, and who can read one.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;

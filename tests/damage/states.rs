@@ -13,11 +13,12 @@ use quorate_store::evidence::Examiner;
 use rustix::process::Signal;
 
 use super::*;
+use crate::quorate;
 
 const FILE: &str = "quarantine.toml";
 
 async fn three_nodes() -> Cluster {
-    let cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 3, "");
+    let cluster = Cluster::start(quorate(), 3, "");
     cluster.client().await.put("balance", "right").await.unwrap();
     cluster.settled().await;
     cluster
@@ -208,7 +209,7 @@ async fn a_node_that_is_stopped_replaces_its_damaged_checkpoint_first() {
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_leader_with_a_damaged_log_can_restart_once_its_alarm_has_ended() {
     let settings = "segment_bytes = 1_048_576\n[raft]\nsnapshot_bytes = 1_048_576\n";
-    let mut cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 3, settings);
+    let mut cluster = Cluster::start(quorate(), 3, settings);
     cluster.settled().await;
     cluster.kill(3);
     cluster.client().await.put("balance", "right").await.unwrap();

@@ -9,6 +9,8 @@ use futures_util::future::join_all;
 use quorate_harness::{Cluster, Finished, Setup, wait_for};
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::quorate;
+
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 /// How many keys are written, and how many of them the checkpoint holds.
 pub(super) const KEYS: usize = 90;
@@ -81,10 +83,6 @@ impl Stopped {
         let paths = files(&self.dir).into_keys().map(|name| self.dir.join(name));
         paths.filter(|path| path.extension().is_some_and(|it| it == "wal")).collect()
     }
-}
-
-fn quorate() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_quorate"))
 }
 
 /// Every second value goes to a file of values. Thirty values fill more than a segment.

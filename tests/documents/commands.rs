@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::process::{Command, Stdio};
 
+use crate::quorate;
+
 /// The marker that ends the hand-written part of the page.
 const MARK: &str = " -->\n";
 
@@ -19,7 +21,7 @@ struct Help {
 
 impl Help {
     fn of(path: &[&str]) -> Self {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+        let mut command = Command::new(quorate());
         let output = command.args(path).arg("-h").env_clear().stdin(Stdio::null()).output();
         let text = String::from_utf8(output.unwrap().stdout).unwrap();
         let (about, rest) = text.split_once("\n\n").unwrap();

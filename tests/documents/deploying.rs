@@ -3,6 +3,8 @@
 
 use std::process::Command;
 
+use crate::quorate;
+
 /// New network, mount, process and host name namespaces. Everything in them ends with the script.
 const ISOLATED: [&str; 3] = ["-nmpuf", "--mount-proc", "--kill-child"];
 
@@ -16,7 +18,7 @@ fn run(script: &str) {
     command.args(["--signal=KILL", "400", "unshare"]).args(ISOLATED);
     command.arg("bash").arg(super::root().join("tests/documents/deploying").join(script));
     command.env_clear().env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
-    command.env("BINARY", env!("CARGO_BIN_EXE_quorate")).env("SCRATCH", scratch.path());
+    command.env("BINARY", quorate()).env("SCRATCH", scratch.path());
     let output = command.output().unwrap();
     let printed = [output.stdout, output.stderr].concat();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&printed));

@@ -1,8 +1,6 @@
 //! Checks that every command in the documentation exists, and that the operator's commands work as
 //! described.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -10,6 +8,8 @@ use std::process::{Command, Stdio};
 use clap::CommandFactory;
 use quorate::cli::args::Cli;
 use quorate_harness::{Cluster, Setup};
+
+use crate::quorate;
 
 mod commands;
 mod deploying;
@@ -129,7 +129,7 @@ fn shortened(command: &str) -> String {
 }
 
 fn run(cluster: &Cluster, command: &str) {
-    let folder = Path::new(env!("CARGO_BIN_EXE_quorate")).parent().unwrap();
+    let folder = quorate().parent().unwrap();
     let path = [folder.as_os_str(), &std::env::var_os("PATH").unwrap()].join(&OsString::from(":"));
     let mut shell = Command::new("sh");
     shell.arg("-c").arg(command).env("PATH", path).current_dir(cluster.dir.path());
@@ -144,14 +144,14 @@ fn new_cluster(cluster: &Cluster) {
     let folder = cluster.dir.path().join("new");
     let _ = std::fs::remove_dir_all(&folder);
     std::fs::create_dir(&folder).unwrap();
-    let new = Setup::new(Path::new(env!("CARGO_BIN_EXE_quorate")), 1).prepare();
+    let new = Setup::new(quorate(), 1).prepare();
     new.edit_config("\"n1\"", "\"new/n1\"");
     std::fs::copy(&new.config, cluster.dir.path().join("new.toml")).unwrap();
 }
 
 #[tokio::test]
 async fn the_operators_commands_work_in_their_order() {
-    let mut cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 3, "");
+    let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;
     run(&cluster, "quorate put greeting hello && ln -s . data");
     let commands = blocks(include_str!("../../docs/backups.md"));
@@ -172,7 +172,7 @@ async fn the_operators_commands_work_in_their_order() {
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn the_measurements_work_in_their_order() {
-    let cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 1, "");
+    let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     let commands = blocks(include_str!("../../docs/sizing.md"));
     assert!(commands.len() >= 6, "{commands:?}");

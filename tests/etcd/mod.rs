@@ -1,9 +1,5 @@
 //! etcd's API as its clients see it.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-use std::path::Path;
-
 use quorate_harness::Cluster;
 use quorate_harness::json::{Gateway, b64};
 
@@ -53,9 +49,7 @@ mod watches;
 
 use grpc::client::Grpc;
 
-fn quorate() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_quorate"))
-}
+use crate::quorate;
 
 /// Starts a cluster with `more` in its configuration, and waits until every node is healthy.
 fn start(size: u64, more: &str) -> Cluster {

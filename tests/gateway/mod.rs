@@ -4,8 +4,6 @@
 //! `rules.rs` has the rows and `columns.rs` the columns. Both match exhaustively, so a new rule or
 //! way does not compile until it is tried. `--nocapture` prints every cell.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
 mod client;
 mod columns;
 mod etcd;

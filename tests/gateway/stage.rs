@@ -1,7 +1,5 @@
 //! A cluster with a follower that can be made to lag, and the scenes that try rows of the table.
 
-use std::path::Path;
-
 use quorate_harness::json::{Gateway, b64};
 use quorate_harness::proxy::{self, Rules};
 use quorate_harness::{Cluster, Setup, wait_until};
@@ -10,6 +8,7 @@ use serde_json::json;
 use crate::etcd::steady;
 use crate::gateway::client::{Answer, Own, Protocol, Request, Target, call, protocol, runtime};
 use crate::gateway::columns::{At, Column};
+use crate::quorate;
 
 /// The length of every cell's key, and the limit for keys.
 const KEY_BYTES: usize = 16;
@@ -46,7 +45,7 @@ pub(crate) fn prepare(election_timeout_ms: u64) -> Cluster {
         "[raft]\nheartbeat_ms = 50\nelection_timeout_ms = {election_timeout_ms}\nstep_aside = false\n\
          [limits]\nkey_bytes = {KEY_BYTES}\nvalue_bytes = {VALUE_BYTES}\n"
     );
-    Setup::new(Path::new(env!("CARGO_BIN_EXE_quorate")), 3).more(&config).proxies(1).prepare()
+    Setup::new(quorate(), 3).more(&config).proxies(1).prepare()
 }
 
 pub(crate) fn holding(kind: &str) -> Rules {

@@ -1,8 +1,5 @@
 //! The HTTP interface as curl sees it.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-use std::path::Path;
 use std::time::Instant;
 
 use quorate_harness::json::agent;
@@ -12,6 +9,7 @@ use ureq::Body;
 use ureq::http::Response;
 
 use crate::etcd::steady;
+use crate::quorate;
 
 mod balancers;
 mod conditions;
@@ -20,10 +18,6 @@ mod goodbyes;
 mod monitoring;
 mod plain;
 mod shortcut;
-
-fn quorate() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_quorate"))
-}
 
 fn json(mut response: Response<Body>) -> Value {
     serde_json::from_str(&response.body_mut().read_to_string().unwrap()).unwrap()

@@ -11,7 +11,7 @@ use quorate_harness::{
 use quorate_protocol::wire::client::{Op, Watch, WatchOp, Watched};
 use serde_json::Value;
 
-use super::quorate;
+use crate::quorate;
 
 const ALERTS: &str = include_str!("../../packaging/monitoring/alerts.yml");
 const ALERT_TESTS: &str = concat!(

@@ -1,13 +1,12 @@
 //! Untidy files, variables and arguments. Each gives the right result or a message that names the
 //! cause, and no message repeats a secret.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-use std::path::Path;
 use std::process::{Command, Output};
 
 use quorate_harness::Cluster;
 use tempfile::TempDir;
+
+use crate::quorate;
 
 mod causes;
 mod certificates;
@@ -15,8 +14,6 @@ mod commands;
 mod etcd;
 mod hints;
 mod secrets;
-
-const QUORATE: &str = env!("CARGO_BIN_EXE_quorate");
 
 /// A running node without TLS, and a folder to run commands in.
 struct Place {
@@ -30,7 +27,7 @@ impl Place {
     }
 
     fn with(settings: &str) -> Self {
-        let cluster = Cluster::start(Path::new(QUORATE), 1, settings);
+        let cluster = Cluster::start(quorate(), 1, settings);
         let place = Self { cluster, folder: tempfile::tempdir().unwrap() };
         std::fs::copy(&place.cluster.config, place.folder.path().join("config.toml")).unwrap();
         place.ok("quorate --timeout-ms 60000 ls");
@@ -38,7 +35,7 @@ impl Place {
     }
 
     fn run(&self, script: &str) -> Output {
-        let programs = Path::new(QUORATE).parent().unwrap().display();
+        let programs = quorate().parent().unwrap().display();
         let mut shell = Command::new("sh");
         shell.env("PATH", format!("{programs}:{}", std::env::var("PATH").unwrap()));
         shell.env("NODE", self.cluster.endpoint(1)).current_dir(self.folder.path());

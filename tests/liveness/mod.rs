@@ -5,16 +5,15 @@
 //! November 2020), a leader that gets no acknowledgements, and a node that bridges two halves and
 //! forms a quorum with either. A quorum always exists, so a long outage means needless elections.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_harness::load::Load;
 use quorate_harness::proxy::Way;
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
+
+use crate::quorate;
 
 mod narrow;
 
@@ -89,8 +88,7 @@ async fn watch(cluster: &Cluster, load: &Load, before: u64) -> Seen {
 /// Applies `cut` under load, observes the cluster, heals it, and checks every write. `cut` gets the
 /// node IDs with the leader first.
 async fn lives_on(name: &str, size: u64, cut: impl FnOnce(&Cluster, &[u64])) -> Seen {
-    let program = Path::new(env!("CARGO_BIN_EXE_quorate"));
-    let cluster = Setup::new(program, size).proxies(1).start();
+    let cluster = Setup::new(quorate(), size).proxies(1).start();
     cluster.leader().await;
     let load = Load::start(4, &cluster.endpoints()).await;
     load.next_ack().await;

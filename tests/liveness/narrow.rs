@@ -1,11 +1,11 @@
 //! Links on which one entry takes longer than an election timeout.
 
-use std::path::Path;
-
 use quorate_harness::bare::Socket;
 use quorate_harness::proxy::{Rules, Way};
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
 use quorate_protocol::wire::client::{ErrorCode, Get, Op, Put, Status};
+
+use crate::quorate;
 
 struct Narrow {
     cluster: Cluster,
@@ -16,10 +16,9 @@ struct Narrow {
 
 impl Narrow {
     async fn start() -> Self {
-        let program = Path::new(env!("CARGO_BIN_EXE_quorate"));
         // Keeps the leader in place on a loaded machine.
         let config = "[raft]\nelection_timeout_ms = 1000\n";
-        let cluster = Setup::new(program, 3).more(config).proxies(1).start();
+        let cluster = Setup::new(quorate(), 3).more(config).proxies(1).start();
         cluster.settled().await;
         let leader = cluster.leader().await;
         let (socket, session) = Socket::in_session(cluster.endpoint(leader), None).await;

@@ -5,7 +5,7 @@ use quorate_harness::wait_until;
 use super::*;
 
 pub(super) fn command(cluster: &Cluster, words: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+    let mut command = Command::new(quorate());
     command.args(["--timeout-ms", "30000"]);
     command.args(words).current_dir(cluster.dir.path());
     command.stdin(Stdio::null()).env_remove("QUORATE_ENDPOINTS");
@@ -90,7 +90,7 @@ fn a_job_that_asks_at_the_terminal_fails_instead_of_stopping() {
     let line = "\"$PROGRAM\" lock job -- sh -c 'head -1 /dev/tty || exit 7'";
     let mut terminal = Command::new("script");
     terminal.args(["-qec", line, "/dev/null"]).current_dir(cluster.dir.path());
-    terminal.env("PROGRAM", env!("CARGO_BIN_EXE_quorate")).env("SHELL", "/bin/sh");
+    terminal.env("PROGRAM", quorate()).env("SHELL", "/bin/sh");
     terminal.env_remove("QUORATE_ENDPOINTS").stdin(Stdio::piped()).stdout(Stdio::null());
     assert_eq!(exit_code(&mut Running::start(&mut terminal)), Some(7));
     assert_eq!(places(&cluster), 0);

@@ -62,7 +62,7 @@ async fn no_write_leaves_a_key_of_a_line_without_a_lease() {
 
 #[tokio::test]
 async fn stored_places_without_a_lease_last_only_as_long_as_their_owner() {
-    let mut cluster = Setup::new(Path::new(env!("CARGO_BIN_EXE_quorate")), 1).prepare();
+    let mut cluster = Setup::new(quorate(), 1).prepare();
     let backup = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/locks/without-leases.backup");
     // An older version saved this backup. Of its places that are not attached to a lease, only the
     // one for the lock `owned` names a lease that still exists.
@@ -131,8 +131,7 @@ async fn waiting_and_leaving_outlast_an_outage() {
 
 #[tokio::test]
 async fn more_tasks_than_a_connection_has_watches_share_one_lock_object() {
-    let program = Path::new(env!("CARGO_BIN_EXE_quorate"));
-    let cluster = Cluster::start(program, 1, "[limits]\nwatches_per_session = 4\n");
+    let cluster = Cluster::start(quorate(), 1, "[limits]\nwatches_per_session = 4\n");
     let client = cluster.client().await;
     let lock = client.lock("job");
     let turns = (0..16).map(|_| lock.run(async |held| add_alone(&client, held).await.unwrap()));

@@ -17,7 +17,7 @@ const KEYS: usize = 103;
 /// key, and moves a key between the two ends.
 async fn busy(history_bytes: usize) -> (Cluster, Client) {
     let more = format!("history_bytes = {history_bytes}\n[limits]\nrange_page_entries = 5\n");
-    let cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 1, &more);
+    let cluster = Cluster::start(quorate(), 1, &more);
     let client = cluster.client().await;
     let fill = (3..KEYS).fold(Txn::new(), |fill, number| fill.put(format!("k/m{number}"), "x"));
     let fill = fill.put("k/a", "2").put("k/b", "x").put("k/z", "2");

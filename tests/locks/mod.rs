@@ -1,8 +1,6 @@
 //! Locks, elections, queues and views on real processes, while nodes and holders are killed and
 //! paused.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
@@ -15,6 +13,8 @@ use quorate_client::{
 use quorate_harness::proxy::{Place, Way};
 use quorate_harness::{Cluster, PATIENCE, Running, Setup, wait_for};
 use rustix::process::{Pid, Signal, kill_process};
+
+use crate::quorate;
 
 mod commands;
 mod given_up;
@@ -34,7 +34,7 @@ const LONG: Duration = Duration::from_secs(600);
 const ROLE: &str = "QUORATE_LOCKS_ENDPOINTS";
 
 fn cluster(size: u64) -> Cluster {
-    Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), size, "")
+    Cluster::start(quorate(), size, "")
 }
 
 /// Increments a counter in two steps, which is safe only under the lock. Most pauses fall between
@@ -140,8 +140,7 @@ async fn two_holders_never_write_while_holders_and_nodes_are_killed_and_paused()
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_lost_lock_is_reported_before_its_lease_expires_and_cancels_the_work() {
-    let program = Path::new(env!("CARGO_BIN_EXE_quorate"));
-    let cluster = Setup::new(program, 1).proxies(1).start();
+    let cluster = Setup::new(quorate(), 1).proxies(1).start();
     let held = cluster.client().await.lock("job").ttl(3 * SHORT).acquire().await.unwrap();
     let key = held.key().clone();
     let lease = held.lease().number();

@@ -10,7 +10,7 @@ use quorate_harness::{PATIENCE, Running, free_addresses, unique_name, wait_for};
 use quorate_raft::Random;
 use tempfile::TempDir;
 
-use super::quorate;
+use crate::quorate;
 
 pub(super) const NO_WAIT: &[&str] = &["--set", "cluster.first_start_wait_ms=0"];
 pub(super) const THREE: &[usize] = &[1, 2, 3];

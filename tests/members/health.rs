@@ -10,7 +10,7 @@ use quorate_harness::proxy::Way;
 use quorate_harness::{Cluster, PATIENCE, Running, Setup, split, wait_for, wait_until};
 use serde_json::Value;
 
-use super::quorate;
+use crate::quorate;
 
 /// Repeats a command until it prints `expected`. Returns its exit code and output.
 fn says(cluster: &Cluster, command: &str, expected: &str) -> (Option<i32>, String) {

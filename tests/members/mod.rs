@@ -1,14 +1,12 @@
 //! Membership changes under load, on real processes. No acknowledged write may be lost or doubled.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-use std::path::Path;
-
 use quorate_client::Client;
 use quorate_harness::load::Load;
 use quorate_harness::{Cluster, PATIENCE, Setup, split, wait_for};
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{Admin, Op, Success};
+
+use crate::quorate;
 
 mod founding;
 mod health;
@@ -16,10 +14,6 @@ mod priorities;
 mod removed;
 mod slips;
 mod two_stores;
-
-fn quorate() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_quorate"))
-}
 
 /// A node logs this at `debug` level before each election.
 const ASKS: &str = "asks for pre-votes";

@@ -2,7 +2,7 @@
 
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for, wait_until};
 
-use super::quorate;
+use crate::quorate;
 
 /// Removes a follower that is cut off from the other nodes, so that it never learns of its removal.
 async fn with_an_unaware_node() -> (Cluster, u64) {

@@ -5,8 +5,8 @@ use quorate_harness::{Cluster, Finished, PATIENCE, Setup, free_addresses, split,
 use quorate_store::data_dir::DataDir;
 use serde_json::json;
 
-use super::quorate;
 use crate::etcd::members::{assert_refused, member};
+use crate::quorate;
 
 /// Keeps the leader in place on a busy machine.
 const STEADY: &str = "[raft]\nelection_timeout_ms = 2000\n";

@@ -6,22 +6,23 @@
 
 mod persistence;
 
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorate_harness::course::{Lab, STEADY_TIMEOUT, length};
 use quorate_harness::proxy::{Counts, Rules};
 use tokio::time::sleep;
 
+use crate::quorate;
+
 /// The course's generous election timeout.
 const ELECTION: Duration = Duration::from_secs(1);
 
 fn lab(size: u64) -> Lab {
-    Lab::start(Path::new(env!("CARGO_BIN_EXE_quorate")), size, "")
+    Lab::start(quorate(), size, "")
 }
 
 fn steady_lab() -> Lab {
-    Lab::steady(Path::new(env!("CARGO_BIN_EXE_quorate")), 3)
+    Lab::steady(quorate(), 3)
 }
 
 /// How many whole heartbeat intervals have passed.

@@ -6,8 +6,8 @@ use std::process::Command;
 
 use quorate_harness::{Cluster, Setup, run, split, wait_until};
 
-use super::quorate;
 use super::self_checks::{await_no_problem, await_problem};
+use crate::quorate;
 
 const RSA_CA: &str = "mkdir certs; cd certs; openssl genrsa -traditional -out ca.key 2048
     openssl req -x509 -key ca.key -subj /O=example/CN=etcd-ca -days 900 -out ca.pem";

@@ -7,8 +7,8 @@ use quorate_harness::disk::Shim;
 use quorate_harness::proxy::{Delay, Way};
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for, wait_until};
 
-use super::quorate;
 use super::self_checks::{await_no_problem, await_problem};
+use crate::quorate;
 
 /// What the metrics of node `id` say about `peer`.
 fn seconds(cluster: &Cluster, name: &str, id: u64, peer: u64) -> Option<f64> {

@@ -11,7 +11,7 @@ use quorate_harness::load::Load;
 use quorate_harness::{Cluster, Finished, Setup, split, wait_until};
 use serde_json::Value;
 
-use super::quorate;
+use crate::quorate;
 
 pub(super) fn run(cluster: &Cluster, line: &str) -> Finished {
     cluster.quorate(&split(&line.replace("DIR", cluster.dir.path().to_str().unwrap())))

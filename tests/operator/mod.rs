@@ -1,11 +1,8 @@
 //! Operator mistakes and accidents, each with its exit code and error message.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use quorate_harness::{
@@ -14,6 +11,8 @@ use quorate_harness::{
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::OFlags;
 use rustix::process::{Pid, Signal, kill_process};
+
+use crate::quorate;
 
 mod certificates;
 mod clocks;
@@ -26,10 +25,6 @@ mod stuck;
 mod surveys;
 mod timeline;
 mod top;
-
-fn quorate() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_quorate"))
-}
 
 #[tokio::test]
 async fn a_second_process_on_a_directory_ends_with_73_and_names_the_first() {

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use quorate_harness::{Cluster, run, split, wait_until};
 
-use super::quorate;
+use crate::quorate;
 
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]

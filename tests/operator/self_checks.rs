@@ -11,7 +11,7 @@ use quorate_harness::{
 };
 use serde_json::json;
 
-use super::quorate;
+use crate::quorate;
 
 /// Waits until `doctor` fails with this text, and checks that `status` has it too.
 pub(super) fn await_problem(cluster: &Cluster, text: &str) -> String {

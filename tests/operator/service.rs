@@ -9,7 +9,7 @@ use quorate_harness::freeze::Freezer;
 use quorate_harness::{Cluster, PATIENCE, Running, Setup, run, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::quorate;
+use crate::quorate;
 
 fn wait_for_line(cluster: &Cluster, text: &str) {
     wait_until(text, || cluster.last_lines(1, usize::MAX).contains(text));

@@ -11,7 +11,7 @@ use quorate_harness::load::Load;
 use quorate_harness::{Cluster, PATIENCE, Setup, free_addresses, wait_for, wait_until};
 use tokio::time::{sleep, timeout};
 
-use super::quorate;
+use crate::quorate;
 
 const SERVING: [&str; 5] = ["raft", "clock", "clients", "log", "state"];
 const UPKEEP: &[&str] = &[

@@ -7,7 +7,7 @@ use quorate_harness::{Cluster, wait_until};
 use serde_json::{Value, json};
 
 use super::looking_back::{json, run};
-use super::quorate;
+use crate::quorate;
 
 fn column(rows: &Value, name: &str) -> Value {
     rows.as_array().unwrap().iter().map(|row| row[name].clone()).collect()

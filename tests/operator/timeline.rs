@@ -8,8 +8,8 @@ use quorate_harness::{Cluster, Running, split, wait_until};
 use serde_json::{Value, json};
 
 use super::looking_back::{json, run};
-use super::quorate;
 use super::top::within_one_period;
+use crate::quorate;
 
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]

@@ -15,7 +15,7 @@ use quorate_harness::{Cluster, PATIENCE, Running, split, wait_for, wait_until};
 use quorate_protocol::wire::client::{Op, Watch, WatchOp, Watched};
 use serde_json::{Value, json};
 
-use super::quorate;
+use crate::quorate;
 
 /// A node remembers what a client did for at least this long, and may then forget it.
 const PERIOD: Duration = Duration::from_secs(5);

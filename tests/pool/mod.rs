@@ -1,12 +1,8 @@
 //! The memory that clients cause: what it costs, who is refused, and which connections are closed.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
 mod costs;
 mod shedding;
 mod stalled;
-
-use std::path::Path;
 
 use futures_util::future::{join_all, select_all};
 use quorate_harness::grpc::{Call, Grpc, RANGE, WATCH, all_keys};
@@ -14,11 +10,13 @@ use quorate_harness::hogs::{Hog, WATCHED, answered, creation};
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
 use serde_json::Value;
 
+use crate::quorate;
+
 const MIB: u64 = 1 << 20;
 
 fn setup(mebibytes: u64) -> Setup {
     let memory = format!("[runtime]\nmemory_bytes = {}\n", mebibytes * MIB);
-    Setup::new(Path::new(env!("CARGO_BIN_EXE_quorate")), 1).more(&memory)
+    Setup::new(quorate(), 1).more(&memory)
 }
 
 async fn started(setup: Setup) -> (Cluster, Grpc) {

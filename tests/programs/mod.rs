@@ -2,9 +2,6 @@
 //! or matches every type without `..` or `_`. Do not change it: whatever fails to compile or run
 //! here also breaks users' programs.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-use std::path::Path;
 use std::time::Duration;
 
 use quorate_client::{
@@ -15,6 +12,8 @@ use quorate_client::{
     Target, Transaction, Txn, Watch, Watched, Watching, Written,
 };
 use quorate_harness::Cluster;
+
+use crate::quorate;
 
 mod version_0_2_0;
 mod version_0_3_0;
@@ -56,7 +55,7 @@ fn text(entry: Option<KeyValue>) -> Option<String> {
 }
 
 fn cluster() -> Cluster {
-    Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 1, "")
+    Cluster::start(quorate(), 1, "")
 }
 
 async fn connect(cluster: &Cluster) -> Client {

@@ -2,16 +2,16 @@
 //! fails to compile or to run here breaks programs that people have.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use quorate_client::{Error, ErrorCode, Failure, Status, Success};
 use quorate_harness::Cluster;
 
 use super::SOON;
+use crate::quorate;
 
 #[tokio::test]
 async fn a_client_sees_what_takes_the_space_and_that_a_prefix_is_full() {
-    let cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 1, "");
+    let cluster = Cluster::start(quorate(), 1, "");
     let client = cluster.client().await.with_deadline(SOON);
     cluster.quorate(&["quota", "set", "tenant/", "100KB"]).success();
     client.put("tenant/a", vec![0; 85_000]).await.unwrap();

@@ -1,6 +1,5 @@
 //! Which node the Rust client chooses by itself.
 
-use std::path::Path;
 use std::time::Duration;
 
 use quorate_client::{Builder, Client, Watch, Watched};
@@ -9,6 +8,7 @@ use quorate_harness::{Cluster, run, wait_for};
 use quorate_protocol::wire::client::Relay;
 
 use super::{PATIENCE, Three};
+use crate::quorate;
 
 impl Three {
     fn move_clients_to_follower(&self) {
@@ -133,7 +133,7 @@ async fn slow_way_to(node: &str) -> String {
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn clients_and_commands_work_although_every_handshake_is_slow() {
-    let cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 1, "");
+    let cluster = Cluster::start(quorate(), 1, "");
     let slow = slow_way_to(cluster.endpoint(1)).await;
     let builder = Client::builder().endpoint(&slow).learn_members(false);
     let client = builder.deadline(PATIENCE).connect().await.unwrap();

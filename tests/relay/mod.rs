@@ -1,9 +1,6 @@
 //! Followers that serve clients in the leader's place. Plain websockets show what a node answers,
 //! without the retries of a client.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-use std::path::Path;
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -16,6 +13,8 @@ use quorate_protocol::wire::client::{
     AccessOp, Admin, Append, Consistency, ErrorCode, Failure, Get, Grant, Hello, LeaseOp, Mode, Op,
     Put, Relay, Resolved, Role, Success, Token,
 };
+
+use crate::quorate;
 
 mod choosing;
 mod single_commands;
@@ -38,8 +37,7 @@ impl Three {
 
     async fn with_raft_settings(settings: &str) -> Self {
         let config = format!("{STEADY}{settings}");
-        let program = Path::new(env!("CARGO_BIN_EXE_quorate"));
-        let cluster = Setup::new(program, 3).more(&config).proxies(1).start();
+        let cluster = Setup::new(quorate(), 3).more(&config).proxies(1).start();
         let leader = cluster.leader().await;
         Self { cluster, leader, follower: leader % 3 + 1, third: (leader + 1) % 3 + 1 }
     }
@@ -257,7 +255,7 @@ async fn a_lagging_follower_does_not_permit_an_operator_request_by_outdated_righ
 
 #[tokio::test]
 async fn a_node_shows_life_while_a_request_is_still_arriving() {
-    let cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 1, "");
+    let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     let mut socket = Deaf::connect(cluster.endpoint(1)).unwrap();
     assert!(socket.send(&encoded(&[(0, hello(Some(0), Relay::Near))]), PATIENCE));

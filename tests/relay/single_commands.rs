@@ -1,6 +1,5 @@
 //! Single commands wait for as few replies as possible.
 
-use std::path::Path;
 use std::time::Duration;
 
 use quorate_harness::bare::Socket;
@@ -9,6 +8,7 @@ use quorate_harness::{Cluster, wait_for};
 use quorate_protocol::wire::client::{ErrorCode, Grant, Mode, Op};
 
 use super::{PATIENCE, Relay, Three, append};
+use crate::quorate;
 
 const HELLO: &str = "quorate-hello";
 
@@ -41,7 +41,7 @@ async fn commands_end_their_sessions_at_a_leader_and_at_a_follower() {
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_bye_that_arrives_with_the_end_of_the_connection_is_executed() {
-    let cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 1, LASTING);
+    let cluster = Cluster::start(quorate(), 1, LASTING);
     cluster.leader().await;
     let (mut socket, _) = Socket::in_session(cluster.endpoint(1), None).await;
     cluster.pause(1);
@@ -78,7 +78,7 @@ async fn a_hello_in_the_upgrade_request_is_answered_like_any_other() {
 
 #[tokio::test]
 async fn a_hello_in_the_upgrade_request_needs_a_valid_token() {
-    let mut cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 1, "");
+    let mut cluster = Cluster::start(quorate(), 1, "");
     let client = cluster.client().await;
     let secret = client.create_token("root", Grant::all(), None).await.unwrap();
     cluster.show(&secret);

@@ -9,6 +9,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::{digest, move_members, on_copies, path, unpack_all};
+use crate::quorate;
 
 pub(super) const ARCHIVES: [&str; 2] = ["0.5.0", "0.6.0"];
 
@@ -28,7 +29,7 @@ async fn started(version: &str) -> Cluster {
 }
 
 fn restored(source: &Path, options: &[&str]) -> Cluster {
-    let mut cluster = Setup::new(crate::program(), 1).prepare();
+    let mut cluster = Setup::new(quorate(), 1).prepare();
     cluster.quorate(&["backup", "verify", path(source)]).success();
     cluster.quorate(&[&["restore", path(source)], options].concat()).success();
     cluster.start_node(1);

@@ -1,8 +1,6 @@
 //! Data stored by released versions must open without loss: data directories with either log
 //! backend, and backups. `tests/released/README.md` describes the archives.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -15,6 +13,8 @@ use quorate_protocol::wire::client::{Append, LeaseOp, Op, Success};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tempfile::TempDir;
+
+use crate::quorate;
 
 mod checkpoints;
 mod etcd_flags;
@@ -71,8 +71,8 @@ fn path(path: &Path) -> &str {
 /// old addresses, so the configuration overrides them.
 fn on_copies(version: &str, name: &str, folder: &str) -> Cluster {
     let log = if folder == "sled" { "sled" } else { "segments" };
-    let program = crate::program();
-    let cluster = Setup::new(program, 3).named(name).more(&format!("log = \"{log}\"\n")).prepare();
+    let cluster =
+        Setup::new(quorate(), 3).named(name).more(&format!("log = \"{log}\"\n")).prepare();
     let mut text = std::fs::read_to_string(&cluster.config).unwrap();
     for id in cluster.ids() {
         let others = cluster.ids().into_iter().filter(|other| *other != id);
@@ -222,7 +222,7 @@ async fn a_new_cluster_begins_with_a_backup_of_0_1_0() {
     let dir = TempDir::new().unwrap();
     for stored in [SEGMENTS, SLED] {
         let file = backup(&stored, &dir);
-        let mut cluster = Setup::new(crate::program(), 1).prepare();
+        let mut cluster = Setup::new(quorate(), 1).prepare();
         let said = cluster.quorate(&["--json", "backup", "verify", path(&file)]).success();
         let said: Value = serde_json::from_str(&said).unwrap();
         assert_eq!((&said["verified"], &said["keys"]), (&true.into(), &KEYS.into()));

@@ -7,8 +7,10 @@ use quorate_harness::{Cluster, Setup, split, wait_until};
 use quorate_state::levels::LEVEL;
 use serde_json::{Value, json};
 
+use crate::quorate;
+
 fn setup() -> Setup {
-    Setup::new(env!("CARGO_BIN_EXE_quorate").as_ref(), 3)
+    Setup::new(quorate(), 3)
 }
 
 pub(super) fn status_with(cluster: &Cluster, parts: &[&str]) -> String {

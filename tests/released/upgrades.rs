@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use super::etcd_load::{EtcdLoad, lock_and_unlock};
 use super::path;
 use super::status::status_with;
+use crate::quorate;
 
 /// The released commits. A commit's position is its level, up to today's level.
 const COMMITS: [&str; 6] = ["764dd5a", "e00ce1b", "327b7e1", "d37b82d", "20ec8794", "ab0b2f05"];
@@ -26,7 +27,7 @@ pub(super) const AT_LEVEL_4: [usize; 2] = [VERSION_0_5_0, VERSION_0_6_0];
 const WITH_ETCD: usize = 2;
 
 pub(super) fn binary(level: usize) -> PathBuf {
-    let Some(commit) = COMMITS.get(level) else { return env!("CARGO_BIN_EXE_quorate").into() };
+    let Some(commit) = COMMITS.get(level) else { return quorate().into() };
     let released = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("released");
     let file = released.join(format!("quorate-{commit}"));
     assert!(file.exists(), "this test needs {}: run tests/released/build", file.display());

@@ -6,6 +6,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::{move_members, on_copies, path, unpack};
+use crate::quorate;
 
 const VERSION: &str = "0.2.0";
 
@@ -88,7 +89,7 @@ async fn a_cluster_goes_on_with_the_leases_tokens_and_history_of_0_2_0() {
 async fn a_new_cluster_begins_with_a_backup_of_0_2_0() {
     for log in ["segments", "sled"] {
         let expected = Expected::of(log);
-        let mut cluster = Setup::new(crate::program(), 1).prepare();
+        let mut cluster = Setup::new(quorate(), 1).prepare();
         cluster.quorate(&["restore", &expected.file("backup")]).success();
         cluster.show(expected.text("token").trim());
         cluster.start_node(1);

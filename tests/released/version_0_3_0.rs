@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{move_members, on_copies, path, unpack};
+use crate::quorate;
 
 const VERSION: &str = "0.3.0";
 
@@ -87,7 +88,7 @@ fn a_new_cluster_begins_with_a_snapshot_that_etcdctl_took_of_0_3_0() {
         let dir = TempDir::new().unwrap();
         let name = format!("{log}.backup");
         unpack(VERSION, &name, dir.path());
-        let mut cluster = Setup::new(crate::program(), 1).prepare();
+        let mut cluster = Setup::new(quorate(), 1).prepare();
         cluster.quorate(&["restore", path(&dir.path().join(name))]).success();
         cluster.start_node(1);
         assert_keys_leases_and_users(&cluster, 1, &expected(log, &dir));

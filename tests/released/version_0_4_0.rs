@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{digest, move_members, on_copies, path, unpack_all};
+use crate::quorate;
 
 const VERSION: &str = "0.4.0";
 
@@ -58,7 +59,7 @@ async fn the_store_and_its_backup_open_whole(log: &str) {
     cluster.settled().await;
     drop(cluster);
 
-    let mut restored = Setup::new(crate::program(), 1).prepare();
+    let mut restored = Setup::new(quorate(), 1).prepare();
     restored.quorate(&["restore", path(&dir.path().join(backup))]).success();
     restored.start_node(1);
     assert_keys_and_lease(&restored, 1, &expected).await;

@@ -1,9 +1,6 @@
 //! Sessions, watches and revisions of one cluster must not be valid in a cluster that replaces it,
 //! whether that cluster is new or restored from a backup.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -13,13 +10,11 @@ use quorate_harness::json::Gateway;
 use quorate_harness::{Cluster, PATIENCE};
 use quorate_protocol::wire::client::{ErrorCode, Op, Put};
 
+use crate::quorate;
+
 mod revisions;
 mod strangers;
 mod tags;
-
-fn quorate() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_quorate"))
-}
 
 /// Saves a backup, and returns its path.
 fn save(cluster: &Cluster, name: &str) -> String {

@@ -3,7 +3,7 @@
 use quorate_client::Expect;
 use quorate_harness::Setup;
 
-use super::quorate;
+use crate::quorate;
 
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]

@@ -1,8 +1,6 @@
 //! Bounded logs on real processes: checkpoints, trimming, snapshots for lagging followers, and
 //! recovery from them.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
 use std::fs::File;
 use std::ops::Range;
 use std::path::Path;
@@ -15,6 +13,8 @@ use quorate_harness::proxy::Way;
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
 use quorate_protocol::wire::client::Status;
 
+use crate::quorate;
+
 mod memory;
 
 /// A checkpoint after at most a thousand entries, a short tail and small files. No entries are kept
@@ -26,10 +26,6 @@ snapshot_entries = 1_000
 trailing_entries = 100
 catch_up_bytes = 0
 ";
-
-fn quorate() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_quorate"))
-}
 
 /// Checkpoints have a low priority. After each, a node may wait nineteen times as long as it took.
 const CHECKPOINT_TIME: Duration = Duration::from_secs(300);

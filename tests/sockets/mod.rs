@@ -1,8 +1,5 @@
 //! What a node does with plain sockets, without a client that retries or follows redirects.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-use std::path::Path;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -13,15 +10,13 @@ use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
 use quorate_protocol::wire::client::{Append, Consistency, ErrorCode, Get, Op, Put, Success};
 use tokio_tungstenite::tungstenite::Message;
 
+use crate::quorate;
+
 mod guests;
 mod limits;
 
 /// A plain socket does not follow a new leader, so a stall of the machine must not elect one.
 const STEADY: &str = "[raft]\nelection_timeout_ms = 3_000\n";
-
-fn quorate() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_quorate"))
-}
 
 /// A socket with a new session at whichever of these nodes leads.
 async fn at_leader(cluster: &Cluster, among: &[u64]) -> (Socket, u64) {

@@ -1,7 +1,5 @@
 //! Access control on a running cluster: on the command line, over websockets and over HTTP.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
 mod shares;
 
 use std::path::{Path, PathBuf};
@@ -18,13 +16,15 @@ use quorate_protocol::wire::client::Put;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use crate::quorate;
+
 struct Guarded {
     cluster: Cluster,
     root: PathBuf,
 }
 
 fn command(cluster: &Cluster, words: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+    let mut command = Command::new(quorate());
     command.current_dir(cluster.dir.path()).args(["--config", "config.toml"]);
     command.args(["--timeout-ms", "10000"]).args(words).stdin(Stdio::null());
     command.env_remove("QUORATE_ENDPOINTS").env_remove("QUORATE_TOKEN_FILE");
@@ -34,7 +34,7 @@ fn command(cluster: &Cluster, words: &[&str]) -> Command {
 impl Guarded {
     /// Starts a cluster that requires tokens. The file `root` holds the first token.
     async fn start(size: u64, more: &str) -> Self {
-        let mut cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), size, more);
+        let mut cluster = Cluster::start(quorate(), size, more);
         cluster.leader().await;
         let Finished { code, out: secret, err: said, .. } =
             run(command(&cluster, &["auth", "init"])).trimmed();
@@ -218,7 +218,7 @@ async fn a_token_is_revoked_during_a_watch_and_writes() {
 
 #[tokio::test]
 async fn a_cluster_is_moved_to_tokens_while_it_serves() {
-    let cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 3, "");
+    let cluster = Cluster::start(quorate(), 3, "");
     let old = cluster.client().await;
     old.put("a", "0").await.unwrap();
     let Finished { code: exit, out: secret, err: said, .. } =
@@ -254,8 +254,7 @@ async fn a_list_that_begins_after_the_tokens_prefix_is_empty() {
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn refused_writes_do_not_keep_pings_from_renewing_the_session() {
-    let cluster =
-        Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 1, "[session]\nttl_ms = 5000\n");
+    let cluster = Cluster::start(quorate(), 1, "[session]\nttl_ms = 5000\n");
     cluster.leader().await;
     let put = |key: &'static str| Op::Put(Put { key: key.into(), ..Put::default() });
     let (mut busy, _) = Socket::in_session(cluster.endpoint(1), None).await;
@@ -338,8 +337,7 @@ fn holds(directory: &Path, text: &str) -> bool {
 
 #[test]
 fn an_invalid_token_file_is_refused_with_its_name() {
-    let cluster =
-        quorate_harness::Setup::new(Path::new(env!("CARGO_BIN_EXE_quorate")), 1).prepare();
+    let cluster = quorate_harness::Setup::new(quorate(), 1).prepare();
     let file = cluster.dir.path().join("t");
     for (text, wanted) in [("", "it is empty"), ("qt_a qt_b", "more than one word")] {
         std::fs::write(&file, text).unwrap();
@@ -407,8 +405,7 @@ async fn a_restored_cluster_asks_for_the_same_tokens_or_for_none() {
     let file = file.to_str().unwrap();
     assert_eq!(guarded.as_root(&["backup", "save", file]).code, Some(0));
     for (more, nameless) in [(&[][..], 77), (&["--without-tokens"], 0)] {
-        let program = Path::new(env!("CARGO_BIN_EXE_quorate"));
-        let mut cluster = quorate_harness::Setup::new(program, 1).prepare();
+        let mut cluster = quorate_harness::Setup::new(quorate(), 1).prepare();
         let Finished { code, err: said, .. } =
             run(command(&cluster, &[&["restore", file], more].concat()));
         assert_eq!(code, Some(0), "{said}");
@@ -432,7 +429,7 @@ async fn access_rules_count_in_the_part_of_the_log_that_a_start_leaves_on_disk()
 }
 
 async fn restart_alone_after_auth_init(megabytes_written_since: usize) {
-    let mut cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 3, "");
+    let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.client().await.put("a", "1").await.unwrap();
     cluster.settled().await;
     assert_eq!(run(command(&cluster, &["snapshot"])).code, Some(0));

@@ -111,7 +111,7 @@ async fn leaked_sessions_lock_nobody_out_and_end_with_their_token() {
 async fn an_operator_can_delete_when_clients_without_tokens_have_used_everything_up() {
     for limit in ["sessions", "connections", "connections_per_address"] {
         let more = format!("{LASTING}[limits]\n{limit} = 8\n");
-        let cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 1, &more);
+        let cluster = Cluster::start(quorate(), 1, &more);
         let client = cluster.client().await;
         client.put("key", "").await.unwrap();
         let mut kept = Vec::new();

@@ -3,14 +3,13 @@
 //!
 //! `QUORATE_PICTURES` names a folder for screenshots.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
-use std::path::Path;
 use std::time::Duration;
 
 use quorate_harness::browser::{Browser, Look};
 use quorate_harness::playground::Playground;
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
+
+use crate::quorate;
 
 mod access;
 mod clients;
@@ -22,10 +21,6 @@ mod playing;
 mod serving;
 mod story;
 mod verdicts;
-
-fn quorate() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_quorate"))
-}
 
 const VIEWS: [&str; 8] =
     ["cluster", "keys", "clients", "members", "held", "metrics", "events", "film"];

@@ -10,6 +10,7 @@ use tokio::time::sleep;
 use super::plan::{Fault, Phase};
 use super::program::{Program, UNHURRIED};
 use crate::clients::secured::replace_token;
+use crate::quorate;
 
 /// Long enough for every client to read its token file.
 const TOKEN_POLL: Duration = Duration::from_millis(2_500);
@@ -26,7 +27,7 @@ pub(super) struct Faults {
 impl Faults {
     pub(super) async fn start(seed: u64, window: u64) -> Self {
         let settings = format!("[limits]\nwindow = {window}\n[raft]\nelection_timeout_ms = 500\n");
-        let mut cluster = Setup::new(crate::program(), 3).more(&settings).proxies(seed).start();
+        let mut cluster = Setup::new(quorate(), 3).more(&settings).proxies(seed).start();
         cluster.leader().await;
         let admin_token = cluster.quorate(&["auth", "init"]).trimmed().success();
         cluster.show(&admin_token);
