@@ -1,4 +1,4 @@
-"""Compares the output that the READMEs show with real runs. tests/readme.rs checks the rest."""
+"""Compares the READMEs with real runs. tests/documents/readme.rs checks the rest."""
 
 import os
 import re

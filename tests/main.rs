@@ -3,55 +3,27 @@
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
+mod administration;
 mod backup;
-mod bad_input;
-mod bench;
-mod bounds;
-mod client_store;
+mod cli;
 mod clients;
-mod commands;
-mod crowds;
-mod damage;
-mod disk_space;
 mod documents;
 mod etcd;
-mod failover;
 mod faults;
-mod first_hour;
-mod first_mistakes;
-mod gateway;
-mod http;
-mod inputs;
-mod lease_commands;
-mod liveness;
-mod locks;
+mod kv;
+mod limits;
 mod members;
-mod mit_kv;
-mod mit_raft;
-mod mit_snapshots;
-mod operator;
-mod playground;
-mod pool;
-mod programs;
-mod readme;
-mod relay;
+mod protocols;
 mod released;
-mod replaced_clusters;
-mod side_by_side;
-mod snapshots;
-mod sockets;
-mod tls;
-mod tokens;
+mod security;
+mod storage;
 mod torture;
-mod transactions;
 mod ui;
-mod watch;
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use peak_alloc::PeakAlloc;
-use quorate::cli;
 use quorate_harness::heap::{self, Heap};
 
 #[global_allocator]
@@ -74,8 +46,8 @@ fn child_that_counts_its_heap() {
 }
 
 fn run_command_line(words: &[&str]) -> i32 {
-    let parsed = cli::args::parsing::parse(words.iter().map(Into::into).collect());
-    let Err(failed) = cli::run(parsed.expect("valid arguments")) else { return 0 };
+    let parsed = quorate::cli::args::parsing::parse(words.iter().map(Into::into).collect());
+    let Err(failed) = quorate::cli::run(parsed.expect("valid arguments")) else { return 0 };
     failed.print(false);
     failed.exit
 }

@@ -1,5 +1,6 @@
 //! Measures how long a client waits beside a crowd of others, and for a refusal. The tests in
-//! `tests/bounds.rs` and `tests/crowds.rs` check such situations without timing them.
+//! `tests/limits/overload.rs` and `tests/limits/many_clients.rs` check such situations without
+//! timing them.
 
 use std::time::{Duration, Instant};
 

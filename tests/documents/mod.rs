@@ -11,9 +11,11 @@ use quorate_harness::{Cluster, Setup};
 
 use crate::quorate;
 
+mod benchmark_tables;
 mod commands;
 mod deploying;
 mod links;
+mod readme;
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))

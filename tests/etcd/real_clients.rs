@@ -11,7 +11,7 @@ use std::time::Duration;
 use quorate_harness::{Cluster, Finished, Running, Setup, free_addresses, run, run_with_input};
 use serde_json::Value;
 
-use crate::etcd::bad_days::{faulty_cluster, follower_and_others, wait_for_refusal};
+use crate::etcd::degraded_nodes::{faulty_cluster, follower_and_others, wait_for_refusal};
 use crate::etcd::{Gateway, quorate, start, steady};
 
 /// Where Debian installs the sources of Go libraries.

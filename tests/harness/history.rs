@@ -1,8 +1,8 @@
 //! Writes histories to files, for independent checkers.
 //!
-//! With `QUORATE_HISTORY=DIR` the tests that record calls (`tests/torture.rs`, `tests/mit_kv.rs`)
-//! write each history to `DIR/TEST.N.jsonl`, named after the test, `N` being the first number that
-//! is free. A relative `DIR` is resolved from the workspace's root.
+//! With `QUORATE_HISTORY=DIR` the tests that record calls (`tests/torture.rs`,
+//! `tests/faults/mit_labs/kv.rs`) write each history to `DIR/TEST.N.jsonl`, named after the test,
+//! `N` being the first number that is free. A relative `DIR` is resolved from the workspace's root.
 //!
 //! The format is stable. Each line is a JSON object, one call of a client, in any order:
 //!

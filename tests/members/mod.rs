@@ -8,11 +8,12 @@ use quorate_protocol::wire::client::{Admin, Op, Success};
 
 use crate::quorate;
 
-mod founding;
+mod bootstrap;
 mod health;
+mod operator_mistakes;
 mod priorities;
 mod removed;
-mod slips;
+mod replaced_clusters;
 mod two_stores;
 
 /// A node logs this at `debug` level before each election.

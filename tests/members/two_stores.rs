@@ -2,7 +2,7 @@
 
 use quorate_harness::{Finished, PATIENCE, run, wait_for};
 
-use super::founding::{NO_WAIT, Site, THREE};
+use super::bootstrap::{NO_WAIT, Site, THREE};
 
 impl Site {
     /// Runs a command that asks only this node at first.

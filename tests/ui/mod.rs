@@ -11,16 +11,16 @@ use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
 
 use crate::quorate;
 
-mod access;
+mod access_control;
+mod accessibility;
 mod clients;
-mod doors;
 mod explaining;
+mod failover_replay;
+mod health;
 mod keys;
 mod origins;
-mod playing;
+mod playground;
 mod serving;
-mod story;
-mod verdicts;
 
 const VIEWS: [&str; 8] =
     ["cluster", "keys", "clients", "members", "held", "metrics", "events", "film"];

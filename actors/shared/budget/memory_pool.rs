@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 
-/// The memory of an idle connection. `tests/pool/costs.rs` compares these costs with the heap.
+/// The memory of an idle connection. `tests/limits/client_memory/costs.rs` compares these costs
+/// with the heap.
 pub const CONNECTION_BYTES: u64 = 40 << 10;
 /// The memory of a stream of etcd's API, without its watches.
 pub const STREAM_BYTES: u64 = 12 << 10;

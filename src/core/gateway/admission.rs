@@ -25,7 +25,7 @@ pub const VALUE_MARGIN_BYTES: u64 = 16 << 10;
 /// What is known of the members' versions; `None` once they can all read everything.
 pub type Upgrade<'a> = Option<(&'a Levels, &'a Membership)>;
 
-/// A reason to refuse a write. `tests/gateway` tests each rule with every [`Way`].
+/// A reason to refuse a write. `tests/protocols/gateway` tests each rule with every [`Way`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule {
     /// The caller lacks a right.

@@ -11,7 +11,8 @@ use quorate_protocol::wire::client::{Admin, Consistency};
 use quorate_raft::{RoleKind, Status};
 use quorate_state::levels::V0_3;
 
-/// How a request reaches a node. `tests/gateway` tests every rule with each of these ways.
+/// How a request reaches a node. `tests/protocols/gateway` tests every rule with each of these
+/// ways.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Way {
     /// A websocket of Quorate's own protocol. A follower redirects its writes.

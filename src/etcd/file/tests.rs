@@ -1,4 +1,5 @@
-//! Files that a node has written, whole and damaged. `tests/etcd/moving/` has those of etcd itself.
+//! Files that a node has written, whole and damaged. `tests/etcd/migration/` has those of etcd
+//! itself.
 
 #![expect(clippy::indexing_slicing, reason = "tests")]
 

@@ -5,7 +5,8 @@ project=$here/../../..
 mkdir "$SCRATCH"/{clone,sections,followed}
 cp -r "$project"/{packaging,docs,LICENSE,CHANGELOG.md,config.toml} "$SCRATCH/clone"
 cd "$SCRATCH/clone"
-# tests/etcd/flags/restores.rs runs the steps for etcd's flags, and tests/first_hour.rs those of the built-in cluster.
+# tests/etcd/flags/restores.rs runs the steps for etcd's flags, and tests/cli/first_steps.rs those of the built-in
+# cluster.
 awk '/^## / { file = ENVIRON["SCRATCH"] "/sections/" substr($0, 4) }
      /^### (The built-in cluster|Nodes that etcd)/ { file = "/dev/null" }
      /^```/ { inside = !inside; wanted = $0 != "```console"; next }

@@ -4,7 +4,7 @@ use prost::Message;
 use quorate_etcd::messages::{RangeRequest, RangeResponse, RangeStreamResponse};
 
 use super::client::{Call, Grpc, RANGE, all_keys};
-use crate::etcd::bad_days::{faulty_cluster, follower_and_others, wait_for_refusal};
+use crate::etcd::degraded_nodes::{faulty_cluster, follower_and_others, wait_for_refusal};
 use crate::etcd::start;
 
 const RANGE_STREAM: &str = "/etcdserverpb.KV/RangeStream";

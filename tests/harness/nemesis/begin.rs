@@ -43,7 +43,8 @@ impl Nemesis<'_> {
                 | Fault::Replay { .. }
                 | Fault::ClientReset { .. }
                 | Fault::ClientSilence { .. } => self.begin_link(fault),
-                // tests/members/, tests/damage/ and tests/operator/ do these to real processes.
+                // tests/members/, tests/storage/corruption/ and tests/administration/ do these to
+                // real processes.
                 Fault::Members(_)
                 | Fault::FlipBit { .. }
                 | Fault::DamageCheckpoint { .. }

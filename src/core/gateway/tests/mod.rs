@@ -1,4 +1,4 @@
-//! The decisions that the table in `tests/gateway` cannot reach with real nodes.
+//! The decisions that the table in `tests/protocols/gateway` cannot reach with real nodes.
 
 mod rules;
 

@@ -1,4 +1,4 @@
-//! Logs that a test has written. `tests/etcd/moving/takeover.rs` has those of etcd itself.
+//! Logs that a test has written. `tests/etcd/migration/takeover.rs` has those of etcd itself.
 
 #![expect(clippy::indexing_slicing, reason = "tests")]
 

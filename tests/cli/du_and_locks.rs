@@ -1,0 +1,125 @@
+//! What takes the space, and which locks are held.
+
+use std::time::Duration;
+
+use quorate_harness::json::{Gateway, b64};
+use quorate_harness::{Cluster, wait_until};
+use serde_json::{Value, json};
+
+use super::history_and_rollback::{json, run};
+use crate::quorate;
+
+fn column(rows: &Value, name: &str) -> Value {
+    rows.as_array().unwrap().iter().map(|row| row[name].clone()).collect()
+}
+
+#[tokio::test]
+async fn du_lists_the_largest_prefix_first_and_counts_deleted_keys_as_history() {
+    let cluster = Cluster::start(quorate(), 3, "");
+    let client = cluster.client().await;
+    for (key, bytes) in [
+        ("a/x/1", 10),
+        ("a/x/2", 10),
+        ("a/y/1", 5_000),
+        ("top", 1),
+        ("\x1b[2J/k", 400),
+        ("gone/k", 2_000),
+    ] {
+        client.put(key, vec![b'.'; bytes]).await.unwrap();
+    }
+    client.delete("gone/k").await.unwrap();
+    let follower = cluster.endpoint(cluster.leader().await % 3 + 1);
+    let usage = json(&cluster, &format!("--endpoints {follower} du --depth 1"));
+    assert_eq!(column(&usage["rows"], "prefix"), json!(["a/", "gone/", "\x1b[2J/", ""]));
+    assert_eq!(column(&usage["rows"], "keys"), json!([3, 0, 1, 1]));
+    assert_eq!(usage["rows"][0]["bytes"], 5_035);
+    assert!(usage["rows"][1]["history_bytes"].as_u64().unwrap() > 2_000);
+    let limited = json(&cluster, "du a/ --limit 1");
+    assert_eq!(
+        (column(&limited["rows"], "prefix"), &limited["omitted"]),
+        (json!(["a/y/"]), &json!(1))
+    );
+    let text = run(&cluster, "du").success();
+    assert!(text.contains("\\x1b[2J/") && !text.contains('\x1b'), "{text}");
+    assert_eq!(run(&cluster, "du --limit 0").code, Some(2));
+}
+
+#[tokio::test]
+async fn locks_and_elections_of_both_apis_are_listed_with_holders_and_waiters() {
+    let cluster = Cluster::start(quorate(), 1, "");
+    let client = cluster.client().await;
+    let held = client.lock("backup").holder("first").acquire().await.unwrap();
+    let _leads = client.election("scheduler").campaign("host-1").await.unwrap();
+    let etcd = Gateway::at(cluster.endpoint(1));
+    etcd.ok("/lease/grant", &json!({"ID": "2748", "TTL": "600"}));
+    etcd.ok("/lock/lock", &json!({"name": b64("/jobs"), "lease": "2748"}));
+    client.put_on(2748, "ordinary/key", "").await.unwrap();
+    client.put_on(2748, "lock/backup/0000000000000abc", "second").await.unwrap();
+
+    let locks = json(&cluster, "lock --list")["locks"].clone();
+    assert_eq!(column(&locks, "name"), json!(["backup", "scheduler", "/jobs"]));
+    assert_eq!(column(&locks, "kind"), json!(["lock", "election", "etcd"]));
+    assert_eq!(
+        [&locks[0]["holder"]["value"], &locks[0]["waiters"][0]["value"]],
+        ["first", "second"]
+    );
+    assert!(run(&cluster, "lock --list").success().contains("2748 (0000000000000abc)"));
+    assert!(run(&cluster, "lease show abc").success().contains("ordinary/key"));
+
+    // The holding time counts from the handover of the lock, even once the history no longer has
+    // it.
+    let held_ms =
+        || json(&cluster, "lock --list")["locks"][0]["holder"]["for_ms"].as_u64().unwrap();
+    wait_until("a second", || held_ms() > 1_000);
+    held.release().await.unwrap();
+    assert_eq!(
+        column(&json(&cluster, "lock --list")["locks"], "name"),
+        json!(["scheduler", "/jobs", "backup"])
+    );
+    client.compact(client.put("later", "").await.unwrap().revision).await.unwrap();
+    let holder = &json(&cluster, "lock --list")["locks"][0]["holder"];
+    assert!(holder["is_exact"] == false && holder["for_ms"].as_u64().unwrap() > 900, "{holder}");
+}
+
+#[tokio::test]
+async fn a_token_with_a_prefix_learns_nothing_about_other_keys() {
+    let cluster = Cluster::start(quorate(), 1, "");
+    let client = cluster.client().await;
+    let lease = client.lease_grant(Duration::from_secs(600)).await.unwrap().lease;
+    for name in ["mine", "secret"] {
+        client.put_on(lease, format!("{name}/{lease:x}"), "").await.unwrap();
+    }
+    run(&cluster, "auth init --out DIR/root").success();
+    run(
+        &cluster,
+        "--token-file DIR/root token create app --role writer --prefix mine/ --out DIR/app",
+    )
+    .success();
+    for line in ["du", "lock --list"] {
+        let text = run(&cluster, &format!("--token-file DIR/app {line}")).success();
+        assert!(text.contains("mine") && !text.contains("secret"), "{text}");
+        assert_eq!(run(&cluster, line).code, Some(77));
+    }
+    assert_eq!(json(&cluster, "--token-file DIR/app du")["total"]["keys"], 1);
+    let token = std::fs::read_to_string(cluster.dir.path().join("app")).unwrap();
+    let http =
+        Gateway::at(cluster.endpoint(1)).with("authorization", &format!("Bearer {}", token.trim()));
+    assert_eq!(http.get("/v1/history?key=mine/a").0, 200);
+    assert_eq!(http.get("/v1/history?key=secret/a").0, 403);
+    assert_eq!(
+        run(&cluster, "--token-file DIR/app rollback --prefix s --to 1 --yes").code,
+        Some(77)
+    );
+}
+
+#[test]
+fn history_warns_if_it_gets_the_changes_but_not_their_times() {
+    // The command uses both allowed connections to read and watch, so its request for the times is
+    // refused.
+    let cluster = Cluster::start(quorate(), 1, "[limits]\nconnections = 2\n");
+    run(&cluster, "put k first").success();
+    let history = run(&cluster, "history k --json");
+    assert!(history.err.contains("times and authors are left out"), "{}", history.text());
+    let answer: Value = serde_json::from_str(&history.success()).unwrap();
+    assert_eq!(answer["changes"][0]["revision"], 2);
+}

@@ -1,0 +1,5 @@
+//! Nodes under more load than they allow: queues, connections and memory.
+
+mod client_memory;
+mod many_clients;
+mod overload;

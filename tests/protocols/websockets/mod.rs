@@ -1,0 +1,167 @@
+//! What a node does with plain sockets, without a client that retries or follows redirects.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use futures_util::{SinkExt, StreamExt};
+use quorate_harness::bare::Socket;
+use quorate_harness::disk::Shim;
+use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
+use quorate_protocol::wire::client::{Append, Consistency, ErrorCode, Get, Op, Put, Success};
+use tokio_tungstenite::tungstenite::Message;
+
+use crate::quorate;
+
+mod limits;
+mod unknown_peers;
+
+/// A plain socket does not follow a new leader, so a stall of the machine must not elect one.
+const STEADY: &str = "[raft]\nelection_timeout_ms = 3_000\n";
+
+/// A socket with a new session at whichever of these nodes leads.
+async fn at_leader(cluster: &Cluster, among: &[u64]) -> (Socket, u64) {
+    wait_for("a session at the leader", PATIENCE, async || {
+        for id in among {
+            let Ok(mut socket) = Socket::connect(cluster.endpoint(*id)).await else { continue };
+            if let Ok(session) = socket.hello(None).await {
+                return Some((socket, session));
+            }
+        }
+        None
+    })
+    .await
+}
+
+fn put(key: &str, value: &str) -> Op {
+    Op::Put(Put { key: key.to_owned().into(), value: value.to_owned().into(), ..Put::default() })
+}
+
+fn append(key: &str, value: &str) -> Op {
+    Op::Append(Append { key: key.to_owned().into(), value: value.to_owned().into() })
+}
+
+fn get(key: &str, consistency: Consistency) -> Op {
+    Op::Get(Get { key: key.to_owned().into(), consistency, ..Get::default() })
+}
+
+fn value(success: &Success) -> Option<String> {
+    match success {
+        Success::Get { entry, .. } => {
+            entry.as_ref().map(|entry| String::from_utf8_lossy(&entry.value).into_owned())
+        }
+        other => panic!("{other:?}"),
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn three_nodes_execute_a_retried_request_once() {
+    let cluster = Cluster::start(quorate(), 3, STEADY);
+    let (mut socket, session) = at_leader(&cluster, &[1, 2, 3]).await;
+    let first = socket.ask(1, append("log", "x")).await.unwrap();
+    let again = socket.ask(1, append("log", "x")).await.unwrap();
+    assert_eq!(first, again);
+    let leader = cluster.endpoint(cluster.leader().await);
+    let (mut other, _) = Socket::in_session(leader, Some(session)).await;
+    assert_eq!(other.ask(1, append("log", "x")).await.unwrap(), first);
+    let read = other.ask(2, get("log", Consistency::Linearizable)).await.unwrap();
+    assert_eq!(value(&read).as_deref(), Some("x"));
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn pipelined_requests_after_hello_are_all_answered() {
+    let cluster = Cluster::start(quorate(), 3, STEADY);
+    cluster.leader().await;
+    cluster.settled().await;
+    for id in cluster.ids() {
+        let mut socket = Socket::connect(cluster.endpoint(id)).await.unwrap();
+        let mut requests = vec![(0, Op::Hello(Default::default()))];
+        requests.extend((1..=3_000).map(|id| (id, append("many", "y"))));
+        socket.send(&requests).await;
+        let welcome = socket.reply(0).await;
+        let mut executed = 0;
+        for id in 1..=3_000 {
+            let reply = socket.reply(id).await;
+            assert_eq!(reply.is_ok(), welcome.is_ok());
+            executed += u64::from(reply.is_ok());
+        }
+        if executed > 0 {
+            let read = socket.ask(4_000, get("many", Consistency::Linearizable)).await.unwrap();
+            assert_eq!(value(&read).map(|value| value.len()), Some(3_000));
+        }
+    }
+}
+
+/// Even a single node must not answer before its own sync, and many proposals share one sync.
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn no_write_is_answered_before_its_sync_and_many_share_one() {
+    let cluster = Setup::new(quorate(), 1).disk_faults(Shim::compile().unwrap()).start();
+    let (mut socket, _) = at_leader(&cluster, &[1]).await;
+    let disk = cluster.disk(1);
+    disk.stall(true);
+    let before = disk.done().syncs;
+    let requests: Vec<_> = (1..=1_000).map(|id| (id, append("key", "z"))).collect();
+    socket.send(&requests).await;
+    let early = tokio::time::timeout(Duration::from_millis(200), socket.reply(1)).await;
+    assert!(early.is_err(), "answered before its sync");
+    disk.stall(false);
+    for id in 1..=1_000 {
+        assert!(socket.reply(id).await.is_ok());
+    }
+    let syncs = disk.done().syncs - before;
+    assert!(syncs < 50, "{syncs} syncs for 1,000 writes");
+}
+
+/// Requests that precede the malformed one in a message are answered before the connection closes.
+#[tokio::test]
+async fn requests_before_a_malformed_one_are_answered() {
+    let cluster = Cluster::start(quorate(), 1, "");
+    let (mut socket, _) = at_leader(&cluster, &[1]).await;
+    let mut frame = bytes::BytesMut::new();
+    quorate_protocol::wire::client::encode_request(&mut frame, 1, &append("key", "kept"), 0);
+    frame.extend_from_slice(&[0xc1]);
+    socket.inner.send(Message::binary(frame.freeze())).await.unwrap();
+    assert!(socket.reply(1).await.is_ok());
+    assert_eq!(socket.closed().await.unwrap().0, 1007);
+}
+
+/// The follower lags although it still receives its leader's heartbeats.
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn a_read_that_may_be_so_old_is_not_answered_from_an_older_state() {
+    let cluster = Setup::new(quorate(), 3).disk_faults(Shim::compile().unwrap()).start();
+    let client = cluster.client().await;
+    client.put("a", "old").await.unwrap();
+    cluster.settled().await;
+    let lagging = cluster.leader().await % 3 + 1;
+    let max_age_ms = Some(200);
+    let recent =
+        Get { key: "a".into(), consistency: Consistency::Stale, max_age_ms, ..Get::default() };
+    let recent = Op::Get(recent);
+    let (mut follower, _) = Socket::in_session(cluster.endpoint(lagging), Some(0)).await;
+    assert_eq!(read_once_the_leader_is_heard(&mut follower, &recent).await, "old");
+    // The follower can no longer store entries, so it stops applying them.
+    cluster.disk(lagging).stall(true);
+    client.put("a", "new").await.unwrap();
+    tokio::time::sleep(Duration::from_millis(300)).await;
+    let mut read = pin!(read_once_the_leader_is_heard(&mut follower, &recent));
+    let early = tokio::time::timeout(Duration::from_millis(200), &mut read).await;
+    cluster.disk(lagging).stall(false);
+    assert!(early.is_err(), "answered from a state that is too old");
+    assert_eq!(read.await, "new");
+}
+
+/// A follower refuses a read with a maximum age while the leader's last heartbeat is older than that.
+async fn read_once_the_leader_is_heard(follower: &mut Socket, read: &Op) -> String {
+    let mut id = 0;
+    let answer = wait_for("a recent heartbeat", PATIENCE, async || {
+        id += 1;
+        match follower.ask(id, read.clone()).await {
+            Err(why) if [ErrorCode::NotLeader, ErrorCode::NoLeader].contains(&why.code) => None,
+            answer => Some(answer.unwrap()),
+        }
+    });
+    value(&answer.await).expect("the key exists")
+}

@@ -1,0 +1,4 @@
+//! Who may connect, and what they may do.
+
+mod tls;
+mod tokens;

@@ -1,0 +1,5 @@
+//! A node's files: checkpoints and snapshots, full disks, and corruption.
+
+mod corruption;
+mod disk_space;
+mod snapshots;
