@@ -1,4 +1,4 @@
-//! DirectoryActor writes the data directory's small files: the store's number, the members' disks, the
+//! MetadataActor writes the data directory's small files: the store's number, the members' disks, the
 //! levels and the first start. It has its own thread, so that their syncs delay neither
 //! heartbeats nor the log.
 
@@ -14,21 +14,21 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::runtime::fatal::{exit, fatal};
 use crate::runtime::log_target;
-use crate::shared::node_status::Board;
+use crate::shared::node_status::NodeStatus;
 use crate::shared::node_status::metadata::Write;
 
 /// Others reach it through [`Directory`](crate::shared::node_status::metadata::Directory).
-pub(crate) struct DirectoryActor {
-    pub(crate) board: Arc<Board>,
+pub(crate) struct MetadataActor {
+    pub(crate) node_status: Arc<NodeStatus>,
     pub(crate) files: Box<dyn Incarnations>,
     pub(crate) first_start: Option<Box<dyn Record>>,
     pub(crate) mailbox: Option<mpsc::UnboundedReceiver<Write>>,
 }
 
-impl DirectoryActor {
+impl MetadataActor {
     fn remember(&mut self, member @ (node, added): (NodeId, Index), incarnation: u64) {
-        let disks = &self.board.directory.disks;
-        if disks.get().contains_key(&member) || self.board.shared.is_directory_lost() {
+        let disks = &self.node_status.directory.disks;
+        if disks.get().contains_key(&member) || self.node_status.shared.is_directory_lost() {
             return;
         }
         if let Err(error) = self.files.remember(node, added, incarnation) {
@@ -42,8 +42,8 @@ impl DirectoryActor {
 
     /// A number that the log has can be found there again. If a handshake waits, the log lacks it.
     fn remember_store(&mut self, number: StoreId, waiting: Option<oneshot::Sender<()>>) {
-        let recorded = &self.board.directory.store;
-        if recorded.copy() != number && !self.board.shared.is_directory_lost() {
+        let recorded = &self.node_status.directory.store;
+        if recorded.copy() != number && !self.node_status.shared.is_directory_lost() {
             let written = self.files.remember_store(number).map(|()| recorded.set(number));
             if let (Err(error), Some(_)) = (&written, &waiting) {
                 fatal(exit::DISK, format_args!("disk error: cannot record the store: {error}"));
@@ -64,7 +64,7 @@ impl DirectoryActor {
     }
 }
 
-impl Actor for DirectoryActor {
+impl Actor for MetadataActor {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
@@ -74,7 +74,7 @@ impl Actor for DirectoryActor {
     }
 }
 
-impl StreamHandler<Write> for DirectoryActor {
+impl StreamHandler<Write> for MetadataActor {
     fn handle(&mut self, write: Write, _: &mut Self::Context) {
         match write {
             Write::Disk { member, incarnation, done, .. } => {

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `checkpoint` | CheckpointActor writes the state to disk |
 //! | [`snapshot`] | SnapshotActor sends the state to followers that are far behind, and receives it |
-//! | `metadata_writer` | DirectoryActor writes the data directory's small files for Raft's thread |
+//! | `metadata_writer` | MetadataActor writes the data directory's small files for Raft's thread |
 //! | [`housekeeping`] | the checks, reloads and saves of every second |
 //! | [`scrub`] | the slow check of the state's bytes, its rebuild, and the files of a quarantine |
 //! | `repack_memory` | moves data out of nearly empty pages of memory |

@@ -52,11 +52,11 @@ impl ClientSessionActor {
         self.spawn(0, async |client| client.authenticate().await.map(|()| Success::Empty), ctx);
     }
 
-    /// Takes a place in the token's share, and one in the tunnel if the client wants that.
+    /// Takes a slot in the token's share, and one in the tunnel if the client wants that.
     fn bind(&mut self, session: Option<u64>, ctx: &mut Context<Self>) {
-        self.place = None;
+        self.slot = None;
         match self.client.charge_websocket() {
-            Ok(place) => self.place = place,
+            Ok(slot) => self.slot = slot,
             Err(failure) => {
                 self.end(1013, "too many connections".to_owned());
                 return self.refuse(failure, ctx);

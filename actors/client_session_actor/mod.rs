@@ -25,7 +25,7 @@ use crate::messages::reply::{Connection, Reply};
 use crate::messages::{Drain, WatchEnd};
 use crate::monitoring::metrics::{Metrics, Timers};
 use crate::runtime::log_target;
-use crate::shared::budget::{Charge, LONG_WRITE_KEYS, Place, Purpose};
+use crate::shared::budget::{Charge, ConnectionSlot, LONG_WRITE_KEYS, Purpose};
 
 mod handlers;
 mod hello;
@@ -60,8 +60,8 @@ pub struct ClientSessionActor {
     connection: u64,
     gateway: Arc<Gateway>,
     client: Rc<Client>,
-    /// The connection's place in its token's share, from `hello` on.
-    place: Option<Place>,
+    /// The connection's slot in its token's share, from `hello` on.
+    slot: Option<ConnectionSlot>,
     phase: Phase,
     gate: Gate,
     /// Received frames that are not decoded yet.
@@ -110,7 +110,7 @@ impl ClientSessionActor {
         gate: Gate,
         outgoing: mpsc::UnboundedSender<Outgoing>,
     ) -> Self {
-        let meter = gateway.census.meter(from);
+        let meter = gateway.client_stats.meter(from);
         let host = from.map(|from| from.ip());
         let client = Client::new(&gateway, Way::Native, Caller::with_token(None), host)
             .metered(meter.clone());
@@ -118,7 +118,7 @@ impl ClientSessionActor {
         Self {
             connection,
             client: Rc::new(client),
-            place: None,
+            slot: None,
             phase: Phase::New,
             gate,
             frames: VecDeque::new(),

@@ -16,7 +16,7 @@ use quorate_protocol::wire::client::{Admin, Failure, Op};
 use super::Gateway;
 use super::metering::Metering;
 use super::permits::Turns;
-use crate::gateway::auth::audit::Act;
+use crate::gateway::auth::audit::AuditedAction;
 use crate::gateway::auth::caller::Caller;
 
 /// A write's id in its client's session. The default is a write without a session.
@@ -111,10 +111,10 @@ impl Client {
             return self.caller().map(drop);
         }
         self.meter().filter(|it| it.exceeds_address_share()).inspect(|it| it.dismiss());
-        let Gateway { strangers, view, .. } = &*self.gateway;
-        Box::pin(strangers.slow_down(self.from, view.clock.now())).await;
+        let Gateway { failed_logins, view, .. } = &*self.gateway;
+        Box::pin(failed_logins.slow_down(self.from, view.clock.now())).await;
         self.catch_up().await?;
-        self.caller().map(drop).inspect_err(|_| strangers.failed(self.from, view.clock.now()))
+        self.caller().map(drop).inspect_err(|_| failed_logins.failed(self.from, view.clock.now()))
     }
 
     /// The caller with the rights that it has now, if its token is still valid.
@@ -206,7 +206,7 @@ impl Client {
         Ok(())
     }
 
-    pub(super) fn act(&self, what: &str) -> Act {
-        Act::new(&self.gateway.view, what, self.caller.borrow().name(), self.from)
+    pub(super) fn act(&self, what: &str) -> AuditedAction {
+        AuditedAction::new(&self.gateway.view, what, self.caller.borrow().name(), self.from)
     }
 }

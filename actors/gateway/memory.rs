@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_protocol::wire::client::Failure;
 
 use super::{Client, Gateway};
-use crate::shared::budget::{Account, Charge, Kind, Places, Purpose};
+use crate::shared::budget::{Account, Charge, ConnectionSlots, Kind, Purpose};
 
 /// A connection with fewer bytes than this in streams and watches gets more even if the pool is full.
 /// Clients without a token have no shares, and one that leaks must not lock the others out.
@@ -13,7 +13,7 @@ const MODEST_BYTES: u64 = 32 << 10;
 
 /// The memory of some streams or watches. It counts for their connection and for their token.
 pub struct StreamMemory {
-    places: Arc<Places>,
+    slots: Arc<ConnectionSlots>,
     token: u64,
     charge: Charge,
 }
@@ -36,20 +36,20 @@ impl Client {
 
     /// Checks that the node has memory for another stream or watch of this client.
     pub fn may_hold_more(&self) -> Result<(), Failure> {
-        let Gateway { view, places, .. } = &*self.gateway;
+        let Gateway { view, slots, .. } = &*self.gateway;
         // Near the limit, only a token that holds as little in all is still modest.
         let held = match view.pool().is_tight() {
-            true => places.shares(Kind::Memory).of(self.token()),
+            true => slots.shares(Kind::Memory).of(self.token()),
             false => self.account().bytes(Purpose::Streams),
         };
-        if held < MODEST_BYTES { Ok(()) } else { places.check(Kind::Memory, self.token()) }
+        if held < MODEST_BYTES { Ok(()) } else { slots.check(Kind::Memory, self.token()) }
     }
 
     /// Counts memory of streams or watches until the result is dropped.
     pub fn hold(&self, bytes: u64) -> StreamMemory {
         let charge = self.account().charge(Purpose::Streams, 0);
-        let places = Arc::clone(&self.gateway.places);
-        let memory = StreamMemory { places, token: self.token(), charge };
+        let slots = Arc::clone(&self.gateway.slots);
+        let memory = StreamMemory { slots, token: self.token(), charge };
         memory.set(bytes);
         memory
     }
@@ -60,7 +60,7 @@ impl StreamMemory {
         let before = self.charge.bytes();
         if bytes != before {
             self.charge.set(bytes);
-            self.places.change(Kind::Memory, |shares| {
+            self.slots.change(Kind::Memory, |shares| {
                 shares.remove(self.token, before);
                 shares.add(self.token, bytes);
             });

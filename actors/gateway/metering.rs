@@ -1,4 +1,4 @@
-//! Tells the [census](crate::monitoring::client_stats) what a client does, and decides who may see it.
+//! Tells the [client statistics](crate::monitoring::client_stats) what a client does, and decides who may see it.
 
 use std::cell::Cell;
 use std::pin::pin;
@@ -116,7 +116,7 @@ impl Gateway {
 
     /// Reports on this node's clients. Returns `None` if the node is stopping.
     pub async fn top(&self, question: Question) -> Option<Top> {
-        self.census.survey(question, self.settings.queues.range_page).await
+        self.client_stats.survey(question, self.settings.queues.range_page).await
     }
 }
 

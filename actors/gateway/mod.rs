@@ -27,19 +27,19 @@ use quorate_state::kv::{ReadOp, StateMachine};
 use quorate_sync::Published;
 use tokio::sync::Semaphore;
 
-use crate::gateway::auth::failed_logins::Strangers;
+use crate::gateway::auth::failed_logins::FailedLogins;
 use crate::gateway::dispatch::DispatchActor;
 use crate::gateway::forward::local::Local;
 use crate::gateway::forward::{Call, ForwardActor, incoming};
 use crate::gateway::tunnel::TunnelActor;
 use crate::messages::reply::{ClientThread, Outcome, Reply};
 use crate::messages::{Dispatch, Holdings, ListHoldings, Load, Question, Submit};
-use crate::monitoring::client_stats::Census;
+use crate::monitoring::client_stats::ClientStats;
 use crate::monitoring::metrics::Metrics;
 use crate::peer_actor::dial::Dialler;
 use crate::runtime::logging::Repeated;
 use crate::runtime::tasks;
-use crate::shared::budget::{Budgets, Places};
+use crate::shared::budget::{Budgets, ConnectionSlots};
 use crate::shared::settings::Settings;
 use crate::shared::view::View;
 use quorate_core::replica::refusals::leaving;
@@ -82,13 +82,13 @@ pub struct Gateway {
     /// The clients' limits.
     pub limits: Limits,
     /// The addresses that recently sent wrong tokens.
-    pub strangers: Strangers,
+    pub failed_logins: FailedLogins,
     /// What all clients of the node share.
     pub budgets: Arc<Budgets>,
     /// What they keep open.
-    pub places: Arc<Places>,
+    pub slots: Arc<ConnectionSlots>,
     /// The connections of clients.
-    pub census: Census,
+    pub client_stats: ClientStats,
     /// Whether an operator has raised etcd's NOSPACE alarm on this node.
     has_space_alarm: Arc<AtomicBool>,
     pub(crate) local: Local,
@@ -132,14 +132,14 @@ impl Gateway {
     ) -> Self {
         let own = ThreadActors::start(0, &local, dialler);
         let settings = Arc::clone(&dialler.settings);
-        let places = Places::new(&settings.queues, local.view.pool());
+        let slots = ConnectionSlots::new(&settings.queues, local.view.pool());
         Self {
             view: Arc::clone(&local.view),
             limits: settings.limits,
-            strangers: Strangers::default(),
+            failed_logins: FailedLogins::default(),
             budgets: Arc::new(Budgets::of(&settings.queues)),
-            census: Census::new(&local.view, &metrics.connections, &places),
-            places,
+            client_stats: ClientStats::new(&local.view, &metrics.connections, &slots),
+            slots,
             has_space_alarm: Arc::default(),
             tunnel_load: Load::default(),
             backups: Arc::new(Semaphore::new(BACKUPS)),
@@ -160,7 +160,7 @@ impl Gateway {
         let number = self.last_thread.fetch_add(1, Ordering::Relaxed) + 1;
         let own = ThreadActors::start(number, &self.local, dialler);
         self.all.update(|all| all.push(own.clone()));
-        Self { own, census: self.census.for_this_thread(), ..self.clone() }
+        Self { own, client_stats: self.client_stats.for_this_thread(), ..self.clone() }
     }
 
     /// The actors of all the node's gateways.

@@ -12,7 +12,7 @@ use super::Client;
 use crate::shared::budget::{Budget, LONG_WRITE_KEYS, Owner, Turn};
 
 /// How long a request by HTTP waits for a turn. A call by gRPC waits until its own deadline.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How often a list that waits for memory looks again.
 const HEADROOM_INTERVAL: Duration = Duration::from_millis(25);
@@ -53,9 +53,9 @@ impl Client {
     }
 
     async fn wait_for_turn(&self, budget: &Budget, amount: usize) -> Result<Turn, Failure> {
-        let patience = (self.way() != Way::EtcdGrpc).then_some(PATIENCE);
+        let max_wait = (self.way() != Way::EtcdGrpc).then_some(TIMEOUT);
         tokio::select! {
-            turn = budget.take_within(patience, self.owner(), amount), if !self.turns.has_left.get() => turn,
+            turn = budget.take_within(max_wait, self.owner(), amount), if !self.turns.has_left.get() => turn,
             () = self.turns.left.notified(), if !self.turns.has_left.get() => Err(budget.overloaded()),
             else => Err(budget.overloaded()),
         }
@@ -71,7 +71,7 @@ impl Client {
     /// their own.
     pub async fn take_slot(&self) -> Result<(), Failure> {
         let budgets = &self.gateway.budgets;
-        let budget = if self.caller().is_ok() { &budgets.calls } else { &budgets.strangers };
+        let budget = if self.caller().is_ok() { &budgets.calls } else { &budgets.anonymous };
         self.keep(&self.turns.slot, budget, 1).await
     }
 
@@ -113,7 +113,7 @@ impl Client {
         let lists = &self.gateway.budgets.lists;
         self.keep(&self.turns.list, lists, bytes).await?;
         // A list may be as large as the data, and is built faster than a shortage would be noticed.
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         while !self.gateway.view.pool().take_headroom(bytes as u64) {
             if Instant::now() >= end || self.turns.has_left.get() {
                 return Err(lists.refusal());
@@ -152,12 +152,12 @@ impl Client {
 
     async fn keep(
         &self,
-        place: &RefCell<Option<Turn>>,
+        held: &RefCell<Option<Turn>>,
         budget: &Budget,
         amount: usize,
     ) -> Result<(), Failure> {
-        if place.borrow().is_none() {
-            place.replace(Some(self.take(budget, amount).await?));
+        if held.borrow().is_none() {
+            held.replace(Some(self.take(budget, amount).await?));
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use quorate_state::shares::{self, ANYBODY};
 
 use super::Client;
 use crate::gateway::auth::caller::Caller;
-use crate::shared::budget::{Kind, Place, SPARE};
+use crate::shared::budget::{ConnectionSlot, Kind, SPARE};
 use crate::shared::node_status::levels::session_number;
 
 /// One in this many of `limits.sessions` is kept from HTTP and gRPC clients without a token. Their
@@ -45,13 +45,13 @@ impl Client {
     }
 
     /// Also charges a websocket to the token's share of its address.
-    pub(crate) fn charge_websocket(&self) -> Result<Option<Place>, Failure> {
+    pub(crate) fn charge_websocket(&self) -> Result<Option<ConnectionSlot>, Failure> {
         if self.token() == ANYBODY || self.is_repairing() {
             return Ok(None);
         }
-        let place = self.gateway.places.take(Kind::Websocket(self.from), self.token())?;
+        let slot = self.gateway.slots.take(Kind::Websocket(self.from), self.token())?;
         self.charge_connection()?;
-        Ok(Some(place))
+        Ok(Some(slot))
     }
 
     /// Returns the command that opens a session, and the session's number. While a member is too

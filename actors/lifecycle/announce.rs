@@ -28,14 +28,14 @@ pub(super) async fn run(gateway: Arc<Gateway>) {
     loop {
         sleep(if is_starting { POLL_INTERVAL } else { INTERVAL }).await;
         let term = Some(gateway.view.raft().term);
-        let (standing, members) = gateway.view.membership();
+        let (status, members) = gateway.view.membership();
         let own = members.member(id).filter(|_| gateway.view.not_ready().is_none());
         let Some(own) = own else { continue };
         let lacks_address = own.client != *address && (is_starting || own.client == own.peer);
         let lacks_name = !name.is_empty() && own.name != *name && announced_in != term;
         // etcd's members have their vote as soon as they are ready.
         let awaits_vote = own.role == MemberRole::Learner && settings.raft.promote_learners;
-        let is_settled = standing.committed && !members.is_joint() && !awaits_vote;
+        let is_settled = status.committed && !members.is_joint() && !awaits_vote;
         if lacks_address || lacks_name {
             let client = Some(if lacks_address { address } else { &own.client }.clone());
             let admin = Admin::MoveMember { id, peer: None, client };

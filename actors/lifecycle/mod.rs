@@ -17,7 +17,7 @@ use quorate_state::kv::{CheckpointStore, StateMachine, ValueStore};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-use crate::background::housekeeping::{Finish, Inspector};
+use crate::background::housekeeping::{Finish, NodeFiles};
 use crate::background::scrub::StateFiles;
 use crate::background::snapshot::SnapshotActor;
 use crate::gateway::Gateway;
@@ -65,7 +65,7 @@ pub struct Start {
     /// Measures the free disk space.
     pub disk: Box<dyn FreeSpace>,
     /// Examines the node's files, if it has any.
-    pub inspector: Option<Box<dyn Inspector>>,
+    pub node_files: Option<Box<dyn NodeFiles>>,
     /// The files for the scrub and for a quarantine.
     pub state_files: Box<dyn StateFiles>,
 }
@@ -82,7 +82,7 @@ pub struct Actors {
     /// Receives the peers' snapshots.
     pub snapshots: Addr<SnapshotActor>,
     /// Runs the node's own calls and its reports to peers, which may wait for a lock.
-    pub upkeep: OwnThread,
+    pub background: OwnThread,
     checkup: Option<Finish>,
     log_store: Addr<LogStoreActor>,
 }
@@ -97,7 +97,7 @@ impl Actors {
     /// Begins a planned stop: the probes fail, and the timeline records it.
     pub fn announce_stop(&self) {
         let view = &self.gateway.view;
-        view.departure.announce();
+        view.shutdown_stage.announce();
         view.observer.record(timeline::NODE, timeline::stopping(view.node()));
     }
 
@@ -111,10 +111,10 @@ impl Actors {
 
     /// Hands leadership over, answers or fails the requests in flight, and syncs the log.
     pub async fn stop(&self) {
-        self.gateway.view.departure.leave();
+        self.gateway.view.shutdown_stage.leave();
         self.hand_over().await;
         self.await_intact_checkpoint().await;
-        self.gateway.view.departure.stop();
+        self.gateway.view.shutdown_stage.stop();
         // Raft must still run: these calls need to find the leader, and to see their writes applied.
         let Gateway { tunnel, local, .. } = &*self.gateway;
         let threads = self.gateway.threads();

@@ -15,7 +15,7 @@ use quorate_state::kv::{CheckpointStore, StateMachine, newest_access};
 use super::{Actors, Start};
 use crate::background::checkpoint::{self, CheckpointActor};
 use crate::background::housekeeping;
-use crate::background::metadata_writer::DirectoryActor;
+use crate::background::metadata_writer::MetadataActor;
 use crate::background::repack_memory;
 use crate::background::scrub;
 use crate::background::snapshot::{self, SnapshotActor};
@@ -33,8 +33,8 @@ use crate::raft_actor::{Below, PeerFactory, Peers, RaftActor};
 use crate::runtime::clock::Clock;
 use crate::runtime::sockets::tls;
 use crate::runtime::tasks::{self, OwnThread};
-use crate::runtime::tick_schedule::Pace;
-use crate::shared::node_status::Board;
+use crate::runtime::tick_schedule::TickSchedule;
+use crate::shared::node_status::NodeStatus;
 use crate::shared::node_status::first_start::FirstStart;
 use crate::shared::node_status::metadata::Directory;
 use crate::shared::node_status::observer::Observer;
@@ -67,21 +67,23 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
     let space = Space::new(start.disk, start.values, settings.min_free_bytes);
     let (observer, reports) = Observer::new();
     let (directory, writes) = Directory::new(start.incarnations.known(), recorded);
-    let board = Arc::new(Board::new(clock, &settings, status, space, observer, directory));
-    fill_board(&board, start.log_store.bytes(), start.incarnations.level(), store);
-    board.shared.comparison.resume(start.state_files.standing().unwrap_or_default());
-    let view = Arc::new(View::of(Arc::clone(&board), Logins::new(&settings.web)));
+    let node_status =
+        Arc::new(NodeStatus::new(clock, &settings, status, space, observer, directory));
+    fill_node_status(&node_status, start.log_store.bytes(), start.incarnations.level(), store);
+    node_status.shared.comparison.resume(start.state_files.standing().unwrap_or_default());
+    let view = Arc::new(View::of(Arc::clone(&node_status), Logins::new(&settings.web)));
     view.access.wait_for(awaited);
     let metrics = Metrics::default();
     tls::warn_of_ends(&settings.tls);
     let first_start = first_start.map(|FirstStart { founding, record }| {
-        board.first_start.close(now, founding, board.directory.clone());
+        node_status.first_start.close(now, founding, node_status.directory.clone());
         record
     });
-    let pace = Arc::new(Pace::default());
+    let ticks = Arc::new(TickSchedule::default());
     let context = Context::<RaftActor>::new();
     let raft = context.address();
-    let dialler = Dialler { settings: Arc::clone(&settings), board: Arc::clone(&board) };
+    let dialler =
+        Dialler { settings: Arc::clone(&settings), node_status: Arc::clone(&node_status) };
     let log_store = start_log(start.log_store, &settings, &raft, &view, &metrics);
     let above = peer_actor::Above {
         connected: raft.clone().recipient(),
@@ -104,43 +106,54 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
         snapshots: snapshots.clone(),
         peers,
     };
-    tasks::run(context, RaftActor::new(node, below, metrics.clone(), Arc::clone(&pace)));
-    start_clock(raft.clone(), clock, pace);
-    let earlier = start.inspector.as_ref().map(|it| it.load_timeline()).unwrap_or_default();
+    tasks::run(context, RaftActor::new(node, below, metrics.clone(), Arc::clone(&ticks)));
+    start_clock(raft.clone(), clock, ticks);
+    let earlier = start.node_files.as_ref().map(|it| it.load_timeline()).unwrap_or_default();
     let observer = ObserverActor::new(Arc::clone(&view), metrics.clone(), earlier, reports);
     OwnThread::named("observer").start(|| observer);
     let local =
         Local { raft: raft.clone(), log_store: log_store.clone(), state_machine, announcer, view };
-    let upkeep = OwnThread::named("upkeep");
-    let gateway = start_gateway(&upkeep, local, dialler.clone(), metrics);
-    let checkup = start.inspector.map(|it| housekeeping::start(it, Arc::clone(&gateway)));
+    let background = OwnThread::named("upkeep");
+    let gateway = start_gateway(&background, local, dialler.clone(), metrics);
+    let checkup = start.node_files.map(|it| housekeeping::start(it, Arc::clone(&gateway)));
     scrub::start(start.state_files, Arc::clone(&gateway));
     repack_memory::start(Arc::clone(&gateway));
-    start_announcing(&upkeep, Arc::clone(&gateway));
+    start_announcing(&background, Arc::clone(&gateway));
     let shedding = Arc::clone(&gateway);
-    upkeep.call(|| drop(tasks::spawn(crate::monitoring::client_stats::shedding::run(shedding))));
+    background
+        .call(|| drop(tasks::spawn(crate::monitoring::client_stats::shedding::run(shedding))));
     tasks::spawn(peer_actor::recheck::keep_checking(dialler.clone()));
     // It holds the directory's lock, so it must end after the other threads that write there.
     let (files, mailbox) = (start.incarnations, Some(writes));
-    OwnThread::named("directory").start(|| DirectoryActor { board, files, first_start, mailbox });
-    Actors { gateway, dialler, raft, snapshots, upkeep, checkup, log_store }
+    OwnThread::named("directory").start(|| MetadataActor {
+        node_status,
+        files,
+        first_start,
+        mailbox,
+    });
+    Actors { gateway, dialler, raft, snapshots, background, checkup, log_store }
 }
 
 /// Publishes what the node knows from its disk.
-fn fill_board(board: &Arc<Board>, log_bytes: u64, common_level: u64, store: StoreNumber) {
-    board.shared.start_store(store);
+fn fill_node_status(
+    node_status: &Arc<NodeStatus>,
+    log_bytes: u64,
+    common_level: u64,
+    store: StoreNumber,
+) {
+    node_status.shared.start_store(store);
     // From here on, growth of the log counts against the free space.
-    board.space.log_bytes.store(log_bytes, Ordering::Relaxed);
-    let has_met = |node| board.directory.disks.get().contains_key(&(node, Index(0)));
-    let mut levels = Levels::at_start(board.node(), &board.raft().membership, has_met);
+    node_status.space.log_bytes.store(log_bytes, Ordering::Relaxed);
+    let has_met = |node| node_status.directory.disks.get().contains_key(&(node, Index(0)));
+    let mut levels = Levels::at_start(node_status.node(), &node_status.raft().membership, has_met);
     levels.restore_common(common_level);
-    board.shared.change_levels(|known| known.clone_from(&levels));
-    board.watch_disk();
+    node_status.shared.change_levels(|known| known.clone_from(&levels));
+    node_status.watch_disk();
 }
 
-/// Starts TunnelActor on the calling thread, and the gateway for the node's own calls on `upkeep`.
+/// Starts TunnelActor on the calling thread, and the gateway for the node's own calls on `background`.
 fn start_gateway(
-    upkeep: &OwnThread,
+    background: &OwnThread,
     local: Local,
     dialler: Dialler,
     metrics: Metrics,
@@ -149,16 +162,16 @@ fn start_gateway(
     let tunnel = context.address();
     tasks::run(context, TunnelActor::new(tunnel.clone(), local.clone(), dialler.clone()));
     let (started, gateway) = mpsc::channel();
-    upkeep.call(move || drop(started.send(Gateway::new(local, tunnel, &dialler, metrics))));
+    background.call(move || drop(started.send(Gateway::new(local, tunnel, &dialler, metrics))));
     Arc::new(gateway.recv().expect("the node has not halted"))
 }
 
 /// Makes the node's name and its client address known.
-fn start_announcing(upkeep: &OwnThread, gateway: Arc<Gateway>) {
+fn start_announcing(background: &OwnThread, gateway: Arc<Gateway>) {
     let name = &gateway.settings.web.etcd_name;
     gateway.view.shared.names.learn(gateway.settings.id, Some(name.as_bytes()));
     if gateway.settings.joined || !name.is_empty() {
-        upkeep.call(|| drop(tasks::spawn(super::announce::run(gateway))));
+        background.call(|| drop(tasks::spawn(super::announce::run(gateway))));
     }
 }
 
@@ -235,10 +248,10 @@ fn start_states(
 }
 
 /// Starts the thread that sends ticks. An actor's own timer would starve while the actor is busy.
-fn start_clock(raft: Addr<RaftActor>, clock: Clock, pace: Arc<Pace>) {
+fn start_clock(raft: Addr<RaftActor>, clock: Clock, ticks: Arc<TickSchedule>) {
     tasks::spawn_thread("clock", move || {
-        while raft.connected() && pace.wait(&clock) {
-            if pace.claim_tick() {
+        while raft.connected() && ticks.wait(&clock) {
+            if ticks.claim_tick() {
                 raft.do_send(Tick);
             }
         }

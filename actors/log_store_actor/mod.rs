@@ -129,7 +129,7 @@ impl LogStoreActor {
     }
 
     fn measure(&mut self, took: Duration) {
-        self.view.pulses.syncs.beat(self.view.clock.now(), took);
+        self.view.latencies.syncs.record(self.view.clock.now(), took);
         self.metrics.record_sync(took);
         self.view.space.log_bytes.store(self.store.bytes(), Ordering::Relaxed);
         let is_slow = took >= self.slow_sync;
@@ -169,7 +169,7 @@ impl Actor for LogStoreActor {
     }
 
     fn stopped(&mut self, _: &mut Self::Context) {
-        if !self.view.departure.is_stopping() {
+        if !self.view.shutdown_stage.is_stopping() {
             fatal(exit::INTERNAL, "LogStoreActor ended, so this node stops");
         }
     }

@@ -26,8 +26,8 @@
 //! | [`Frame`], [`PartArrived`], [`SocketClosed`], [`Written`] | socket tasks → client session |
 //! | [`Close`] | node → client session |
 //! | [`Stop`], [`HandOver`] | node → raft |
-//! | `board::observer::Message` | any thread → observer |
-//! | `board::directory::Write` | raft, handshakes → directory |
+//! | `node_status::observer::Message` | any thread → observer |
+//! | `node_status::metadata::Write` | raft, handshakes → directory |
 //! | [`CountWaiting`] | node → raft, forward, tunnel |
 //! | [`Flush`] | node → log store, dispatch |
 //! | [`SendProgress`] | node → state machine |

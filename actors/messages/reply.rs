@@ -12,7 +12,7 @@ use quorate_protocol::wire::client::{ErrorCode, Failure, Success};
 use tokio::sync::oneshot;
 
 use super::{Answered, Deliver, Notify};
-use crate::gateway::auth::audit::Act;
+use crate::gateway::auth::audit::AuditedAction;
 
 /// The return address of a client's connection.
 #[derive(Debug)]
@@ -50,7 +50,7 @@ enum Waiter {
     },
     Once(oneshot::Sender<Outcome>),
     /// Another handle, whose answer also goes to the audit log.
-    Audited(Box<(Act, Reply)>),
+    Audited(Box<(AuditedAction, Reply)>),
     Nobody,
 }
 
@@ -79,7 +79,7 @@ impl Reply {
     }
 
     /// Also writes the answer to the audit log, if the request is an operator's action.
-    pub(crate) fn audited(self, act: Option<Act>) -> Self {
+    pub(crate) fn audited(self, act: Option<AuditedAction>) -> Self {
         match act {
             Some(act) => Self::to(Waiter::Audited(Box::new((act, self)))),
             None => self,

@@ -76,7 +76,7 @@ impl StreamHandler<Message> for ObserverActor {
                 backup_ms: self.timeline.last(BACKUP),
             })),
             Message::TakeUnsaved { wants_all, reply } => {
-                if self.view.departure.is_stopping() {
+                if self.view.shutdown_stage.is_stopping() {
                     self.timeline.end_series(u64::MAX);
                 }
                 drop(reply.send(self.timeline.take_unsaved(wants_all)));

@@ -12,7 +12,7 @@ use quorate_protocol::types::{NodeId, StoreId};
 use tokio::io::BufWriter;
 use tokio_tungstenite::WebSocketStream;
 
-use crate::shared::node_status::Board;
+use crate::shared::node_status::NodeStatus;
 use crate::shared::settings::Settings;
 
 /// Prepares connections to other members.
@@ -21,7 +21,7 @@ pub struct Dialler {
     /// This node's settings.
     pub settings: Arc<Settings>,
     /// Provides the current membership.
-    pub board: Arc<Board>,
+    pub node_status: Arc<NodeStatus>,
 }
 
 impl Dialler {
@@ -39,7 +39,7 @@ impl Dialler {
 
     /// Prepares a connection for the web UI's reports.
     #[must_use]
-    pub fn picture(&self, peer: NodeId, address: String) -> Dial {
+    pub fn report(&self, peer: NodeId, address: String) -> Dial {
         self.dial(peer, address, PICTURE_PATH)
     }
 
@@ -50,14 +50,14 @@ impl Dialler {
     }
 
     fn dial(&self, peer: NodeId, address: String, path: &'static str) -> Dial {
-        let Self { settings, board } = self.clone();
+        let Self { settings, node_status } = self.clone();
         let seed = settings.raft.seed ^ peer.0;
         let address = settings.dial.get(&peer).cloned().unwrap_or(address);
         let listed = address.clone();
         let since = Instant::now();
         let queued = Arc::default();
         let way = Way { address, listed, turn: 0, missed: false };
-        Dial { settings, board, peer, way, path, queued, seed, since, told_store: None }
+        Dial { settings, node_status, peer, way, path, queued, seed, since, told_store: None }
     }
 }
 
@@ -82,13 +82,18 @@ impl Dial {
     /// Whether this node started without data, from its configured member list, and has neither
     /// voted nor heard a leader since.
     pub(super) fn is_empty(&self) -> bool {
-        self.board.first_start.was_closed() && self.board.raft().term == FIRST_TERM
+        self.node_status.first_start.was_closed() && self.node_status.raft().term == FIRST_TERM
     }
 
     /// Reports how an attempt has ended, which matters only while this node has no data.
     pub(super) fn report(&self, answer: Answer, why: &str) {
         if self.is_empty() {
-            self.board.first_start.answered(self.board.clock.now(), self.peer, answer, why);
+            self.node_status.first_start.answered(
+                self.node_status.clock.now(),
+                self.peer,
+                answer,
+                why,
+            );
         }
     }
 
@@ -99,12 +104,12 @@ impl Dial {
     }
 
     pub(super) fn hears_leader(&self) -> bool {
-        self.board.contact_age().is_some_and(|age| age < HEARD)
+        self.node_status.contact_age().is_some_and(|age| age < HEARD)
     }
 
     /// Switches to the peer's address in the current membership.
     pub fn follow_address(&mut self) {
-        let (_, membership) = self.board.membership();
+        let (_, membership) = self.node_status.membership();
         if let Some(member) = membership.member(self.peer)
             && !self.settings.dial.contains_key(&self.peer)
             && self.way.listed != member.peer
@@ -133,7 +138,7 @@ impl Dial {
     /// Records that the attempt succeeded.
     pub(crate) fn reached(&mut self) {
         self.way.missed = false;
-        self.board.peers.conflicts.clear(self.peer);
+        self.node_status.peers.conflicts.clear(self.peer);
     }
 
     /// The peer's configured address, if the whole cluster seems to have moved.
@@ -148,7 +153,7 @@ impl Dial {
         if self.hears_leader() || self.settings.dial.contains_key(&self.peer) {
             return None;
         }
-        let (_, membership) = self.board.membership();
+        let (_, membership) = self.node_status.membership();
         let stays = |id: &NodeId| {
             let listed = membership.member(*id);
             let configured = self.settings.configured.get(id);
@@ -164,7 +169,7 @@ pub struct Dial {
     /// This node's settings.
     pub settings: Arc<Settings>,
     /// Provides the current membership.
-    pub board: Arc<Board>,
+    pub node_status: Arc<NodeStatus>,
     /// The peer.
     pub peer: NodeId,
     /// The URL path, which selects what the connection carries.

@@ -37,19 +37,19 @@ impl NoConnection {
 
 /// Limits the warnings about an unreachable peer to one a minute for each reason.
 #[derive(Default)]
-pub(super) struct Complaints {
+pub(super) struct DialErrors {
     said: Repeated,
     /// When the peer became unreachable.
     since: Option<Instant>,
 }
 
 /// Nothing is logged for this long, so that nodes started together can find each other quietly.
-const PATIENCE: Duration = Duration::from_secs(1);
+const QUIET_TIME: Duration = Duration::from_secs(1);
 
-impl Complaints {
+impl DialErrors {
     pub(super) fn say(&mut self, dial: &Dial, error: &str) {
         let since = *self.since.get_or_insert_with(Instant::now);
-        if since.elapsed() >= PATIENCE && self.said.is_due(error) {
+        if since.elapsed() >= QUIET_TIME && self.said.is_due(error) {
             log::warn!(
                 target: log_target::PEER_DIAL_ERRORS,
                 "peer: cannot reach node {} at {}: {error}", dial.peer, dial.way.address

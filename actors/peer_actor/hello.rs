@@ -26,7 +26,7 @@ pub(super) async fn shake_hands(
     store: StoreId,
 ) -> Result<(), NoConnection> {
     let settings = Arc::clone(&dial.settings);
-    let hello = hello(&settings, dial.peer, dial.board.added());
+    let hello = hello(&settings, dial.peer, dial.node_status.added());
     let challenge = match exchange(socket, &Handshake::Hello(hello.clone())).await? {
         Handshake::Challenge(challenge) => challenge,
         other => return Err(turned_away(dial, other, store)),
@@ -37,15 +37,17 @@ pub(super) async fn shake_hands(
     }
     let Challenge { incarnation, added, .. } = challenge;
     let peer = Peer { disk: Disk { node: dial.peer, incarnation, added }, store };
-    dial.board.judge(|own| own.judge(peer)).map_err(|it| refuse(dial, it, store))?;
+    dial.node_status.judge(|own| own.judge(peer)).map_err(|it| refuse(dial, it, store))?;
     match exchange(socket, &Handshake::Proof(proof)).await? {
-        Handshake::Welcome => admit(&dial.board, peer).await.map_err(|it| refuse(dial, it, store)),
+        Handshake::Welcome => {
+            admit(&dial.node_status, peer).await.map_err(|it| refuse(dial, it, store))
+        }
         other => Err(turned_away(dial, other, store)),
     }
 }
 
 fn refuse(dial: &Dial, refused: Refused, store: StoreId) -> NoConnection {
-    dial.board.peers.conflicts.refused(dial.peer, refused.why, &dial.way.address, store);
+    dial.node_status.peers.conflicts.refused(dial.peer, refused.why, &dial.way.address, store);
     NoConnection::unverified(refused.reason)
 }
 
@@ -62,14 +64,14 @@ fn turned_away(dial: &Dial, answer: Handshake, store: StoreId) -> NoConnection {
         return NoConnection { why, answer: Answer::Refused, is_late: false };
     }
     if refused.reason.ends_with(KNOWN_BY_OTHER_DISK) {
-        dial.board.peers.conflicts.refuses_disk(dial.peer);
+        dial.node_status.peers.conflicts.refuses_disk(dial.peer);
     }
     if refused.why == RefusedWhy::Incarnation {
-        dial.board.peers.conflicts.refuses_disk(dial.peer);
+        dial.node_status.peers.conflicts.refuses_disk(dial.peer);
     } else if refused.reason.contains(FORCED) {
-        dial.board.peers.conflicts.other_cluster(dial.peer, &dial.way.address, store);
+        dial.node_status.peers.conflicts.other_cluster(dial.peer, &dial.way.address, store);
     } else {
-        dial.board.peers.conflicts.refused(dial.peer, refused.why, &dial.way.address, store);
+        dial.node_status.peers.conflicts.refused(dial.peer, refused.why, &dial.way.address, store);
     }
     // Otherwise the old members could elect a leader once the node that has left them is down.
     if let Some(file) = &dial.settings.outlived_file
@@ -84,7 +86,7 @@ fn turned_away(dial: &Dial, answer: Handshake, store: StoreId) -> NoConnection {
             file.parent().unwrap_or(file).display(),
             file.display()
         );
-        dial.board.directory.write(Write::Outlived(why));
+        dial.node_status.directory.write(Write::Outlived(why));
         return NoConnection::unverified(refused.reason);
     }
     let code = match refused.why {
@@ -108,7 +110,7 @@ fn turned_away(dial: &Dial, answer: Handshake, store: StoreId) -> NoConnection {
 fn advice_without_data(dial: &Dial, Refused { why, reason }: &Refused) -> Option<String> {
     let id = dial.settings.id;
     let peer = dial.peer;
-    let (_, members) = dial.board.membership();
+    let (_, members) = dial.node_status.membership();
     let own = members.member(id)?;
     let join = format!("quorate node --id {id} --join {}", members.member(peer)?.client);
     match why {

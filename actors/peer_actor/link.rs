@@ -23,7 +23,7 @@ use tokio_tungstenite::tungstenite::http::HeaderValue;
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 
 use super::dial::{Dial, Socket};
-use super::dial_errors::{Complaints, NoConnection, REFUSED, not_upgraded, plain, plain_end};
+use super::dial_errors::{DialErrors, NoConnection, REFUSED, not_upgraded, plain, plain_end};
 use super::handshake::{STORE_HEADER, judge_certificate, store_in, store_ping};
 use super::hello::shake_hands;
 use super::pings::Pings;
@@ -46,7 +46,7 @@ const WRITE_BYTES: usize = 2 << 20;
 /// Messages are packed together only up to this size.
 const PACK_BYTES: usize = 256 << 10;
 /// The size limit of a peer's report. A report about its clients may have several hundred rows.
-const PICTURE_BYTES: usize = 2 << 20;
+const REPORT_BYTES: usize = 2 << 20;
 const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 /// The longest pause at a first start, when the whole cluster waits for this connection.
@@ -68,7 +68,7 @@ pub(crate) async fn keep_connected(
     let mut random = Random::new(dial.seed);
     let mut pause = SHORTEST_PAUSE;
     let mut patience = SHORTEST_HANDSHAKE;
-    let mut said = Complaints::default();
+    let mut said = DialErrors::default();
     loop {
         let started = Instant::now();
         let ended = match connect(&mut dial, patience).await {
@@ -79,12 +79,12 @@ pub(crate) async fn keep_connected(
                 );
                 pause = SHORTEST_PAUSE;
                 patience = SHORTEST_HANDSHAKE;
-                said = Complaints::default();
+                said = DialErrors::default();
                 dial.report(Answer::Accepted, "");
                 dial.queued.store(0, Ordering::Relaxed);
                 let (sender, frames) = mpsc::unbounded_channel();
                 up.do_send(LinkUp(sender));
-                let pings = Pings::new(dial.peer, &dial.board);
+                let pings = Pings::new(dial.peer, &dial.node_status);
                 let deliver = |messages| received.do_send(Received { from: dial.peer, messages });
                 let ended = tokio::select! {
                     biased;
@@ -113,10 +113,10 @@ pub(crate) async fn keep_connected(
             "peer: node {}: {ended} after {:?}", dial.peer, started.elapsed()
         );
         down.do_send(LinkDown);
-        dial.board.peers.traffic.of(dial.peer).failures.inc();
+        dial.node_status.peers.traffic.of(dial.peer).failures.inc();
         let millis = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
         sleep(pause / 2 + Duration::from_millis(random.below(millis))).await;
-        let waits = dial.board.first_start.is_closed();
+        let waits = dial.node_status.first_start.is_closed();
         pause = (pause * 2).min(if waits { FIRST_START_PAUSE } else { LONGEST_PAUSE });
     }
 }
@@ -134,7 +134,7 @@ pub async fn connect(dial: &mut Dial, patience: Duration) -> Result<Socket, NoCo
     };
     let opened = timeout(patience, open(dial)).await.map_err(late).flatten();
     let is_down = opened.as_ref().is_err_and(|error| error.why == REFUSED);
-    dial.board.peers.traffic.of(dial.peer).is_down.store(is_down, Ordering::Relaxed);
+    dial.node_status.peers.traffic.of(dial.peer).is_down.store(is_down, Ordering::Relaxed);
     let (mut socket, response) = opened?;
     let store = response.headers().get(STORE_HEADER).map(|it| store_in(it.as_bytes()));
     dial.told_store = store.and(dial.told_store);
@@ -142,7 +142,7 @@ pub async fn connect(dial: &mut Dial, patience: Duration) -> Result<Socket, NoCo
         .await
         .map_err(late)??;
     dial.reached();
-    dial.board.learn_level(dial.peer, levels::level_header(&response));
+    dial.node_status.learn_level(dial.peer, levels::level_header(&response));
     Ok(socket)
 }
 
@@ -157,15 +157,20 @@ async fn open(dial: &mut Dial) -> Result<(Socket, Response), NoConnection> {
         crate::runtime::sockets::queues::limit_unsent(stream.tcp(), 128 << 10);
     }
     if let Some(certificate) = stream.certificate() {
-        judge_certificate(&dial.settings, &dial.board, certificate, (dial.peer, &dial.way.address))
-            .map_err(NoConnection::unverified)?;
+        judge_certificate(
+            &dial.settings,
+            &dial.node_status,
+            certificate,
+            (dial.peer, &dial.way.address),
+        )
+        .map_err(NoConnection::unverified)?;
     }
     // Acknowledgements of snapshot pieces contain a key, which may have the maximum length.
     let keys = usize::try_from(dial.settings.limits.key_bytes).unwrap_or(usize::MAX / 2);
     let has_answers = dial.path == FORWARD_PATH;
     let most = match dial.path {
         FORWARD_PATH => ANSWERS_BYTES,
-        PICTURE_PATH => PICTURE_BYTES,
+        PICTURE_PATH => REPORT_BYTES,
         _ => 4 * HANDSHAKE_BYTES + keys,
     };
     let config = WebSocketConfig::default()
@@ -176,7 +181,7 @@ async fn open(dial: &mut Dial) -> Result<(Socket, Response), NoConnection> {
         .max_write_buffer_size(usize::MAX);
     let no_peer = not_upgraded;
     let mut request = levels::upgrade(&dial.way.address, dial.path).map_err(no_peer)?;
-    let store = dial.board.shared.store_number().number();
+    let store = dial.node_status.shared.store_number().number();
     dial.told_store = Some(store);
     request.headers_mut().insert(STORE_HEADER, store.0.into());
     if dial.is_empty() {
@@ -213,7 +218,7 @@ async fn carry(
                     return "the send queue is full, or this node is stopping".to_owned();
                 };
                 let packed = pack(first, &mut frames);
-                let store = owes_store.then(|| dial.board.shared.store_number().number());
+                let store = owes_store.then(|| dial.node_status.shared.store_number().number());
                 if let Some(store) = store.filter(|store| store.is_known()) {
                     owes_store = false;
                     if let Err(error) = socket.feed(Message::Ping(store_ping(store))).await {

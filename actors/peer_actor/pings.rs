@@ -13,7 +13,7 @@ use quorate_protocol::types::{Index, NodeId};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use crate::runtime::log_target;
-use crate::shared::node_status::Board;
+use crate::shared::node_status::NodeStatus;
 use crate::shared::node_status::peer_traffic::PeerTraffic;
 
 /// The round trip is the shortest of this many samples, so that one stall is not mistaken for
@@ -29,7 +29,7 @@ const WARN_EVERY: Duration = Duration::from_secs(3_600);
 /// Sends one ping at a time. The round trip is published until this is dropped.
 pub(super) struct Pings<'a> {
     peer: NodeId,
-    board: &'a Board,
+    node_status: &'a NodeStatus,
     timer: Interval,
     number: u64,
     /// When the unanswered ping was sent.
@@ -47,13 +47,13 @@ pub(super) struct Pings<'a> {
 }
 
 impl<'a> Pings<'a> {
-    pub(super) fn new(peer: NodeId, board: &'a Board) -> Self {
+    pub(super) fn new(peer: NodeId, node_status: &'a NodeStatus) -> Self {
         let mut timer = interval(TIMEOUT);
         timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let traffic = board.peers.traffic.of(peer);
+        let traffic = node_status.peers.traffic.of(peer);
         Self {
             peer,
-            board,
+            node_status,
             timer,
             number: 0,
             sent: None,
@@ -70,19 +70,19 @@ impl<'a> Pings<'a> {
     /// Waits until a ping is due, and returns its payload. Safe to cancel.
     pub(super) async fn due(&mut self) -> Bytes {
         // The leader must slow its writes at once. This runs again after each message to it.
-        if self.sent.is_none() && self.board.memory().is_lacking() != self.has_reported_lack {
+        if self.sent.is_none() && self.node_status.memory().is_lacking() != self.has_reported_lack {
             self.timer.reset();
         } else {
             self.timer.tick().await;
         }
-        self.has_reported_lack = self.board.memory().is_lacking();
+        self.has_reported_lack = self.node_status.memory().is_lacking();
         if self.sent.replace(Instant::now()).is_some() {
             self.samples.clear();
-            self.board.peers.round_trips.set_silent(self.peer);
-            self.board.findings.update(|found| found.clocks.remove(&self.peer));
+            self.node_status.peers.round_trips.set_silent(self.peer);
+            self.node_status.findings.update(|found| found.clocks.remove(&self.peer));
         }
         self.number += 1;
-        let shared = &self.board.shared;
+        let shared = &self.node_status.shared;
         let mut payload = self.number.to_be_bytes().to_vec();
         payload.extend(shared.capacities().own().encode());
         payload.extend(shared.comparison.report(&mut self.reported));
@@ -107,7 +107,7 @@ impl<'a> Pings<'a> {
         self.timer.reset_after(PAUSE);
         let shortest = self.samples.iter().copied().fold(latest, Duration::min);
         self.warn_if_slow(shortest);
-        self.board.peers.round_trips.set(self.peer, shortest);
+        self.node_status.peers.round_trips.set(self.peer, shortest);
     }
 
     fn compare_clocks(&mut self, answer: &[u8]) {
@@ -115,12 +115,12 @@ impl<'a> Pings<'a> {
         if let Some(time) = answer.get(length..).and_then(<[u8]>::first_chunk) {
             let offset = Offset::measured(asked, i64::from_be_bytes(*time), unix_ms());
             let offset = self.offsets.add(offset);
-            self.board.findings.update(|found| found.clocks.insert(self.peer, offset));
+            self.node_status.findings.update(|found| found.clocks.insert(self.peer, offset));
         }
     }
 
     fn warn_if_slow(&mut self, round_trip: Duration) {
-        let raft = self.board.raft();
+        let raft = self.node_status.raft();
         let both_vote = raft.membership.votes(raft.id) && raft.membership.votes(self.peer);
         let warning = too_far(self.peer, round_trip, raft.election_timeout);
         let is_due = self.warned.is_none_or(|warned| warned.elapsed() > WARN_EVERY);
@@ -133,15 +133,20 @@ impl<'a> Pings<'a> {
 
 /// Records what a peer's ping carries, and returns the answer. Versions before 0.4.0 send no
 /// capacity, and accept only an exact copy.
-pub fn answer_ping(board: &Board, peer: NodeId, payload: &[u8]) -> Vec<u8> {
+pub fn answer_ping(node_status: &NodeStatus, peer: NodeId, payload: &[u8]) -> Vec<u8> {
     let mut answer = payload.to_vec();
     if let Some(capacity) = payload.get(size_of::<u64>()..).and_then(Capacity::decode) {
-        board.shared.change_capacities(|all| all.learn(peer, capacity));
+        node_status.shared.change_capacities(|all| all.learn(peer, capacity));
         answer.extend(unix_ms().to_be_bytes());
     }
     let report = payload.get(size_of::<u64>() + Capacity::BYTES..).unwrap_or_default();
-    if board.shared.comparison.hear(board.clock.now(), &board.raft(), peer, report) {
-        board.wake_scrub();
+    if node_status.shared.comparison.hear(
+        node_status.clock.now(),
+        &node_status.raft(),
+        peer,
+        report,
+    ) {
+        node_status.wake_scrub();
     }
     answer
 }
@@ -153,7 +158,7 @@ fn unix_ms() -> i64 {
 
 impl Drop for Pings<'_> {
     fn drop(&mut self) {
-        self.board.peers.round_trips.forget(self.peer);
-        self.board.findings.update(|found| found.clocks.remove(&self.peer));
+        self.node_status.peers.round_trips.forget(self.peer);
+        self.node_status.findings.update(|found| found.clocks.remove(&self.peer));
     }
 }

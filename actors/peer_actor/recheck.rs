@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use super::dial::Dialler;
 use super::link::{LONGEST_HANDSHAKE, connect};
-use crate::shared::node_status::Board;
+use crate::shared::node_status::NodeStatus;
 
 /// The time between two checks while all succeed.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -22,7 +22,7 @@ const FAILURES: u32 = 3;
 
 /// Checks the connections for as long as the node runs.
 pub(crate) async fn keep_checking(dialler: Dialler) {
-    let findings = &dialler.board.findings;
+    let findings = &dialler.node_status.findings;
     let mut failures: BTreeMap<NodeId, u32> = BTreeMap::new();
     let mut last = Instant::now();
     loop {
@@ -31,9 +31,9 @@ pub(crate) async fn keep_checking(dialler: Dialler) {
             continue;
         }
         last = Instant::now();
-        let peers = connected(&dialler.board);
+        let peers = connected(&dialler.node_status);
         let failed = join_all(peers.into_iter().map(|peer| try_peer(&dialler, peer))).await;
-        let still = connected(&dialler.board);
+        let still = connected(&dialler.node_status);
         let failed = failed.into_iter().flatten();
         let mut failed: BTreeMap<_, _> =
             failed.filter(|(id, _)| still.iter().any(|it| it.id == *id)).collect();
@@ -45,18 +45,18 @@ pub(crate) async fn keep_checking(dialler: Dialler) {
 
 /// The other members that have an open connection. Empty while any member is too old to serve the
 /// URL path that the check uses.
-fn connected(board: &Board) -> Vec<Member> {
-    if board.first_start.is_closed() || !board.members_reach(V0_3) {
+fn connected(node_status: &NodeStatus) -> Vec<Member> {
+    if node_status.first_start.is_closed() || !node_status.members_reach(V0_3) {
         return Vec::new();
     }
-    let answering = board.peers.round_trips.all();
-    let members = board.membership().1.members.into_iter();
+    let answering = node_status.peers.round_trips.all();
+    let members = node_status.membership().1.members.into_iter();
     members.filter(|member| answering.iter().any(|(id, _)| *id == member.id)).collect()
 }
 
 /// Returns the peer and the reason, if no new connection can be made.
 async fn try_peer(dialler: &Dialler, peer: Member) -> Option<(NodeId, String)> {
-    match connect(&mut dialler.picture(peer.id, peer.peer), LONGEST_HANDSHAKE).await {
+    match connect(&mut dialler.report(peer.id, peer.peer), LONGEST_HANDSHAKE).await {
         Ok(mut socket) => {
             drop(timeout(PAUSE, socket.close(None)).await);
             None

@@ -61,7 +61,7 @@ impl Handler<Drain> for RaftActor {
 impl Handler<Tick> for RaftActor {
     type Result = ();
     fn handle(&mut self, _: Tick, ctx: &mut Self::Context) {
-        self.rests.pace.taken();
+        self.idle_ticks.ticks.taken();
         self.tick(ctx);
     }
 }
@@ -77,7 +77,7 @@ impl Handler<Persisted> for RaftActor {
 impl Handler<Received> for RaftActor {
     type Result = ();
     fn handle(&mut self, Received { from, messages }: Received, ctx: &mut Self::Context) {
-        self.witness.received(from, &messages);
+        self.recorder.received(from, &messages);
         for message in messages {
             self.absorb(raft::Input::Received { from, message }.into(), ctx);
         }
@@ -113,7 +113,7 @@ impl Handler<Silenced> for RaftActor {
     type Result = ();
     fn handle(&mut self, Silenced { peer }: Silenced, ctx: &mut Self::Context) {
         self.below.peers.silenced(peer);
-        self.witness.lost(peer);
+        self.recorder.lost(peer);
         self.absorb(raft::Input::Silenced { peer }.into(), ctx);
     }
 }

@@ -10,12 +10,12 @@ use crate::messages::Question;
 use crate::messages::reply::{Connection, Reply};
 use crate::runtime::log_target;
 use crate::runtime::supervisor;
-use crate::shared::node_status::Board;
+use crate::shared::node_status::NodeStatus;
 use crate::shared::node_status::lag::{Lag, Progress};
 use crate::shared::node_status::levels;
 
 pub(super) struct Host {
-    pub(super) board: Arc<Board>,
+    pub(super) node_status: Arc<NodeStatus>,
     pub(super) steps_aside: bool,
     pub(super) lag: Lag,
 }
@@ -47,29 +47,29 @@ impl replica::Host for Host {
     }
 
     fn disk_shortage(&self) -> Option<String> {
-        self.board.disk_shortage()
+        self.node_status.disk_shortage()
     }
 
     fn awaited_at_first_start(&self) -> Option<String> {
-        self.board.first_start.why_waiting()
+        self.node_status.first_start.why_waiting()
     }
 
     fn conditions(&mut self) -> Conditions {
-        let Board { space, peers, findings, .. } = &*self.board;
+        let NodeStatus { space, peers, findings, .. } = &*self.node_status;
         let log_bytes = space.log_bytes.load(Ordering::Relaxed);
         let is_low = space.is_low(log_bytes);
         let round_trips = peers.round_trips.all();
         let ids = round_trips.iter().map(|(peer, _)| *peer);
         Conditions {
             is_short_of_space: space.is_short(log_bytes),
-            is_memory_tight: self.board.is_memory_tight(),
+            is_memory_tight: self.node_status.is_memory_tight(),
             wants_checkpoint: space.wants_checkpoint.swap(false, Ordering::Relaxed),
             is_checkpoint_damaged: space.is_checkpoint_damaged.load(Ordering::Relaxed),
-            is_stopping: self.board.departure.is_stopping(),
+            is_stopping: self.node_status.shutdown_stage.is_stopping(),
             is_state_silent: supervisor::is_state_silent(),
             trouble: findings
                 .get()
-                .trouble(self.board.clock.now(), is_low)
+                .trouble(self.node_status.clock.now(), is_low)
                 .max(supervisor::trouble()),
             yielding: if self.steps_aside { Yielding::ToHealth } else { Yielding::ToPriority },
             distant: ids.filter(|peer| peers.round_trips.is_distant(*peer)).collect(),
@@ -80,12 +80,12 @@ impl replica::Host for Host {
     fn observe(&mut self, observation: Observation<'_, Reply>) {
         match observation {
             Observation::Publishes { old, new } => {
-                let now = self.board.clock.now();
-                self.board.leadership.prepare(old, new, now);
+                let now = self.node_status.clock.now();
+                self.node_status.leadership.prepare(old, new, now);
                 let until = self.lag.follow(now, Progress::of(new));
-                self.board.keeps_up_until.store(until.0, Ordering::Relaxed);
+                self.node_status.keeps_up_until.store(until.0, Ordering::Relaxed);
             }
-            Observation::Published { old, new } => self.board.leadership.announce(old, new),
+            Observation::Published { old, new } => self.node_status.leadership.announce(old, new),
             Observation::RaisesRevision { from, to, is_by_clock } => {
                 log::info!(
                     target: log_target::RAFT_HOST,

@@ -20,9 +20,9 @@ use crate::messages::{
 };
 use crate::monitoring::metrics::Metrics;
 use crate::runtime::fatal::{diverged, exit, fatal};
-use crate::runtime::tick_schedule::{Pace, Rests};
-use crate::shared::node_status::Board;
-use crate::shared::node_status::event_recorder::Witness;
+use crate::runtime::tick_schedule::{IdleTicks, TickSchedule};
+use crate::shared::node_status::NodeStatus;
+use crate::shared::node_status::event_recorder::EventRecorder;
 use crate::shared::node_status::lag::Lag;
 use crate::shared::node_status::levels::SavedLevels;
 use crate::state_machine_actor::StateMachineActor;
@@ -50,10 +50,10 @@ pub(crate) struct Below {
 pub struct RaftActor {
     replica: Replica<Host>,
     below: Below,
-    board: Arc<Board>,
-    witness: Witness,
+    node_status: Arc<NodeStatus>,
+    recorder: EventRecorder,
     metrics: Metrics,
-    rests: Rests,
+    idle_ticks: IdleTicks,
     saved_levels: SavedLevels,
     /// The most inputs between two drains, and how many there were since the last.
     batch: usize,
@@ -66,12 +66,12 @@ impl RaftActor {
         mut node: raft::Node,
         below: Below,
         metrics: Metrics,
-        pace: Arc<Pace>,
+        ticks: Arc<TickSchedule>,
     ) -> Self {
         let dialler = &below.peers.factory.dialler;
-        let (settings, board) = (&dialler.settings, Arc::clone(&dialler.board));
+        let (settings, node_status) = (&dialler.settings, Arc::clone(&dialler.node_status));
         let address = settings.peer_advertise.clone();
-        node.step(board.clock.now(), raft::Input::Advertised { node: settings.id, address });
+        node.step(node_status.clock.now(), raft::Input::Advertised { node: settings.id, address });
         let config = replica::Config {
             history_bytes: settings.queues.history_bytes as u64,
             starts_times: settings.queues.history_times,
@@ -82,22 +82,23 @@ impl RaftActor {
             tickets_after: 0,
         };
         let lag = Lag::new(settings.raft.heartbeat);
-        let host = Host { board: Arc::clone(&board), steps_aside: settings.step_aside, lag };
+        let host =
+            Host { node_status: Arc::clone(&node_status), steps_aside: settings.step_aside, lag };
         Self {
-            replica: Replica::new(node, config, Arc::clone(&board.shared), host),
-            witness: Witness::new(&board),
+            replica: Replica::new(node, config, Arc::clone(&node_status.shared), host),
+            recorder: EventRecorder::new(&node_status),
             metrics,
-            rests: Rests::new(pace),
-            saved_levels: SavedLevels::new(&board),
+            idle_ticks: IdleTicks::new(ticks),
+            saved_levels: SavedLevels::new(&node_status),
             batch: settings.queues.batch,
             absorbed: 0,
-            board,
+            node_status,
             below,
         }
     }
 
     fn absorb(&mut self, input: Input, ctx: &mut Context<Self>) {
-        self.replica.step(self.board.clock.now(), input);
+        self.replica.step(self.node_status.clock.now(), input);
         self.absorbed += 1;
         if self.absorbed == 1 {
             ctx.notify(Drain);
@@ -108,19 +109,19 @@ impl RaftActor {
     }
 
     fn tick(&mut self, ctx: &mut Context<Self>) {
-        let now = self.board.clock.now();
-        self.rests.ticked(now);
+        let now = self.node_status.clock.now();
+        self.idle_ticks.ticked(now);
         self.absorb(Input::Tick, ctx);
-        let status = self.board.raft();
+        let status = self.node_status.raft();
         self.below.peers.disconnect_former(&status);
-        self.witness.tick(now, &status);
+        self.recorder.tick(now, &status);
         self.metrics.waiting.set(self.replica.waiting() as u64);
-        self.saved_levels.follow(&self.board);
+        self.saved_levels.follow(&self.node_status);
     }
 
     /// Carries out one drain. Returns whether a tick should follow the last drain of a batch.
     fn act(&mut self, ctx: &mut Context<Self>) -> bool {
-        let now = self.board.clock.now();
+        let now = self.node_status.clock.now();
         let mut effects = self.replica.drain(now);
         if let Some(why) = effects.halt.take() {
             fatal(exit::WRONG_DATA_DIRECTORY, why);
@@ -133,7 +134,7 @@ impl RaftActor {
                 diverged(note);
             }
             self.metrics.elections.count(note);
-            self.witness.note(note);
+            self.recorder.note(note);
             if matches!(note, Note::SteppedDown { .. }) {
                 self.below.peers.drop_backlogs();
             }
@@ -151,8 +152,12 @@ impl RaftActor {
             answers.send();
         }
         effects.refused.into_iter().for_each(|(question, failure)| question.refuse(failure));
-        effects.write_took.inspect(|took| self.board.pulses.writes.beat(now, *took));
-        self.rests.schedule(now, || self.replica.rests_until(now), || self.replica.waits_until(now))
+        effects.write_took.inspect(|took| self.node_status.latencies.writes.record(now, *took));
+        self.idle_ticks.schedule(
+            now,
+            || self.replica.rests_until(now),
+            || self.replica.waits_until(now),
+        )
     }
 
     /// Sends the state machine its entries, and then the requests that depend on them.
@@ -189,8 +194,8 @@ impl RaftActor {
             let followers = followers.into_iter().filter_map(address).collect();
             self.below.snapshots.do_send(Serve(followers));
         }
-        if let Some(verdict) = effects.install.take() {
-            self.below.snapshots.do_send(Install(verdict));
+        if let Some(decision) = effects.install.take() {
+            self.below.snapshots.do_send(Install(decision));
         }
     }
 
@@ -206,7 +211,7 @@ impl RaftActor {
                 self.metrics.confirm_seconds.observe(now.since(*asked).as_secs_f64());
             }
         }
-        let unanswered = answer_from_mark(&self.board.shared, reads);
+        let unanswered = answer_from_mark(&self.node_status.shared, reads);
         if !unanswered.is_empty() {
             self.below.state_machine.do_send(Query(unanswered));
         }
@@ -221,7 +226,7 @@ impl Actor for RaftActor {
     }
 
     fn stopped(&mut self, _: &mut Self::Context) {
-        if !self.board.departure.is_stopping() {
+        if !self.node_status.shutdown_stage.is_stopping() {
             fatal(exit::INTERNAL, "RaftActor ended, so this node stops");
         }
     }

@@ -78,7 +78,7 @@ impl Peers {
         let mut encoded: Vec<(raft::Message, Bytes)> = Vec::new();
         for (to, message) in messages {
             if matches!(message, raft::Message::FastHeartbeat { .. }) {
-                self.factory.dialler.board.peers.return_paths.send(to, &message);
+                self.factory.dialler.node_status.peers.return_paths.send(to, &message);
                 continue;
             }
             let known = encoded.iter().find(|(other, _)| same_content(other, &message));

@@ -1,5 +1,5 @@
 //! The thread that notices when another is stuck, by the rules of
-//! [`threads`](quorate_core::health::threads). Any thread of the node can ask for its verdict.
+//! [`threads`](quorate_core::health::threads). Any thread of the node can ask for its finding.
 //!
 //! It restarts nothing, because a stuck thread may go on. That is left to the program that asks
 //! the liveness probe or runs the watchdog.
@@ -12,8 +12,8 @@ use quorate_protocol::wire::client::{ErrorCode, Failure};
 use quorate_raft::Trouble;
 use tokio::time::{sleep, timeout};
 
-use super::fatal::{Fate, exit, fatal, with_vitals};
-use super::thread_progress::{SUPERVISOR, Vitals, progress};
+use super::fatal::{ShutdownHandle, exit, fatal, with_supervised};
+use super::thread_progress::{SUPERVISOR, SupervisedThreads, progress};
 use super::{procfs, tasks};
 
 /// How long a stuck node tries to stop in order.
@@ -22,23 +22,23 @@ const STOP_TIME: Duration = Duration::from_secs(5);
 /// Starts the supervisor. Call it on the node's first thread, once the actors have started.
 pub fn start() {
     tasks::spawn_thread(SUPERVISOR, || {
-        let fate = Fate::current();
+        let shutdown = ShutdownHandle::current();
         let mut watch = Watch::default();
         loop {
-            let signs = fate.vitals().take_signs();
-            fate.vitals().publish(watch.round(&signs, procfs::samples));
-            fate.vitals().is_state_silent.store(watch.is_state_silent(&signs), Relaxed);
+            let signs = shutdown.supervised().take_signs();
+            shutdown.supervised().publish(watch.round(&signs, procfs::samples));
+            shutdown.supervised().is_state_silent.store(watch.is_state_silent(&signs), Relaxed);
             if !tasks::pause(ROUND) {
                 return;
             }
         }
     });
-    tasks::spawn(log_verdicts());
+    tasks::spawn(log_stuck_threads());
 }
 
 /// The logger has locks, so the supervisor leaves this to the node's first thread.
-async fn log_verdicts() {
-    let _supervised = Fate::current().vitals().add_current("main");
+async fn log_stuck_threads() {
+    let _supervised = ShutdownHandle::current().supervised().add_current("main");
     let mut logged = None;
     loop {
         sleep(ROUND).await;
@@ -56,7 +56,7 @@ async fn log_verdicts() {
 /// The stuck threads of the calling thread's node. With any, the node is not ready.
 #[must_use]
 pub fn stuck() -> Option<Stuck> {
-    with_vitals(|vitals| vitals.verdict(vitals.clock.now())).flatten()
+    with_supervised(|supervised| supervised.stuck(supervised.clock.now())).flatten()
 }
 
 /// Why the node fails its liveness probes.
@@ -72,12 +72,12 @@ pub(crate) fn trouble() -> Trouble {
 
 /// See [`Watch::is_state_silent`].
 pub(crate) fn is_state_silent() -> bool {
-    with_vitals(|vitals| vitals.is_state_silent.load(Relaxed)) == Some(true)
+    with_supervised(|supervised| supervised.is_state_silent.load(Relaxed)) == Some(true)
 }
 
 /// Whether the supervisor has found a stuck thread. It is cheap enough for each request.
 pub(super) fn is_any_stuck() -> bool {
-    with_vitals(Vitals::is_any_stuck) == Some(true)
+    with_supervised(SupervisedThreads::is_any_stuck) == Some(true)
 }
 
 /// The error that sends a client to another node, if a write or a linearizable read would wait

@@ -14,7 +14,7 @@ use actix_rt::ArbiterHandle;
 use quorate_core::health::threads::ROUND;
 use tokio::task::JoinHandle;
 
-use super::fatal::{Fate, attempt, exit, fatal, guard, has_halted, unwind_if_halted};
+use super::fatal::{ShutdownHandle, attempt, exit, fatal, guard, has_halted, unwind_if_halted};
 use super::thread_progress::progress;
 use super::threads::{Thread, name_thread};
 
@@ -39,7 +39,7 @@ pub fn spawn<F: Future + 'static>(future: F) -> JoinHandle<F::Output> {
 /// Has the supervisor watch the calling thread, for as long as that thread runs tasks.
 pub fn supervise(name: &'static str) {
     spawn(async move {
-        let _supervised = Fate::current().vitals().add_current(name);
+        let _supervised = ShutdownHandle::current().supervised().add_current(name);
         loop {
             tokio::time::sleep(ROUND).await;
             progress();
@@ -64,9 +64,9 @@ where
 pub fn spawn_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> JoinHandle<T> {
-    let fate = Fate::current();
+    let shutdown = ShutdownHandle::current();
     tokio::task::spawn_blocking::<Box<dyn FnOnce() -> T + Send>, T>(Box::new(move || {
-        fate.adopt_thread();
+        shutdown.adopt_thread();
         lower_priority();
         guard(work)
     }))
@@ -113,16 +113,16 @@ pub struct OwnThread(ArbiterHandle);
 impl OwnThread {
     /// Starts the thread.
     pub(crate) fn named(name: &'static str) -> Self {
-        let fate = Fate::current();
+        let shutdown = ShutdownHandle::current();
         let arbiter = Arbiter::new();
         let handle = arbiter.handle();
-        let own = fate.clone();
+        let own = shutdown.clone();
         handle.spawn_fn(move || {
             own.adopt_thread();
             name_thread(name);
             supervise(name);
         });
-        fate.threads().add(Thread::Arbiter(arbiter));
+        shutdown.threads().add(Thread::Arbiter(arbiter));
         Self(handle)
     }
 
@@ -162,24 +162,24 @@ fn lower_priority() {
 /// Starts a thread of the calling thread's node. `work` must return once [`goes_on`] is false.
 /// It must ask about once a second, which shows its progress to the supervisor.
 pub(crate) fn spawn_thread(name: &'static str, work: impl FnOnce() + Send + 'static) {
-    let fate = Fate::current();
-    let own = fate.clone();
+    let shutdown = ShutdownHandle::current();
+    let own = shutdown.clone();
     let spawned = thread::Builder::new().name(name.to_owned()).spawn(move || {
         own.adopt_thread();
-        let _supervised = own.vitals().add_current(name);
+        let _supervised = own.supervised().add_current(name);
         attempt(work);
     });
     let handle = spawned.unwrap_or_else(|error| {
         fatal(exit::INTERNAL, format_args!("cannot start the {name} thread: {error}"))
     });
-    fate.threads().add(Thread::Plain(handle));
+    shutdown.threads().add(Thread::Plain(handle));
 }
 
 /// Whether the node still needs the calling thread. Never returns if the node has halted.
 pub(crate) fn goes_on() -> bool {
     unwind_if_halted();
     progress();
-    !Fate::current().threads().are_ending()
+    !ShutdownHandle::current().threads().are_ending()
 }
 
 /// Sleeps, unless the node stops first. Returns [`goes_on`].

@@ -20,7 +20,7 @@ const LONGEST_REST: Duration = Duration::from_millis(125);
 
 /// The state that the clock thread and RaftActor share.
 #[derive(Debug, Default)]
-pub struct Pace {
+pub struct TickSchedule {
     /// Whether a tick is in the actor's mailbox. There is at most one.
     tick_waits: AtomicBool,
     /// No tick is needed before this moment.
@@ -28,7 +28,7 @@ pub struct Pace {
     clock: OnceLock<Thread>,
 }
 
-impl Pace {
+impl TickSchedule {
     /// Blocks the clock thread until a tick is due. Returns false if the node has stopped.
     pub(crate) fn wait(&self, clock: &Clock) -> bool {
         self.clock.get_or_init(thread::current);
@@ -62,9 +62,9 @@ impl Pace {
     }
 }
 
-/// RaftActor's side of the pace: slows the ticks down while nothing is due.
-pub(crate) struct Rests {
-    pub(crate) pace: Arc<Pace>,
+/// RaftActor's side of the schedule: slows the ticks down while nothing is due.
+pub(crate) struct IdleTicks {
+    pub(crate) ticks: Arc<TickSchedule>,
     /// Whether a tick was handled since the last drain.
     has_ticked: bool,
     last_tick: Moment,
@@ -74,9 +74,9 @@ pub(crate) struct Rests {
     working_since: Option<Moment>,
 }
 
-impl Rests {
-    pub(crate) fn new(pace: Arc<Pace>) -> Self {
-        Self { pace, has_ticked: false, last_tick: Moment(0), until: None, working_since: None }
+impl IdleTicks {
+    pub(crate) fn new(ticks: Arc<TickSchedule>) -> Self {
+        Self { ticks, has_ticked: false, last_tick: Moment(0), until: None, working_since: None }
     }
 
     pub(crate) fn ticked(&mut self, now: Moment) {
@@ -115,7 +115,7 @@ impl Rests {
 
     fn set(&mut self, until: Option<Moment>) {
         (self.until, self.working_since) = (until, None);
-        self.pace.rest(until.unwrap_or_default());
+        self.ticks.rest(until.unwrap_or_default());
     }
 }
 
@@ -127,13 +127,13 @@ mod tests {
     /// answers. Returns whether the actor then ticks, and whether the clock does.
     fn after(drains: &[(u64, Option<u64>, Option<u64>)]) -> (bool, bool) {
         let at = |ms| Moment(ms * 1_000);
-        let mut rests = Rests::new(Arc::default());
-        rests.set(Some(at(100)));
+        let mut idle_ticks = IdleTicks::new(Arc::default());
+        idle_ticks.set(Some(at(100)));
         let mut ticks = false;
         for (now, rest, wait) in drains {
-            ticks = rests.schedule(at(*now), || rest.map(at), || wait.map(at));
+            ticks = idle_ticks.schedule(at(*now), || rest.map(at), || wait.map(at));
         }
-        (ticks, rests.pace.rests_until.load(Ordering::Acquire) == 0)
+        (ticks, idle_ticks.ticks.rests_until.load(Ordering::Acquire) == 0)
     }
 
     #[test]

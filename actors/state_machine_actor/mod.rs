@@ -138,7 +138,7 @@ impl Actor for StateMachineActor {
     }
 
     fn stopped(&mut self, _: &mut Self::Context) {
-        if !self.view.departure.is_stopping() {
+        if !self.view.shutdown_stage.is_stopping() {
             fatal(exit::INTERNAL, "StateMachineActor ended, so this node stops");
         }
     }

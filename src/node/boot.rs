@@ -115,7 +115,7 @@ fn load(
     let checkpoints = Box::new(checkpoints.beside_other_work());
     let floor = FloorFile::open(&node.data_dir, data.incarnation());
     let floor = Arc::new(floor.map_err(|error| damaged(node, &error))?);
-    let inspector = Some(Box::new(Files {
+    let node_files = Some(Box::new(Files {
         config: config.clone(),
         node: node.clone(),
         launcher,
@@ -135,7 +135,7 @@ fn load(
         floor,
         incarnations,
         disk,
-        inspector,
+        node_files,
         state_files,
     })
 }

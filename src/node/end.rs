@@ -6,7 +6,7 @@ use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use quorate_actors::runtime::fatal::{Fate, attempt};
+use quorate_actors::runtime::fatal::{ShutdownHandle, attempt};
 use quorate_sync::{Mutex, Published};
 use tokio::sync::watch;
 
@@ -15,7 +15,7 @@ use crate::{Config, Ended, Error, ErrorKind};
 
 /// How long to wait for a node that is dropped or has failed. A disk that hangs must not hang the
 /// program.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 pub(crate) struct End {
@@ -44,9 +44,10 @@ impl End {
         let own = Arc::clone(&end);
         let live = move || {
             let on_halt = Arc::clone(&own);
-            let fate = Fate::begin(move |halted| on_halt.fail(Ended::of(&halted)));
-            let lived = attempt(|| lifecycle::live(&config, &mut owner, &fate)).unwrap_or(Ok(()));
-            fate.await_report();
+            let shutdown = ShutdownHandle::begin(move |halted| on_halt.fail(Ended::of(&halted)));
+            let lived =
+                attempt(|| lifecycle::live(&config, &mut owner, &shutdown)).unwrap_or(Ok(()));
+            shutdown.await_report();
             if own.reason.borrow().is_none() {
                 own.reason.send_replace(Some(lifecycle::outcome(&lived, &owner)));
             }
@@ -94,13 +95,13 @@ impl End {
         self.await_reason().await
     }
 
-    /// Blocks until the node is gone or stuck, for at most [`PATIENCE`]. Returns whether it is gone.
+    /// Blocks until the node is gone or stuck, for at most [`TIMEOUT`]. Returns whether it is gone.
     pub(crate) fn block(&self) -> bool {
         let (wake, woken) = mpsc::channel();
         // Register first, so that no change is missed.
         self.blocked.update(|callers| callers.push(wake.clone()));
         if *self.stage.borrow() == Stage::Present {
-            let _ = woken.recv_timeout(PATIENCE);
+            let _ = woken.recv_timeout(TIMEOUT);
         }
         self.join()
     }

@@ -2,7 +2,7 @@
 
 use std::net::TcpListener;
 
-use quorate_actors::background::housekeeping::{Inspector, Notes, Reloaded};
+use quorate_actors::background::housekeeping::{NodeFiles, Notes, Reloaded};
 use quorate_actors::monitoring::events::timeline::{Earlier, Unsaved};
 use quorate_actors::shared::settings::Settings;
 use quorate_config::{Config, Node};
@@ -35,7 +35,7 @@ pub(crate) struct Files {
     pub(crate) presence: Presence,
 }
 
-impl Inspector for Files {
+impl NodeFiles for Files {
     fn load_timeline(&self) -> Earlier {
         timeline_file::load(&self.node.data_dir)
     }
@@ -131,7 +131,7 @@ impl Files {
         }
     }
 
-    /// Checks that the next start would go on with the node's store. [`Inspector::directory`]
+    /// Checks that the next start would go on with the node's store. [`NodeFiles::directory`]
     /// reports a directory that the node cannot use even now.
     fn check_next_start(&self, next: &Config, node: &Node) -> Result<(), String> {
         let decided = decide_opened(next, node, self.launcher, Verdict::Start);

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorate_actors::lifecycle::Start;
-use quorate_actors::runtime::fatal::{Fate, attempt};
+use quorate_actors::runtime::fatal::{ShutdownHandle, attempt};
 use quorate_actors::shared::node_status::first_start::FirstStart;
 use quorate_actors::shared::node_status::leadership::KnownLeader;
 use quorate_client::{Builder, Client, NodeId, Security};
@@ -62,7 +62,11 @@ struct Prepared {
 }
 
 /// Runs a node until it is asked to stop, or halts. Nothing of the node is left when this returns.
-pub(crate) fn live(config: &Config, owner: &mut Owner, fate: &Fate) -> Result<(), Error> {
+pub(crate) fn live(
+    config: &Config,
+    owner: &mut Owner,
+    shutdown: &ShutdownHandle,
+) -> Result<(), Error> {
     let mut resolved = config.resolve()?;
     let system = actix_rt::System::new();
     let living = async {
@@ -73,7 +77,7 @@ pub(crate) fn live(config: &Config, owner: &mut Owner, fate: &Fate) -> Result<()
         run(prepared, resolved.layout, owner).await
     };
     let lived = attempt(|| system.block_on(living)).unwrap_or(Ok(()));
-    fate.join_threads();
+    shutdown.join_threads();
     drop(system);
     if !lived.as_ref().is_err_and(|error| error.kind() == ErrorKind::DataInUse) {
         await_unlocked(&resolved.node.data_dir);

@@ -1,5 +1,5 @@
 //! Builds each listener's service like `actix_web::HttpServer::listen` (`actix-web:src/server.rs`,
-//! 4.18), with a `Door` in front. `HttpServer` accepts either only plain TCP, or only TLS with HTTP/2.
+//! 4.18), with a `TlsDetector` in front. `HttpServer` accepts either only plain TCP, or only TLS with HTTP/2.
 //! Here a connection's first bytes choose between HTTP/1.1 and HTTP/2, with or without TLS.
 
 use std::future::ready;
@@ -22,18 +22,18 @@ use actix_web::dev::{AppConfig, Extensions};
 use actix_web::middleware::from_fn;
 use actix_web::{App, Error, HttpResponse};
 use futures_util::{FutureExt, TryFutureExt};
-use quorate_actors::monitoring::client_stats::Census;
+use quorate_actors::monitoring::client_stats::ClientStats;
 use quorate_actors::runtime::tasks::guarded;
 use quorate_actors::shared::settings::{PROBE_CONNECTIONS, Settings};
 use quorate_net::Stream;
 
 use crate::accept::Connections;
 use crate::accept::hangup::Observed;
-use crate::accept::tls_detection::Door;
+use crate::accept::tls_detection::TlsDetector;
 use crate::browsers::hosts;
 use crate::etcd::grpc::WebServer;
 use crate::etcd::{Api, json};
-use crate::http::{Shortcut, Web, middleware};
+use crate::http::{FastPath, Web, middleware};
 use crate::preface::serve_http2;
 use crate::routes::{Address, Parts, Routes, configure};
 use crate::sockets::{Listener, Sockets};
@@ -73,9 +73,10 @@ pub(crate) fn servers(
         let add = |server, Listener { socket, address, is_plain }| {
             let for_peers = address == Address::Peers;
             let tls = if is_plain { &None } else { &settings.tls };
-            let has_door = address != Address::Probes || !is_plain;
-            let door = has_door.then(|| Door::new(tls, for_peers, connections.clone()));
-            listen(server, socket, address, (door, connections.clone()), Arc::clone(worker))
+            let detects_tls = address != Address::Probes || !is_plain;
+            let detector =
+                detects_tls.then(|| TlsDetector::new(tls, for_peers, connections.clone()));
+            listen(server, socket, address, (detector, connections.clone()), Arc::clone(worker))
         };
         if !listeners.is_empty() {
             servers.push(listeners.into_iter().try_fold(server, add)?.run());
@@ -88,7 +89,7 @@ fn listen(
     server: ServerBuilder,
     listener: TcpListener,
     address: Address,
-    (door, connections): (Option<Door>, Connections),
+    (detector, connections): (Option<TlsDetector>, Connections),
     start: Worker,
 ) -> io::Result<ServerBuilder> {
     let local = listener.local_addr()?;
@@ -104,9 +105,9 @@ fn listen(
         let has_http2 = parts.settings.web.etcd && address == Address::Clients;
         let for_http2 = has_http2.then(|| (Rc::clone(&api), Rc::new(app())));
         let entrance = Entrance {
-            door: door.clone(),
+            detector: detector.clone(),
             connections: connections.clone(),
-            census: address.is_for_clients().then(|| web.gateway.census.clone()),
+            client_stats: address.is_for_clients().then(|| web.gateway.client_stats.clone()),
             http2: None,
             stops: stops.clone(),
         };
@@ -146,10 +147,10 @@ type ForHttp = (Observed, actix_http::Protocol, Option<SocketAddr>);
 #[derive(Clone)]
 struct Entrance {
     /// Absent on a plain address for probes, which has its own limit.
-    door: Option<Door>,
+    detector: Option<TlsDetector>,
     connections: Connections,
     /// Present on the address for clients.
-    census: Option<Census>,
+    client_stats: Option<ClientStats>,
     /// Present if the listener serves HTTP/2.
     http2: Option<(Rc<Api>, WebServer)>,
     stops: GracefulShutdownSignal,
@@ -160,10 +161,10 @@ impl Entrance {
     async fn open(self, tcp: TcpStream) -> io::Result<Option<ForHttp>> {
         let mut data = Extensions::new();
         let from = tcp.peer_addr().ok();
-        let stream = match self.door {
-            Some(door) => {
-                let shows_certificate = door.shows_certificate;
-                let stream = door.open(tcp, self.http2.is_some()).await?;
+        let stream = match self.detector {
+            Some(detector) => {
+                let shows_certificate = detector.shows_certificate;
+                let stream = detector.open(tcp, self.http2.is_some()).await?;
                 self.connections.accepted(&stream, &mut data);
                 if !shows_certificate {
                     data.remove::<crate::accept::PeerCertificate>();
@@ -172,7 +173,8 @@ impl Entrance {
             }
             None => Stream::Clear(tcp),
         };
-        let meter = self.census.zip(from).map(|(census, from)| census.accept(from));
+        let meter =
+            self.client_stats.zip(from).map(|(client_stats, from)| client_stats.accept(from));
         let socket = Observed::new(stream, data, meter);
         let socket = match self.http2 {
             Some((api, web)) => serve_http2(api, web, socket, from, &self.stops).await?,
@@ -219,9 +221,9 @@ fn app(parts: &Parts, web: Web, api: Rc<Api>, address: Address) -> impl Routing 
         json: enabled.etcd_json,
     };
     let for_clients = address.is_for_clients();
-    let calls = (routes.json && for_clients).then(|| json::Shortcut(Rc::clone(&api)));
+    let calls = (routes.json && for_clients).then(|| json::FastPath(Rc::clone(&api)));
     let keys =
-        (routes.keys && address == Address::Clients).then(|| Shortcut::new(&web, &parts.settings));
+        (routes.keys && address == Address::Clients).then(|| FastPath::new(&web, &parts.settings));
     let only_hosts = if for_clients { enabled.only_hosts.clone() } else { Vec::new() };
     let app = App::new()
         .wrap(from_fn(middleware))

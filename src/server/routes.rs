@@ -47,11 +47,11 @@ pub(crate) struct Parts {
 
 impl Parts {
     pub(crate) fn of(actors: Actors, connections: Connections) -> Self {
-        let Actors { gateway, dialler, raft, snapshots, upkeep, .. } = actors.clone();
+        let Actors { gateway, dialler, raft, snapshots, background, .. } = actors.clone();
         let settings = Arc::clone(&dialler.settings);
         let own = Arc::clone(&gateway);
-        upkeep.call(|| drop(tasks::spawn(etcd::require_logins(own))));
-        let reporter = Reporter { gateway: gateway.clone(), process: settings.process, upkeep };
+        background.call(|| drop(tasks::spawn(etcd::require_logins(own))));
+        let reporter = Reporter { gateway: gateway.clone(), process: settings.process, background };
         let arriving = Arriving::new(settings.queues.arriving_bytes);
         Self {
             collector: Collector::new(reporter.clone(), dialler.clone()),
@@ -59,7 +59,7 @@ impl Parts {
             acceptor: Acceptor {
                 reporter,
                 settings: dialler.settings,
-                board: dialler.board,
+                node_status: dialler.node_status,
                 raft,
                 snapshots,
                 complained: Arc::default(),
@@ -129,7 +129,7 @@ impl HttpServiceFactory for Routes {
             let peers = web::scope("")
                 .route(RAFT_PATH, peers::lane(Lane::Raft))
                 .route(SNAPSHOT_PATH, peers::lane(Lane::Snapshot))
-                .route(PICTURE_PATH, peers::lane(Lane::Picture))
+                .route(PICTURE_PATH, peers::lane(Lane::Report))
                 .route(FORWARD_PATH, peers::lane(Lane::Forward))
                 .route("/v1/members", web::get().to(peers::members::list))
                 .route("/v1/takeover", web::get().to(peers::takeover::stage))
@@ -211,7 +211,7 @@ async fn by_known_name(
 }
 
 /// Middleware for the other routes: enforces the connection limit and refuses foreign web pages.
-/// [`http::Shortcut`] must give back every request that this refuses.
+/// [`http::FastPath`] must give back every request that this refuses.
 async fn admitted(
     parts: web::Data<Parts>,
     request: ServiceRequest,

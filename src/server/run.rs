@@ -10,7 +10,7 @@ use std::time::Duration;
 use actix_web::dev::{Server, ServerHandle};
 use futures_util::future::{join_all, try_join_all};
 use quorate_actors::lifecycle::{self, Start};
-use quorate_actors::runtime::fatal::{Fate, guard};
+use quorate_actors::runtime::fatal::{ShutdownHandle, guard};
 use quorate_actors::runtime::{supervisor, tasks};
 use quorate_actors::shared::node_status::first_start::FirstStart;
 use quorate_sync::Mutex;
@@ -42,15 +42,15 @@ pub enum NodeError {
 }
 
 /// Runs a node until `stop` completes. It then sends its clients away, answers the requests in
-/// flight, syncs the log and closes the connections; [`Fate::join_threads`] ends the rest. Call it inside an actix
-/// system, on the thread of [`Fate::begin`]. Pass `first_start` for a node without data, which must
+/// flight, syncs the log and closes the connections; [`ShutdownHandle::join_threads`] ends the rest. Call it inside an actix
+/// system, on the thread of [`ShutdownHandle::begin`]. Pass `first_start` for a node without data, which must
 /// ask the others before it takes part. `probe` must be new.
 ///
 /// # Errors
-/// If the server fails. If the node halts, this returns after the [`Fate`] has reported why.
+/// If the server fails. If the node halts, this returns after the [`ShutdownHandle`] has reported why.
 ///
 /// # Panics
-/// If the thread has no [`Fate`].
+/// If the thread has no [`ShutdownHandle`].
 pub async fn run(
     start: Start,
     first_start: Option<FirstStart>,
@@ -64,14 +64,14 @@ pub async fn run(
     let connections = Connections::new(of_peers.map_err(NodeError::Server)?, &settings.queues);
     let starting = Mutex::new(Some((start, first_start, lifecycle::state_thread())));
     let running = Arc::clone(&probe.0);
-    let fate = Fate::current();
+    let shutdown = ShutdownHandle::current();
     let raft_thread = {
         let running = Arc::clone(&running);
-        let fate = fate.clone();
+        let shutdown = shutdown.clone();
         let connections = connections.clone();
         move || {
             let start_actors = || {
-                fate.adopt_worker("raft");
+                shutdown.adopt_worker("raft");
                 tasks::supervise("raft");
                 let start = starting.lock().take();
                 let (start, first_start, thread) = start.expect("the one worker starts once");
@@ -82,14 +82,14 @@ pub async fn run(
             running.get_or_init(start_actors).clone()
         }
     };
-    let client_thread = client_worker(Arc::clone(&running), fate.clone());
+    let client_thread = client_worker(Arc::clone(&running), shutdown.clone());
     let servers = {
         let raft_thread: Worker = Arc::new(raft_thread);
         listen::servers(sockets, &settings, &connections, &raft_thread, &client_thread)
     };
     let servers = servers.map_err(NodeError::Server)?;
     let handles: Vec<_> = servers.iter().map(Server::handle).collect();
-    handles.iter().for_each(|handle| fate.close_on_halt(handle));
+    handles.iter().for_each(|handle| shutdown.close_on_halt(handle));
     log::info!(
         "node: node {} serves clients at {} and peers at {}",
         settings.id,
@@ -109,20 +109,20 @@ pub async fn run(
         ended = try_join_all(servers) => ended.map(drop).map_err(NodeError::Server),
         () = stopping => Ok(()),
     };
-    fate.await_report();
+    shutdown.await_report();
     log::info!("node: stopped");
     ended
 }
 
 /// Gives each thread that serves clients one gateway, however many listeners it has.
-fn client_worker(running: Arc<OnceLock<Parts>>, fate: Fate) -> Worker {
+fn client_worker(running: Arc<OnceLock<Parts>>, shutdown: ShutdownHandle) -> Worker {
     let threads = Mutex::new(Vec::<(ThreadId, Parts)>::new());
     Arc::new(move || {
         let own = std::thread::current().id();
         if let Some((_, parts)) = threads.lock().iter().find(|(thread, _)| *thread == own) {
             return parts.clone();
         }
-        fate.adopt_worker("clients");
+        shutdown.adopt_worker("clients");
         tasks::supervise("clients");
         let parts = guard(|| running.wait().for_this_thread());
         threads.lock().push((own, parts.clone()));
@@ -133,18 +133,18 @@ fn client_worker(running: Arc<OnceLock<Parts>>, fate: Fate) -> Worker {
 async fn end(running: &OnceLock<Parts>, servers: &[ServerHandle], close_wait: Duration) {
     log::info!("node: stopping");
     if let Some(parts) = running.get() {
-        let departure = &parts.actors.gateway.view.departure;
+        let shutdown_stage = &parts.actors.gateway.view.shutdown_stage;
         parts.actors.announce_stop();
         sleep(parts.settings.web.stop_delay).await;
-        departure.leave();
-        parts.etcd.unfinished.finish().await;
+        shutdown_stage.leave();
+        parts.etcd.in_flight.finish().await;
         parts.actors.stop().await;
         parts.clients.close_all();
         parts.actors.save_timeline().await;
     }
     let mut stopped = pin!(join_all(servers.iter().map(|server| server.stop(true))));
     if timeout(close_wait, &mut stopped).await.is_err() {
-        Fate::current().stop_workers();
+        ShutdownHandle::current().stop_workers();
         stopped.await;
     }
 }

@@ -187,7 +187,7 @@ impl CheckpointActor {
         unwind_if_halted();
         // A wait for free space may last for ever, and a restart would not end it.
         thread_progress::progress();
-        self.view.departure.is_stopping()
+        self.view.shutdown_stage.is_stopping()
     }
 }
 
@@ -195,7 +195,7 @@ impl Actor for CheckpointActor {
     type Context = Context<Self>;
 
     fn stopped(&mut self, _: &mut Self::Context) {
-        if !self.view.departure.is_stopping() {
+        if !self.view.shutdown_stage.is_stopping() {
             fatal(exit::INTERNAL, "CheckpointActor ended, so this node stops");
         }
     }

@@ -27,7 +27,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const ARCHIVES_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Checks a node's files with the same code as at startup. Every call may block.
-pub trait Inspector: Send {
+pub trait NodeFiles: Send {
     /// Checks the data directory.
     ///
     /// # Errors
@@ -71,7 +71,7 @@ pub struct Notes {
     copies: Copies,
 }
 
-/// The result of [`Inspector::reload`].
+/// The result of [`NodeFiles::reload`].
 #[derive(Debug, Default)]
 pub struct Reloaded {
     /// Why the node would fail to start if it were restarted.
@@ -83,7 +83,7 @@ pub struct Reloaded {
 }
 
 struct Checkup {
-    inspector: Box<dyn Inspector>,
+    node_files: Box<dyn NodeFiles>,
     gateway: Arc<Gateway>,
     /// Whether the previous reload found a fault.
     had_fault: bool,
@@ -99,9 +99,9 @@ struct Checkup {
 pub(crate) type Finish = mpsc::Sender<oneshot::Sender<()>>;
 
 /// Starts the thread.
-pub(crate) fn start(inspector: Box<dyn Inspector>, gateway: Arc<Gateway>) -> Finish {
+pub(crate) fn start(node_files: Box<dyn NodeFiles>, gateway: Arc<Gateway>) -> Finish {
     let logged = BTreeMap::new();
-    let mut notes = inspector.load_notes();
+    let mut notes = node_files.load_notes();
     notes.archives = notes.archives.resumed(unix_ms());
     gateway.view.findings.update(|found| found.archives.clone_from(&notes.archives));
     for (id, name) in notes.names.iter().filter(|(id, _)| **id != gateway.settings.id) {
@@ -110,7 +110,7 @@ pub(crate) fn start(inspector: Box<dyn Inspector>, gateway: Arc<Gateway>) -> Fin
     gateway.view.shared.comparison.resume_copies(&notes.copies);
     let saved = (notes, Instant::now());
     let checkup =
-        Checkup { inspector, gateway, had_fault: false, logged, wants_all_records: true, saved };
+        Checkup { node_files, gateway, had_fault: false, logged, wants_all_records: true, saved };
     let (finish, finishes) = mpsc::channel();
     tasks::spawn_thread("checkup", move || checkup.run(&finishes));
     finish
@@ -125,8 +125,8 @@ impl Checkup {
             values.examine(&self.gateway);
             token_shares::examine(&self.gateway);
             self.log_alarms();
-            if let Some((request, user)) = self.inspector.take_request() {
-                self.inspector
+            if let Some((request, user)) = self.node_files.take_request() {
+                self.node_files
                     .answer(&request, token_recovery::execute(&self.gateway, &request, user));
             }
             match finishes.recv_timeout(INTERVAL) {
@@ -143,16 +143,16 @@ impl Checkup {
 
     fn examine(&mut self) {
         let Gateway { settings, view, .. } = &*self.gateway;
-        view.set_directory(self.inspector.directory().err().as_deref());
+        view.set_directory(self.node_files.directory().err().as_deref());
         let (_, membership) = view.membership();
-        let Reloaded { fault, listed, has_changed } = self.inspector.reload(settings, &membership);
+        let Reloaded { fault, listed, has_changed } = self.node_files.reload(settings, &membership);
         if has_changed {
             view.findings.note_files_changed();
         }
         // While files are being replaced, they may not match each other for a moment.
         let is_repeated = std::mem::replace(&mut self.had_fault, fault.is_some());
         let mut trimmed = view.findings.get().damaged_segments.clone();
-        trimmed.retain(|path| !self.inspector.has_file(path));
+        trimmed.retain(|path| !self.node_files.has_file(path));
         view.findings.update(|found| {
             found.damaged_segments.retain(|path| !trimmed.contains(path));
             found.restart = fault.clone().filter(|_| is_repeated);
@@ -168,11 +168,11 @@ impl Checkup {
             return;
         }
         if !is_last_time && view.with_signs(|it| it.lacks_bytes || it.inode_shortage.is_some()) {
-            self.wants_all_records |= self.inspector.save_timeline(Unsaved::More(Vec::new()));
+            self.wants_all_records |= self.node_files.save_timeline(Unsaved::More(Vec::new()));
             return;
         }
         let records = view.observer.take_unsaved(self.wants_all_records, INTERVAL);
-        self.wants_all_records = records.is_none_or(|it| self.inspector.save_timeline(it));
+        self.wants_all_records = records.is_none_or(|it| self.node_files.save_timeline(it));
         let archives = view.findings.get().archives.clone();
         let notes = Notes {
             archives,
@@ -184,7 +184,7 @@ impl Checkup {
             || notes.names != saved.names
             || notes.copies != saved.copies;
         let is_due = is_last_time || is_news || at.elapsed() > ARCHIVES_INTERVAL;
-        if is_due && notes != *saved && self.inspector.save_notes(&notes) {
+        if is_due && notes != *saved && self.node_files.save_notes(&notes) {
             self.saved = (notes, Instant::now());
         }
     }

@@ -12,17 +12,17 @@ use quorate_protocol::wire::client::{AccessOp, Grant, Token};
 use quorate_state::kv::WriteOp;
 
 use crate::gateway::Gateway;
-use crate::gateway::auth::audit::Act;
+use crate::gateway::auth::audit::AuditedAction;
 use crate::gateway::forward::Call;
 
 /// The timeout of a recovery, which is longer than its three calls can take.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Executes a request of the system's user `user`, and blocks until its outcome is known.
 pub(super) fn execute(gateway: &Gateway, request: &TokenRequest, user: u32) -> Result<(), String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
     runtime.map_err(|error| error.to_string())?.block_on(async {
-        let done = tokio::time::timeout(PATIENCE, replace(gateway, request, user)).await;
+        let done = tokio::time::timeout(TIMEOUT, replace(gateway, request, user)).await;
         done.map_err(|_| "the cluster did not answer in time".to_owned())?
     })
 }
@@ -56,7 +56,7 @@ async fn change(
 ) -> Result<(), String> {
     let access = gateway.view.access.get();
     let token = access.and_then(|(access, _)| access.admin_except(except)).unwrap_or(0);
-    let act = Act::local(&gateway.view, &told(&op), user);
+    let act = AuditedAction::local(&gateway.view, &told(&op), user);
     let outcome = gateway.forward(Call::Write { token, op: WriteOp::Access(Box::new(op)) }).await;
     act.ended(outcome.index, outcome.result.as_ref().map(drop));
     outcome.result.map(drop).map_err(|failure| failure.message)

@@ -25,7 +25,7 @@ pub(super) fn examine(gateway: &Gateway) {
     if gateway.view.findings.get().greed != cause {
         gateway.view.findings.update(|found| found.greed.clone_from(&cause));
     }
-    gateway.census.close_abandoned();
+    gateway.client_stats.close_abandoned();
     if gateway.view.leads() {
         close_abandoned_sessions(gateway);
     }
@@ -40,12 +40,12 @@ fn closing(Gateway { view, .. }: &Gateway) -> Option<String> {
         .then(|| text.to_owned())
 }
 
-fn greed(Gateway { view, settings, places, .. }: &Gateway) -> Option<String> {
+fn greed(Gateway { view, settings, slots, .. }: &Gateway) -> Option<String> {
     let (access, _) = view.access.get()?;
     let mut greed = Greed::among(&access);
-    for (kind, shares) in places.crowded() {
+    for (kind, shares) in slots.crowded() {
         let (what, setting) = kind.words();
-        greed.count(&shares, places.limit(kind), &format!("{what} ({setting})"));
+        greed.count(&shares, slots.limit(kind), &format!("{what} ({setting})"));
     }
     let watches = settings.queues.watches.watches as u64;
     greed.count(&view.watches.get(), watches, "watches (limits.watches)");

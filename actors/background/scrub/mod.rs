@@ -56,12 +56,12 @@ pub(crate) fn start(mut files: Box<dyn StateFiles>, gateway: Arc<Gateway>) {
     tasks::spawn_thread("scrub", move || {
         let view = &gateway.view;
         view.scrub_thread.get_or_init(std::thread::current);
-        let mut keeper = quarantine::Keeper::new(&*files);
+        let mut writer = quarantine::QuarantineWriter::new(&*files);
         let mut passes = passes::Passes::new();
         let mut rebuilder = rebuild::Rebuilder::default();
         while tasks::goes_on() {
             rebuilder.follow(&gateway);
-            keeper.follow(&*files, &gateway);
+            writer.follow(&*files, &gateway);
             if view.shared.require_state().is_ok() {
                 passes.work(&mut *files, view);
             } else {
@@ -69,7 +69,7 @@ pub(crate) fn start(mut files: Box<dyn StateFiles>, gateway: Arc<Gateway>) {
             }
             std::thread::park_timeout(INTERVAL);
         }
-        keeper.save(&*files, view);
+        writer.save(&*files, view);
     });
 }
 

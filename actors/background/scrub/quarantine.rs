@@ -13,14 +13,14 @@ use crate::runtime::logging::Repeated;
 use crate::runtime::tasks;
 use crate::shared::view::View;
 
-pub(super) struct Keeper {
+pub(super) struct QuarantineWriter {
     /// The stage in the file, and the stage that was last acted on.
     saved: Stage,
     seen: Stage,
     warnings: Repeated,
 }
 
-impl Keeper {
+impl QuarantineWriter {
     pub(super) fn new(files: &dyn StateFiles) -> Self {
         let saved = files.standing().unwrap_or_default().stage;
         Self { saved, seen: saved, warnings: Repeated::default() }

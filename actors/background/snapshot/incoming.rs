@@ -32,7 +32,7 @@ const ROUNDED: u64 = 16 << 20;
 const NO_ROOM: &str = "too little space on the disk for the state, or too few inodes";
 
 /// A partial snapshot is discarded after this long without a new piece.
-const PATIENCE: Duration = Duration::from_secs(300);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub(super) struct Whole {
     /// The received state, until it is installed. This is the original, because a point-in-time
@@ -57,7 +57,8 @@ impl SnapshotActor {
     /// Discards a partial snapshot that is obsolete or has stalled.
     pub(super) fn discard_stale(&mut self) {
         let floor = self.view.raft().snapshot_floor;
-        let late = |it: &Receiving| it.position.index < floor || it.touched.elapsed() > PATIENCE;
+        let late =
+            |it: &Receiving| it.position.index < floor || it.touched.elapsed() > IDLE_TIMEOUT;
         if self.receiving.as_ref().is_some_and(late) {
             self.forget();
         }

@@ -113,7 +113,7 @@ impl Actor for SnapshotActor {
     }
 
     fn stopped(&mut self, _: &mut Self::Context) {
-        if !self.view.departure.is_stopping() {
+        if !self.view.shutdown_stage.is_stopping() {
             fatal(exit::INTERNAL, "SnapshotActor ended, so this node stops");
         }
     }
@@ -208,8 +208,8 @@ impl Handler<PieceCame> for SnapshotActor {
 
 impl Handler<Install> for SnapshotActor {
     type Result = ();
-    fn handle(&mut self, Install(verdict): Install, _: &mut Self::Context) {
-        let raft::Install { position, accept } = verdict;
+    fn handle(&mut self, Install(decision): Install, _: &mut Self::Context) {
+        let raft::Install { position, accept } = decision;
         let Some(Whole { state: Some(state), .. }) = &self.whole else { return };
         assert!(state.position() == position, "the verdict is about another snapshot");
         if accept && let Some(below) = &self.below {

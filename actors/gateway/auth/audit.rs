@@ -89,7 +89,7 @@ fn kind_of(what: &str) -> &'static str {
 
 /// An operator action whose result is not logged yet. If it succeeds, it is in the timeline too.
 #[derive(Debug)]
-pub(crate) struct Act {
+pub(crate) struct AuditedAction {
     who: String,
     text: String,
     kind: &'static str,
@@ -98,7 +98,7 @@ pub(crate) struct Act {
     least_removed: u64,
 }
 
-impl Act {
+impl AuditedAction {
     pub(crate) fn new(view: &View, what: &str, by: &str, from: Option<IpAddr>) -> Self {
         Self::by(view, what, format!("{by:?} from {}", or_unknown(from)))
     }

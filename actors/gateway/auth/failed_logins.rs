@@ -19,27 +19,27 @@ const KNOWN: usize = 1_000;
 
 /// The addresses that recently sent wrong tokens.
 #[derive(Clone, Debug, Default)]
-pub struct Strangers {
-    lately: Arc<Mutex<BTreeMap<Option<IpAddr>, Lately>>>,
+pub struct FailedLogins {
+    lately: Arc<Mutex<BTreeMap<Option<IpAddr>, RecentFailures>>>,
     said: Arc<Repeated>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Lately {
+struct RecentFailures {
     since: Moment,
     count: u32,
 }
 
-impl Strangers {
+impl FailedLogins {
     /// Counts a wrong token.
     pub fn failed(&self, from: Option<IpAddr>, now: Moment) {
         let mut all = self.lately.lock();
         if all.len() >= KNOWN {
             all.retain(|_, lately| now.since(lately.since) < SPAN);
         }
-        let lately = all.entry(from).or_insert(Lately { since: now, count: 0 });
+        let lately = all.entry(from).or_insert(RecentFailures { since: now, count: 0 });
         if now.since(lately.since) >= SPAN {
-            *lately = Lately { since: now, count: 0 };
+            *lately = RecentFailures { since: now, count: 0 };
         }
         lately.count += 1;
         let is_first = lately.count == 1;
@@ -77,15 +77,15 @@ mod tests {
 
     #[test]
     fn an_address_with_many_wrong_tokens_waits_for_the_next_second_and_no_other_does() {
-        let strangers = Strangers::default();
+        let failed_logins = FailedLogins::default();
         let [one, other] = [1, 2].map(|last| Some(IpAddr::from([10, 0, 0, last])));
         let at = |millis: u64| Moment(millis * 1_000);
         for _ in 0..MOST {
-            assert_eq!(strangers.pause(one, at(5)), None);
-            strangers.failed(one, at(5));
+            assert_eq!(failed_logins.pause(one, at(5)), None);
+            failed_logins.failed(one, at(5));
         }
-        assert_eq!(strangers.pause(one, at(1_000)), Some(Duration::from_millis(5)));
-        assert_eq!(strangers.pause(other, at(1_000)), None);
-        assert_eq!(strangers.pause(one, at(1_005)), None);
+        assert_eq!(failed_logins.pause(one, at(1_000)), Some(Duration::from_millis(5)));
+        assert_eq!(failed_logins.pause(other, at(1_000)), None);
+        assert_eq!(failed_logins.pause(one, at(1_005)), None);
     }
 }

@@ -5,7 +5,7 @@
 //!   node has caught up, and are then answered from the [shared state](crate::shared::view::state). That
 //!   state may be newer than the confirmed one, which is also correct.
 //! * A busy thread holds writes and reads back for a moment, so that more of them share a round
-//!   ([`gathering`](crate::gateway::forward::batching)).
+//!   ([`batching`](crate::gateway::forward::batching)).
 //! * **Events** are handed to their connections a few at a time (`watch_delivery`).
 
 use std::collections::{HashMap, VecDeque};
@@ -16,7 +16,7 @@ use quorate_core::gateway::ReadRoute;
 use quorate_core::wire::forward::Request;
 use quorate_state::kv::ReadOp;
 
-use crate::gateway::forward::batching::{Gathering, LONGEST_WAIT};
+use crate::gateway::forward::batching::{Batching, LONGEST_WAIT};
 use quorate_core::replica::Asked;
 
 use crate::gateway::forward::local::Local;
@@ -43,7 +43,7 @@ pub(crate) struct DispatchActor {
     /// What has arrived since the last drain.
     new: Vec<Dispatch>,
     is_drain_due: bool,
-    gathering: Gathering,
+    batching: Batching,
     /// Ends the wait of the requests that are being gathered.
     gathering_timer: Option<SpawnHandle>,
     /// How many requests were answered since the last drain.
@@ -77,7 +77,7 @@ impl DispatchActor {
             own: return_address(address.clone().recipient()),
             new: Vec::new(),
             is_drain_due: false,
-            gathering: Gathering::default(),
+            batching: Batching::default(),
             gathering_timer: None,
             finished: 0,
             unconfirmed: HashMap::new(),
@@ -100,7 +100,7 @@ impl DispatchActor {
         if let Some(timer) = self.gathering_timer.take() {
             ctx.cancel_future(timer);
         }
-        self.gathering.drained(std::mem::take(&mut self.finished));
+        self.batching.drained(std::mem::take(&mut self.finished));
         let mut requests: Vec<(Request, Reply)> = Vec::new();
         let mut routes: Vec<(ReadRoute, Vec<Question>)> = Vec::new();
         for new in self.new.drain(..) {
@@ -211,9 +211,9 @@ impl Handler<Dispatch> for DispatchActor {
     fn handle(&mut self, new: Dispatch, ctx: &mut Self::Context) {
         let is_local = |(route, _): &&(ReadRoute, Question)| *route == ReadRoute::Here;
         let local = new.questions.iter().filter(is_local).count();
-        self.gathering.arrived(new.requests.len() + new.questions.len() - local);
+        self.batching.arrived(new.requests.len() + new.questions.len() - local);
         self.new.push(new);
-        if local > 0 || !self.gathering.should_wait() {
+        if local > 0 || !self.batching.should_wait() {
             return self.drain_soon(ctx);
         }
         self.gathering_timer.get_or_insert_with(|| ctx.run_later(LONGEST_WAIT, Self::drain_soon));

@@ -12,13 +12,13 @@ const BUSY: usize = 8;
 
 /// Counts the unanswered calls.
 #[derive(Default)]
-pub(crate) struct Gathering {
+pub(crate) struct Batching {
     /// The calls that arrived since the last drain.
     new: usize,
     in_flight: usize,
 }
 
-impl Gathering {
+impl Batching {
     pub(crate) fn arrived(&mut self, calls: usize) {
         self.new += calls;
     }
@@ -41,16 +41,16 @@ mod tests {
 
     #[test]
     fn calls_wait_only_while_many_more_are_in_flight() {
-        let mut gathering = Gathering::default();
-        gathering.arrived(BUSY);
-        assert!(!gathering.should_wait());
-        gathering.drained(0);
-        gathering.arrived(1);
-        assert!(gathering.should_wait());
-        gathering.arrived(BUSY - 1);
-        assert!(!gathering.should_wait(), "the batch is full");
-        gathering.drained(BUSY + 1);
-        gathering.arrived(1);
-        assert!(!gathering.should_wait(), "the node has time to spare");
+        let mut batching = Batching::default();
+        batching.arrived(BUSY);
+        assert!(!batching.should_wait());
+        batching.drained(0);
+        batching.arrived(1);
+        assert!(batching.should_wait());
+        batching.arrived(BUSY - 1);
+        assert!(!batching.should_wait(), "the batch is full");
+        batching.drained(BUSY + 1);
+        batching.arrived(1);
+        assert!(!batching.should_wait(), "the node has time to spare");
     }
 }

@@ -76,7 +76,7 @@ impl Links {
     /// The route to the current leader, if there is one. Starts dialling if there is no link and
     /// `is_needed` returns true.
     pub(crate) fn route(&mut self, now: Moment, is_needed: impl FnOnce() -> bool) -> Option<Route> {
-        let status = self.dialler.board.raft();
+        let status = self.dialler.node_status.raft();
         let leader = status.leader;
         let term = status.term;
         self.open.retain(|peer, link| {
@@ -115,7 +115,7 @@ impl Links {
     }
 
     fn dial(&mut self, now: Moment, leader: NodeId) {
-        let (_, membership) = self.dialler.board.membership();
+        let (_, membership) = self.dialler.node_status.membership();
         let Some(member) = membership.member(leader) else { return };
         let dial = self.dialler.forward(leader, member.peer.clone());
         let (requests, queue) = mpsc::unbounded_channel();
@@ -134,12 +134,12 @@ async fn run(
     is_up: Arc<AtomicBool>,
     owner: Owner,
 ) {
-    let mut patience = FIRST_HANDSHAKE;
+    let mut max_wait = FIRST_HANDSHAKE;
     let socket = loop {
-        match connect(&mut dial, patience).await {
+        match connect(&mut dial, max_wait).await {
             Ok(socket) => break socket,
             Err(error) if dial.since.elapsed() >= TIMEOUT => {
-                if dial.board.raft().leader == Some(dial.peer) {
+                if dial.node_status.raft().leader == Some(dial.peer) {
                     log::warn!(
                         target: log_target::FORWARD_LINK,
                         "forward: cannot pass requests to the leader, node {} (versions up to \
@@ -150,7 +150,7 @@ async fn run(
                 }
                 return;
             }
-            Err(error) if error.is_late => patience = LONGEST_HANDSHAKE,
+            Err(error) if error.is_late => max_wait = LONGEST_HANDSHAKE,
             Err(_) => tokio::time::sleep(REDIAL).await,
         }
     };
@@ -182,8 +182,8 @@ async fn carry(
             let mut messages = futures_util::stream::iter(messages.map(Ok));
             // The timeout also bounds the queue, which holds only what was added during one send.
             let bytes = requests.iter().map(|(_, request)| request.command_bytes()).sum();
-            let patience = TIMEOUT + transfer_time(bytes);
-            let sent = tokio::time::timeout(patience, sink.send_all(&mut messages)).await;
+            let max_wait = TIMEOUT + transfer_time(bytes);
+            let sent = tokio::time::timeout(max_wait, sink.send_all(&mut messages)).await;
             sent.map_err(|_| "it reads too slowly")?.map_err(|error| error.to_string())?;
         }
         Ok(())

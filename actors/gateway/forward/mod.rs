@@ -26,7 +26,7 @@ pub(crate) mod incoming;
 pub(crate) mod link;
 pub(crate) mod local;
 
-use batching::{Gathering, LONGEST_WAIT};
+use batching::{Batching, LONGEST_WAIT};
 use link::Links;
 use local::Local;
 pub(crate) use quorate_core::forward::Call;
@@ -55,7 +55,7 @@ pub(crate) struct ForwardActor {
     /// Receives the answers from this node's own actors.
     connection: Arc<Connection>,
     is_drain_due: bool,
-    gathering: Gathering,
+    batching: Batching,
     /// Ends the wait of the calls that are being gathered.
     gathering_timer: Option<SpawnHandle>,
     /// The one timer for all calls, and the pause that it was set for.
@@ -81,7 +81,7 @@ impl ForwardActor {
             connection: return_address(own.recipient()),
             local,
             is_drain_due: false,
-            gathering: Gathering::default(),
+            batching: Batching::default(),
             gathering_timer: None,
             timer: None,
         }
@@ -97,8 +97,8 @@ impl ForwardActor {
 
     /// Like [`Self::wake`], but a busy node waits for more calls.
     fn gather(&mut self, calls: usize, ctx: &mut Context<Self>) -> Moment {
-        self.gathering.arrived(calls);
-        if self.is_drain_due || !self.gathering.should_wait() {
+        self.batching.arrived(calls);
+        if self.is_drain_due || !self.batching.should_wait() {
             return self.wake(ctx);
         }
         self.gathering_timer.get_or_insert_with(|| {
@@ -118,7 +118,7 @@ impl ForwardActor {
         let route = self.links.route(now, || self.forwarder.needs_leader());
         self.forwarder.observe(&self.local.view.raft());
         let effects = self.forwarder.drain(now, route, || session_number(&self.local.view));
-        self.gathering.drained(effects.finished.len());
+        self.batching.drained(effects.finished.len());
         match route.filter(|_| !effects.requests.is_empty()) {
             Some(Route { connection: link::LOCAL, .. }) => {
                 let reply = |(tag, request)| (request, Reply::session(&self.connection, tag));
@@ -193,7 +193,7 @@ impl Actor for ForwardActor {
 impl Handler<Submit> for ForwardActor {
     type Result = ();
     fn handle(&mut self, Submit(calls): Submit, ctx: &mut Self::Context) {
-        if self.local.view.departure.is_stopping() {
+        if self.local.view.shutdown_stage.is_stopping() {
             return calls.into_iter().for_each(|(_, reply)| reply.fail(leaving()));
         }
         let now = self.gather(calls.len(), ctx);

@@ -141,7 +141,7 @@ impl Actor for TunnelActor {
 impl Handler<PassOn> for TunnelActor {
     type Result = ();
     fn handle(&mut self, PassOn { tunnel, requests }: PassOn, ctx: &mut Self::Context) {
-        if self.local.view.departure.is_stopping() {
+        if self.local.view.shutdown_stage.is_stopping() {
             return requests.into_iter().for_each(|(_, reply, _)| reply.fail(leaving()));
         }
         let now = self.wake(ctx);

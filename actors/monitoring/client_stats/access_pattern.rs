@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use super::activity::{Activity, Reach, shared_length};
 use super::counters::Tally;
 use super::printable::printable;
-use super::report::{Habit, Rates};
+use super::report::{AccessPattern, Rates};
 use super::samples::Sample;
 
 /// The characters that usually separate the parts of a key.
 const SEPARATORS: &[u8] = b"/:.-_";
 
-impl Habit {
+impl AccessPattern {
     pub(super) fn of(activity: &Activity) -> Self {
         Self {
             operation: activity.operation.to_owned(),
@@ -23,14 +23,15 @@ impl Habit {
 
 /// What these connections mostly do. If they make no requests, the result is a watch that they
 /// hold.
-pub(super) fn habit(tallies: &[&Tally], rates: &Rates) -> Option<Habit> {
+pub(super) fn pattern(tallies: &[&Tally], rates: &Rates) -> Option<AccessPattern> {
     let watched = tallies.iter().find_map(|tally| tally.watched.as_ref());
     let watched = watched.filter(|_| rates.watches > 0);
-    mostly(tallies.iter().flat_map(|tally| tally.samples())).or_else(|| watched.map(Habit::of))
+    mostly(tallies.iter().flat_map(|tally| tally.samples()))
+        .or_else(|| watched.map(AccessPattern::of))
 }
 
 /// The most frequent operation, with the key or the longest prefix that most of its requests have.
-pub(super) fn mostly<'a>(samples: impl Iterator<Item = &'a Sample>) -> Option<Habit> {
+pub(super) fn mostly<'a>(samples: impl Iterator<Item = &'a Sample>) -> Option<AccessPattern> {
     let mut operations: BTreeMap<&str, Vec<&Sample>> = BTreeMap::new();
     for sample in samples {
         operations.entry(sample.activity.operation).or_default().push(sample);
@@ -46,15 +47,15 @@ pub(super) fn mostly<'a>(samples: impl Iterator<Item = &'a Sample>) -> Option<Ha
     });
     let middle = &middle?.activity;
     if 2 * weight(&samples, |other| other.key == middle.key) > total {
-        return Some(Habit::of(middle));
+        return Some(AccessPattern::of(middle));
     }
     let is_common = |length: &usize| {
         3 * weight(&samples, |other| shared_length(&other.key, &middle.key) >= *length) > 2 * total
     };
     let common = (1..=middle.key.len()).take_while(is_common).count();
     let separator = middle.key[..common].iter().rposition(|byte| SEPARATORS.contains(byte));
-    let key = middle.key.slice(..separator.map_or(common, |place| place + 1));
-    Some(Habit::of(&Activity { key, reach: Reach::Prefix, ..*middle }))
+    let key = middle.key.slice(..separator.map_or(common, |index| index + 1));
+    Some(AccessPattern::of(&Activity { key, reach: Reach::Prefix, ..*middle }))
 }
 
 fn weight(samples: &[&Sample], counts: impl Fn(&Activity) -> bool) -> u64 {

@@ -38,7 +38,7 @@ impl Meter {
     pub(crate) fn charge_to(self: &Arc<Self>, token: u64) -> Result<(), Failure> {
         let holder = self.holder.load(Relaxed);
         if holder >= FIRST_ADDRESS {
-            self.register.places.pass_connection(holder, token).inspect_err(|_| self.dismiss())?;
+            self.register.slots.pass_connection(holder, token).inspect_err(|_| self.dismiss())?;
             self.holder.store(token, Relaxed);
         }
         Ok(())
@@ -59,7 +59,7 @@ impl Meter {
         if !self.exceeds_address_share() {
             return true;
         }
-        let (now, redial) = (self.register.view.clock.now(), &self.register.places.redial_until);
+        let (now, redial) = (self.register.view.clock.now(), &self.register.slots.redial_until);
         if now < Moment(redial.swap(0, Relaxed)) {
             return false;
         }
@@ -92,7 +92,7 @@ impl Meter {
             return false;
         }
         let (held, free) = self.register.held_and_free(holder);
-        held > free + 1 && free < self.register.places.limit(Kind::Connection) / 8
+        held > free + 1 && free < self.register.slots.limit(Kind::Connection) / 8
     }
 
     /// Closes a refused connection: soon, or at once if many others wait for that.
@@ -111,17 +111,17 @@ impl Meter {
 
 impl Register {
     fn held_and_free(&self, holder: u64) -> (u64, u64) {
-        let shares = self.places.shares(Kind::Connection);
-        (shares.of(holder), self.places.limit(Kind::Connection).saturating_sub(shares.total()))
+        let shares = self.slots.shares(Kind::Connection);
+        (shares.of(holder), self.slots.limit(Kind::Connection).saturating_sub(shares.total()))
     }
 }
 
-impl super::Census {
+impl super::ClientStats {
     /// Closes the connections of a revoked token that holds most of them. Those of other revoked
     /// tokens stay open, because a proxy may use them for other clients. So do those of gRPC clients,
     /// which would dial again.
     pub(crate) fn close_abandoned(&self) {
-        let Some((holder, _)) = self.own.places.shares(Kind::Connection).largest() else { return };
+        let Some((holder, _)) = self.own.slots.shares(Kind::Connection).largest() else { return };
         let (held, free) = self.own.held_and_free(holder);
         let is_gone = || self.own.view.access.get().is_some_and(|(it, _)| it.is_gone(holder));
         if holder < FIRST_ADDRESS && is_greedy(held, free) && is_gone() {

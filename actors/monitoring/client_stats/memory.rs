@@ -2,33 +2,36 @@
 
 use super::report::{ClientRow, MemoryRow};
 use crate::shared::budget::Purpose;
-use crate::shared::node_status::Board;
+use crate::shared::node_status::NodeStatus;
 
-pub(super) fn row<'a>(board: &Board, clients: impl Iterator<Item = &'a ClientRow>) -> MemoryRow {
+pub(super) fn row<'a>(
+    node_status: &NodeStatus,
+    clients: impl Iterator<Item = &'a ClientRow>,
+) -> MemoryRow {
     let holders = clients.filter(|row| row.rates.memory_bytes > 0);
     let largest = holders.max_by_key(|row| row.rates.memory_bytes);
     MemoryRow {
         largest: largest.map(|row| row.who.clone()),
         largest_bytes: largest.map_or(0, |row| row.rates.memory_bytes),
-        ..MemoryRow::of(board)
+        ..MemoryRow::of(node_status)
     }
 }
 
 impl MemoryRow {
     /// The figures that name no client.
-    pub(crate) fn of(board: &Board) -> Self {
-        let (mark, pool) = (board.shared.mark(), board.pool());
+    pub(crate) fn of(node_status: &NodeStatus) -> Self {
+        let (mark, pool) = (node_status.shared.mark(), node_status.pool());
         Self {
-            node: board.node().0,
-            limit_bytes: board.memory_bytes(),
-            used_bytes: board.memory().charged_bytes(),
+            node: node_status.node().0,
+            limit_bytes: node_status.memory_bytes(),
+            used_bytes: node_status.memory().charged_bytes(),
             data_bytes: mark.summary.state_bytes,
             history_bytes: mark.history.memory_bytes,
             connections_bytes: pool.bytes(Purpose::Connections),
             streams_bytes: pool.bytes(Purpose::Streams),
             requests_bytes: pool.bytes(Purpose::Input) + pool.bytes(Purpose::Requests),
             replies_bytes: pool.bytes(Purpose::Lists) + pool.bytes(Purpose::Replies),
-            sockets_bytes: board.memory().socket_bytes(),
+            sockets_bytes: node_status.memory().socket_bytes(),
             allowance_bytes: pool.allowance(),
             ..Self::default()
         }

@@ -66,7 +66,7 @@ impl Meter {
         let mut tally = Tally::of(Identity { host, ..Identity::default() });
         tally.current.samples = Samples::new(opened.0);
         let holder = connection_owner::of_address(from.ip());
-        register.places.change(Kind::Connection, |shares| shares.add(holder, 1));
+        register.slots.change(Kind::Connection, |shares| shares.add(holder, 1));
         Self {
             from,
             account: Account::of(register.view.pool()),
@@ -266,7 +266,7 @@ impl Drop for Meter {
             self.register.connections.dec();
         }
         let holder = self.holder.load(Relaxed);
-        self.register.places.change(Kind::Connection, |shares| shares.remove(holder, 1));
+        self.register.slots.change(Kind::Connection, |shares| shares.remove(holder, 1));
         self.register.depart(self.from, tally);
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! accept ──── bytes ──────────┐
-//! gateway ─── requests, waits ┼─► Meter ─► Census ─► survey ─► Top, merged with the other nodes'
+//! gateway ─── requests, waits ┼─► Meter ─► ClientStats ─► Top, merged with the other nodes'
 //! watchers ── watches ────────┘   for each for each
 //!                                 socket   thread
 //! ```
@@ -24,7 +24,7 @@ use quorate_state::kv::ReadOp;
 use quorate_sync::{Mutex, Published};
 
 use crate::runtime::tasks;
-use crate::shared::budget::Places;
+use crate::shared::budget::ConnectionSlots;
 use crate::shared::view::View;
 
 mod access_pattern;
@@ -51,7 +51,8 @@ pub(crate) use activity::Activity;
 use counters::{Identity, Slow, Tally};
 pub use meter::Meter;
 pub use report::{
-    Busy, ClientRow, Habit, Holder, MemoryRow, Order, Question, Rates, Scope, SlowRow, Top, Who,
+    AccessPattern, Busy, ClientRow, Holder, MemoryRow, Order, Question, Rates, Scope, SlowRow, Top,
+    Who,
 };
 pub(crate) use watch_count::WatchCount;
 
@@ -70,7 +71,7 @@ const METERS_PER_TURN: usize = 64;
 
 /// The client connections of one thread, with access to those of the node's other threads.
 #[derive(Clone)]
-pub struct Census {
+pub struct ClientStats {
     own: Arc<Register>,
     all: Arc<Published<Vec<Arc<Register>>>>,
 }
@@ -79,7 +80,7 @@ pub struct Census {
 struct Register {
     view: Arc<View>,
     connections: Gauge,
-    places: Arc<Places>,
+    slots: Arc<ConnectionSlots>,
     entries: Mutex<Entries>,
 }
 
@@ -92,15 +93,15 @@ struct Entries {
     began: [Moment; 2],
 }
 
-impl Census {
-    /// Creates a node's first census. `connections` is the gauge of open connections.
-    pub(crate) fn new(view: &Arc<View>, connections: &Gauge, places: &Arc<Places>) -> Self {
-        Self { own: Register::new(view, connections, places), all: Arc::default() }
+impl ClientStats {
+    /// Creates the statistics of a node's first thread. `connections` is the gauge of open connections.
+    pub(crate) fn new(view: &Arc<View>, connections: &Gauge, slots: &Arc<ConnectionSlots>) -> Self {
+        Self { own: Register::new(view, connections, slots), all: Arc::default() }
     }
 
-    /// Starts the census of the calling thread, which serves clients.
+    /// Starts the statistics of the calling thread, which serves clients.
     pub(crate) fn for_this_thread(&self) -> Self {
-        let own = Register::new(&self.own.view, &self.own.connections, &self.own.places);
+        let own = Register::new(&self.own.view, &self.own.connections, &self.own.slots);
         self.all.update(|all| all.push(Arc::clone(&own)));
         tasks::spawn(Arc::clone(&own).keep_time());
         Self { own, all: Arc::clone(&self.all) }
@@ -139,7 +140,7 @@ impl Census {
 }
 
 impl Register {
-    fn new(view: &Arc<View>, connections: &Gauge, places: &Arc<Places>) -> Arc<Self> {
+    fn new(view: &Arc<View>, connections: &Gauge, slots: &Arc<ConnectionSlots>) -> Arc<Self> {
         let began = [view.clock.now(); 2];
         let entries =
             Entries { open: HashMap::new(), closed: BTreeMap::new(), slow: Vec::new(), began };
@@ -147,7 +148,7 @@ impl Register {
         Arc::new(Self {
             view: Arc::clone(view),
             connections,
-            places: Arc::clone(places),
+            slots: Arc::clone(slots),
             entries: Mutex::new(entries),
         })
     }

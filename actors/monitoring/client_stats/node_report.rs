@@ -6,14 +6,16 @@ use std::time::Duration;
 use quorate_protocol::wire::client::{KeyRange, Range, Success};
 use quorate_state::kv::Page;
 
-use super::access_pattern::habit;
+use super::access_pattern::pattern;
 use super::activity::Reach;
 use super::counters::{Identity, Slow, Tally};
 use super::hot_keys::Usage;
 use super::ranking::{rank, slowest};
-use super::report::{Busy, ClientRow, Habit, Holder, Question, Rates, Scope, SlowRow, Top, Who};
+use super::report::{
+    AccessPattern, Busy, ClientRow, Holder, Question, Rates, Scope, SlowRow, Top, Who,
+};
 use super::samples::Sample;
-use super::{Census, memory, printable, programs};
+use super::{ClientStats, memory, printable, programs};
 use crate::runtime::tasks;
 
 /// The most keys and prefixes in a node's report. The cluster's report shows fewer of them.
@@ -32,27 +34,29 @@ struct Found {
     tally: Tally,
 }
 
-impl Census {
+impl ClientStats {
     /// Reports on this node's clients. The caller has checked the rights. Returns `None` if the node
     /// is stopping.
     pub async fn survey(&self, question: Question, page: Page) -> Option<Top> {
-        let census = self.clone();
-        tasks::spawn_blocking(move || census.report(question, page)).await.ok()
+        let client_stats = self.clone();
+        tasks::spawn_blocking(move || client_stats.report(question, page)).await.ok()
     }
 
     /// The clients that have granted or renewed `lease`, or with 0 any lease that exists. The caller
     /// has checked the rights. Returns `None` if the node is stopping.
     pub async fn holders(&self, lease: u64, scope: Scope) -> Option<Vec<Holder>> {
-        let census = self.clone();
+        let client_stats = self.clone();
         let find = move || {
-            let clients =
-                census.open_clients(scope).into_iter().chain(census.closed_clients(scope));
+            let clients = client_stats
+                .open_clients(scope)
+                .into_iter()
+                .chain(client_stats.closed_clients(scope));
             let all = clients.flat_map(|Found { row, tally }| {
                 let is_open = row.rates.connections > 0;
                 let holder = move |lease| Holder { lease, who: row.who.clone(), is_open };
                 tally.leases.into_iter().filter(|own| [0, *own].contains(&lease)).map(holder)
             });
-            all.filter(|it| census.own.has_lease(it.lease)).take(HOLDERS).collect()
+            all.filter(|it| client_stats.own.has_lease(it.lease)).take(HOLDERS).collect()
         };
         tasks::spawn_blocking(find).await.ok()
     }
@@ -175,7 +179,7 @@ impl Census {
         let rows = all.iter().filter(|slow| slow.who.is_in(scope)).map(|slow| SlowRow {
             took_ms: slow.took.as_secs_f64() * 1_000.0,
             ago_s: now.since(slow.ended).as_secs(),
-            request: Habit::of(&slow.activity),
+            request: AccessPattern::of(&slow.activity),
             client: self.who(&slow.who, printable::address(slow.from)),
         });
         slowest(rows.collect())
@@ -184,7 +188,7 @@ impl Census {
 
 impl Found {
     fn into_row(self) -> ClientRow {
-        ClientRow { mostly: habit(&[&self.tally], &self.row.rates), ..self.row }
+        ClientRow { mostly: pattern(&[&self.tally], &self.row.rates), ..self.row }
     }
 }
 

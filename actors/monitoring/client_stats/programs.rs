@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use super::access_pattern::habit;
+use super::access_pattern::pattern;
 use super::counters::Tally;
 use super::ranking::rank;
 use super::report::{ClientRow, Order, Rates, Who};
@@ -29,7 +29,7 @@ pub(super) fn of_node<'a>(
     let mut all: Vec<_> = all.into_values().collect();
     rank(&mut all, |(sum, _)| sum, Order::Share, total);
     let first = all.into_iter().take(ROWS);
-    first.map(|(sum, tallies)| ClientRow { mostly: habit(&tallies, &sum.rates), ..sum }).collect()
+    first.map(|(sum, tallies)| ClientRow { mostly: pattern(&tallies, &sum.rates), ..sum }).collect()
 }
 
 /// Adds up the nodes' programs. Keeps a program if it uses a notable share of something, but none
@@ -39,7 +39,7 @@ pub(super) fn standing_out(
     clients: &[ClientRow],
     total: &Rates,
 ) -> Vec<ClientRow> {
-    // Sort the largest parts first, so that each program's row gets the node and the habit of its
+    // Sort the largest parts first, so that each program's row gets the node and the pattern of its
     // largest part.
     rank(&mut parts, |part| part, Order::Share, total);
     let mut all: Vec<ClientRow> = Vec::new();

@@ -193,7 +193,7 @@ pub struct ClientRow {
     #[serde(flatten)]
     pub rates: Rates,
     /// What it mostly does, unless it is idle.
-    pub mostly: Option<Habit>,
+    pub mostly: Option<AccessPattern>,
     /// Why it stands out among the clients, if it does.
     pub remark: Option<String>,
 }
@@ -201,7 +201,7 @@ pub struct ClientRow {
 /// An operation, and what it works on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Habit {
+pub struct AccessPattern {
     /// The operation's name.
     pub operation: String,
     /// The key or prefix, unless the operation has none.
@@ -235,7 +235,7 @@ pub struct SlowRow {
     /// How long ago it answered, in seconds.
     pub ago_s: u64,
     /// What was asked.
-    pub request: Habit,
+    pub request: AccessPattern,
     /// Who asked.
     pub client: Who,
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use quorate_state::kv::in_words;
 
-use super::{Census, Meter};
+use super::{ClientStats, Meter};
 use crate::gateway::Gateway;
 use crate::monitoring::events::timeline;
 use crate::runtime::log_target;
@@ -40,7 +40,7 @@ pub(crate) async fn run(gateway: Arc<Gateway>) {
     let (view, warnings) = (&gateway.view, Repeated::default());
     loop {
         let shortage = view.memory().pressure.shortage().await;
-        let candidates = gateway.census.candidates(shortage);
+        let candidates = gateway.client_stats.candidates(shortage);
         let held: u64 = candidates.iter().map(|it| it.bytes).sum();
         let wanted = match shortage {
             Shortage::OfClients if held <= view.pool().allowance() => 0,
@@ -68,7 +68,7 @@ pub(crate) async fn run(gateway: Arc<Gateway>) {
     }
 }
 
-impl Census {
+impl ClientStats {
     /// The open connections, except those with which an operator frees a resource.
     fn candidates(&self, shortage: Shortage) -> Vec<Candidate<Arc<Meter>>> {
         let memory = self.own.view.memory();

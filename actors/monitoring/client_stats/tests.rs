@@ -28,9 +28,9 @@ fn sampled(seed: u64, count: u64, key: impl Fn(u64) -> String) -> Samples {
     samples
 }
 
-fn in_words(habit: &Habit) -> String {
-    let star = if habit.is_prefix { "*" } else { "" };
-    format!("{} {}{star}", habit.operation, habit.key.as_deref().unwrap_or_default())
+fn in_words(pattern: &AccessPattern) -> String {
+    let star = if pattern.is_prefix { "*" } else { "" };
+    format!("{} {}{star}", pattern.operation, pattern.key.as_deref().unwrap_or_default())
 }
 
 #[test]
@@ -56,12 +56,12 @@ fn many_short_connections_are_sampled_evenly() {
 }
 
 #[test]
-fn a_habit_is_the_key_or_the_folder_of_most_requests() {
-    let habit = |key: fn(u64) -> String| mostly(sampled(1, 50, key).list.iter()).unwrap();
-    let hot = habit(|number| if number % 5 == 0 { number.to_string() } else { "hot".into() });
+fn an_access_pattern_is_the_key_or_the_folder_of_most_requests() {
+    let pattern = |key: fn(u64) -> String| mostly(sampled(1, 50, key).list.iter()).unwrap();
+    let hot = pattern(|number| if number % 5 == 0 { number.to_string() } else { "hot".into() });
     assert_eq!(in_words(&hot), "get hot");
-    assert_eq!(in_words(&habit(|number| format!("jobs/{number:06}/state"))), "get jobs/*");
-    assert_eq!(in_words(&habit(|number| number.to_string())), "get *");
+    assert_eq!(in_words(&pattern(|number| format!("jobs/{number:06}/state"))), "get jobs/*");
+    assert_eq!(in_words(&pattern(|number| number.to_string())), "get *");
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn a_range_is_named_by_its_key_or_prefix() {
         ("a", "", "range *"),
     ] {
         let activity = Activity::of_range(&KeyRange::between(start, end));
-        assert_eq!(in_words(&Habit::of(&activity)), expected);
+        assert_eq!(in_words(&AccessPattern::of(&activity)), expected);
     }
     let long = Activity::of_range(&KeyRange::prefix(Bytes::from(vec![b'x'; 4_000])));
     assert_eq!(long.kept().key.len(), 128);
@@ -112,20 +112,20 @@ fn a_client_with_most_watches_comes_before_busier_ones_and_the_rest_is_counted()
 
 #[test]
 fn thousands_of_program_names_fill_a_bounded_table_and_all_are_counted() {
-    // No task ends this census's periods, so it forgets nothing, however slow the machine is.
+    // No task ends the periods here, so nothing is forgotten, however slow the machine is.
     let view = fixture::view(u64::MAX, 0);
-    let places = Places::new(&crate::shared::settings::Queues::default(), view.pool());
-    let census = Census::new(&view, &Gauge::default(), &places);
-    census.all.set(vec![Arc::clone(&census.own)]);
+    let slots = ConnectionSlots::new(&crate::shared::settings::Queues::default(), view.pool());
+    let client_stats = ClientStats::new(&view, &Gauge::default(), &slots);
+    client_stats.all.set(vec![Arc::clone(&client_stats.own)]);
     for number in 0..3_000 {
-        let meter = census.accept(SocketAddr::from(([127, 0, 0, 1], number)));
+        let meter = client_stats.accept(SocketAddr::from(([127, 0, 0, 1], number)));
         meter.speaks(Way::Http);
         meter.rename(format!("job-{number}").as_bytes());
         meter.count(|| get("key".into()));
     }
-    assert!(census.own.entries.lock().open.is_empty());
+    assert!(client_stats.own.entries.lock().open.is_empty());
     let question = Question { scope: Scope::All, order: Order::Requests };
-    let top = census.report(question, Page { entries: 1, bytes: 1 });
+    let top = client_stats.report(question, Page { entries: 1, bytes: 1 });
     assert_eq!(top.clients.len() + top.more_clients, GROUPS + 1);
     assert_eq!(top.total.closed_connections, 3_000);
     assert_eq!(top.clients[0].who.address, "others");

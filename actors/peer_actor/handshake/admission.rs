@@ -7,7 +7,7 @@ use quorate_protocol::types::{Member, StoreId};
 
 use super::refused;
 use crate::runtime::log_target;
-use crate::shared::node_status::Board;
+use crate::shared::node_status::NodeStatus;
 
 /// The header in which each side sends its store's number, or 0. Older versions ignore it.
 pub const STORE_HEADER: &str = "x-quorate-store";
@@ -32,7 +32,7 @@ pub fn store_in_ping(payload: &[u8]) -> Option<StoreId> {
     payload.strip_prefix(STORE_PING).map(store_in)
 }
 
-impl Board {
+impl NodeStatus {
     /// Whether this node has recorded a disk of that member.
     pub fn has_met(&self, member: &Member) -> bool {
         self.directory.disks.get().contains_key(&(member.id, member.added))
@@ -51,30 +51,31 @@ impl Board {
 ///
 /// # Errors
 /// The reason for refusing the peer.
-pub async fn admit(board: &Board, peer: Peer) -> Result<(), Refused> {
+pub async fn admit(node_status: &NodeStatus, peer: Peer) -> Result<(), Refused> {
     // Judge again after each step: another peer may have been first, or the members have changed.
     loop {
         let (new_disk, has_met) =
-            board.judge(|own| own.judge(peer).map(|new| (new, own.has_met(peer.disk))))?;
+            node_status.judge(|own| own.judge(peer).map(|new| (new, own.has_met(peer.disk))))?;
         // A node that waits for its first start relies on no peer yet, and must not refuse the real
         // disk later. A node that has lost its directory records nothing either, because the failed
         // write would halt it.
-        if board.first_start.is_closed() || board.shared.is_directory_lost() {
+        if node_status.first_start.is_closed() || node_status.shared.is_directory_lost() {
             return Ok(());
         }
-        let store = board.shared.store_number();
+        let store = node_status.shared.store_number();
         let written = if peer.store.is_known() && !store.number().is_known() {
-            if board.shared.adopt_store(peer.store, has_met) {
+            if node_status.shared.adopt_store(peer.store, has_met) {
                 log::debug!(
                     target: log_target::HANDSHAKE_ADMISSION,
                     "peer: node {} has named the store {:x}", peer.disk.node, peer.store
                 );
             }
             continue;
-        } else if store.is_missing_in_log() && board.directory.store.copy() != store.number() {
-            board.directory.adopt(store.number()).await
+        } else if store.is_missing_in_log() && node_status.directory.store.copy() != store.number()
+        {
+            node_status.directory.adopt(store.number()).await
         } else if let Some(added) = new_disk {
-            board.directory.remember((peer.disk.node, added), peer.disk.incarnation).await
+            node_status.directory.remember((peer.disk.node, added), peer.disk.incarnation).await
         } else {
             return Ok(());
         };

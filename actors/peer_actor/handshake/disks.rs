@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_core::wire::peer::PeerHello;
 use quorate_protocol::types::Index;
 
-use crate::shared::node_status::Board;
+use crate::shared::node_status::NodeStatus;
 use crate::shared::node_status::metadata::Write;
 use crate::shared::settings::Settings;
 
@@ -16,11 +16,15 @@ const YOUNG: Duration = Duration::from_secs(3_600);
 /// Stops this node if it believes that it has always been its cluster's only member, but a peer with
 /// data takes it for a fellow member. This node has then lost its disk, and would serve an empty
 /// store next to the real one. A peer that still has etcd's files sends no hello.
-pub async fn stop_if_outlived(settings: &Settings, board: &Board, hello: Option<&PeerHello>) {
+pub async fn stop_if_outlived(
+    settings: &Settings,
+    node_status: &NodeStatus,
+    hello: Option<&PeerHello>,
+) {
     if settings.outlived_file.is_none() {
         return;
     }
-    let (_, membership) = board.membership();
+    let (_, membership) = node_status.membership();
     let was_always_alone = membership.removed.is_empty()
         && matches!(&membership.members[..], [only] if only.id == settings.id && only.added == Index(0));
     let is_fellow = if let Some(peer) = hello.filter(|it| it.cluster_id == settings.cluster_id) {
@@ -32,7 +36,7 @@ pub async fn stop_if_outlived(settings: &Settings, board: &Board, hello: Option<
         let why = quorate_core::start::founded_again(
             &hello.map_or("a member of etcd".to_owned(), |it| format!("node {}", it.from)),
         );
-        board.directory.write(Write::Outlived(why));
+        node_status.directory.write(Write::Outlived(why));
         std::future::pending::<()>().await;
     }
 }

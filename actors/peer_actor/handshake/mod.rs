@@ -12,7 +12,7 @@ use sha2::Sha256;
 use subtle::ConstantTimeEq;
 
 use crate::runtime::log_target;
-use crate::shared::node_status::Board;
+use crate::shared::node_status::NodeStatus;
 use crate::shared::settings::Settings;
 
 mod admission;
@@ -222,13 +222,13 @@ pub(super) fn compare_timeouts(hello: &PeerHello, challenge: &Challenge) {
 /// If the certificate names another member or host.
 pub fn judge_certificate(
     settings: &Settings,
-    board: &Board,
+    node_status: &NodeStatus,
     certificate: &CertificateDer<'_>,
     (peer, claimed): (NodeId, &str),
 ) -> Result<(), String> {
     let mut addresses = Vec::new();
     if settings.tls.as_ref().is_some_and(|tls| tls.accepts_hosts) {
-        let raft = board.raft();
+        let raft = node_status.raft();
         addresses.extend(raft.membership.member(peer).map(|member| member.peer.clone()));
         addresses.extend(settings.configured.get(&peer).cloned());
         // A node that is new or far behind must be able to hear a leader that it does not know.

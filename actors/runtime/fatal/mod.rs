@@ -3,11 +3,11 @@
 //! A node that sends heartbeats but cannot persist is worse than a dead one, and its actors cannot
 //! be trusted to finish their work. So a panic, or any error on the durability path, halts the node:
 //!
-//! 1. The failing thread marks the node's [`Fate`]. Every task checks that mark before it runs
+//! 1. The failing thread marks the node's [`ShutdownHandle`]. Every task checks that mark before it runs
 //!    (`tasks.rs`), and none runs again.
 //! 2. Once the threads that serve connections have seen the mark, the listeners close.
 //! 3. The reason is reported to the node's owner. The binary exits here.
-//! 4. The failing call unwinds, and the owner ends the threads with [`Fate::join_threads`]. That
+//! 4. The failing call unwinds, and the owner ends the threads with [`ShutdownHandle::join_threads`]. That
 //!    frees the node's memory, sockets and files. No actor handles another message meanwhile.
 //!
 //! Panics are caught around each task instead of in a panic hook. The hook belongs to the program,
@@ -27,7 +27,7 @@ use actix_web::dev::ServerHandle;
 use quorate_protocol::store::StoreError;
 use quorate_sync::Published;
 
-use super::thread_progress::Vitals;
+use super::thread_progress::SupervisedThreads;
 use super::threads::{Threads, name_thread};
 
 /// The node's exit codes.
@@ -47,7 +47,7 @@ pub mod exit {
 const SILENCE_WAIT: Duration = Duration::from_secs(1);
 
 thread_local! {
-    static CURRENT: OnceCell<Fate> = const { OnceCell::new() };
+    static CURRENT: OnceCell<ShutdownHandle> = const { OnceCell::new() };
 }
 
 /// Why a node halted.
@@ -61,10 +61,10 @@ pub struct Halted {
 
 /// What all threads of one node share: whether it has halted, and how to end them.
 #[derive(Clone)]
-pub struct Fate(Arc<Inner>);
+pub struct ShutdownHandle(Arc<Inner>);
 
 struct Inner {
-    vitals: Vitals,
+    supervised: SupervisedThreads,
     has_halted: AtomicBool,
     report: Box<dyn Fn(Halted) + Send + Sync>,
     reported: OnceLock<()>,
@@ -79,35 +79,35 @@ struct Serving {
     workers: Vec<(ThreadId, ArbiterHandle)>,
 }
 
-impl Fate {
+impl ShutdownHandle {
     /// Makes the calling thread the first thread of a new node. If the node halts, `report` is
     /// called once, on the thread that failed.
     #[must_use]
     pub fn begin(report: impl Fn(Halted) + Send + Sync + 'static) -> Self {
-        let fate = Self(Arc::new(Inner {
-            vitals: Vitals::new(),
+        let shutdown = Self(Arc::new(Inner {
+            supervised: SupervisedThreads::new(),
             has_halted: AtomicBool::new(false),
             report: Box::new(report),
             reported: OnceLock::new(),
             serving: Published::default(),
             threads: Threads::default(),
         }));
-        fate.adopt_thread();
-        fate
+        shutdown.adopt_thread();
+        shutdown
     }
 
-    /// The fate of the calling thread's node.
+    /// The handle of the calling thread's node.
     ///
     /// # Panics
     /// If the thread belongs to no node.
     pub fn current() -> Self {
-        CURRENT.with(|fate| fate.get().cloned()).expect("a node's threads have its fate")
+        CURRENT.with(|shutdown| shutdown.get().cloned()).expect("a node's threads have its handle")
     }
 
     /// Makes the calling thread a thread of this node, for the rest of its life.
     pub(crate) fn adopt_thread(&self) {
-        CURRENT.with(|fate| {
-            fate.get_or_init(|| self.clone());
+        CURRENT.with(|shutdown| {
+            shutdown.get_or_init(|| self.clone());
         });
     }
 
@@ -134,8 +134,8 @@ impl Fate {
         &self.0.threads
     }
 
-    pub(super) fn vitals(&self) -> &Vitals {
-        &self.0.vitals
+    pub(super) fn supervised(&self) -> &SupervisedThreads {
+        &self.0.supervised
     }
 
     /// Ends the other threads of a node that has stopped or halted, and waits for them. That
@@ -206,9 +206,9 @@ impl Fate {
 
 /// Halts the calling thread's node.
 pub(crate) fn fatal(code: i32, why: impl Display) -> ! {
-    let fate = Fate::current();
-    fate.halt(Halted { code, why: why.to_string() });
-    fate.unwind()
+    let shutdown = ShutdownHandle::current();
+    shutdown.halt(Halted { code, why: why.to_string() });
+    shutdown.unwind()
 }
 
 /// Halts the calling thread's node, because its checkpoint or its values cannot be read or written.
@@ -237,18 +237,23 @@ pub(crate) fn diverged(conflict: impl Display) -> ! {
 /// Whether the calling thread's node has halted.
 pub(crate) fn has_halted() -> bool {
     // Use `try_with`, because a task may be dropped after its thread's locals are destroyed.
-    CURRENT.try_with(|fate| fate.get().is_some_and(Fate::has_halted)).unwrap_or(false)
+    CURRENT
+        .try_with(|shutdown| shutdown.get().is_some_and(ShutdownHandle::has_halted))
+        .unwrap_or(false)
 }
 
-/// Asks about the vital threads of the calling thread's node, if it belongs to one.
-pub(super) fn with_vitals<T>(ask: impl FnOnce(&Vitals) -> T) -> Option<T> {
-    CURRENT.try_with(|fate| fate.get().map(|fate| ask(fate.vitals()))).ok().flatten()
+/// Asks about the supervised threads of the calling thread's node, if it belongs to one.
+pub(super) fn with_supervised<T>(ask: impl FnOnce(&SupervisedThreads) -> T) -> Option<T> {
+    CURRENT
+        .try_with(|shutdown| shutdown.get().map(|shutdown| ask(shutdown.supervised())))
+        .ok()
+        .flatten()
 }
 
 /// Never returns if the calling thread's node has halted.
 pub(crate) fn unwind_if_halted() {
     if has_halted() {
-        Fate::current().unwind();
+        ShutdownHandle::current().unwind();
     }
 }
 
@@ -261,17 +266,17 @@ pub fn attempt<T>(work: impl FnOnce() -> T) -> Option<T> {
     let halt = |panic: Box<dyn Any + Send>| {
         // The thread that has poisoned the lock is still unwinding, and only it knows the cause.
         if panic.is::<quorate_sync::Poisoned>() {
-            return Fate::current().await_halt();
+            return ShutdownHandle::current().await_halt();
         }
         let why = format!("this node stops: internal error: {}", message(&*panic));
-        Fate::current().halt(Halted { code: exit::INTERNAL, why });
+        ShutdownHandle::current().halt(Halted { code: exit::INTERNAL, why });
     };
     catch_unwind(AssertUnwindSafe(work)).map_err(halt).ok()
 }
 
 /// Like [`attempt`], but unwinds instead of returning `None`.
 pub fn guard<T>(work: impl FnOnce() -> T) -> T {
-    attempt(work).unwrap_or_else(|| Fate::current().unwind())
+    attempt(work).unwrap_or_else(|| ShutdownHandle::current().unwind())
 }
 
 fn message(panic: &(dyn Any + Send)) -> &str {

@@ -5,7 +5,7 @@ use super::*;
 #[test]
 fn a_halt_reports_the_panic_that_poisoned_a_lock_and_not_its_reader() {
     let (report, reported) = mpsc::channel();
-    let fate = Fate::begin(move |halted| drop(report.send(halted.why)));
+    let shutdown = ShutdownHandle::begin(move |halted| drop(report.send(halted.why)));
     let state = quorate_sync::RwLock::ranked(quorate_sync::Rank::State, ());
     let unwinding = catch_unwind(|| {
         let _changing = state.write();
@@ -13,7 +13,7 @@ fn a_halt_reports_the_panic_that_poisoned_a_lock_and_not_its_reader() {
     });
     thread::scope(|threads| {
         threads.spawn(|| {
-            fate.adopt_thread();
+            shutdown.adopt_thread();
             assert_eq!(attempt(|| drop(state.read())), None);
         });
         assert_eq!(reported.recv_timeout(Duration::from_millis(200)).ok(), None);

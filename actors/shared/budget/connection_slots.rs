@@ -40,9 +40,9 @@ impl Kind {
     }
 }
 
-/// The places of one node.
+/// The slots of one node.
 #[derive(Debug)]
-pub struct Places {
+pub struct ConnectionSlots {
     queues: Queues,
     pool: Arc<Pool>,
     held: Mutex<BTreeMap<Kind, Shares>>,
@@ -50,15 +50,15 @@ pub struct Places {
     pub(crate) redial_until: AtomicU64,
 }
 
-/// One place, which is held until this value is dropped.
+/// One slot, which is held until this value is dropped.
 #[derive(Debug)]
-pub struct Place {
-    places: Arc<Places>,
+pub struct ConnectionSlot {
+    slots: Arc<ConnectionSlots>,
     kind: Kind,
     holder: u64,
 }
 
-impl Places {
+impl ConnectionSlots {
     pub(crate) fn new(queues: &Queues, pool: &Arc<Pool>) -> Arc<Self> {
         Arc::new(Self {
             queues: *queues,
@@ -78,15 +78,15 @@ impl Places {
         limit as u64
     }
 
-    /// Takes a place.
+    /// Takes a slot.
     ///
     /// # Errors
-    /// If the holder has its whole share, or no place is free.
-    pub fn take(self: &Arc<Self>, kind: Kind, holder: u64) -> Result<Place, Failure> {
+    /// If the holder has its whole share, or no slot is free.
+    pub fn take(self: &Arc<Self>, kind: Kind, holder: u64) -> Result<ConnectionSlot, Failure> {
         self.change(kind, |shares| {
             self.check_share(kind, shares, holder).map(|()| shares.add(holder, 1))
         })?;
-        Ok(Place { places: Arc::clone(self), kind, holder })
+        Ok(ConnectionSlot { slots: Arc::clone(self), kind, holder })
     }
 
     /// Checks that a holder may take more of a resource.
@@ -97,7 +97,7 @@ impl Places {
     /// Charges a connection to another holder, if that one's share has room.
     pub(crate) fn pass_connection(&self, from: u64, to: u64) -> Result<(), Failure> {
         self.change(Kind::Connection, |shares| {
-            // The connection is open already, so its own place is free, even on a full node.
+            // The connection is open already, so its own slot is free, even on a full node.
             let free = self.limit(Kind::Connection).saturating_sub(shares.total()) + 1;
             if !shares::may_take(to, shares.of(to), free) {
                 return Err(self.refusal(Kind::Connection, shares, to));
@@ -108,7 +108,7 @@ impl Places {
         })
     }
 
-    /// How many places of a kind each holder has.
+    /// How many slots of a kind each holder has.
     #[must_use]
     pub fn shares(&self, kind: Kind) -> Shares {
         self.held.lock().get(&kind).cloned().unwrap_or_default()
@@ -147,8 +147,8 @@ impl Places {
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        self.places.change(self.kind, |shares| shares.remove(self.holder, 1));
+        self.slots.change(self.kind, |shares| shares.remove(self.holder, 1));
     }
 }

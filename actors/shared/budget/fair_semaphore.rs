@@ -103,15 +103,15 @@ impl Budget {
     /// Like [`Self::take`], for a caller that has no deadline of its own.
     ///
     /// # Errors
-    /// Also if `patience` runs out.
+    /// Also if `max_wait` runs out.
     pub async fn take_within(
         &self,
-        patience: Option<Duration>,
+        max_wait: Option<Duration>,
         owner: Owner,
         amount: usize,
     ) -> Result<Turn, Failure> {
-        let Some(patience) = patience else { return self.take(owner, amount).await };
-        timeout(patience, self.take(owner, amount)).await.unwrap_or_else(|_| Err(self.refusal()))
+        let Some(max_wait) = max_wait else { return self.take(owner, amount).await };
+        timeout(max_wait, self.take(owner, amount)).await.unwrap_or_else(|_| Err(self.refusal()))
     }
 
     /// Whether no turn is held, and no clone of this budget exists.

@@ -14,7 +14,7 @@ mod shares;
 mod tests;
 
 pub use accounts::Owner;
-pub use connection_slots::{Kind, Place, Places};
+pub use connection_slots::{ConnectionSlot, ConnectionSlots, Kind};
 pub use fair_semaphore::{Budget, Turn};
 pub use memory_pool::{
     Account, CONNECTION_BYTES, Charge, FULL_SOCKET_BYTES, Pool, Purpose, STREAM_BYTES, WATCH_BYTES,
@@ -32,7 +32,7 @@ pub const SPARE: usize = 16;
 /// How many calls may wait for each one that runs.
 const WAITING_PER_CALL: usize = 16;
 /// The most calls without a valid token that run at a time.
-const STRANGERS: usize = 64;
+const ANONYMOUS_CALLS: usize = 64;
 /// The most lease renewals in progress. They are all applied with one advance of the cluster clock.
 const RENEWALS: usize = 4_096;
 /// The most large ranges that are read at a time, and the most transactions that hold some.
@@ -49,7 +49,7 @@ pub struct Budgets {
     /// Calls by HTTP and of etcd's API.
     pub(crate) calls: Budget,
     /// Such calls without a valid token, while the cluster requires one.
-    pub(crate) strangers: Budget,
+    pub(crate) anonymous: Budget,
     /// Renewals from the streams of etcd's API.
     pub renewals: Budget,
     /// The bytes of large requests, until they are executed.
@@ -81,7 +81,7 @@ impl Budgets {
         let of = |total, setting| Budget::new(total, usize::MAX, setting);
         Self {
             calls: of_calls(calls),
-            strangers: of_calls(STRANGERS.min(calls)),
+            anonymous: of_calls(ANONYMOUS_CALLS.min(calls)),
             renewals: of(RENEWALS, "limits.watches"),
             requests: of(bytes, "limits.arriving_bytes").of_memory(Purpose::Requests),
             large_reads: of(LARGE_READS, "limits.http_requests"),

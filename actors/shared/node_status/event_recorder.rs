@@ -12,7 +12,7 @@ use quorate_protocol::wire::client::DISK_HANGS;
 use quorate_raft::{Message, Note, RoleKind, Status, StepDownReason};
 use quorate_state::kv::in_words;
 
-use super::Board;
+use super::NodeStatus;
 use crate::monitoring::events::sentences::sentence;
 use crate::monitoring::events::{Event, EventKind, timeline};
 use crate::runtime::log_target;
@@ -23,8 +23,8 @@ const STANDSTILL: Duration = Duration::from_millis(500);
 /// load.
 const MISSED_TIMEOUTS: u32 = 4;
 
-pub(crate) struct Witness {
-    board: Arc<Board>,
+pub(crate) struct EventRecorder {
+    node_status: Arc<NodeStatus>,
     /// The last other node that this node followed, and when it was last heard as the leader.
     leader: Option<(NodeId, Moment)>,
     /// On a leader, when a quorum was last heard.
@@ -45,14 +45,16 @@ enum Contact {
     Missed(Moment),
 }
 
-impl Witness {
-    pub(crate) fn new(board: &Arc<Board>) -> Self {
+impl EventRecorder {
+    pub(crate) fn new(node_status: &Arc<NodeStatus>) -> Self {
         let start = Event::about(EventKind::Starts, NodeId(0));
-        board.observer.add_event(Event { at: board.clock.now().0, ..start });
-        board.observer.record(timeline::NODE, timeline::started(board.node(), board.version()));
+        node_status.observer.add_event(Event { at: node_status.clock.now().0, ..start });
+        node_status
+            .observer
+            .record(timeline::NODE, timeline::started(node_status.node(), node_status.version()));
         Self {
-            quota: (board.shared.capacities().own().quota_bytes, false),
-            board: Arc::clone(board),
+            quota: (node_status.shared.capacities().own().quota_bytes, false),
+            node_status: Arc::clone(node_status),
             leader: None,
             quorum_heard: None,
             followers: BTreeMap::new(),
@@ -62,7 +64,7 @@ impl Witness {
     }
 
     pub(crate) fn received(&mut self, from: NodeId, messages: &[Message]) {
-        let now = self.board.clock.now();
+        let now = self.node_status.clock.now();
         let is_leader = self.leader.is_some_and(|(leader, _)| leader == from);
         for message in messages {
             match message {
@@ -91,11 +93,11 @@ impl Witness {
     }
 
     pub(crate) fn lost(&mut self, peer: NodeId) {
-        let missed = Contact::Missed(self.board.clock.now());
+        let missed = Contact::Missed(self.node_status.clock.now());
         let before = self.followers.get_mut(&peer).map(|it| std::mem::replace(it, missed));
         if matches!(before, Some(Contact::Heard(_))) {
-            let text = sentence(&[self.board.node().0], &Event::about(EventKind::Lost, peer));
-            self.board.observer.record(timeline::NODE, text);
+            let text = sentence(&[self.node_status.node().0], &Event::about(EventKind::Lost, peer));
+            self.node_status.observer.record(timeline::NODE, text);
         }
         self.add(EventKind::Lost, peer, None);
     }
@@ -107,7 +109,7 @@ impl Witness {
             // This node was paused, so the followers are not to blame for the silence.
             self.followers.retain(|_, contact| matches!(contact, Contact::Missed(_)));
         }
-        self.log_disk(status.disk_hangs(now) && !self.board.shared.is_directory_lost());
+        self.log_disk(status.disk_hangs(now) && !self.node_status.shared.is_directory_lost());
         self.log_quota();
         if status.role != RoleKind::Leader {
             return;
@@ -125,9 +127,9 @@ impl Witness {
     }
 
     fn log_quota(&mut self) {
-        let account = self.board.shared.mark().summary.account;
+        let account = self.node_status.shared.mark().summary.account;
         let size = account.total();
-        let quota = self.board.shared.quota_bytes();
+        let quota = self.node_status.shared.quota_bytes();
         let (logged_quota, is_full) = &mut self.quota;
         if std::mem::replace(logged_quota, quota) != quota {
             log::info!(
@@ -173,7 +175,7 @@ impl Witness {
     /// Records a note of the core, together with what this node knew at the time.
     pub(crate) fn note(&mut self, note: &Note) {
         log_note(note);
-        let now = self.board.clock.now();
+        let now = self.node_status.clock.now();
         let mut event = Event::of(note);
         match note {
             Note::Follows { leader: Some(leader), .. } => self.leader = Some((*leader, now)),
@@ -188,7 +190,7 @@ impl Witness {
             _ => {}
         }
         if event.what.is_about_votes() {
-            let status = self.board.raft();
+            let status = self.node_status.raft();
             event.since = self.leader.map(|(_, heard)| heard.0);
             event.last_index = Some(status.last_index.0);
             event.count = Some(status.membership.voters().count() as u64);
@@ -203,7 +205,7 @@ impl Witness {
             EventKind::Leads | EventKind::StepsDown | EventKind::HandsOver => {
                 Some(timeline::ELECTION)
             }
-            EventKind::Members if self.board.leads() => Some(timeline::MEMBERS),
+            EventKind::Members if self.node_status.leads() => Some(timeline::MEMBERS),
             EventKind::Misses | EventKind::StoodStill | EventKind::InstalledSnapshot => {
                 Some(timeline::NODE)
             }
@@ -211,16 +213,16 @@ impl Witness {
             _ => None,
         };
         if let Some(kind) = kind {
-            self.board.observer.record(kind, sentence(&[self.board.node().0], &event));
+            self.node_status.observer.record(kind, sentence(&[self.node_status.node().0], &event));
         }
-        self.board.observer.add_event(event);
+        self.node_status.observer.add_event(event);
     }
 
     fn add(&self, what: EventKind, other: NodeId, since: Option<Moment>) {
         // A version that does not know the kind shows its name followed by `why`.
         let why = if other == NodeId(0) { String::new() } else { format!("n{other}") };
         let event = Event { since: since.map(|since| since.0), why, ..Event::about(what, other) };
-        self.record(Event { at: self.board.clock.now().0, ..event });
+        self.record(Event { at: self.node_status.clock.now().0, ..event });
     }
 }
 

@@ -7,7 +7,7 @@ use quorate_protocol::store::StoreError;
 use quorate_state::kv::Mismatch;
 use quorate_sync::{Current, Published};
 
-use super::Board;
+use super::NodeStatus;
 use crate::runtime::clock::unix_ms;
 use crate::runtime::sockets::tls::ends_soon;
 use crate::runtime::supervisor;
@@ -46,7 +46,7 @@ impl SharedFindings {
     }
 }
 
-impl Board {
+impl NodeStatus {
     /// Records what is wrong with the data directory, if anything is.
     pub(crate) fn set_directory(&self, fault: Option<&str>) {
         self.findings.update(|found| found.directory = fault.map(str::to_owned));

@@ -47,8 +47,8 @@ impl Leadership {
         if *self.known.borrow() != leader_of(new) {
             self.known.send_replace(leader_of(new));
         }
-        let standing = |it: &Status| (it.membership_committed, it.role == RoleKind::Leader);
-        if standing(old) != standing(new) || old.membership != new.membership {
+        let status = |it: &Status| (it.membership_committed, it.role == RoleKind::Leader);
+        if status(old) != status(new) || old.membership != new.membership {
             self.members_changed.fetch_add(1, Ordering::SeqCst);
             self.members.send_replace(());
         }

@@ -13,14 +13,14 @@ use quorate_state::levels::V0_1;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::tungstenite::{self, http};
 
-use super::Board;
+use super::NodeStatus;
 use super::metadata::Write;
 use crate::runtime::log_target;
 
 /// The header that carries a node's level.
 pub const HEADER: &str = "x-quorate-level";
 
-impl Board {
+impl NodeStatus {
     /// Records the level from an authenticated peer's header.
     pub fn learn_level(&self, node: NodeId, header: Option<&[u8]>) {
         let level = level_in(header);
@@ -51,11 +51,11 @@ pub(crate) struct SavedLevels {
 }
 
 impl SavedLevels {
-    pub(crate) fn new(board: &Board) -> Self {
+    pub(crate) fn new(node_status: &NodeStatus) -> Self {
         Self {
-            common: board.shared.levels().common(),
+            common: node_status.shared.levels().common(),
             used: V0_1,
-            store: board.directory.store.copy(),
+            store: node_status.directory.store.copy(),
         }
     }
 
@@ -64,25 +64,25 @@ impl SavedLevels {
     /// Saving the level that the data uses makes older versions refuse the disk with a clear
     /// message. Safety does not depend on it: otherwise they stop at the first entry that they
     /// cannot read.
-    pub(crate) fn follow(&mut self, board: &Board) {
-        let Mark { used_level: used, store, .. } = board.shared.mark();
+    pub(crate) fn follow(&mut self, node_status: &NodeStatus) {
+        let Mark { used_level: used, store, .. } = node_status.shared.mark();
         if store.is_known() && std::mem::replace(&mut self.store, store) != store {
-            board.directory.write(Write::Store { number: store, done: None });
+            node_status.directory.write(Write::Store { number: store, done: None });
         }
         if used > self.used {
             self.used = used;
-            board.directory.write(Write::RequiredLevel(used));
+            node_status.directory.write(Write::RequiredLevel(used));
         }
-        let common = board.shared.levels().common();
+        let common = node_status.shared.levels().common();
         if std::mem::replace(&mut self.common, common) != common {
-            board.directory.write(Write::CommonLevel(common));
+            node_status.directory.write(Write::CommonLevel(common));
         }
     }
 }
 
 /// The number of a new session; 0 if it must be named by its log index.
-pub(crate) fn session_number(board: &Board) -> u64 {
-    if board.shared.numbers_sessions() { draw() } else { 0 }
+pub(crate) fn session_number(node_status: &NodeStatus) -> u64 {
+    if node_status.shared.numbers_sessions() { draw() } else { 0 }
 }
 
 /// Builds a websocket request to a peer, with this node's level in a header.

@@ -4,20 +4,20 @@ use quorate_core::health::member_rows;
 use quorate_protocol::types::{Index, Membership};
 use quorate_protocol::wire::client::MemberInfo;
 
-use super::Board;
+use super::NodeStatus;
 
 /// How far this node can rely on its current membership.
 #[derive(Clone, Copy, Debug)]
-pub struct Standing {
+pub struct MembershipStatus {
     /// Whether the membership is known to be committed.
     pub committed: bool,
 }
 
-impl Board {
+impl NodeStatus {
     /// The current membership, and how far it can be relied on.
-    pub fn membership(&self) -> (Standing, Membership) {
+    pub fn membership(&self) -> (MembershipStatus, Membership) {
         let raft = self.raft();
-        (Standing { committed: raft.membership_committed }, raft.membership.clone())
+        (MembershipStatus { committed: raft.membership_committed }, raft.membership.clone())
     }
 
     /// The index of the entry that added this node, if known; see `PeerHello::added`.

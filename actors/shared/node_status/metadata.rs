@@ -1,4 +1,4 @@
-//! How other threads use DirectoryActor: the store and disks that it has recorded, and its mailbox.
+//! How other threads use MetadataActor: the store and disks that it has recorded, and its mailbox.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -38,7 +38,7 @@ pub(crate) enum Write {
     Outlived(String),
 }
 
-/// A handle to DirectoryActor.
+/// A handle to MetadataActor.
 #[derive(Clone, Debug)]
 pub(crate) struct Directory {
     /// A disk appears here only once its record is durable.

@@ -6,9 +6,9 @@
 //! | Raft's thread | Raft's status, `leadership`, `peers`, `first_start` |
 //! | StateMachineActor | the state's mark |
 //! | SnapshotActor | `transfers` |
-//! | DirectoryActor | `metadata` |
+//! | MetadataActor | `metadata` |
 //! | ObserverActor | `observer` |
-//! | the thread that measures each | `space`, `findings`, `pulses`, the members' levels and capacities |
+//! | the thread that measures each | `space`, `findings`, `latencies`, the members' levels and capacities |
 //!
 //! Raft's status may be a few milliseconds old here, so use it only for decisions that the replica
 //! checks again. The mark is exact: it is published before anything is answered that depends on it.
@@ -51,8 +51,8 @@ pub mod shutdown_stage;
 pub mod space;
 
 use first_start::Gate;
-use latencies::Pulses;
-pub use members::Standing;
+use latencies::Latencies;
+pub use members::MembershipStatus;
 use metadata::Directory;
 use observer::Observer;
 use peer_links::{ReturnPaths, RoundTrips};
@@ -63,7 +63,7 @@ pub const NOT_RECEIVING: u64 = 101;
 
 /// The state that all parts of a node can read.
 #[derive(Debug)]
-pub struct Board {
+pub struct NodeStatus {
     /// The node's clock.
     pub clock: Clock,
     /// What the replica publishes: Raft's status, the state's mark, the levels and the quota.
@@ -79,7 +79,7 @@ pub struct Board {
     /// Whether a node without data takes part yet.
     pub first_start: Gate,
     /// How far a planned stop has come.
-    pub departure: shutdown_stage::Departure,
+    pub shutdown_stage: shutdown_stage::ShutdownStage,
     /// What the node's checks of itself have found.
     pub findings: findings::SharedFindings,
     /// The node's certificates.
@@ -89,7 +89,7 @@ pub struct Board {
     /// The way to the small files of the data directory.
     pub(crate) directory: Directory,
     /// Recent latencies of writes and log syncs.
-    pub pulses: Pulses,
+    pub latencies: Latencies,
     /// Until this moment the node counts as caught up, even if it lags a little.
     pub(crate) keeps_up_until: AtomicU64,
     pub(crate) scrub_thread: OnceLock<Thread>,
@@ -134,8 +134,8 @@ struct Identity {
     memory: MemoryGauge,
 }
 
-impl Board {
-    /// Creates the board of a starting node.
+impl NodeStatus {
+    /// Creates the status of a starting node.
     pub(crate) fn new(
         clock: Clock,
         settings: &Settings,
@@ -153,12 +153,12 @@ impl Board {
             transfers: Transfers { receiving: NOT_RECEIVING.into(), ..Transfers::default() },
             space,
             first_start: Gate::default(),
-            departure: shutdown_stage::Departure::default(),
+            shutdown_stage: shutdown_stage::ShutdownStage::default(),
             findings: findings::SharedFindings::default(),
             tls: settings.tls.clone(),
             observer,
             directory,
-            pulses: Pulses::default(),
+            latencies: Latencies::default(),
             keeps_up_until: AtomicU64::new(0),
             scrub_thread: OnceLock::new(),
             identity: Identity {

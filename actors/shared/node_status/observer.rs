@@ -14,7 +14,7 @@ use crate::runtime::clock::unix_ms;
 /// The most messages that wait for the actor.
 const MAILBOX: usize = 4_096;
 /// How long a question waits for the actor.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A message to ObserverActor. A question is answered after all earlier reports.
 #[derive(Debug)]
@@ -69,14 +69,14 @@ impl Observer {
     pub async fn recall(&self, after: u64, most: usize, timeline_ms: Option<u64>) -> Past {
         let (reply, past) = oneshot::channel();
         self.send(Message::Recall { after, most, timeline_ms, reply });
-        tokio::time::timeout(PATIENCE, past).await.ok().and_then(Result::ok).unwrap_or_default()
+        tokio::time::timeout(TIMEOUT, past).await.ok().and_then(Result::ok).unwrap_or_default()
     }
 
-    /// Blocks until the actor has handed over the records to save, for at most `patience`.
-    pub(crate) fn take_unsaved(&self, wants_all: bool, patience: Duration) -> Option<Unsaved> {
+    /// Blocks until the actor has handed over the records to save, for at most `max_wait`.
+    pub(crate) fn take_unsaved(&self, wants_all: bool, max_wait: Duration) -> Option<Unsaved> {
         let (reply, unsaved) = std::sync::mpsc::channel();
         self.send(Message::TakeUnsaved { wants_all, reply });
-        unsaved.recv_timeout(patience).ok()
+        unsaved.recv_timeout(max_wait).ok()
     }
 
     /// When an alarm began, in UTC. One that is not recorded yet has just begun.

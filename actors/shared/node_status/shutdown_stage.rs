@@ -14,12 +14,12 @@ enum Stage {
 
 /// How far a planned stop has come.
 #[derive(Debug, Default)]
-pub struct Departure {
+pub struct ShutdownStage {
     stage: Sender<Stage>,
     is_stopping: AtomicBool,
 }
 
-impl Departure {
+impl ShutdownStage {
     /// Makes the probes say that the node is not ready, so that load balancers avoid it.
     pub fn announce(&self) {
         self.stage.send_replace(Stage::Announced);

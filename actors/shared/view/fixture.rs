@@ -9,7 +9,7 @@ use quorate_state::kv::MemoryFiles;
 
 use super::View;
 use crate::runtime::clock::Clock;
-use crate::shared::node_status::Board;
+use crate::shared::node_status::NodeStatus;
 use crate::shared::node_status::metadata::Directory;
 use crate::shared::node_status::observer::Observer;
 use crate::shared::node_status::space::Space;
@@ -34,6 +34,7 @@ pub(crate) fn view(free: u64, reserve: u64) -> Arc<View> {
     let space = Space::new(Box::new(Free(free)), Arc::new(MemoryFiles::default()), reserve);
     let (observer, directory) =
         (Observer::new().0, Directory::new([].into(), Default::default()).0);
-    let board = Board::new(Clock::start(), &settings, node.status(), space, observer, directory);
-    Arc::new(View::of(Arc::new(board), Default::default()))
+    let node_status =
+        NodeStatus::new(Clock::start(), &settings, node.status(), space, observer, directory);
+    Arc::new(View::of(Arc::new(node_status), Default::default()))
 }

@@ -1,4 +1,4 @@
-//! What the threads that serve clients can read: the [`Board`], the state and its tokens. Reading the
+//! What the threads that serve clients can read: the [`NodeStatus`], the state and its tokens. Reading the
 //! state can wait for a lock, so RaftActor and the PeerActors get no view.
 
 use std::ops::Deref;
@@ -8,7 +8,7 @@ use quorate_state::shares::Shares;
 use quorate_sync::Published;
 
 use crate::gateway::auth::logins::Logins;
-use crate::shared::node_status::Board;
+use crate::shared::node_status::NodeStatus;
 
 #[cfg(test)]
 pub(crate) mod fixture;
@@ -26,7 +26,7 @@ use tokens::AppliedAccess;
 /// A node's board, together with its applied state.
 #[derive(Debug)]
 pub struct View {
-    board: Arc<Board>,
+    node_status: Arc<NodeStatus>,
     pub(crate) state: SharedState,
     /// The tokens and their rights, as applied here.
     pub access: AppliedAccess,
@@ -38,9 +38,9 @@ pub struct View {
 
 impl View {
     /// The view of a node that has no state yet.
-    pub(crate) fn of(board: Arc<Board>, logins: Logins) -> Self {
+    pub(crate) fn of(node_status: Arc<NodeStatus>, logins: Logins) -> Self {
         Self {
-            board,
+            node_status,
             logins,
             state: SharedState::default(),
             access: AppliedAccess::default(),
@@ -50,9 +50,9 @@ impl View {
 }
 
 impl Deref for View {
-    type Target = Board;
+    type Target = NodeStatus;
 
-    fn deref(&self) -> &Board {
-        &self.board
+    fn deref(&self) -> &NodeStatus {
+        &self.node_status
     }
 }

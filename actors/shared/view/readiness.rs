@@ -82,7 +82,7 @@ impl View {
             Check::HasDirectory => {
                 when(self.shared.is_directory_lost(), "the data directory is lost")
             }
-            Check::NotStopping => when(self.departure.is_announced(), "the node is stopping"),
+            Check::NotStopping => when(self.shutdown_stage.is_announced(), "the node is stopping"),
             Check::StateIsRight => when(self.shared.require_trust().is_err(), "the state is wrong"),
             Check::HasState => {
                 when(raft.lacks_state, "the state was lost, and a snapshot has not come yet")

@@ -2,7 +2,7 @@
 //!
 //! A few clients over the limit are accepted, to get an error message or the health routes. Any
 //! further clients, and all peers over their limit, are closed at once. gRPC clients reconnect without
-//! end, so they get only half of those places, and the rest stay free for probes and operators.
+//! end, so they get only half of those slots, and the rest stay free for probes and operators.
 
 use std::io;
 use std::net::{Shutdown, SocketAddr};
@@ -194,7 +194,7 @@ impl Counted {
         })
     }
 
-    /// Whether this connection has one of the places that gRPC may not take.
+    /// Whether this connection has one of the slots that gRPC may not take.
     #[must_use]
     pub(crate) fn is_reserved(&self) -> bool {
         self.number > self.bounds.most_clients + SPARE / 2
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_take_no_place_of_a_peer() {
+    fn clients_take_no_slot_of_a_peer() {
         let all = connections(1);
         let _kept: Vec<Counted> = (0..9).map(|_| all.count(false)).collect();
         let peers: Vec<Counted> = (0..PEERS).map(|_| all.count(true)).collect();

@@ -21,7 +21,7 @@ use super::Connections;
 const LOG_TARGET: &str = "quorate_server::accept::door";
 
 /// The timeout of the TLS handshake, equal to the timeout for the first request's headers.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// The first byte of a TLS handshake (RFC 8446 §5.1). No HTTP method begins with it.
 const HANDSHAKE: u8 = 0x16;
 
@@ -30,7 +30,7 @@ const SEVERAL_NAMES: &str = "client: a certificate has several common names, so 
 
 /// The TLS settings of one listener.
 #[derive(Clone, Debug)]
-pub(crate) struct Door {
+pub(crate) struct TlsDetector {
     keyring: Option<Arc<Keyring>>,
     also_clear: bool,
     /// Whether the routes may use the other side's certificate as proof of its identity.
@@ -40,7 +40,7 @@ pub(crate) struct Door {
     said: Arc<Repeated>,
 }
 
-impl Door {
+impl TlsDetector {
     pub(crate) fn new(tls: &Tls, for_peers: bool, connections: Connections) -> Self {
         let of = |tls: &Keyrings| if for_peers { tls.peers.clone() } else { tls.clients.clone() };
         Self {
@@ -61,10 +61,10 @@ impl Door {
         tcp.set_nodelay(true)?;
         let Some(keyring) = &self.keyring else { return Ok(Stream::Clear(tcp)) };
         // Connections count towards the limit even before they send anything.
-        let place = self.connections.enter(&tcp)?;
+        let slot = self.connections.enter(&tcp)?;
         // Over the limit, prefer HTTP/1.1: only there can a health probe be recognized.
-        let prefers_http2 = has_http2 && place.surplus().is_none();
-        let opened = timeout(PATIENCE, self.encrypted(tcp, keyring, prefers_http2)).await;
+        let prefers_http2 = has_http2 && slot.surplus().is_none();
+        let opened = timeout(TIMEOUT, self.encrypted(tcp, keyring, prefers_http2)).await;
         let opened = opened.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
         match &opened {
             Err(error) => self.log_failure(from, error),

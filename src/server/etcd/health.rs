@@ -12,7 +12,7 @@ use super::Api;
 use super::members::is_learner;
 
 /// How long the check may take. A probe should get the reason before its own timeout.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The options of `/health`.
 #[derive(Clone, Copy, Default)]
@@ -27,7 +27,7 @@ impl Health {
     /// Returns the reason if the node is not healthy.
     pub(super) async fn run(self, api: &Api) -> Result<(), String> {
         let late = |_| Err("RANGE ERROR:no quorum answered in time".to_owned());
-        timeout(PATIENCE, self.examine(api)).await.unwrap_or_else(late)
+        timeout(TIMEOUT, self.examine(api)).await.unwrap_or_else(late)
     }
 
     async fn examine(self, api: &Api) -> Result<(), String> {
@@ -75,11 +75,11 @@ pub(super) struct Probe {
     pub(super) name: &'static str,
     checks: &'static [Check],
     /// What is tried if the checks pass.
-    then: Option<Trial>,
+    then: Option<Subcheck>,
 }
 
 #[derive(Clone, Copy)]
-enum Trial {
+enum Subcheck {
     SerializableRead,
     LinearizableRead,
     /// Unlike [`Check::Votes`], this succeeds on a node that is not a member.
@@ -96,10 +96,10 @@ pub(super) const READY: &[Probe] = &[
     Probe {
         name: "serializable_read",
         checks: &[Check::NotStuck],
-        then: Some(Trial::SerializableRead),
+        then: Some(Subcheck::SerializableRead),
     },
-    Probe { name: "linearizable_read", checks: &[], then: Some(Trial::LinearizableRead) },
-    Probe { name: "non_learner", checks: &[], then: Some(Trial::NonLearner) },
+    Probe { name: "linearizable_read", checks: &[], then: Some(Subcheck::LinearizableRead) },
+    Probe { name: "non_learner", checks: &[], then: Some(Subcheck::NonLearner) },
     Probe { name: "not_stopping", checks: &[Check::NotStopping], then: None },
 ];
 
@@ -107,13 +107,13 @@ impl Probe {
     /// Returns the reason if the probe fails.
     pub(super) async fn run(&self, api: &Api) -> Result<(), String> {
         passes(api, self.checks)?;
-        let Some(trial) = self.then else { return Ok(()) };
-        let late = |_| Err(format!("no answer within {PATIENCE:?}"));
-        timeout(PATIENCE, trial.run(api)).await.unwrap_or_else(late)
+        let Some(subcheck) = self.then else { return Ok(()) };
+        let late = |_| Err(format!("no answer within {TIMEOUT:?}"));
+        timeout(TIMEOUT, subcheck.run(api)).await.unwrap_or_else(late)
     }
 }
 
-impl Trial {
+impl Subcheck {
     async fn run(self, Api { gateway, .. }: &Api) -> Result<(), String> {
         match self {
             Self::SerializableRead => gateway.revision().await.map(drop).map_err(|it| it.message),

@@ -13,12 +13,12 @@ const FINISH_TIME: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 #[derive(Default)]
-pub(crate) struct Unfinished(AtomicUsize);
+pub(crate) struct InFlight(AtomicUsize);
 
 /// Counts until it is dropped.
-pub(super) struct Begun<'a>(&'a Unfinished);
+pub(super) struct Begun<'a>(&'a InFlight);
 
-impl Unfinished {
+impl InFlight {
     pub(super) fn begin(&self) -> Begun<'_> {
         self.0.fetch_add(1, Ordering::SeqCst);
         Begun(self)

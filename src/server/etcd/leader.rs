@@ -36,7 +36,7 @@ impl Api {
                 Some(time) if time >= timeout => return Err(Error::NO_LEADER),
                 None if !is_stream => return Err(Error::NO_LEADER),
                 None if began.elapsed() >= timeout * ELECTION_TIMEOUTS
-                    || view.departure.is_leaving() =>
+                    || view.shutdown_stage.is_leaving() =>
                 {
                     let text = "quorate: this node has started, and has not found a leader yet";
                     return Err(Error::new(Code::Unavailable, text));

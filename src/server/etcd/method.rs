@@ -115,8 +115,8 @@ impl Method {
     /// Counts a call in the series that have etcd's names. It counts as running until the result is
     /// dropped.
     pub(super) fn count(&self, api: &Api, version: super::metrics::ClientVersion) -> Handled {
-        let place = METHODS.iter().position(|method| std::ptr::eq(method, self));
-        api.shared.series.start(place.expect("every method is in the table"), version)
+        let index = METHODS.iter().position(|method| std::ptr::eq(method, self));
+        api.shared.series.start(index.expect("every method is in the table"), version)
     }
 
     /// Authenticates a call, and waits for its slot.

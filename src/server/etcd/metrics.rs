@@ -28,7 +28,7 @@ type Labels = Vec<(&'static str, &'static str)>;
 /// number of series.
 const VERSIONS: [&str; 6] = ["unknown", "3.4", "3.5", "3.6", "3.7", "3.8"];
 
-/// A place in [`VERSIONS`].
+/// An index into [`VERSIONS`].
 #[derive(Clone, Copy, Default)]
 pub(super) struct ClientVersion(usize);
 

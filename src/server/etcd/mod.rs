@@ -62,7 +62,7 @@ pub(crate) struct Shared {
     hashing: Arc<Semaphore>,
     passwords: auth::Hashing,
     grpc: grpc::Common,
-    pub(crate) unfinished: in_flight::Unfinished,
+    pub(crate) in_flight: in_flight::InFlight,
     series: Arc<metrics::Series>,
 }
 
@@ -81,7 +81,7 @@ impl Shared {
             hashing: Arc::new(Semaphore::new(1)),
             passwords: auth::Hashing::new(settings.room.table.total),
             grpc: grpc::Common::default(),
-            unfinished: in_flight::Unfinished::default(),
+            in_flight: in_flight::InFlight::default(),
             series: Arc::new(metrics::Series::new()),
         }
     }

@@ -73,7 +73,7 @@ impl Web {
 
 /// The meter of a request's connection, which learns the program's name from the request.
 pub(crate) fn meter(gateway: &Gateway, request: &RequestHead) -> Option<Arc<Meter>> {
-    let meter = gateway.census.meter(request.peer_addr)?;
+    let meter = gateway.client_stats.meter(request.peer_addr)?;
     meter.introduce(|| request.headers().get(USER_AGENT).map(AsRef::as_ref));
     Some(meter)
 }

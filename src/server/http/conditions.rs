@@ -67,7 +67,7 @@ impl Conditions {
 
     /// The status that replaces a successful read if its condition is false. `current` is the
     /// response's tag (RFC 9110 §13.2.2).
-    pub(super) fn verdict(&self, current: Option<&str>) -> Option<StatusCode> {
+    pub(super) fn evaluate(&self, current: Option<&str>) -> Option<StatusCode> {
         let current = current.and_then(|text| Tag::first(text)).map(|(tag, _)| tag);
         let named = |tags: &Tags, weakly: bool| match (tags, &current) {
             (Tags::Any, _) => true,
@@ -167,7 +167,7 @@ mod tests {
     fn a_read_is_judged_as_the_rfc_says() {
         let tag = entry_tag(STORE, 7);
         let judged = |name: HeaderName, value, current| {
-            conditions(&[(name, value)]).unwrap().verdict(current).map(|status| status.as_u16())
+            conditions(&[(name, value)]).unwrap().evaluate(current).map(|status| status.as_u16())
         };
         let current = Some(&tag[..]);
         assert_eq!(judged(IF_NONE_MATCH, r#""abc-7""#, current), Some(304));

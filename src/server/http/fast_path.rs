@@ -21,12 +21,12 @@ type Responding = LocalBoxFuture<'static, Response<BoxBody>>;
 
 /// The direct way to the handlers of `/v1/kv/KEY`.
 #[derive(Clone)]
-pub(crate) struct Shortcut {
+pub(crate) struct FastPath {
     web: Rc<Web>,
     settings: Arc<Settings>,
 }
 
-impl Shortcut {
+impl FastPath {
     pub(crate) fn new(web: &Web, settings: &Arc<Settings>) -> Self {
         Self { web: Rc::new(web.clone()), settings: Arc::clone(settings) }
     }

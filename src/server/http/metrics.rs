@@ -25,7 +25,7 @@ pub(super) async fn serve(
     is_open: bool,
 ) -> HttpResponse {
     let answer = async {
-        web.gateway.census.meter(request.peer_addr()).inspect(|meter| meter.scrapes());
+        web.gateway.client_stats.meter(request.peer_addr()).inspect(|meter| meter.scrapes());
         nothing(&request, body).await?;
         if !web.gateway.settings.metrics {
             return Err(Failure::new(ErrorCode::NotFound, "metrics.enabled is false"));
@@ -56,7 +56,7 @@ fn register_limits(registry: &mut Registry, gateway: &Gateway, connections: &Con
     let Gateway { metrics, settings, .. } = gateway;
     // The limit on watches also applies to the streams of etcd's API.
     let watches =
-        (metrics.watches.get() as f64).max(gateway.places.shares(Kind::Stream).total() as f64);
+        (metrics.watches.get() as f64).max(gateway.slots.shares(Kind::Stream).total() as f64);
     let used = Family::<[(&str, &str); 1], Gauge<f64, AtomicU64>>::default();
     for (limit, ratio) in [
         ("limits.connections", connections.used()),

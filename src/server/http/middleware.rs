@@ -71,7 +71,7 @@ fn judged(conditions: &Conditions, answer: ServiceResponse) -> ServiceResponse {
         return answer;
     }
     let tag = answer.headers().get(ETAG).and_then(|tag| tag.to_str().ok());
-    match conditions.verdict(tag) {
+    match conditions.evaluate(tag) {
         None => answer,
         Some(StatusCode::NOT_MODIFIED) => {
             let mut answer = answer.map_body(|_, _| BoxBody::new(()));

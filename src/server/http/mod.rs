@@ -42,7 +42,7 @@ mod writes;
 pub(crate) use answers::{overloaded, respond, signpost};
 use body::nothing;
 pub(crate) use clients::meter;
-pub(crate) use fast_path::Shortcut;
+pub(crate) use fast_path::FastPath;
 pub(crate) use middleware::middleware;
 use params::bad_request;
 pub(crate) use params::{acked, idempotency, no_params};

@@ -22,7 +22,7 @@ impl Acceptor {
         let Some(PeerCertificate(certificate)) = shown.filter(|_| is_checked) else {
             return Ok(());
         };
-        let members = self.board.members().into_iter().map(|member| member.peer);
+        let members = self.node_status.members().into_iter().map(|member| member.peer);
         let mut known: Vec<_> = members.chain(self.settings.configured.values().cloned()).collect();
         // Members stay connected behind NAT and without DNS, or an upgrade could end their quorum.
         // The handshake checks which member the certificate names.

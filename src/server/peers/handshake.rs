@@ -36,7 +36,7 @@ impl Acceptor {
         // This check runs only without a secret. It cannot wait for the proof, because a peer of
         // the real cluster would refuse this node's disk before sending one.
         if self.settings.secrets.own().is_none() && !upgrade.is_empty {
-            stop_if_outlived(&self.settings, &self.board, Some(&hello)).await;
+            stop_if_outlived(&self.settings, &self.node_status, Some(&hello)).await;
         }
         let peer = Peer { disk: Disk::of(&hello), store: upgrade.store };
         judge_hello(&self.settings, &hello)
@@ -46,7 +46,7 @@ impl Acceptor {
         if let Some(PeerCertificate(certificate)) = shown {
             judge_certificate(
                 &self.settings,
-                &self.board,
+                &self.node_status,
                 certificate,
                 (hello.from, &hello.address),
             )
@@ -58,17 +58,19 @@ impl Acceptor {
             return Err(refused(RefusedWhy::Malformed, "a proof was expected".into()));
         };
         self.judge_proof(&hello, &challenge, &proof)?;
-        admit(&self.board, peer).await?;
+        admit(&self.node_status, peer).await?;
         if upgrade.is_empty {
-            judge_founder(&self.board.membership().1, hello.from)?;
+            judge_founder(&self.node_status.membership().1, hello.from)?;
         }
         say(session, &Handshake::Welcome).await?;
         Ok(hello)
     }
 
     fn judge_store(&self, peer: Peer) -> Result<(), Refused> {
-        let Err(mut refusal) = self.board.judge(|own| own.judge_store(peer)) else { return Ok(()) };
-        let disk = self.board.judge(|own| own.judge_disk(peer.disk));
+        let Err(mut refusal) = self.node_status.judge(|own| own.judge_store(peer)) else {
+            return Ok(());
+        };
+        let disk = self.node_status.judge(|own| own.judge_disk(peer.disk));
         if disk.is_err_and(|it| it.why == RefusedWhy::Incarnation) {
             refusal.reason.push_str(KNOWN_BY_OTHER_DISK);
         }
@@ -79,9 +81,9 @@ impl Acceptor {
     /// exits. Nor does one with an unlisted id or another cluster's name, except with etcd's flags:
     /// a restore then changes both.
     fn note_conflict(&self, hello: &PeerHello, upgrade: &Upgrade, why: RefusedWhy) {
-        let Self { settings, board, .. } = self;
+        let Self { settings, node_status, .. } = self;
         let is_listed = settings.configured.contains_key(&hello.from)
-            || board.raft().membership.member(hello.from).is_some();
+            || node_status.raft().membership.member(hello.from).is_some();
         let is_ours = hello.cluster == settings.cluster
             && (is_listed || hello.cluster_id == settings.cluster_id);
         let may_be_ours = !settings.web.etcd_name.is_empty() && settings.secrets.own().is_none();
@@ -91,13 +93,14 @@ impl Acceptor {
         // A member that was forced out exits, unless its old cluster still has a leader.
         let is_forced_out = Some(hello.cluster_id) == settings.former_cluster;
         let why = if is_forced_out { RefusedWhy::Cluster } else { why };
-        let note =
-            |why| board.peers.conflicts.refused(hello.from, why, &hello.address, upgrade.store);
+        let note = |why| {
+            node_status.peers.conflicts.refused(hello.from, why, &hello.address, upgrade.store)
+        };
         note(why);
         // The disks show which of two stores from one list came first.
         if hello.cluster_id == settings.cluster_id
             && why == RefusedWhy::Cluster
-            && let Err(disk) = board.judge(|own| own.judge_disk(Disk::of(hello)))
+            && let Err(disk) = node_status.judge(|own| own.judge_disk(Disk::of(hello)))
         {
             note(disk.why);
         }
@@ -108,7 +111,7 @@ impl Acceptor {
         let election_timeout_ms =
             quorate_actors::runtime::clock::millis(settings.raft.election_timeout);
         let nonce = nonce();
-        let added = self.board.added();
+        let added = self.node_status.added();
         let incarnation = settings.incarnation;
         let proof = Bytes::new();
         let mut challenge = Challenge { incarnation, added, election_timeout_ms, nonce, proof };

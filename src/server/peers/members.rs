@@ -7,7 +7,7 @@ use serde_json::json;
 use super::Acceptor;
 
 pub(crate) async fn list(request: HttpRequest, acceptor: web::Data<Acceptor>) -> HttpResponse {
-    let Acceptor { settings, board, .. } = &**acceptor;
+    let Acceptor { settings, node_status, .. } = &**acceptor;
     let refuse = |mut response: actix_web::HttpResponseBuilder, message: &str| {
         response.json(json!({"code": "permission_denied", "message": message}))
     };
@@ -22,10 +22,10 @@ pub(crate) async fn list(request: HttpRequest, acceptor: web::Data<Acceptor>) ->
             "this cluster is joined with `quorate node --join`: use that command, not etcd's flags",
         );
     }
-    if let Some(why) = board.first_start.why_waiting() {
+    if let Some(why) = node_status.first_start.why_waiting() {
         return refuse(HttpResponse::ServiceUnavailable(), &why);
     }
     HttpResponse::Ok().json(json!({
-        "cluster": board.cluster(), "cluster_id": board.cluster_id(), "members": board.members(),
+        "cluster": node_status.cluster(), "cluster_id": node_status.cluster_id(), "members": node_status.members(),
     }))
 }

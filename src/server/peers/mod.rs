@@ -21,7 +21,7 @@ use quorate_actors::raft_actor::RaftActor;
 use quorate_actors::runtime::logging::Repeated;
 use quorate_actors::runtime::sockets::guard::{FrameLimit, guarded};
 use quorate_actors::runtime::tasks;
-use quorate_actors::shared::node_status::Board;
+use quorate_actors::shared::node_status::NodeStatus;
 use quorate_actors::shared::node_status::first_start;
 use quorate_actors::shared::node_status::levels;
 use quorate_actors::shared::settings::{Settings, peer_frame_bytes};
@@ -44,7 +44,7 @@ pub(crate) struct Acceptor {
     /// The node's settings.
     pub settings: Arc<Settings>,
     /// Provides the current membership.
-    pub board: Arc<Board>,
+    pub node_status: Arc<NodeStatus>,
     /// Receives Raft messages.
     pub raft: Addr<RaftActor>,
     /// Receives snapshots.
@@ -67,7 +67,7 @@ const FIRST_START_POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub(super) enum Lane {
     Raft,
     Snapshot,
-    Picture,
+    Report,
     Forward,
 }
 
@@ -91,7 +91,7 @@ async fn open(
     let name = HeaderName::from_static(levels::HEADER);
     let level = request.headers().get(&name).cloned();
     response.headers_mut().insert(name, levels::LEVEL.into());
-    let own = acceptor.board.shared.store_number().number();
+    let own = acceptor.node_status.shared.store_number().number();
     response.headers_mut().insert(HeaderName::from_static(STORE_HEADER), own.0.into());
     let most = peer_frame_bytes(&acceptor.settings);
     let stream = stream.max_frame_size(most).aggregate_continuations().max_continuation_size(most);
@@ -145,27 +145,31 @@ async fn serve(
     limit.set(peer_frame_bytes(&acceptor.settings));
     let peer = hello.from;
     let identity = Peer { disk: Disk::of(&hello), store: upgrade.store };
-    acceptor.board.learn_level(peer, level.as_ref().map(HeaderValue::as_bytes));
-    acceptor.board.shared.names.learn(peer, name.as_ref().map(HeaderValue::as_bytes));
+    acceptor.node_status.learn_level(peer, level.as_ref().map(HeaderValue::as_bytes));
+    acceptor.node_status.shared.names.learn(peer, name.as_ref().map(HeaderValue::as_bytes));
     let ended = match lane {
         Lane::Raft => {
             log::info!("peer: node {peer} connected from {address}");
             acceptor.raft.do_send(Introduced { peer, address: hello.address.clone() });
-            acceptor.board.peers.duplicates.opened(acceptor.board.clock.now(), peer, address);
-            let returning = acceptor.board.peers.return_paths.serve(peer, session.clone());
+            acceptor.node_status.peers.duplicates.opened(
+                acceptor.node_status.clock.now(),
+                peer,
+                address,
+            );
+            let returning = acceptor.node_status.peers.return_paths.serve(peer, session.clone());
             let ended = tokio::select! {
                 biased;
                 ended = acceptor.receive(identity, address, &mut session, &mut stream, &limit) => ended,
                 () = returning => "connection lost".to_owned(),
             };
             acceptor.raft.do_send(Silenced { peer });
-            acceptor.board.peers.duplicates.closed(peer, address);
-            acceptor.board.shared.change_capacities(|all| all.forget(peer));
+            acceptor.node_status.peers.duplicates.closed(peer, address);
+            acceptor.node_status.shared.change_capacities(|all| all.forget(peer));
             ended
         }
         Lane::Snapshot
-            if acceptor.board.first_start.is_closed()
-                || acceptor.board.shared.is_directory_lost() =>
+            if acceptor.node_status.first_start.is_closed()
+                || acceptor.node_status.shared.is_directory_lost() =>
         {
             "not ready for a snapshot".to_owned()
         }
@@ -173,10 +177,10 @@ async fn serve(
             snapshots::receive(peer, &acceptor.snapshots, &mut session, &mut stream).await
         }
         Lane::Forward => {
-            let is_member = async || admit(&acceptor.board, identity).await.is_ok();
+            let is_member = async || admit(&acceptor.node_status, identity).await.is_ok();
             acceptor.reporter.gateway.serve_peer(peer, &mut session, &mut stream, is_member).await
         }
-        Lane::Picture => acceptor.reporter.answer_peer(&mut session, &mut stream).await,
+        Lane::Report => acceptor.reporter.answer_peer(&mut session, &mut stream).await,
     };
     let ended = limit.exceeded().map_or(ended, |bytes| format!("a frame of {bytes} bytes"));
     // Only the end of the Raft lane is news. The other lanes close whenever their work is done,
@@ -198,8 +202,8 @@ impl Acceptor {
         limit: &FrameLimit,
     ) -> String {
         let peer = identity.disk.node;
-        let gate = &self.board.first_start;
-        let received_bytes = self.board.peers.traffic.of(peer).received_bytes;
+        let gate = &self.node_status.first_start;
+        let received_bytes = self.node_status.peers.traffic.of(peer).received_bytes;
         // The loop below judges the peer again: nothing was recorded if `gate` was closed during
         // the handshake.
         let mut judged = None;
@@ -218,12 +222,15 @@ impl Acceptor {
             if gate.is_closed()
                 && let Ok(Some(Ok(AggregatedMessage::Binary(frame)))) = &next
             {
-                gate.overheard(self.board.clock.now(), &decode_messages(frame).unwrap_or_default());
+                gate.overheard(
+                    self.node_status.clock.now(),
+                    &decode_messages(frame).unwrap_or_default(),
+                );
             }
             // Disconnect a peer that is refused by now, even a silent one; it learns why when it dials
             // again. Its messages must be ignored, because its id may have been added again since.
             let changed = (!gate.is_closed()).then(|| self.judged_by(identity));
-            if changed != judged && admit(&self.board, identity).await.is_err() {
+            if changed != judged && admit(&self.node_status, identity).await.is_err() {
                 return "it was removed, or has another disk or store".to_owned();
             }
             judged = changed;
@@ -244,8 +251,12 @@ impl Acceptor {
                         identity.store = store;
                         continue;
                     }
-                    self.board.peers.duplicates.pinged(self.board.clock.now(), peer, from);
-                    drop(session.pong(&answer_ping(&self.board, peer, &bytes)).await);
+                    self.node_status.peers.duplicates.pinged(
+                        self.node_status.clock.now(),
+                        peer,
+                        from,
+                    );
+                    drop(session.pong(&answer_ping(&self.node_status, peer, &bytes)).await);
                 }
                 Ok(AggregatedMessage::Pong(_)) => {}
                 Ok(AggregatedMessage::Text(_)) => return "a text frame".to_owned(),
@@ -257,14 +268,14 @@ impl Acceptor {
 
     /// Changes whenever a connected peer must be judged again.
     fn judged_by(&self, peer: Peer) -> (u64, bool, StoreId, StoreId) {
-        let Board { leadership, shared, .. } = &*self.board;
+        let NodeStatus { leadership, shared, .. } = &*self.node_status;
         let own = shared.store_number().number();
         (leadership.members_changed(), shared.is_directory_lost(), own, peer.store)
     }
 
     /// Reports that a part of a message has arrived, at most twice per heartbeat interval.
     fn report_bytes(&self, peer: NodeId, reported: &mut Moment) {
-        let now = self.board.clock.now();
+        let now = self.node_status.clock.now();
         if now.since(*reported) >= self.settings.raft.heartbeat / 2 {
             *reported = now;
             self.raft.do_send(BytesArrived(peer));

@@ -25,11 +25,11 @@ pub(crate) async fn receive(
     let (awaited, mut answers) = mpsc::channel(1);
     let mut pongs = session.clone();
     let reading = async {
-        while let Ok(place) = awaited.reserve().await {
+        while let Ok(permit) = awaited.reserve().await {
             let bytes = next_frame(&mut pongs, stream).await?;
             let message = decode_snapshot(&bytes)
                 .map_err(|error| format!("cannot decode a frame: {error}"))?;
-            place.send(hand_over(from, lane, snapshots, message).ok_or("an unexpected message")?);
+            permit.send(hand_over(from, lane, snapshots, message).ok_or("an unexpected message")?);
         }
         Ok::<(), String>(())
     };

@@ -15,9 +15,9 @@ pub(crate) async fn stage(request: HttpRequest, acceptor: web::Data<Acceptor>) -
     if !admit(&request, &acceptor).await {
         return HttpResponse::Forbidden().finish();
     }
-    let Acceptor { settings, board, .. } = &**acceptor;
-    let (_, mut founders) = board.membership();
-    founders.members.retain(|it| it.added == Index(0) && !board.has_met(it));
+    let Acceptor { settings, node_status, .. } = &**acceptor;
+    let (_, mut founders) = node_status.membership();
+    founders.members.retain(|it| it.added == Index(0) && !node_status.has_met(it));
     let awaited: Vec<_> = founders.members.iter().map(|it| &it.peer).collect();
     HttpResponse::Ok().json(json!({"running": {
         "name": settings.cluster, "cluster": settings.cluster_id,
@@ -32,7 +32,7 @@ pub(crate) async fn of_etcd(request: HttpRequest, acceptor: web::Data<Acceptor>)
 }
 
 async fn admit(request: &HttpRequest, acceptor: &Acceptor) -> bool {
-    let Acceptor { settings, board, .. } = acceptor;
+    let Acceptor { settings, node_status, .. } = acceptor;
     // As in a handshake, a certificate that names any member's host will do.
     let known = Some(&settings.peer_advertise);
     if acceptor.judge_source(request.conn_data(), request.peer_addr(), known).await.is_err() {
@@ -41,7 +41,7 @@ async fn admit(request: &HttpRequest, acceptor: &Acceptor) -> bool {
     let has = |name: &str| request.headers().contains_key(name);
     let has_data = MEMBERS_HEADERS.into_iter().any(has) && !has(first_start::HEADER);
     if has_data && settings.secrets.own().is_none() {
-        stop_if_outlived(settings, board, None).await;
+        stop_if_outlived(settings, node_status, None).await;
     }
     true
 }

@@ -18,7 +18,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use tokio_tungstenite::tungstenite::Message;
 
-use super::last_seen::Pace;
+use super::last_seen::LastSeen;
 use super::playground::{PROOF, Playground, PlaygroundReply};
 use super::report::{EVENTS, Report, ReportRequest, Reporter};
 
@@ -63,7 +63,7 @@ pub(super) struct NodeState {
     pub(super) away: Option<String>,
     /// How long the node has not answered, if it has missed two polls.
     pub(super) silent_ms: Option<u64>,
-    pub(super) pace: Pace,
+    pub(super) last_seen: LastSeen,
     /// The last round-trip time, in microseconds.
     pub(super) trip: u64,
     /// How far the node's clock is ahead of the local clock, in microseconds.
@@ -111,7 +111,7 @@ impl Collector {
     pub(super) fn states(&self) -> BTreeMap<NodeId, NodeState> {
         let mut states = self.lock().states.clone();
         states.retain(|_, state| {
-            state.silent_ms = state.pace.silent_ms(Duration::from_micros(state.trip));
+            state.silent_ms = state.last_seen.silent_ms(Duration::from_micros(state.trip));
             state.report.is_some() || state.away.is_some() || state.silent_ms.is_some()
         });
         states
@@ -150,14 +150,14 @@ impl Collector {
             let since = self.lock().states.get(&own).map_or(0, NodeState::last_event);
             if let Some(mut report) = self.0.reporter.report(ReportRequest::since(since)).await {
                 report.events =
-                    self.0.dialler.board.observer.recall(since, KEPT, None).await.events;
+                    self.0.dialler.node_status.observer.recall(since, KEPT, None).await.events;
                 self.lock().states.entry(own).or_default().update(report, 0, 0);
             }
             if let Some(playground) = &self.0.playground {
                 let proof = playground.send(PROOF).await.ok();
                 self.lock().proof = proof;
             }
-            let members = self.0.dialler.board.membership().1.members;
+            let members = self.0.dialler.node_status.membership().1.members;
             tasks.retain(|id, task: &mut tokio::task::JoinHandle<()>| {
                 let stays = members.iter().any(|member| member.id == *id);
                 if !stays {
@@ -168,7 +168,7 @@ impl Collector {
             self.lock().states.retain(|id, _| members.iter().any(|member| member.id == *id));
             for member in members.into_iter().filter(|member| member.id != own) {
                 tasks.entry(member.id).or_insert_with(|| {
-                    let dial = self.0.dialler.picture(member.id, member.peer);
+                    let dial = self.0.dialler.report(member.id, member.peer);
                     tasks::spawn(self.clone().poll_peer(dial))
                 });
             }
@@ -194,14 +194,14 @@ impl Collector {
     async fn poll_socket(&self, peer: NodeId, socket: &mut Socket) -> String {
         loop {
             let since = self.lock().states.get(&peer).map_or(0, NodeState::last_event);
-            let asked = self.0.dialler.board.clock.now().0;
+            let asked = self.0.dialler.node_status.clock.now().0;
             let answer = timeout(TIMEOUT, ask(socket, ReportRequest::since(since))).await;
             let report = match answer {
                 Ok(Ok(report)) => report,
                 Ok(Err(why)) => return why,
                 Err(_) => return "no answer".to_owned(),
             };
-            let answered = self.0.dialler.board.clock.now().0;
+            let answered = self.0.dialler.node_status.clock.now().0;
             let has_more = report.events.len() >= EVENTS;
             self.lock().states.entry(peer).or_default().update(report, asked, answered);
             if !has_more {
@@ -238,10 +238,10 @@ impl NodeState {
     fn update(&mut self, mut report: Report, asked: u64, answered: u64) {
         if self.report.as_ref().is_some_and(|known| report.now < known.now) {
             // The node has restarted, which resets its clock and its event numbers.
-            *self = Self { pace: self.pace, ..Self::default() };
+            *self = Self { last_seen: self.last_seen, ..Self::default() };
             report.events.clear();
         }
-        self.pace.record(self.report.as_ref().map(|known| &known.status), &report.status);
+        self.last_seen.record(self.report.as_ref().map(|known| &known.status), &report.status);
         let trip = answered - asked;
         // Shorter round trips give better offsets. An old estimate gets worse as the clocks drift.
         self.uncertainty += 100;

@@ -22,7 +22,7 @@ const LONG_ELECTION_MS: u64 = 5_000;
 pub(super) fn add_health(scene: &mut Value, states: &Nodes, view: &View) {
     let reports = reports(states, view);
     let health = assess(&reports.iter().collect::<Vec<_>>());
-    let sight = Sight { states, health, own: view.node() };
+    let sight = VisibleCluster { states, health, own: view.node() };
     let current = states.values().filter_map(NodeState::current);
     let alarms: Vec<String> = current.flat_map(|report| alarms(&report.status)).collect();
     let crown = sight.leader().map(|leader| NodeId(leader.node));
@@ -67,13 +67,13 @@ fn is_refusal(why: &str) -> bool {
 }
 
 /// What one node can see of the cluster.
-struct Sight<'a> {
+struct VisibleCluster<'a> {
     states: &'a Nodes,
     health: Health,
     own: NodeId,
 }
 
-impl Sight<'_> {
+impl VisibleCluster<'_> {
     fn status(&self, id: NodeId) -> Option<&Status> {
         Some(&self.states.get(&id)?.current()?.status)
     }
@@ -111,11 +111,11 @@ impl Sight<'_> {
     /// unreachable nodes may still be writing.
     fn stalled_ms(&self) -> Option<u64> {
         let is_stopped = match self.leader() {
-            Some(leader) => !self.states.get(&NodeId(leader.node))?.pace.is_progressing(),
+            Some(leader) => !self.states.get(&NodeId(leader.node))?.last_seen.is_progressing(),
             None if self.is_in_minority() => self.are_missing_down(),
             None => self.health.verdict == Verdict::NoLeader,
         };
-        let shortest = self.states.values().filter_map(|it| it.pace.stalled_ms()).min()?;
+        let shortest = self.states.values().filter_map(|it| it.last_seen.stalled_ms()).min()?;
         (is_stopped && shortest >= STALL_MS).then_some(shortest)
     }
 

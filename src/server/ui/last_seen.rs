@@ -11,20 +11,20 @@ const SILENCE: Duration = Duration::from_millis(600);
 
 /// The times of one node's answers.
 #[derive(Clone, Copy)]
-pub(super) struct Pace {
+pub(super) struct LastSeen {
     /// The last answer, or the start of polling.
     answered: Instant,
     /// The last answer that showed a new write, or a leader with nothing left to commit.
     progressed: Option<Instant>,
 }
 
-impl Default for Pace {
+impl Default for LastSeen {
     fn default() -> Self {
         Self { answered: Instant::now(), progressed: None }
     }
 }
 
-impl Pace {
+impl LastSeen {
     /// Records an answer. `before` is the node's previous one.
     pub(super) fn record(&mut self, before: Option<&Status>, status: &Status) {
         self.answered = Instant::now();

@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 
 use super::collector::{Collector, NodeState, Viewer};
 use super::health::add_health;
-use super::history::{Film, Story, replay, sentence};
+use super::history::{History, Replay, replay, sentence};
 use super::report::Report;
 
 /// The most events in one update.
@@ -21,7 +21,7 @@ pub(crate) struct Feed {
     collector: Collector,
     known: Value,
     last_sent: BTreeMap<NodeId, u64>,
-    story: Story,
+    history: History,
     _viewer: Viewer,
 }
 
@@ -35,7 +35,7 @@ impl Feed {
             collector,
             known: json!({}),
             last_sent,
-            story: Story::default(),
+            history: History::default(),
             _viewer: viewer,
         })
     }
@@ -52,7 +52,7 @@ impl Feed {
             "timeout": self.collector.election_timeout(),
             "members": view.members(),
             "nodes": nodes,
-            "story": self.story.update(&states, view),
+            "story": self.history.update(&states, view),
             "proof": proof.as_ref().map(|proof| &proof.said),
             "playground": proof.as_ref().map(|proof| &proof.state),
             "holds": proof.as_ref().map(|proof| proof.ok),
@@ -70,7 +70,7 @@ impl Feed {
     }
 
     /// The replay of the election in `term`, or else of the last one.
-    pub(crate) fn film(&self, view: &View, term: Option<u64>) -> Option<Film> {
+    pub(crate) fn replay(&self, view: &View, term: Option<u64>) -> Option<Replay> {
         replay(&self.collector.states(), view, term)
     }
 

@@ -24,7 +24,7 @@ pub(super) fn add(fields: &mut Value, id: NodeId, states: &Nodes, crown: Option<
     if let Some(report) = state.current() {
         fields["disk"] = json!(disk(report));
         fields["unlinked"] = json!(report.status.disconnected);
-    } else if states.values().any(|witness| vouches(witness, id, state)) {
+    } else if states.values().any(|reporter| vouches(reporter, id, state)) {
         fields["vouched"] = json!(true);
     }
 }
@@ -40,11 +40,12 @@ fn disk(report: &Report) -> Option<&'static str> {
     signs.into_iter().find(|(alarm, _)| report.status.has_alarm(alarm)).map(|(_, sign)| sign)
 }
 
-/// Whether `witness` has heard from node `id` since `id` stopped answering this node.
-fn vouches(witness: &NodeState, id: NodeId, silent: &NodeState) -> bool {
-    let Some(Report { status, .. }) = witness.current() else { return false };
+/// Whether `reporter` has heard from node `id` since `id` stopped answering this node.
+fn vouches(reporter: &NodeState, id: NodeId, silent: &NodeState) -> bool {
+    let Some(Report { status, .. }) = reporter.current() else { return false };
     contact_ms(status, id).is_some_and(|ms| {
-        let is_newer = witness.pace.age_ms() + ms + millis(PAUSE * 2) < silent.pace.age_ms();
+        let is_newer =
+            reporter.last_seen.age_ms() + ms + millis(PAUSE * 2) < silent.last_seen.age_ms();
         is_newer && ms < millis(election_timeout(status))
     })
 }

@@ -102,7 +102,7 @@ pub struct Reporter {
     /// Returns the resource usage of the process.
     pub process: fn() -> ProcessUse,
     /// Builds the reports for peers, whose sockets are on Raft's thread.
-    pub upkeep: OwnThread,
+    pub background: OwnThread,
 }
 
 impl Reporter {
@@ -110,11 +110,11 @@ impl Reporter {
     pub(super) async fn report(&self, request: ReportRequest) -> Option<Report> {
         let ReportRequest { since, top, close, timeline_ms, holders } = request;
         let holders = match holders {
-            Some((lease, scope)) => Some(self.gateway.census.holders(lease, scope).await?),
+            Some((lease, scope)) => Some(self.gateway.client_stats.holders(lease, scope).await?),
             None => None,
         };
         let has_closed = match close {
-            Some((address, scope)) => Some(self.gateway.census.close(address, scope).await),
+            Some((address, scope)) => Some(self.gateway.client_stats.close(address, scope).await),
             None => None,
         };
         let top = match top {
@@ -134,8 +134,8 @@ impl Reporter {
             terms: view.raft().newest_terms.iter().map(|term| term.0).collect(),
             contact_ms: view.contact_age().map(millis),
             receiving: (receiving < NOT_RECEIVING).then_some(receiving),
-            write_us: view.pulses.writes.lately(view.clock.now()),
-            sync_us: view.pulses.syncs.lately(view.clock.now()),
+            write_us: view.latencies.writes.percentiles(view.clock.now()),
+            sync_us: view.latencies.syncs.percentiles(view.clock.now()),
             connections: metrics.open_connections(),
             watches: metrics.watches.get(),
             entries: metrics.applied_entries.get(),
@@ -151,9 +151,9 @@ impl Reporter {
         })
     }
 
-    fn report_on_upkeep(self, request: ReportRequest) -> oneshot::Receiver<Option<Report>> {
+    fn report_in_background(self, request: ReportRequest) -> oneshot::Receiver<Option<Report>> {
         let (done, report) = oneshot::channel();
-        self.upkeep.clone().call(|| {
+        self.background.clone().call(|| {
             tasks::spawn(async move { drop(done.send(self.report(request).await)) });
         });
         report
@@ -174,7 +174,7 @@ impl Reporter {
                 Ok(ask) => ask,
                 Err(error) => return format!("cannot decode a frame: {error}"),
             };
-            let Ok(Some(report)) = self.clone().report_on_upkeep(ask).await else {
+            let Ok(Some(report)) = self.clone().report_in_background(ask).await else {
                 return "the node is stopping".to_owned();
             };
             if session.binary(encode_picture(&report)).await.is_err() {

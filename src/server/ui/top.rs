@@ -71,7 +71,7 @@ impl Collector {
         let request = ReportRequest { top: Some(question), ..ReportRequest::default() };
         let (nodes, tops) = self.ask_all(request, |report| report.top).await?;
         Ok(ClusterTop {
-            cluster: self.0.dialler.board.cluster().to_owned(),
+            cluster: self.0.dialler.node_status.cluster().to_owned(),
             is_limited: question.scope != Scope::All,
             nodes,
             top: Top::of_nodes(tops.into_iter().map(|(_, top)| *top).collect(), question.order),
@@ -128,14 +128,14 @@ impl Collector {
         let mut statuses: Vec<Status> = answers.filter(|status| status.node != 0).collect();
         // Older versions do not report the members.
         for status in statuses.iter_mut().filter(|status| status.members.is_empty()) {
-            status.members = self.0.dialler.board.members();
+            status.members = self.0.dialler.node_status.members();
         }
         statuses
     }
 
     /// The members, and this node even if it is still joining or was removed.
     fn all_nodes(&self) -> Vec<NodeId> {
-        let view = &self.0.dialler.board;
+        let view = &self.0.dialler.node_status;
         let mut ids: Vec<NodeId> = view.members().iter().map(|member| member.id).collect();
         ids.extend(Some(view.node()).filter(|own| !ids.contains(own)));
         ids
@@ -148,7 +148,7 @@ impl Collector {
         address: &str,
         scope: Scope,
     ) -> Result<(), Failure> {
-        let view = &self.0.dialler.board;
+        let view = &self.0.dialler.node_status;
         if node != view.node() && view.members().iter().all(|member| member.id != node) {
             return Err(Failure::new(ErrorCode::NotFound, format!("n{node} is not a member")));
         }
@@ -168,7 +168,7 @@ impl Collector {
 
     async fn take_turn(&self) -> Result<SemaphorePermit<'_>, Failure> {
         // A node in quarantine learns of no revoked token.
-        self.0.dialler.board.shared.require_trust()?;
+        self.0.dialler.node_status.shared.require_trust()?;
         let turn = timeout(TIMEOUT, self.0.surveys.acquire()).await.ok().and_then(Result::ok);
         let text = "too many callers ask this node about its clients: retry after a pause";
         turn.ok_or_else(|| Failure::new(ErrorCode::Overloaded, text))
@@ -182,8 +182,9 @@ impl Collector {
                 let report = self.0.reporter.report(request).await;
                 return report.ok_or_else(|| "is stopping".to_owned());
             }
-            let address = dialler.board.membership().1.member(id).map(|member| member.peer.clone());
-            let mut dial = dialler.picture(id, address.ok_or("was removed")?);
+            let address =
+                dialler.node_status.membership().1.member(id).map(|member| member.peer.clone());
+            let mut dial = dialler.report(id, address.ok_or("was removed")?);
             match connect(&mut dial, TIMEOUT).await {
                 Ok(mut socket) => ask(&mut socket, request).await,
                 // Version 0.1 has no lane for reports.

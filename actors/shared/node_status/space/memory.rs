@@ -19,7 +19,7 @@ use crate::runtime::log_target;
 use crate::runtime::logging::Repeated;
 use crate::runtime::tasks;
 use crate::shared::budget::{InUse, MemoryTable, Pool, Purpose};
-use crate::shared::node_status::Board;
+use crate::shared::node_status::NodeStatus;
 use crate::shared::settings::{Memory, Room};
 
 /// How many times as often a node measures its memory once half of it is used.
@@ -83,7 +83,7 @@ impl MemoryGauge {
         self.socket_bytes().saturating_sub(self.pool.bytes(Purpose::Sockets))
     }
 
-    /// Whether [`Board::repack_now`] was called since the last call of this.
+    /// Whether [`NodeStatus::repack_now`] was called since the last call of this.
     pub(crate) fn take_request(&self) -> bool {
         self.is_repack_asked.swap(false, Ordering::Relaxed)
     }
@@ -149,7 +149,7 @@ impl MemoryGauge {
     }
 }
 
-impl Board {
+impl NodeStatus {
     pub(crate) fn memory(&self) -> &MemoryGauge {
         &self.identity.memory
     }

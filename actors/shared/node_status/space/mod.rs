@@ -17,7 +17,7 @@ use quorate_core::capacity::Capacity;
 use quorate_protocol::store::FreeSpace;
 use quorate_state::kv::ValueStore;
 
-use super::Board;
+use super::NodeStatus;
 use crate::runtime::log_target;
 use crate::runtime::tasks;
 
@@ -247,7 +247,7 @@ fn mib(bytes: u64) -> String {
 /// How often free space is measured.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-impl Board {
+impl NodeStatus {
     /// Measures the free space, which may block.
     pub(crate) fn measure_disk(&self) {
         self.space.measure(self.space.log_bytes.load(Ordering::Relaxed));
@@ -266,17 +266,17 @@ impl Board {
     pub(crate) fn watch_disk(self: &Arc<Self>) {
         self.measure_disk();
         self.space.count_damaged();
-        let board = Arc::clone(self);
+        let node_status = Arc::clone(self);
         tasks::spawn_thread("space", move || {
             loop {
-                board.measure_memory();
-                board.measure_disk();
-                board.measure_values();
+                node_status.measure_memory();
+                node_status.measure_disk();
+                node_status.measure_values();
                 // Damage is found only at startup, so the count can only fall.
-                if board.space.damaged_checkpoints() > 0 {
-                    board.space.count_damaged();
+                if node_status.space.damaged_checkpoints() > 0 {
+                    node_status.space.count_damaged();
                 }
-                if !board.follow_memory_for(POLL_INTERVAL) {
+                if !node_status.follow_memory_for(POLL_INTERVAL) {
                     return;
                 }
             }

@@ -3,7 +3,7 @@
 //! The configuration, the data directory and the log are all checked before any actor starts, so a
 //! node is never half started.
 
-use quorate_actors::runtime::fatal::Fate;
+use quorate_actors::runtime::fatal::ShutdownHandle;
 use quorate_core::start::{Answers, Decision, Flags, Question, RunningCluster};
 use quorate_node::open_files::Share;
 use quorate_node::settings::membership;
@@ -121,7 +121,7 @@ pub(super) fn serve(common: &Common, args: &NodeArgs, launch: Launch) -> Result<
     }
     let listeners = Listeners::bind(&node.client, &node.peer).map_err(quorate_node::Error::from)?;
     crate::cli::shared::panics::abort_on_panic();
-    let _fate = Fate::begin(|halted| {
+    let _shutdown = ShutdownHandle::begin(|halted| {
         log::logger().flush();
         std::process::exit(halted.code)
     });

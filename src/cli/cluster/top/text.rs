@@ -1,6 +1,8 @@
 //! Lays a report out as lines of text.
 
-use quorate_actors::monitoring::client_stats::{Busy, ClientRow, Habit, MemoryRow, SlowRow, Who};
+use quorate_actors::monitoring::client_stats::{
+    AccessPattern, Busy, ClientRow, MemoryRow, SlowRow, Who,
+};
 use quorate_actors::runtime::logging::is_unprintable;
 use quorate_server::ui::ClusterTop;
 
@@ -30,7 +32,7 @@ const CLIENTS: [Column<ClientRow>; 12] = [
     column("WATCHES", 1, Number(|it| it.rates.watches as f64)),
     column("LEASES", 5, Number(|it| it.rates.leases as f64)),
     column("WAIT MS/S", 6, Number(|it| it.rates.waiting_ms_per_s)),
-    column("MOSTLY", 0, Text(|it| it.mostly.as_ref().map(habit).unwrap_or_default())),
+    column("MOSTLY", 0, Text(|it| it.mostly.as_ref().map(pattern).unwrap_or_default())),
 ];
 
 const fn busy(head: &'static str, key: fn(&Busy) -> String) -> [Column<Busy>; 6] {
@@ -45,7 +47,7 @@ const fn busy(head: &'static str, key: fn(&Busy) -> String) -> [Column<Busy>; 6]
 }
 
 const SLOWEST: [Column<SlowRow>; 6] = [
-    column("SLOWEST REQUEST", 0, Text(|it| habit(&it.request))),
+    column("SLOWEST REQUEST", 0, Text(|it| pattern(&it.request))),
     column("MS", 0, Number(|it| it.took_ms)),
     column("WHEN", 3, Text(|it| format!("{} s ago", it.ago_s))),
     column("CLIENT", 1, Text(|it| name(&it.client))),
@@ -137,7 +139,7 @@ fn program_remark(ClientRow { who, rates, mostly, remark }: &ClientRow) -> Optio
     let name = format!("{} {}", who.address, cut(&who.program, PROGRAM_CHARS));
     let user = user(who);
     let connections = rates.connections + rates.closed_connections;
-    let mostly = mostly.as_ref().map(|it| format!(", mostly {}", habit(it))).unwrap_or_default();
+    let mostly = mostly.as_ref().map(|it| format!(", mostly {}", pattern(it))).unwrap_or_default();
     let remark = remark.as_ref()?;
     Some(format!("! {}{user} ({connections} connections): {remark}{mostly}", name.trim_end()))
 }
@@ -187,10 +189,10 @@ fn client(row: &ClientRow) -> String {
     }
 }
 
-fn habit(habit: &Habit) -> String {
-    let Some(key) = &habit.key else { return habit.operation.clone() };
-    let star = if habit.is_prefix { "*" } else { "" };
-    format!("{} {}{star}", habit.operation, cut(key, KEY_CHARS))
+fn pattern(pattern: &AccessPattern) -> String {
+    let Some(key) = &pattern.key else { return pattern.operation.clone() };
+    let star = if pattern.is_prefix { "*" } else { "" };
+    format!("{} {}{star}", pattern.operation, cut(key, KEY_CHARS))
 }
 
 /// Takes the middle out, because keys and names often differ only at their ends.

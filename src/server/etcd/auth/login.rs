@@ -16,12 +16,12 @@ pub(in crate::etcd) async fn authenticate(
 ) -> Result<AuthenticateResponse, Error> {
     call.client.begin_login();
     let view = &call.gateway().view;
-    let strangers = &call.gateway().strangers;
+    let failed_logins = &call.gateway().failed_logins;
     // Logins of users are not slowed down here, because `Hashing` limits them. A password change
     // causes many refused tokens, and logins must work right after that.
     let has_users = view.access.get().is_some_and(|(access, _)| access.users().is_enabled);
     if !has_users && !is_named_token(call, &request) {
-        strangers.slow_down(call.client.from, view.clock.now()).await;
+        failed_logins.slow_down(call.client.from, view.clock.now()).await;
     }
     let awaits_logins = view.logins.are_awaited();
     let (access, revision) = newest(call).await?;
@@ -40,7 +40,7 @@ pub(in crate::etcd) async fn authenticate(
         }
     };
     let Some(token) = token else {
-        strangers.failed(call.client.from, view.clock.now());
+        failed_logins.failed(call.client.from, view.clock.now());
         return Err(Error::AUTH_FAILED);
     };
     // etcd's client does not repeat a call after this code, so a program that leaks clients gets none.

@@ -127,14 +127,14 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for AnyAuthority<S> {
 fn repaired(frame: &[u8], flags: u8) -> Option<Vec<u8>> {
     let has = |flag: u8| usize::from(flags & flag != 0);
     let first_field = FRAME_HEAD_BYTES + has(PADDED) + has(PRIORITY) * PRIORITY_BYTES;
-    let (place, value) = find_authority(frame, first_field)?;
+    let (span, value) = find_authority(frame, first_field)?;
     if value.is_empty() || Authority::try_from(&value[..]).is_ok() {
         return None;
     }
-    let mut repaired = frame[..place.start].to_vec();
+    let mut repaired = frame[..span.start].to_vec();
     put_length(&mut repaired, value.len());
     repaired.resize(repaired.len() + value.len(), b'x');
-    repaired.extend_from_slice(&frame[place.end..]);
+    repaired.extend_from_slice(&frame[span.end..]);
     let length = u32::try_from(repaired.len() - FRAME_HEAD_BYTES).ok()?;
     repaired[..3].copy_from_slice(&length.to_be_bytes()[1..]);
     Some(repaired)

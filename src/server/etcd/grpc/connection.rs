@@ -23,7 +23,7 @@ use tokio::time::{sleep, timeout};
 use super::authority::AnyAuthority;
 use super::backlog::Backlog;
 use super::exchange::{Client, exchange};
-use super::liveness::{FIRST_PATIENCE, Liveness};
+use super::liveness::{FIRST_TIMEOUT, Liveness};
 use super::response_bytes::Piece;
 use super::retry_elsewhere::Elsewhere;
 use super::socket::Socket;
@@ -59,13 +59,13 @@ pub(crate) async fn serve(
     socket: Observed,
     from: Option<SocketAddr>,
 ) {
-    let _begun = api.shared.unfinished.begin();
+    let _begun = api.shared.in_flight.begin();
     let data: Extensions = socket.data.take();
     // Otherwise close before the HTTP/2 handshake. The client then sends no call here, and waits
     // before it tries again.
-    let has_no_place = data.get().is_some_and(Counted::is_reserved)
-        || api.gateway.census.meter(from).is_some_and(|meter| !meter.makes_room_for_grpc());
-    if !api.gateway.view.departure.is_leaving() && !has_no_place {
+    let has_no_slot = data.get().is_some_and(Counted::is_reserved)
+        || api.gateway.client_stats.meter(from).is_some_and(|meter| !meter.makes_room_for_grpc());
+    if !api.gateway.view.shutdown_stage.is_leaving() && !has_no_slot {
         open(Rc::clone(&api), Web { server, from, data }, socket).await;
     }
 }
@@ -73,7 +73,7 @@ pub(crate) async fn serve(
 async fn open(api: Rc<Api>, web: Web, socket: Observed) {
     let from = web.from;
     let data = &web.data;
-    let meter = api.gateway.census.meter(from);
+    let meter = api.gateway.client_stats.meter(from);
     meter.iter().for_each(|meter| meter.speaks(Way::EtcdGrpc));
     let account = meter.as_ref().map(|meter| Arc::clone(meter.account()));
     let account = account.unwrap_or_else(|| Account::of(api.gateway.view.pool()));
@@ -99,7 +99,7 @@ async fn open(api: Rc<Api>, web: Web, socket: Observed) {
         web,
     };
     let socket = Socket::new(AnyAuthority::new(socket));
-    let ended = match timeout(FIRST_PATIENCE, builder(&client).handshake(socket.clone())).await {
+    let ended = match timeout(FIRST_TIMEOUT, builder(&client).handshake(socket.clone())).await {
         Ok(Ok(connection)) => run(connection, socket, &client).await,
         Ok(Err(error)) => Err(error.to_string()),
         Err(_) => Err("its preface is incomplete".to_owned()),
@@ -136,9 +136,9 @@ async fn run(
     let pings = connection.ping_pong().expect("the pings are taken only here");
     let patience = client.api.settings.queues.client_patience;
     let mut liveness = Liveness::new(pings, client.surplus.is_none().then_some(patience));
-    let departure = &client.api.gateway.view.departure;
-    let mut stop = pin!(departure.leaving().fuse());
-    let mut unanswered = pin!(departure.leaving().then(|()| sleep(GOAWAY_TIME)).fuse());
+    let shutdown_stage = &client.api.gateway.view.shutdown_stage;
+    let mut stop = pin!(shutdown_stage.leaving().fuse());
+    let mut unanswered = pin!(shutdown_stage.leaving().then(|()| sleep(GOAWAY_TIME)).fuse());
     let mut is_overdue = false;
     let slices = Slices::new();
     let mut calls = FuturesUnordered::new();

@@ -8,19 +8,19 @@ use h2::{Ping, PingPong};
 use tokio::time::{Instant, Sleep, sleep};
 
 /// How long a new connection may be silent.
-pub(super) const FIRST_PATIENCE: Duration = Duration::from_secs(5);
+pub(super) const FIRST_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) struct Liveness {
     pings: PingPong,
     timer: Pin<Box<Sleep>>,
-    /// The time between pings. With `None`, the connection ends after [`FIRST_PATIENCE`].
+    /// The time between pings. With `None`, the connection ends after [`FIRST_TIMEOUT`].
     patience: Option<Duration>,
     was_heard: bool,
 }
 
 impl Liveness {
     pub(super) fn new(pings: PingPong, patience: Option<Duration>) -> Self {
-        let timer = Box::pin(sleep(FIRST_PATIENCE));
+        let timer = Box::pin(sleep(FIRST_TIMEOUT));
         let mut liveness = Self { pings, timer, patience, was_heard: false };
         liveness.ping();
         liveness

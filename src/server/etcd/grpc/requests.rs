@@ -17,7 +17,7 @@ use crate::etcd::method::{Handler, Method};
 use crate::etcd::{Api, Call};
 
 /// How long a call waits for its request while no request on the connection makes progress.
-const PATIENCE: Duration = Duration::from_secs(10);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest request of a call that needs no token.
 const OPEN_BYTES: usize = SMALL_REQUEST_BYTES;
 
@@ -128,7 +128,7 @@ impl Requests {
     ) -> Result<T, Error> {
         let intake = Rc::clone(&self.intake);
         let late = "quorate: no part of the request arrived for 10 s";
-        let read = intake.progress.within(PATIENCE, read(self)).await;
+        let read = intake.progress.within(IDLE_TIMEOUT, read(self)).await;
         read.ok_or_else(|| Error::new(Code::DeadlineExceeded, late))?
     }
 

@@ -26,9 +26,9 @@ const MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 const ACCEPT_ENCODING: HeaderName = HeaderName::from_static("grpc-accept-encoding");
 /// Clients limit the size of headers, some to 8 KiB, and escapes triple a text's length.
 const ERROR_TEXT_BYTES: usize = 2 << 10;
-/// How long the first stream in line waits for a window. A client may shrink the window of a stream
+/// How long the first stream of the queue waits for a window. A client may shrink the window of a stream
 /// that it does not read, and then the others must go first.
-const WINDOW_PATIENCE: Duration = Duration::from_millis(100);
+const WINDOW_TIMEOUT: Duration = Duration::from_millis(100);
 
 pub(super) struct Responses<'a> {
     respond: SendResponse<Piece>,
@@ -114,7 +114,7 @@ impl<'a> Responses<'a> {
         backlog.progress.within(patience, turn).await.ok_or(Error::DEADLINE_EXCEEDED)?
     }
 
-    /// Returns whether it is the stream's turn. If not, it has left the line for lack of a window.
+    /// Returns whether it is the stream's turn. If not, it has left the queue for lack of a window.
     async fn wait_in_line(&mut self) -> Result<bool, Error> {
         let backlog = self.backlog;
         let _first = self.unless_canceled(backlog.line.lock().map(Ok)).await?;
@@ -124,7 +124,7 @@ impl<'a> Responses<'a> {
             } else if self.room().now_or_never().transpose()?.is_some() {
                 // The connection's window is open, so what is left waits for its own streams.
                 backlog.note_stalled();
-            } else if timeout(WINDOW_PATIENCE, self.room()).await.ok().transpose()?.is_none() {
+            } else if timeout(WINDOW_TIMEOUT, self.room()).await.ok().transpose()?.is_none() {
                 return Ok(false);
             }
         }

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use crate::etcd::{Api, Call};
 
 /// How long a body may make no progress.
-pub(super) const PATIENCE: Duration = Duration::from_secs(10);
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest body of a call that needs no token.
 pub(super) const OPEN_BYTES: usize = 64 << 10;
 
@@ -47,7 +47,8 @@ pub(super) async fn read(
             call.client.release_slot();
             // Many clients read no response until they have sent their whole request.
             drop(
-                timeout(PATIENCE, async { while let Some(Ok(_)) = payload.next().await {} }).await,
+                timeout(IDLE_TIMEOUT, async { while let Some(Ok(_)) = payload.next().await {} })
+                    .await,
             );
             return Err(error);
         }
@@ -57,7 +58,7 @@ pub(super) async fn read(
 }
 
 async fn next_piece(payload: &mut Payload) -> Result<Option<Bytes>, Error> {
-    let next = timeout(PATIENCE, payload.next()).await;
+    let next = timeout(IDLE_TIMEOUT, payload.next()).await;
     let next = next.map_err(|_| invalid("no part of the body arrived for 10 s"))?;
     next.transpose().map_err(|error| invalid(&format!("the body cannot be read: {error}")))
 }

@@ -28,7 +28,7 @@ mod websocket;
 
 pub(crate) use probes::probes;
 pub(crate) use routes::{calls, other_versions};
-pub(crate) use unary::Shortcut;
+pub(crate) use unary::FastPath;
 
 const TOKEN: HeaderName = HeaderName::from_static("grpc-metadata-token");
 const HAS_LEADER: HeaderName = HeaderName::from_static("grpc-metadata-hasleader");

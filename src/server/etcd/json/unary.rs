@@ -17,9 +17,9 @@ use crate::etcd::{Api, Credentials, Encoding};
 
 /// Serves ordinary calls without the router and the middleware, which cost more than the calls do.
 #[derive(Clone)]
-pub(crate) struct Shortcut(pub(crate) Rc<Api>);
+pub(crate) struct FastPath(pub(crate) Rc<Api>);
 
-impl Shortcut {
+impl FastPath {
     /// Returns `None`, and leaves the request as it is, if any middleware could affect it.
     pub(crate) fn serve(
         &self,
@@ -31,7 +31,7 @@ impl Shortcut {
             || request.method() != http::Method::POST
             || request.head().headers.contains_key(ORIGIN)
             || request.surplus().is_some()
-            || self.0.gateway.view.departure.is_leaving()
+            || self.0.gateway.view.shutdown_stage.is_leaving()
         {
             return None;
         }
@@ -53,7 +53,7 @@ pub(super) async fn serve(
     credentials: Result<Credentials, Error>,
     (payload, length): (Payload, Option<usize>),
 ) -> Response<BoxBody> {
-    let _begun = api.shared.unfinished.begin();
+    let _begun = api.shared.in_flight.begin();
     let answer = async {
         let call = method.authenticate(&api, credentials?).await?;
         // A call without a token gets its slot after the body is read: anybody could send it slowly.

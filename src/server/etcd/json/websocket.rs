@@ -94,7 +94,7 @@ fn responses(
             let answer = async move {
                 let call = call?;
                 call.client.release_slot();
-                let request = timeout(body::PATIENCE, requests.try_next()).await;
+                let request = timeout(body::IDLE_TIMEOUT, requests.try_next()).await;
                 let late = |_| Error::new(Code::InvalidArgument, "quorate: no request arrived");
                 // Further messages are discarded, so that the reader still notices a close.
                 drop(requests);

@@ -28,13 +28,13 @@ pub(in crate::etcd) async fn proclaim(
     call: &Call,
     request: ProclaimRequest,
 ) -> Result<ProclaimResponse, Error> {
-    let place = required(request.leader)?;
+    let contender = required(request.leader)?;
     // Without a revision the put could create a key. Without a lease it could detach the key from
     // its lease for ever.
-    if place.rev == 0 || place.lease == 0 {
+    if contender.rev == 0 || contender.lease == 0 {
         return Err(Error::ELECTION_NOT_LEADER);
     }
-    let put = requests::if_created(&place, requests::put(&place, request.value));
+    let put = requests::if_created(&contender, requests::put(&contender, request.value));
     let response = kv::txn(call, put).await?;
     let proclaimed = ProclaimResponse { header: response.header };
     response.succeeded.then_some(proclaimed).ok_or(Error::ELECTION_NOT_LEADER)
@@ -44,8 +44,8 @@ pub(in crate::etcd) async fn resign(
     call: &Call,
     request: ResignRequest,
 ) -> Result<ResignResponse, Error> {
-    let place = required(request.leader)?;
-    let delete = requests::if_created(&place, requests::delete(&place));
+    let contender = required(request.leader)?;
+    let delete = requests::if_created(&contender, requests::delete(&contender));
     Ok(ResignResponse { header: kv::txn(call, delete).await?.header })
 }
 

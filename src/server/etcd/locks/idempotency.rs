@@ -27,18 +27,18 @@ pub(super) async fn lease(call: &Call, key: (u64, u64), ttl: i64) -> Result<i64,
 }
 
 /// Creates the key, unless it exists or another attempt came first. Returns its revision.
-pub(super) async fn take_place(
+pub(super) async fn join_queue(
     keyed: &Call,
-    place: &LeaderKey,
+    contender: &LeaderKey,
     value: Option<&Bytes>,
 ) -> Result<Option<i64>, Error> {
-    let put = requests::put(place, value.cloned().unwrap_or_default());
-    let mut create = requests::if_created(place, put);
+    let put = requests::put(contender, value.cloned().unwrap_or_default());
+    let mut create = requests::if_created(contender, put);
     // This comparison is always true, and makes each attempt unique. Otherwise every attempt would
     // get the first one's reply and think that it had created the key, so the key would count too
     // few calls.
     create.compare.push(Compare {
-        key: place.key.clone(),
+        key: contender.key.clone(),
         target: CompareTarget::Version as i32,
         result: CompareResult::NotEqual as i32,
         version: Some(keyed.random().cast_signed()),

@@ -37,7 +37,7 @@ pub(super) async fn unlock(call: &Call, request: UnlockRequest) -> Result<Unlock
         return Ok(UnlockResponse { header: kv::delete_range(call, delete).await?.header });
     }
     let Some(held) = found.kvs.pop() else { return Ok(UnlockResponse { header: found.header }) };
-    let place = LeaderKey { key: held.key, rev: held.create_revision, ..LeaderKey::default() };
-    let delete = requests::if_created(&place, requests::delete(&place));
+    let contender = LeaderKey { key: held.key, rev: held.create_revision, ..LeaderKey::default() };
+    let delete = requests::if_created(&contender, requests::delete(&contender));
     Ok(UnlockResponse { header: kv::txn(call, delete).await?.header })
 }

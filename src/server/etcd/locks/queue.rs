@@ -35,12 +35,12 @@ pub(super) async fn wait(
     value: Option<Bytes>,
 ) -> Result<CampaignResponse, Error> {
     let open = OpenStream::new(call.clone())?;
-    let place = LeaderKey { name, lease, ..LeaderKey::default() };
+    let contender = LeaderKey { name, lease, ..LeaderKey::default() };
     let (reply, answer) = oneshot::channel();
     let waiter = Waiter {
         call: call.without_key(),
         keyed: call.idempotency.map(|_| call.clone()),
-        place,
+        contender,
         reply: Some(reply),
         share: Share::None,
         waited_at: 0,
@@ -54,7 +54,7 @@ struct Waiter {
     call: Call,
     /// The call with its `Idempotency-Key`, if it has one.
     keyed: Option<Call>,
-    place: LeaderKey,
+    contender: LeaderKey,
     reply: Option<Reply>,
     share: Share,
     /// The newest revision at which the key is known not to have been first.
@@ -89,17 +89,17 @@ impl Waiter {
         value: Option<&Bytes>,
     ) -> Result<CampaignResponse, Error> {
         if let (0, Some(key)) =
-            (self.place.lease, self.keyed.as_ref().and_then(|it| it.idempotency))
+            (self.contender.lease, self.keyed.as_ref().and_then(|it| it.idempotency))
         {
             // Other attempts may hold the lock with this lease, so it is never revoked.
-            self.place.lease = idempotency::lease(&self.call, key, LEASE_SECONDS).await?;
-        } else if self.place.lease == 0 {
+            self.contender.lease = idempotency::lease(&self.call, key, LEASE_SECONDS).await?;
+        } else if self.contender.lease == 0 {
             let grant = LeaseGrantRequest { ttl: LEASE_SECONDS, id: 0 };
-            self.place.lease = leases::grant(&self.call, grant).await?.id;
+            self.contender.lease = leases::grant(&self.call, grant).await?.id;
             self.share = Share::Lease;
         }
-        self.place.key = requests::key(&self.place.name, self.place.lease);
-        requests::permit_write(&self.call, &self.place.key).await?;
+        self.contender.key = requests::key(&self.contender.name, self.contender.lease);
+        requests::permit_write(&self.call, &self.contender.key).await?;
         let is_shared = self.join(value).await?;
         if is_shared {
             self.publish(value).await?;
@@ -115,14 +115,14 @@ impl Waiter {
         if value.is_some() && own.mod_revision != own.create_revision {
             header = self.publish(value).await?;
         }
-        Ok(CampaignResponse { header, leader: Some(self.place.clone()) })
+        Ok(CampaignResponse { header, leader: Some(self.contender.clone()) })
     }
 
     /// Creates the key, or adds this call to its count. Returns whether the key existed.
     async fn join(&mut self, value: Option<&Bytes>) -> Result<bool, Error> {
         if let Some(keyed) = &self.keyed {
             self.read_for_write().await?;
-            if let Some(revision) = idempotency::take_place(keyed, &self.place, value).await? {
+            if let Some(revision) = idempotency::join_queue(keyed, &self.contender, value).await? {
                 self.joined(revision);
                 return Ok(false);
             }
@@ -131,10 +131,10 @@ impl Waiter {
             let (_, found) = self.read_for_write().await?;
             let Some(existing) = found else {
                 if self.keyed.is_some() {
-                    return Err(idempotency::place_is_gone(&self.call, self.place.lease).await);
+                    return Err(idempotency::place_is_gone(&self.call, self.contender.lease).await);
                 }
-                let put = requests::put(&self.place, value.cloned().unwrap_or_default());
-                let create = requests::if_created(&self.place, put);
+                let put = requests::put(&self.contender, value.cloned().unwrap_or_default());
+                let create = requests::if_created(&self.contender, put);
                 let response = kv::txn(&self.call, create).await?;
                 if response.succeeded {
                     self.joined(requests::revision(response.header));
@@ -144,7 +144,7 @@ impl Waiter {
             };
             // As in etcd, a holder that asks again makes no revision.
             if self.is_kept(&existing).await || sharing::is_full(&existing) {
-                self.place.rev = existing.create_revision;
+                self.contender.rev = existing.create_revision;
                 return Ok(true);
             }
             if self.execute(sharing::join(&existing)).await? {
@@ -155,7 +155,7 @@ impl Waiter {
     }
 
     fn joined(&mut self, create_revision: i64) {
-        self.place.rev = create_revision;
+        self.contender.rev = create_revision;
         if self.share == Share::None {
             self.share = Share::Counted;
         }
@@ -167,7 +167,7 @@ impl Waiter {
         let Some(value) = value else { return Ok(None) };
         loop {
             let (header, found) = self.read_for_write().await?;
-            let own = found.filter(|own| own.create_revision == self.place.rev);
+            let own = found.filter(|own| own.create_revision == self.contender.rev);
             let own = own.ok_or_else(expired)?;
             if own.value == value {
                 return Ok(header);
@@ -181,7 +181,7 @@ impl Waiter {
     /// client has given up. If the call is delayed after this read, its write succeeds only if the
     /// key is unchanged.
     async fn read_for_write(&self) -> Result<(Option<ResponseHeader>, Option<KeyValue>), Error> {
-        let mut response = kv::range(&self.call, requests::get(&self.place.key)).await?;
+        let mut response = kv::range(&self.call, requests::get(&self.contender.key)).await?;
         if self.reply.as_ref().is_none_or(Reply::is_closed) {
             return Err(Error::STOPPED);
         }
@@ -199,8 +199,8 @@ impl Waiter {
         if own.mod_revision <= self.waited_at {
             return Some(false);
         }
-        let place = LeaderKey { rev: own.create_revision, ..self.place.clone() };
-        let now = requests::with_predecessor(&place);
+        let contender = LeaderKey { rev: own.create_revision, ..self.contender.clone() };
+        let now = requests::with_predecessor(&contender);
         let then = RangeRequest { revision: own.mod_revision, ..now.clone() };
         match kv::range(&self.call, then).await {
             Ok(then) => Some(then.kvs.len() == 1),
@@ -219,9 +219,11 @@ impl Waiter {
     /// predecessor and itself, so a release wakes one waiter.
     async fn wait_for_turn(&mut self) -> Result<(Option<ResponseHeader>, KeyValue), Error> {
         loop {
-            let response = kv::range(&self.call, requests::with_predecessor(&self.place)).await?;
+            let response =
+                kv::range(&self.call, requests::with_predecessor(&self.contender)).await?;
             let mut keys = response.kvs.into_iter();
-            let own = keys.next().filter(|own| own.key == self.place.key).ok_or_else(expired)?;
+            let own =
+                keys.next().filter(|own| own.key == self.contender.key).ok_or_else(expired)?;
             let Some(predecessor) = keys.next() else { return Ok((response.header, own)) };
             self.waited_at = requests::revision(response.header);
             let watch = |key| Changes::after(&self.call, Watched::Key(key), self.waited_at);
@@ -239,7 +241,7 @@ impl Waiter {
             Share::None => Ok(()),
             Share::Counted => self.take_back_count().await,
             Share::Lease => {
-                let revoke = LeaseRevokeRequest { id: self.place.lease };
+                let revoke = LeaseRevokeRequest { id: self.contender.lease };
                 leases::revoke(&self.call, revoke).await.map(drop)
             }
         };
@@ -250,8 +252,8 @@ impl Waiter {
 
     async fn take_back_count(&self) -> Result<(), Error> {
         loop {
-            let found = kv::range(&self.call, requests::get(&self.place.key)).await?.kvs.pop();
-            let Some(own) = found.filter(|own| own.create_revision == self.place.rev) else {
+            let found = kv::range(&self.call, requests::get(&self.contender.key)).await?.kvs.pop();
+            let Some(own) = found.filter(|own| own.create_revision == self.contender.rev) else {
                 return Ok(());
             };
             if sharing::is_full(&own)

@@ -38,22 +38,22 @@ pub(super) fn oldest(name: &[u8]) -> RangeRequest {
 }
 
 /// Reads a contender and the one before it, in that order.
-pub(super) fn with_predecessor(place: &LeaderKey) -> RangeRequest {
+pub(super) fn with_predecessor(contender: &LeaderKey) -> RangeRequest {
     RangeRequest {
         sort_order: SortOrder::Descend as i32,
-        max_create_revision: place.rev,
+        max_create_revision: contender.rev,
         limit: 2,
         keys_only: true,
-        ..oldest(&place.name)
+        ..oldest(&contender.name)
     }
 }
 
-/// Runs `then` if the key was created at `place.rev`. With 0, the key must not exist.
-pub(super) fn if_created(place: &LeaderKey, then: RequestOp) -> TxnRequest {
+/// Runs `then` if the key was created at `contender.rev`. With 0, the key must not exist.
+pub(super) fn if_created(contender: &LeaderKey, then: RequestOp) -> TxnRequest {
     let compare = Compare {
-        key: place.key.clone(),
+        key: contender.key.clone(),
         target: CompareTarget::Create as i32,
-        create_revision: Some(place.rev),
+        create_revision: Some(contender.rev),
         ..Compare::default()
     };
     TxnRequest { compare: vec![compare], success: vec![then], failure: Vec::new() }
@@ -63,14 +63,18 @@ pub(super) fn get(key: &Bytes) -> RangeRequest {
     RangeRequest { key: key.clone(), ..RangeRequest::default() }
 }
 
-pub(super) fn put(place: &LeaderKey, value: Bytes) -> RequestOp {
-    let put =
-        PutRequest { key: place.key.clone(), value, lease: place.lease, ..PutRequest::default() };
+pub(super) fn put(contender: &LeaderKey, value: Bytes) -> RequestOp {
+    let put = PutRequest {
+        key: contender.key.clone(),
+        value,
+        lease: contender.lease,
+        ..PutRequest::default()
+    };
     RequestOp { request_put: Some(put), ..RequestOp::default() }
 }
 
-pub(super) fn delete(place: &LeaderKey) -> RequestOp {
-    let delete = DeleteRangeRequest { key: place.key.clone(), ..DeleteRangeRequest::default() };
+pub(super) fn delete(contender: &LeaderKey) -> RequestOp {
+    let delete = DeleteRangeRequest { key: contender.key.clone(), ..DeleteRangeRequest::default() };
     RequestOp { request_delete_range: Some(delete), ..RequestOp::default() }
 }
 

@@ -59,7 +59,7 @@ async fn run(api: Rc<Api>) {
         let lacks_leader = had_leader.elapsed() >= api.stream_patience();
         let is_left_behind = lacks_leader && view.raft().inability.is_some_and(Inability::is_hang);
         let now = Conditions {
-            is_stopping: view.departure.is_leaving(),
+            is_stopping: view.shutdown_stage.is_leaving(),
             lacks_leader,
             is_left_behind: is_left_behind || supervisor::refusal().is_some(),
             token_changes: view.access.changes(),

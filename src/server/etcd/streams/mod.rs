@@ -5,7 +5,7 @@ use std::future::ready;
 
 use futures_util::{Stream, StreamExt, stream};
 use quorate_actors::gateway::StreamMemory;
-use quorate_actors::shared::budget::{Kind, Place, STREAM_BYTES};
+use quorate_actors::shared::budget::{ConnectionSlot, Kind, STREAM_BYTES};
 use quorate_etcd::{Code, Error};
 
 use super::call::Call;
@@ -24,7 +24,7 @@ pub(super) use watch::watch;
 /// A call that counts among the node's streams instead of its waiting requests.
 pub(super) struct OpenStream {
     pub(super) call: Call,
-    _place: Place,
+    _slot: ConnectionSlot,
     _memory: StreamMemory,
     /// Whether the stream needs this node's state to advance, and not only a leader.
     follows_state: bool,
@@ -35,9 +35,8 @@ impl OpenStream {
     /// Refuses the call if the node or its token has too many streams, or no memory for more.
     pub(super) fn new(call: Call) -> Result<Self, Error> {
         let kind = if call.client.caller().is_ok() { Kind::Stream } else { Kind::RefusedStream };
-        let place = call.gateway().places.take(kind, call.client.owner().token);
-        let place =
-            place.map_err(|failure| Error::new(Code::ResourceExhausted, failure.message))?;
+        let slot = call.gateway().slots.take(kind, call.client.owner().token);
+        let slot = slot.map_err(|failure| Error::new(Code::ResourceExhausted, failure.message))?;
         // Clients retry after `UNAVAILABLE`, which suits a shortage that is not their fault.
         let is_tight = call.gateway().view.pool().is_tight();
         let code = if is_tight { Code::Unavailable } else { Code::ResourceExhausted };
@@ -47,7 +46,7 @@ impl OpenStream {
             _memory: call.client.hold(STREAM_BYTES),
             conditions: conditions::subscribe(&call.api),
             call,
-            _place: place,
+            _slot: slot,
             follows_state: true,
         })
     }

@@ -21,7 +21,7 @@ use crate::etcd::encoding::{Encoding, Messages};
 use crate::etcd::outgoing::{Outgoing, Responses};
 
 /// How long a stream without a valid token stays open, so that its client can read the refusals.
-const STRANGER_TIME: Duration = Duration::from_secs(5);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 const LOGIN_ENDED: Error = Error {
     code: Code::Unavailable,
@@ -88,7 +88,7 @@ impl Watching {
                 self.denied = self.denied.saturating_sub(1);
                 self.subscription.watches.ask_for_stream(op, why);
             }
-            let is_stranger = self.open.call.client.caller().is_err();
+            let is_unauthenticated = self.open.call.client.caller().is_err();
             tokio::select! {
                 notices = self.subscription.next() => {
                     self.check_rights()?;
@@ -98,7 +98,7 @@ impl Watching {
                     self.request(request?).await?;
                 }
                 changed = self.open.changed() => changed?,
-                () = sleep_until(self.opened + STRANGER_TIME), if is_stranger => {
+                () = sleep_until(self.opened + LOGIN_TIMEOUT), if is_unauthenticated => {
                     self.open.call.authenticate()?;
                 }
             }

@@ -20,7 +20,7 @@ pub(super) fn routes() -> Vec<Resource> {
     let mut routes: Vec<Resource> = files::routes().collect();
     routes.push(at("/ui", READ).get(to_page));
     routes.push(at("/ui/live", READ).get(live::live));
-    routes.push(at("/ui/film", READ).get(requests::film));
+    routes.push(at("/ui/film", READ).get(requests::replay));
     routes.push(at("/ui/held", READ).get(requests::held));
     routes.push(at("/ui/rights", READ).get(requests::rights));
     routes.push(at("/ui/operate", "POST, OPTIONS").post(requests::operate));

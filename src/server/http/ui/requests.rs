@@ -23,16 +23,16 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const KEYS: usize = 20;
 
 /// Returns the last failover or that of `?term=`, after collecting the events of all nodes.
-pub(super) async fn film(
+pub(super) async fn replay(
     request: HttpRequest,
     web: web::Data<Web>,
     body: web::Payload,
 ) -> HttpResponse {
-    let answer = film_of(&request, &web, body).await;
+    let answer = replay_of(&request, &web, body).await;
     respond(&request, answer)
 }
 
-async fn film_of(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
+async fn replay_of(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
     let term = Params::of(request.head(), &["term"])?.number("term")?;
     no_body(body.into_inner()).await?;
     let client = web.client(request.head()).await?;
@@ -55,7 +55,7 @@ async fn film_of(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer
         None => "no leader was elected since the nodes started".to_owned(),
     };
     let none = || Failure::new(ErrorCode::NotFound, why);
-    Ok(HttpResponse::Ok().json(feed.film(view, term).ok_or_else(none)?))
+    Ok(HttpResponse::Ok().json(feed.replay(view, term).ok_or_else(none)?))
 }
 
 /// Lists sessions, leases and watches.

@@ -17,7 +17,7 @@ const CLOSING: u64 = 1_500_000;
 
 /// A term that had a leader.
 #[derive(Clone, Copy)]
-pub(super) struct Reign {
+pub(super) struct LeaderTerm {
     pub(super) term: u64,
     pub(super) leader: u64,
     pub(super) from: u64,
@@ -36,8 +36,8 @@ pub(super) enum Cause {
 
 pub(super) struct Failover {
     /// `None` for the first election, and if there may have been other leaders in between.
-    pub(super) old: Option<Reign>,
-    pub(super) new: Reign,
+    pub(super) old: Option<LeaderTerm>,
+    pub(super) new: LeaderTerm,
     pub(super) cause: Cause,
     pub(super) began: u64,
     pub(super) ended: u64,
@@ -51,36 +51,36 @@ pub(super) struct Failover {
 
 /// The newest failovers, oldest first.
 pub(super) fn find(timeline: &Timeline) -> Vec<Failover> {
-    let mut reigns = BTreeMap::new();
-    let mut witnessed = BTreeSet::new();
+    let mut leader_terms = BTreeMap::new();
+    let mut observed = BTreeSet::new();
     for record in &timeline.records {
         let term = record.event.term;
         if let Some(leader) = record.leader() {
-            reigns.entry(term).or_insert(Reign { term, leader, from: record.at });
+            leader_terms.entry(term).or_insert(LeaderTerm { term, leader, from: record.at });
         }
         if matches!(record.event.what, Kind::Campaigns | Kind::Votes | Kind::Leads) {
-            witnessed.insert(term);
+            observed.insert(term);
         }
     }
-    let reigns: Vec<Reign> = reigns.into_values().collect();
-    let describe = |place: usize| {
-        let new = reigns[place];
-        let previous = reigns[..place].last().copied();
+    let leader_terms: Vec<LeaderTerm> = leader_terms.into_values().collect();
+    let describe = |index: usize| {
+        let new = leader_terms[index];
+        let previous = leader_terms[..index].last().copied();
         let old =
-            previous.filter(|old| (old.term + 1..=new.term).all(|term| witnessed.contains(&term)));
+            previous.filter(|old| (old.term + 1..=new.term).all(|term| observed.contains(&term)));
         let before = timeline.between(previous.map_or(0, |old| old.from), new.from);
-        let until = reigns.get(place + 1).map_or(u64::MAX, |next| next.from);
+        let until = leader_terms.get(index + 1).map_or(u64::MAX, |next| next.from);
         let mut failover = Failover::new(new, before, timeline.between(new.from, until));
         if let Some(old) = old {
             failover.explain(old, before, timeline.between(old.from, u64::MAX));
         }
         failover
     };
-    (reigns.len().saturating_sub(NEWEST)..reigns.len()).map(describe).collect()
+    (leader_terms.len().saturating_sub(NEWEST)..leader_terms.len()).map(describe).collect()
 }
 
 impl Failover {
-    fn new(new: Reign, before: &[Record], after: &[Record]) -> Self {
+    fn new(new: LeaderTerm, before: &[Record], after: &[Record]) -> Self {
         let serves = after.iter().find(|it| it.is(&Kind::Serves) && it.event.term == new.term);
         let truncations = after.iter().filter(|it| it.is(&Kind::Truncates));
         Self {
@@ -96,7 +96,7 @@ impl Failover {
     }
 
     /// `before` runs from the old leader's election to the new one's, and `all` from there to now.
-    fn explain(&mut self, old: Reign, before: &[Record], all: &[Record]) {
+    fn explain(&mut self, old: LeaderTerm, before: &[Record], all: &[Record]) {
         self.old = Some(old);
         if let Some(began) = hand_over(before, self.new.leader) {
             self.cause = Cause::HandOver;
@@ -131,7 +131,7 @@ impl Failover {
     /// What happened. It is in the past tense, so that it stays true.
     pub(super) fn headline(&self) -> String {
         let new = self.new.leader;
-        let Some(Reign { leader: old, .. }) = self.old else {
+        let Some(LeaderTerm { leader: old, .. }) = self.old else {
             return format!("n{new} became the leader.");
         };
         let length = duration(self.ended.saturating_sub(self.began));
@@ -155,7 +155,7 @@ impl Failover {
 
     /// More about the cause, and what was lost.
     pub(super) fn summary(&self) -> String {
-        let Some(Reign { leader: old, .. }) = self.old else { return String::new() };
+        let Some(LeaderTerm { leader: old, .. }) = self.old else { return String::new() };
         let cause = match (self.standstill, self.cause) {
             (Some(length), _) => {
                 format!("The process of n{old} stood still for {}. ", duration(length))

@@ -24,22 +24,22 @@ mod tests;
 mod timeline;
 
 pub(super) use quorate_actors::monitoring::events::sentences::sentence;
-pub(super) use replay::Film;
+pub(super) use replay::Replay;
 use timeline::{Timeline, silent_since};
 
 /// A smaller change of the wall clock, in microseconds, is not worth sending all times again.
 const CLOCK_STEP: u64 = 500_000;
 
-/// The story for one page. It is rebuilt only when there is news.
+/// The history for one page. It is rebuilt only when there is news.
 #[derive(Default)]
-pub(super) struct Story {
+pub(super) struct History {
     epoch: u64,
     /// Each node's newest event and last answer before a silence, when `built` was built.
     sources: Vec<(NodeId, Option<u64>, Option<u64>)>,
     built: Value,
 }
 
-impl Story {
+impl History {
     /// The entries, the bands and the current time.
     pub(super) fn update(&mut self, states: &BTreeMap<NodeId, NodeState>, view: &View) -> Value {
         let now = view.clock.now().0;
@@ -72,8 +72,8 @@ pub(super) fn replay(
     states: &BTreeMap<NodeId, NodeState>,
     view: &View,
     term: Option<u64>,
-) -> Option<Film> {
-    replay::film(&Timeline::new(states, epoch(view), view.clock.now().0), term)
+) -> Option<Replay> {
+    replay::replay(&Timeline::new(states, epoch(view), view.clock.now().0), term)
 }
 
 /// The zero of this node's clock, in microseconds since 1970.

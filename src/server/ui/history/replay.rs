@@ -1,4 +1,4 @@
-//! Builds the film, a step-by-step replay of a failover. Users save films as files, so fields may
+//! Builds the step-by-step replay of a failover. Users save replays as files, so fields may
 //! be added but never changed.
 
 use std::collections::BTreeMap;
@@ -10,14 +10,14 @@ use super::failover::{Cause, Failover, find};
 use super::timeline::{Record, Timeline};
 use quorate_actors::monitoring::events::sentences::sentence;
 
-/// The most steps in a film. A longer one loses its middle.
+/// The most steps in a replay. A longer one loses its middle.
 const LONGEST: usize = 60;
 /// Equal events of several nodes within this many microseconds are one step.
 const TOGETHER: u64 = 100_000;
 
 /// A failover, or the first election.
 #[derive(Debug, Serialize)]
-pub(crate) struct Film {
+pub(crate) struct Replay {
     /// The start, in milliseconds since 1970.
     began_ms: u64,
     /// The previous leader; 0 for none.
@@ -47,8 +47,8 @@ pub(super) struct Step {
     voters: Option<u64>,
 }
 
-/// The film of the election in `term`, or else of the last one.
-pub(super) fn film(timeline: &Timeline, term: Option<u64>) -> Option<Film> {
+/// The replay of the election in `term`, or else of the last one.
+pub(super) fn replay(timeline: &Timeline, term: Option<u64>) -> Option<Replay> {
     let is_wanted = |failover: &Failover| term.is_none_or(|term| term == failover.new.term);
     let failover = find(timeline).into_iter().rfind(is_wanted)?;
     let old = failover.old.map(|old| old.leader);
@@ -57,7 +57,7 @@ pub(super) fn film(timeline: &Timeline, term: Option<u64>) -> Option<Film> {
     nodes.push(failover.new.leader);
     nodes.sort_unstable();
     nodes.dedup();
-    Some(Film {
+    Some(Replay {
         began_ms: failover.began / 1_000,
         old: old.unwrap_or(0),
         old_term: failover.old.map_or(0, |old| old.term),
@@ -113,9 +113,9 @@ pub(super) fn belongs(event: &Event, failover: &Failover) -> bool {
 /// Turns records into steps. Of an event that a node repeats, only the first and last remain.
 pub(super) fn merge(records: &[&Record], began: u64) -> Vec<Step> {
     let mut groups: Vec<Vec<&Record>> = Vec::new();
-    for (place, record) in records.iter().enumerate() {
+    for (index, record) in records.iter().enumerate() {
         let repeats = |it: &&Record| it.node == record.node && is_same(it.event, record.event);
-        if records[..place].iter().rev().any(repeats) && records[place + 1..].iter().any(repeats) {
+        if records[..index].iter().rev().any(repeats) && records[index + 1..].iter().any(repeats) {
             continue;
         }
         let recent = groups.iter_mut().rev().take_while(|it| record.at - it[0].at <= TOGETHER);

@@ -26,16 +26,16 @@ pub(super) enum State {
 }
 
 /// A state and the time at which it begins.
-type Mark = (u64, State);
+type RoleChange = (u64, State);
 
 /// The marks of each node, oldest first, in milliseconds since 1970.
-pub(super) fn bands(timeline: &Timeline, failovers: &[Failover]) -> BTreeMap<u64, Vec<Mark>> {
+pub(super) fn bands(timeline: &Timeline, failovers: &[Failover]) -> BTreeMap<u64, Vec<RoleChange>> {
     let band = |(&node, covered): (&u64, &Range<u64>)| {
         let mut marks = own_marks(timeline, failovers, node);
         marks.extend(seen_by_others(timeline, failovers, node, covered));
-        marks.extend(reigns(timeline, failovers, node, covered));
+        marks.extend(leader_terms(timeline, failovers, node, covered));
         marks.sort_by_key(|(at, _)| *at);
-        let is_stale = |&(at, state): &Mark| state != State::Away && at < covered.end;
+        let is_stale = |&(at, state): &RoleChange| state != State::Away && at < covered.end;
         if covered.end < timeline.now && marks.last().is_some_and(is_stale) {
             marks.push((covered.end, State::Unknown));
         }
@@ -47,7 +47,7 @@ pub(super) fn bands(timeline: &Timeline, failovers: &[Failover]) -> BTreeMap<u64
     timeline.covered.iter().map(band).collect()
 }
 
-fn own_marks(timeline: &Timeline, failovers: &[Failover], node: u64) -> Vec<Mark> {
+fn own_marks(timeline: &Timeline, failovers: &[Failover], node: u64) -> Vec<RoleChange> {
     let mut marks = Vec::new();
     let mut state = State::Unknown;
     for record in timeline.records.iter().filter(|it| it.node == node) {
@@ -73,7 +73,7 @@ fn seen_by_others(
     failovers: &[Failover],
     node: u64,
     covered: &Range<u64>,
-) -> Vec<Mark> {
+) -> Vec<RoleChange> {
     let is_about_node = |it: &&Record| it.event.other == node && !covered.contains(&it.at);
     let seen = || timeline.records.iter().filter(is_about_node);
     let by_leader = seen().filter(|it| leader_at(failovers, it.at) == Some(it.node));
@@ -85,28 +85,31 @@ fn seen_by_others(
     // Followers do not report each other's return, so only the last closed connection counts.
     let closed = seen().rfind(|it| it.is(&EventKind::Lost));
     // If a leader's events are lost, the node may have started and stopped unnoticed in that term.
-    let unnoticed = failovers.iter().map(|it| it.new).filter(|reign| {
-        let leader = timeline.covered.get(&reign.leader);
-        let is_recorded = leader.into_iter().chain([covered]).any(|it| it.contains(&reign.from));
-        !is_recorded && reign.leader != node && closed.is_none_or(|it| it.at > reign.from)
+    let unnoticed = failovers.iter().map(|it| it.new).filter(|leader_term| {
+        let leader = timeline.covered.get(&leader_term.leader);
+        let is_recorded =
+            leader.into_iter().chain([covered]).any(|it| it.contains(&leader_term.from));
+        !is_recorded
+            && leader_term.leader != node
+            && closed.is_none_or(|it| it.at > leader_term.from)
     });
-    let marks = marks.chain(unnoticed.map(|reign| (reign.from, State::Unknown)));
+    let marks = marks.chain(unnoticed.map(|leader_term| (leader_term.from, State::Unknown)));
     marks.chain(closed.map(|it| (it.at, State::Away))).collect()
 }
 
 /// The marks of the times in which `node` led. It leads from its election until the next failover
 /// begins, even if it still believes that it leads.
-fn reigns(
+fn leader_terms(
     timeline: &Timeline,
     failovers: &[Failover],
     node: u64,
     covered: &Range<u64>,
-) -> Vec<Mark> {
+) -> Vec<RoleChange> {
     let mut marks = Vec::new();
-    for (place, won) in failovers.iter().enumerate().filter(|(_, it)| it.new.leader == node) {
+    for (index, won) in failovers.iter().enumerate().filter(|(_, it)| it.new.leader == node) {
         marks.push((won.new.from, State::Leads));
         let since_then = timeline.between(won.new.from, u64::MAX);
-        let end = match failovers.get(place + 1) {
+        let end = match failovers.get(index + 1) {
             Some(next) => Some(match next.cause {
                 Cause::Closed | Cause::Silence => (next.began, State::Away),
                 Cause::Unknown => (next.new.from, State::Unknown),

@@ -7,7 +7,7 @@ use quorate_core::wire::peer::{decode_picture, encode_picture};
 use quorate_protocol::types::NodeId;
 use serde_json::{Value, json};
 
-use super::replay::film;
+use super::replay::replay;
 use super::timeline::Timeline;
 use super::{build, sentence};
 use crate::ui::collector::NodeState;
@@ -30,17 +30,17 @@ fn states(nodes: [Vec<Event>; 3]) -> BTreeMap<NodeId, NodeState> {
         .collect()
 }
 
-fn film_of(nodes: [Vec<Event>; 3]) -> Value {
-    json!(film(&Timeline::new(&states(nodes), 0, NOW), None))
+fn replay_of(nodes: [Vec<Event>; 3]) -> Value {
+    json!(replay(&Timeline::new(&states(nodes), 0, NOW), None))
 }
 
-fn sentences(film: &Value) -> Vec<&str> {
-    film["steps"].as_array().unwrap().iter().map(|step| step["text"].as_str().unwrap()).collect()
+fn sentences(replay: &Value) -> Vec<&str> {
+    replay["steps"].as_array().unwrap().iter().map(|step| step["text"].as_str().unwrap()).collect()
 }
 
 #[test]
 fn the_replay_shows_only_the_last_failover() {
-    let film = film_of([
+    let replay = replay_of([
         vec![event(10, EventKind::Leads, 2, 0), event(11, EventKind::Serves, 2, 0)],
         vec![
             event(12, EventKind::Follows, 2, 1),
@@ -60,9 +60,12 @@ fn the_replay_shows_only_the_last_failover() {
             event(65, EventKind::Follows, 3, 2),
         ],
     ]);
-    assert_eq!((&film["old"], &film["new"], &film["term"]), (&json!(1), &json!(2), &json!(3)));
     assert_eq!(
-        sentences(&film),
+        (&replay["old"], &replay["new"], &replay["term"]),
+        (&json!(1), &json!(2), &json!(3))
+    );
+    assert_eq!(
+        sentences(&replay),
         [
             "The last sign of life from the leader, n1.",
             "n2 and n3 have lost the connection from n1.",
@@ -75,22 +78,22 @@ fn the_replay_shows_only_the_last_failover() {
             "A majority has stored the first entry from n2: writes go on.",
         ]
     );
-    assert_eq!(film["steps"][0]["at"], 0);
+    assert_eq!(replay["steps"][0]["at"], 0);
 }
 
 #[test]
-fn a_refusal_has_its_reason_and_without_an_election_there_is_no_film() {
+fn a_refusal_has_its_reason_and_without_an_election_there_is_no_replay() {
     let mut refused = event(5, EventKind::NoVote, 4, 1);
     refused.why = "its log ends at 815, the other's at 811".to_owned();
-    let film = film_of([
+    let replay = replay_of([
         vec![event(4, EventKind::Campaigns, 4, 0)],
         vec![event(9, EventKind::Leads, 5, 0)],
         vec![refused],
     ]);
     let wanted = "n3 refuses to vote for n1: its log ends at 815, the other's at 811.";
-    assert!(sentences(&film).contains(&wanted), "{film}");
+    assert!(sentences(&replay).contains(&wanted), "{replay}");
     assert_eq!(
-        film_of([vec![], vec![event(1, EventKind::AsksPreVotes, 1, 0)], vec![]]),
+        replay_of([vec![], vec![event(1, EventKind::AsksPreVotes, 1, 0)], vec![]]),
         Value::Null
     );
 }
@@ -149,7 +152,7 @@ fn failover_with(more: [Vec<Event>; 2]) -> [Vec<Event>; 3] {
     [old, new, vec![]]
 }
 
-fn story_of(nodes: [Vec<Event>; 3]) -> Value {
+fn history_of(nodes: [Vec<Event>; 3]) -> Value {
     build(&Timeline::new(&states(nodes), 0, NOW))
 }
 
@@ -170,9 +173,9 @@ fn a_headline_names_the_cause_that_the_events_show() {
         ([vec![paused, without_quorum(9_001)], vec![]], "fell silent"),
         ([vec![at_ms(4_990, EventKind::HandsOver, 0, 2)], vec![]], "fell silent"),
     ] {
-        let film = film_of(failover_with(more));
-        assert_eq!(film["headline"], format!("n2 became the leader, 2.1 s after n1 {cause}."));
-        assert_eq!(film["began_ms"], 5_000);
+        let replay = replay_of(failover_with(more));
+        assert_eq!(replay["headline"], format!("n2 became the leader, 2.1 s after n1 {cause}."));
+        assert_eq!(replay["began_ms"], 5_000);
     }
 }
 
@@ -180,11 +183,11 @@ fn a_headline_names_the_cause_that_the_events_show() {
 fn a_headline_claims_no_cause_or_length_that_nobody_recorded() {
     let mut of_older_version = failover_with([vec![], vec![]]);
     of_older_version[1].iter_mut().for_each(|event| event.since = None);
-    assert_eq!(film_of(of_older_version)["headline"], "n2 replaced n1 as the leader.");
+    assert_eq!(replay_of(of_older_version)["headline"], "n2 replaced n1 as the leader.");
     let absent = vec![at_ms(1, EventKind::Follows, 2, 1), at_ms(900, EventKind::Follows, 9, 2)];
-    let film = film_of([vec![], vec![], absent]);
-    assert_eq!(film["headline"], "n2 became the leader.");
-    assert_eq!(film["summary"], "");
+    let replay = replay_of([vec![], vec![], absent]);
+    assert_eq!(replay["headline"], "n2 became the leader.");
+    assert_eq!(replay["summary"], "");
 }
 
 #[test]
@@ -200,15 +203,15 @@ fn the_band_of_a_restarted_node_comes_from_the_other_nodes() {
         "2": [[1_000, "follows"], [7_000, "asks"], [7_050, "leads"]],
         "3": [[1_000, "unknown"], [7_060, "follows"], [8_000, "away"]],
     });
-    assert_eq!(story_of(failover_with([restarted, seen]))["bands"], wanted);
+    assert_eq!(history_of(failover_with([restarted, seen]))["bands"], wanted);
 }
 
 #[test]
 fn equal_and_repeated_events_are_one_entry() {
     let members = Event { why: "voters n1".to_owned(), ..at_ms(5, EventKind::Members, 0, 0) };
     let asks = (1..50).map(|round| at_ms(round * 700, EventKind::AsksPreVotes, 3, 0));
-    let story = story_of([vec![members.clone()], vec![members], asks.collect()]);
-    let entries = story["entries"].as_object().unwrap().values();
+    let history = history_of([vec![members.clone()], vec![members], asks.collect()]);
+    let entries = history["entries"].as_object().unwrap().values();
     assert_eq!(
         entries.map(|entry| entry["text"].as_str().unwrap()).collect::<Vec<_>>(),
         [
@@ -221,8 +224,8 @@ fn equal_and_repeated_events_are_one_entry() {
 #[test]
 fn a_late_answer_is_not_reported_as_a_lost_election() {
     let late = vec![at_ms(20_000, EventKind::WouldNotVote, 3, 2)];
-    let story = story_of(failover_with([late, vec![]]));
-    let names: Vec<&String> = story["entries"].as_object().unwrap().keys().collect();
+    let history = history_of(failover_with([late, vec![]]));
+    let names: Vec<&String> = history["entries"].as_object().unwrap().keys().collect();
     assert_eq!(names, ["term-2", "term-3"]);
 }
 
@@ -230,5 +233,5 @@ fn a_late_answer_is_not_reported_as_a_lost_election() {
 fn a_hand_over_is_recognized_after_the_old_leader_has_exited() {
     let mut nodes = failover_with([vec![], vec![at_ms(7_005, EventKind::TakesOver, 0, 1)]]);
     nodes[1].retain(|event| event.what != EventKind::AsksPreVotes);
-    assert_eq!(film_of(nodes)["headline"], "n1 handed leadership over to n2 in 95 ms.");
+    assert_eq!(replay_of(nodes)["headline"], "n1 handed leadership over to n2 in 95 ms.");
 }

@@ -85,19 +85,19 @@ pub(super) fn silent_since(state: &NodeState, now: u64) -> Option<u64> {
 
 /// Moves each answer after its request. Clock offsets are only accurate to part of a round trip.
 fn causes_come_first(records: &mut [Record]) {
-    for place in 0..records.len() {
-        let Record { at, event, .. } = records[place];
+    for index in 0..records.len() {
+        let Record { at, event, .. } = records[index];
         let cause = match event.what {
             EventKind::WouldVote | EventKind::WouldNotVote => EventKind::AsksPreVotes,
             EventKind::Votes | EventKind::NoVote => EventKind::Campaigns,
             EventKind::Follows => EventKind::Leads,
             _ => continue,
         };
-        let mut soon = records[place..].iter().take_while(|later| later.at - at <= SKEW);
+        let mut soon = records[index..].iter().take_while(|later| later.at - at <= SKEW);
         let found = soon.find(|later| {
             later.is(&cause) && later.node == event.other && later.event.term == event.term
         });
-        records[place].at = found.map_or(at, |cause| cause.at + 1);
+        records[index].at = found.map_or(at, |cause| cause.at + 1);
     }
     records.sort_by_key(|record| record.at);
 }
