@@ -30,7 +30,7 @@ impl Actor for ClientSessionActor {
             session.take_requests(ctx);
         });
         ctx.run_later(SPEAK_WITHIN, |session, ctx| {
-            let access = session.gateway.view.access.get();
+            let access = session.gateway.view.state.access.get();
             let asks = access.is_none_or(|(access, _)| access.mode() == Mode::Require);
             if asks && session.phase == Phase::New {
                 session.close(1008, "no hello with a token arrived in time", ctx);

@@ -14,7 +14,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use super::socket::Outgoing;
 use crate::gateway::{Gateway, Watches};
 use crate::shared::budget::{Account, Charge, Purpose};
-use crate::shared::view::View;
+use crate::shared::node_status::NodeStatus;
 
 /// Replies are handed to the socket in messages of about this size.
 const MESSAGE_BYTES: usize = 64 << 10;
@@ -92,7 +92,7 @@ impl Output {
         &mut self,
         most: usize,
         has_session: bool,
-        view: &View,
+        node_status: &NodeStatus,
         mut sent: impl FnMut(u64, &OpResult),
     ) {
         while !self.answers.is_empty() && self.has_room(most) {
@@ -104,12 +104,13 @@ impl Output {
                 let result =
                     result.map_err(|it| if has_session { it } else { it.without_session() });
                 if id == 0 {
-                    let members: Vec<_> = view.members().into_iter().map(|it| it.client).collect();
+                    let members: Vec<_> =
+                        node_status.members().into_iter().map(|it| it.client).collect();
                     encode_hello_answer(
                         &mut message,
                         &result,
-                        view.cluster(),
-                        view.store(),
+                        node_status.cluster(),
+                        node_status.store(),
                         &members,
                     );
                 } else {
@@ -125,7 +126,7 @@ impl Output {
     /// Sends notices while little else waits, and calls `answered` for each answer among them.
     pub(super) fn flush_notices(
         &mut self,
-        view: &View,
+        node_status: &NodeStatus,
         watches: &mut Watches,
         mut answered: impl FnMut(u64, &OpResult),
     ) {
@@ -141,7 +142,7 @@ impl Output {
                     }
                     Notice::Answer(result) => {
                         answered(id, &result);
-                        encode_watch_answer(&mut message, id, &result, view.store());
+                        encode_watch_answer(&mut message, id, &result, node_status.store());
                     }
                     Notice::End(failure) => encode_answer(&mut message, id, &Err(failure)),
                     Notice::Report => watches.report(),

@@ -28,6 +28,7 @@ use quorate_sync::Published;
 use tokio::sync::Semaphore;
 
 use crate::gateway::auth::failed_logins::FailedLogins;
+use crate::gateway::auth::logins::Logins;
 use crate::gateway::dispatch::DispatchActor;
 use crate::gateway::forward::local::Local;
 use crate::gateway::forward::{Call, ForwardActor, incoming};
@@ -41,7 +42,6 @@ use crate::runtime::logging::Repeated;
 use crate::runtime::tasks;
 use crate::shared::budget::{Budgets, ConnectionSlots};
 use crate::shared::settings::Settings;
-use crate::shared::view::View;
 use quorate_core::replica::refusals::leaving;
 
 pub mod auth;
@@ -59,12 +59,14 @@ mod retries;
 mod scans;
 mod shares;
 pub(crate) mod tunnel;
+mod view;
 mod watches;
 
 pub(crate) use batch::Batch;
 pub(crate) use client::Bound;
 pub use client::{Client, WriteId};
 pub use memory::StreamMemory;
+pub use view::View;
 pub use watches::Watches;
 
 /// The most backups that are downloaded at a time. Each keeps its own copy of the state in memory.
@@ -132,13 +134,22 @@ impl Gateway {
     ) -> Self {
         let own = ThreadActors::start(0, &local, dialler);
         let settings = Arc::clone(&dialler.settings);
-        let slots = ConnectionSlots::new(&settings.queues, local.view.pool());
+        let slots = ConnectionSlots::new(&settings.queues, local.node_status.pool());
         Self {
-            view: Arc::clone(&local.view),
+            view: Arc::new(View {
+                node_status: Arc::clone(&local.node_status),
+                state: Arc::clone(&local.state),
+                logins: Logins::new(&settings.web),
+            }),
             limits: settings.limits,
             failed_logins: FailedLogins::default(),
             budgets: Arc::new(Budgets::of(&settings.queues)),
-            client_stats: ClientStats::new(&local.view, &metrics.connections, &slots),
+            client_stats: ClientStats::new(
+                &local.node_status,
+                &local.state,
+                &metrics.connections,
+                &slots,
+            ),
             slots,
             has_space_alarm: Arc::default(),
             tunnel_load: Load::default(),

@@ -20,7 +20,6 @@ use crate::background::repack_memory;
 use crate::background::scrub;
 use crate::background::snapshot::{self, SnapshotActor};
 use crate::gateway::Gateway;
-use crate::gateway::auth::logins::Logins;
 use crate::gateway::forward::local::Local;
 use crate::gateway::tunnel::TunnelActor;
 use crate::log_store_actor::{self, LogStoreActor};
@@ -34,14 +33,14 @@ use crate::runtime::clock::Clock;
 use crate::runtime::sockets::tls;
 use crate::runtime::tasks::{self, OwnThread};
 use crate::runtime::tick_schedule::TickSchedule;
+use crate::shared::applied_state::SharedState;
 use crate::shared::node_status::NodeStatus;
 use crate::shared::node_status::first_start::FirstStart;
 use crate::shared::node_status::metadata::Directory;
 use crate::shared::node_status::observer::Observer;
 use crate::shared::node_status::space::Space;
 use crate::shared::settings::Settings;
-use crate::shared::view::View;
-use crate::state_machine_actor::{self, Announcer, Gate, StateMachineActor};
+use crate::state_machine_actor::{self, Announcer, Gate, Outputs, StateMachineActor};
 
 /// Starts the state machine's thread. It must be the first thread after the one that has loaded the
 /// state: glibc then gives it the same arena, so that it reuses the memory of the values it replaces.
@@ -71,8 +70,8 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
         Arc::new(NodeStatus::new(clock, &settings, status, space, observer, directory));
     fill_node_status(&node_status, start.log_store.bytes(), start.incarnations.level(), store);
     node_status.shared.comparison.resume(start.state_files.standing().unwrap_or_default());
-    let view = Arc::new(View::of(Arc::clone(&node_status), Logins::new(&settings.web)));
-    view.access.wait_for(awaited);
+    let state = Arc::new(SharedState::default());
+    state.access.wait_for(awaited);
     let metrics = Metrics::default();
     tls::warn_of_ends(&settings.tls);
     let first_start = first_start.map(|FirstStart { founding, record }| {
@@ -84,7 +83,7 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
     let raft = context.address();
     let dialler =
         Dialler { settings: Arc::clone(&settings), node_status: Arc::clone(&node_status) };
-    let log_store = start_log(start.log_store, &settings, &raft, &view, &metrics);
+    let log_store = start_log(start.log_store, &settings, &raft, &node_status, &metrics);
     let above = peer_actor::Above {
         connected: raft.clone().recipient(),
         disconnected: raft.clone().recipient(),
@@ -95,11 +94,12 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
     let states = States {
         store: start.checkpoints,
         state: start.state,
+        shared: Arc::clone(&state),
         floor: Gate::new(floor, start.floor),
         thread: state_thread,
     };
     let (state_machine, announcer, snapshots) =
-        start_states(states, &settings, &raft, dialler.clone(), &view, &metrics);
+        start_states(states, &settings, &raft, dialler.clone(), &node_status, &metrics);
     let below = Below {
         log_store: log_store.clone(),
         state_machine: state_machine.clone(),
@@ -109,15 +109,21 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
     tasks::run(context, RaftActor::new(node, below, metrics.clone(), Arc::clone(&ticks)));
     start_clock(raft.clone(), clock, ticks);
     let earlier = start.node_files.as_ref().map(|it| it.load_timeline()).unwrap_or_default();
-    let observer = ObserverActor::new(Arc::clone(&view), metrics.clone(), earlier, reports);
+    let observer = ObserverActor::new(Arc::clone(&node_status), metrics.clone(), earlier, reports);
     OwnThread::named("observer").start(|| observer);
-    let local =
-        Local { raft: raft.clone(), log_store: log_store.clone(), state_machine, announcer, view };
+    let local = Local {
+        raft: raft.clone(),
+        log_store: log_store.clone(),
+        state_machine,
+        announcer,
+        node_status: Arc::clone(&node_status),
+        state,
+    };
     let background = OwnThread::named("upkeep");
-    let gateway = start_gateway(&background, local, dialler.clone(), metrics);
+    let gateway = start_gateway(&background, local, dialler.clone(), metrics.clone());
     let checkup = start.node_files.map(|it| housekeeping::start(it, Arc::clone(&gateway)));
-    scrub::start(start.state_files, Arc::clone(&gateway));
-    repack_memory::start(Arc::clone(&gateway));
+    scrub::start(start.state_files, gateway.local.clone());
+    repack_memory::start(gateway.local.state_machine.clone(), Arc::clone(&node_status), metrics);
     start_announcing(&background, Arc::clone(&gateway));
     let shedding = Arc::clone(&gateway);
     background
@@ -179,35 +185,36 @@ fn start_log(
     store: Box<dyn LogStore>,
     settings: &Arc<Settings>,
     raft: &Addr<RaftActor>,
-    view: &Arc<View>,
+    node_status: &Arc<NodeStatus>,
     metrics: &Metrics,
 ) -> Addr<LogStoreActor> {
     let above = log_store_actor::Above {
         raft: raft.clone().recipient(),
         fetched: raft.clone().recipient(),
     };
-    let view = Arc::clone(view);
+    let node_status = Arc::clone(node_status);
     let metrics = metrics.clone();
     let settings = Arc::clone(settings);
     OwnThread::named("log")
-        .start(move || LogStoreActor::new(store, above, view, metrics, &settings))
+        .start(move || LogStoreActor::new(store, above, node_status, metrics, &settings))
 }
 
 /// The recovered state and its checkpoint store.
 struct States {
     store: Box<dyn CheckpointStore>,
     state: StateMachine,
+    shared: Arc<SharedState>,
     floor: Gate,
     thread: OwnThread,
 }
 
 /// Starts and connects the state machine, checkpoint and snapshot actors.
 fn start_states(
-    States { store, state, floor, thread }: States,
+    States { store, state, shared, floor, thread }: States,
     settings: &Settings,
     raft: &Addr<RaftActor>,
     dialler: Dialler,
-    view: &Arc<View>,
+    node_status: &Arc<NodeStatus>,
     metrics: &Metrics,
 ) -> (Addr<StateMachineActor>, Announcer, Addr<SnapshotActor>) {
     let above = snapshot::Above {
@@ -217,7 +224,7 @@ fn start_states(
         comes: raft.clone().recipient(),
         received: raft.clone().recipient(),
     };
-    let for_snapshots = Arc::clone(view);
+    let for_snapshots = Arc::clone(node_status);
     let snapshots = OwnThread::named("snapshot")
         .start(move || SnapshotActor::new(above, dialler, for_snapshots));
     let above = checkpoint::Above {
@@ -225,7 +232,7 @@ fn start_states(
         failed: raft.clone().recipient(),
         saved: snapshots.clone().recipient(),
     };
-    let for_checkpoints = Arc::clone(view);
+    let for_checkpoints = Arc::clone(node_status);
     let counted = metrics.clone();
     let checkpoint = OwnThread::named("checkpoint")
         .start(move || CheckpointActor::new(store, above, for_checkpoints, counted));
@@ -235,12 +242,11 @@ fn start_states(
         installed: vec![raft.clone().recipient(), snapshots.clone().recipient()],
         taken: snapshots.clone().recipient(),
     };
-    let view = Arc::clone(view);
-    let metrics = metrics.clone();
+    let outputs =
+        Outputs { node_status: Arc::clone(node_status), state: shared, metrics: metrics.clone() };
     let saving = checkpoint.clone();
     // It is created here, so that the state is shared before any client connects.
-    let actor =
-        StateMachineActor::new(state, floor, above, saving, view, metrics, &settings.queues);
+    let actor = StateMachineActor::new(state, floor, above, saving, outputs, &settings.queues);
     let announcer = actor.announcer();
     let state_machine = thread.start(|| actor);
     snapshots.do_send(snapshot::Below { state_machine: state_machine.clone(), checkpoint });

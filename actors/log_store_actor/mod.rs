@@ -21,8 +21,8 @@ use crate::runtime::fatal::{exit, fatal};
 use crate::runtime::log_target;
 use crate::runtime::logging::trace;
 use crate::runtime::thread_progress;
+use crate::shared::node_status::NodeStatus;
 use crate::shared::settings::Settings;
-use crate::shared::view::View;
 
 mod trimming;
 
@@ -31,7 +31,7 @@ pub(crate) struct LogStoreActor {
     store: Box<dyn LogStore>,
     raft: Recipient<Persisted>,
     fetched: Recipient<Fetched>,
-    view: Arc<View>,
+    node_status: Arc<NodeStatus>,
     metrics: Metrics,
     batch: usize,
     slow_sync: Duration,
@@ -72,17 +72,17 @@ impl LogStoreActor {
     pub(crate) fn new(
         store: Box<dyn LogStore>,
         above: Above,
-        view: Arc<View>,
+        node_status: Arc<NodeStatus>,
         metrics: Metrics,
         settings: &Settings,
     ) -> Self {
-        view.space.log_bytes.store(store.bytes(), Ordering::Relaxed);
+        node_status.space.log_bytes.store(store.bytes(), Ordering::Relaxed);
         let Above { raft, fetched } = above;
         Self {
             store,
             raft,
             fetched,
-            view,
+            node_status,
             metrics,
             batch: settings.queues.batch,
             slow_sync: settings.slow_sync,
@@ -129,13 +129,13 @@ impl LogStoreActor {
     }
 
     fn measure(&mut self, took: Duration) {
-        self.view.latencies.syncs.record(self.view.clock.now(), took);
+        self.node_status.latencies.syncs.record(self.node_status.clock.now(), took);
         self.metrics.record_sync(took);
-        self.view.space.log_bytes.store(self.store.bytes(), Ordering::Relaxed);
+        self.node_status.space.log_bytes.store(self.store.bytes(), Ordering::Relaxed);
         let is_slow = took >= self.slow_sync;
         if std::mem::replace(&mut self.was_slow, is_slow) || is_slow {
-            let now = self.view.clock.now();
-            self.view.findings.update(|found| found.note_sync(now, is_slow.then_some(took)));
+            let now = self.node_status.clock.now();
+            self.node_status.findings.update(|found| found.note_sync(now, is_slow.then_some(took)));
         }
         if is_slow {
             log::warn!(target: log_target::LOG_STORE, "log: a sync took {} ms", took.as_millis());
@@ -162,14 +162,14 @@ impl Actor for LogStoreActor {
         // only inodes are short, because reusing them saves the log from creating files.
         ctx.run_interval(POLL_INTERVAL, |actor, ctx| {
             actor.trim(ctx);
-            if actor.view.space.lacks_bytes(actor.store.bytes()) {
+            if actor.node_status.space.lacks_bytes(actor.store.bytes()) {
                 actor.begin_to_reclaim(ctx);
             }
         });
     }
 
     fn stopped(&mut self, _: &mut Self::Context) {
-        if !self.view.shutdown_stage.is_stopping() {
+        if !self.node_status.shutdown_stage.is_stopping() {
             fatal(exit::INTERNAL, "LogStoreActor ended, so this node stops");
         }
     }
@@ -209,14 +209,14 @@ impl Handler<Fetch> for LogStoreActor {
     fn handle(&mut self, Fetch(fetch): Fetch, _: &mut Self::Context) {
         let raft::Fetch { peer, after, to, entries, bytes } = fetch;
         let found = self.store.fetch(after, to, entries, bytes).unwrap_or_else(|error| {
-            if peer == self.view.node() {
+            if peer == self.node_status.node() {
                 fail(&error);
             }
             log::warn!(
                 target: log_target::LOG_STORE,
                 "log: {error}. Node {peer} gets a snapshot instead"
             );
-            self.view.findings.note_log_error(&error);
+            self.node_status.findings.note_log_error(&error);
             None
         });
         self.fetched.do_send(Fetched { peer, after, found });
@@ -228,7 +228,7 @@ impl Handler<ReadLog> for LogStoreActor {
     fn handle(&mut self, read: ReadLog, ctx: &mut Self::Context) -> Self::Result {
         self.sync(ctx);
         let found = log_feed::read(&mut *self.store, read.after, read.applied);
-        found.inspect_err(|error| self.view.findings.note_log_error(error))
+        found.inspect_err(|error| self.node_status.findings.note_log_error(error))
     }
 }
 

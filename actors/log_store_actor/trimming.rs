@@ -19,12 +19,13 @@ impl LogStoreActor {
     pub(super) fn trim(&mut self, ctx: &mut Context<Self>) {
         // Do not trim if the directory is lost: a missing file would halt the node, whose memory
         // may be the last copy of the data. A later trim catches up.
-        if self.needless <= self.trimmed || self.view.shared.is_directory_lost() {
+        if self.needless <= self.trimmed || self.node_status.shared.is_directory_lost() {
             return;
         }
         let bytes = self.store.bytes();
-        let through = match bytes <= self.catch_up_bytes && self.view.space.has_plenty(bytes) {
-            true => self.view.findings.get().archives.may_trim(self.needless, self.trimmed),
+        let through = match bytes <= self.catch_up_bytes && self.node_status.space.has_plenty(bytes)
+        {
+            true => self.node_status.findings.get().archives.may_trim(self.needless, self.trimmed),
             false => self.needless,
         };
         if through > self.trimmed {
@@ -52,13 +53,13 @@ impl Handler<Trim> for LogStoreActor {
 impl Handler<Reclaim> for LogStoreActor {
     type Result = ();
     fn handle(&mut self, _: Reclaim, ctx: &mut Self::Context) {
-        if self.view.shared.is_directory_lost() {
+        if self.node_status.shared.is_directory_lost() {
             self.reclaims = false;
             return;
         }
-        let low = self.view.space.lacks_bytes(self.store.bytes());
+        let low = self.node_status.space.lacks_bytes(self.store.bytes());
         let more = self.store.reclaim(RECLAIM_BYTES, low).unwrap_or_else(|error| fail(&error));
-        self.view.space.log_bytes.store(self.store.bytes(), Ordering::Relaxed);
+        self.node_status.space.log_bytes.store(self.store.bytes(), Ordering::Relaxed);
         self.reclaims = more;
         if more {
             ctx.notify_later(Reclaim, RECLAIM_PAUSE);

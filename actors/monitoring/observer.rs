@@ -14,15 +14,15 @@ use crate::monitoring::events::EventLog;
 use crate::monitoring::events::timeline::{BACKUP, CALM_MS, Earlier, Timeline};
 use crate::monitoring::metrics::Metrics;
 use crate::runtime::clock::unix_ms;
+use crate::shared::node_status::NodeStatus;
 use crate::shared::node_status::observer::{Message, Past};
-use crate::shared::view::View;
 
 /// How often the alarms are checked and the history is extended.
 const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Others reach it through [`Observer`](crate::shared::node_status::observer::Observer).
 pub(crate) struct ObserverActor {
-    view: Arc<View>,
+    node_status: Arc<NodeStatus>,
     metrics: Metrics,
     events: EventLog,
     timeline: Timeline,
@@ -31,24 +31,24 @@ pub(crate) struct ObserverActor {
 
 impl ObserverActor {
     pub(crate) fn new(
-        view: Arc<View>,
+        node_status: Arc<NodeStatus>,
         metrics: Metrics,
         earlier: Earlier,
         mailbox: mpsc::Receiver<Message>,
     ) -> Self {
         // Rates count from the first sample, so it is taken before any client is served.
-        metrics.extend_history(&view);
-        let timeline = Timeline::after(view.node(), earlier);
-        Self { view, metrics, events: EventLog::default(), timeline, mailbox: Some(mailbox) }
+        metrics.extend_history(&node_status);
+        let timeline = Timeline::after(node_status.node(), earlier);
+        Self { node_status, metrics, events: EventLog::default(), timeline, mailbox: Some(mailbox) }
     }
 
     fn observe(&mut self, ctx: &mut Context<Self>) {
-        let is_calm = self.view.with_signs(|signs| signs.alarms(&signs.causes()).is_empty());
-        let raised = if is_calm { Vec::new() } else { raised(&self.view.status()) };
+        let is_calm = self.node_status.with_signs(|signs| signs.alarms(&signs.causes()).is_empty());
+        let raised = if is_calm { Vec::new() } else { raised(&self.node_status.status()) };
         self.timeline.follow_alarms(unix_ms(), raised);
-        self.view.observer.alarms.set(self.timeline.alarms());
+        self.node_status.observer.alarms.set(self.timeline.alarms());
         self.timeline.end_series(unix_ms());
-        self.metrics.extend_history(&self.view);
+        self.metrics.extend_history(&self.node_status);
         ctx.run_later(INTERVAL, Self::observe);
     }
 }
@@ -76,7 +76,7 @@ impl StreamHandler<Message> for ObserverActor {
                 backup_ms: self.timeline.last(BACKUP),
             })),
             Message::TakeUnsaved { wants_all, reply } => {
-                if self.view.shutdown_stage.is_stopping() {
+                if self.node_status.shutdown_stage.is_stopping() {
                     self.timeline.end_series(u64::MAX);
                 }
                 drop(reply.send(self.timeline.take_unsaved(wants_all)));

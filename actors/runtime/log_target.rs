@@ -1,6 +1,7 @@
 //! The log targets that differ from their modules' paths. Users name targets in `RUST_LOG` and find
 //! them in JSON logs, so a target stays when its module moves.
 
+pub(crate) const APPLIED_STATE: &str = "quorate_actors::view::state";
 pub(crate) const AUDIT: &str = "quorate_actors::access::audit";
 pub(crate) const CHECKPOINT: &str = "quorate_actors::checkpoint";
 pub(crate) const CLOSING: &str = "quorate_actors::census::closing";
@@ -36,5 +37,4 @@ pub(crate) const SPACE_MEMORY: &str = "quorate_actors::board::space::memory";
 pub(crate) const TLS: &str = "quorate_actors::sockets::tls";
 pub(crate) const TUNNEL: &str = "quorate_actors::tunnel";
 pub(crate) const TUNNEL_ADMITTING: &str = "quorate_actors::tunnel::admitting";
-pub(crate) const VIEW_STATE: &str = "quorate_actors::view::state";
 pub(crate) const WATCHERS: &str = "quorate_actors::state_machine::watchers";

@@ -4,10 +4,10 @@
 //! |---|---|
 //! | [`settings`] | the node's configuration |
 //! | [`node_status`] | what the parts of a node publish; reading it never waits |
-//! | [`view`] | the status and the applied state together, for the gateway and the protocols |
+//! | [`applied_state`] | the keys and tokens; reading the keys takes a lock |
 //! | [`budget`] | each client's share of what can run out |
 
+pub mod applied_state;
 pub mod budget;
 pub mod node_status;
 pub mod settings;
-pub mod view;

@@ -30,7 +30,7 @@ impl StateMachineActor {
     ) -> (Replaced, Option<StateMachine>) {
         let mut waiting = waiting.into_iter().peekable();
         let mut forwarded = self.forwarded.borrow_mut();
-        let has_forwarded = forwarded.are_expected(self.view.clock.now());
+        let has_forwarded = forwarded.are_expected(self.node_status.clock.now());
         let mut done = |entry: &Entry, result: Option<OpResult>| {
             trace("applied", entry);
             if let Some((index, reply)) = waiting.next_if(|(index, _)| *index <= entry.index) {
@@ -65,7 +65,7 @@ impl StateMachineActor {
     /// Moves replaced values to a file. The last free space is kept for the log.
     pub(super) fn spill(&self, replaced: Replaced) {
         let mut spill = self.spill.borrow_mut();
-        if !self.view.space.has_room_for(0) {
+        if !self.node_status.space.has_room_for(0) {
             return spill.hold(replaced);
         }
         self.count_spilled(spill.add(replaced));
@@ -74,9 +74,9 @@ impl StateMachineActor {
     pub(super) fn count_spilled(&self, written: Result<usize, StoreError>) {
         match written {
             Ok(0) => {}
-            Ok(written) => self.view.space.spend(written as u64),
+            Ok(written) => self.node_status.space.spend(written as u64),
             // The values stay in memory, so nothing is lost.
-            Err(StoreError::Io { full: true, .. }) => self.view.space.spend(u64::MAX),
+            Err(StoreError::Io { full: true, .. }) => self.node_status.space.spend(u64::MAX),
             Err(error) => disk_failed(&error),
         }
     }
@@ -103,9 +103,9 @@ impl StateMachineActor {
 
     /// Makes a brief change, while readers wait.
     pub(super) fn change<T>(&self, change: impl FnOnce(&mut StateMachine) -> T) -> T {
-        let mut state = self.view.state.write();
+        let mut state = self.state.write();
         let result = change(&mut state);
-        state.damage().inspect(|cause| self.view.note_damage(cause));
+        state.damage().inspect(|cause| self.node_status.note_damage(cause));
         self.show(&state);
         result
     }
@@ -116,15 +116,15 @@ impl StateMachineActor {
         &self,
         change: impl FnOnce(&mut StateMachine) -> T,
     ) -> (T, StateMachine) {
-        let copy = self.view.state.read().point_in_time();
-        let mut state = std::mem::replace(&mut *self.view.state.write(), copy);
+        let copy = self.state.read().point_in_time();
+        let mut state = std::mem::replace(&mut *self.state.write(), copy);
         let result = change(&mut state);
         (result, self.change(|copy| std::mem::replace(copy, state)))
     }
 
     fn record_hash(&self, state: &StateMachine) {
         let hash = state.hash();
-        self.view.shared.comparison.record(state.applied(), hash);
+        self.node_status.shared.comparison.record(state.applied(), hash);
         if state.applied().0.is_multiple_of(WIDEST_STRIDE) {
             self.metrics.record_hash(state.applied(), hash);
         }

@@ -58,7 +58,7 @@ impl StateMachineActor {
         message: Watching,
         ctx: &mut Context<Self>,
     ) -> Option<Watching> {
-        if self.view.shared.admits_watches() {
+        if self.node_status.shared.admits_watches() {
             return Some(message);
         }
         if matches!(message.what, Attention::Ended(_)) {
@@ -66,7 +66,7 @@ impl StateMachineActor {
             // Handle it anyway: the connection may have watches from before the gate closed.
             return Some(message);
         }
-        self.gate.watches.push((self.view.clock.now() + PATIENCE, message));
+        self.gate.watches.push((self.node_status.clock.now() + PATIENCE, message));
         self.check_deadlines(ctx);
         None
     }
@@ -80,7 +80,7 @@ impl StateMachineActor {
 
     /// Handles the waiting watches once the floor is reached.
     pub(super) fn release_held(&mut self, ctx: &mut Context<Self>) {
-        if !self.gate.watches.is_empty() && self.view.shared.admits_watches() {
+        if !self.gate.watches.is_empty() && self.node_status.shared.admits_watches() {
             for (_, message) in std::mem::take(&mut self.gate.watches) {
                 self.handle(message, ctx);
             }
@@ -90,13 +90,17 @@ impl StateMachineActor {
     /// Refuses the requests that have waited too long, and repeats this check until the floor is
     /// reached. Streams keep waiting, because etcd's clients never retry a refused watch.
     pub(super) fn refuse_overdue(&mut self, ctx: &mut Context<Self>) {
-        self.gate.is_checking = !self.view.shared.admits_watches();
+        self.gate.is_checking = !self.node_status.shared.admits_watches();
         if !self.gate.is_checking {
             return self.release_held(ctx);
         }
-        let now = self.view.clock.now();
-        let failure =
-            self.view.shared.require_state().err().unwrap_or_else(|| below_floor(self.view.node()));
+        let now = self.node_status.clock.now();
+        let failure = self
+            .node_status
+            .shared
+            .require_state()
+            .err()
+            .unwrap_or_else(|| below_floor(self.node_status.node()));
         Question::refuse_all(self.reads.overdue(now), &failure);
         self.gate.watches.retain(|(deadline, message)| match &message.what {
             Attention::Asked(id, _, to) if *deadline <= now => {

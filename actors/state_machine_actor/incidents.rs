@@ -13,7 +13,9 @@ impl StateMachineActor {
         if let Some(prefix) = Quota::exceeded_in(failure)
             && self.refusals.is_due(prefix)
         {
-            self.view.observer.record(QUOTA, format!("The quota of {prefix} refuses writes."));
+            self.node_status
+                .observer
+                .record(QUOTA, format!("The quota of {prefix} refuses writes."));
         }
     }
 
@@ -21,9 +23,9 @@ impl StateMachineActor {
     /// count. Entries of earlier terms may be a replay after a restart, so they are left out.
     pub(super) fn report_expiry(&mut self, entries: &[Entry], revision: u64, all: u64) {
         let keys = all - std::mem::replace(&mut self.expired_keys, all);
-        let is_current = |entry: &Entry| entry.term == self.view.raft().term;
-        if keys > 0 && self.view.leads() && entries.first().is_some_and(is_current) {
-            self.view.observer.report(Incident::Expiry { keys, revision });
+        let is_current = |entry: &Entry| entry.term == self.node_status.raft().term;
+        if keys > 0 && self.node_status.leads() && entries.first().is_some_and(is_current) {
+            self.node_status.observer.report(Incident::Expiry { keys, revision });
         }
     }
 }

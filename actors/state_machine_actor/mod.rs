@@ -1,5 +1,5 @@
 //! StateMachineActor applies committed entries, and answers the requests that wait for them. It is
-//! the only one that changes the [shared state](crate::shared::view::state).
+//! the only one that changes the [shared state](crate::shared::applied_state).
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -18,8 +18,9 @@ use crate::messages::{
 use crate::monitoring::metrics::Metrics;
 use crate::runtime::fatal::{exit, fatal};
 use crate::runtime::logging::Repeated;
+use crate::shared::applied_state::SharedState;
+use crate::shared::node_status::NodeStatus;
 use crate::shared::settings::Queues;
-use crate::shared::view::View;
 
 mod applying;
 mod floor;
@@ -43,7 +44,8 @@ pub struct StateMachineActor {
     gate: Gate,
     above: Above,
     checkpoint: Addr<CheckpointActor>,
-    view: Arc<View>,
+    node_status: Arc<NodeStatus>,
+    state: Arc<SharedState>,
     metrics: Metrics,
     reads: Reads<Question>,
     watchers: Watchers,
@@ -67,6 +69,16 @@ pub struct Above {
     pub taken: Recipient<Taken>,
 }
 
+/// Where a StateMachineActor publishes what it has applied.
+pub struct Outputs {
+    /// Gets a summary, for readers that must not wait.
+    pub node_status: Arc<NodeStatus>,
+    /// Gets the state itself.
+    pub state: Arc<SharedState>,
+    /// Counts the entries and watches.
+    pub metrics: Metrics,
+}
+
 impl StateMachineActor {
     /// Creates the actor for a recovered state, and shares that state.
     pub fn new(
@@ -74,20 +86,26 @@ impl StateMachineActor {
         gate: Gate,
         above: Above,
         checkpoint: Addr<CheckpointActor>,
-        view: Arc<View>,
-        metrics: Metrics,
+        Outputs { node_status, state: shared_state, metrics }: Outputs,
         queues: &Queues,
     ) -> Self {
-        let watchers = Watchers::of(&mut state, queues, Arc::clone(&view), metrics.clone());
+        let watchers = Watchers::of(
+            &mut state,
+            queues,
+            node_status.clock,
+            Arc::clone(&shared_state),
+            metrics.clone(),
+        );
         // The start has made the log agree with the checkpoint.
         gate.record(state.position(), Source::Log);
         let reads = Reads::default();
-        let spill = Spill::new(Arc::clone(&view.space.values), RECENT_VALUES_BYTES).into();
+        let spill = Spill::new(Arc::clone(&node_status.space.values), RECENT_VALUES_BYTES).into();
         let actor = Self {
             gate,
             above,
             checkpoint,
-            view,
+            node_status,
+            state: shared_state,
             metrics,
             reads,
             watchers,
@@ -104,15 +122,15 @@ impl StateMachineActor {
         self.forwarded.borrow().announcer.clone()
     }
 
-    /// Publishes a new state's tokens and mark in the view.
+    /// Publishes a new state's tokens and mark.
     fn show(&self, state: &StateMachine) {
-        self.view.access.show(state.access(), state.position());
-        self.view.shared.set_mark(Mark::of(state, self.gate.floor));
+        self.state.access.show(state.access(), state.position());
+        self.node_status.shared.set_mark(Mark::of(state, self.gate.floor));
     }
 
     /// After the state has advanced, sends these answers, then the waiting reads and watch events.
     fn publish(&mut self, answers: Answers, ctx: &mut Context<Self>) {
-        let ready = self.reads.ready(&self.view.shared, self.view.clock.now());
+        let ready = self.reads.ready(&self.node_status.shared, self.node_status.clock.now());
         self.answer(ready, answers);
         self.publish_events(ctx);
         self.release_held(ctx);
@@ -121,9 +139,9 @@ impl StateMachineActor {
     /// Sends these answers, and those to the questions.
     fn answer(&self, questions: Vec<Question>, mut answers: Answers) {
         if !questions.is_empty() {
-            let state = self.view.state.read();
+            let state = self.state.read();
             for question in questions {
-                reads::answer(&self.view, &state, question, &mut answers);
+                reads::answer(&self.node_status, &self.state, &state, question, &mut answers);
             }
         }
         answers.send();
@@ -138,7 +156,7 @@ impl Actor for StateMachineActor {
     }
 
     fn stopped(&mut self, _: &mut Self::Context) {
-        if !self.view.shutdown_stage.is_stopping() {
+        if !self.node_status.shutdown_stage.is_stopping() {
             fatal(exit::INTERNAL, "StateMachineActor ended, so this node stops");
         }
     }
@@ -147,15 +165,15 @@ impl Actor for StateMachineActor {
 impl Handler<Apply> for StateMachineActor {
     type Result = ();
     fn handle(&mut self, Apply { entries, waiting }: Apply, ctx: &mut Self::Context) {
-        let started = self.view.clock.now();
-        let Summary { clock_ms, revision, .. } = self.view.shared.mark().summary;
+        let started = self.node_status.clock.now();
+        let Summary { clock_ms, revision, .. } = self.node_status.shared.mark().summary;
         entries.last().inspect(|last| self.gate.record(last.position(), Source::Log));
         let mut answers = Answers::default();
         let (replaced, copy) = self.apply(&entries, waiting, &mut answers);
         self.metrics.applied_entries.inc_by(entries.len() as u64);
-        let took = self.view.clock.now().since(started);
+        let took = self.node_status.clock.now().since(started);
         self.metrics.apply_seconds.observe(took.as_secs_f64());
-        let state = self.view.state.read();
+        let state = self.state.read();
         let (applied, expired) =
             (replica::Applied::of(&state, clock_ms, took), state.expired_keys());
         drop(state);
@@ -172,16 +190,16 @@ impl Handler<Capture> for StateMachineActor {
     fn handle(&mut self, Capture { purpose }: Capture, _: &mut Self::Context) {
         match purpose {
             // The copy could reach CheckpointActor after the rebuild, with changes that it lacks.
-            Purpose::Checkpoint if self.view.shared.comparison.damage().is_some() => {
+            Purpose::Checkpoint if self.node_status.shared.comparison.damage().is_some() => {
                 self.above.capture_failed.do_send(CaptureFailed);
             }
             Purpose::Checkpoint => {
-                let changes = Some(self.view.state.write().take_changes());
-                let state = self.view.state.read().point_in_time();
+                let changes = Some(self.state.write().take_changes());
+                let state = self.state.read().point_in_time();
                 self.checkpoint.do_send(Save { state, changes, install: false });
             }
             Purpose::Snapshot => {
-                self.above.taken.do_send(Taken(self.view.state.read().point_in_time()));
+                self.above.taken.do_send(Taken(self.state.read().point_in_time()));
             }
         }
     }
@@ -190,7 +208,8 @@ impl Handler<Capture> for StateMachineActor {
 impl Handler<Query> for StateMachineActor {
     type Result = ();
     fn handle(&mut self, Query(questions): Query, _: &mut Self::Context) {
-        let ready = self.reads.ask(&self.view.shared, self.view.clock.now(), questions);
+        let ready =
+            self.reads.ask(&self.node_status.shared, self.node_status.clock.now(), questions);
         self.answer(ready, Answers::default());
     }
 }
@@ -200,7 +219,7 @@ impl Handler<Recall> for StateMachineActor {
     fn handle(&mut self, Recall { repeats, otherwise }: Recall, _: &mut Self::Context) {
         let mut answers = Answers::default();
         let answer = |reply, outcome| answers.add(reply, outcome);
-        let unanswered = replica::recall(&self.view.state.read(), repeats, answer);
+        let unanswered = replica::recall(&self.state.read(), repeats, answer);
         answers.send();
         if !unanswered.is_empty() {
             otherwise.do_send(ProposeAgain(unanswered));
@@ -211,6 +230,6 @@ impl Handler<Recall> for StateMachineActor {
 impl Handler<LookUp> for StateMachineActor {
     type Result = ();
     fn handle(&mut self, LookUp { commands, to }: LookUp, _: &mut Self::Context) {
-        to.do_send(LookedUp(replica::look_up(&self.view.state.read(), &commands)));
+        to.do_send(LookedUp(replica::look_up(&self.state.read(), &commands)));
     }
 }

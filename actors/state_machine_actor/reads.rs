@@ -10,12 +10,14 @@ use quorate_state::kv::{Found, Lost, ReadOp, StateMachine};
 use crate::messages::Question;
 use crate::messages::reply::{Answers, Outcome, Reply};
 use crate::runtime::{tasks, value_reads};
-use crate::shared::view::View;
+use crate::shared::applied_state::SharedState;
+use crate::shared::node_status::NodeStatus;
 
 /// Answers a question. `state` must be new enough for it. An answer with values that are in files is
 /// sent later, so that nobody else waits for the disk.
 pub(crate) fn answer(
-    view: &Arc<View>,
+    node_status: &NodeStatus,
+    shared_state: &Arc<SharedState>,
     state: &StateMachine,
     question: Question,
     answers: &mut Answers,
@@ -23,10 +25,16 @@ pub(crate) fn answer(
     let index = state.applied();
     match question {
         Question::Read { op, asked, reply } => {
-            asked.inspect(|asked| view.shared.note_confirmed(*asked));
-            match find(view, state, &op) {
+            asked.inspect(|asked| node_status.shared.note_confirmed(*asked));
+            match find(node_status, shared_state, state, &op) {
                 Ok(found) if !found.values.is_empty() => {
-                    tasks::spawn(answer_from_disk(Arc::clone(view), op, found, index, reply));
+                    tasks::spawn(answer_from_disk(
+                        Arc::clone(shared_state),
+                        op,
+                        found,
+                        index,
+                        reply,
+                    ));
                 }
                 found => answers.add(reply, Outcome { index, result: found.map(|it| it.result) }),
             }
@@ -37,7 +45,7 @@ pub(crate) fn answer(
             answers.add(reply, Outcome { index, result: next_id.map(|_| Success::Empty) });
         }
         Question::Status { reply } => {
-            let result = Ok(Success::Status(Box::new(view.status())));
+            let result = Ok(Success::Status(Box::new(node_status.status())));
             answers.add(reply, Outcome { index, result });
         }
     }
@@ -69,32 +77,54 @@ pub(crate) fn answer_from_mark(
     others
 }
 
-fn find(view: &View, state: &StateMachine, op: &ReadOp) -> Result<Found, Failure> {
+fn find(
+    node_status: &NodeStatus,
+    shared_state: &SharedState,
+    state: &StateMachine,
+    op: &ReadOp,
+) -> Result<Found, Failure> {
     if op.consistency() == Consistency::Stale && op.min_revision() > state.revision() {
-        return Err(too_old(view, state.revision(), op.min_revision()));
+        return Err(too_old(node_status, state.revision(), op.min_revision()));
     }
-    state.find(op).inspect_err(|failure| view.state.note_failure(failure))
+    state.find(op).inspect_err(|failure| shared_state.note_failure(failure))
 }
 
-async fn answer_from_disk(view: Arc<View>, op: ReadOp, found: Found, index: Index, reply: Reply) {
+async fn answer_from_disk(
+    shared_state: Arc<SharedState>,
+    op: ReadOp,
+    found: Found,
+    index: Index,
+    reply: Reply,
+) {
     let _loan = value_reads::load(found.on_disk()).await;
-    let result = found.whole().map_err(|Lost| view.state.read().unreadable(op.revision()));
-    let result = result.inspect_err(|failure| view.state.note_failure(failure));
+    let result = found.whole().map_err(|Lost| shared_state.read().unreadable(op.revision()));
+    let result = result.inspect_err(|failure| shared_state.note_failure(failure));
     reply.send(Outcome { index, result });
 }
 
 /// Answers questions about single keys. Without any, it takes no lock.
-pub(crate) fn answer_keys(view: &Arc<View>, questions: Vec<Question>, answers: &mut Answers) {
+pub(crate) fn answer_keys(
+    node_status: &NodeStatus,
+    shared_state: &Arc<SharedState>,
+    questions: Vec<Question>,
+    answers: &mut Answers,
+) {
     if !questions.is_empty() {
-        let state = view.state.read();
+        let state = shared_state.read();
         state.fetch(questions.iter().filter_map(Question::key));
-        questions.into_iter().for_each(|question| answer(view, &state, question, answers));
+        questions
+            .into_iter()
+            .for_each(|question| answer(node_status, shared_state, &state, question, answers));
     }
 }
 
 /// Takes out and answers the questions of probes and of `status`. They must not wait for the
 /// state's lock, which a stuck thread may hold. The state must be new enough for them.
-pub(crate) fn answer_probes(view: &View, questions: &mut Vec<Question>, answers: &mut Answers) {
+pub(crate) fn answer_probes(
+    node_status: &NodeStatus,
+    questions: &mut Vec<Question>,
+    answers: &mut Answers,
+) {
     let catch_up = ReadOp::catch_up();
     let is_probe = |it: &mut Question| match it {
         Question::Read { op, asked, .. } => *op == catch_up && asked.is_none(),
@@ -102,10 +132,10 @@ pub(crate) fn answer_probes(view: &View, questions: &mut Vec<Question>, answers:
         Question::NextId { .. } => false,
     };
     for question in questions.extract_if(.., is_probe) {
-        let summary = view.shared.mark().summary;
+        let summary = node_status.shared.mark().summary;
         let index = summary.applied;
         let (reply, found) = match question {
-            Question::Status { reply } => (reply, Success::Status(Box::new(view.status()))),
+            Question::Status { reply } => (reply, Success::Status(Box::new(node_status.status()))),
             Question::Read { reply, .. } | Question::NextId { reply, .. } => {
                 (reply, Success::Get { revision: summary.revision, index: index.0, entry: None })
             }
@@ -114,14 +144,14 @@ pub(crate) fn answer_probes(view: &View, questions: &mut Vec<Question>, answers:
     }
 }
 
-fn too_old(view: &View, here: u64, wanted: u64) -> Failure {
-    let node = view.node();
-    if view.leads() {
+fn too_old(node_status: &NodeStatus, here: u64, wanted: u64) -> Failure {
+    let node = node_status.node();
+    if node_status.leads() {
         let text = format!("min_revision is {wanted}, but the store is only at {here}");
         return Failure::new(ErrorCode::BadRequest, text);
     }
     let message = format!(
         "node {node} is at revision {here}, and has not reached {wanted} yet: ask the leader"
     );
-    Failure { code: ErrorCode::NotLeader, message, leader: view.leader(), revision: None }
+    Failure { code: ErrorCode::NotLeader, message, leader: node_status.leader(), revision: None }
 }

@@ -14,21 +14,22 @@ const PAUSE: Duration = Duration::from_millis(1);
 impl Handler<RepackSome> for StateMachineActor {
     type Result = ();
     fn handle(&mut self, RepackSome { mut pass, back }: RepackSome, _: &mut Self::Context) {
-        let started = self.view.clock.now();
+        let started = self.node_status.clock.now();
         let slice = Slice::of(PAUSE);
         // Recently replaced values are scattered over many pages, and cannot move while they are listed.
-        let may_write = self.view.space.has_room_for(0) && !self.view.shared.is_directory_lost();
+        let may_write =
+            self.node_status.space.has_room_for(0) && !self.node_status.shared.is_directory_lost();
         let mut spill = self.spill.borrow_mut();
         if may_write && pass.sheds(&spill) {
             self.count_spilled(spill.shed());
         } else {
-            let mut state = self.view.state.write();
+            let mut state = self.state.write();
             pass.step(&mut state);
             while slice.has_time() && !pass.is_done() {
                 pass.step(&mut state);
             }
         }
-        let took = self.view.clock.now().since(started);
+        let took = self.node_status.clock.now().since(started);
         self.metrics.repack_seconds.observe(took.as_secs_f64());
         // The thread is gone only if the node stops.
         let _ = back.send((pass, took));

@@ -27,9 +27,9 @@ impl StateMachineActor {
         self.watchers.replaced(&mut state);
         let new = state.point_in_time();
         let old = self.change(|shared| std::mem::replace(shared, state));
-        *self.view.state.counts() = Counts::default();
-        note(&self.view.shared.comparison, new.applied(), new.hash());
-        self.view.wake_scrub();
+        *self.state.counts() = Counts::default();
+        note(&self.node_status.shared.comparison, new.applied(), new.hash());
+        self.node_status.wake_scrub();
         // Freeing the old state on this thread would hold up the writes.
         self.checkpoint.do_send(Discard { old, new, reader: ctx.address().recipient() });
     }
@@ -39,7 +39,7 @@ impl StateMachineActor {
 impl Handler<Replace> for StateMachineActor {
     type Result = ();
     fn handle(&mut self, Replace { state, rest }: Replace, ctx: &mut Self::Context) {
-        let old = self.view.shared.mark().summary.applied;
+        let old = self.node_status.shared.mark().summary.applied;
         let position = state.position();
         assert!(position.index >= old, "a snapshot at {position} would move {old} back");
         self.gate.record(position, Source::Snapshot);
@@ -60,8 +60,8 @@ impl Handler<LoadCheckpoint> for StateMachineActor {
 impl Handler<Rebuilt> for StateMachineActor {
     type Result = Option<Rebuild>;
     fn handle(&mut self, Rebuilt(rebuild): Rebuilt, ctx: &mut Self::Context) -> Self::Result {
-        let damaged = self.view.state.read().position();
-        if rebuild.next(&self.view.shared.comparison, damaged) != Next::Replace {
+        let damaged = self.state.read().position();
+        if rebuild.next(&self.node_status.shared.comparison, damaged) != Next::Replace {
             return Some(rebuild);
         }
         self.replace(rebuild.finish(), Comparison::note_replaced, ctx);

@@ -16,11 +16,12 @@ use crate::messages::{
     SendProgress, WatchEnd, Watching,
 };
 use crate::monitoring::metrics::Metrics;
+use crate::runtime::clock::Clock;
 use crate::runtime::log_target;
 use crate::runtime::time_slice::Slice;
 use crate::runtime::{tasks, value_reads};
+use crate::shared::applied_state::SharedState;
 use crate::shared::settings::Queues;
-use crate::shared::view::View;
 
 /// How often to check whether progress notices are due.
 const PROGRESS: Duration = Duration::from_millis(100);
@@ -28,7 +29,8 @@ const PROGRESS: Duration = Duration::from_millis(100);
 /// The watches, and the recipient for each connection that has any.
 pub(super) struct Watchers {
     publisher: Publisher,
-    view: Arc<View>,
+    clock: Clock,
+    state: Arc<SharedState>,
     metrics: Metrics,
     listeners: HashMap<u64, Arc<Listener>>,
     /// Whether a `CatchUp` is scheduled.
@@ -42,12 +44,21 @@ impl Watchers {
     pub(super) fn of(
         state: &mut StateMachine,
         queues: &Queues,
-        view: Arc<View>,
+        clock: Clock,
+        shared_state: Arc<SharedState>,
         metrics: Metrics,
     ) -> Self {
         let publisher = Publisher::of(state, queues.watches, queues.history_bytes);
         let listeners = HashMap::new();
-        Self { publisher, view, metrics, listeners, catching_up: false, tended: false }
+        Self {
+            publisher,
+            clock,
+            state: shared_state,
+            metrics,
+            listeners,
+            catching_up: false,
+            tended: false,
+        }
     }
 
     /// Prepares a state that replaces the current one.
@@ -61,7 +72,7 @@ impl Watchers {
             Attention::Ended(why) | Attention::Streamed(_, _, why) => why,
             Attention::Asked(..) | Attention::Taken { .. } => WatchEnd::Cancelled,
         };
-        let now = self.view.clock.now();
+        let now = self.clock.now();
         let mut departed = None;
         let notices = match what {
             Attention::Taken { events, bytes } => {
@@ -74,11 +85,11 @@ impl Watchers {
             }
             Attention::Streamed(op, to, _) => {
                 self.connect(connection, to);
-                self.publisher.stream_request(connection, op, now, &mut self.view.state.write())
+                self.publisher.stream_request(connection, op, now, &mut self.state.write())
             }
             Attention::Asked(id, op, to) => {
                 self.connect(connection, to);
-                self.publisher.request(connection, id, &op, now, &mut self.view.state.write())
+                self.publisher.request(connection, id, &op, now, &mut self.state.write())
             }
         };
         if let Some(listener) = departed.as_ref().or(self.listeners.get(&connection)) {
@@ -127,7 +138,7 @@ impl Watchers {
         let mut ends = 0;
         for (_, notice) in notices {
             if let Notice::End(failure) | Notice::Answer(Err(failure)) = notice {
-                self.view.state.note_failure(failure);
+                self.state.note_failure(failure);
                 ends += usize::from(matches!(notice, Notice::End(_)));
             }
         }
@@ -142,7 +153,7 @@ impl StateMachineActor {
     /// Sends new events to the watches, for one slice of time. Those of a damaged state may be wrong.
     pub(super) fn publish_events(&mut self, ctx: &mut Context<Self>) {
         let slice = Slice::start();
-        let state = self.view.state.read();
+        let state = self.state.read();
         let notices = match state.damage() {
             None => self.watchers.publisher.publish(&state, || slice.has_time()),
             Some(_) => self.watchers.publisher.end_all(),
@@ -154,9 +165,9 @@ impl StateMachineActor {
 
     /// Drops a part of the evicted history, and schedules what is left to do.
     fn catch_up_later(&mut self, ctx: &mut Context<Self>) {
-        let mut needs_trim = self.view.state.read().history().needs_trim();
+        let mut needs_trim = self.state.read().history().needs_trim();
         if needs_trim {
-            let mut state = self.view.state.write();
+            let mut state = self.state.write();
             state.trim_history();
             needs_trim = state.history().needs_trim();
         }
@@ -174,7 +185,7 @@ impl StateMachineActor {
             Attention::Streamed(StreamOp::Begin(_, watch), ..) => (watch, true),
             _ => return,
         };
-        let state = self.view.state.read();
+        let state = self.state.read();
         let from = self.watchers.publisher.first_revision(&state, watch, is_stream);
         let takes_long =
             from >= state.history().oldest() && state.history().opening_takes_long(from);
@@ -192,14 +203,14 @@ impl StateMachineActor {
             return;
         }
         ctx.run_later(PROGRESS, |actor, ctx| {
-            let Self { watchers, view, metrics, .. } = actor;
+            let Self { watchers, node_status, state, metrics, .. } = actor;
             watchers.tended = false;
-            watchers.publisher.rest(&mut view.state.write());
-            view.watches.set(watchers.publisher.shares().clone());
+            watchers.publisher.rest(&mut state.write());
+            state.watches.set(watchers.publisher.shares().clone());
             metrics.watch_lag.set(watchers.publisher.lag().cast_signed());
             // A node that is cut off does not know how stale its state is.
-            if view.is_kept_up() {
-                let notices = watchers.publisher.progress(view.clock.now());
+            if node_status.is_kept_up() {
+                let notices = watchers.publisher.progress(node_status.clock.now());
                 watchers.send(notices);
             }
             actor.tend_watches(ctx);
@@ -222,8 +233,7 @@ impl Handler<CatchUp> for StateMachineActor {
     type Result = ();
     fn handle(&mut self, _: CatchUp, ctx: &mut Self::Context) {
         let slice = Slice::start();
-        let notices =
-            self.watchers.publisher.catch_up(&self.view.state.read(), || slice.has_time());
+        let notices = self.watchers.publisher.catch_up(&self.state.read(), || slice.has_time());
         self.watchers.send(notices);
         self.watchers.catching_up = false;
         if let Some(wanted) = self.watchers.publisher.wanted_values() {
@@ -245,7 +255,7 @@ impl Handler<Loaded> for StateMachineActor {
 impl Handler<SendProgress> for StateMachineActor {
     type Result = ();
     fn handle(&mut self, _: SendProgress, _: &mut Self::Context) {
-        let notices = self.watchers.publisher.leave(&self.view.state.read());
+        let notices = self.watchers.publisher.leave(&self.state.read());
         self.watchers.send(notices);
     }
 }
@@ -263,7 +273,7 @@ impl Handler<ListHoldings> for StateMachineActor {
     type Result = MessageResult<ListHoldings>;
     fn handle(&mut self, _: ListHoldings, _: &mut Self::Context) -> Self::Result {
         let watches = |most| self.watchers.publisher.listed(most);
-        let mut held = Holdings::of(&self.view.state.read(), watches);
+        let mut held = Holdings::of(&self.state.read(), watches);
         for (connection, _) in &held.watches {
             let listener = self.watchers.listeners.get(connection);
             held.meters.extend(listener.map(|listener| (*connection, listener.meter.clone())));

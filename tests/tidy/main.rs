@@ -185,7 +185,7 @@ fn actors_below_raft_do_not_know_raft() {
 }
 
 #[test]
-fn raft_and_its_peers_get_no_view_and_touch_no_file() {
+fn raft_and_its_peers_take_no_lock_and_touch_no_file() {
     let places = [
         "actors/raft_actor/",
         "actors/peer_actor/",
@@ -195,8 +195,42 @@ fn raft_and_its_peers_get_no_view_and_touch_no_file() {
     for (name, text) in
         all().iter().filter(|(name, _)| places.iter().any(|it| name.starts_with(it)))
     {
-        for word in ["::view", "Mutex", "RwLock", "std::fs"] {
+        for word in ["View", "SharedState", "Mutex", "RwLock", "std::fs"] {
             assert!(!text.contains(word), "{name} uses {word}");
+        }
+    }
+}
+
+/// Each actor is given the parts that it needs. ClientSessionActor is a client of the gateway.
+#[test]
+fn no_actor_gets_the_whole_view() {
+    let files = all();
+    let is_actor = |(name, text): &&(String, String)| {
+        name.starts_with("actors/") && text.contains("impl Actor for")
+    };
+    let actors: Vec<_> =
+        files.iter().filter(is_actor).map(|(name, _)| name.trim_end_matches("mod.rs")).collect();
+    assert!(actors.len() >= 5, "only {actors:?} were found");
+    for (name, text) in
+        files.iter().filter(|(name, _)| actors.iter().any(|it| name.starts_with(it)))
+    {
+        let uses = |word| code(text).any(|line| line.contains(word));
+        let is_client = name.starts_with("actors/client_session_actor/");
+        assert!(
+            !uses("View") && (is_client || !uses("Gateway")),
+            "{name}: pass only what it needs"
+        );
+    }
+}
+
+/// All actors import these folders, so an import in the other direction would make a circle.
+#[test]
+fn shared_data_knows_no_actor() {
+    for (name, text) in all() {
+        if name.starts_with("actors/shared/") || name.starts_with("actors/runtime/") {
+            let above = ["_actor::", "crate::background", "crate::gateway", "crate::messages"];
+            let found = above.iter().find(|word| code(&text).any(|line| line.contains(**word)));
+            assert_eq!(found, None, "{name} imports from above");
         }
     }
 }

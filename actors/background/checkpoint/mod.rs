@@ -19,7 +19,7 @@ use crate::monitoring::metrics::Metrics;
 use crate::runtime::fatal::{disk_failed, exit, fatal, unwind_if_halted};
 use crate::runtime::log_target;
 use crate::runtime::thread_progress;
-use crate::shared::view::View;
+use crate::shared::node_status::NodeStatus;
 
 /// How often free space is measured while there is too little for a checkpoint.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -35,7 +35,7 @@ const RETRY: Duration = Duration::from_secs(10);
 pub struct CheckpointActor {
     store: Box<dyn CheckpointStore>,
     above: Above,
-    view: Arc<View>,
+    node_status: Arc<NodeStatus>,
     metrics: Metrics,
     /// The last index of a snapshot that is saved, until it has replaced the state.
     installed: Index,
@@ -56,23 +56,23 @@ impl CheckpointActor {
     pub fn new(
         store: Box<dyn CheckpointStore>,
         above: Above,
-        view: Arc<View>,
+        node_status: Arc<NodeStatus>,
         metrics: Metrics,
     ) -> Self {
-        view.space.checkpoint_bytes.store(store.bytes(), Ordering::Relaxed);
-        Self { store, above, view, metrics, installed: Index(0) }
+        node_status.space.checkpoint_bytes.store(store.bytes(), Ordering::Relaxed);
+        Self { store, above, node_status, metrics, installed: Index(0) }
     }
 
     /// Waits until the disk has room for a checkpoint: a long log is better than a full disk. Later
     /// messages wait too, which does no harm, since a received snapshot would not fit either.
     fn await_room(&self, needed: u64, is_wanted: impl Fn() -> bool) {
-        while !self.is_ending() && self.view.shared.is_directory_lost() {
+        while !self.is_ending() && self.node_status.shared.is_directory_lost() {
             std::thread::sleep(POLL_INTERVAL);
         }
         let mut warned = false;
         while !self.is_ending() && !self.has_room_for(needed) && is_wanted() {
             if !std::mem::replace(&mut warned, true) {
-                let lacking = if self.view.space.inodes.has_room() {
+                let lacking = if self.node_status.space.inodes.has_room() {
                     format!("space: it needs about {} MiB", needed >> 20)
                 } else {
                     "inodes".to_owned()
@@ -89,10 +89,10 @@ impl CheckpointActor {
     /// How long the next checkpoint may be delayed, given the duration and size of the last one.
     /// Zero if space is short, because a delay makes both the log and the next checkpoint grow.
     fn rest(&self, took: Duration, room: u64) -> Duration {
-        let log_bytes = self.view.space.log_bytes.load(Ordering::Relaxed);
-        self.view.measure_disk();
+        let log_bytes = self.node_status.space.log_bytes.load(Ordering::Relaxed);
+        self.node_status.measure_disk();
         let growth = room.saturating_add(log_bytes).saturating_mul(4);
-        if self.view.space.has_plenty_for(growth) { took * RESTS } else { Duration::ZERO }
+        if self.node_status.space.has_plenty_for(growth) { took * RESTS } else { Duration::ZERO }
     }
 
     /// Durably saves a state as the checkpoint. Returns how long the next checkpoint may be
@@ -105,14 +105,17 @@ impl CheckpointActor {
     ) -> Result<Duration, NotSaved> {
         let started = Instant::now();
         let position = state.position();
-        self.store.offer_room(self.view.space.room().saturating_sub(room));
+        self.store.offer_room(self.node_status.space.room().saturating_sub(room));
         let saved = self.store.save(state, changes);
-        self.view.space.is_checkpoint_damaged.store(self.store.is_damaged(), Ordering::Relaxed);
+        self.node_status
+            .space
+            .is_checkpoint_damaged
+            .store(self.store.is_damaged(), Ordering::Relaxed);
         saved?;
         let took = started.elapsed();
         self.metrics.checkpoints.inc();
         self.metrics.checkpoint_seconds.observe(took.as_secs_f64());
-        self.view.space.checkpoint_bytes.store(self.store.bytes(), Ordering::Relaxed);
+        self.node_status.space.checkpoint_bytes.store(self.store.bytes(), Ordering::Relaxed);
         log::debug!(
             target: log_target::CHECKPOINT,
             "checkpoint: durable up to {position} in {} ms", took.as_millis()
@@ -123,9 +126,9 @@ impl CheckpointActor {
     }
 
     fn save_own(&mut self, state: StateMachine, changes: Option<Changes>) {
-        let is_intact = |view: &View| view.shared.comparison.damage().is_none();
+        let is_intact = |node_status: &NodeStatus| node_status.shared.comparison.damage().is_none();
         let room = self.store.room(&state, changes.as_ref());
-        self.await_room(room, || is_intact(&self.view));
+        self.await_room(room, || is_intact(&self.node_status));
         // A stopping node does not need another checkpoint, unless it could not start from this one.
         if self.is_ending() && !self.store.is_damaged() {
             return;
@@ -136,9 +139,9 @@ impl CheckpointActor {
         if done.position.index <= self.installed {
             return self.above.captured.do_send(done);
         }
-        match is_intact(&self.view).then(|| self.save(state, changes, room)) {
+        match is_intact(&self.node_status).then(|| self.save(state, changes, room)) {
             Some(Ok(rest)) => return self.above.captured.do_send(Captured { rest, ..done }),
-            Some(Err(NotSaved::Memory(cause))) => self.view.note_damage(cause),
+            Some(Err(NotSaved::Memory(cause))) => self.node_status.note_damage(cause),
             Some(Err(NotSaved::Disk(error))) => self.survive(&error),
             None => {}
         }
@@ -154,7 +157,9 @@ impl CheckpointActor {
             target: log_target::CHECKPOINT,
             "checkpoint: {error}. It is damaged, and is replaced as soon as possible"
         );
-        self.view.findings.update(|found| _ = found.checkpoint.get_or_insert(error.to_string()));
+        self.node_status
+            .findings
+            .update(|found| _ = found.checkpoint.get_or_insert(error.to_string()));
         let started = Instant::now();
         while !self.is_ending() && started.elapsed() < RETRY {
             std::thread::sleep(POLL_INTERVAL);
@@ -178,8 +183,8 @@ impl CheckpointActor {
     }
 
     fn has_room_for(&self, bytes: u64) -> bool {
-        self.view.measure_disk();
-        self.view.space.has_room_for(bytes)
+        self.node_status.measure_disk();
+        self.node_status.space.has_room_for(bytes)
     }
 
     /// Never returns if the node has halted.
@@ -187,7 +192,7 @@ impl CheckpointActor {
         unwind_if_halted();
         // A wait for free space may last for ever, and a restart would not end it.
         thread_progress::progress();
-        self.view.shutdown_stage.is_stopping()
+        self.node_status.shutdown_stage.is_stopping()
     }
 }
 
@@ -195,7 +200,7 @@ impl Actor for CheckpointActor {
     type Context = Context<Self>;
 
     fn stopped(&mut self, _: &mut Self::Context) {
-        if !self.view.shutdown_stage.is_stopping() {
+        if !self.node_status.shutdown_stage.is_stopping() {
             fatal(exit::INTERNAL, "CheckpointActor ended, so this node stops");
         }
     }
@@ -229,7 +234,7 @@ impl Handler<Discard> for CheckpointActor {
 impl Handler<Tidy> for CheckpointActor {
     type Result = ();
     fn handle(&mut self, _: Tidy, _: &mut Self::Context) {
-        if !self.view.shared.is_directory_lost() {
+        if !self.node_status.shared.is_directory_lost() {
             self.store.tidy().unwrap_or_else(|error| disk_failed(&error));
         }
     }

@@ -33,7 +33,7 @@ async fn replace(gateway: &Gateway, request: &TokenRequest, user: u32) -> Result
         return Err(format!("a token's name has 1 to {} bytes and no spaces", Token::NAME_BYTES));
     }
     gateway.catch_up().await.map_err(|failure| failure.message)?;
-    let tokens = gateway.view.access.get().map(|(access, _)| access.told().tokens);
+    let tokens = gateway.view.state.access.get().map(|(access, _)| access.told().tokens);
     if let Some(lost) =
         revoke.as_ref().filter(|it| !tokens.iter().flatten().any(|token| token.name == **it))
     {
@@ -54,7 +54,7 @@ async fn change(
     except: Option<&String>,
     user: u32,
 ) -> Result<(), String> {
-    let access = gateway.view.access.get();
+    let access = gateway.view.state.access.get();
     let token = access.and_then(|(access, _)| access.admin_except(except)).unwrap_or(0);
     let act = AuditedAction::local(&gateway.view, &told(&op), user);
     let outcome = gateway.forward(Call::Write { token, op: WriteOp::Access(Box::new(op)) }).await;

@@ -41,14 +41,14 @@ fn closing(Gateway { view, .. }: &Gateway) -> Option<String> {
 }
 
 fn greed(Gateway { view, settings, slots, .. }: &Gateway) -> Option<String> {
-    let (access, _) = view.access.get()?;
+    let (access, _) = view.state.access.get()?;
     let mut greed = Greed::among(&access);
     for (kind, shares) in slots.crowded() {
         let (what, setting) = kind.words();
         greed.count(&shares, slots.limit(kind), &format!("{what} ({setting})"));
     }
     let watches = settings.queues.watches.watches as u64;
-    greed.count(&view.watches.get(), watches, "watches (limits.watches)");
+    greed.count(&view.state.watches.get(), watches, "watches (limits.watches)");
     // The rest is the same on all nodes, so the leader reports it.
     if view.leads() {
         let state = view.state.read();

@@ -3,7 +3,6 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,11 +10,11 @@ use quorate_core::compare::Standing;
 use quorate_protocol::store::Scrubbed;
 use quorate_protocol::types::Index;
 
-use crate::gateway::Gateway;
+use crate::gateway::forward::local::Local;
 use crate::monitoring::events::timeline;
 use crate::runtime::log_target;
 use crate::runtime::tasks;
-use crate::shared::view::View;
+use crate::shared::node_status::NodeStatus;
 
 mod passes;
 mod quarantine;
@@ -52,29 +51,29 @@ pub trait StateFiles: Send {
 }
 
 /// Starts the thread.
-pub(crate) fn start(mut files: Box<dyn StateFiles>, gateway: Arc<Gateway>) {
+pub(crate) fn start(mut files: Box<dyn StateFiles>, local: Local) {
     tasks::spawn_thread("scrub", move || {
-        let view = &gateway.view;
-        view.scrub_thread.get_or_init(std::thread::current);
+        let node_status = &local.node_status;
+        node_status.scrub_thread.get_or_init(std::thread::current);
         let mut writer = quarantine::QuarantineWriter::new(&*files);
         let mut passes = passes::Passes::new();
         let mut rebuilder = rebuild::Rebuilder::default();
         while tasks::goes_on() {
-            rebuilder.follow(&gateway);
-            writer.follow(&*files, &gateway);
-            if view.shared.require_state().is_ok() {
-                passes.work(&mut *files, view);
+            rebuilder.follow(&local);
+            writer.follow(&*files, &local);
+            if node_status.shared.require_state().is_ok() {
+                passes.work(&mut *files, node_status, &local.state);
             } else {
                 passes = passes::Passes::new();
             }
             std::thread::park_timeout(INTERVAL);
         }
-        writer.save(&*files, view);
+        writer.save(&*files, node_status);
     });
 }
 
 /// Reports a finding or its cure at once. A small state is cured before the alarms are next looked at.
-fn announce(view: &View, what: &str) {
+fn announce(node_status: &NodeStatus, what: &str) {
     log::warn!(target: log_target::SCRUB, "state: this node {what}");
-    view.observer.record(timeline::ALARM, format!("n{} {what}.", view.node()));
+    node_status.observer.record(timeline::ALARM, format!("n{} {what}.", node_status.node()));
 }

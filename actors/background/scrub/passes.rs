@@ -9,7 +9,8 @@ use rustix::time::{ClockId, clock_gettime};
 
 use super::StateFiles;
 use crate::runtime::log_target;
-use crate::shared::view::View;
+use crate::shared::applied_state::SharedState;
+use crate::shared::node_status::NodeStatus;
 
 /// The pause before each pass.
 const PAUSE: Duration = Duration::from_secs(20);
@@ -36,7 +37,12 @@ impl Passes {
     }
 
     /// Takes one turn, unless it still has to rest.
-    pub(super) fn work(&mut self, files: &mut dyn StateFiles, view: &View) {
+    pub(super) fn work(
+        &mut self,
+        files: &mut dyn StateFiles,
+        node_status: &NodeStatus,
+        state: &SharedState,
+    ) {
         let started = Instant::now();
         if started < self.rests_until {
             return;
@@ -45,15 +51,15 @@ impl Passes {
         let worked = || thread_time().saturating_sub(before);
         let mut goes_on = true;
         while goes_on && started.elapsed() < TURN_TIME && worked() < TURN_WORK {
-            goes_on = self.step(files, view).unwrap_or_else(|cause| {
-                view.note_damage(cause);
+            goes_on = self.step(files, node_status, state).unwrap_or_else(|cause| {
+                node_status.note_damage(cause);
                 false
             });
         }
         if !goes_on {
             log::debug!(target: log_target::SCRUB_PASSES, "scrub: a pass has ended");
             *self = Self::new();
-            if view.findings.get().checkpoint.is_some() {
+            if node_status.findings.get().checkpoint.is_some() {
                 self.next = Part::Checkpoint;
             }
         }
@@ -61,24 +67,29 @@ impl Passes {
     }
 
     /// Returns whether the pass goes on.
-    fn step(&mut self, files: &mut dyn StateFiles, view: &View) -> Result<bool, Mismatch> {
+    fn step(
+        &mut self,
+        files: &mut dyn StateFiles,
+        node_status: &NodeStatus,
+        state: &SharedState,
+    ) -> Result<bool, Mismatch> {
         match &mut self.next {
             Part::Sessions => {
                 files.forget_cached_values();
-                let check = view.state.read().check_of_sessions_and_leases();
+                let check = state.read().check_of_sessions_and_leases();
                 check()?;
                 self.next = Part::Keys(Scrub::default(), LargeValues::default());
             }
             Part::Keys(scrub, values) => {
                 if !values.verify_next()? {
-                    let more = scrub.step(&view.state.read())?;
+                    let more = scrub.step(&state.read())?;
                     match more {
                         Some(more) => *values = more,
                         None => self.next = Part::Checkpoint,
                     }
                 }
             }
-            Part::Checkpoint => return Ok(note(files.scrub_checkpoint(), view)),
+            Part::Checkpoint => return Ok(note(files.scrub_checkpoint(), node_status)),
         }
         Ok(true)
     }
@@ -86,14 +97,14 @@ impl Passes {
 
 /// Asks for a new checkpoint in place of a damaged one. The alarm lasts until a pass has found the new
 /// one intact. Returns whether the pass goes on.
-fn note(scrubbed: Scrubbed, view: &View) -> bool {
+fn note(scrubbed: Scrubbed, node_status: &NodeStatus) -> bool {
     match scrubbed {
         Scrubbed::Part => return true,
         Scrubbed::Nothing => {}
-        Scrubbed::All => view.findings.update(|found| found.checkpoint = None),
+        Scrubbed::All => node_status.findings.update(|found| found.checkpoint = None),
         Scrubbed::Damage(cause) => {
-            view.findings.update(|found| found.checkpoint = Some(cause.clone()));
-            view.space.is_checkpoint_damaged.store(true, Ordering::Relaxed);
+            node_status.findings.update(|found| found.checkpoint = Some(cause.clone()));
+            node_status.space.is_checkpoint_damaged.store(true, Ordering::Relaxed);
         }
     }
     false

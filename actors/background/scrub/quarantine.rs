@@ -6,12 +6,12 @@ use quorate_core::compare::{FILE, Stage};
 use quorate_state::kv::backup::Writer;
 
 use super::{StateFiles, announce};
-use crate::gateway::Gateway;
+use crate::gateway::forward::local::Local;
 use crate::messages::EndWatches;
 use crate::runtime::log_target;
 use crate::runtime::logging::Repeated;
 use crate::runtime::tasks;
-use crate::shared::view::View;
+use crate::shared::node_status::NodeStatus;
 
 pub(super) struct QuarantineWriter {
     /// The stage in the file, and the stage that was last acted on.
@@ -26,35 +26,40 @@ impl QuarantineWriter {
         Self { saved, seen: saved, warnings: Repeated::default() }
     }
 
-    pub(super) fn follow(&mut self, files: &dyn StateFiles, gateway: &Gateway) {
-        let view = &gateway.view;
-        let comparison = &view.shared.comparison;
-        let has_file = self.saved != Stage::Trusted && !view.shared.is_directory_lost();
+    pub(super) fn follow(&mut self, files: &dyn StateFiles, local: &Local) {
+        let node_status = &local.node_status;
+        let comparison = &node_status.shared.comparison;
+        let has_file = self.saved != Stage::Trusted && !node_status.shared.is_directory_lost();
         if has_file && files.standing().is_none() {
             comparison.acknowledge(std::mem::take(&mut self.saved));
         }
         let standing = comparison.standing();
         let is_news = std::mem::replace(&mut self.seen, standing.stage) != standing.stage;
         if is_news && matches!(standing.stage, Stage::Found | Stage::Repeated) {
-            gateway.local.state_machine.do_send(EndWatches);
-            announce(view, &format!("has a wrong state, and stops serving: {}", standing.cause));
+            local.state_machine.do_send(EndWatches);
+            announce(
+                node_status,
+                &format!("has a wrong state, and stops serving: {}", standing.cause),
+            );
         }
-        self.save(files, view);
+        self.save(files, node_status);
         if standing.stage == Stage::Found {
-            match set_aside(files, view) {
-                Ok(path) => announce(view, &format!("has kept its wrong state as {path}")),
+            match set_aside(files, local) {
+                Ok(path) => announce(node_status, &format!("has kept its wrong state as {path}")),
                 Err(error) if error.kind() == ErrorKind::Interrupted => return,
-                Err(error) => announce(view, &format!("could not keep its wrong state: {error}")),
+                Err(error) => {
+                    announce(node_status, &format!("could not keep its wrong state: {error}"))
+                }
             }
             comparison.note_set_aside();
-            self.save(files, view);
+            self.save(files, node_status);
         }
     }
 
     /// A failure does not hold up the healing, and the next call tries again.
-    pub(super) fn save(&mut self, files: &dyn StateFiles, view: &View) {
-        let standing = view.shared.comparison.standing();
-        if standing.stage == self.saved || view.shared.is_directory_lost() {
+    pub(super) fn save(&mut self, files: &dyn StateFiles, node_status: &NodeStatus) {
+        let standing = node_status.shared.comparison.standing();
+        if standing.stage == self.saved || node_status.shared.is_directory_lost() {
             return;
         }
         match files.save_standing(&standing) {
@@ -70,16 +75,20 @@ impl QuarantineWriter {
     }
 }
 
-fn set_aside(files: &dyn StateFiles, view: &View) -> io::Result<String> {
-    let state = view.state.read().point_in_time();
+fn set_aside(
+    files: &dyn StateFiles,
+    Local { node_status, state, .. }: &Local,
+) -> io::Result<String> {
+    let state = state.read().point_in_time();
     let summary = state.summary();
-    view.measure_disk();
+    node_status.measure_disk();
     // The snapshot needs room too.
     let needed = 2 * summary.state_bytes + state.history().bytes();
-    if view.shared.is_directory_lost() || !view.space.has_plenty_for(needed) {
+    if node_status.shared.is_directory_lost() || !node_status.space.has_plenty_for(needed) {
         return Err(io::Error::other("the disk has no room for it"));
     }
-    let pieces = Writer::new(state, view.cluster(), view.cluster_id(), view.version());
+    let pieces =
+        Writer::new(state, node_status.cluster(), node_status.cluster_id(), node_status.version());
     let mut pieces = pieces
         .map(|piece| if tasks::goes_on() { Ok(piece) } else { Err(ErrorKind::Interrupted.into()) });
     Ok(files.set_aside(summary.applied, &mut pieces)?.display().to_string())

@@ -11,7 +11,7 @@ use quorate_protocol::types::{Entry, Index, Position};
 use quorate_state::kv::Spill;
 
 use super::announce;
-use crate::gateway::Gateway;
+use crate::gateway::forward::local::Local;
 use crate::messages::{EndWatches, LoadCheckpoint, ReadLog, Rebuilt};
 use crate::runtime::tasks;
 
@@ -27,26 +27,32 @@ pub(super) struct Rebuilder {
 
 impl Rebuilder {
     /// Rebuilds the state if it is damaged.
-    pub(super) fn follow(&mut self, gateway: &Gateway) {
-        let view = &gateway.view;
-        let comparison = &view.shared.comparison;
+    pub(super) fn follow(&mut self, local: &Local) {
+        let node_status = &local.node_status;
+        let comparison = &node_status.shared.comparison;
         let Some(cause) = comparison.damage().filter(|_| comparison.wants_rebuild()) else {
             self.failed_at = None;
             return;
         };
-        if view.shared.is_directory_lost() || self.failed_at.is_some_and(|at| at.elapsed() < RETRY)
+        if node_status.shared.is_directory_lost()
+            || self.failed_at.is_some_and(|at| at.elapsed() < RETRY)
         {
             return;
         }
         if self.failed_at.is_none() {
-            gateway.local.state_machine.do_send(EndWatches);
-            announce(view, &format!("has damaged memory, and stops serving: {cause}"));
+            local.state_machine.do_send(EndWatches);
+            announce(node_status, &format!("has damaged memory, and stops serving: {cause}"));
         }
-        match rebuild(gateway) {
-            Ok(true) => announce(view, "has rebuilt its state from its checkpoint and its log"),
+        match rebuild(local) {
+            Ok(true) => {
+                announce(node_status, "has rebuilt its state from its checkpoint and its log")
+            }
             Ok(false) => {}
             Err(why) => {
-                announce(view, &format!("cannot rebuild its state, and needs a snapshot: {why}"));
+                announce(
+                    node_status,
+                    &format!("cannot rebuild its state, and needs a snapshot: {why}"),
+                );
                 comparison.note_failed_rebuild();
                 self.failed_at = Some(Instant::now());
             }
@@ -55,20 +61,21 @@ impl Rebuilder {
 }
 
 /// Returns whether the state was replaced.
-fn rebuild(gateway: &Gateway) -> Result<bool, String> {
-    let Gateway { view, local, .. } = gateway;
+fn rebuild(local: &Local) -> Result<bool, String> {
+    let Local { node_status, state, .. } = local;
     let (reply, loaded) = mpsc::channel();
     local.state_machine.do_send(LoadCheckpoint(reply));
     let checkpoint = wait(|| loaded.try_recv().ok())??;
     let mut values = checkpoint.current_values().by_place();
     while tasks::goes_on() && values.read_next().map_err(|_| "a file of values is damaged")? {}
-    let mut rebuild = Rebuild::new(checkpoint, Spill::new(Arc::clone(&view.space.values), 0));
+    let mut rebuild =
+        Rebuild::new(checkpoint, Spill::new(Arc::clone(&node_status.space.values), 0));
     while tasks::goes_on() {
-        let damaged = view.state.read().position();
-        match rebuild.next(&view.shared.comparison, damaged) {
+        let damaged = state.read().position();
+        match rebuild.next(&node_status.shared.comparison, damaged) {
             Next::Drop => break,
             Next::Read(after) => {
-                rebuild.apply(&read(gateway, after, damaged)?, view.space.has_room_for(0))?;
+                rebuild.apply(&read(local, after, damaged)?, node_status.space.has_room_for(0))?;
             }
             Next::Replace => match ask(local.state_machine.send(Rebuilt(rebuild)))? {
                 Some(refused) => rebuild = refused,
@@ -79,8 +86,8 @@ fn rebuild(gateway: &Gateway) -> Result<bool, String> {
     Ok(false)
 }
 
-fn read(gateway: &Gateway, after: Index, applied: Position) -> Result<Vec<Entry>, String> {
-    match ask(gateway.local.log_store.send(ReadLog { after, applied }))? {
+fn read(local: &Local, after: Index, applied: Position) -> Result<Vec<Entry>, String> {
+    match ask(local.log_store.send(ReadLog { after, applied }))? {
         Ok(Found::Entries(_, entries)) => Ok(entries),
         Ok(Found::NotYet | Found::Gone) => Err(format!("the log lacks the entries after {after}")),
         Err(error) => Err(error.to_string()),

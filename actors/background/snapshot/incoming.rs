@@ -45,7 +45,7 @@ pub(super) struct Whole {
 impl SnapshotActor {
     pub(super) fn forget(&mut self) {
         self.receiving = None;
-        self.view.transfers.receiving.store(NOT_RECEIVING, Ordering::Relaxed);
+        self.node_status.transfers.receiving.store(NOT_RECEIVING, Ordering::Relaxed);
         self.tidy();
     }
 
@@ -56,7 +56,7 @@ impl SnapshotActor {
 
     /// Discards a partial snapshot that is obsolete or has stalled.
     pub(super) fn discard_stale(&mut self) {
-        let floor = self.view.raft().snapshot_floor;
+        let floor = self.node_status.raft().snapshot_floor;
         let late =
             |it: &Receiving| it.position.index < floor || it.touched.elapsed() > IDLE_TIMEOUT;
         if self.receiving.as_ref().is_some_and(late) {
@@ -66,8 +66,8 @@ impl SnapshotActor {
 
     pub(super) fn answer_offer(&mut self, offer: &Offered) -> SnapshotMessage {
         let Offered { from, position, records, lane, .. } = *offer;
-        self.view.transfers.offered.fetch_max(position.index.0, Ordering::Relaxed);
-        let floor = self.view.raft().snapshot_floor;
+        self.node_status.transfers.offered.fetch_max(position.index.0, Ordering::Relaxed);
+        let floor = self.node_status.raft().snapshot_floor;
         if position.index < floor {
             return SnapshotMessage::Done;
         }
@@ -90,7 +90,7 @@ impl SnapshotActor {
                     target: log_target::SNAPSHOT_INCOMING,
                     "snapshot: receiving {position} with {records} records from node {from}"
                 );
-                (Builder::of_snapshot(Arc::clone(&self.view.space.values)), 0)
+                (Builder::of_snapshot(Arc::clone(&self.node_status.space.values)), 0)
             }
         };
         self.tidy();
@@ -111,7 +111,7 @@ impl SnapshotActor {
         let out_of_turn = || "a piece of a snapshot that was not offered".to_owned();
         let receiving = self.receiving.as_mut().ok_or_else(out_of_turn)?;
         receiving.bytes += bytes.len() as u64;
-        if receiving.builder.writes_files() && !self.view.space.has_room_for(ROUNDED) {
+        if receiving.builder.writes_files() && !self.node_status.space.has_room_for(ROUNDED) {
             self.lacks_room_for = Some(receiving.bytes);
             log::warn!(
                 target: log_target::SNAPSHOT_INCOMING,
@@ -127,7 +127,7 @@ impl SnapshotActor {
         let done = receiving.builder.count();
         let all = receiving.records;
         let percent = done * 100 / all.max(1);
-        self.view.transfers.receiving.store(percent.min(100), Ordering::Relaxed);
+        self.node_status.transfers.receiving.store(percent.min(100), Ordering::Relaxed);
         Ok((done < all).then(|| Bytes::copy_from_slice(receiving.builder.last())))
     }
 
@@ -135,14 +135,14 @@ impl SnapshotActor {
     /// refusing is better than waiting, which would block log replication: the node may still catch
     /// up from the log. A node without any state cannot, so it always accepts.
     fn may_store(&self, bytes: u64) -> bool {
-        self.view.measure_disk();
-        self.view.raft().lacks_state || self.view.space.has_room_for(bytes + ROUNDED)
+        self.node_status.measure_disk();
+        self.node_status.raft().lacks_state || self.node_status.space.has_room_for(bytes + ROUNDED)
     }
 
     pub(super) fn whole(&mut self, reply: oneshot::Sender<SnapshotMessage>) {
         let Some(receiving) = self.receiving.take() else { return };
         let written = receiving.builder.written_bytes();
-        let own = self.view.shared.store_number();
+        let own = self.node_status.shared.store_number();
         match receiving.builder.finish() {
             Ok(state) if own.is_other(state.store()) => {
                 let why = format!("it is of store {:x}, not {:x}", state.store(), own.number());
@@ -150,7 +150,7 @@ impl SnapshotActor {
                     target: log_target::SNAPSHOT_INCOMING,
                     "snapshot: refused the one from node {}: {why}", receiving.from
                 );
-                self.view.peers.conflicts.other_cluster(receiving.from, "", state.store());
+                self.node_status.peers.conflicts.other_cluster(receiving.from, "", state.store());
                 drop(reply.send(SnapshotMessage::Refused(why)));
             }
             Ok(_) if !self.may_store(receiving.bytes.saturating_sub(written)) => {

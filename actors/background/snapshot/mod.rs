@@ -19,7 +19,7 @@ use crate::messages::{
 use crate::peer_actor::dial::Dialler;
 use crate::runtime::fatal::{exit, fatal};
 use crate::runtime::tasks;
-use crate::shared::view::View;
+use crate::shared::node_status::NodeStatus;
 use crate::state_machine_actor::StateMachineActor;
 
 mod incoming;
@@ -35,7 +35,7 @@ pub struct SnapshotActor {
     above: Above,
     below: Option<Below>,
     dialler: Dialler,
-    view: Arc<View>,
+    node_status: Arc<NodeStatus>,
     /// The followers that need a snapshot: the address, and the task once the state is captured.
     serving: BTreeMap<NodeId, (String, Option<JoinHandle<()>>)>,
     receiving: Option<Receiving>,
@@ -72,13 +72,13 @@ pub struct Below {
 
 impl SnapshotActor {
     /// Creates the actor, which connects to followers through `dialler`.
-    pub fn new(above: Above, dialler: Dialler, view: Arc<View>) -> Self {
+    pub fn new(above: Above, dialler: Dialler, node_status: Arc<NodeStatus>) -> Self {
         let serving = BTreeMap::new();
         Self {
             above,
             below: None,
             dialler,
-            view,
+            node_status,
             serving,
             receiving: None,
             whole: None,
@@ -100,7 +100,7 @@ impl SnapshotActor {
             if let Some((_, Some(task))) = self.serving.remove(&id) {
                 task.abort();
             }
-            self.view.transfers.sending.update(|all| all.remove(&id));
+            self.node_status.transfers.sending.update(|all| all.remove(&id));
         }
     }
 }
@@ -113,7 +113,7 @@ impl Actor for SnapshotActor {
     }
 
     fn stopped(&mut self, _: &mut Self::Context) {
-        if !self.view.shutdown_stage.is_stopping() {
+        if !self.node_status.shutdown_stage.is_stopping() {
             fatal(exit::INTERNAL, "SnapshotActor ended, so this node stops");
         }
     }
@@ -153,7 +153,7 @@ impl Handler<Taken> for SnapshotActor {
                 sent: self.above.sent.clone(),
                 failed: self.above.failed.clone(),
                 ended: ctx.address().recipient(),
-                view: Arc::clone(&self.view),
+                node_status: Arc::clone(&self.node_status),
             };
             let sending = sending::send(dial, Arc::clone(&state), recipients);
             *task = Some(tasks::spawn(sending));
@@ -166,7 +166,7 @@ impl Handler<SendingEnded> for SnapshotActor {
     type Result = ();
     fn handle(&mut self, ended: SendingEnded, _: &mut Self::Context) {
         let SendingEnded { peer, sent } = ended;
-        self.view.transfers.sending.update(|all| all.remove(&peer));
+        self.node_status.transfers.sending.update(|all| all.remove(&peer));
         if sent {
             self.serving.remove(&peer);
         }
@@ -218,7 +218,7 @@ impl Handler<Install> for SnapshotActor {
         } else if let Some(whole) = self.whole.take() {
             // Either this node already has these entries, or it is campaigning and needs them
             // later.
-            let has = position.index < self.view.raft().snapshot_floor;
+            let has = position.index < self.node_status.raft().snapshot_floor;
             let why = || SnapshotMessage::Refused("not now: this node is campaigning".to_owned());
             drop(whole.reply.send(if has { SnapshotMessage::Done } else { why() }));
         }

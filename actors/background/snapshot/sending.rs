@@ -16,7 +16,7 @@ use crate::messages::{SendingEnded, SnapshotFailed, SnapshotSent, SnapshotStarte
 use crate::peer_actor::dial::{Dial, Socket};
 use crate::peer_actor::link::{LONGEST_HANDSHAKE, connect};
 use crate::runtime::log_target;
-use crate::shared::view::View;
+use crate::shared::node_status::NodeStatus;
 
 /// The approximate size of a piece.
 pub const PIECE_BYTES: usize = 256 << 10;
@@ -40,12 +40,12 @@ pub struct Recipients {
     /// Notified when the task ends, in either case.
     pub ended: Recipient<SendingEnded>,
     /// Publishes the transfer's progress.
-    pub view: Arc<View>,
+    pub node_status: Arc<NodeStatus>,
 }
 
 impl Recipients {
     fn show(&self, peer: NodeId, percent: u64) {
-        self.view.transfers.sending.update(|all| all.insert(peer, percent.min(100)));
+        self.node_status.transfers.sending.update(|all| all.insert(peer, percent.min(100)));
     }
 }
 
@@ -143,7 +143,8 @@ async fn transfer(
             after = chunk.last;
             done = chunk.done;
             sent_records += chunk.records;
-            if done && let Err(failure) = recipients.view.verify(state.point_in_time()).await {
+            if done && let Err(failure) = recipients.node_status.verify(state.point_in_time()).await
+            {
                 lane.is_damaged = true;
                 return Err(failure.message);
             }

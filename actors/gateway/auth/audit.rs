@@ -12,8 +12,8 @@ use quorate_state::kv::copy::CopyOp;
 use crate::monitoring::events::timeline::{self, Incident, LARGE_DELETE};
 use crate::runtime::log_target;
 use crate::runtime::logging::or_unknown;
+use crate::shared::node_status::NodeStatus;
 use crate::shared::node_status::observer::Observer;
-use crate::shared::view::View;
 
 /// Describes a write that may remove many keys, by the first range or lease that it names.
 pub(crate) fn describe_removal(op: &WriteOp) -> Option<String> {
@@ -99,17 +99,22 @@ pub(crate) struct AuditedAction {
 }
 
 impl AuditedAction {
-    pub(crate) fn new(view: &View, what: &str, by: &str, from: Option<IpAddr>) -> Self {
-        Self::by(view, what, format!("{by:?} from {}", or_unknown(from)))
+    pub(crate) fn new(
+        node_status: &NodeStatus,
+        what: &str,
+        by: &str,
+        from: Option<IpAddr>,
+    ) -> Self {
+        Self::by(node_status, what, format!("{by:?} from {}", or_unknown(from)))
     }
 
     /// An action that a user of this machine asked for through the data directory.
-    pub(crate) fn local(view: &View, what: &str, user: u32) -> Self {
-        Self::by(view, what, format!("auth recover by system user {user}"))
+    pub(crate) fn local(node_status: &NodeStatus, what: &str, user: u32) -> Self {
+        Self::by(node_status, what, format!("auth recover by system user {user}"))
     }
 
-    fn by(view: &View, what: &str, who: String) -> Self {
-        let observer = view.observer.clone();
+    fn by(node_status: &NodeStatus, what: &str, who: String) -> Self {
+        let observer = node_status.observer.clone();
         let text = format!("{who}: {what}");
         Self { who, text, kind: kind_of(what), observer, least_removed: 0 }
     }

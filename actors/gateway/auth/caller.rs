@@ -11,9 +11,9 @@ use quorate_state::kv::{Access, ReadOp, WriteOp};
 use subtle::ConstantTimeEq;
 
 use super::login_token::Presented;
-use super::logins::AWAITED;
+use crate::gateway::View;
 use crate::runtime::clock::unix_ms;
-use crate::shared::view::View;
+use crate::shared::node_status::LOGINS_AWAITED;
 
 /// The name in messages and logs for a caller without a token.
 const ANYBODY: &str = "anybody";
@@ -129,18 +129,18 @@ impl Caller {
     /// If the token is not valid, or a token is required and none was presented.
     pub fn authenticate(&mut self, view: &View) -> Result<(), Failure> {
         let is_over = self.ends_at != 0 && now() >= self.ends_at;
-        if self.seen == Some(view.access.changes()) && !is_over {
+        if self.seen == Some(view.state.access.changes()) && !is_over {
             return Ok(());
         }
         let was_limited = self.is_limited();
         self.rights = None;
         // Read this before the tokens, which may otherwise be those from before the wait ended.
-        let awaits_logins = view.logins.are_awaited();
-        let Some((access, changes)) = view.access.get() else {
+        let awaits_logins = view.awaits_logins();
+        let Some((access, changes)) = view.state.access.get() else {
             return Err(unknown("this node has not loaded the tokens yet"));
         };
         if awaits_logins && access.mode() != Mode::Require {
-            return Err(unknown(AWAITED));
+            return Err(unknown(LOGINS_AWAITED));
         }
         let shown = self.shown.as_ref().filter(|_| access.mode() != Mode::Off);
         let user = shown.and_then(|shown| shown.user(&access, view.store()));

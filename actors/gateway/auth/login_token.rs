@@ -14,8 +14,9 @@ use quorate_state::kv::users::Password;
 use quorate_state::levels::V0_4;
 use sha2::{Digest, Sha256};
 
+use super::logins::Stamp;
+use crate::gateway::View;
 use crate::runtime::clock::unix_ms;
-use crate::shared::view::View;
 
 /// The token that a login of the user `name` returns; `None` if the user is gone. It has no store
 /// suffix while any member is too old to accept suffixes.
@@ -25,18 +26,11 @@ pub fn issue(name: &str, secret: String, view: &View) -> Option<String> {
         let has_suffix = store.is_known() && view.members_reach(V0_4);
         return Some(if has_suffix { format!("{secret}.{store:x}") } else { secret });
     }
-    let (access, _) = view.access.get()?;
+    let (access, _) = view.state.access.get()?;
     let user = access.users().users.get(name)?;
     let stamp = Stamp { issued_ms: unix_ms(), user: user.number };
     let masked = stamp.mask(bytes_of(&secret)?, user.password.as_ref()?);
     Some(format!("{masked}.{store:x}.{:x}.{:x}", stamp.user, stamp.issued_ms))
-}
-
-/// When a login took place, and the number of its user.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Stamp {
-    pub(super) issued_ms: u64,
-    pub(super) user: u64,
 }
 
 impl Stamp {

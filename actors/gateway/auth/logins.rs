@@ -1,23 +1,20 @@
-//! This node's own rules for logins: when they expire, and whether it serves without them.
+//! This node's own rules for logins: when they expire.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
 
-use quorate_protocol::wire::client::OpResult;
-use quorate_state::kv::WriteOp;
-use quorate_state::kv::users::UserOp;
 use quorate_sync::Mutex;
 
-use super::login_token::Stamp;
-use crate::gateway::Gateway;
-use crate::gateway::forward::Call;
 use crate::shared::settings::Web;
 
 /// The most logins whose last use is remembered. At this number, the expired and the oldest go.
 const REMEMBERED: usize = 100_000;
 
-/// Why a node serves nobody while [logins are awaited](Logins::are_awaited).
-pub const AWAITED: &str = "logins are required, and are not enabled yet";
+/// When a login took place, and the number of its user.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Stamp {
+    pub(super) issued_ms: u64,
+    pub(super) user: u64,
+}
 
 /// The rules, and the logins that are in use.
 #[derive(Debug, Default)]
@@ -25,27 +22,11 @@ pub struct Logins {
     ttl_ms: u64,
     idle_ms: u64,
     used_ms: Mutex<BTreeMap<Stamp, u64>>,
-    are_awaited: AtomicBool,
 }
 
 impl Logins {
     pub(crate) fn new(web: &Web) -> Self {
-        Self {
-            ttl_ms: web.login_ttl_ms,
-            idle_ms: web.login_idle_ms,
-            used_ms: Mutex::default(),
-            are_awaited: AtomicBool::new(web.root_password.is_some()),
-        }
-    }
-
-    /// Whether the node refuses anonymous clients, although the cluster may still allow them.
-    pub fn are_awaited(&self) -> bool {
-        self.are_awaited.load(Ordering::Acquire)
-    }
-
-    /// Call it once the applied state refuses anonymous clients.
-    pub fn stop_waiting(&self) {
-        self.are_awaited.store(false, Ordering::Release);
+        Self { ttl_ms: web.login_ttl_ms, idle_ms: web.login_idle_ms, used_ms: Mutex::default() }
     }
 
     pub(super) fn expire(&self) -> bool {
@@ -76,16 +57,6 @@ impl Logins {
         used_ms.insert(stamp, now_ms);
         true
     }
-}
-
-/// Makes one of the changes that enable the awaited logins, in the name of any admin.
-///
-/// # Errors
-/// If the cluster refuses the change, or cannot commit it.
-pub async fn prepare(gateway: &Gateway, op: UserOp) -> OpResult {
-    let admin = gateway.view.access.get().and_then(|(access, _)| access.admin_except(None));
-    let op = WriteOp::Users(Box::new(op));
-    gateway.forward(Call::Write { token: admin.unwrap_or(0), op }).await.result
 }
 
 #[cfg(test)]

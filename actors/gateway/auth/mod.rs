@@ -4,6 +4,7 @@
 
 pub(crate) mod audit;
 pub mod caller;
+pub mod enable_logins;
 pub mod failed_logins;
 pub mod login_token;
 pub mod logins;

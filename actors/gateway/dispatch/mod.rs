@@ -2,7 +2,7 @@
 //!
 //! * **Writes** of all its clients go to Raft in one message, and their answers return in one.
 //! * **Reads** stay on this thread. Those that arrive together wait for one confirmation that the
-//!   node has caught up, and are then answered from the [shared state](crate::shared::view::state). That
+//!   node has caught up, and are then answered from the [shared state](crate::shared::applied_state). That
 //!   state may be newer than the confirmed one, which is also correct.
 //! * A busy thread holds writes and reads back for a moment, so that more of them share a round
 //!   ([`batching`](crate::gateway::forward::batching)).
@@ -128,7 +128,7 @@ impl DispatchActor {
             ReadRoute::Here => self.answer_if_applied(questions, ctx),
             ReadRoute::Confirmed | ReadRoute::Leased => {
                 let may_use_lease = route == ReadRoute::Leased;
-                let asked = (!may_use_lease).then(|| self.local.view.clock.now());
+                let asked = (!may_use_lease).then(|| self.local.node_status.clock.now());
                 let questions = vec![Question::Read { op, asked, reply: self.hold(questions) }];
                 self.local.raft.do_send(Read { questions, may_use_lease });
             }
@@ -136,7 +136,9 @@ impl DispatchActor {
                 let reply = self.hold(questions);
                 self.forward.do_send(Submit(vec![(Call::Read(op), reply)]));
             }
-            ReadRoute::Elsewhere => Question::refuse_all(questions, &self.local.view.not_leader()),
+            ReadRoute::Elsewhere => {
+                Question::refuse_all(questions, &self.local.node_status.not_leader())
+            }
         }
     }
 
@@ -150,10 +152,11 @@ impl DispatchActor {
     /// Answers the questions for which the state is new enough, and passes the others to the state
     /// machine.
     fn answer_if_applied(&mut self, mut questions: Vec<Question>, ctx: &mut Context<Self>) {
-        let view = &self.local.view;
-        let mark = view.shared.mark();
+        let node_status = &self.local.node_status;
+        let mark = node_status.shared.mark();
         let must_wait = |question: &mut Question| {
-            let index = question.read().map(|op| view.shared.index_for(op, mark.summary.revision));
+            let index =
+                question.read().map(|op| node_status.shared.index_for(op, mark.summary.revision));
             !mark.is_above_floor || index > Some(mark.answerable)
         };
         let waiting: Vec<Question> = questions.extract_if(.., must_wait).collect();
@@ -165,11 +168,11 @@ impl DispatchActor {
 
     /// Answers single-key questions at once, and the others as time allows.
     fn answer(&mut self, mut questions: Vec<Question>, ctx: &mut Context<Self>) {
-        let view = &self.local.view;
+        let node_status = &self.local.node_status;
         let mut answers = Answers::default();
-        answer_probes(view, &mut questions, &mut answers);
+        answer_probes(node_status, &mut questions, &mut answers);
         self.ranges.extend(questions.extract_if(.., |question| question.key().is_none()));
-        answer_keys(view, questions, &mut answers);
+        answer_keys(node_status, &self.local.state, questions, &mut answers);
         answers.send();
         self.work_unless_scheduled(ctx);
     }
@@ -190,13 +193,13 @@ impl DispatchActor {
         if self.ranges.is_empty() {
             return;
         }
-        let view = &self.local.view;
+        let Local { node_status, state, .. } = &self.local;
         let slice = Slice::start();
         let mut answers = Answers::default();
         while slice.has_time()
             && let Some(question) = self.ranges.pop_front()
         {
-            answer(view, &view.state.read(), question, &mut answers);
+            answer(node_status, state, &state.read(), question, &mut answers);
         }
         answers.send();
     }

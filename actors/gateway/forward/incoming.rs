@@ -46,7 +46,7 @@ pub(crate) async fn serve(
                     outcomes.extend(more);
                 }
                 unanswered -= outcomes.len();
-                let term = local.view.raft().term;
+                let term = local.node_status.raft().term;
                 for message in encoder.answers(term, outcomes.into_iter().map(answer)) {
                     if session.binary(message).await.is_err() {
                         return "closed".to_owned();
@@ -58,13 +58,13 @@ pub(crate) async fn serve(
                     Ok(requests) => requests,
                     Err(why) => return why,
                 };
-                let changed = local.view.leadership.members_changed();
+                let changed = local.node_status.leadership.members_changed();
                 if judged.replace(changed) != Some(changed) && !is_member().await {
                     return "it is not a member".to_owned();
                 }
                 unanswered += requests.len();
                 local.execute(requests.into_iter().filter_map(|request| senders.accept(request)));
-                if local.view.peers.round_trips.is_distant(peer) {
+                if local.node_status.peers.round_trips.is_distant(peer) {
                     local.raft.do_send(Expedite);
                 }
             }

@@ -11,7 +11,8 @@ use crate::log_store_actor::LogStoreActor;
 use crate::messages::reply::Reply;
 use crate::messages::{Command, Committed, Proposal, Propose, Query, Question, Renew};
 use crate::raft_actor::RaftActor;
-use crate::shared::view::View;
+use crate::shared::applied_state::SharedState;
+use crate::shared::node_status::NodeStatus;
 use crate::state_machine_actor::reads::answer_from_mark;
 use crate::state_machine_actor::{Announcer, StateMachineActor};
 
@@ -22,7 +23,8 @@ pub(crate) struct Local {
     pub(crate) log_store: Addr<LogStoreActor>,
     pub(crate) state_machine: Addr<StateMachineActor>,
     pub(crate) announcer: Announcer,
-    pub(crate) view: Arc<View>,
+    pub(crate) node_status: Arc<NodeStatus>,
+    pub(crate) state: Arc<SharedState>,
 }
 
 impl Local {
@@ -43,8 +45,10 @@ impl Local {
                     let op = ReadOp::Lease(lease, false);
                     renewals.push((lease, Question::Read { op, asked: None, reply }));
                 }
-                Request::Status if self.view.leads() => self.query([Question::Status { reply }]),
-                Request::Status => reply.fail(self.view.not_leader()),
+                Request::Status if self.node_status.leads() => {
+                    self.query([Question::Status { reply }])
+                }
+                Request::Status => reply.fail(self.node_status.not_leader()),
                 Request::Admin(admin) => self.raft.do_send(Command { what: admin.into(), reply }),
             }
         }
@@ -65,7 +69,8 @@ impl Local {
     /// Applies the log up to a committed position, and then answers with the applied index.
     pub(crate) fn apply_up_to(&self, position: Position, reply: Reply) {
         let question = Question::Read { op: ReadOp::catch_up(), asked: None, reply };
-        let unanswered = answer_from_mark(&self.view.shared, vec![(position.index, question)]);
+        let unanswered =
+            answer_from_mark(&self.node_status.shared, vec![(position.index, question)]);
         if !unanswered.is_empty() {
             self.raft.do_send(Committed(position));
             self.state_machine.do_send(Query(unanswered));

@@ -92,7 +92,7 @@ impl ForwardActor {
         if !std::mem::replace(&mut self.is_drain_due, true) {
             ctx.notify(Drain);
         }
-        self.local.view.clock.now()
+        self.local.node_status.clock.now()
     }
 
     /// Like [`Self::wake`], but a busy node waits for more calls.
@@ -107,17 +107,17 @@ impl ForwardActor {
                 actor.act(ctx);
             })
         });
-        self.local.view.clock.now()
+        self.local.node_status.clock.now()
     }
 
     fn act(&mut self, ctx: &mut Context<Self>) {
         if let Some(timer) = self.gathering_timer.take() {
             ctx.cancel_future(timer);
         }
-        let now = self.local.view.clock.now();
+        let now = self.local.node_status.clock.now();
         let route = self.links.route(now, || self.forwarder.needs_leader());
-        self.forwarder.observe(&self.local.view.raft());
-        let effects = self.forwarder.drain(now, route, || session_number(&self.local.view));
+        self.forwarder.observe(&self.local.node_status.raft());
+        let effects = self.forwarder.drain(now, route, || session_number(&self.local.node_status));
         self.batching.drained(effects.finished.len());
         match route.filter(|_| !effects.requests.is_empty()) {
             Some(Route { connection: link::LOCAL, .. }) => {
@@ -142,7 +142,7 @@ impl ForwardActor {
     /// Sends requests to the leader on another node. If the leader is distant, this node may apply
     /// a write before the answer arrives, and then uses its own result.
     fn send(&self, now: Moment, leader: NodeId, requests: Vec<(u64, Request)>) {
-        if self.local.view.peers.round_trips.is_distant(leader) {
+        if self.local.node_status.peers.round_trips.is_distant(leader) {
             for (tag, request) in &requests {
                 let Request::Propose(command) = request else { continue };
                 self.local.announcer.expect(now, command, &self.connection, *tag);
@@ -181,7 +181,7 @@ impl Actor for ForwardActor {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        let (mut leaders, own) = (self.local.view.leadership.subscribe(), ctx.address());
+        let (mut leaders, own) = (self.local.node_status.leadership.subscribe(), ctx.address());
         tasks::spawn(async move {
             while leaders.changed().await.is_ok() {
                 own.do_send(Drain);
@@ -193,7 +193,7 @@ impl Actor for ForwardActor {
 impl Handler<Submit> for ForwardActor {
     type Result = ();
     fn handle(&mut self, Submit(calls): Submit, ctx: &mut Self::Context) {
-        if self.local.view.shutdown_stage.is_stopping() {
+        if self.local.node_status.shutdown_stage.is_stopping() {
             return calls.into_iter().for_each(|(_, reply)| reply.fail(leaving()));
         }
         let now = self.gather(calls.len(), ctx);
@@ -236,7 +236,7 @@ impl Handler<CountWaiting> for ForwardActor {
         let waiting = self.forwarder.wind_down();
         self.act(ctx);
         // Without a leader the sessions are left to expire: the whole cluster may be stopping.
-        let is_closing = self.forwarder.needs_leader() && self.local.view.leader().is_some();
+        let is_closing = self.forwarder.needs_leader() && self.local.node_status.leader().is_some();
         waiting + usize::from(is_closing)
     }
 }

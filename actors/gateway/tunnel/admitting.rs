@@ -18,7 +18,7 @@ impl TunnelActor {
         if self.applicants.is_empty() {
             return;
         }
-        let status = self.local.view.raft();
+        let status = self.local.node_status.raft();
         let situation = self.situation(now, &status);
         for (since, bind) in std::mem::take(&mut self.applicants) {
             let is_beside = |ip| distance::is_beside(&status.membership, status.id, ip);
@@ -27,7 +27,7 @@ impl TunnelActor {
             match situation.admit(bind.wish, round_trip, now.since(since)) {
                 _ if !bind.unbound.connected() => {}
                 Admission::Wait => self.applicants.push((since, bind)),
-                Admission::Redirect => bind.reply.fail(self.local.view.not_leader()),
+                Admission::Redirect => bind.reply.fail(self.local.node_status.not_leader()),
                 Admission::Direct => bind.reply.succeed(Index(0)),
                 Admission::Through(tunnel) => {
                     log::debug!(
@@ -47,29 +47,29 @@ impl TunnelActor {
     }
 
     fn situation(&self, now: Moment, status: &Status) -> Situation {
-        let view = &self.local.view;
-        let accepts = |leader| distance::accepts(view, &status.membership, leader);
-        let has_store = view.store().is_known();
+        let node_status = &self.local.node_status;
+        let accepts = |leader| distance::accepts(node_status, &status.membership, leader);
+        let has_store = node_status.store().is_known();
         let is_fit = has_store && status.is_kept_up(now) && now >= self.suspended_until;
         Situation {
             node: status.id,
             leader: status.leader,
-            distance: distance::to_leader(view, &status.membership, status.leader),
+            distance: distance::to_leader(node_status, &status.membership, status.leader),
             is_possible: is_fit && status.leader.is_some_and(accepts),
-            tunnel: self.tunnels.open().filter(|_| view.not_ready().is_none()),
+            tunnel: self.tunnels.open().filter(|_| node_status.not_ready().is_none()),
         }
     }
 
     /// Keeps links to the distant voters ready, and sends clients to a leader that is close.
     pub(super) fn review_distances(&mut self, now: Moment) {
-        let view = &self.local.view;
-        let Status { membership, leader, .. } = Status::clone(&view.raft());
-        for (peer, _) in distance::far_voters(view, &membership) {
-            if distance::accepts(view, &membership, peer) {
+        let node_status = &self.local.node_status;
+        let Status { membership, leader, .. } = Status::clone(&node_status.raft());
+        for (peer, _) in distance::far_voters(node_status, &membership) {
+            if distance::accepts(node_status, &membership, peer) {
                 self.links.prepare(now, peer);
             }
         }
-        if distance::is_close(view, &membership, leader) {
+        if distance::is_close(node_status, &membership, leader) {
             let needless = self.bound.values().filter(|bound| !bound.is_demanded);
             needless.for_each(|bound| bound.unbound.do_send(Unbound));
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_protocol::types::{Membership, NodeId};
 use quorate_state::levels::V0_3;
 
-use crate::shared::view::View;
+use crate::shared::node_status::NodeStatus;
 
 /// With a shorter round trip to the leader, relaying costs more than it saves.
 const FAR: Duration = Duration::from_millis(2);
@@ -14,27 +14,34 @@ const FAR: Duration = Duration::from_millis(2);
 const FAR_ON_LOOPBACK: Duration = Duration::from_millis(15);
 
 /// The voters that are far away, with their round trips.
-pub(super) fn far_voters(view: &View, members: &Membership) -> Vec<(NodeId, Duration)> {
-    let mut all = view.peers.round_trips.all();
+pub(super) fn far_voters(
+    node_status: &NodeStatus,
+    members: &Membership,
+) -> Vec<(NodeId, Duration)> {
+    let mut all = node_status.peers.round_trips.all();
     all.retain(|(peer, time)| members.votes(*peer) && *time >= far_from(members, *peer));
     all
 }
 
 /// See [`Situation::distance`](quorate_core::tunnel::Situation::distance).
 pub(super) fn to_leader(
-    view: &View,
+    node_status: &NodeStatus,
     members: &Membership,
     leader: Option<NodeId>,
 ) -> Option<Duration> {
-    match measured(view, leader) {
+    match measured(node_status, leader) {
         Some((leader, time)) => (time >= far_from(members, leader)).then_some(time),
-        None => far_voters(view, members).into_iter().map(|(_, time)| time).max(),
+        None => far_voters(node_status, members).into_iter().map(|(_, time)| time).max(),
     }
 }
 
 /// Whether the leader is clearly close. It may have seemed far away while the machines were busy.
-pub(super) fn is_close(view: &View, members: &Membership, leader: Option<NodeId>) -> bool {
-    measured(view, leader).is_some_and(|(leader, time)| time < far_from(members, leader) / 2)
+pub(super) fn is_close(
+    node_status: &NodeStatus,
+    members: &Membership,
+    leader: Option<NodeId>,
+) -> bool {
+    measured(node_status, leader).is_some_and(|(leader, time)| time < far_from(members, leader) / 2)
 }
 
 /// Whether a client runs on this node's machine, while all other members run elsewhere. This test
@@ -47,12 +54,12 @@ pub(super) fn is_beside(members: &Membership, own: NodeId, client: IpAddr) -> bo
 }
 
 /// Whether the peer's version accepts relayed requests.
-pub(super) fn accepts(view: &View, members: &Membership, peer: NodeId) -> bool {
-    view.level_rows(members).iter().any(|row| row.id == peer && row.level >= V0_3)
+pub(super) fn accepts(node_status: &NodeStatus, members: &Membership, peer: NodeId) -> bool {
+    node_status.level_rows(members).iter().any(|row| row.id == peer && row.level >= V0_3)
 }
 
-fn measured(view: &View, peer: Option<NodeId>) -> Option<(NodeId, Duration)> {
-    view.peers.round_trips.all().into_iter().find(|(id, _)| Some(*id) == peer)
+fn measured(node_status: &NodeStatus, peer: Option<NodeId>) -> Option<(NodeId, Duration)> {
+    node_status.peers.round_trips.all().into_iter().find(|(id, _)| Some(*id) == peer)
 }
 
 fn far_from(members: &Membership, peer: NodeId) -> Duration {

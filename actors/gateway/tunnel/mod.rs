@@ -76,11 +76,11 @@ impl TunnelActor {
         if !std::mem::replace(&mut self.is_drain_due, true) {
             ctx.notify(Drain);
         }
-        self.local.view.clock.now()
+        self.local.node_status.clock.now()
     }
 
     fn act(&mut self, ctx: &mut Context<Self>) {
-        let now = self.local.view.clock.now();
+        let now = self.local.node_status.clock.now();
         self.follow_leader(now);
         self.admit(now);
         let mut answers = Answers::default();
@@ -98,7 +98,7 @@ impl TunnelActor {
     }
 
     fn follow_leader(&mut self, now: Moment) {
-        let write_delay = self.local.view.raft().write_delay;
+        let write_delay = self.local.node_status.raft().write_delay;
         if self.tunnels.is_stuck(now, write_delay) {
             log::warn!(
                 target: log_target::TUNNEL,
@@ -106,10 +106,10 @@ impl TunnelActor {
             );
             self.suspended_until = now + TIMEOUT;
         }
-        if self.local.view.transfers.receiving.load(Ordering::Relaxed) != NOT_RECEIVING {
+        if self.local.node_status.transfers.receiving.load(Ordering::Relaxed) != NOT_RECEIVING {
             self.suspended_until = now + TIMEOUT;
         }
-        let is_fit = now >= self.suspended_until && self.local.view.is_kept_up();
+        let is_fit = now >= self.suspended_until && self.local.node_status.is_kept_up();
         let route = self.links.route(now, || false).filter(|it| is_fit && it.connection != LOCAL);
         let Some(ended) = self.tunnels.follow(route) else { return };
         // Closing the link makes the leader forget the connections that it carried.
@@ -141,7 +141,7 @@ impl Actor for TunnelActor {
 impl Handler<PassOn> for TunnelActor {
     type Result = ();
     fn handle(&mut self, PassOn { tunnel, requests }: PassOn, ctx: &mut Self::Context) {
-        if self.local.view.shutdown_stage.is_stopping() {
+        if self.local.node_status.shutdown_stage.is_stopping() {
             return requests.into_iter().for_each(|(_, reply, _)| reply.fail(leaving()));
         }
         let now = self.wake(ctx);

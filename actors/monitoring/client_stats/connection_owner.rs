@@ -59,7 +59,8 @@ impl Meter {
         if !self.exceeds_address_share() {
             return true;
         }
-        let (now, redial) = (self.register.view.clock.now(), &self.register.slots.redial_until);
+        let (now, redial) =
+            (self.register.node_status.clock.now(), &self.register.slots.redial_until);
         if now < Moment(redial.swap(0, Relaxed)) {
             return false;
         }
@@ -76,7 +77,7 @@ impl Meter {
     }
 
     pub(crate) fn begins_login(&self) {
-        self.safe_until.store((self.register.view.clock.now() + LOGIN).0, Relaxed);
+        self.safe_until.store((self.register.node_status.clock.now() + LOGIN).0, Relaxed);
     }
 
     pub(super) fn speaks_grpc(&self) -> bool {
@@ -86,7 +87,7 @@ impl Meter {
     /// Whether tokens are required, and this address's connections without one take more of the last
     /// eighth than is free.
     pub(crate) fn exceeds_address_share(&self) -> bool {
-        let access = self.register.view.access.get();
+        let access = self.register.state.access.get();
         let holder = self.holder.load(Relaxed);
         if holder < FIRST_ADDRESS || access.is_none_or(|(it, _)| it.mode() != Mode::Require) {
             return false;
@@ -123,7 +124,7 @@ impl super::ClientStats {
     pub(crate) fn close_abandoned(&self) {
         let Some((holder, _)) = self.own.slots.shares(Kind::Connection).largest() else { return };
         let (held, free) = self.own.held_and_free(holder);
-        let is_gone = || self.own.view.access.get().is_some_and(|(it, _)| it.is_gone(holder));
+        let is_gone = || self.own.state.access.get().is_some_and(|(it, _)| it.is_gone(holder));
         if holder < FIRST_ADDRESS && is_greedy(held, free) && is_gone() {
             let meters = self.registers().into_iter().flat_map(|register| register.meters());
             meters

@@ -61,7 +61,7 @@ pub struct Meter {
 
 impl Meter {
     pub(super) fn new(from: SocketAddr, register: Arc<Register>) -> Self {
-        let opened = register.view.clock.now();
+        let opened = register.node_status.clock.now();
         let host = Some(from.ip().to_canonical());
         let mut tally = Tally::of(Identity { host, ..Identity::default() });
         tally.current.samples = Samples::new(opened.0);
@@ -69,7 +69,7 @@ impl Meter {
         register.slots.change(Kind::Connection, |shares| shares.add(holder, 1));
         Self {
             from,
-            account: Account::of(register.view.pool()),
+            account: Account::of(register.node_status.pool()),
             holder: AtomicU64::new(holder),
             safe_until: AtomicU64::new((opened + connection_owner::FIRST_CALL).0),
             register,
@@ -173,7 +173,7 @@ impl Meter {
     pub(crate) fn finished(&self, activity: &Activity, took: Duration) {
         if micros(took) > self.slowest_us.load(Relaxed) {
             self.slowest_us.store(micros(took), Relaxed);
-            let ended = self.register.view.clock.now();
+            let ended = self.register.node_status.clock.now();
             let mut tally = self.tally();
             let who = tally.who.clone();
             let activity = activity.kept();

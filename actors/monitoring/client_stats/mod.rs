@@ -24,8 +24,9 @@ use quorate_state::kv::ReadOp;
 use quorate_sync::{Mutex, Published};
 
 use crate::runtime::tasks;
+use crate::shared::applied_state::SharedState;
 use crate::shared::budget::ConnectionSlots;
-use crate::shared::view::View;
+use crate::shared::node_status::NodeStatus;
 
 mod access_pattern;
 mod activity;
@@ -78,7 +79,8 @@ pub struct ClientStats {
 
 /// The connections of one thread. Other threads lock it only to make a report.
 struct Register {
-    view: Arc<View>,
+    node_status: Arc<NodeStatus>,
+    state: Arc<SharedState>,
     connections: Gauge,
     slots: Arc<ConnectionSlots>,
     entries: Mutex<Entries>,
@@ -95,13 +97,23 @@ struct Entries {
 
 impl ClientStats {
     /// Creates the statistics of a node's first thread. `connections` is the gauge of open connections.
-    pub(crate) fn new(view: &Arc<View>, connections: &Gauge, slots: &Arc<ConnectionSlots>) -> Self {
-        Self { own: Register::new(view, connections, slots), all: Arc::default() }
+    pub(crate) fn new(
+        node_status: &Arc<NodeStatus>,
+        state: &Arc<SharedState>,
+        connections: &Gauge,
+        slots: &Arc<ConnectionSlots>,
+    ) -> Self {
+        Self { own: Register::new(node_status, state, connections, slots), all: Arc::default() }
     }
 
     /// Starts the statistics of the calling thread, which serves clients.
     pub(crate) fn for_this_thread(&self) -> Self {
-        let own = Register::new(&self.own.view, &self.own.connections, &self.own.slots);
+        let own = Register::new(
+            &self.own.node_status,
+            &self.own.state,
+            &self.own.connections,
+            &self.own.slots,
+        );
         self.all.update(|all| all.push(Arc::clone(&own)));
         tasks::spawn(Arc::clone(&own).keep_time());
         Self { own, all: Arc::clone(&self.all) }
@@ -140,13 +152,19 @@ impl ClientStats {
 }
 
 impl Register {
-    fn new(view: &Arc<View>, connections: &Gauge, slots: &Arc<ConnectionSlots>) -> Arc<Self> {
-        let began = [view.clock.now(); 2];
+    fn new(
+        node_status: &Arc<NodeStatus>,
+        state: &Arc<SharedState>,
+        connections: &Gauge,
+        slots: &Arc<ConnectionSlots>,
+    ) -> Arc<Self> {
+        let began = [node_status.clock.now(); 2];
         let entries =
             Entries { open: HashMap::new(), closed: BTreeMap::new(), slow: Vec::new(), began };
         let connections = connections.clone();
         Arc::new(Self {
-            view: Arc::clone(view),
+            node_status: Arc::clone(node_status),
+            state: Arc::clone(state),
             connections,
             slots: Arc::clone(slots),
             entries: Mutex::new(entries),
@@ -191,7 +209,7 @@ impl Register {
     /// Begins a new period. Returns the slowest request of each group of closed connections.
     fn end_period_of_closed(&self) -> Vec<Slow> {
         let mut entries = self.entries.lock();
-        entries.began = [entries.began[1], self.view.clock.now()];
+        entries.began = [entries.began[1], self.node_status.clock.now()];
         let slow = entries.closed.values_mut().filter_map(Tally::end_period).collect();
         entries.closed.retain(|_, tally| !tally.is_idle());
         slow
@@ -200,13 +218,13 @@ impl Register {
     fn remember(&self, mut slow: Vec<Slow>) {
         slow.sort_by_key(|it| std::cmp::Reverse(it.took));
         slow.truncate(SLOW_PER_PERIOD);
-        let now = self.view.clock.now();
+        let now = self.node_status.clock.now();
         let mut entries = self.entries.lock();
         entries.slow.retain(|it| now.since(it.ended) < SLOW_TIME);
         entries.slow.extend(slow);
     }
 
     fn has_lease(&self, lease: u64) -> bool {
-        self.view.state.read().read(&ReadOp::Lease(lease, false)).is_ok()
+        self.state.read().read(&ReadOp::Lease(lease, false)).is_ok()
     }
 }

@@ -72,7 +72,7 @@ impl ClientStats {
         }
         let (keys, prefixes) = busiest(&clients);
         let slowest = self.slowest(&clients, scope);
-        let memory = vec![memory::row(&self.own.view, clients.iter().map(|it| &it.row))];
+        let memory = vec![memory::row(&self.own.node_status, clients.iter().map(|it| &it.row))];
         let programs = programs::of_node(clients.iter().map(|it| (&it.row, &it.tally)), &total);
         let more_clients = rank(&mut clients, |found| &found.row, order, &total);
         let clients = clients.into_iter().map(Found::into_row).collect();
@@ -86,7 +86,7 @@ impl ClientStats {
                 let began = register.entries.lock().began[0].max(meter.opened);
                 let tally = meter.read();
                 if tally.who.is_in(scope) {
-                    let time = register.view.clock.now().since(began);
+                    let time = register.node_status.clock.now().since(began);
                     let mut found = self.found(meter.address(), tally, time);
                     found.row.rates.connections = 1;
                     found.row.rates.watches = meter.watches.get() as u64;
@@ -104,7 +104,7 @@ impl ClientStats {
         let mut time = Duration::ZERO;
         for register in self.registers() {
             let entries = register.entries.lock();
-            time = time.max(register.view.clock.now().since(entries.began[0]));
+            time = time.max(register.node_status.clock.now().since(entries.began[0]));
             for (who, tally) in entries.closed.iter().filter(|(who, _)| who.is_in(scope)) {
                 let group = groups.entry(who.clone()).or_insert_with(|| Tally::of(who.clone()));
                 group.add(tally.clone());
@@ -132,7 +132,7 @@ impl ClientStats {
 
     fn who(&self, identity: &Identity, address: String) -> Who {
         Who {
-            node: self.own.view.node().0,
+            node: self.own.node_status.node().0,
             address,
             user: identity.users(),
             program: identity.program.clone(),
@@ -164,7 +164,7 @@ impl ClientStats {
         let keys = KeyRange::between(key.to_vec(), [key, &[0]].concat());
         // Do not read the value, because it may be in a file.
         let range = Range { keys_only: true, ..Range::of(keys) };
-        match self.own.view.state.read().range(&range, page) {
+        match self.own.state.read().range(&range, page) {
             Ok(Success::Range { entries, .. }) => entries.iter().any(|entry| entry.version == 1),
             _ => false,
         }
@@ -175,7 +175,7 @@ impl ClientStats {
         for register in self.registers() {
             all.extend(register.entries.lock().slow.iter().cloned());
         }
-        let now = self.own.view.clock.now();
+        let now = self.own.node_status.clock.now();
         let rows = all.iter().filter(|slow| slow.who.is_in(scope)).map(|slow| SlowRow {
             took_ms: slow.took.as_secs_f64() * 1_000.0,
             ago_s: now.since(slow.ended).as_secs(),

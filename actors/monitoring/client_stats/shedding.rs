@@ -71,7 +71,7 @@ pub(crate) async fn run(gateway: Arc<Gateway>) {
 impl ClientStats {
     /// The open connections, except those with which an operator frees a resource.
     fn candidates(&self, shortage: Shortage) -> Vec<Candidate<Arc<Meter>>> {
-        let memory = self.own.view.memory();
+        let memory = self.own.node_status.memory();
         let has_uncounted = memory.uncounted_socket_bytes() > 0;
         let queued = if has_uncounted { queues::by_other_end() } else { HashMap::new() };
         let meters = self.registers().into_iter().flat_map(|register| register.meters());

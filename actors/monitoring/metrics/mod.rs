@@ -22,8 +22,9 @@ use quorate_sync::Published;
 
 use crate::runtime::histogram::Histogram;
 use crate::runtime::sockets::tls::Ends;
+use crate::shared::applied_state::SharedState;
+use crate::shared::node_status::NodeStatus;
 use crate::shared::settings::ProcessUse;
-use crate::shared::view::View;
 
 mod elections;
 mod history;
@@ -183,21 +184,23 @@ impl Metrics {
     }
 
     /// Only ObserverActor calls this.
-    pub(crate) fn extend_history(&self, view: &View) {
-        let (now, mut history) = (view.clock.now(), self.history.copy());
-        history.growth.record(now, &view.raft());
-        history.recent.record(now, || self.sample(view));
+    pub(crate) fn extend_history(&self, node_status: &NodeStatus) {
+        let (now, mut history) = (node_status.clock.now(), self.history.copy());
+        history.growth.record(now, &node_status.raft());
+        history.recent.record(now, || self.sample(node_status));
         self.history.set(history);
     }
 
-    fn sample(&self, view: &View) -> Sample {
+    fn sample(&self, node_status: &NodeStatus) -> Sample {
         let slow = self.slow_syncs.get();
         Sample {
-            at: view.clock.now(),
+            at: node_status.clock.now(),
             operations: self.requests.totals(),
             syncs: Totals { all: self.log_syncs.get(), slow, ..Totals::default() },
             leader_changes: self.elections.leader_changes.get(),
-            free_bytes: view.space.free_bytes(view.space.log_bytes.load(Ordering::Relaxed)),
+            free_bytes: node_status
+                .space
+                .free_bytes(node_status.space.log_bytes.load(Ordering::Relaxed)),
         }
     }
 
@@ -224,11 +227,12 @@ impl Metrics {
     pub fn text(
         &self,
         status: &Status,
-        view: &View,
+        node_status: &NodeStatus,
+        state: &SharedState,
         process: ProcessUse,
         mut now: Registry,
     ) -> String {
-        self.leases.set(view.shared.mark().summary.leases.cast_signed());
+        self.leases.set(node_status.shared.mark().summary.leases.cast_signed());
         let mut out = String::new();
         encode(&mut out, &self.registry).expect("writes into memory cannot fail");
         let end = out.rfind("# EOF").unwrap_or(out.len());
@@ -236,9 +240,9 @@ impl Metrics {
         let own = now.sub_registry_with_prefix("quorate");
         own.register_collector(Box::new(Now(status.clone())));
         own.register_collector(Box::new(HealthGauges(assess(&[status]))));
-        own.register_collector(Box::new(Ends(view.tls.clone())));
-        let sample = self.sample(view);
-        Scrape { registry: own, status, view, metrics: self }.register(&sample);
+        own.register_collector(Box::new(Ends(node_status.tls.clone())));
+        let sample = self.sample(node_status);
+        Scrape { registry: own, status, node_status, state, metrics: self }.register(&sample);
         now.register_collector(Box::new(process));
         encode(&mut out, &now).expect("writes into memory cannot fail");
         out

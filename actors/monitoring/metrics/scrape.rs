@@ -20,8 +20,9 @@ use quorate_state::kv::Quota;
 
 use super::recent::Sample;
 use super::{Metrics, registered};
+use crate::shared::applied_state::SharedState;
+use crate::shared::node_status::NodeStatus;
 use crate::shared::settings::ProcessUse;
-use crate::shared::view::View;
 
 type Gauges = Family<Vec<(&'static str, String)>, Gauge<f64, AtomicU64>>;
 
@@ -29,7 +30,8 @@ type Gauges = Family<Vec<(&'static str, String)>, Gauge<f64, AtomicU64>>;
 pub(super) struct Scrape<'a> {
     pub(super) registry: &'a mut Registry,
     pub(super) status: &'a Status,
-    pub(super) view: &'a View,
+    pub(super) node_status: &'a NodeStatus,
+    pub(super) state: &'a SharedState,
     pub(super) metrics: &'a Metrics,
 }
 
@@ -47,7 +49,7 @@ impl Scrape<'_> {
 
     fn node(&mut self) {
         let status = self.status;
-        let raft = self.view.raft();
+        let raft = self.node_status.raft();
         let info: Gauges = registered(self.registry, "node_info", "The node's id and version");
         let labels = vec![("member", status.node.to_string()), ("version", status.version.clone())];
         info.get_or_create(&labels).set(1.0);
@@ -63,7 +65,7 @@ impl Scrape<'_> {
     }
 
     fn storage(&mut self) {
-        let space = &self.view.space;
+        let space = &self.node_status.space;
         let help = "Bytes of the checkpoint on disk";
         self.one("checkpoint_size_bytes", help, self.status.snapshot_bytes);
         self.one("disk_min_free_bytes", "Writes are refused below this free space", space.least());
@@ -81,7 +83,7 @@ impl Scrape<'_> {
         self.one(
             "last_backup_timestamp_seconds",
             help,
-            self.view.transfers.backed_up.load(Ordering::Relaxed),
+            self.node_status.transfers.backed_up.load(Ordering::Relaxed),
         );
         // The copies of an archive have the same number, and two series must not have the same label.
         let copies = self.status.archives.chunk_by(|one, other| one.id == other.id);
@@ -91,7 +93,7 @@ impl Scrape<'_> {
         let help = "How long ago an archive last had every write";
         self.each("archive_lag_seconds", help, "archive", lags);
         let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
-        let next = self.view.access.get().and_then(|(access, _)| {
+        let next = self.state.access.get().and_then(|(access, _)| {
             access.tokens().map(|(_, known)| known.token.ends_at).filter(|end| *end > now).min()
         });
         if let Some(end) = next {
@@ -106,21 +108,21 @@ impl Scrape<'_> {
         self.one("store_quota_bytes", help, self.status.quota_bytes);
         let parts = self.status.size_parts.iter().map(|(part, bytes)| (part, *bytes as f64));
         self.each("store_part_bytes", "The parts of that size", "part", parts);
-        let quotas = self.view.state.read_soon().map(|it| it.quotas().map(named).collect());
+        let quotas = self.state.read_soon().map(|it| it.quotas().map(named).collect());
         let quotas: Vec<_> = quotas.unwrap_or_default();
         let sizes = quotas.iter().map(|(prefix, quota)| (prefix, quota.size_bytes as f64));
         self.each("prefix_size_bytes", "The size under a prefix with a quota", "prefix", sizes);
         let limits = quotas.iter().map(|(prefix, quota)| (prefix, quota.quota_bytes as f64));
         self.each("prefix_quota_bytes", "The quota of a prefix", "prefix", limits);
         let help = "The memory that the node may use";
-        self.one("memory_limit_bytes", help, self.view.memory_bytes());
-        let parts = crate::monitoring::client_stats::MemoryRow::of(self.view).parts();
+        self.one("memory_limit_bytes", help, self.node_status.memory_bytes());
+        let parts = crate::monitoring::client_stats::MemoryRow::of(self.node_status).parts();
         let parts = parts.map(|(part, bytes)| (part, bytes as f64));
         self.each("memory_part_bytes", "What that memory is used for", "part", parts);
     }
 
     fn reach(&mut self) {
-        let history = self.view.shared.mark().history;
+        let history = self.node_status.shared.mark().history;
         let help = "The history reaches back at least this long";
         self.one("history_reach_seconds", help, history.seconds);
         self.one("history_size_bytes", "The size of the history", history.bytes);
@@ -135,10 +137,10 @@ impl Scrape<'_> {
         let others = status.members.iter().map(|it| it.id).filter(|id| id.0 != status.node);
         let links = others.map(|id| (id, f64::from(!status.disconnected.contains(&id))));
         self.each("peer_connected", "0 if the connection to a member is down", "peer", links);
-        let times = self.view.peers.round_trips.all();
+        let times = self.node_status.peers.round_trips.all();
         let times = times.iter().map(|(id, time)| (id, time.as_secs_f64()));
         self.each("peer_round_trip_seconds", "The round trip to a member", "peer", times);
-        let clocks = self.view.findings.get().clocks.clone();
+        let clocks = self.node_status.findings.get().clocks.clone();
         let offsets = clocks.iter().map(|(id, offset)| (id, offset.millis() as f64 / 1_000.0));
         let help = "How far a member's clock is ahead of this node's";
         self.each("peer_clock_offset_seconds", help, "peer", offsets);
@@ -147,7 +149,7 @@ impl Scrape<'_> {
             stored.clone().map(|(id, index)| (id, status.last_index.saturating_sub(index) as f64));
         let help = "Entries that a follower lacks, on the leader";
         self.each("follower_lag_entries", help, "peer", entries);
-        let now = self.view.clock.now();
+        let now = self.node_status.clock.now();
         let growth = &self.metrics.history.get().growth;
         let seconds = stored.map(|(id, index)| (id, growth.lag(now, Index(index)).as_secs_f64()));
         let help = "The age of the oldest entry that a follower lacks, on the leader";
@@ -155,7 +157,8 @@ impl Scrape<'_> {
     }
 
     fn hashes(&mut self) {
-        let (mut hashes, summary) = (self.metrics.hashes.copy(), self.view.shared.mark().summary);
+        let (mut hashes, summary) =
+            (self.metrics.hashes.copy(), self.node_status.shared.mark().summary);
         hashes.record(summary.applied, summary.hash);
         let marks = hashes.0;
         let indexes = marks.iter().map(|(stride, (index, _))| (stride, index.0 as f64));
@@ -170,7 +173,7 @@ impl Scrape<'_> {
         self.each("recent_ratio", help, "of", recent.ratios(now));
         let help = "Changes of leader in the last 15 minutes";
         self.one("recent_leader_changes", help, recent.leader_changes(now));
-        if let Some(seconds) = recent.disk_lasts(now, self.view.space.least()) {
+        if let Some(seconds) = recent.disk_lasts(now, self.node_status.space.least()) {
             let help = "When space runs out, at the rate of the last 15 minutes";
             self.one("recent_disk_full_in_seconds", help, seconds);
         }

@@ -14,7 +14,7 @@
 //! checks again. The mark is exact: it is published before anything is answered that depends on it.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread::Thread;
 use std::time::Duration;
@@ -37,6 +37,8 @@ pub mod duplicate_members;
 pub(crate) mod event_recorder;
 pub mod findings;
 pub mod first_start;
+#[cfg(test)]
+pub(crate) mod fixture;
 pub mod former_addresses;
 pub(crate) mod lag;
 pub mod latencies;
@@ -47,8 +49,11 @@ pub mod metadata;
 pub mod observer;
 pub mod peer_links;
 pub mod peer_traffic;
+mod readiness;
+mod report;
 pub mod shutdown_stage;
 pub mod space;
+mod verify_copy;
 
 use first_start::Gate;
 use latencies::Latencies;
@@ -56,6 +61,8 @@ pub use members::MembershipStatus;
 use metadata::Directory;
 use observer::Observer;
 use peer_links::{ReturnPaths, RoundTrips};
+pub use readiness::{Check, LOGINS_AWAITED, STATE_HANGS};
+pub use report::ClusterTime;
 use space::{MemoryGauge, Space};
 
 /// The value of [`Transfers::receiving`] while no snapshot is being received.
@@ -93,6 +100,7 @@ pub struct NodeStatus {
     /// Until this moment the node counts as caught up, even if it lags a little.
     pub(crate) keeps_up_until: AtomicU64,
     pub(crate) scrub_thread: OnceLock<Thread>,
+    awaits_logins: AtomicBool,
     identity: Identity,
 }
 
@@ -161,6 +169,7 @@ impl NodeStatus {
             latencies: Latencies::default(),
             keeps_up_until: AtomicU64::new(0),
             scrub_thread: OnceLock::new(),
+            awaits_logins: AtomicBool::new(settings.web.root_password.is_some()),
             identity: Identity {
                 cluster: settings.cluster.clone(),
                 cluster_id: settings.cluster_id,

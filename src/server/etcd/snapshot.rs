@@ -48,7 +48,7 @@ async fn backup(call: Call, encoding: Encoding) -> Result<Responses, Error> {
         async move {
             tokio::task::yield_now().await;
             if let Some(copy) = last {
-                view.verify(copy).await.map_err(|_| Error::INCOMPLETE_SNAPSHOT)?;
+                view.node_status.verify(copy).await.map_err(|_| Error::INCOMPLETE_SNAPSHOT)?;
                 view.note_backup(revision);
             }
             Ok(encoding.encode(&response).into())

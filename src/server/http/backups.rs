@@ -56,7 +56,7 @@ async fn backup(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
             move |(mut writer, client, slot)| async move {
                 let view = &client.gateway.view;
                 let checked = match writer.before_its_end() {
-                    Some(copy) => view.verify(copy.point_in_time()).await,
+                    Some(copy) => view.node_status.verify(copy.point_in_time()).await,
                     None => view.shared.require_trust(),
                 };
                 checked.map_err(|failure| io::Error::other(failure.message))?;

@@ -49,7 +49,7 @@ pub(crate) fn text(gateway: &Gateway, connections: &Connections, api: &Api) -> S
     if settings.web.etcd {
         api.register_series(&mut registry, &status);
     }
-    metrics.text(&status, view, (settings.process)(), registry)
+    metrics.text(&status, view, &view.state, (settings.process)(), registry)
 }
 
 fn register_limits(registry: &mut Registry, gateway: &Gateway, connections: &Connections) {

@@ -2,7 +2,7 @@
 
 use actix_web::http::header::RETRY_AFTER;
 use actix_web::{HttpRequest, HttpResponse, web};
-use quorate_actors::shared::view::Check;
+use quorate_actors::shared::node_status::Check;
 
 use super::body::nothing;
 use super::{Web, respond};

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_actors::shared::view::View;
+use quorate_actors::gateway::View;
 use quorate_protocol::types::NodeId;
 
 use super::Collector;

@@ -1,7 +1,7 @@
 //! The header of the page: the cluster's health as this node sees it.
 
+use quorate_actors::gateway::View;
 use quorate_actors::runtime::clock::millis;
-use quorate_actors::shared::view::View;
 use quorate_core::health::{
     Condition, Health, Verdict, alarms, assess, election_timeout, names, quorum,
 };

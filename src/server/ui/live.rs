@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use quorate_actors::gateway::View;
 use quorate_actors::runtime::clock::millis;
-use quorate_actors::shared::view::View;
 use quorate_protocol::types::NodeId;
 use serde_json::{Map, Value, json};
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use quorate_actors::shared::view::STATE_HANGS;
+use quorate_actors::shared::node_status::STATE_HANGS;
 use quorate_core::health::{Condition, MemberHealth, Verdict, quorum};
 use quorate_protocol::client::OTHER_STORE;
 use quorate_protocol::wire::client::{MemberInfo, Status};

@@ -1,7 +1,8 @@
 //! Exchanges a name and a password for a token. It writes nothing to the log, except for `rehash.rs`.
 
 use quorate_actors::gateway::auth::caller::Caller;
-use quorate_actors::gateway::auth::{login_token, logins};
+use quorate_actors::gateway::auth::login_token;
+use quorate_actors::shared::node_status::LOGINS_AWAITED;
 use quorate_etcd::messages::{AuthenticateRequest, AuthenticateResponse};
 use quorate_etcd::{Code, Error};
 use quorate_protocol::wire::client::Mode;
@@ -19,14 +20,14 @@ pub(in crate::etcd) async fn authenticate(
     let failed_logins = &call.gateway().failed_logins;
     // Logins of users are not slowed down here, because `Hashing` limits them. A password change
     // causes many refused tokens, and logins must work right after that.
-    let has_users = view.access.get().is_some_and(|(access, _)| access.users().is_enabled);
+    let has_users = view.state.access.get().is_some_and(|(access, _)| access.users().is_enabled);
     if !has_users && !is_named_token(call, &request) {
         failed_logins.slow_down(call.client.from, view.clock.now()).await;
     }
-    let awaits_logins = view.logins.are_awaited();
+    let awaits_logins = view.awaits_logins();
     let (access, revision) = newest(call).await?;
     if awaits_logins && access.mode() != Mode::Require {
-        return Err(Error::new(Code::Unavailable, format!("quorate: {}", logins::AWAITED)));
+        return Err(Error::new(Code::Unavailable, format!("quorate: {}", LOGINS_AWAITED)));
     }
     if access.mode() == Mode::Off {
         return Err(Error::AUTH_NOT_ENABLED);

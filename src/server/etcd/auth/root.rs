@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_actors::gateway::Gateway;
-use quorate_actors::gateway::auth::logins;
+use quorate_actors::gateway::auth::enable_logins;
 use quorate_actors::runtime::tasks;
 use quorate_actors::shared::settings::RootPassword;
 use quorate_protocol::wire::client::Mode;
@@ -21,7 +21,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 pub(crate) async fn require_logins(gateway: Arc<Gateway>) {
     let Some(RootPassword(password)) = &gateway.settings.web.root_password else { return };
     let mut logged = String::new();
-    while gateway.view.logins.are_awaited() {
+    while gateway.view.awaits_logins() {
         if let Err(why) = step(&gateway, password).await {
             if why != logged {
                 log::warn!("node: serves no client until logins are enabled: {why}");
@@ -34,9 +34,9 @@ pub(crate) async fn require_logins(gateway: Arc<Gateway>) {
 
 async fn step(gateway: &Gateway, password: &str) -> Result<(), String> {
     gateway.catch_up().await.map_err(|failure| failure.message)?;
-    let (access, _) = gateway.view.access.get().ok_or("the users are not loaded yet")?;
+    let (access, _) = gateway.view.state.access.get().ok_or("the users are not loaded yet")?;
     if access.mode() == Mode::Require {
-        gateway.view.logins.stop_waiting();
+        gateway.view.stop_awaiting_logins();
         return Ok(());
     }
     if password.is_empty() {
@@ -58,7 +58,7 @@ async fn step(gateway: &Gateway, password: &str) -> Result<(), String> {
         }
     };
     let what = super::execute::describe(&op);
-    logins::prepare(gateway, op).await.map_err(|failure| failure.message)?;
+    enable_logins::prepare(gateway, op).await.map_err(|failure| failure.message)?;
     log::info!("node: ran {what} for ETCD_ROOT_PASSWORD");
     Ok(())
 }

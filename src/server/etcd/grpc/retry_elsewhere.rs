@@ -13,8 +13,8 @@ use std::borrow::Cow;
 use std::cell::Cell;
 use std::time::Duration;
 
+use quorate_actors::gateway::View;
 use quorate_actors::runtime::supervisor;
-use quorate_actors::shared::view::View;
 use quorate_etcd::{Code, Error};
 use tokio::time::{Instant, sleep};
 

@@ -130,7 +130,7 @@ impl Watching {
         if !self.stream.has_watches() {
             return Ok(());
         }
-        let access = &call.gateway().view.access;
+        let access = &call.gateway().view.state.access;
         if let Err(error) = call.authenticate() {
             // A client that logged in as a user logs in again if its stream breaks, but treats
             // other errors as final.

@@ -5,7 +5,7 @@ use actix_web::http::header::{
 };
 use actix_web::http::uri::Authority;
 use actix_web::{HttpRequest, HttpResponseBuilder};
-use quorate_actors::shared::view::View;
+use quorate_actors::gateway::View;
 
 use crate::accept::{OnConnection, Scheme};
 

@@ -4,12 +4,14 @@ use std::sync::atomic::Ordering;
 
 use quorate_raft::{Inability, RoleKind, Status};
 
-use super::View;
-use crate::gateway::auth::logins;
+use super::NodeStatus;
 use crate::runtime::supervisor;
 
 /// Why a node is not ready whose state machine is far slower than those of other nodes.
 pub const STATE_HANGS: &str = "the node does not apply entries";
+
+/// Why a node serves nobody while it [awaits logins](NodeStatus::awaits_logins).
+pub const LOGINS_AWAITED: &str = "logins are required, and are not enabled yet";
 
 /// Something that holds for a healthy node. No check waits for anything.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,7 +63,7 @@ impl Check {
     ];
 }
 
-impl View {
+impl NodeStatus {
     /// Why this node is not ready; `None` when it knows a leader and has caught up.
     pub fn not_ready(&self) -> Option<String> {
         self.first_failure(&Check::READY)
@@ -71,6 +73,16 @@ impl View {
     pub fn first_failure(&self, checks: &[Check]) -> Option<String> {
         let raft = self.raft();
         checks.iter().find_map(|check| self.failure(*check, &raft))
+    }
+
+    /// Whether the node refuses anonymous clients, although the cluster may still allow them.
+    pub fn awaits_logins(&self) -> bool {
+        self.awaits_logins.load(Ordering::Acquire)
+    }
+
+    /// Call it once the applied state refuses anonymous clients.
+    pub fn stop_awaiting_logins(&self) {
+        self.awaits_logins.store(false, Ordering::Release);
     }
 
     fn failure(&self, check: Check, raft: &Status) -> Option<String> {
@@ -96,7 +108,7 @@ impl View {
                 self.shared.mark().backup_revision().is_some(),
                 "the restored store has no revision of its own yet",
             ),
-            Check::HasLogins => when(self.logins.are_awaited(), logins::AWAITED),
+            Check::HasLogins => when(self.awaits_logins(), LOGINS_AWAITED),
             Check::CaughtUp => self.behind(raft),
             Check::Leads => when(!self.leads(), "this node does not lead"),
             Check::Votes => {

@@ -12,7 +12,7 @@ use quorate_state::kv::backup::Head;
 use quorate_state::kv::copy::{CopyState, Stage};
 use quorate_state::levels::V0_5;
 
-use super::View;
+use super::NodeStatus;
 use crate::runtime::clock::{millis, unix_ms};
 
 /// The answer to `GET /v1/time`.
@@ -27,7 +27,7 @@ pub struct ClusterTime {
     pub led_ms: u64,
 }
 
-impl View {
+impl NodeStatus {
     /// Adds the progress of each follower's snapshot.
     fn show_snapshots(&self, peers: &mut [PeerStatus]) {
         let sending = self.transfers.sending.get();

@@ -1,4 +1,4 @@
-//! A view for tests that start no node.
+//! A status for tests that start no node.
 
 use std::sync::Arc;
 
@@ -7,7 +7,6 @@ use quorate_protocol::types::Moment;
 use quorate_raft as raft;
 use quorate_state::kv::MemoryFiles;
 
-use super::View;
 use crate::runtime::clock::Clock;
 use crate::shared::node_status::NodeStatus;
 use crate::shared::node_status::metadata::Directory;
@@ -27,8 +26,8 @@ impl FreeSpace for Free {
     }
 }
 
-/// The view of a starting node whose disk has `free` bytes and must keep `reserve` bytes free.
-pub(crate) fn view(free: u64, reserve: u64) -> Arc<View> {
+/// The status of a starting node whose disk has `free` bytes and must keep `reserve` bytes free.
+pub(crate) fn node_status(free: u64, reserve: u64) -> Arc<NodeStatus> {
     let settings = crate::shared::settings::fixture::settings(1, None);
     let node = raft::Node::new(settings.raft.clone(), raft::Boot::default(), Moment(0));
     let space = Space::new(Box::new(Free(free)), Arc::new(MemoryFiles::default()), reserve);
@@ -36,5 +35,5 @@ pub(crate) fn view(free: u64, reserve: u64) -> Arc<View> {
         (Observer::new().0, Directory::new([].into(), Default::default()).0);
     let node_status =
         NodeStatus::new(Clock::start(), &settings, node.status(), space, observer, directory);
-    Arc::new(View::of(Arc::new(node_status), Default::default()))
+    Arc::new(node_status)
 }

@@ -8,14 +8,23 @@
 
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 use quorate_state::kv::{Counts, StateMachine};
-use quorate_sync::{Mutex, MutexGuard, Rank, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use quorate_state::shares::Shares;
+use quorate_sync::{Mutex, MutexGuard, Published, Rank, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use crate::runtime::log_target;
 use crate::runtime::logging::Repeated;
 
+mod tokens;
+
+pub use tokens::AppliedAccess;
+
 /// The state, and what its readers share.
 #[derive(Debug)]
-pub(crate) struct SharedState {
+pub struct SharedState {
+    /// The tokens and their rights. Reading them takes no lock.
+    pub access: AppliedAccess,
+    /// How many watches each token has.
+    pub(crate) watches: Published<Shares>,
     state: RwLock<StateMachine>,
     counts: Mutex<Counts>,
     compacted: Repeated,
@@ -24,7 +33,13 @@ pub(crate) struct SharedState {
 impl Default for SharedState {
     fn default() -> Self {
         let state = RwLock::ranked(Rank::State, StateMachine::new());
-        Self { state, counts: Mutex::default(), compacted: Repeated::default() }
+        Self {
+            access: AppliedAccess::default(),
+            watches: Published::default(),
+            state,
+            counts: Mutex::default(),
+            compacted: Repeated::default(),
+        }
     }
 }
 
@@ -61,7 +76,7 @@ impl SharedState {
     pub(crate) fn note_failure(&self, failure: &Failure) {
         if failure.code == ErrorCode::Compacted && self.compacted.is_due("compacted") {
             log::warn!(
-                target: log_target::VIEW_STATE,
+                target: log_target::APPLIED_STATE,
                 "history: a client was refused ({}); unless the history was compacted on purpose, \
                  raise storage.history_bytes or storage.history_ms",
                 failure.message
