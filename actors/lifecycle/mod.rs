@@ -83,7 +83,7 @@ pub struct Actors {
     pub snapshots: Addr<SnapshotActor>,
     /// Runs the node's own calls and its reports to peers, which may wait for a lock.
     pub background: OwnThread,
-    checkup: Option<Finish>,
+    housekeeping: Option<Finish>,
     log_store: Addr<LogStoreActor>,
 }
 
@@ -104,7 +104,7 @@ impl Actors {
     /// Saves the timeline and the notes for the last time, unless the disk hangs.
     pub async fn save_timeline(&self) {
         let (done, saved) = oneshot::channel();
-        if self.checkup.as_ref().is_some_and(|finish| finish.send(done).is_ok()) {
+        if self.housekeeping.as_ref().is_some_and(|finish| finish.send(done).is_ok()) {
             drop(timeout(SAVE_TIME, saved).await);
         }
     }

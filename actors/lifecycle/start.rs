@@ -121,7 +121,7 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
     };
     let background = OwnThread::named("upkeep");
     let gateway = start_gateway(&background, local, dialler.clone(), metrics.clone());
-    let checkup = start.node_files.map(|it| housekeeping::start(it, Arc::clone(&gateway)));
+    let housekeeping = start.node_files.map(|it| housekeeping::start(it.into(), &gateway));
     scrub::start(start.state_files, gateway.local.clone());
     repack_memory::start(gateway.local.state_machine.clone(), Arc::clone(&node_status), metrics);
     start_announcing(&background, Arc::clone(&gateway));
@@ -137,7 +137,7 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
         first_start,
         mailbox,
     });
-    Actors { gateway, dialler, raft, snapshots, background, checkup, log_store }
+    Actors { gateway, dialler, raft, snapshots, background, housekeeping, log_store }
 }
 
 /// Publishes what the node knows from its disk.

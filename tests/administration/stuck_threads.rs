@@ -1,5 +1,6 @@
 //! Nodes with a frozen thread, and slow nodes that must not be taken for such.
 
+use std::process::Command;
 use std::time::Duration;
 
 use quorate_client::Client;
@@ -20,6 +21,9 @@ const UPKEEP: &[&str] = &[
     "floor",
     "space",
     "checkup",
+    "reload",
+    "recovery",
+    "alarms",
     "scrub",
     "repack",
     "observer",
@@ -201,4 +205,22 @@ async fn a_pause_and_a_stall_of_all_disks_are_no_stuck_threads() {
         let log = cluster.last_lines(id, usize::MAX);
         assert!(!log.contains("stuck"), "{log}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn a_stuck_timeline_file_stops_neither_alarms_nor_token_recovery_nor_reloads() {
+    let (cluster, _) = alone().await;
+    cluster.quorate(&["auth", "init"]).success();
+    let log = || cluster.last_lines(1, usize::MAX);
+    let fifo = cluster.dir.path().join("fifo");
+    wait_until("the alarm in the log", || {
+        // Opening a FIFO blocks. Until the node has done so, it may replace the file.
+        assert!(Command::new("mkfifo").arg(&fifo).status().unwrap().success());
+        std::fs::rename(&fifo, cluster.data_dir(1).join("events")).unwrap();
+        log().lines().any(|line| line.contains("alarm: upkeep_stuck") && names(line, "checkup"))
+    });
+    assert!(cluster.quorate(&["auth", "recover"]).success().starts_with("qt_"));
+    cluster.edit_config("[runtime]", "[runtime");
+    wait_until("a reload", || log().contains("alarm: cannot_restart"));
 }

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use quorate_state::kv::Damage;
 
-use crate::gateway::Gateway;
+use crate::shared::applied_state::SharedState;
+use crate::shared::node_status::NodeStatus;
 
 /// How long the alarm lasts after damage that lost no data.
 const HARMLESS_ALARM: Duration = Duration::from_secs(60);
@@ -20,25 +21,24 @@ pub(super) struct Values {
 }
 
 impl Values {
-    pub(super) fn examine(&mut self, gateway: &Gateway) {
-        let view = &gateway.view;
-        let damage = view.space.values.damage();
+    pub(super) fn examine(&mut self, node_status: &NodeStatus, state: &SharedState) {
+        let damage = node_status.space.values.damage();
         if damage != self.damage {
             if damage.count > self.damage.count {
                 self.harmless_since = Some(Instant::now());
             }
             self.damage = damage;
-            let history = view.state.read().history().clone();
+            let history = state.read().history().clone();
             history.review_losses();
-        } else if damage.needs_checkpoint && !view.shared.is_directory_lost() {
+        } else if damage.needs_checkpoint && !node_status.shared.is_directory_lost() {
             // Request the checkpoint one round after the damage, because the rest of the directory
             // may disappear too.
-            view.space.is_checkpoint_damaged.store(true, Ordering::Relaxed);
+            node_status.space.is_checkpoint_damaged.store(true, Ordering::Relaxed);
         }
-        let lost_before = view.state.read().history().lost_before();
+        let lost_before = state.read().history().lost_before();
         self.harmless_since.take_if(|at| lost_before.is_some() || at.elapsed() > HARMLESS_ALARM);
-        let stores_lost_value = view.state.read().history().stores_lost_value();
-        view.findings.update(|found| {
+        let stores_lost_value = state.read().history().stores_lost_value();
+        node_status.findings.update(|found| {
             found.values = self.alarm(lost_before);
             found.stores_lost_value = stores_lost_value;
         });

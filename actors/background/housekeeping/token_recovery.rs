@@ -11,6 +11,7 @@ use quorate_protocol::wire::client::rights::told;
 use quorate_protocol::wire::client::{AccessOp, Grant, Token};
 use quorate_state::kv::WriteOp;
 
+use super::node_files::NodeFiles;
 use crate::gateway::Gateway;
 use crate::gateway::auth::audit::AuditedAction;
 use crate::gateway::forward::Call;
@@ -18,8 +19,15 @@ use crate::gateway::forward::Call;
 /// The timeout of a recovery, which is longer than its three calls can take.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
+/// Answers the request that waits in the data directory, if there is one.
+pub(super) fn answer_request(files: &dyn NodeFiles, gateway: &Gateway) {
+    if let Some((request, user)) = files.take_request() {
+        files.answer(&request, execute(gateway, &request, user));
+    }
+}
+
 /// Executes a request of the system's user `user`, and blocks until its outcome is known.
-pub(super) fn execute(gateway: &Gateway, request: &TokenRequest, user: u32) -> Result<(), String> {
+fn execute(gateway: &Gateway, request: &TokenRequest, user: u32) -> Result<(), String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
     runtime.map_err(|error| error.to_string())?.block_on(async {
         let done = tokio::time::timeout(TIMEOUT, replace(gateway, request, user)).await;

@@ -2,7 +2,7 @@
 //!
 //! Each node records what it has seen itself, by its own clock, and `quorate events` merges the
 //! nodes' records. Each kind has its own limit, so that a flood of one kind does not push out the
-//! others. The checkup thread saves new records once a second. They are for people only: nothing is
+//! others. Housekeeping saves new records once a second. They are for people only: nothing is
 //! decided by them.
 
 use std::collections::{BTreeMap, VecDeque};
