@@ -11,8 +11,7 @@ use quorate_state::kv::{Repack, in_words};
 
 use crate::messages::RepackSome;
 use crate::monitoring::metrics::Metrics;
-use crate::runtime::log_target;
-use crate::runtime::tasks;
+use crate::runtime::{log_target, tasks};
 use crate::shared::node_status::NodeStatus;
 use crate::state_machine_actor::StateMachineActor;
 

@@ -17,8 +17,7 @@ use crate::gateway::{Batch, Client, WriteId};
 use crate::messages::reply::{Outcome, Reply};
 use crate::messages::{Inbox, WatchEnd};
 use crate::monitoring::client_stats::Activity;
-use crate::runtime::log_target;
-use crate::runtime::tasks;
+use crate::runtime::{log_target, tasks};
 use crate::shared::node_status::levels::draw;
 
 impl ClientSessionActor {

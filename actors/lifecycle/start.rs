@@ -24,6 +24,7 @@ use crate::gateway::forward::local::Local;
 use crate::gateway::tunnel::TunnelActor;
 use crate::log_store_actor::{self, LogStoreActor};
 use crate::messages::Tick;
+use crate::monitoring::client_stats::shedding;
 use crate::monitoring::metrics::Metrics;
 use crate::monitoring::observer::ObserverActor;
 use crate::peer_actor;
@@ -125,9 +126,8 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
     scrub::start(start.state_files, gateway.local.clone());
     repack_memory::start(gateway.local.state_machine.clone(), Arc::clone(&node_status), metrics);
     start_announcing(&background, Arc::clone(&gateway));
-    let shedding = Arc::clone(&gateway);
-    background
-        .call(|| drop(tasks::spawn(crate::monitoring::client_stats::shedding::run(shedding))));
+    let for_shedding = Arc::clone(&gateway);
+    background.call(|| drop(tasks::spawn(shedding::run(for_shedding))));
     tasks::spawn(peer_actor::recheck::keep_checking(dialler.clone()));
     // It holds the directory's lock, so it must end after the other threads that write there.
     let (files, mailbox) = (start.incarnations, Some(writes));

@@ -18,9 +18,8 @@ use quorate_raft::LogStore;
 use crate::messages::{Drain, Fetch, Fetched, Flush, Persist, Persisted, ReadLog, Vouch};
 use crate::monitoring::metrics::Metrics;
 use crate::runtime::fatal::{exit, fatal};
-use crate::runtime::log_target;
 use crate::runtime::logging::trace;
-use crate::runtime::thread_progress;
+use crate::runtime::{log_target, thread_progress};
 use crate::shared::node_status::NodeStatus;
 use crate::shared::settings::Settings;
 

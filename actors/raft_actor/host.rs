@@ -8,8 +8,7 @@ use quorate_core::replica::{self, Conditions, Observation, Yielding};
 
 use crate::messages::Question;
 use crate::messages::reply::{Connection, Reply};
-use crate::runtime::log_target;
-use crate::runtime::supervisor;
+use crate::runtime::{log_target, supervisor};
 use crate::shared::node_status::NodeStatus;
 use crate::shared::node_status::lag::{Lag, Progress};
 use crate::shared::node_status::levels;

@@ -12,8 +12,7 @@ use quorate_raft as raft;
 use crate::messages::{DropBacklog, Retire, Transmit};
 use crate::peer_actor::dial::Dialler;
 use crate::peer_actor::{self, PeerActor};
-use crate::runtime::log_target;
-use crate::runtime::tasks;
+use crate::runtime::{log_target, tasks};
 
 /// The most non-members that this node dials at a time.
 const MOST_GUESTS: usize = 16;

@@ -89,13 +89,7 @@ impl StateMachineActor {
         Outputs { node_status, state: shared_state, metrics }: Outputs,
         queues: &Queues,
     ) -> Self {
-        let watchers = Watchers::of(
-            &mut state,
-            queues,
-            node_status.clock,
-            Arc::clone(&shared_state),
-            metrics.clone(),
-        );
+        let watchers = Watchers::of(&mut state, queues, Arc::clone(&shared_state), metrics.clone());
         // The start has made the log agree with the checkpoint.
         gate.record(state.position(), Source::Log);
         let reads = Reads::default();

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
+use quorate_protocol::types::Moment;
 use quorate_protocol::wire::client::WatchOp;
 use quorate_state::kv::StateMachine;
 use quorate_state::watch::{Notice, Notices, Publisher, StreamOp};
@@ -16,10 +17,8 @@ use crate::messages::{
     SendProgress, WatchEnd, Watching,
 };
 use crate::monitoring::metrics::Metrics;
-use crate::runtime::clock::Clock;
-use crate::runtime::log_target;
 use crate::runtime::time_slice::Slice;
-use crate::runtime::{tasks, value_reads};
+use crate::runtime::{log_target, tasks, value_reads};
 use crate::shared::applied_state::SharedState;
 use crate::shared::settings::Queues;
 
@@ -29,7 +28,6 @@ const PROGRESS: Duration = Duration::from_millis(100);
 /// The watches, and the recipient for each connection that has any.
 pub(super) struct Watchers {
     publisher: Publisher,
-    clock: Clock,
     state: Arc<SharedState>,
     metrics: Metrics,
     listeners: HashMap<u64, Arc<Listener>>,
@@ -44,21 +42,12 @@ impl Watchers {
     pub(super) fn of(
         state: &mut StateMachine,
         queues: &Queues,
-        clock: Clock,
-        shared_state: Arc<SharedState>,
+        shared: Arc<SharedState>,
         metrics: Metrics,
     ) -> Self {
         let publisher = Publisher::of(state, queues.watches, queues.history_bytes);
         let listeners = HashMap::new();
-        Self {
-            publisher,
-            clock,
-            state: shared_state,
-            metrics,
-            listeners,
-            catching_up: false,
-            tended: false,
-        }
+        Self { publisher, state: shared, metrics, listeners, catching_up: false, tended: false }
     }
 
     /// Prepares a state that replaces the current one.
@@ -66,13 +55,12 @@ impl Watchers {
         self.publisher.replaced(state);
     }
 
-    fn attend(&mut self, Watching { connection, what }: Watching) {
+    fn attend(&mut self, Watching { connection, what }: Watching, now: Moment) {
         let before = self.publisher.count();
         let why = match what {
             Attention::Ended(why) | Attention::Streamed(_, _, why) => why,
             Attention::Asked(..) | Attention::Taken { .. } => WatchEnd::Cancelled,
         };
-        let now = self.clock.now();
         let mut departed = None;
         let notices = match what {
             Attention::Taken { events, bytes } => {
@@ -223,7 +211,7 @@ impl Handler<Watching> for StateMachineActor {
     fn handle(&mut self, message: Watching, ctx: &mut Self::Context) {
         let Some(message) = self.pass_watching(message, ctx) else { return };
         self.open_history(&message.what);
-        self.watchers.attend(message);
+        self.watchers.attend(message, self.node_status.clock.now());
         self.catch_up_later(ctx);
         self.tend_watches(ctx);
     }

@@ -17,8 +17,7 @@ use crate::messages::{
 };
 use crate::monitoring::metrics::Metrics;
 use crate::runtime::fatal::{disk_failed, exit, fatal, unwind_if_halted};
-use crate::runtime::log_target;
-use crate::runtime::thread_progress;
+use crate::runtime::{log_target, thread_progress};
 use crate::shared::node_status::NodeStatus;
 
 /// How often free space is measured while there is too little for a checkpoint.

@@ -12,8 +12,7 @@ use quorate_protocol::types::Index;
 
 use crate::gateway::forward::local::Local;
 use crate::monitoring::events::timeline;
-use crate::runtime::log_target;
-use crate::runtime::tasks;
+use crate::runtime::{log_target, tasks};
 use crate::shared::node_status::NodeStatus;
 
 mod passes;

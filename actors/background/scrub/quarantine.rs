@@ -8,9 +8,8 @@ use quorate_state::kv::backup::Writer;
 use super::{StateFiles, announce};
 use crate::gateway::forward::local::Local;
 use crate::messages::EndWatches;
-use crate::runtime::log_target;
 use crate::runtime::logging::Repeated;
-use crate::runtime::tasks;
+use crate::runtime::{log_target, tasks};
 use crate::shared::node_status::NodeStatus;
 
 pub(super) struct QuarantineWriter {
@@ -48,7 +47,7 @@ impl QuarantineWriter {
                 Ok(path) => announce(node_status, &format!("has kept its wrong state as {path}")),
                 Err(error) if error.kind() == ErrorKind::Interrupted => return,
                 Err(error) => {
-                    announce(node_status, &format!("could not keep its wrong state: {error}"))
+                    announce(node_status, &format!("could not keep its wrong state: {error}"));
                 }
             }
             comparison.note_set_aside();

@@ -45,7 +45,7 @@ impl Rebuilder {
         }
         match rebuild(local) {
             Ok(true) => {
-                announce(node_status, "has rebuilt its state from its checkpoint and its log")
+                announce(node_status, "has rebuilt its state from its checkpoint and its log");
             }
             Ok(false) => {}
             Err(why) => {

@@ -13,12 +13,11 @@ use std::sync::Arc;
 
 use actix::prelude::*;
 use quorate_core::gateway::ReadRoute;
+use quorate_core::replica::Asked;
 use quorate_core::wire::forward::Request;
 use quorate_state::kv::ReadOp;
 
 use crate::gateway::forward::batching::{Batching, LONGEST_WAIT};
-use quorate_core::replica::Asked;
-
 use crate::gateway::forward::local::Local;
 use crate::gateway::forward::{Call, ForwardActor, return_address};
 use crate::messages::reply::{Answers, ClientThread, Connection, Reply};
@@ -45,7 +44,7 @@ pub(crate) struct DispatchActor {
     is_drain_due: bool,
     batching: Batching,
     /// Ends the wait of the requests that are being gathered.
-    gathering_timer: Option<SpawnHandle>,
+    batch_timer: Option<SpawnHandle>,
     /// How many requests were answered since the last drain.
     finished: usize,
     /// The questions that wait for each confirmation.
@@ -78,7 +77,7 @@ impl DispatchActor {
             new: Vec::new(),
             is_drain_due: false,
             batching: Batching::default(),
-            gathering_timer: None,
+            batch_timer: None,
             finished: 0,
             unconfirmed: HashMap::new(),
             last_tag: 0,
@@ -97,7 +96,7 @@ impl DispatchActor {
     }
 
     fn act(&mut self, ctx: &mut Context<Self>) {
-        if let Some(timer) = self.gathering_timer.take() {
+        if let Some(timer) = self.batch_timer.take() {
             ctx.cancel_future(timer);
         }
         self.batching.drained(std::mem::take(&mut self.finished));
@@ -137,7 +136,7 @@ impl DispatchActor {
                 self.forward.do_send(Submit(vec![(Call::Read(op), reply)]));
             }
             ReadRoute::Elsewhere => {
-                Question::refuse_all(questions, &self.local.node_status.not_leader())
+                Question::refuse_all(questions, &self.local.node_status.not_leader());
             }
         }
     }
@@ -152,11 +151,10 @@ impl DispatchActor {
     /// Answers the questions for which the state is new enough, and passes the others to the state
     /// machine.
     fn answer_if_applied(&mut self, mut questions: Vec<Question>, ctx: &mut Context<Self>) {
-        let node_status = &self.local.node_status;
-        let mark = node_status.shared.mark();
+        let shared = &self.local.node_status.shared;
+        let mark = shared.mark();
         let must_wait = |question: &mut Question| {
-            let index =
-                question.read().map(|op| node_status.shared.index_for(op, mark.summary.revision));
+            let index = question.read().map(|op| shared.index_for(op, mark.summary.revision));
             !mark.is_above_floor || index > Some(mark.answerable)
         };
         let waiting: Vec<Question> = questions.extract_if(.., must_wait).collect();
@@ -219,7 +217,7 @@ impl Handler<Dispatch> for DispatchActor {
         if local > 0 || !self.batching.should_wait() {
             return self.drain_soon(ctx);
         }
-        self.gathering_timer.get_or_insert_with(|| ctx.run_later(LONGEST_WAIT, Self::drain_soon));
+        self.batch_timer.get_or_insert_with(|| ctx.run_later(LONGEST_WAIT, Self::drain_soon));
     }
 }
 

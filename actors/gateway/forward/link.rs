@@ -18,8 +18,7 @@ use tokio_tungstenite::tungstenite::Message;
 use crate::messages::{Drain, Returned};
 use crate::peer_actor::dial::{Dial, Dialler, Socket};
 use crate::peer_actor::link::{LONGEST_HANDSHAKE, connect};
-use crate::runtime::log_target;
-use crate::runtime::tasks;
+use crate::runtime::{log_target, tasks};
 
 /// The connection number in the route of a node that leads.
 pub(crate) const LOCAL: u64 = 0;

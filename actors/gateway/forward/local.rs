@@ -46,7 +46,7 @@ impl Local {
                     renewals.push((lease, Question::Read { op, asked: None, reply }));
                 }
                 Request::Status if self.node_status.leads() => {
-                    self.query([Question::Status { reply }])
+                    self.query([Question::Status { reply }]);
                 }
                 Request::Status => reply.fail(self.node_status.not_leader()),
                 Request::Admin(admin) => self.raft.do_send(Command { what: admin.into(), reply }),

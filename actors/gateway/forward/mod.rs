@@ -57,7 +57,7 @@ pub(crate) struct ForwardActor {
     is_drain_due: bool,
     batching: Batching,
     /// Ends the wait of the calls that are being gathered.
-    gathering_timer: Option<SpawnHandle>,
+    batch_timer: Option<SpawnHandle>,
     /// The one timer for all calls, and the pause that it was set for.
     timer: Option<(SpawnHandle, Duration)>,
 }
@@ -82,7 +82,7 @@ impl ForwardActor {
             local,
             is_drain_due: false,
             batching: Batching::default(),
-            gathering_timer: None,
+            batch_timer: None,
             timer: None,
         }
     }
@@ -101,9 +101,9 @@ impl ForwardActor {
         if self.is_drain_due || !self.batching.should_wait() {
             return self.wake(ctx);
         }
-        self.gathering_timer.get_or_insert_with(|| {
+        self.batch_timer.get_or_insert_with(|| {
             ctx.run_later(LONGEST_WAIT, |actor, ctx| {
-                actor.gathering_timer = None;
+                actor.batch_timer = None;
                 actor.act(ctx);
             })
         });
@@ -111,7 +111,7 @@ impl ForwardActor {
     }
 
     fn act(&mut self, ctx: &mut Context<Self>) {
-        if let Some(timer) = self.gathering_timer.take() {
+        if let Some(timer) = self.batch_timer.take() {
             ctx.cancel_future(timer);
         }
         let now = self.local.node_status.clock.now();

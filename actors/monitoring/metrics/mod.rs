@@ -192,15 +192,14 @@ impl Metrics {
     }
 
     fn sample(&self, node_status: &NodeStatus) -> Sample {
+        let space = &node_status.space;
         let slow = self.slow_syncs.get();
         Sample {
             at: node_status.clock.now(),
             operations: self.requests.totals(),
             syncs: Totals { all: self.log_syncs.get(), slow, ..Totals::default() },
             leader_changes: self.elections.leader_changes.get(),
-            free_bytes: node_status
-                .space
-                .free_bytes(node_status.space.log_bytes.load(Ordering::Relaxed)),
+            free_bytes: space.free_bytes(space.log_bytes.load(Ordering::Relaxed)),
         }
     }
 

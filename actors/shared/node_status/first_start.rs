@@ -10,9 +10,8 @@ use quorate_raft::Message;
 use quorate_sync::Published;
 
 use super::metadata::{Directory, Write};
-use crate::runtime::log_target;
 use crate::runtime::logging::Repeated;
-use crate::runtime::tasks;
+use crate::runtime::{log_target, tasks};
 
 /// The header by which a dialling node says that it has no data. Older versions ignore it.
 pub const HEADER: &str = "x-quorate-first-start";

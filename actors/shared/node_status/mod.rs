@@ -6,7 +6,7 @@
 //! | Raft's thread | Raft's status, `leadership`, `peers`, `first_start` |
 //! | StateMachineActor | the state's mark |
 //! | SnapshotActor | `transfers` |
-//! | MetadataActor | `metadata` |
+//! | MetadataActor | `directory` |
 //! | ObserverActor | `observer` |
 //! | the thread that measures each | `space`, `findings`, `latencies`, the members' levels and capacities |
 //!

@@ -21,9 +21,7 @@ use quorate_actors::raft_actor::RaftActor;
 use quorate_actors::runtime::logging::Repeated;
 use quorate_actors::runtime::sockets::guard::{FrameLimit, guarded};
 use quorate_actors::runtime::tasks;
-use quorate_actors::shared::node_status::NodeStatus;
-use quorate_actors::shared::node_status::first_start;
-use quorate_actors::shared::node_status::levels;
+use quorate_actors::shared::node_status::{NodeStatus, first_start, levels};
 use quorate_actors::shared::settings::{Settings, peer_frame_bytes};
 use quorate_core::handshake::{Disk, Peer};
 use quorate_core::wire::peer::{HANDSHAKE_BYTES, Handshake, decode_messages, encode_handshake};
@@ -151,11 +149,8 @@ async fn serve(
         Lane::Raft => {
             log::info!("peer: node {peer} connected from {address}");
             acceptor.raft.do_send(Introduced { peer, address: hello.address.clone() });
-            acceptor.node_status.peers.duplicates.opened(
-                acceptor.node_status.clock.now(),
-                peer,
-                address,
-            );
+            let now = acceptor.node_status.clock.now();
+            acceptor.node_status.peers.duplicates.opened(now, peer, address);
             let returning = acceptor.node_status.peers.return_paths.serve(peer, session.clone());
             let ended = tokio::select! {
                 biased;
@@ -251,11 +246,8 @@ impl Acceptor {
                         identity.store = store;
                         continue;
                     }
-                    self.node_status.peers.duplicates.pinged(
-                        self.node_status.clock.now(),
-                        peer,
-                        from,
-                    );
+                    let now = self.node_status.clock.now();
+                    self.node_status.peers.duplicates.pinged(now, peer, from);
                     drop(session.pong(&answer_ping(&self.node_status, peer, &bytes)).await);
                 }
                 Ok(AggregatedMessage::Pong(_)) => {}

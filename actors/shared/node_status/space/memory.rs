@@ -15,9 +15,8 @@ use quorate_protocol::types::Moment;
 use quorate_state::kv::in_words;
 
 use super::pressure::Pressure;
-use crate::runtime::log_target;
 use crate::runtime::logging::Repeated;
-use crate::runtime::tasks;
+use crate::runtime::{log_target, tasks};
 use crate::shared::budget::{InUse, MemoryTable, Pool, Purpose};
 use crate::shared::node_status::NodeStatus;
 use crate::shared::settings::{Memory, Room};

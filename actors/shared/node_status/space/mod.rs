@@ -18,8 +18,7 @@ use quorate_protocol::store::FreeSpace;
 use quorate_state::kv::ValueStore;
 
 use super::NodeStatus;
-use crate::runtime::log_target;
-use crate::runtime::tasks;
+use crate::runtime::{log_target, tasks};
 
 mod inodes;
 mod memory;
