@@ -1,11 +1,11 @@
 // Draws the header: the verdict, how long writes have stopped, the alarms, and other nodes' links.
 
 import { element, morph } from "./draw.js";
-import { verdictOf } from "./verdict.js";
+import { verdictOf } from "./health.js";
 
 /** @typedef {import("./main.js").Scene} Scene */
 /** @typedef {import("./nodes.js").Nodes} Nodes */
-/** @typedef {import("./verdict.js").Line} Line */
+/** @typedef {import("./health.js").Line} Line */
 
 const pill = /** @type {HTMLElement} */ (document.getElementById("health"));
 const say = /** @type {HTMLElement} */ (document.getElementById("say"));
@@ -27,7 +27,7 @@ export function overrideHeader(line) {
 
 /** @param {Scene} scene @param {Nodes} nodes */
 export function drawHeader(scene, nodes) {
-  /** @type {import("./verdict.js").Verdict} */
+  /** @type {import("./health.js").Verdict} */
   const { line, stalled, isStuck } = override ? { line: override } : verdictOf(scene, nodes);
   const [word, kind, sentence] = line;
   const isFresh = Boolean(nodes.current?.isFresh);

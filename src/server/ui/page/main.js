@@ -4,17 +4,17 @@ import { EVENTS, merge } from "./channel.js";
 import { Clients } from "./clients.js";
 import { drawCluster } from "./cluster.js";
 import { curve, element, morph } from "./draw.js";
-import { endFilm, showFilm } from "./film.js";
+import { endFilm, showFilm } from "./replay.js";
 import { drawHeader } from "./header.js";
 import { Keys } from "./keys.js";
 import { Locks } from "./locks.js";
 import { remember } from "./memory.js";
 import { NoAnswer, Nodes } from "./nodes.js";
-import { isRoutine, startPace } from "./pace.js";
+import { isRoutine, startPace } from "./repaint.js";
 import { Play } from "./play.js";
 import { notify } from "./notice.js";
 import { currentView } from "./router.js";
-import { drawEvents } from "./story.js";
+import { drawEvents } from "./recent-history.js";
 import { drawHeld, drawMembers, drawMetrics } from "./tables.js";
 import { Timeline } from "./timeline.js";
 import { askForToken, loadRights } from "./token.js";
@@ -40,7 +40,7 @@ import { askForToken, loadRights } from "./token.js";
  *   alarms?: string[], stalled?: number, missing?: number[],
  *   playground?: import("./remote.js").Playground, faults?: import("./faults.js").Faults,
  *   proof?: string, holds?: boolean, events: EventRow[], newest: EventRow[],
- *   rates: {writes: number}, story?: import("./story.js").Story}} Scene
+ *   rates: {writes: number}, story?: import("./recent-history.js").Story}} Scene
  */
 
 /** @type {Scene} */

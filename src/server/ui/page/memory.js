@@ -1,6 +1,6 @@
 // A node forgets its events when it exits. An open page fills those gaps with what it saw before.
 
-/** @typedef {import("./story.js").Story} Story */
+/** @typedef {import("./recent-history.js").Story} Story */
 /** @typedef {import("./band.js").Mark} Mark */
 
 /** The most failovers, and the most marks of a band, that are kept. */

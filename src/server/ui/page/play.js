@@ -11,7 +11,7 @@ import { Remote } from "./remote.js";
 /** @typedef {import("./main.js").Scene} Scene */
 /** @typedef {import("./nodes.js").Nodes} Nodes */
 /** @typedef {import("./remote.js").Playground} Playground */
-/** @typedef {import("./verdict.js").Line} Line */
+/** @typedef {import("./health.js").Line} Line */
 
 const RATES = [0, 100, 1000, 5000];
 const HINT = "Select a node or a link to break it.";
