@@ -60,7 +60,7 @@ function drawBand(id, marks, start, now) {
   ];
 }
 
-/** @param {import("./recent-history.js").Story | undefined} story */
+/** @param {import("./recent-history.js").RecentHistory | undefined} story */
 export function drawBands(story) {
   if (!story?.bands) return element("div");
   const { now } = story;

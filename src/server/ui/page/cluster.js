@@ -4,7 +4,7 @@ import { colour, counted, element } from "./draw.js";
 import { cutOf, faultSigns, isStopped } from "./faults.js";
 import { behind, recordGrowth } from "./lag.js";
 import { drawRing, messagesOf } from "./ring.js";
-import { drawStory } from "./recent-history.js";
+import { drawRecentHistory } from "./recent-history.js";
 import { drawFacts } from "./timeline.js";
 
 /** @typedef {import("./main.js").Scene} Scene */
@@ -179,7 +179,7 @@ export function drawCluster(scene) {
     element(
       "section",
       { class: "scrolls" },
-      drawStory(scene),
+      drawRecentHistory(scene),
       drawFacts(scene),
       element("h2", {}, "Logs", element("small", {}, "newest writes, dashed until agreed")),
       logs(scene),

@@ -9,7 +9,7 @@ import { drawRing, messagesOf } from "./ring.js";
  * @typedef {{at: number, nodes: number[], what: string, other: number, term: number, text: string,
  *   logs?: Record<string, number>, voters?: number | null}} Step
  * @typedef {{began_ms: number, old: number, new: number, term: number, nodes: number[],
- *   steps: Step[], old_term?: number, headline?: string, summary?: string}} Film
+ *   steps: Step[], old_term?: number, headline?: string, summary?: string}} Replay
  * @typedef {import("./ring.js").Placed & {did?: string, log?: number, votes: Set<number>,
  *   voters: number}} Actor
  */
@@ -40,18 +40,18 @@ function advance(nodes, step) {
   }
 }
 
-/** Makes the winner the only leader. @param {Actor[]} nodes @param {Film} film */
-function crown(nodes, film) {
+/** Makes the winner the only leader. @param {Actor[]} nodes @param {Replay} replay */
+function crown(nodes, replay) {
   for (const node of nodes) {
-    if (node.id === film.new) Object.assign(node, { role: "leader", term: film.term });
+    if (node.id === replay.new) Object.assign(node, { role: "leader", term: replay.term });
     else if (node.role === "leader") node.role = "ex-leader";
   }
 }
 
-/** @param {Actor} node @param {Film} film @param {Step} step */
-function notesOf(node, film, step) {
+/** @param {Actor} node @param {Replay} replay @param {Step} step */
+function notesOf(node, replay, step) {
   if (node.gone || node.silent) {
-    const isTimed = node.id === film.old && film.steps[0].what === "last heard";
+    const isTimed = node.id === replay.old && replay.steps[0].what === "last heard";
     return isTimed ? [`last heard ${duration(step.at / 1000)} ago`] : [];
   }
   const log = node.log === undefined ? [] : [`log ends at ${counted(node.log)}`];
@@ -60,34 +60,34 @@ function notesOf(node, film, step) {
 
 /**
  * A node without a step may have been down, or not a member yet.
- * @param {Film} film
+ * @param {Replay} replay
  * @param {number} id
  */
-function firstRole(film, id) {
-  if (id === film.old) return "leader";
-  const takesPart = film.steps.some(({ nodes, other }) => nodes.includes(id) || other === id);
+function firstRole(replay, id) {
+  if (id === replay.old) return "leader";
+  const takesPart = replay.steps.some(({ nodes, other }) => nodes.includes(id) || other === id);
   return takesPart ? "follower" : "no record";
 }
 
-/** @param {Film} film @param {number} place */
-export function drawFrame(film, place) {
+/** @param {Replay} replay @param {number} place */
+export function drawFrame(replay, place) {
   /** @type {Actor[]} */
-  const actors = film.nodes.map((id) => ({
+  const actors = replay.nodes.map((id) => ({
     id,
-    role: firstRole(film, id),
-    term: film.old_term || film.term - 1,
+    role: firstRole(replay, id),
+    term: replay.old_term || replay.term - 1,
     votes: new Set(),
-    voters: film.nodes.length,
+    voters: replay.nodes.length,
   }));
-  const past = film.steps.slice(0, place + 1);
+  const past = replay.steps.slice(0, place + 1);
   for (const step of past) advance(actors, step);
-  if (past.some(({ what }) => what === "leads" || what === "follows")) crown(actors, film);
-  const step = film.steps[place];
+  if (past.some(({ what }) => what === "leads" || what === "follows")) crown(actors, replay);
+  const step = replay.steps[place];
   const present = actors.filter((node) => !node.gone).map((node) => node.id);
   const messages = messagesOf(step, present);
   const nodes = actors.map((node) => ({
     ...node,
-    notes: notesOf(node, film, step),
+    notes: notesOf(node, replay, step),
     caption: node.role.endsWith("candidate") ? `${node.votes.size} of ${node.voters}` : undefined,
   }));
   const idle = nodes.flatMap(({ id: from }) =>

@@ -1,7 +1,7 @@
 // Draws the header: the verdict, how long writes have stopped, the alarms, and other nodes' links.
 
 import { element, morph } from "./draw.js";
-import { verdictOf } from "./health.js";
+import { healthOf } from "./health.js";
 
 /** @typedef {import("./main.js").Scene} Scene */
 /** @typedef {import("./nodes.js").Nodes} Nodes */
@@ -27,8 +27,8 @@ export function overrideHeader(line) {
 
 /** @param {Scene} scene @param {Nodes} nodes */
 export function drawHeader(scene, nodes) {
-  /** @type {import("./health.js").Verdict} */
-  const { line, stalled, isStuck } = override ? { line: override } : verdictOf(scene, nodes);
+  /** @type {import("./health.js").Health} */
+  const { line, stalled, isStuck } = override ? { line: override } : healthOf(scene, nodes);
   const [word, kind, sentence] = line;
   const isFresh = Boolean(nodes.current?.isFresh);
   const isLive = isFresh && !override;

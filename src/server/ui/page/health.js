@@ -4,15 +4,15 @@
  * @typedef {import("./main.js").Scene} Scene
  * @typedef {import("./nodes.js").Nodes} Nodes
  * @typedef {[word: string, kind: string, sentence: string]} Line
- * @typedef {{line: Line, stalled?: number, isStuck?: boolean}} Verdict
+ * @typedef {{line: Line, stalled?: number, isStuck?: boolean}} Health
  *   `isStuck`: whether another member's page may show more
  */
 
 /** @param {number[]} ids */
 const names = (ids) => ids.map((id) => `n${id}`).join(", ");
 
-/** @param {Scene} scene @param {Nodes} nodes @returns {Verdict} */
-export function verdictOf(scene, nodes) {
+/** @param {Scene} scene @param {Nodes} nodes @returns {Health} */
+export function healthOf(scene, nodes) {
   if (nodes.needsToken) return { line: ["not shown", "warn", "this cluster asks for a token"] };
   if (!nodes.current?.isFresh) return withoutNode(scene, nodes);
   if (!scene.health)
@@ -31,7 +31,7 @@ export function verdictOf(scene, nodes) {
 /** Whether a node runs, and the page has had time to move to it. @param {Scene["nodes"][0]} node */
 const isLongUnseen = (node) => node.vouched && (node.silent ?? 0) > 3000;
 
-/** @param {Scene} scene @param {Nodes} nodes @returns {Verdict} */
+/** @param {Scene} scene @param {Nodes} nodes @returns {Health} */
 function withoutNode(scene, nodes) {
   if (nodes.channels.some((channel) => channel.isPending || channel.isFresh)) {
     const sentence = scene.here ? `n${scene.here} does not answer: asking the other nodes` : "";
@@ -45,10 +45,10 @@ function withoutNode(scene, nodes) {
 
 /**
  * Trusts a node's report of a lost quorum only after asking the nodes that it cannot reach.
- * @param {Verdict} own
+ * @param {Health} own
  * @param {Scene} scene
  * @param {Nodes} nodes
- * @returns {Verdict}
+ * @returns {Health}
  */
 function inMinority(own, { here, missing = [] }, { channels, members }) {
   const fact = `n${here} does not reach ${names(missing)}`;

@@ -11,7 +11,7 @@ import { valueText } from "./values.js";
  */
 
 /** How long a pane waits for these, so that its lines do not jump. Later answers are filled in. */
-const PATIENCE_MS = 300;
+const TIMEOUT_MS = 300;
 /** Stands for the revision of the deletion that is the key's last change. */
 export const LAST = 0;
 
@@ -40,7 +40,7 @@ export class Stamps {
       (answer) => this.#keep(answer?.changes ?? [], newest),
       () => {}, // The values are of use without their times.
     );
-    await Promise.race([loading, sleep(PATIENCE_MS)]);
+    await Promise.race([loading, sleep(TIMEOUT_MS)]);
   }
 
   /** @param {Stamp[]} stamps @param {number} newest */

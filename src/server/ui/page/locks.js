@@ -13,7 +13,7 @@ import { fromBase64, keyName, valueText } from "./values.js";
  */
 
 /** How long the view waits for the table. A later answer is part of the next drawing. */
-const PATIENCE_MS = 300;
+const TIMEOUT_MS = 300;
 /** The node scans its leases and history, so a slow answer is followed by a longer pause. */
 const PAUSE_FACTOR = 20;
 /** The most waiters that are named for one lock. */
@@ -37,7 +37,7 @@ export class Locks {
   }
 
   async update() {
-    if (performance.now() >= this.#dueAt) await Promise.race([this.#load(), sleep(PATIENCE_MS)]);
+    if (performance.now() >= this.#dueAt) await Promise.race([this.#load(), sleep(TIMEOUT_MS)]);
   }
 
   async #load() {

@@ -4,7 +4,7 @@ import { EVENTS, merge } from "./channel.js";
 import { Clients } from "./clients.js";
 import { drawCluster } from "./cluster.js";
 import { curve, element, morph } from "./draw.js";
-import { endFilm, showFilm } from "./replay.js";
+import { endReplay, showReplay } from "./replay.js";
 import { drawHeader } from "./header.js";
 import { Keys } from "./keys.js";
 import { Locks } from "./locks.js";
@@ -40,7 +40,7 @@ import { askForToken, loadRights } from "./token.js";
  *   alarms?: string[], stalled?: number, missing?: number[],
  *   playground?: import("./remote.js").Playground, faults?: import("./faults.js").Faults,
  *   proof?: string, holds?: boolean, events: EventRow[], newest: EventRow[],
- *   rates: {writes: number}, story?: import("./recent-history.js").Story}} Scene
+ *   rates: {writes: number}, story?: import("./recent-history.js").RecentHistory}} Scene
  */
 
 /** @type {Scene} */
@@ -147,7 +147,7 @@ async function showHeld() {
 
 function route() {
   const name = currentView();
-  endFilm();
+  endReplay();
   if (name !== "keys") keys.close();
   delete view.dataset.name;
   for (const link of document.querySelectorAll("nav a")) {
@@ -155,7 +155,7 @@ function route() {
     if (isHere) link.setAttribute("aria-current", "page");
     else link.removeAttribute("aria-current");
   }
-  if (name === "film") showFilm(view, nodes);
+  if (name === "film") showReplay(view, nodes);
   else if (name === "keys") keys.show(view);
   else if (name === "held") showHeld();
   else if (name === "clients") clients.update();

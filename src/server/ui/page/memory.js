@@ -1,6 +1,6 @@
 // A node forgets its events when it exits. An open page fills those gaps with what it saw before.
 
-/** @typedef {import("./recent-history.js").Story} Story */
+/** @typedef {import("./recent-history.js").RecentHistory} RecentHistory */
 /** @typedef {import("./band.js").Mark} Mark */
 
 /** The most failovers, and the most marks of a band, that are kept. */
@@ -9,7 +9,7 @@ const MARKS = 600;
 /** Two reports of one term that are more milliseconds apart come from different clusters. */
 const SAME_TIME = 60_000;
 
-/** @type {Required<Story>} */
+/** @type {Required<RecentHistory>} */
 let known = { now: 0, entries: {}, bands: {} };
 
 /** @param {Mark[]} marks @param {Mark[]} earlier */
@@ -27,7 +27,7 @@ function fillGaps(marks, earlier) {
   return filled.filter(([, state], place) => state !== (filled[place - 1]?.[1] ?? "unknown"));
 }
 
-/** Of two reports of a failover, keeps the one with more witnesses. @param {Story} story */
+/** Of two reports of a failover, keeps the one with more witnesses. @param {RecentHistory} story */
 function keepFailovers(story) {
   const entries = structuredClone(story.entries ?? {});
   const failovers = Object.entries(known.entries).filter(([, entry]) => entry.term);
@@ -40,7 +40,7 @@ function keepFailovers(story) {
   return entries;
 }
 
-/** Adds the latest story from a node to what the page knows. @param {Story} [story] */
+/** Adds the latest history from a node to what the page knows. @param {RecentHistory} [story] */
 export function remember(story) {
   if (!story?.bands) return;
   const bands = Object.entries(story.bands).map(([id, marks]) => {

@@ -10,7 +10,7 @@ import { Channel, TICK } from "./channel.js";
  */
 
 /** How many ticks a node may see less than others before the page leaves it. */
-const PATIENCE = 3;
+const GRACE_TICKS = 3;
 
 /** A request got no answer, so it may or may not have been executed. */
 export class NoAnswer extends Error {}
@@ -104,8 +104,8 @@ export class Nodes {
     const best = fresh.sort(compare).at(-1);
     this.#behind = best && current && compare(best, current) > 0 ? this.#behind + 1 : 0;
     // Nodes learn of an election at slightly different times, which is no reason to move.
-    const patience = current?.state.missing ? 1 : PATIENCE;
-    if (best && (!current?.isFresh || this.#behind >= patience)) this.#moveTo(best);
+    const grace = current?.state.missing ? 1 : GRACE_TICKS;
+    if (best && (!current?.isFresh || this.#behind >= grace)) this.#moveTo(best);
     if (!this.needsToken) this.#review();
     this.page.onTick();
   }

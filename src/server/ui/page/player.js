@@ -4,7 +4,7 @@ import { clock, element, shape } from "./draw.js";
 import { duration } from "./events.js";
 import { drawFrame } from "./frame.js";
 
-/** @typedef {import("./frame.js").Film} Film */
+/** @typedef {import("./frame.js").Replay} Replay */
 
 /** How long a step is shown, in milliseconds. */
 const PAUSE = 1400;
@@ -19,10 +19,10 @@ const TURNS = new Map([
 /** @type {Record<string, number>} */
 const ARROWS = { ArrowLeft: -1, ArrowDown: -1, ArrowRight: 1, ArrowUp: 1 };
 
-/** The explanation of each turning point, by the index of its step. @param {Film} film */
-function turningPoints(film) {
+/** The explanation of each turning point, by the index of its step. @param {Replay} replay */
+function turningPoints(replay) {
   const placeOf = (/** @type {string} */ kind) =>
-    film.steps.findIndex(({ what, nodes }) => what === kind && nodes.includes(film.new));
+    replay.steps.findIndex(({ what, nodes }) => what === kind && nodes.includes(replay.new));
   return new Map([...TURNS].map(([kind, text]) => [placeOf(kind), text]));
 }
 
@@ -36,12 +36,12 @@ export class Player {
     click: () => (this.timer ? this.pause() : this.resume()),
   });
 
-  /** @param {Film} film */
-  constructor(film) {
-    this.film = film;
-    this.length = Math.max(1, film.steps.at(-1)?.at ?? 0);
-    this.turns = turningPoints(film);
-    this.rows = film.steps.map((step, place) =>
+  /** @param {Replay} replay */
+  constructor(replay) {
+    this.replay = replay;
+    this.length = Math.max(1, replay.steps.at(-1)?.at ?? 0);
+    this.turns = turningPoints(replay);
+    this.rows = replay.steps.map((step, place) =>
       element(
         "li",
         { click: () => this.goTo(place) },
@@ -63,7 +63,7 @@ export class Player {
 
   /** Fills `view` and begins to play. @param {HTMLElement} view @param {Element[]} tools */
   open(view, tools) {
-    const { old, began_ms, headline = "", summary = "" } = this.film;
+    const { old, began_ms, headline = "", summary = "" } = this.replay;
     const title = `The ${old ? "failover" : "election"} of ${clock(began_ms)}`;
     const account = element(
       "section",
@@ -84,7 +84,7 @@ export class Player {
     /** @param {string} label @param {string} sign @param {number} by */
     const stepper = (label, sign, by) =>
       element("button", { "aria-label": label, click: () => this.goTo(this.place + by) }, sign);
-    const ticks = this.film.steps.map(({ at }) =>
+    const ticks = this.replay.steps.map(({ at }) =>
       shape("circle", { cx: `${(at / this.length) * 100}%`, cy: 3, r: 2.5 }),
     );
     const scale = shape("svg", { "aria-hidden": "true" }, ...ticks);
@@ -99,7 +99,7 @@ export class Player {
 
   /** The slider is proportional to time, and snaps to the nearest step. */
   onSlide() {
-    const distances = this.film.steps.map(({ at }) => Math.abs(at - Number(this.slider.value)));
+    const distances = this.replay.steps.map(({ at }) => Math.abs(at - Number(this.slider.value)));
     this.goTo(distances.lastIndexOf(Math.min(...distances)));
   }
 
@@ -113,11 +113,11 @@ export class Player {
   /** Shows a step, and stays there. @param {number} place */
   goTo(place) {
     this.place = Math.min(this.rows.length - 1, Math.max(0, place));
-    const step = this.film.steps[this.place];
+    const step = this.replay.steps[this.place];
     this.slider.value = String(step.at);
     this.slider.setAttribute("aria-valuetext", step.text);
     this.position.textContent = `${duration(step.at / 1000)} of ${duration(this.length / 1000)}`;
-    this.ring.replaceChildren(drawFrame(this.film, this.place));
+    this.ring.replaceChildren(drawFrame(this.replay, this.place));
     this.rows.forEach((row, index) => {
       row.classList.toggle("done", index < this.place);
       row.classList.toggle("now", index === this.place);

@@ -10,7 +10,7 @@ import { remembered } from "./memory.js";
  *   details?: [number, string][]}} Entry only a failover has a `term`
  * @typedef {Entry & {key: string}} Row
  * @typedef {{now: number, entries?: Record<string, Entry>,
- *   bands?: Record<string, import("./band.js").Mark[]>}} Story
+ *   bands?: Record<string, import("./band.js").Mark[]>}} RecentHistory
  * @typedef {import("./main.js").Scene} Scene
  */
 
@@ -78,8 +78,8 @@ function drawRow(row) {
 /** @param {Row[]} rows */
 const drawList = (rows) => element("ol", { class: "events" }, ...rows.map(drawRow));
 
-/** The story's part of the Cluster view. @param {Scene} scene */
-export function drawStory(scene) {
+/** The history's part of the Cluster view. @param {Scene} scene */
+export function drawRecentHistory(scene) {
   keepUnfolded();
   const rows = rowsOf(scene);
   const last = rows.find((row) => row.term);
