@@ -19,7 +19,6 @@ use quorate_harness::{Cluster, Setup, wait_for};
 use quorate_sim::chance::Chance;
 
 use crate::cgroup::Cgroup;
-use crate::memory::await_ready;
 use crate::quorate;
 
 const ROUNDS: u64 = 8;
@@ -208,4 +207,9 @@ impl Run {
             await_ready(&self.cluster, id).await;
         }
     }
+}
+
+async fn await_ready(cluster: &Cluster, id: u64) {
+    let is_ready = async || cluster.status(id).await.filter(|status| status.not_ready.is_none());
+    wait_for("a ready node", 5 * MINUTE, is_ready).await;
 }

@@ -25,8 +25,6 @@ pub(crate) struct Shape {
 pub(crate) struct Writers {
     stop: Arc<AtomicBool>,
     done: Arc<AtomicU64>,
-    /// The slowest write since the last call of `slowest`.
-    slowest: Arc<Mutex<Duration>>,
     failed: Arc<Mutex<Vec<String>>>,
     running: Vec<JoinHandle<()>>,
 }
@@ -36,7 +34,6 @@ impl Writers {
         let mut writers = Self {
             stop: Arc::default(),
             done: Arc::default(),
-            slowest: Arc::default(),
             failed: Arc::default(),
             running: vec![],
         };
@@ -53,19 +50,16 @@ impl Writers {
     fn spawn(&self, client: Arc<Client>, first: u64, shape: Shape) -> JoinHandle<()> {
         let stop = Arc::clone(&self.stop);
         let done = Arc::clone(&self.done);
-        let slowest = Arc::clone(&self.slowest);
         let failed = Arc::clone(&self.failed);
         tokio::spawn(async move {
             let mut next = first;
             while !stop.load(Ordering::Relaxed) {
                 let put = put(next % shape.keys, shape.value_bytes, next);
                 next += 1;
-                let started = Instant::now();
                 match client.call(put, None).await {
                     Ok(_) => drop(done.fetch_add(1, Ordering::Relaxed)),
                     Err(error) => failed.lock().push(error.to_string()),
                 }
-                note(&slowest, started.elapsed());
                 if !shape.pause.is_zero() {
                     tokio::time::sleep(shape.pause).await;
                 }
@@ -75,24 +69,6 @@ impl Writers {
 
     pub(crate) fn done(&self) -> u64 {
         self.done.load(Ordering::Relaxed)
-    }
-
-    /// The slowest write that ended since this was last called.
-    pub(crate) fn slowest(&self) -> Duration {
-        std::mem::take(&mut *self.slowest.lock())
-    }
-
-    /// Measures writes per second over `time`.
-    pub(crate) async fn rate(&self, time: Duration) -> f64 {
-        let started = Instant::now();
-        let before = self.done();
-        tokio::time::sleep(time).await;
-        as_float(self.done() - before) / started.elapsed().as_secs_f64()
-    }
-
-    /// Begins to count.
-    pub(crate) fn count(&self) -> Count<'_> {
-        Count { writers: self, done: self.done(), started: Instant::now(), before: processor() }
     }
 
     /// Waits for the next write that is acknowledged.
@@ -116,45 +92,12 @@ impl Writers {
     }
 }
 
-/// Counts writes, and the CPU time that the virtual machine's host steals meanwhile.
-pub(crate) struct Count<'a> {
-    writers: &'a Writers,
-    done: u64,
-    started: Instant,
-    before: (u64, u64),
-}
-
-impl Count<'_> {
-    /// Writes per second, corrected for stolen CPU time. On a shared host, the raw rate varies more
-    /// from second to second than any effect measured here.
-    pub(crate) fn rate(self) -> f64 {
-        let (all, stolen) = processor();
-        let all = all - self.before.0;
-        let stolen = stolen - self.before.1;
-        let share = 1.0 - as_float(stolen) / as_float(all.max(1));
-        as_float(self.writers.done() - self.done) / self.started.elapsed().as_secs_f64() / share
-    }
-}
-
-/// Total and stolen CPU time since boot, in ticks.
-fn processor() -> (u64, u64) {
-    let stat = std::fs::read_to_string("/proc/stat").unwrap_or_default();
-    let ticks = stat.lines().next().unwrap_or_default().split_whitespace().skip(1).take(8);
-    let ticks: Vec<u64> = ticks.filter_map(|number| number.parse().ok()).collect();
-    (ticks.iter().sum(), ticks.get(7).copied().unwrap_or(0))
-}
-
-fn note(slowest: &Mutex<Duration>, took: Duration) {
-    let mut slowest = slowest.lock();
-    *slowest = took.max(*slowest);
-}
-
 pub(crate) async fn client(endpoints: &[String]) -> Client {
     let builder = Client::builder().endpoints(endpoints.to_vec());
     builder.deadline(Duration::from_secs(60)).connect().await.expect("a client")
 }
 
-pub(crate) fn put(key: u64, bytes: usize, seed: u64) -> Op {
+fn put(key: u64, bytes: usize, seed: u64) -> Op {
     // Vary the bytes, so that compression gains nothing.
     let mut value = Vec::with_capacity(bytes + 8);
     let mut word = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;

@@ -4,15 +4,15 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream};
+use quorate_client::Security;
 use quorate_etcd::messages::{RangeRequest, RangeResponse};
 use quorate_harness::grpc::{Grpc, RANGE};
-use quorate_harness::json;
+use quorate_harness::{json, wait_for};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use tokio::time::{sleep, sleep_until};
 
 use crate::etcd_cluster::EtcdCluster;
-use crate::large::{await_call, await_read};
 use crate::process::{Ended, forget_cached, memory_mib, used, written_mib};
 use crate::stores::Store;
 use crate::table::ratio;
@@ -20,6 +20,8 @@ use crate::wire::Gateway;
 
 const RATES: [u64; 4] = [0, 20, 300, 2_000];
 const PATIENCE: Duration = Duration::from_secs(600);
+/// A call that waits for an old leader is given up after this time.
+const ATTEMPT: Duration = Duration::from_millis(250);
 const LARGE_BYTES: usize = 10_000;
 
 type Rows = Vec<(String, f64)>;
@@ -51,7 +53,7 @@ async fn steady_puts(store: Store, seconds: u64, rates: &[u64]) -> io::Result<Ro
     let cluster = EtcdCluster::of(3, None)?;
     let nodes = [0, 1, 2].map(|n| cluster.start_as(store, n, 3, "new"));
     for address in &cluster.clients {
-        await_read(address, PATIENCE).await;
+        await_read(address).await;
     }
     json::Gateway::at(&cluster.clients[0]).ok("/lease/grant", &json!({"TTL": 3_600}));
     sleep(Duration::from_secs(3)).await;
@@ -99,7 +101,7 @@ async fn starts(store: Store, bytes: u64) -> io::Result<Rows> {
     cluster.more.push(format!("--quota-backend-bytes={}", 2 * bytes + (256 << 20)));
     let address = &cluster.clients[0];
     let mut first = cluster.start_as(store, 0, 1, "new");
-    await_read(address, PATIENCE).await;
+    await_read(address).await;
     let (node, keys) = (Grpc::at(address).await, bytes / LARGE_BYTES as u64);
     let filling = put(&node, keys, keys, LARGE_BYTES, Duration::ZERO);
     let mut rows = spent("the load", std::slice::from_ref(&first), filling).await;
@@ -114,7 +116,7 @@ async fn starts(store: Store, bytes: u64) -> io::Result<Rows> {
         }
         let began = Instant::now();
         first = cluster.start_as(store, 0, 1, "new");
-        await_read(address, PATIENCE).await;
+        await_read(address).await;
         rows.push((format!("a restart with a {cache} cache, s"), began.elapsed().as_secs_f64()));
     }
     rows.push(("a new member has the data, s".to_owned(), add_member(store, &cluster).await));
@@ -130,7 +132,7 @@ async fn add_member(store: Store, cluster: &EtcdCluster) -> f64 {
     let began = Instant::now();
     let _second = cluster.start_as(store, 1, 2, "existing");
     let get = RangeRequest { key: "last".into(), serializable: true, ..RangeRequest::default() };
-    let has_data = await_call(&cluster.clients[1], PATIENCE, async |node| {
+    let has_data = await_call(&cluster.clients[1], async |node| {
         let found = node.try_start(RANGE, &get).ok()?.only::<RangeResponse>().await.ok()?;
         (found.count > 0).then_some(())
     });
@@ -139,4 +141,19 @@ async fn add_member(store: Store, cluster: &EtcdCluster) -> f64 {
         () = has_data => began.elapsed().as_secs_f64(),
         () = put(&leader, 20 * PATIENCE.as_secs(), 1, 1, PATIENCE) => f64::NAN,
     }
+}
+
+/// Waits until a node answers a linearizable read.
+async fn await_read(address: &str) {
+    let get = RangeRequest { key: "modest".into(), ..RangeRequest::default() };
+    await_call(address, async |node| {
+        node.try_start(RANGE, &get).ok()?.only::<RangeResponse>().await.ok().map(drop)
+    })
+    .await;
+}
+
+async fn await_call(address: &str, call: impl AsyncFn(&Grpc) -> Option<()>) {
+    let attempt = async || call(&Grpc::try_connect(address, &Security::Clear).await.ok()?).await;
+    let in_time = async || tokio::time::timeout(ATTEMPT, attempt()).await.ok()?;
+    wait_for("an answer", PATIENCE, in_time).await;
 }

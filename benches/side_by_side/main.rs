@@ -8,13 +8,10 @@
 //! $ cargo bench --features jemalloc --bench side_by_side -- targets 3 2        # where each store is fastest
 //! $ cargo bench --features jemalloc --bench side_by_side -- etcd-api 3 2       # etcd's clients on both
 //! $ cargo bench --features jemalloc --bench side_by_side -- distance 1 3       # nodes 30 to 150 ms apart
-//! $ cargo bench --features jemalloc --bench side_by_side -- lists 3 5 1000     # puts beside lists of 1,000 MB
 //! $ cargo bench --features jemalloc --bench side_by_side -- baseline 3 2       # two builds of Quorate
-//! $ cargo bench --features jemalloc --bench side_by_side -- delete 1000000     # reads beside a delete
 //! $ cargo bench --features jemalloc --bench side_by_side -- failover 9         # rounds; a killed and a frozen leader
 //! $ cargo bench --features jemalloc --bench side_by_side -- everyday 20 0 300  # seconds, then puts a second
 //! $ cargo bench --features jemalloc --bench side_by_side -- restart 1000       # MB; also a new member
-//! $ cargo bench --features jemalloc --bench side_by_side -- large 3 4000 330   # nodes, MB, seconds; also large-etcd
 //! ```
 //!
 //! In each round, all stores run and are loaded one at a time, each at its leader. etcd's load
@@ -32,15 +29,11 @@
 
 mod baseline;
 mod delay;
-mod delete;
 mod distance;
 mod equal_work;
 mod etcd_api;
 mod etcd_cluster;
 mod failover;
-mod large;
-mod lists;
-mod objects;
 mod process;
 mod servers;
 mod stores;
@@ -92,10 +85,8 @@ async fn main() -> io::Result<()> {
         Some("etcd-api") => etcd_api::compare(number(1), number(2)).await,
         Some("targets") => targets::compare(number(1), number(2)).await,
         Some("distance") => distance::compare(number(1), number(2)).await,
-        Some("lists") => lists::compare(number(1), number(2), given(3).unwrap_or(1_000)).await,
         Some("baseline") => baseline::compare(number(1), number(2)).await,
         Some("failover") => failover::compare(number(1)).await,
-        Some("delete") => delete::compare(given(1).unwrap_or(1_000_000)).await,
         Some("everyday") => {
             equal_work::everyday(
                 given(1).unwrap_or(20),
@@ -104,12 +95,6 @@ async fn main() -> io::Result<()> {
             .await
         }
         Some("restart") => equal_work::restart(given(1).unwrap_or(1_000)).await,
-        Some(mode @ ("large" | "large-etcd")) => {
-            let store = if mode == "large" { Store::Quorate } else { Store::Etcd };
-            let [nodes, megabytes, seconds] =
-                [(1, 3), (2, 4_000), (3, 330)].map(|(place, usual)| given(place).unwrap_or(usual));
-            large::run(store, nodes, megabytes, seconds).await
-        }
         _ => compare_all(&words, number(0), number(1)).await,
     }
 }
@@ -220,7 +205,6 @@ async fn ask_over_the_wire(words: &[String]) -> io::Result<()> {
     let what = match operation.as_str() {
         "put" => Ask::Put,
         "page" => Ask::Page,
-        "list" => Ask::List,
         _ => Ask::Get,
     };
     let length = Duration::from_secs(seconds as u64);

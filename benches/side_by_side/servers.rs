@@ -1,16 +1,17 @@
 //! The server processes under test. They use fresh directories on one disk, and stop when dropped.
 
+use std::any::Any;
 use std::io;
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use quorate_harness::{Cluster, Setup, bytes_below};
+use quorate_harness::{Cluster, Setup};
 use tempfile::TempDir;
 
 use crate::delay::relay_to;
 use crate::etcd_cluster::EtcdCluster;
-use crate::process::{Ended, memory_mib, used};
+use crate::process::{Ended, used};
 
 /// The processes of one store.
 pub(crate) struct Servers {
@@ -19,13 +20,8 @@ pub(crate) struct Servers {
     /// The address of each process, in the order of `pids`.
     pub(crate) addresses: Vec<String>,
     pub(crate) pids: Vec<u32>,
-    processes: Processes,
-}
-
-enum Processes {
-    Quorate(Box<Cluster>),
-    Etcd(Vec<Option<Ended>>, EtcdCluster),
-    Others { _children: Vec<Ended>, _directory: TempDir },
+    /// Dropping this ends the processes, and then removes their directories.
+    _processes: Box<dyn Any>,
 }
 
 /// The resources that a store's processes have used.
@@ -63,15 +59,11 @@ impl Servers {
         Ok(Self::of_cluster(cluster).await)
     }
 
-    /// Wraps the nodes of a cluster that are started, which must be the first ones.
-    pub(crate) async fn of_cluster(cluster: Cluster) -> Self {
-        let ids: Vec<u64> =
-            cluster.ids().into_iter().filter(|id| cluster.is_started(*id)).collect();
-        cluster.leader_of(&ids).await;
-        let pids = ids.iter().map(|id| pid_of(&cluster, *id)).collect();
-        let endpoints: Vec<_> = ids.iter().map(|id| cluster.endpoint(*id).to_owned()).collect();
-        let processes = Processes::Quorate(Box::new(cluster));
-        Self { addresses: endpoints.clone(), endpoints, pids, processes }
+    async fn of_cluster(cluster: Cluster) -> Self {
+        cluster.leader().await;
+        let pids = cluster.ids().iter().map(|id| pid_of(&cluster, *id)).collect();
+        let endpoints = cluster.endpoints();
+        Self { addresses: endpoints.clone(), endpoints, pids, _processes: Box::new(cluster) }
     }
 
     pub(crate) fn etcd(cluster: EtcdCluster) -> Self {
@@ -79,64 +71,11 @@ impl Servers {
         let children: Vec<Ended> = (0..endpoints.len()).map(|n| cluster.start(n)).collect();
         endpoints.iter().for_each(|address| await_port(address));
         let pids = children.iter().map(|child| child.0.id()).collect();
-        let processes = Processes::Etcd(children.into_iter().map(Some).collect(), cluster);
-        Self { addresses: endpoints.clone(), endpoints, pids, processes }
-    }
-
-    /// Quorate's cluster; `None` for another store.
-    pub(crate) fn cluster(&mut self) -> Option<&mut Cluster> {
-        if let Processes::Quorate(cluster) = &mut self.processes { Some(cluster) } else { None }
-    }
-
-    /// Kills the node at this position.
-    pub(crate) fn kill(&mut self, n: usize) {
-        match &mut self.processes {
-            Processes::Quorate(cluster) => cluster.kill(n as u64 + 1),
-            Processes::Etcd(children, _) => children[n] = None,
-            Processes::Others { .. } => unreachable!("only Quorate and etcd are restarted"),
-        }
-    }
-
-    /// Starts a node that was killed, and returns its process ID.
-    pub(crate) fn start_again(&mut self, n: usize) -> u32 {
-        self.pids[n] = match &mut self.processes {
-            Processes::Quorate(cluster) => {
-                cluster.start_node(n as u64 + 1);
-                pid_of(cluster, n as u64 + 1)
-            }
-            Processes::Etcd(children, cluster) => children[n].insert(cluster.start(n)).0.id(),
-            Processes::Others { .. } => unreachable!("only Quorate and etcd are restarted"),
-        };
-        self.pids[n]
-    }
-
-    /// The size of the first node's data directory.
-    pub(crate) fn disk_bytes(&self) -> u64 {
-        match &self.processes {
-            Processes::Quorate(cluster) => cluster.disk_bytes(1),
-            Processes::Etcd(_, cluster) => bytes_below(&cluster.data_dir(0)),
-            Processes::Others { .. } => unreachable!("only Quorate's and etcd's are measured"),
-        }
-    }
-
-    /// The most memory that a node has had since the last call, in MiB; see proc_pid_clear_refs(5).
-    pub(crate) fn take_peak_mib(&self) -> f64 {
-        let peak = |pid: &u32| {
-            let peak = memory_mib(*pid, "VmHWM:");
-            std::fs::write(format!("/proc/{pid}/clear_refs"), "5").expect("the peak can be reset");
-            peak
-        };
-        self.pids.iter().map(peak).fold(0.0, f64::max)
-    }
-
-    /// Waits until the nodes have used less than a tenth of a core for two seconds.
-    pub(crate) async fn await_idle(&self) {
-        loop {
-            let before = self.used().cpu_seconds;
-            tokio::time::sleep(Duration::from_secs(2)).await;
-            if self.used().cpu_seconds - before < 0.2 {
-                return;
-            }
+        Self {
+            addresses: endpoints.clone(),
+            endpoints,
+            pids,
+            _processes: Box::new((children, cluster)),
         }
     }
 
@@ -144,8 +83,12 @@ impl Servers {
     pub(crate) fn of(endpoints: Vec<String>, children: Vec<Ended>, directory: TempDir) -> Self {
         endpoints.iter().for_each(|address| await_port(address));
         let pids = children.iter().map(|child| child.0.id()).collect();
-        let processes = Processes::Others { _children: children, _directory: directory };
-        Self { addresses: endpoints.clone(), endpoints, pids, processes }
+        Self {
+            addresses: endpoints.clone(),
+            endpoints,
+            pids,
+            _processes: Box::new((children, directory)),
+        }
     }
 
     pub(crate) fn used(&self) -> Used {

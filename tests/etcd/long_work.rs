@@ -1,5 +1,4 @@
-//! Long work deposes no leader and holds up no local read. `benches/operations/stalls.rs` has the same
-//! loads at their full sizes.
+//! Long work deposes no leader and holds up no local read.
 
 use std::time::{Duration, Instant};
 

@@ -165,21 +165,3 @@ pub async fn fan_out(node: &Grpc, streams: &mut [Call], each: usize, puts: u64) 
     let (written, _) = tokio::join!(writing, join_all(reading));
     written.into_iter().for_each(|put| drop(put.expect("a put")));
 }
-
-/// Overwrites keys with values of 4 to 20 KB, which total about `bytes`. Stops when `is_done`
-/// returns true for the number of completed rounds. Returns the bytes written, and the longest time
-/// of a put.
-pub async fn overwrite(node: &Grpc, bytes: u64, is_done: impl Fn(u64) -> bool) -> (u64, Duration) {
-    let keys = bytes / 12_000;
-    let numbers = (0..).take_while(|number| !is_done(number / keys));
-    let puts = stream::iter(numbers).map(async |number: u64| {
-        let length = 4_000 + number.wrapping_mul(7_919) % 16_000;
-        let started = Instant::now();
-        let put = node.put(&key(number % keys), usize::try_from(length).unwrap_or(0)).await;
-        put.expect("a put");
-        (length, started.elapsed())
-    });
-    let add =
-        async |(sum, longest): (u64, Duration), (length, took)| (sum + length, longest.max(took));
-    puts.buffer_unordered(32).fold((0, Duration::ZERO), add).await
-}

@@ -63,7 +63,6 @@ pub mod workload;
 
 pub use cli::{Finished, run, run_with_input, split};
 pub use cluster::{Cluster, Setup, unique_name};
-pub use memory::bytes_below;
 pub use ports::free_addresses;
 pub use quorate_proxy as proxy;
 pub use running::Running;

@@ -17,7 +17,6 @@ const SIGNS: &[&str] = &[
     "Shim::compile",
     "Freezer::compile",
     "_memory_mib(",
-    ".read_bytes(",
     "resident_kib(",
     "new(\"script\")",
     "new(\"timeout\")",

@@ -97,7 +97,6 @@ impl Grpc {
         let message = match what {
             Ask::Get => RangeRequest { key, ..RangeRequest::default() }.encode_to_vec(),
             Ask::Page => RangeRequest { limit: PAGE_ENTRIES.into(), ..list() }.encode_to_vec(),
-            Ask::List => list().encode_to_vec(),
             Ask::Create | Ask::Put => {
                 self.put.key = key;
                 self.put.encode_to_vec()
@@ -132,7 +131,7 @@ impl Grpc {
 /// The first call adds its headers to the server's table, and the others refer to them.
 fn headers(what: Ask, is_first: bool) -> Vec<u8> {
     let path = match what {
-        Ask::Get | Ask::Page | Ask::List => RANGE,
+        Ask::Get | Ask::Page => RANGE,
         Ask::Create | Ask::Put => PUT,
     };
     let headers = [

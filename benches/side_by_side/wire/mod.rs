@@ -40,8 +40,6 @@ pub(crate) enum Ask {
     Get,
     /// Reads the first page of what [`fill_list`] wrote. Only over gRPC.
     Page,
-    /// Reads everything that [`fill_list`] wrote. Only over gRPC.
-    List,
 }
 
 /// One store's protocol, on one connection.

@@ -30,7 +30,7 @@ pub(super) fn list() -> RangeRequest {
     RangeRequest { key: "list/".into(), range_end: "list0".into(), ..Default::default() }
 }
 
-/// Writes the entries that pages and lists read, and checks that a list has them all.
+/// Writes the entries that pages read, and checks that a list has them all.
 pub(crate) async fn fill_list(address: &str, entries: u64, value_bytes: usize) -> io::Result<()> {
     let client = Grpc::at(address).await;
     let value = Bytes::from(incompressible(value_bytes));

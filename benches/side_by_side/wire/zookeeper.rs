@@ -93,7 +93,7 @@ impl Speaks for ZooKeeper {
                 buffer(out, &self.value);
                 int(out, -1);
             }),
-            Ask::Page | Ask::List => unreachable!("lists are measured only over gRPC"),
+            Ask::Page => unreachable!("pages are measured only over gRPC"),
             Ask::Get => {
                 frame(&mut line.out, |out| begin(out, xid - 1, SYNC));
                 frame(&mut line.out, |out| {

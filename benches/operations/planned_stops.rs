@@ -1,20 +1,14 @@
-//! Measures how long writes stall during a failover.
+//! Measures how long writes stall when the leader is stopped.
 
 use std::time::{Duration, Instant};
 
 use quorate_harness::Cluster;
 
 use crate::load::{Shape, Writers};
-use crate::{percentile, quorate};
+use crate::quorate;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum End {
-    Kill,
-    Stop,
-}
-
-/// Kills or stops the leader `rounds` times, and restarts it each time.
-pub(crate) async fn run(rounds: u64, end: End) {
+/// Stops the leader `rounds` times, and restarts it each time.
+pub(crate) async fn run(rounds: u64) {
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;
     let pause = Duration::from_millis(2);
@@ -24,8 +18,7 @@ pub(crate) async fn run(rounds: u64, end: End) {
     for _ in 0..rounds {
         let leader = cluster.leader().await;
         writers.next().await;
-        writers.slowest();
-        outages.push(end_and_wait(&mut cluster, leader, &writers, end).await);
+        outages.push(stop_and_wait(&mut cluster, leader, &writers).await);
         cluster.start_node(leader);
         while cluster.statuses().await.len() < 3 {
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -35,7 +28,7 @@ pub(crate) async fn run(rounds: u64, end: End) {
     let failed = writers.finish().await;
     outages.sort_unstable();
     println!(
-        "{end:?}: {rounds} rounds, {done} writes, {} failed; outage p50 {} ms, p99 {} ms, longest {} ms",
+        "{rounds} rounds, {done} writes, {} failed; outage p50 {} ms, p99 {} ms, longest {} ms",
         failed.len(),
         percentile(&outages, 50).as_millis(),
         percentile(&outages, 99).as_millis(),
@@ -45,20 +38,12 @@ pub(crate) async fn run(rounds: u64, end: End) {
 }
 
 /// Takes the leader down and returns the longest gap between acknowledged writes.
-async fn end_and_wait(cluster: &mut Cluster, leader: u64, writers: &Writers, end: End) -> Duration {
+async fn stop_and_wait(cluster: &mut Cluster, leader: u64, writers: &Writers) -> Duration {
     let mut longest = Duration::ZERO;
     let mut last = Instant::now();
     let mut seen = writers.done();
-    let ended = match end {
-        End::Kill => {
-            cluster.kill(leader);
-            Instant::now()
-        }
-        End::Stop => {
-            cluster.signal(leader, rustix::process::Signal::TERM);
-            Instant::now()
-        }
-    };
+    cluster.signal(leader, rustix::process::Signal::TERM);
+    let ended = Instant::now();
     // A graceful stop has no fixed duration, so keep measuring until well after it.
     loop {
         let now = Instant::now();
@@ -68,11 +53,16 @@ async fn end_and_wait(cluster: &mut Cluster, leader: u64, writers: &Writers, end
         } else {
             longest = longest.max(now - last);
         }
-        let gone =
-            end == End::Kill || cluster.ended(leader).is_some() || !cluster.is_started(leader);
+        let gone = cluster.ended(leader).is_some() || !cluster.is_started(leader);
         if gone && now - last < Duration::from_millis(5) && now - ended > Duration::from_secs(3) {
             return longest;
         }
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
+}
+
+/// The given percentile of sorted durations.
+fn percentile(sorted: &[Duration], percent: usize) -> Duration {
+    let place = (sorted.len() * percent).div_ceil(100).max(1) - 1;
+    sorted.get(place).copied().unwrap_or_default()
 }
