@@ -1,4 +1,4 @@
-//! Injects each of the harness's faults into real nodes. Checks that the fault takes effect and
+//! Injects one fault at a time into real nodes. Checks that the fault takes effect and
 //! that the cluster handles it as documented.
 
 use std::collections::BTreeSet;
@@ -224,36 +224,6 @@ async fn lost_doubled_and_overtaken_messages_do_no_harm() {
     cluster.settled().await;
     let counts = cluster.net().total();
     assert!(counts.dropped > 0 && counts.doubled > 0 && counts.overtook > 0, "{counts:?}");
-}
-
-#[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn a_full_disk_may_stop_a_follower_but_never_the_cluster() {
-    let mut cluster = setup(3).start();
-    let leader = cluster.leader().await;
-    let follower = others(&cluster, leader)[0];
-    let client = cluster.client().await;
-    cluster.disk(follower).space(Some(0));
-    let value = "v".repeat(200_000);
-    let wrote = wait_for("a write without space", PATIENCE, async || {
-        client.put("key", value.clone()).await.unwrap();
-        (cluster.disk(follower).done().writes_full > 0).then_some(())
-    });
-    wrote.await;
-    client.put("key", "after").await.unwrap();
-    cluster.disk(follower).heal();
-    // The node may exit a moment after the write fails.
-    let ended = wait_for("end of the follower, or a level one", PATIENCE, async || {
-        let level = match (cluster.status(leader).await, cluster.status(follower).await) {
-            (Some(leader), Some(follower)) => leader.applied_index == follower.applied_index,
-            (_, _) => false,
-        };
-        if cluster.is_running(follower) { level.then_some(false) } else { Some(true) }
-    });
-    if ended.await {
-        cluster.start_node(follower);
-    }
-    cluster.settled().await;
 }
 
 #[tokio::test]

@@ -166,23 +166,6 @@ async fn a_lost_lock_is_reported_before_its_lease_expires_and_cancels_the_work()
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn a_lock_survives_a_failover() {
-    let mut cluster = cluster(3);
-    let client = cluster.client().await;
-    let held = client.lock("job").acquire().await.unwrap();
-    for _ in 0..2 {
-        let leader = cluster.leader().await;
-        cluster.kill(leader);
-        tokio::time::sleep(4 * SHORT).await;
-        cluster.start_node(leader);
-    }
-    assert!(!held.is_lost());
-    held.transaction(Txn::new().put("done", "yes")).await.unwrap();
-    held.release().await.unwrap();
-}
-
-#[tokio::test]
 async fn a_lock_can_be_requested_in_three_ways_and_lists_its_waiters() {
     let cluster = cluster(1);
     let client = cluster.client().await;

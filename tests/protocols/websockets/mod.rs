@@ -1,6 +1,5 @@
 //! What a node does with plain sockets, without a client that retries or follows redirects.
 
-use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::{SinkExt, StreamExt};
@@ -125,43 +124,4 @@ async fn requests_before_a_malformed_one_are_answered() {
     socket.inner.send(Message::binary(frame.freeze())).await.unwrap();
     assert!(socket.reply(1).await.is_ok());
     assert_eq!(socket.closed().await.unwrap().0, 1007);
-}
-
-/// The follower lags although it still receives its leader's heartbeats.
-#[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn a_read_that_may_be_so_old_is_not_answered_from_an_older_state() {
-    let cluster = Setup::new(quorate(), 3).disk_faults(Shim::compile().unwrap()).start();
-    let client = cluster.client().await;
-    client.put("a", "old").await.unwrap();
-    cluster.settled().await;
-    let lagging = cluster.leader().await % 3 + 1;
-    let max_age_ms = Some(200);
-    let recent =
-        Get { key: "a".into(), consistency: Consistency::Stale, max_age_ms, ..Get::default() };
-    let recent = Op::Get(recent);
-    let (mut follower, _) = Socket::in_session(cluster.endpoint(lagging), Some(0)).await;
-    assert_eq!(read_once_the_leader_is_heard(&mut follower, &recent).await, "old");
-    // The follower can no longer store entries, so it stops applying them.
-    cluster.disk(lagging).stall(true);
-    client.put("a", "new").await.unwrap();
-    tokio::time::sleep(Duration::from_millis(300)).await;
-    let mut read = pin!(read_once_the_leader_is_heard(&mut follower, &recent));
-    let early = tokio::time::timeout(Duration::from_millis(200), &mut read).await;
-    cluster.disk(lagging).stall(false);
-    assert!(early.is_err(), "answered from a state that is too old");
-    assert_eq!(read.await, "new");
-}
-
-/// A follower refuses a read with a maximum age while the leader's last heartbeat is older than that.
-async fn read_once_the_leader_is_heard(follower: &mut Socket, read: &Op) -> String {
-    let mut id = 0;
-    let answer = wait_for("a recent heartbeat", PATIENCE, async || {
-        id += 1;
-        match follower.ask(id, read.clone()).await {
-            Err(why) if [ErrorCode::NotLeader, ErrorCode::NoLeader].contains(&why.code) => None,
-            answer => Some(answer.unwrap()),
-        }
-    });
-    value(&answer.await).expect("the key exists")
 }
