@@ -29,6 +29,9 @@ use quorate_harness::heap::{self, Heap};
 #[global_allocator]
 static ALLOCATOR: PeakAlloc = PeakAlloc;
 
+/// Settings that keep the leader in place while the machine stalls.
+const STEADY: &str = "[raft]\nelection_timeout_ms = 3_000\n";
+
 /// The binary under test. `QUORATE_PROGRAM` selects another build, such as one for arm64.
 fn quorate() -> &'static Path {
     static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| {

@@ -24,13 +24,14 @@ use quorate_harness::etcd::Member;
 use quorate_harness::judge::{EVERY_CALL, Judgement, judge_run};
 use quorate_harness::nemesis::{Happened, Nemesis};
 use quorate_harness::observer::Observer;
+use quorate_harness::ops::put;
 use quorate_harness::plan::Plan;
 use quorate_harness::proxy::{Rules, Way};
 use quorate_harness::recorder::{Record, Recorder};
 use quorate_harness::workload::Load;
 use quorate_harness::{Cluster, Setup, history, ledger};
 use quorate_protocol::client::Outcome;
-use quorate_protocol::wire::client::{Consistency, Get, Op, Put, Success};
+use quorate_protocol::wire::client::{Consistency, Get, Op, Success};
 use quorate_sim::history::Operation;
 use tokio::sync::Mutex;
 
@@ -143,10 +144,6 @@ fn missing<'a>(covered: &BTreeMap<String, u64>, needed: &[&'a str]) -> Vec<&'a s
         .copied()
         .filter(|name| covered.get(*name).is_none_or(|times| *times == 0))
         .collect()
-}
-
-fn put(key: &'static str, value: &'static str) -> Op {
-    Op::Put(Put { key: key.into(), value: value.into(), ..Put::default() })
 }
 
 async fn calm_client(cluster: &Cluster) -> quorate_client::Client {

@@ -42,7 +42,7 @@ pub(crate) async fn run(keys: u64) {
                 .map(|bytes| as_float(bytes) / f64::from(1 << 20));
         println!("| {end} | {ms} | {written:.1} | {checkpoint:.0} | {log:.0} |");
     }
-    let log = std::fs::read_to_string(cluster.log_of(1)).expect("its lines");
+    let log = cluster.log(1);
     log.lines()
         .filter(|l| l.contains("checkpoint:") || l.contains("log:"))
         .for_each(|l| println!("  {l}"));

@@ -7,13 +7,13 @@ use futures_util::{StreamExt, stream};
 use quorate_client::Security;
 use quorate_etcd::messages::{RangeRequest, RangeResponse};
 use quorate_harness::grpc::{Grpc, RANGE};
-use quorate_harness::{json, wait_for};
+use quorate_harness::{Running, json, wait_for};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use tokio::time::{sleep, sleep_until};
 
 use crate::etcd_cluster::EtcdCluster;
-use crate::process::{Ended, forget_cached, memory_mib, used, written_mib};
+use crate::process::{forget_cached, memory_mib, used, written_mib};
 use crate::stores::Store;
 use crate::table::ratio;
 use crate::wire::Gateway;
@@ -82,8 +82,8 @@ async fn put(node: &Grpc, count: u64, keys: u64, bytes: usize, time: Duration) {
     stream::iter(0..count).for_each_concurrent(32, each).await;
 }
 
-async fn spent(what: &str, nodes: &[Ended], work: impl Future) -> Rows {
-    let pids = || nodes.iter().map(|node| node.0.id());
+async fn spent(what: &str, nodes: &[Running], work: impl Future) -> Rows {
+    let pids = || nodes.iter().map(|node| node.id());
     let cpu = || pids().map(|pid| used(pid).0).sum::<f64>();
     let (written, seconds, began) = (written_mib(), cpu(), Instant::now());
     work.await;
@@ -109,8 +109,8 @@ async fn starts(store: Store, bytes: u64) -> io::Result<Rows> {
     drop(node);
     for cache in ["cold", "warm"] {
         sleep(Duration::from_secs(6)).await;
-        kill_process(Pid::from_child(&first.0), Signal::TERM)?;
-        first.0.wait()?;
+        kill_process(Pid::from_child(&first), Signal::TERM)?;
+        first.wait()?;
         if cache == "cold" {
             forget_cached(&cluster.data_dir(0));
         }

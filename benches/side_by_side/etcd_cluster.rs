@@ -5,10 +5,11 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
+use quorate_harness::Running;
 use tempfile::TempDir;
 
 use crate::delay::relay_to;
-use crate::process::{Ended, places, spawn};
+use crate::process::{places, spawn};
 use crate::stores::Store;
 
 /// The command lines of an etcd cluster.
@@ -36,12 +37,12 @@ impl EtcdCluster {
         self.directory.path().join(format!("n{n}"))
     }
 
-    pub(crate) fn start(&self, n: usize) -> Ended {
+    pub(crate) fn start(&self, n: usize) -> Running {
         self.start_as(Store::Etcd, n, self.peers.len(), "new")
     }
 
     /// Starts a node that lists the first `members` nodes.
-    pub(crate) fn start_as(&self, store: Store, n: usize, members: usize, state: &str) -> Ended {
+    pub(crate) fn start_as(&self, store: Store, n: usize, members: usize, state: &str) -> Running {
         let is_etcd = store == Store::Etcd;
         let all = (0..members).zip(&self.advertised).map(|(n, peer)| format!("n{n}=http://{peer}"));
         let client = format!("http://{}", self.clients[n]);

@@ -2,9 +2,9 @@
 
 use std::io;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
-use quorate_harness::{free_addresses, run};
+use quorate_harness::{Running, free_addresses, run};
 use tempfile::{TempDir, tempdir};
 
 /// Three free addresses of each kind, client addresses first, and a shared directory.
@@ -13,19 +13,9 @@ pub(crate) fn places(kinds: u64) -> io::Result<(Vec<Vec<String>>, TempDir)> {
     Ok((addresses.chunks(3).map(<[String]>::to_vec).collect(), tempdir()?))
 }
 
-/// A process that is ended when this is dropped.
-pub(crate) struct Ended(pub(crate) Child);
-
-impl Drop for Ended {
-    fn drop(&mut self) {
-        drop(self.0.kill());
-        drop(self.0.wait());
-    }
-}
-
-pub(crate) fn spawn(command: &mut Command) -> Ended {
+pub(crate) fn spawn(command: &mut Command) -> Running {
     let quiet = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    Ended(quiet.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}")))
+    Running::start(quiet)
 }
 
 /// Seconds of processor time and MiB of memory of a process.

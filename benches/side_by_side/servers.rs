@@ -6,12 +6,12 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use quorate_harness::{Cluster, Setup};
+use quorate_harness::{Cluster, Running, Setup};
 use tempfile::TempDir;
 
 use crate::delay::relay_to;
 use crate::etcd_cluster::EtcdCluster;
-use crate::process::{Ended, used};
+use crate::process::used;
 
 /// The processes of one store.
 pub(crate) struct Servers {
@@ -55,7 +55,7 @@ impl Servers {
             let relay = relay_to(&peer, round_trip)?;
             cluster.edit_config(&line, &format!("{line}peer_advertise = \"{relay}\"\n"));
         }
-        cluster.ids().into_iter().for_each(|id| cluster.start_node(id));
+        cluster.start_all();
         Ok(Self::of_cluster(cluster).await)
     }
 
@@ -68,9 +68,9 @@ impl Servers {
 
     pub(crate) fn etcd(cluster: EtcdCluster) -> Self {
         let endpoints = cluster.clients.clone();
-        let children: Vec<Ended> = (0..endpoints.len()).map(|n| cluster.start(n)).collect();
+        let children: Vec<Running> = (0..endpoints.len()).map(|n| cluster.start(n)).collect();
         endpoints.iter().for_each(|address| await_port(address));
-        let pids = children.iter().map(|child| child.0.id()).collect();
+        let pids = children.iter().map(|child| child.id()).collect();
         Self {
             addresses: endpoints.clone(),
             endpoints,
@@ -80,9 +80,9 @@ impl Servers {
     }
 
     /// Wraps another store's processes, after waiting until they all listen.
-    pub(crate) fn of(endpoints: Vec<String>, children: Vec<Ended>, directory: TempDir) -> Self {
+    pub(crate) fn of(endpoints: Vec<String>, children: Vec<Running>, directory: TempDir) -> Self {
         endpoints.iter().for_each(|address| await_port(address));
-        let pids = children.iter().map(|child| child.0.id()).collect();
+        let pids = children.iter().map(|child| child.id()).collect();
         Self {
             addresses: endpoints.clone(),
             endpoints,

@@ -26,7 +26,7 @@ fn done(cluster: &Cluster, line: &str) -> String {
 }
 
 fn start_all(cluster: &mut Cluster) {
-    cluster.ids().into_iter().for_each(|id| cluster.start_node(id));
+    cluster.start_all();
     await_no_problem(cluster);
 }
 

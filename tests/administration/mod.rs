@@ -72,7 +72,7 @@ async fn an_empty_disk_under_an_old_id_ends_with_65_and_does_not_vote() {
     std::fs::remove_dir_all(cluster.dir.path().join(format!("n{wiped}"))).unwrap();
     cluster.start_node(wiped);
     assert_eq!(cluster.wait(wiped), Some(65));
-    let log = std::fs::read_to_string(cluster.log_of(wiped)).unwrap();
+    let log = cluster.log(wiped);
     let last = log.lines().last().unwrap_or_default();
     assert!(last.contains("has a different disk"), "{last}");
     assert!(last.contains("quorate member replace"), "{last}");

@@ -94,7 +94,7 @@ async fn the_data_is_saved_from_memory_after_all_directories_were_emptied() {
             cluster.wipe(id);
         }
         cluster.quorate(&["restore", file.to_str().unwrap()]).success();
-        cluster.ids().into_iter().for_each(|id| cluster.start_node(id));
+        cluster.start_all();
         assert_eq!(cluster.client().await.get("kept").await.unwrap().entry.unwrap().value, large);
     }
 }

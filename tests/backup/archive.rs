@@ -138,7 +138,7 @@ async fn an_archive_outlives_failovers_and_killed_followers_and_restores_a_lost_
     cluster.ids().into_iter().for_each(|id| cluster.kill(id));
     cluster.ids().into_iter().for_each(|id| cluster.wipe(id));
     run(archive.command(&cluster, "restore DEST")).success();
-    cluster.ids().into_iter().for_each(|id| cluster.start_node(id));
+    cluster.start_all();
     cluster.leader().await;
     assert_filled(&cluster, 300).await;
     assert_eq!(cluster.quorate(&["export"]).success(), before);

@@ -33,7 +33,7 @@ async fn a_night_with_three_incidents_can_be_read_after_a_restart() {
     let incomplete = run(&cluster, "events");
     assert!(incomplete.code == Some(1) && incomplete.err.contains(&format!("n{leader} does not")));
     cluster.ids().into_iter().filter(|id| *id != leader).for_each(|id| _ = cluster.stop(id));
-    cluster.ids().into_iter().for_each(|id| cluster.start_node(id));
+    cluster.start_all();
 
     wait_until("all nodes", || run(&cluster, "events").code == Some(0));
     let night = events(&cluster);

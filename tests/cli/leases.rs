@@ -4,8 +4,8 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
-use quorate_harness::{Cluster, run, wait_until};
-use rustix::process::{Pid, Signal, kill_process};
+use quorate_harness::{Cluster, exit_code, run, signal, wait_until};
+use rustix::process::Signal;
 
 use crate::quorate;
 
@@ -20,11 +20,6 @@ fn command(cluster: &Cluster, words: &[&str]) -> Command {
 /// Starts a command in the background and discards its output.
 fn begin(cluster: &Cluster, words: &[&str]) -> Child {
     command(cluster, words).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap()
-}
-
-fn exit_code(process: &mut Child) -> Option<i32> {
-    wait_until("its exit", || process.try_wait().unwrap().is_some());
-    process.wait().unwrap().code()
 }
 
 fn started(size: u64) -> Cluster {
@@ -142,11 +137,6 @@ fn job(cluster: &Cluster, script: &str) -> Child {
     let job = begin(cluster, &[&lock[..], &shell].concat());
     wait_until("the job", || beats(cluster) > before);
     job
-}
-
-fn signal(process: &Child, signal: Signal) {
-    let pid = Pid::from_raw(i32::try_from(process.id()).unwrap()).unwrap();
-    kill_process(pid, signal).unwrap();
 }
 
 fn assert_ended(cluster: &Cluster) {

@@ -4,13 +4,13 @@
 use std::time::{Duration, Instant};
 
 use quorate_harness::disk::Shim;
-use quorate_harness::json::{Gateway, b64};
+use quorate_harness::json::b64;
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for, wait_until};
 use quorate_protocol::wire::client::Status;
 use serde_json::{Value, json};
 
 use crate::etcd::chunks::Chunks;
-use crate::etcd::quorate;
+use crate::etcd::{gateway, quorate};
 
 const HAS_LEADER: &str = "Grpc-Metadata-Hasleader: true\r\n";
 
@@ -27,11 +27,7 @@ pub(crate) fn faulty_cluster() -> Cluster {
 /// A follower, and the two other nodes.
 pub(crate) async fn follower_and_others(cluster: &Cluster) -> (u64, Vec<u64>) {
     let follower = cluster.leader().await % 3 + 1;
-    (follower, cluster.ids().into_iter().filter(|id| *id != follower).collect())
-}
-
-fn gateway(cluster: &Cluster, node: u64) -> Gateway {
-    Gateway::at(cluster.endpoint(node))
+    (follower, cluster.others(follower))
 }
 
 fn put() -> Value {
@@ -69,7 +65,7 @@ async fn writes_go_on_when_every_sync_takes_a_second_and_after_the_leader_is_los
     }
     let leader = cluster.leader().await;
     cluster.kill(leader);
-    let others: Vec<u64> = cluster.ids().into_iter().filter(|id| *id != leader).collect();
+    let others: Vec<u64> = cluster.others(leader);
     cluster.leader_of(&others).await;
     write_at(&cluster, &others);
 }

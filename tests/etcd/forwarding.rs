@@ -12,21 +12,13 @@ use quorate_harness::{Cluster, Setup, wait_for, wait_until};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::etcd::quorate;
+use crate::etcd::{gateway, quorate};
 
 /// Half the time after which the session of a node expires by itself.
 const SOON: Duration = Duration::from_secs(30);
 
-fn gateway(cluster: &Cluster, node: u64) -> Gateway {
-    Gateway::at(cluster.endpoint(node))
-}
-
-fn others(cluster: &Cluster, node: u64) -> Vec<u64> {
-    cluster.ids().into_iter().filter(|id| *id != node).collect()
-}
-
 async fn follower(cluster: &Cluster) -> Gateway {
-    gateway(cluster, others(cluster, cluster.leader().await)[0])
+    gateway(cluster, cluster.others(cluster.leader().await)[0])
 }
 
 fn put(key: &str) -> Value {
@@ -86,7 +78,7 @@ async fn count_through(setup: Setup, fail: fn(&mut Cluster, u64), recover: fn(&m
     let mut writes = 0;
     for round in 0..2 {
         let leader = cluster.leader().await;
-        let nodes = others(&cluster, leader).repeat(4).into_iter().enumerate();
+        let nodes = cluster.others(leader).repeat(4).into_iter().enumerate();
         let start = |(n, node)| Counter::start(gateway(&cluster, node), format!("{round}/{n}"));
         let counters: Vec<Counter> = nodes.map(start).collect();
         counters.iter().for_each(Counter::wait_for_progress);
@@ -127,7 +119,7 @@ async fn counters_are_exact_and_see_no_error_when_the_leaders_disk_hangs() {
 async fn a_counter_is_exact_over_a_link_that_repeats_damages_and_breaks() {
     let cluster = Setup::new(quorate(), 3).proxies(1).start();
     let leader = cluster.leader().await;
-    let node = others(&cluster, leader)[0];
+    let node = cluster.others(leader)[0];
     let counter = Counter::start(gateway(&cluster, node), "key".to_owned());
     counter.wait_for_progress();
     let rules = Rules {
@@ -148,7 +140,7 @@ async fn a_counter_is_exact_over_a_link_that_repeats_damages_and_breaks() {
 async fn a_lease_is_renewed_although_the_leader_is_frozen() {
     let cluster = Cluster::start(quorate(), 3, "");
     let leader = cluster.leader().await;
-    let follower = gateway(&cluster, others(&cluster, leader)[0]);
+    let follower = gateway(&cluster, cluster.others(leader)[0]);
     follower.ok("/lease/grant", &json!({"ID": 7, "TTL": 60}));
     cluster.pause(leader);
     assert_eq!(follower.ok("/lease/keepalive", &json!({"ID": 7}))["result"]["TTL"], "60");
@@ -158,15 +150,15 @@ async fn a_lease_is_renewed_although_the_leader_is_frozen() {
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn without_a_quorum_a_write_gets_code_14_in_time_and_no_leader_means_not_executed() {
     let mut cluster = Cluster::start(quorate(), 3, "");
-    let node = others(&cluster, cluster.leader().await)[0];
+    let node = cluster.others(cluster.leader().await)[0];
     let survivor = gateway(&cluster, node);
-    others(&cluster, node).into_iter().for_each(|id| cluster.kill(id));
+    cluster.others(node).into_iter().for_each(|id| cluster.kill(id));
     let started = Instant::now();
     let (status, error) = survivor.post("/kv/put", &put("refused"));
     assert!(started.elapsed() < Duration::from_secs(10));
     assert_eq!((status, &error["code"]), (503, &json!(14)));
     assert_eq!(error["message"], "etcdserver: no leader");
-    others(&cluster, node).into_iter().for_each(|id| cluster.start_node(id));
+    cluster.others(node).into_iter().for_each(|id| cluster.start_node(id));
     cluster.leader().await;
     survivor.ok("/kv/put", &put("later"));
     assert_eq!(local_version(&survivor, "refused"), 0);
@@ -225,7 +217,7 @@ transfer_on_stop_ms = 60_000
 async fn a_follower_that_stops_waits_until_a_slow_leader_has_closed_its_session() {
     let mut cluster = Cluster::start(quorate(), 3, PATIENT_STOP);
     let leader = cluster.leader().await;
-    let node = others(&cluster, leader)[0];
+    let node = cluster.others(leader)[0];
     gateway(&cluster, node).wait_until_healthy();
     gateway(&cluster, node).ok("/kv/put", &put("key"));
     cluster.pause(leader);
@@ -251,7 +243,7 @@ async fn a_node_that_stops_answers_its_writes_and_closes_its_sessions() {
     let count = AtomicU64::new(0);
     for stops_leader in [false, true] {
         let leader = cluster.leader().await;
-        let node = if stops_leader { leader } else { others(&cluster, leader)[0] };
+        let node = if stops_leader { leader } else { cluster.others(leader)[0] };
         let stopping = gateway(&cluster, node);
         stopping.wait_until_healthy();
         let goal = count.load(Ordering::SeqCst) + 50;

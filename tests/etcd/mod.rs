@@ -57,3 +57,11 @@ fn start(size: u64, more: &str) -> Cluster {
     cluster.endpoints().iter().for_each(|address| Gateway::at(address).wait_until_healthy());
     cluster
 }
+
+fn open_session(node: &Gateway) -> u64 {
+    node.send("POST", "/v1/session", "").unwrap().1["session"].as_u64().unwrap()
+}
+
+fn gateway(cluster: &Cluster, node: u64) -> Gateway {
+    Gateway::at(cluster.endpoint(node))
+}

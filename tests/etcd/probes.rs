@@ -1,6 +1,5 @@
 //! `/version`, `/health`, `/livez` and `/readyz`.
 
-use quorate_harness::Cluster;
 use serde_json::json;
 
 use crate::etcd::{Gateway, b64, start};
@@ -17,7 +16,7 @@ fn the_version_is_the_configured_one() {
 async fn a_leader_that_has_just_lost_its_quorum_is_not_healthy() {
     let mut cluster = start(3, "");
     let leader = cluster.leader().await;
-    followers(&cluster, leader).into_iter().for_each(|id| cluster.kill(id));
+    cluster.others(leader).into_iter().for_each(|id| cluster.kill(id));
     let node = Gateway::at(cluster.endpoint(leader));
     let (status, body) = node.get("/health");
     assert!(status == 503 && body["health"] == "false", "{body}");
@@ -49,8 +48,4 @@ fn a_node_serves_what_its_version_promises() {
     assert_eq!(node.post("/lease/grant", &json!({"TTL": 60.5})).0, 400);
     node.ok("/kv/put", &json!({"key": "-_8", "value": "YQ"}));
     assert_eq!(node.ok("/kv/range", &json!({"key": "+/8="}))["kvs"][0]["value"], "YQ==");
-}
-
-fn followers(cluster: &Cluster, leader: u64) -> Vec<u64> {
-    cluster.ids().into_iter().filter(|id| *id != leader).collect()
 }

@@ -5,11 +5,7 @@ use quorate_harness::json::{Gateway, b64};
 use quorate_protocol::wire::client::{ErrorCode, Op, Put};
 use serde_json::{Value, json};
 
-use crate::etcd::{start, steady};
-
-fn open_session(gateway: &Gateway) -> u64 {
-    gateway.send("POST", "/v1/session", "").unwrap().1["session"].as_u64().unwrap()
-}
+use crate::etcd::{open_session, start, steady};
 
 fn put(key: &str, value: &str) -> Value {
     json!({"key": b64(key), "value": b64(value)})

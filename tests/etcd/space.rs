@@ -8,7 +8,7 @@ use quorate_protocol::wire::client::{Append, Delete, ErrorCode, Op};
 use serde_json::{Value, json};
 
 use crate::etcd::quota::{fill, fill_under};
-use crate::etcd::{Gateway, Grpc, b64, start, steady};
+use crate::etcd::{Gateway, Grpc, b64, open_session, start, steady};
 
 fn printed(cluster: &Cluster, words: &[&str]) -> Value {
     serde_json::from_str(&cluster.quorate(&[words, &["--json"]].concat()).success()).unwrap()
@@ -21,10 +21,6 @@ fn guarded_put(key: &str, bytes: usize) -> Value {
         "success": [{"request_put": {"key": b64(key), "value": b64("v".repeat(bytes))}}],
         "failure": [{"request_range": {"key": b64(key)}}],
     })
-}
-
-fn open_session(node: &Gateway) -> u64 {
-    node.send("POST", "/v1/session", "").unwrap().1["session"].as_u64().unwrap()
 }
 
 async fn part(cluster: &Cluster, name: &str) -> u64 {

@@ -5,14 +5,12 @@ use std::time::{Duration, Instant};
 
 use quorate_client::Client;
 use quorate_harness::load::Load;
+use quorate_harness::ops::{get, put};
 use quorate_harness::{Cluster, PATIENCE, wait_for};
-use quorate_protocol::wire::client::{Consistency, Get, Op, Put, Success};
+use quorate_protocol::wire::client::{Consistency, Get, Op, Success};
 use rustix::process::{Signal, WaitId, WaitIdOptions, waitid};
 
-use crate::quorate;
-
-/// Keeps the leader in place while the machine stalls.
-const STEADY: &str = "[raft]\nelection_timeout_ms = 3_000\n";
+use crate::{STEADY, quorate};
 
 /// The deadline of a call that may get no answer.
 const BRIEF: Option<Duration> = Some(Duration::from_secs(3));
@@ -51,14 +49,6 @@ async fn failover_loses_and_doubles_no_write() {
 async fn pinned(cluster: &Cluster, node: u64) -> Client {
     let builder = Client::builder().endpoint(&cluster.addresses[&node]).pinned(true);
     builder.sessionless(true).deadline(PATIENCE).connect().await.unwrap()
-}
-
-fn put(key: &'static str, value: &'static str) -> Op {
-    Op::Put(Put { key: key.into(), value: value.into(), ..Put::default() })
-}
-
-fn get(key: &'static str) -> Op {
-    Op::Get(Get { key: key.into(), ..Get::default() })
 }
 
 #[tokio::test]

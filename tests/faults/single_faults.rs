@@ -9,10 +9,7 @@ use quorate_harness::proxy::{Place, Rules, Way};
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for, wait_until};
 use quorate_state::levels::{LEVEL, V0_4};
 
-use crate::quorate;
-
-/// Keeps the leader in place while the machine stalls.
-const STEADY: &str = "[raft]\nelection_timeout_ms = 3_000\n";
+use crate::{STEADY, quorate};
 
 fn setup(size: u64) -> Setup {
     let shim = Shim::compile().unwrap();
@@ -36,10 +33,6 @@ async fn with_levels_saved() -> Cluster {
     cluster
 }
 
-fn others(cluster: &Cluster, id: u64) -> Vec<u64> {
-    cluster.ids().into_iter().filter(|other| *other != id).collect()
-}
-
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_leader_that_is_cut_off_is_replaced_and_comes_back_as_a_follower() {
@@ -47,7 +40,7 @@ async fn a_leader_that_is_cut_off_is_replaced_and_comes_back_as_a_follower() {
     let old = cluster.leader().await;
     let client = cluster.client().await;
     client.put("key", "before").await.unwrap();
-    let rest = others(&cluster, old);
+    let rest = cluster.others(old);
     cluster.net().split(&[old], &rest);
     let new = cluster.leader_of(&rest).await;
     assert_ne!(old, new);
@@ -99,7 +92,7 @@ async fn a_leader_whose_disk_hangs_steps_down_and_the_others_go_on() {
     let client = cluster.client().await;
     cluster.disk(leader).stall(true);
     client.put("key", "value").await.unwrap();
-    assert_ne!(cluster.leader_of(&others(&cluster, leader)).await, leader);
+    assert_ne!(cluster.leader_of(&cluster.others(leader)).await, leader);
     assert!(cluster.disk(leader).done().syncs_held > 0);
     cluster.disk(leader).heal();
     cluster.settled().await;
@@ -111,7 +104,7 @@ async fn a_follower_whose_disk_hangs_says_so_and_watches_leave_it() {
     let cluster = setup(3).start();
     let leader = cluster.leader().await;
     let client = cluster.client().await;
-    let follower = others(&cluster, leader)[0];
+    let follower = cluster.others(leader)[0];
     // Clients pick a random node to watch. Three seeds cover all nodes, so one watch starts at that
     // follower.
     let endpoints = cluster.endpoints();
@@ -180,7 +173,7 @@ async fn a_wiped_disk_and_a_swapped_one_are_refused_and_a_rotten_one_is_noticed(
     let client = cluster.client().await;
     client.put("key", "value").await.unwrap();
     let leader = cluster.leader().await;
-    let [a, b] = others(&cluster, leader).try_into().unwrap();
+    let [a, b] = cluster.others(leader).try_into().unwrap();
     cluster.settled().await;
     cluster.kill(a);
     let aside = cluster.move_aside(a);

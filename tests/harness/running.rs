@@ -3,6 +3,10 @@
 use std::ops::{Deref, DerefMut};
 use std::process::{Child, Command};
 
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::wait_until;
+
 /// A child process. Dropping it kills it.
 #[derive(Debug)]
 pub struct Running(Child);
@@ -11,7 +15,7 @@ impl Running {
     /// Starts a command.
     #[must_use]
     pub fn start(command: &mut Command) -> Self {
-        Self(command.spawn().expect("the command can be started"))
+        Self(command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}")))
     }
 }
 
@@ -35,4 +39,15 @@ impl Drop for Running {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
+}
+
+/// Sends a signal to a child process.
+pub fn signal(process: &Child, signal: Signal) {
+    kill_process(Pid::from_child(process), signal).expect("the process exists");
+}
+
+/// Waits until a child process ends. Returns `None` if a signal ended it.
+pub fn exit_code(process: &mut Child) -> Option<i32> {
+    wait_until("end of the process", || process.try_wait().expect("a child").is_some());
+    process.wait().expect("it has ended").code()
 }

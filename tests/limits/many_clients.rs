@@ -7,17 +7,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use futures_util::future::join_all;
 use quorate_client::Client;
 use quorate_harness::bare::{Socket, allow_open_files};
+use quorate_harness::ops::put;
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
-use quorate_protocol::wire::client::{Op, Put};
 
 use crate::quorate;
 
 /// Enough for one end of each connection, plus the process's other files.
 const OPEN_FILES: u64 = 4_096;
-
-fn put(key: &str, value: String) -> Op {
-    Op::Put(Put { key: key.to_owned().into(), value: value.into(), ..Put::default() })
-}
 
 #[tokio::test]
 #[ignore = "needs a hard limit of 4,096 open files"]
@@ -36,7 +32,7 @@ async fn two_thousand_connections_stay_open_while_some_write() {
     }
     let each = (cluster.heap(1).live - before) / 1_990 / 1_024;
     for (place, (socket, session)) in open.iter_mut().enumerate().step_by(20) {
-        socket.ask(1, put("key", format!("{place} in {session}"))).await.unwrap();
+        socket.ask(1, put("key", &format!("{place} in {session}"))).await.unwrap();
     }
     // A connection has two socket buffers, two tasks and an actor, which take about 33 KiB.
     assert!(each < 48, "{each} KiB for each connection");
@@ -126,9 +122,9 @@ async fn a_crowd_does_not_take_the_open_files_that_the_log_needs() {
 
     // These writes keep creating segments and checkpoints.
     for id in 1..=1_200 {
-        busy.ask(id, put(&format!("key/{}", id % 100), "v".repeat(10_000))).await.unwrap();
+        busy.ask(id, put(&format!("key/{}", id % 100), &"v".repeat(10_000))).await.unwrap();
     }
-    let log = std::fs::read_to_string(cluster.log_of(1)).unwrap();
+    let log = cluster.log(1);
     assert!(log.contains("ulimit -n"), "{log}");
     assert!(!log.contains("Too many open files"), "{log}");
     drop((silent, open));

@@ -12,22 +12,13 @@ use futures_util::future::join_all;
 use quorate_client::{Client, Error};
 use quorate_harness::bare::{Deaf, Socket, encoded, http};
 use quorate_harness::disk::Shim;
+use quorate_harness::ops::{get, put_bytes};
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
-use quorate_protocol::wire::client::{ErrorCode, Get, Hello, KeyRange, Op, Put, Range, Replies};
+use quorate_protocol::wire::client::{ErrorCode, Hello, KeyRange, Op, Range, Replies};
 
 use crate::quorate;
 
 const MIB: usize = 1 << 20;
-
-fn put(key: impl Into<String>, bytes: usize) -> Op {
-    let key = key.into().into();
-    let value = vec![b'v'; bytes].into();
-    Op::Put(Put { key, value, ..Put::default() })
-}
-
-fn get(key: impl Into<String>) -> Op {
-    Op::Get(Get { key: key.into().into(), ..Get::default() })
-}
 
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
@@ -50,7 +41,7 @@ async fn a_session_that_has_its_window_full_stops_reading_its_socket() {
         while deaf.taken < offered && started.elapsed() < Duration::from_secs(2) {
             sent += 1;
             // Each request has a new ID, and they share a few keys.
-            let message = encoded(&[(sent, put(format!("key/{}", sent % 8), 64 << 10))]);
+            let message = encoded(&[(sent, put_bytes(format!("key/{}", sent % 8), 64 << 10))]);
             if !deaf.send(&message, Duration::from_millis(500)) {
                 break;
             }
@@ -225,15 +216,18 @@ async fn what_is_too_large_or_too_deep_is_refused_by_name() {
     let (mut socket, _) = Socket::in_session(address, None).await;
     let key = "k".repeat(101);
     for (id, op, words) in [
-        (1, put(key.clone(), 1), "key is 101 bytes, the limit is 100"),
+        (1, put_bytes(key.clone(), 1), "key is 101 bytes, the limit is 100"),
         (2, get(key.clone()), "key is 101 bytes, the limit is 100"),
-        (3, put("key", 1_001), "value is 1001 bytes, the limit is 1000"),
+        (3, put_bytes("key", 1_001), "value is 1001 bytes, the limit is 1000"),
     ] {
         let failure = socket.ask(id, op).await.unwrap_err();
         assert_eq!(failure.code, ErrorCode::TooLarge, "{failure}");
         assert!(failure.message.contains(words), "{failure}");
     }
-    assert!(socket.ask(5, put("k".repeat(100), 1_000)).await.is_ok(), "the limits themselves");
+    assert!(
+        socket.ask(5, put_bytes("k".repeat(100), 1_000)).await.is_ok(),
+        "the limits themselves"
+    );
     for (head, body) in [(format!("PUT /v1/kv/{key}"), 1), ("PUT /v1/kv/key".to_owned(), 1_001)] {
         let (status, body) = http(address, &head, &vec![b'v'; body]).unwrap();
         assert_eq!(status, 413, "{body}");
@@ -241,7 +235,7 @@ async fn what_is_too_large_or_too_deep_is_refused_by_name() {
     }
     // An oversized request closes the connection, and the close frame gives the reason.
     let (mut long, _) = Socket::in_session(address, None).await;
-    long.send(&[(1, put("key", 70_000))]).await;
+    long.send(&[(1, put_bytes("key", 70_000))]).await;
     let (code, reason) = long.closed().await.unwrap();
     assert_eq!((code, reason.as_str()), (1009, "a request is 70028 bytes, the limit is 70000"));
     // 32 levels are allowed, including the request itself.
@@ -306,13 +300,9 @@ async fn messages_that_never_end_are_bounded_on_all_connections_together() {
     client.put("key", vec![b'v'; 1_000_000]).await.unwrap();
     let (mut socket, _) = Socket::in_session(&cluster.addresses[&1], Some(0)).await;
     wait_for("room for what is long", PATIENCE, async || {
-        socket.ask(1, put("key", 1_000_000)).await.ok()
+        socket.ask(1, put_bytes("key", 1_000_000)).await.ok()
     })
     .await;
-}
-
-fn others(cluster: &Cluster, id: u64) -> Vec<u64> {
-    cluster.ids().into_iter().filter(|other| *other != id).collect()
 }
 
 /// Starts three nodes, of which node 1 leads and stays the leader for 50 s without a quorum.
@@ -338,7 +328,7 @@ async fn a_leader_without_a_quorum_is_overloaded_at_once_and_its_memory_stays_fl
     let leader = cluster.leader().await;
     let (mut socket, _) = Socket::in_session(&cluster.addresses[&leader], None).await;
     let before = cluster.heap(leader);
-    for other in others(&cluster, leader) {
+    for other in cluster.others(leader) {
         cluster.pause(other);
     }
     // Send 32 MiB in messages of 16 writes. Writes that fit wait; the rest are refused as not
@@ -346,7 +336,7 @@ async fn a_leader_without_a_quorum_is_overloaded_at_once_and_its_memory_stays_fl
     let mut refused = Vec::new();
     for message in 0..128u64 {
         let ids = message * 16 + 1..=message * 16 + 16;
-        let writes: Vec<_> = ids.map(|id| (id, put(format!("key/{id}"), 16 << 10))).collect();
+        let writes: Vec<_> = ids.map(|id| (id, put_bytes(format!("key/{id}"), 16 << 10))).collect();
         socket.send(&writes).await;
         // The bound is reached during the fourth message.
         if message < 4 {
@@ -392,7 +382,7 @@ async fn a_stopped_and_a_dead_follower_cost_the_leader_no_memory() {
                 snapshot_bytes = 2_097_152\nelection_timeout_ms = 3_000\n";
     let mut cluster = Setup::new(quorate(), 3).more(more).count_heap().start();
     let leader = cluster.leader().await;
-    let follower = others(&cluster, leader)[0];
+    let follower = cluster.others(leader)[0];
     // Overwrite the same keys, so that the state stays at 2 MiB.
     write_mib(&cluster, leader, 24).await;
     for dead in [false, true] {
@@ -426,7 +416,7 @@ async fn write_mib(cluster: &Cluster, leader: u64, mib: u64) {
         while waiting < 8 && next < mib * 16 {
             next += 1;
             waiting += 1;
-            socket.send(&[(next, put(format!("key/{}", next % 32), 64 << 10))]).await;
+            socket.send(&[(next, put_bytes(format!("key/{}", next % 32), 64 << 10))]).await;
         }
         let reply = socket.any_reply().await;
         assert!(reply.result.is_ok(), "{reply:?}");
@@ -447,8 +437,8 @@ async fn the_longest_values_that_the_configuration_allows_work() {
     let before = wait_for("its term", PATIENCE, term).await;
     let client = cluster.client().await;
     let longest = 64 * MIB - 128 * 1_024;
-    client.call(put("long", longest), Some(PATIENCE)).await.unwrap();
-    let refused = client.call(put("longer", longest + 1), Some(PATIENCE)).await.unwrap_err();
+    client.call(put_bytes("long", longest), Some(PATIENCE)).await.unwrap();
+    let refused = client.call(put_bytes("longer", longest + 1), Some(PATIENCE)).await.unwrap_err();
     let too_large = matches!(refused, Error::NotExecuted { code: ErrorCode::TooLarge, .. });
     assert!(too_large, "{refused}");
     let read = client.get("long").await.unwrap();

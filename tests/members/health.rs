@@ -99,7 +99,7 @@ async fn a_follower_on_an_older_copy_is_named_and_the_advice_brings_it_back() {
     let (code, doctor) = says(&cluster, "doctor", "older copy");
     assert!(code == Some(1) && !doctor.contains("MTU"), "{doctor}");
     let advice = format!("member replace {old}");
-    let log = std::fs::read_to_string(cluster.log_of(leader)).unwrap();
+    let log = cluster.log(leader);
     assert!(log.contains(&format!("the log of node {old} went back")), "{log}");
     assert!(doctor.contains(&advice) && log.contains(&advice), "{doctor}");
 

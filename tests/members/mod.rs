@@ -136,7 +136,7 @@ async fn leader_transfer_and_a_planned_stop_lose_no_write() {
     let leader = cluster.leader().await;
     assert_eq!(cluster.stop(leader), Some(0));
     let outage = load.next_ack().await;
-    let log = std::fs::read_to_string(cluster.log_of(leader)).unwrap();
+    let log = cluster.log(leader);
     assert!(log.contains("hands leadership over"), "{log}");
     cluster.start_node(leader);
     let client = cluster.client().await;

@@ -193,7 +193,7 @@ async fn a_cluster_whose_log_is_in_sled_goes_on_with_what_0_1_0_stored() {
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_small_store_of_an_older_version_records_times_only_with_start_times() {
     let mut cluster = on_copies("0.1.0", "bb", SEGMENTS.log);
-    cluster.ids().into_iter().for_each(|id| cluster.start_node(id));
+    cluster.start_all();
     let has_time = async |cluster: &Cluster| {
         cluster.client().await.put("timed", "value").await.unwrap();
         cluster.settled().await;

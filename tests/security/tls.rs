@@ -56,10 +56,6 @@ fn prepared_as(setup: Setup, mode: &str) -> Cluster {
     cluster
 }
 
-fn start_all(cluster: &mut Cluster) {
-    cluster.ids().into_iter().for_each(|id| cluster.start_node(id));
-}
-
 /// Writes at a steady pace until stopped, and counts the writes. A failed write fails the test.
 struct Load {
     stop: Arc<AtomicBool>,
@@ -104,7 +100,7 @@ impl Load {
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn three_commands_make_an_encrypted_cluster_that_fails_over() {
     let mut cluster = prepared("\"require\"");
-    start_all(&mut cluster);
+    cluster.start_all();
     let leader = cluster.leader().await;
     let client = cluster.client().await;
     client.put("a", "1").await.unwrap();
@@ -131,11 +127,11 @@ async fn three_commands_make_an_encrypted_cluster_that_fails_over() {
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn encrypted_nodes_survive_network_faults() {
     let mut cluster = prepared_as(Setup::new(quorate(), 3).proxies(1), "\"require\"");
-    start_all(&mut cluster);
+    cluster.start_all();
     let old = cluster.leader().await;
     let client = cluster.client().await;
     client.put("key", "before").await.unwrap();
-    let rest: Vec<u64> = cluster.ids().into_iter().filter(|id| *id != old).collect();
+    let rest: Vec<u64> = cluster.others(old);
     cluster.net().split(&[old], &rest);
     assert_ne!(cluster.leader_of(&rest).await, old);
     client.put("key", "after").await.unwrap();
@@ -189,7 +185,7 @@ async fn an_untrusted_party_is_refused_with_the_reason() {
         prepared_as(Setup::new(quorate(), 1), "\"require\"\nclient_certificates = true");
     let stranger = prepared_as(Setup::new(quorate(), 1).named(&cluster.name), "\"require\"");
     done(&cluster.config, &["certs", "client", "ann"]);
-    start_all(&mut cluster);
+    cluster.start_all();
     let ours = ca(&cluster);
     let ours = ours.to_str().unwrap().to_owned();
     let theirs = ca(&stranger);
@@ -249,7 +245,7 @@ async fn a_certificate_that_has_expired_or_is_of_another_name_is_refused() {
     let mut cluster = prepared("\"require\"");
     replace(&cluster, 1, "127.0.0.1", 2020);
     replace(&cluster, 2, "db.example", 2090);
-    start_all(&mut cluster);
+    cluster.start_all();
     for (node, wanted) in [
         (1, "has expired: `quorate certs node N --renew`"),
         (2, "for another name (db.example, not 127.0.0.1): `quorate certs node N --renew --host"),
@@ -275,7 +271,7 @@ async fn a_node_joins_an_encrypted_cluster() {
     configure(&cluster.config, "\"require\"\nclient_certificates = true");
     done(&cluster.config, &["certs", "init"]);
     done(&cluster.config, &["certs", "node", "1", "2"]);
-    start_all(&mut cluster);
+    cluster.start_all();
     let (peer, client) = cluster.addresses_of(2);
     let add = ["member", "add", "2", "--peer", &peer, "--client", &client];
     wait_until("the new member", || cluster.quorate(&add).code == Some(0));
@@ -312,7 +308,7 @@ async fn a_node_with_the_wrong_certificate_reports_the_mismatch() {
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_ca_and_then_the_leaves_are_replaced_under_load() {
     let mut cluster = prepared("\"require\"");
-    start_all(&mut cluster);
+    cluster.start_all();
     cluster.leader().await;
     let load = Load::begin(cluster.client().await);
     let config = cluster.config.clone();
@@ -347,7 +343,7 @@ async fn until(what: &str, done: impl Fn() -> bool) {
 
 /// Whether every node has logged `what` the given number of times.
 fn logged(cluster: &Cluster, what: &str, times: usize) -> bool {
-    let count = |id| std::fs::read_to_string(cluster.log_of(id)).unwrap().matches(what).count();
+    let count = |id| cluster.log(id).matches(what).count();
     cluster.ids().into_iter().all(|id| count(id) >= times)
 }
 
@@ -396,7 +392,7 @@ async fn a_certificate_that_expires_soon_raises_an_alarm_and_a_metric() {
     install(&cluster, 2, &old);
     // A fresh short-lived certificate gets a warning, but raises no alarm.
     done(&cluster.config, &["certs", "node", "1", "--days", "3", "--renew"]);
-    start_all(&mut cluster);
+    cluster.start_all();
     cluster.leader().await;
     wait_until("the alarm and the warning", || {
         let text = cluster.quorate(&["doctor"]).text();

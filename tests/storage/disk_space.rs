@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use quorate_client::{Client, Error};
 use quorate_harness::bare::{Socket, http};
+use quorate_harness::ops::put_bytes;
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for, wait_until};
-use quorate_protocol::wire::client::{ErrorCode, LOW_SPACE, Op, Put, Status};
+use quorate_protocol::wire::client::{ErrorCode, LOW_SPACE, Op, Status};
 
 use crate::quorate;
 
@@ -77,12 +78,6 @@ fn one_on_a_small_disk(bytes: u64, more: &str) -> (Cluster, Small) {
     (cluster, small)
 }
 
-fn put(key: &str, bytes: usize) -> Op {
-    let key = key.to_owned().into();
-    let value = vec![b'v'; bytes].into();
-    Op::Put(Put { key, value, ..Put::default() })
-}
-
 /// The error message if the write is refused, or `None` if it succeeds.
 async fn refused(client: &Client, op: Op) -> Option<String> {
     // The client repeats a refused write until its deadline, which must outlast a stall.
@@ -95,7 +90,7 @@ async fn refused(client: &Client, op: Op) -> Option<String> {
 
 async fn until_writes_are_taken(client: &Client) {
     wait_for("a write that is taken", PATIENCE, async || {
-        refused(client, put("after", 10)).await.is_none().then_some(())
+        refused(client, put_bytes("after", 10)).await.is_none().then_some(())
     })
     .await;
 }
@@ -105,7 +100,7 @@ async fn status_of_first(cluster: &Cluster) -> Status {
 }
 
 fn lines_with(cluster: &Cluster, words: &str) -> usize {
-    let log = std::fs::read_to_string(cluster.log_of(1)).unwrap();
+    let log = cluster.log(1);
     log.lines().filter(|line| line.contains(words)).count()
 }
 
@@ -131,7 +126,7 @@ async fn a_full_disk_refuses_writes_and_serves_reads_and_a_restart_works_on_it()
     // The node fills its own disk. It must refuse writes while the accepted ones still fit.
     let mut written = 0;
     let sentence = loop {
-        match refused(&client, put("big", 50_000)).await {
+        match refused(&client, put_bytes("big", 50_000)).await {
             None => written += 50_000,
             Some(sentence) => break sentence,
         }
@@ -171,7 +166,7 @@ async fn a_full_disk_refuses_writes_and_serves_reads_and_a_restart_works_on_it()
         cluster.leader().await;
         let reader = cluster.client().await;
         assert_eq!(reader.get("key").await.unwrap().entry.unwrap().value, "before");
-        assert!(refused(&reader, put("key", 5)).await.is_some());
+        assert!(refused(&reader, put_bytes("key", 5)).await.is_some());
     }
 
     // The problem is logged once per start, not per refusal, and `status` and `doctor` show it.
@@ -261,7 +256,7 @@ async fn a_follower_low_on_space_keeps_replicating_and_refuses_writes_as_leader(
     // A change of leader may close the old connection under a write, whose outcome is then unknown.
     cluster.settled().await;
     let client = cluster.client().await;
-    assert!(refused(&client, put("key", 5)).await.is_some());
+    assert!(refused(&client, put_bytes("key", 5)).await.is_some());
     assert!(client.get("key").await.unwrap().entry.is_some());
     small.empty();
     until_writes_are_taken(&client).await;
@@ -362,7 +357,7 @@ async fn a_disk_without_inodes_refuses_writes_and_says_so_and_a_restart_works_on
     client.put("key", "before").await.unwrap();
     small.use_inodes(20);
     let sentence =
-        wait_for("a refusal", PATIENCE, async || refused(&client, put("a", 1)).await).await;
+        wait_for("a refusal", PATIENCE, async || refused(&client, put_bytes("a", 1)).await).await;
     assert!(sentence.contains("inodes left") && !sentence.contains("MiB"), "{sentence}");
     assert_eq!(status_of_first(&cluster).await.alarms, ["low_space"]);
     for (command, expected) in [("status", 0), ("doctor", 1)] {
@@ -436,7 +431,7 @@ async fn a_write_that_is_out_of_space_is_never_executed_once_another_has_passed_
     small.fill(4 * MIB);
     let has_alarm = async || Some(!cluster.status(1).await?.alarms.is_empty());
     wait_for("the alarm", PATIENCE, async || has_alarm().await.filter(|has| *has)).await;
-    assert!(socket.ask(1, put("a", 1)).await.unwrap_err().is_out_of_space());
+    assert!(socket.ask(1, put_bytes("a", 1)).await.unwrap_err().is_out_of_space());
     // Sessions can still be resumed and opened, because readers need them.
     for session in [Some(session), None] {
         Socket::in_session(cluster.endpoint(1), session).await;
@@ -444,7 +439,7 @@ async fn a_write_that_is_out_of_space_is_never_executed_once_another_has_passed_
 
     small.empty();
     wait_for("its end", PATIENCE, async || has_alarm().await.filter(|has| !has)).await;
-    socket.ask(2, put("a", 2)).await.unwrap();
-    assert!(socket.ask(1, put("a", 1)).await.is_err());
+    socket.ask(2, put_bytes("a", 2)).await.unwrap();
+    assert!(socket.ask(1, put_bytes("a", 1)).await.is_err());
     assert_eq!(cluster.client().await.get("a").await.unwrap().entry.unwrap().value, "vv");
 }

@@ -186,7 +186,7 @@ async fn a_failover_replay_shows_what_the_nodes_did_and_reopens_from_its_file() 
     }
     // The node's own log reports the same term.
     let term = steps.split("leads in term ").nth(1).unwrap().split('.').next().unwrap();
-    let log = std::fs::read_to_string(cluster.log_of(new)).unwrap();
+    let log = cluster.log(new);
     assert!(log.contains(&format!("term {term}: leader from")), "{term}: {log}");
     browser.click("button[aria-label='One step forward']").await;
     browser.picture("film").await;

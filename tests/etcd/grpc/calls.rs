@@ -109,7 +109,7 @@ async fn a_token_counts_for_its_own_call_and_is_never_logged() {
     assert_eq!(code(node.with("authorization", &format!("Bearer {token}")).put("a", 1).await), 0);
     assert_eq!(code(node.with("token", "wrong").put("a", 1).await), 16);
     assert_eq!(code(node.put("a", 1).await), 3);
-    let log = std::fs::read_to_string(cluster.log_of(1)).unwrap();
+    let log = cluster.log(1);
     assert!(!log.contains(&token) && !log.contains("StreamId"));
 }
 

@@ -112,7 +112,7 @@ fn assert_same(one: &Value, other: &Value) {
 fn restored(size: u64, args: &[&str]) -> (Cluster, Gateway) {
     let mut cluster = Setup::new(quorate(), size).prepare();
     cluster.quorate(&[&["restore"], args].concat()).success();
-    cluster.ids().into_iter().for_each(|id| cluster.start_node(id));
+    cluster.start_all();
     let gateway = Gateway::at(cluster.endpoint(size));
     gateway.wait_until_healthy();
     (cluster, gateway)

@@ -52,18 +52,6 @@ impl Cluster {
         self.start_node(id);
     }
 
-    /// Waits until a node that has joined is a voter.
-    pub async fn await_vote(&self, id: u64) {
-        let client = self.client().await;
-        let votes = async || {
-            let Ok(Success::Members(all)) = client.call(Op::Members, None).await else {
-                return None;
-            };
-            all.iter().any(|it| it.id == NodeId(id) && it.role == "voter").then_some(())
-        };
-        wait_for("a new voter", JOIN_TIME, votes).await;
-    }
-
     /// Gives every node new addresses in the configuration. Only for a stopped cluster without
     /// proxies.
     ///

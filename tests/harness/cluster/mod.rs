@@ -73,6 +73,11 @@ impl Cluster {
         self.start_node_with(id, &self.program.clone());
     }
 
+    /// Starts every node.
+    pub fn start_all(&mut self) {
+        self.ids().into_iter().for_each(|id| self.start_node(id));
+    }
+
     /// Like [`Self::start_node`], with another binary.
     pub fn start_node_with(&mut self, id: u64, program: &Path) {
         assert!(!self.is_running(id), "node {id} runs already");
@@ -131,10 +136,22 @@ impl Cluster {
         self.addresses.keys().copied().collect()
     }
 
+    /// The ids of all nodes but this one.
+    #[must_use]
+    pub fn others(&self, id: u64) -> Vec<u64> {
+        self.ids().into_iter().filter(|other| *other != id).collect()
+    }
+
     /// The path of a node's log output.
     #[must_use]
     pub fn log_of(&self, id: u64) -> PathBuf {
         self.dir.path().join(format!("n{id}.log"))
+    }
+
+    /// All that a node has logged.
+    #[must_use]
+    pub fn log(&self, id: u64) -> String {
+        std::fs::read_to_string(self.log_of(id)).expect("the node was started")
     }
 
     /// The last `count` lines that a node has logged.

@@ -1,6 +1,6 @@
 //! `quorate lock` leaves the waiting line however it exits, and no part of a job outlives its lock.
 
-use quorate_harness::wait_until;
+use quorate_harness::{exit_code, wait_until};
 
 use super::*;
 
@@ -29,11 +29,6 @@ fn join(cluster: &Cluster) -> Running {
         Running::start(command(cluster, &["lock", "job", "--ttl", "10m"]).stdout(Stdio::null()));
     wait_until("its place", || places(cluster) > before);
     process
-}
-
-fn exit_code(process: &mut Running) -> Option<i32> {
-    wait_until("the command's end", || process.try_wait().unwrap().is_some());
-    process.wait().unwrap().code()
 }
 
 #[test]

@@ -11,8 +11,8 @@ use quorate_client::{
     Bytes, Client, Error, ErrorCode, Held, LockError, Op, Put, Resolved, Txn, expired,
 };
 use quorate_harness::proxy::{Place, Way};
-use quorate_harness::{Cluster, PATIENCE, Running, Setup, wait_for};
-use rustix::process::{Pid, Signal, kill_process};
+use quorate_harness::{Cluster, PATIENCE, Running, Setup, signal, wait_for};
+use rustix::process::Signal;
 
 use crate::quorate;
 
@@ -80,11 +80,6 @@ fn holder(cluster: &Cluster) -> Running {
         .args(["--ignored", "--exact", "kv::locks::child_that_holds_a_lock"])
         .env(ROLE, cluster.endpoints().join(","));
     Running::start(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()))
-}
-
-fn signal(process: &Running, signal: Signal) {
-    let pid = Pid::from_raw(i32::try_from(process.id()).unwrap()).unwrap();
-    kill_process(pid, signal).unwrap();
 }
 
 /// Waits until one of the processes holds the lock, and returns its index.

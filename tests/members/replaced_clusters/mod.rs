@@ -7,8 +7,9 @@ use std::time::Duration;
 use quorate_client::{Client, Error, Watch, Watched};
 use quorate_harness::bare::Socket;
 use quorate_harness::json::Gateway;
+use quorate_harness::ops::put;
 use quorate_harness::{Cluster, PATIENCE};
-use quorate_protocol::wire::client::{ErrorCode, Op, Put};
+use quorate_protocol::wire::client::ErrorCode;
 
 use crate::quorate;
 
@@ -51,10 +52,6 @@ async fn sessions_and_watches_are_not_valid_in_a_restored_cluster() {
     cluster.client().await.put("kept", "value").await.unwrap();
     let backup = save(&cluster, "all");
     go_on_in_another_store(&mut cluster, |cluster| restore(cluster, &backup, &[])).await;
-}
-
-fn put(key: &str, value: &str) -> Op {
-    Op::Put(Put { key: key.to_owned().into(), value: value.to_owned().into(), ..Put::default() })
 }
 
 /// Sends an HTTP session request. Returns the status and body.

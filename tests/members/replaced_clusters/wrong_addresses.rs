@@ -191,7 +191,7 @@ async fn twins() -> (Cluster, Cluster) {
         let advertising = format!("{listening}\nclient_advertise = \"{}\"", other.endpoint(id));
         own.edit_config(&listening, &advertising);
     }
-    own.ids().into_iter().for_each(|id| own.start_node(id));
+    own.start_all();
     own.client().await.put("name", "own").await.unwrap();
     (own, other)
 }

@@ -88,7 +88,7 @@ fn rights() -> Stage {
     revoked(&mut stage, "a token was just revoked", &token, |_| None, revoke);
     // At the leader, four revocations each ended a JSON and a gRPC watch, and two of them also
     // ended a native watch.
-    let log = || std::fs::read_to_string(stage.cluster.log_of(stage.leader)).unwrap();
+    let log = || stage.cluster.log(stage.leader);
     wait_until("ten ended watches", || log().matches("ended: rights").count() == 10);
     stage
 }

@@ -144,7 +144,7 @@ async fn every_end_of_a_watch_is_counted_and_logged_with_its_reason() {
     }
     assert_eq!(value(&cluster, 1, "client_watches"), Some(1.0));
     cluster.stop(1);
-    let log = std::fs::read_to_string(cluster.log_of(1)).unwrap();
+    let log = cluster.log(1);
     assert!(log.contains("ended: compacted") && log.contains("ended: stopping"), "{log}");
 }
 
@@ -254,7 +254,7 @@ async fn the_json_log_has_one_object_a_line() {
     let mut cluster = Cluster::start(quorate(), 1, "[log]\nformat = \"json\"\n");
     cluster.leader().await;
     cluster.stop(1);
-    let log = std::fs::read_to_string(cluster.log_of(1)).unwrap();
+    let log = cluster.log(1);
     assert!(log.contains("serves clients"), "{log}");
     for line in log.lines() {
         let record: Value = serde_json::from_str(line).unwrap();

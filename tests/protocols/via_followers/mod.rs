@@ -14,14 +14,11 @@ use quorate_protocol::wire::client::{
     Put, Relay, Resolved, Role, Success, Token,
 };
 
-use crate::quorate;
+use crate::{STEADY, quorate};
 
 mod node_choice;
 mod single_commands;
 mod stale_reads;
-
-/// Keeps the leader in place on a loaded machine.
-const STEADY: &str = "[raft]\nelection_timeout_ms = 3_000\n";
 
 struct Three {
     cluster: Cluster,

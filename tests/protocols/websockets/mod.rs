@@ -5,17 +5,15 @@ use std::time::Duration;
 use futures_util::{SinkExt, StreamExt};
 use quorate_harness::bare::Socket;
 use quorate_harness::disk::Shim;
+use quorate_harness::ops::put;
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
-use quorate_protocol::wire::client::{Append, Consistency, ErrorCode, Get, Op, Put, Success};
+use quorate_protocol::wire::client::{Append, Consistency, Get, Op, Success};
 use tokio_tungstenite::tungstenite::Message;
 
-use crate::quorate;
+use crate::{STEADY, quorate};
 
 mod limits;
 mod unknown_peers;
-
-/// A plain socket does not follow a new leader, so a stall of the machine must not elect one.
-const STEADY: &str = "[raft]\nelection_timeout_ms = 3_000\n";
 
 /// A socket with a new session at whichever of these nodes leads.
 async fn at_leader(cluster: &Cluster, among: &[u64]) -> (Socket, u64) {
@@ -29,10 +27,6 @@ async fn at_leader(cluster: &Cluster, among: &[u64]) -> (Socket, u64) {
         None
     })
     .await
-}
-
-fn put(key: &str, value: &str) -> Op {
-    Op::Put(Put { key: key.to_owned().into(), value: value.to_owned().into(), ..Put::default() })
 }
 
 fn append(key: &str, value: &str) -> Op {

@@ -308,8 +308,7 @@ async fn no_secret_is_logged_and_each_admin_action_is_audited() {
     let root = root.trim_start_matches('\u{feff}').trim();
     let all_logs = || {
         let ids = guarded.cluster.ids().into_iter();
-        ids.map(|id| std::fs::read_to_string(guarded.cluster.log_of(id)).unwrap())
-            .collect::<String>()
+        ids.map(|id| guarded.cluster.log(id)).collect::<String>()
     };
     wait_until("the last act's line", || all_logs().contains("token_revoke \"app\": done"));
     let logs = all_logs();

@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use quorate_harness::wait_for;
+use quorate_harness::{PATIENCE, wait_for};
 use quorate_sim::chance::Chance;
 
-use super::fixture::{KEYS, PATIENCE, Stopped, files, keys, stop};
+use super::fixture::{KEYS, Stopped, files, keys, stop};
 
 const BLOCK: usize = 4_096;
 

@@ -3,15 +3,13 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use futures_util::future::join_all;
-use quorate_harness::{Cluster, Finished, Setup, wait_for};
+use quorate_harness::{Cluster, Finished, PATIENCE, Setup, wait_for};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::quorate;
 
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 /// How many keys are written, and how many of them the checkpoint holds.
 pub(super) const KEYS: usize = 90;
 pub(super) const IN_CHECKPOINT: usize = 60;

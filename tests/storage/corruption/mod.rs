@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use quorate_harness::{Cluster, run, split, wait_for};
+use quorate_harness::{Cluster, PATIENCE, run, split, wait_for};
 
 mod every_file;
 mod fixture;
@@ -12,7 +12,7 @@ mod fixture;
 mod memory;
 mod running_nodes;
 
-use fixture::{IN_CHECKPOINT, KEYS, PATIENCE, Stopped, files, keys, stop};
+use fixture::{IN_CHECKPOINT, KEYS, Stopped, files, keys, stop};
 
 /// Flips a bit in the first occurrence of `text` in a file. Returns whether there is one.
 fn spoil(file: &Path, text: &str) -> bool {

@@ -105,7 +105,7 @@ async fn a_log_is_trimmed_after_checkpoints_and_a_restart_loses_nothing() {
     for key in 0..100 {
         assert_eq!(again.get(format!("key/{key}")).await.unwrap().entry.unwrap().version, 60);
     }
-    let log = std::fs::read_to_string(cluster.log_of(1)).unwrap();
+    let log = cluster.log(1);
     assert!(log.contains("checkpoint: 100 keys"), "it did not load the checkpoint");
 }
 
@@ -182,7 +182,7 @@ async fn log_after_an_absence(home: &str, keys: u32, min_free_bytes: u64) -> Str
         // All nodes now have the entries, so the logs can be trimmed.
         all_trimmed(&cluster).await;
     }
-    std::fs::read_to_string(cluster.log_of(away)).unwrap()
+    cluster.log(away)
 }
 
 const INSTALLED: &str = "installed the snapshot";
@@ -244,7 +244,7 @@ async fn a_damaged_checkpoint_is_moved_aside_and_the_state_comes_from_the_leader
     })
     .await;
     // sled either reports the damage or opens the database as empty. The node detects both.
-    let log = std::fs::read_to_string(cluster.log_of(victim)).unwrap();
+    let log = cluster.log(victim);
     assert!(log.contains("gets the state from its leader"), "{log}");
     assert!(state.with_file_name("state.damaged-1").exists());
     let installed = log.contains("installed the snapshot");
@@ -376,7 +376,7 @@ async fn a_checkpoint_that_was_moved_aside_can_be_put_back_if_no_other_node_has_
         let (code, said) = cluster.quorate(&words).code_and_text();
         assert_eq!((code, said.contains("100 keys")), (Some(0), true), "{said}");
         for _ in 0..3 {
-            cluster.ids().into_iter().for_each(|id| cluster.start_node(id));
+            cluster.start_all();
             has_everything(&cluster).await;
             cluster.settled().await;
             cluster.ids().into_iter().for_each(|id| cluster.kill(id));
