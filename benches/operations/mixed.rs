@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use quorate_client::{Client, Error, Watch, Watched};
 use quorate_harness::Cluster;
-use quorate_harness::bare::allow_open_files;
 use quorate_harness::grpc::Grpc;
-use quorate_harness::hogs::{Hog, WATCHED};
+use quorate_harness::memory_hogs::{Hog, WATCHED};
+use quorate_harness::raw::allow_open_files;
 use quorate_sim::chance::Chance;
 
 use crate::drift::Run;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use quorate_harness::bare::http;
 use quorate_harness::disk::Shim;
 use quorate_harness::proxy::{Delay, Way};
+use quorate_harness::raw::http;
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for, wait_until};
 
 use super::self_checks::{await_no_problem, await_problem};

@@ -3,9 +3,9 @@
 use std::fs;
 use std::process::{Command, Stdio};
 
-use quorate_harness::bare::http;
 use quorate_harness::disk::Shim;
 use quorate_harness::json::Gateway;
+use quorate_harness::raw::http;
 use quorate_harness::{
     Cluster, PATIENCE, Running, Setup, free_addresses, split, wait_for, wait_until,
 };

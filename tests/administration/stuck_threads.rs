@@ -4,11 +4,11 @@ use std::process::Command;
 use std::time::Duration;
 
 use quorate_client::Client;
-use quorate_harness::bare::http;
 use quorate_harness::disk::Shim;
 use quorate_harness::freeze::Freezer;
 use quorate_harness::grpc::Grpc;
 use quorate_harness::load::Load;
+use quorate_harness::raw::http;
 use quorate_harness::{Cluster, PATIENCE, Setup, free_addresses, wait_for, wait_until};
 use tokio::time::{sleep, timeout};
 

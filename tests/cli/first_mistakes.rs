@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use quorate_harness::bare::http;
+use quorate_harness::raw::http;
 use quorate_harness::{Cluster, Finished, Setup, run};
 use tempfile::TempDir;
 

@@ -41,7 +41,7 @@ async fn a_key_with_a_time_to_live_costs_one_lease_however_often_it_is_written()
     let leader = cluster.endpoint(cluster.leader().await).to_owned();
     for condition in ["", "", "&if_mod_revision=1"] {
         let head = format!("PUT /v1/kv/beat?ttl_ms=3600000{condition}");
-        let (status, _) = quorate_harness::bare::http(&leader, &head, b"x").unwrap();
+        let (status, _) = quorate_harness::raw::http(&leader, &head, b"x").unwrap();
         assert_eq!(status, if condition.is_empty() { 200 } else { 412 });
     }
     assert_eq!(leases().await, 1, "by HTTP");

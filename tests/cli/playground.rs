@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::process::Command;
 
-use quorate_harness::bare::http;
 use quorate_harness::playground::{Playground, first_port};
+use quorate_harness::raw::http;
 use quorate_harness::{Finished, run, wait_until};
 
 use crate::quorate;

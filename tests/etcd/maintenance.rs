@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use quorate_harness::bare::http;
+use quorate_harness::raw::http;
 use quorate_harness::{Setup, wait_until};
 use serde_json::{Value, json};
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use futures_util::future::{join_all, select_all};
 use quorate_etcd::messages::{RangeRequest, RangeResponse, SortTarget, WatchResponse};
-use quorate_harness::bare::resident_kib;
 use quorate_harness::greedy::{Tally, beset, watch_from};
+use quorate_harness::raw::resident_kib;
 use quorate_harness::{Cluster, Setup, heavy, wait_until};
 
 use crate::etcd::grpc::client::{RANGE, all_keys};

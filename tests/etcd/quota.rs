@@ -1,8 +1,8 @@
 //! At its quota, a store refuses writes that add data, reports that everywhere, and can be cleaned
 //! up.
 
-use quorate_harness::bare::http;
 use quorate_harness::greedy::is_no_space;
+use quorate_harness::raw::http;
 use quorate_harness::{Cluster, PATIENCE, Setup, heavy, wait_for, wait_until};
 use serde_json::{Value, json};
 

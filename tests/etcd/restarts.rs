@@ -1,8 +1,8 @@
 //! A member never answers from an older state than one that it has served.
 
-use quorate_harness::bare::Socket;
 use quorate_harness::json::{Gateway, b64};
 use quorate_harness::proxy::{Rules, Way};
+use quorate_harness::raw::Socket;
 use quorate_harness::{Cluster, PATIENCE, wait_for, wait_until};
 use quorate_protocol::wire::client::{Consistency, Get, Op, Success};
 use serde_json::{Value, json};

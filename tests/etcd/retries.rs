@@ -1,8 +1,8 @@
 //! A retry gets the original reply, even if a new write would be refused for lack of space or
 //! because the cluster's level is too low.
 
-use quorate_harness::bare::Socket;
 use quorate_harness::greedy::is_no_space;
+use quorate_harness::raw::Socket;
 use quorate_harness::{Cluster, PATIENCE, wait_for, wait_until};
 use quorate_protocol::wire::client::{Append, ErrorCode, Op};
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! A different request under a used id is refused by every protocol, and a true repeat is not.
 
-use quorate_harness::bare::Socket;
 use quorate_harness::json::{Gateway, b64};
+use quorate_harness::raw::Socket;
 use quorate_protocol::wire::client::{ErrorCode, Op, Put};
 use serde_json::{Value, json};
 

@@ -1,8 +1,8 @@
 //! The reported sizes add up, a full store can be cleaned up, and a prefix can have its own quota.
 
 use quorate_client::Error;
-use quorate_harness::bare::{Socket, http};
 use quorate_harness::greedy::is_no_space;
+use quorate_harness::raw::{Socket, http};
 use quorate_harness::{Cluster, PATIENCE, wait_for};
 use quorate_protocol::wire::client::{Append, Delete, ErrorCode, Op};
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! Links on which one entry takes longer than an election timeout.
 
-use quorate_harness::bare::Socket;
 use quorate_harness::proxy::{Rules, Way};
+use quorate_harness::raw::Socket;
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
 use quorate_protocol::wire::client::{ErrorCode, Get, Op, Put, Status};
 

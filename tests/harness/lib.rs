@@ -12,14 +12,14 @@
 //! * [`proxy`] relays websocket frames, and delays, drops, duplicates, holds or corrupts them.
 //! * [`disk`] makes a process's syncs and writes fail or wait, and shifts its wall clock.
 //! * [`plan`] describes faults as data, and [`nemesis`] injects them.
-//! * [`bare`] has misbehaving clients, and measures a process's memory.
+//! * [`raw`] has misbehaving clients, and measures a process's memory.
 //! * [`browser`] drives a real browser, for the web UI.
 //! * [`workload`] runs clients, [`recorder`] keeps their answers, and [`judge`] checks them.
 //! * [`grpc`] is a client of etcd's API, and [`etcd`] makes a workload's calls with it.
 //! * [`json`] is a client of etcd's JSON API.
 //! * [`heap`] counts the bytes that a node or a command has allocated.
 //! * [`heavy`] has loads that keep a node busy for a long time.
-//! * [`hogs`] has clients that make a node hold memory.
+//! * [`memory_hogs`] has clients that make a node hold memory.
 //! * [`observer`] watches all keys and checks that no change is missed.
 //! * [`history`] writes the recorded calls to a file, for independent checkers.
 //!
@@ -31,11 +31,9 @@
     reason = "whatever cannot go on ends the test with the reason"
 )]
 
-pub mod bare;
 pub mod browser;
 mod cli;
 pub mod cluster;
-pub mod course;
 pub mod disk;
 pub mod etcd;
 pub mod freeze;
@@ -44,18 +42,20 @@ pub mod grpc;
 pub mod heap;
 pub mod heavy;
 pub mod history;
-pub mod hogs;
 pub mod json;
 pub mod judge;
 pub mod ledger;
 pub mod load;
 mod memory;
+pub mod memory_hogs;
+pub mod mit_labs;
 pub mod nemesis;
 pub mod observer;
 pub mod ops;
 pub mod plan;
 pub mod playground;
 mod ports;
+pub mod raw;
 pub mod recorder;
 mod running;
 mod signals;

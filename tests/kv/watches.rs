@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::future::join_all;
 use quorate_client::{Client, Error, EventKind, KeyRange, Watch, Watched, Watching};
-use quorate_harness::bare::{Deaf, encoded};
-use quorate_harness::course::length;
 use quorate_harness::load::Load;
+use quorate_harness::mit_labs::length;
+use quorate_harness::raw::{Deaf, encoded};
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
 use quorate_protocol::wire::client::{Hello, Op, Replies, WatchOp, decode_event};
 
@@ -183,7 +183,7 @@ async fn five_thousand_watchers_get_each_write_with_bounded_memory() {
     drop(watchers);
     wait_for("the end of all watches", PATIENCE, async || {
         let address = &cluster.addresses[&1];
-        let (_, text) = quorate_harness::bare::http(address, "GET /metrics", b"").ok()?;
+        let (_, text) = quorate_harness::raw::http(address, "GET /metrics", b"").ok()?;
         text.lines().any(|line| line == "quorate_client_watches 0").then_some(())
     })
     .await;
@@ -209,7 +209,7 @@ async fn quiet_watches_survive_a_rolling_restart_under_load() {
         assert_eq!(cluster.stop(id), Some(0));
         cluster.start_node(id);
         wait_for("a node that has caught up", PATIENCE, async || {
-            let answer = quorate_harness::bare::http(cluster.endpoint(id), "GET /readyz", b"");
+            let answer = quorate_harness::raw::http(cluster.endpoint(id), "GET /readyz", b"");
             answer.is_ok_and(|(code, _)| code == 200).then_some(())
         })
         .await;
@@ -238,7 +238,7 @@ async fn the_command_continues_after_a_delete_too_large_to_send_with_its_values(
     command.args(["--until-revision", "23"]).stdin(Stdio::null()).stdout(Stdio::piped());
     let child = command.spawn().unwrap();
     wait_for("the watch", PATIENCE, async || {
-        let answer = quorate_harness::bare::http(cluster.endpoint(1), "GET /metrics", b"");
+        let answer = quorate_harness::raw::http(cluster.endpoint(1), "GET /metrics", b"");
         answer.ok()?.1.lines().any(|line| line == "quorate_client_watches 1").then_some(())
     })
     .await;

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::future::join_all;
 use quorate_client::Client;
-use quorate_harness::bare::{Socket, allow_open_files};
 use quorate_harness::ops::put;
+use quorate_harness::raw::{Socket, allow_open_files};
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
 
 use crate::quorate;
@@ -40,7 +40,7 @@ async fn two_thousand_connections_stay_open_while_some_write() {
     assert!(status.sessions >= 1_990, "{}", status.sessions);
     drop(open);
     wait_for("the end of all of them", PATIENCE, async || {
-        let (_, text) = quorate_harness::bare::http(address, "GET /metrics", b"").ok()?;
+        let (_, text) = quorate_harness::raw::http(address, "GET /metrics", b"").ok()?;
         let line = text.lines().find(|line| line.starts_with("quorate_client_connections "))?;
         line.ends_with(" 0").then_some(())
     })

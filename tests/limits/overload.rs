@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use quorate_client::{Client, Error};
-use quorate_harness::bare::{Deaf, Socket, encoded, http};
 use quorate_harness::disk::Shim;
 use quorate_harness::ops::{get, put_bytes};
+use quorate_harness::raw::{Deaf, Socket, encoded, http};
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
 use quorate_protocol::wire::client::{ErrorCode, Hello, KeyRange, Op, Range, Replies};
 

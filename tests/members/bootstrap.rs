@@ -5,7 +5,7 @@ use std::fs::File;
 use std::path::PathBuf;
 use std::process::Command;
 
-use quorate_harness::bare::http;
+use quorate_harness::raw::http;
 use quorate_harness::{PATIENCE, Running, free_addresses, unique_name, wait_for};
 use quorate_raft::Random;
 use tempfile::TempDir;

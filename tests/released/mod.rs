@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use quorate_etcd::messages::{RangeRequest, RangeResponse};
-use quorate_harness::bare::Socket;
 use quorate_harness::grpc::{Grpc, RANGE, all_keys};
 use quorate_harness::json::b64;
+use quorate_harness::raw::Socket;
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
 use quorate_protocol::wire::client::{Append, LeaseOp, Op, Success};
 use serde_json::{Value, json};

@@ -8,8 +8,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use quorate_client::{Client, Error};
-use quorate_harness::bare::{Socket, http};
 use quorate_harness::ops::put_bytes;
+use quorate_harness::raw::{Socket, http};
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for, wait_until};
 use quorate_protocol::wire::client::{ErrorCode, LOW_SPACE, Op, Status};
 

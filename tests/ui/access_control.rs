@@ -1,6 +1,6 @@
 //! Access to the web UI: tokens, origins and proxies.
 
-use quorate_harness::bare::http;
+use quorate_harness::raw::http;
 
 use super::*;
 

@@ -97,7 +97,7 @@ async fn the_page_shows_faults_restarts_a_dead_cluster_and_asks_before_it_quits(
 async fn the_playgrounds_websocket_needs_the_secret_that_a_node_hands_out() {
     let playground = Playground::start(quorate(), &["--nodes", "1"]);
     let node = playground.page["http://".len()..].replace("/ui/", "");
-    let (_, reply) = quorate_harness::bare::http(&node, "POST /ui/do", b"remote").unwrap();
+    let (_, reply) = quorate_harness::raw::http(&node, "POST /ui/do", b"remote").unwrap();
     let reply: serde_json::Value = serde_json::from_str(&reply).unwrap();
     let url = reply["said"].as_str().unwrap();
     assert!(tokio_tungstenite::connect_async(url).await.is_ok());

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::process::Stdio;
 
-use quorate_harness::bare::http;
+use quorate_harness::raw::http;
 use quorate_harness::{Finished, Running, free_addresses, run, wait_until};
 use serde_json::{Value, json};
 

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate_client::Client;
-use quorate_harness::course::{Lab, is_full, length};
 use quorate_harness::judge::judge;
+use quorate_harness::mit_labs::{Lab, is_full, length};
 use quorate_harness::proxy::Rules;
 use quorate_harness::recorder::Recorder;
 use quorate_harness::wait_for;

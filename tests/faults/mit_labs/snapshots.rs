@@ -5,7 +5,7 @@
 //! the smallest configurable bound, a thousand entries, and send correspondingly more commands.
 
 use quorate_client::Client;
-use quorate_harness::course::{Lab, length};
+use quorate_harness::mit_labs::{Lab, length};
 use quorate_harness::proxy::Rules;
 use quorate_harness::{PATIENCE, wait_for};
 use quorate_protocol::wire::client::{Op, Put};

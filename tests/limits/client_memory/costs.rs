@@ -2,7 +2,7 @@
 
 use quorate_actors::shared::budget::{CONNECTION_BYTES, STREAM_BYTES, WATCH_BYTES};
 use quorate_etcd::messages::WatchResponse;
-use quorate_harness::bare::Socket;
+use quorate_harness::raw::Socket;
 
 use super::*;
 

@@ -6,7 +6,7 @@ mod stalled_readers;
 
 use futures_util::future::{join_all, select_all};
 use quorate_harness::grpc::{Call, Grpc, RANGE, WATCH, all_keys};
-use quorate_harness::hogs::{Hog, WATCHED, answered, creation};
+use quorate_harness::memory_hogs::{Hog, WATCHED, answered, creation};
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
 use serde_json::Value;
 

@@ -3,7 +3,7 @@
 #![cfg(target_os = "linux")]
 
 use quorate_client::{Watch, Watched};
-use quorate_harness::bare::allow_open_files;
+use quorate_harness::raw::allow_open_files;
 
 use super::*;
 

@@ -5,9 +5,9 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use quorate_client::{Client, Error, Watch, Watched};
-use quorate_harness::bare::Socket;
 use quorate_harness::json::Gateway;
 use quorate_harness::ops::put;
+use quorate_harness::raw::Socket;
 use quorate_harness::{Cluster, PATIENCE};
 use quorate_protocol::wire::client::ErrorCode;
 

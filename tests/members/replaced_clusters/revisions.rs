@@ -1,9 +1,9 @@
 //! A restored cluster gives out no revision or fencing number of the cluster that it replaces.
 
 use quorate_client::{Client, Consistency, Error, Get, Op, Success, Watch, Watched};
-use quorate_harness::bare::Socket;
 use quorate_harness::disk::Shim;
 use quorate_harness::json::{Gateway, b64};
+use quorate_harness::raw::Socket;
 use quorate_harness::{Cluster, Finished, PATIENCE, Setup, wait_for};
 use quorate_protocol::wire::client::{ErrorCode, WatchOp};
 use serde_json::json;

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use futures_util::{SinkExt, StreamExt};
-use quorate_harness::bare::{Socket, encoded};
+use quorate_harness::raw::{Socket, encoded};
 use quorate_harness::{PATIENCE, wait_until};
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{

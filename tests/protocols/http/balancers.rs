@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use quorate_client::Client;
-use quorate_harness::bare::{Socket, http};
+use quorate_harness::raw::{Socket, http};
 use quorate_harness::{Cluster, PATIENCE, wait_for};
 
 use super::{agent, header, json, quorate, steady};

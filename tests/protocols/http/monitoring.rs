@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
-use quorate_harness::bare::{Socket, http};
 use quorate_harness::disk::Shim;
+use quorate_harness::raw::{Socket, http};
 use quorate_harness::{
     Cluster, PATIENCE, Running, Setup, run, run_with_input, split, wait_for, wait_until,
 };

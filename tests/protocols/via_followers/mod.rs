@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use quorate_harness::bare::{Deaf, Socket, encoded};
 use quorate_harness::json::Gateway;
 use quorate_harness::proxy::{Delay, Way};
+use quorate_harness::raw::{Deaf, Socket, encoded};
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{

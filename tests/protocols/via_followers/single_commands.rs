@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_harness::bare::Socket;
 use quorate_harness::proxy::{Delay, Place, Way};
+use quorate_harness::raw::Socket;
 use quorate_harness::{Cluster, wait_for};
 use quorate_protocol::wire::client::{ErrorCode, Grant, Mode, Op};
 

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use futures_util::{SinkExt, StreamExt};
-use quorate_harness::bare::Socket;
 use quorate_harness::disk::Shim;
 use quorate_harness::ops::put;
+use quorate_harness::raw::Socket;
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
 use quorate_protocol::wire::client::{Append, Consistency, Get, Op, Success};
 use tokio_tungstenite::tungstenite::Message;

@@ -10,7 +10,7 @@ use quorate_client::{
     Client, Error, ErrorCode, Grant, KeyRange, LeaseOp, Mode, Op, Range, Role, Success, Txn, Watch,
     Watched,
 };
-use quorate_harness::bare::Socket;
+use quorate_harness::raw::Socket;
 use quorate_harness::{Cluster, Finished, PATIENCE, run, wait_for, wait_until};
 use quorate_protocol::wire::client::Put;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -3,7 +3,7 @@
 use std::os::unix::fs::FileExt;
 
 use quorate_client::Expect;
-use quorate_harness::bare::http;
+use quorate_harness::raw::http;
 use quorate_harness::wait_until;
 
 use super::*;

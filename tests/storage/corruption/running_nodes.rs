@@ -2,7 +2,7 @@
 
 use std::os::unix::fs::FileExt;
 
-use quorate_harness::bare::http;
+use quorate_harness::raw::http;
 use quorate_harness::wait_until;
 use quorate_protocol::types::Payload;
 use quorate_protocol::wire::client::{Admin, Status};

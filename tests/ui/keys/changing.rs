@@ -102,7 +102,7 @@ async fn undo_and_restore_never_overwrite_a_later_write() {
     assert_eq!(stored().await.unwrap(), "theirs");
 
     // A key that came back without its lease would never expire.
-    quorate_harness::bare::http(cluster.endpoint(1), "PUT /v1/kv/a?ttl_ms=600000", b"x").unwrap();
+    quorate_harness::raw::http(cluster.endpoint(1), "PUT /v1/kv/a?ttl_ms=600000", b"x").unwrap();
     until_shown(&mut browser, "x").await;
     delete(&mut browser).await;
     press(&mut browser, "Undo").await;

@@ -8,7 +8,7 @@ mod persistence;
 
 use std::time::{Duration, Instant};
 
-use quorate_harness::course::{Lab, STEADY_TIMEOUT, length};
+use quorate_harness::mit_labs::{Lab, STEADY_TIMEOUT, length};
 use quorate_harness::proxy::{Counts, Rules};
 use tokio::time::sleep;
 

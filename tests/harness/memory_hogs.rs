@@ -17,8 +17,8 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_tungstenite::tungstenite;
 
-use crate::bare::{Socket, encoded};
 use crate::grpc::{Call, Grpc, PUT, Pause, RANGE, WATCH, entry, framed};
+use crate::raw::{Socket, encoded};
 
 /// The key that hogs watch.
 pub const WATCHED: &str = "hog/watched";
