@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use quorate_client::Client;
 use quorate_harness::load::Load;
-use quorate_harness::{Cluster, PATIENCE, wait_for};
+use quorate_harness::{Cluster, TIMEOUT, wait_for};
 
 mod support;
 
@@ -64,7 +64,7 @@ async fn show() {
             Fault::Freeze => cluster.resume(leader),
         }
         let follows = async || cluster.status(leader).await?.leader;
-        wait_for("return of the node", PATIENCE, follows).await;
+        wait_for("return of the node", TIMEOUT, follows).await;
         say(format!("n{leader} is back"));
     }
     let (acked, unknown) = load.finish(&client).await;
@@ -79,7 +79,7 @@ async fn time_to_write(client: &Client) -> Duration {
     let began = Instant::now();
     let hurried = client.with_deadline(Duration::from_millis(200));
     while let Err(error) = hurried.put("heartbeat", "alive").await {
-        assert!(began.elapsed() < PATIENCE, "writes did not resume: {error}");
+        assert!(began.elapsed() < TIMEOUT, "writes did not resume: {error}");
     }
     began.elapsed()
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{SinkExt, StreamExt};
-use quorate_harness::{Cluster, PATIENCE, wait_for};
+use quorate_harness::{Cluster, TIMEOUT, wait_for};
 use quorate_protocol::wire::client::{
     Append, ErrorCode, Failure, Get, Hello, Op, RawReply, Replies, Success, decode_success,
     encode_request,
@@ -71,7 +71,7 @@ async fn show() {
     drop(bob);
     let mut id = 3;
     let mut pinging = alice;
-    let expired = wait_for("expiry of bob's session", PATIENCE, async || {
+    let expired = wait_for("expiry of bob's session", TIMEOUT, async || {
         pinging.ask(id, Op::Ping).await.expect("alice's session lives");
         id += 1;
         let mut socket = Connection::open(pinging.address.clone()).await?;
@@ -121,7 +121,7 @@ impl Connection {
 
     /// Sends `hello` to each node in turn until the leader answers.
     async fn hello(cluster: &Cluster, session: Option<u64>) -> Self {
-        let opened = wait_for("a leader that greets", PATIENCE, async || {
+        let opened = wait_for("a leader that greets", TIMEOUT, async || {
             for address in cluster.endpoints() {
                 let Some(mut connection) = Self::open(address).await else { continue };
                 if let Ok(Success::Hello(welcome)) = connection.ask(0, hello(session)).await {

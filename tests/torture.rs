@@ -50,7 +50,7 @@ const NODES: u64 = 5;
 const ANSWERS_PER_SECOND: u64 = 100;
 
 /// How long the load may go on after the last fault.
-const PATIENCE: Duration = Duration::from_secs(90);
+const EXTRA_TIME: Duration = Duration::from_secs(90);
 
 /// Checkpoints, trimmed logs and snapshots, as often as possible.
 const SMALL_LOGS: &str = "
@@ -108,9 +108,9 @@ async fn run(plan: &Plan, threads: u64, answers: u64, needed: &[&str]) -> Run {
     let happened = Nemesis::new(&mut cluster, plan.seed).run(plan).await;
     let is_enough =
         || recorder.acked() >= answers && missing(&recorder.record().covered, needed).is_empty();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + EXTRA_TIME;
     while !is_enough() && Instant::now() < deadline {
-        recorder.next_ack(PATIENCE).await;
+        recorder.next_ack(EXTRA_TIME).await;
     }
     load.stop().await;
     let time = started.elapsed();

@@ -19,7 +19,7 @@ use crate::table::ratio;
 use crate::wire::Gateway;
 
 const RATES: [u64; 4] = [0, 20, 300, 2_000];
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 /// A call that waits for an old leader is given up after this time.
 const ATTEMPT: Duration = Duration::from_millis(250);
 const LARGE_BYTES: usize = 10_000;
@@ -139,7 +139,7 @@ async fn add_member(store: Store, cluster: &EtcdCluster) -> f64 {
     // In an idle cluster, etcd's new member may never become ready.
     tokio::select! {
         () = has_data => began.elapsed().as_secs_f64(),
-        () = put(&leader, 20 * PATIENCE.as_secs(), 1, 1, PATIENCE) => f64::NAN,
+        () = put(&leader, 20 * TIMEOUT.as_secs(), 1, 1, TIMEOUT) => f64::NAN,
     }
 }
 
@@ -155,5 +155,5 @@ async fn await_read(address: &str) {
 async fn await_call(address: &str, call: impl AsyncFn(&Grpc) -> Option<()>) {
     let attempt = async || call(&Grpc::try_connect(address, &Security::Clear).await.ok()?).await;
     let in_time = async || tokio::time::timeout(ATTEMPT, attempt()).await.ok()?;
-    wait_for("an answer", PATIENCE, in_time).await;
+    wait_for("an answer", TIMEOUT, in_time).await;
 }

@@ -4,7 +4,7 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use quorate_client::Client;
-use quorate_harness::PATIENCE;
+use quorate_harness::TIMEOUT;
 use quorate_harness::grpc::Grpc;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::{sleep, timeout};
@@ -79,11 +79,11 @@ async fn pause_of(put: impl AsyncFn() -> bool, leader: Pid, signal: Signal) -> i
             sleep(GAP).await;
         }
     };
-    timeout(PATIENCE, write_for(WARM_UP)).await?;
+    timeout(TIMEOUT, write_for(WARM_UP)).await?;
     kill_process(leader, signal)?;
     let signalled = Instant::now();
     // The signal takes a moment to reach all threads.
     sleep(GAP).await;
-    timeout(PATIENCE, write_for(Duration::ZERO)).await?;
+    timeout(TIMEOUT, write_for(Duration::ZERO)).await?;
     Ok(signalled.elapsed().as_secs_f64())
 }

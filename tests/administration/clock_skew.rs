@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_harness::disk::Shim;
 use quorate_harness::proxy::{Delay, Way};
 use quorate_harness::raw::http;
-use quorate_harness::{Cluster, PATIENCE, Setup, wait_for, wait_until};
+use quorate_harness::{Cluster, Setup, TIMEOUT, wait_for, wait_until};
 
 use super::self_checks::{await_no_problem, await_problem};
 use crate::quorate;
@@ -53,10 +53,10 @@ async fn a_link_that_is_slow_in_one_direction_is_not_a_wrong_clock() {
     let delay = Delay::Fixed(Duration::from_millis(2_200));
     cluster.net().change(Way::nodes(from, to), |rules| rules.delay = delay);
     let is_slow = async || seconds(&cluster, "round_trip", from, to).filter(|trip| *trip > 2.0);
-    wait_for("only slow measurements", PATIENCE, is_slow).await;
+    wait_for("only slow measurements", TIMEOUT, is_slow).await;
     assert_eq!(seconds(&cluster, "clock_offset", from, to), Some(0.0));
     for id in [from, to] {
-        let status = wait_for("a status", PATIENCE, async || cluster.status(id).await).await;
+        let status = wait_for("a status", TIMEOUT, async || cluster.status(id).await).await;
         assert!(!status.has_alarm("clocks_differ"));
         assert!(!cluster.last_lines(id, 1_000).contains("clocks_differ"));
     }

@@ -6,7 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::process::{Child, Command, Stdio};
 
 use quorate_harness::{
-    Cluster, Finished, PATIENCE, Running, Setup, free_addresses, run, wait_for, wait_until,
+    Cluster, Finished, Running, Setup, TIMEOUT, free_addresses, run, wait_for, wait_until,
 };
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::OFlags;
@@ -59,7 +59,7 @@ async fn an_empty_disk_under_an_old_id_ends_with_65_and_does_not_vote() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     let leader = cluster.leader().await;
     // Wait until every node has connected to every other.
-    wait_for("acquaintance", PATIENCE, async || {
+    wait_for("acquaintance", TIMEOUT, async || {
         let met = |id: u64| {
             let peers = cluster.dir.path().join(format!("n{id}/peers.toml"));
             std::fs::read_to_string(peers).is_ok_and(|text| text.lines().count() == 2)
@@ -145,7 +145,7 @@ async fn a_full_disk_ends_the_node_with_74_and_loses_nothing() {
     };
     tokio::select! {
         () = writes => panic!("the limit was not met"),
-        _ = wait_for("its exit", PATIENCE, async || child.try_wait().unwrap()) => {}
+        _ = wait_for("its exit", TIMEOUT, async || child.try_wait().unwrap()) => {}
     }
     assert_eq!(child.wait().unwrap().code(), Some(74));
     let log = std::fs::read_to_string(cluster.dir.path().join("limited.log")).unwrap();
@@ -167,7 +167,7 @@ async fn member_replace_finishes_though_its_output_is_closed() {
     let cluster = Cluster::start(quorate(), 3, "");
     let leader = cluster.leader().await;
     let id = (1..=3).find(|id| *id != leader).unwrap();
-    wait_for("replacement", PATIENCE, async || {
+    wait_for("replacement", TIMEOUT, async || {
         let mut replace = Command::new(quorate());
         replace.arg("--config").arg(&cluster.config).args(["member", "replace", "--yes"]);
         let status = replace.arg(id.to_string()).stdout(unread()).stderr(unread()).status();
@@ -196,7 +196,7 @@ async fn a_cluster_outlives_one_of_its_nodes_though_its_log_is_not_read() {
         assert!(lines.any(|line| line.unwrap().starts_with("ready: ")));
         drop(lines);
         let leader_of = async |ids: &[u64]| {
-            wait_for("a leader", PATIENCE, async || {
+            wait_for("a leader", TIMEOUT, async || {
                 let statuses = cluster.statuses_of(ids).await;
                 let leader = statuses.iter().find(|status| status.role == "leader")?;
                 (statuses.len() == ids.len()).then_some(leader.node)
@@ -245,7 +245,7 @@ async fn a_replacement_that_was_interrupted_says_how_to_go_on() {
     let cluster = Cluster::start(quorate(), 3, "");
     let leader = cluster.leader().await;
     let id = (1..=3).find(|id| *id != leader).unwrap().to_string();
-    wait_for("removal", PATIENCE, async || {
+    wait_for("removal", TIMEOUT, async || {
         let code = cluster.quorate(&["member", "remove", &id, "--yes"]).code;
         (code == Some(0)).then_some(())
     })

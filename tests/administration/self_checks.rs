@@ -7,7 +7,7 @@ use quorate_harness::disk::Shim;
 use quorate_harness::json::Gateway;
 use quorate_harness::raw::http;
 use quorate_harness::{
-    Cluster, PATIENCE, Running, Setup, free_addresses, split, wait_for, wait_until,
+    Cluster, Running, Setup, TIMEOUT, free_addresses, split, wait_for, wait_until,
 };
 use serde_json::json;
 
@@ -31,7 +31,7 @@ pub(super) fn await_no_problem(cluster: &Cluster) {
 }
 
 async fn await_other_leader(cluster: &Cluster, old: u64) {
-    wait_for("another leader", PATIENCE, async || (cluster.leader().await != old).then_some(()))
+    wait_for("another leader", TIMEOUT, async || (cluster.leader().await != old).then_some(()))
         .await;
 }
 
@@ -229,12 +229,12 @@ async fn a_leader_with_a_slow_disk_steps_aside() {
     let slow = cluster.leader().await;
     let client = cluster.client().await;
     cluster.disk(slow).delay_us(450_000);
-    wait_for("a handover", PATIENCE, async || {
+    wait_for("a handover", TIMEOUT, async || {
         client.increment("count", 1).await.unwrap();
         cluster.last_lines(slow, 100).contains("because this node has an alarm").then_some(())
     })
     .await;
-    let status = wait_for("a status", PATIENCE, async || cluster.status(slow).await).await;
+    let status = wait_for("a status", TIMEOUT, async || cluster.status(slow).await).await;
     assert!(status.has_alarm("slow_disk"));
 }
 

@@ -9,7 +9,7 @@ use quorate_harness::freeze::Freezer;
 use quorate_harness::grpc::Grpc;
 use quorate_harness::load::Load;
 use quorate_harness::raw::http;
-use quorate_harness::{Cluster, PATIENCE, Setup, free_addresses, wait_for, wait_until};
+use quorate_harness::{Cluster, Setup, TIMEOUT, free_addresses, wait_for, wait_until};
 use tokio::time::{sleep, timeout};
 
 use crate::quorate;
@@ -136,10 +136,10 @@ async fn doctor_gives_no_all_clear_if_its_request_needed_a_failover() {
 async fn probes_and_metrics_name_a_thread_that_holds_the_lock_of_the_state() {
     let (cluster, probes) = alone().await;
     let freezer = Freezer::compile();
-    let reader = Client::builder().endpoint(cluster.endpoint(1)).deadline(PATIENCE);
+    let reader = Client::builder().endpoint(cluster.endpoint(1)).deadline(TIMEOUT);
     let reader = reader.connect().await.unwrap();
     let load = Load::start(16, &cluster.endpoints()).await;
-    let frozen = wait_for("freeze under the lock", PATIENCE, async || {
+    let frozen = wait_for("freeze under the lock", TIMEOUT, async || {
         let frozen = freezer.freeze_at_work(cluster.pid(1), "state");
         timeout(Duration::from_secs(2), reader.get_stale("a")).await.is_err().then_some(frozen)
     })
@@ -181,7 +181,7 @@ async fn a_stuck_node_sends_clients_on_and_sigterm_ends_it() {
             assert!(names(&cluster.quorate(&["status"]).out, thread));
         }
         cluster.signal(1, rustix::process::Signal::TERM);
-        assert_eq!(cluster.exit_code(1, PATIENCE).await, 70, "{thread}");
+        assert_eq!(cluster.exit_code(1, TIMEOUT).await, 70, "{thread}");
         cluster.start_node(1);
         wait_until("the stored value", || cluster.quorate(&["get", "a"]).out.trim() == "1");
     }

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Instant;
 
 use quorate_harness::freeze::Freezer;
-use quorate_harness::{Cluster, PATIENCE, Running, Setup, run, wait_until};
+use quorate_harness::{Cluster, Running, Setup, TIMEOUT, run, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::quorate;
@@ -23,7 +23,7 @@ fn start(cluster: &Cluster, command: &mut Command) -> Running {
 fn start_supervised(cluster: &Cluster) -> (Running, UnixDatagram) {
     let path = cluster.dir.path().join("notify");
     let socket = UnixDatagram::bind(&path).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     let mut shell = Command::new("sh");
     shell.args(["-c", "export WATCHDOG_PID=$$; exec \"$0\" node --id 1"]).arg(quorate());
     shell.current_dir(cluster.dir.path()).env("NOTIFY_SOCKET", path).env("WATCHDOG_USEC", "800000");
@@ -32,7 +32,7 @@ fn start_supervised(cluster: &Cluster) -> (Running, UnixDatagram) {
 
 /// Returns the notifications up to the first that contains `text`.
 fn receive_until(socket: &UnixDatagram, text: &str) -> String {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let mut received = String::new();
     while !received.contains(text) {
         assert!(Instant::now() < deadline, "no {text} in {received}");
@@ -88,7 +88,7 @@ fn a_socket_in_the_abstract_namespace_is_notified() {
     let name = cluster.dir.path().to_str().unwrap();
     let address = std::os::unix::net::SocketAddr::from_abstract_name(name).unwrap();
     let socket = UnixDatagram::bind_addr(&address).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     let mut command = cluster.command(&["node", "--id", "1"]);
     let _node = start(&cluster, command.env("NOTIFY_SOCKET", format!("@{name}")));
     receive_until(&socket, "READY=1");

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use quorate_harness::{Cluster, Finished, PATIENCE, Running, Setup, run, wait_for, wait_until};
+use quorate_harness::{Cluster, Finished, Running, Setup, TIMEOUT, run, wait_for, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::quorate;
@@ -170,7 +170,7 @@ async fn doctor_changes_nothing_and_detects_what_a_node_would_refuse() {
     for settings in [SMALL.to_owned(), format!("log = \"sled\"\n{SMALL}")] {
         let mut cluster = Cluster::start(quorate(), 1, &settings);
         fill(&cluster, 1_200).await;
-        wait_for("checkpoint", PATIENCE, async || {
+        wait_for("checkpoint", TIMEOUT, async || {
             cluster.statuses().await.first().filter(|status| status.snapshot_index > 0).map(drop)
         })
         .await;
@@ -381,7 +381,7 @@ async fn start_all(cluster: &mut Cluster) -> usize {
     }
     let mut running = 0;
     for id in cluster.ids() {
-        let ended = wait_for("node that serves or ends", PATIENCE, async || {
+        let ended = wait_for("node that serves or ends", TIMEOUT, async || {
             if let Some(code) = cluster.ended(id) {
                 return Some(Some(code));
             }
@@ -483,7 +483,7 @@ async fn restore_works_on_a_mounted_volume_when_all_else_is_read_only() {
     node.args(["-m", "sh", "-c", script]).arg(quorate()).arg(&new.config).arg(name);
     let mut node = Running::start(node.arg(new.dir.path()).stderr(log));
     let log = || std::fs::read_to_string(&path).unwrap();
-    wait_for("node on a volume", PATIENCE, async || {
+    wait_for("node on a volume", TIMEOUT, async || {
         assert!(node.try_wait().unwrap().is_none(), "{}", log());
         new.status(1).await.filter(|status| status.role == "leader").map(drop)
     })

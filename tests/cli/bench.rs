@@ -4,7 +4,7 @@
 
 use std::process::Command;
 
-use quorate_harness::{Cluster, PATIENCE, free_addresses, run, split, wait_for};
+use quorate_harness::{Cluster, TIMEOUT, free_addresses, run, split, wait_for};
 use serde_json::Value;
 
 use crate::quorate;
@@ -40,7 +40,7 @@ fn count(found: &Value, place: &str) -> u64 {
 /// The store's revision after all nodes have caught up.
 async fn revision(cluster: &Cluster) -> u64 {
     cluster.settled().await;
-    wait_for("a status", PATIENCE, async || cluster.status(1).await).await.revision
+    wait_for("a status", TIMEOUT, async || cluster.status(1).await).await.revision
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use quorate_harness::{
-    Cluster, Finished, PATIENCE, free_addresses, run, run_with_input, unique_name, wait_for,
+    Cluster, Finished, TIMEOUT, free_addresses, run, run_with_input, unique_name, wait_for,
 };
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
@@ -180,7 +180,7 @@ async fn a_cluster_begins_in_an_empty_folder_and_is_found_from_another() {
     let elsewhere = TempDir::new().unwrap();
     let endpoints = format!("{} {}", clients[0], clients[1..].join(","));
     let put = ["--endpoints", &endpoints, "set", "greeting", "hello"];
-    wait_for("a leader", PATIENCE, async || {
+    wait_for("a leader", TIMEOUT, async || {
         (run(command(elsewhere.path(), &put)).code == Some(0)).then_some(())
     })
     .await;

@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use quorate_harness::{Cluster, PATIENCE, Setup, free_addresses, run, wait_for};
+use quorate_harness::{Cluster, Setup, TIMEOUT, free_addresses, run, wait_for};
 use quorate_protocol::wire::client::Status;
 use serde_json::Value;
 
@@ -190,7 +190,7 @@ async fn an_import_through_two_killed_leaders_is_complete_and_exactly_once() {
         if count % 2_900 == 0 {
             let is_writing = |it: &Status| it.role == "leader" && it.revision > count - 2_500;
             let writer = async || cluster.statuses().await.into_iter().find(is_writing);
-            let leader = wait_for("progress", PATIENCE, writer).await.node;
+            let leader = wait_for("progress", TIMEOUT, writer).await.node;
             cluster.kill(leader);
             cluster.leader().await;
             cluster.start_node(leader);
@@ -235,7 +235,7 @@ async fn the_last_line_of_a_key_wins_however_often_writes_are_refused() {
         let import = cluster.command(&["import", file]).stdout(Stdio::null()).spawn();
         let killed = round % 2 == 1;
         if killed {
-            wait_for("progress", PATIENCE, async || {
+            wait_for("progress", TIMEOUT, async || {
                 (cluster.status(leader).await?.revision > round * 60 + 6).then_some(())
             })
             .await;
@@ -261,7 +261,7 @@ async fn an_import_from_a_slow_pipe_writes_what_has_come() {
         pipe.write_all(line.as_bytes()).unwrap();
         let value = &line[line.len() - 2..line.len() - 1];
         let key = &line[line.len() - 4..line.len() - 3];
-        wait_for("the line is written", PATIENCE, async || {
+        wait_for("the line is written", TIMEOUT, async || {
             (cluster.quorate(&["get", key]).out == value).then_some(())
         })
         .await;
@@ -350,7 +350,7 @@ async fn endpoints_are_trimmed_and_a_wrong_one_is_named_at_once() {
             assert_eq!(output.code, Some(2), "{wrong} {words:?}: {text}");
             let named = wrong.rsplit(',').next().unwrap().trim();
             assert!(text.contains(named) && text.contains("HOST:PORT"), "{wrong}: {text}");
-            assert!(started.elapsed() < PATIENCE, "{wrong}: it was tried");
+            assert!(started.elapsed() < TIMEOUT, "{wrong}: it was tried");
         }
     }
 }

@@ -11,7 +11,7 @@ use quorate_etcd::messages::WatchResponse;
 use quorate_harness::grpc::Grpc;
 use quorate_harness::json::{Gateway, b64};
 use quorate_harness::raw::{Socket, http};
-use quorate_harness::{Cluster, PATIENCE, Running, split, wait_for, wait_until};
+use quorate_harness::{Cluster, Running, TIMEOUT, split, wait_for, wait_until};
 use quorate_protocol::wire::client::{Op, Watch, WatchOp, Watched};
 use serde_json::{Value, json};
 
@@ -23,7 +23,7 @@ const PERIOD: Duration = Duration::from_secs(5);
 /// Runs `measure`, which makes requests and fetches a report about them. If that takes longer than
 /// [`PERIOD`], the report says nothing about the requests, so it is dropped unread and made again.
 pub(super) async fn within_one_period<T>(mut measure: impl AsyncFnMut() -> T) -> T {
-    wait_for("report within one period", PATIENCE, async || {
+    wait_for("report within one period", TIMEOUT, async || {
         let began = Instant::now();
         let report = measure().await;
         (began.elapsed() < PERIOD).then_some(report)
@@ -66,7 +66,7 @@ async fn named(cluster: &Cluster, program: &str) -> Client {
 /// Sends one request on a connection that stays open until it is dropped.
 fn request(address: &str, head: &str, headers: &str) -> TcpStream {
     let mut socket = TcpStream::connect(address).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     write!(socket, "{head} HTTP/1.1\r\nhost: {address}\r\ncontent-length: 0\r\n{headers}\r\n")
         .unwrap();
     assert!(socket.read(&mut [0; 4_096]).unwrap() > 0);
@@ -111,7 +111,7 @@ async fn each_kind_of_misbehaviour_stands_out_among_fifty_programs() {
         ("grower", "put jobs/*", "of all new keys"),
         ("leaker", "watch config/*", "100% of all watches"),
     ];
-    let (report, text) = wait_for("four findings", PATIENCE, async || {
+    let (report, text) = wait_for("four findings", TIMEOUT, async || {
         // Requests go out together, so that their rates do not depend on the time of a sync.
         jobs += 40;
         let puts = (jobs - 40..jobs).map(|job| grower.put(format!("jobs/{job}/state"), "new"));
@@ -172,7 +172,7 @@ async fn every_protocol_is_listed_counted_and_can_be_closed_through_another_node
         let native = watching(address, "native", "a", 2).await;
         let hello = [("user-agent", "relayed"), ("quorate-hello", "session, relay")];
         // Just after an election, the follower has no tunnel yet and redirects.
-        let relayed = wait_for("a tunnel", PATIENCE, async || {
+        let relayed = wait_for("a tunnel", TIMEOUT, async || {
             let (mut socket, _) = Socket::with_headers(address, &hello).await;
             socket.reply(0).await.is_ok().then_some(socket)
         })
@@ -184,7 +184,7 @@ async fn every_protocol_is_listed_counted_and_can_be_closed_through_another_node
         events.next().unwrap();
         let grpc = Grpc::at(address).await.with("user-agent", "grpc");
         let streams = [grpc.watch("d").await.unwrap(), grpc.watch("d").await.unwrap()];
-        wait_for("five", PATIENCE, async || (connections(address) == 5).then_some(())).await;
+        wait_for("five", TIMEOUT, async || (connections(address) == 5).then_some(())).await;
         (top(&cluster, &at_leader), (native, relayed, plain, events, streams, grpc))
     })
     .await;
@@ -200,7 +200,7 @@ async fn every_protocol_is_listed_counted_and_can_be_closed_through_another_node
         let audited = format!("from 127.0.0.1: top --close {}: done", name(found));
         await_line(&cluster, leader, &audited);
     }
-    wait_for("no connection", PATIENCE, async || (connections(address) == 0).then_some(())).await;
+    wait_for("no connection", TIMEOUT, async || (connections(address) == 0).then_some(())).await;
     native.closed().await;
     relayed.closed().await;
     plain.read_to_end(&mut Vec::new()).unwrap();
@@ -220,7 +220,7 @@ async fn a_program_with_a_connection_for_each_request_is_one_client() {
     cluster.leader().await;
     let address = cluster.endpoint(1);
     let mut round = 0;
-    let report = wait_for("report of ten closed connections", PATIENCE, async || {
+    let report = wait_for("report of ten closed connections", TIMEOUT, async || {
         round += 1;
         let began = Instant::now();
         for _ in 0..10 {

@@ -4,7 +4,7 @@ use std::fs::{File, read_to_string};
 use std::time::Duration;
 
 use quorate_client::{Grant, Role};
-use quorate_harness::{PATIENCE, Running, split, wait_for, wait_until};
+use quorate_harness::{Running, TIMEOUT, split, wait_for, wait_until};
 
 use super::secured;
 use crate::quorate;
@@ -34,7 +34,7 @@ async fn commands_keep_a_working_token_and_switch_to_a_new_one() {
         Running::start(command(line).stdout(file.try_clone().unwrap()).stderr(file))
     });
     let all_work = async |value: &'static str| {
-        wait_for(value, PATIENCE, async || {
+        wait_for(value, TIMEOUT, async || {
             admin.put("key", value).await.unwrap();
             let archived = quorate_harness::run(command("export --from archive")).out;
             let is_held = admin.lock("job").contenders().await.unwrap().len() == 1;

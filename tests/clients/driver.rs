@@ -7,7 +7,7 @@ use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_harness::{Cluster, PATIENCE};
+use quorate_harness::{Cluster, TIMEOUT};
 use quorate_sync::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -51,7 +51,7 @@ impl Driver {
     }
 
     pub(crate) async fn does(&self, what: &Value) -> Came {
-        let came = tokio::time::timeout(PATIENCE, self.begin(what)).await;
+        let came = tokio::time::timeout(TIMEOUT, self.begin(what)).await;
         came.unwrap_or_else(|_| panic!("{what} does not end")).unwrap()
     }
 

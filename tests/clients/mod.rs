@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use quorate_harness::PATIENCE;
+use quorate_harness::TIMEOUT;
 
 mod commands;
 mod driver;

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tokio::sync::{Mutex, mpsc};
 use tokio::task::{JoinHandle, JoinSet};
 
-use super::PATIENCE;
+use super::TIMEOUT;
 use super::driver::Came;
 use super::rust_coordination::Coordination;
 use super::rust_process::LOG;
@@ -238,7 +238,7 @@ impl Rust {
             }
             "tasks" => {
                 let tasks = || tokio::runtime::Handle::current().metrics().num_alive_tasks();
-                wait_for("no task", PATIENCE, async || (tasks() == 0).then_some(())).await;
+                wait_for("no task", TIMEOUT, async || (tasks() == 0).then_some(())).await;
                 Ok(json!(tasks()))
             }
             "open and close" => {

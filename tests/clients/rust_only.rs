@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use quorate_client::{Builder, Client, Error, ErrorCode, LockError, Txn};
 use quorate_harness::{Cluster, free_addresses, wait_until};
 
-use super::{PATIENCE, QUICK, secured};
+use super::{QUICK, TIMEOUT, secured};
 use crate::quorate;
 
 fn node() -> Cluster {
@@ -130,7 +130,7 @@ async fn a_refused_put_leaves_no_lease_and_a_scan_reads_only_what_is_asked_for()
 #[tokio::test]
 async fn the_release_reports_a_loss_that_the_work_did_not_notice() {
     let cluster = node();
-    let held = cluster.client().await.lock("a").ttl(PATIENCE).acquire().await.unwrap();
+    let held = cluster.client().await.lock("a").ttl(TIMEOUT).acquire().await.unwrap();
     // The command blocks this thread, so the lock's watch cannot report the loss first.
     let delete = |key| cluster.quorate(&["del", key]).success();
     let key = String::from_utf8(held.key().to_vec()).unwrap();
@@ -143,8 +143,8 @@ async fn a_lease_is_renewed_while_its_connection_is_clogged() {
     use quorate_harness::proxy::{Place, Way};
     let cluster = quorate_harness::Setup::new(quorate(), 1).proxies(0).start();
     cluster.leader().await;
-    let builder = Client::builder().endpoints(cluster.endpoints()).deadline(PATIENCE);
-    let client = builder.silence(PATIENCE).connect().await.unwrap();
+    let builder = Client::builder().endpoints(cluster.endpoints()).deadline(TIMEOUT);
+    let client = builder.silence(TIMEOUT).connect().await.unwrap();
     let lease = client.lease_of(Duration::from_secs(15)).await.unwrap();
     assert!(cluster.net().silence_one(Way::new(Place::Clients, Place::Node(1)), 0, true, false));
     lease.during(tokio::time::sleep(lease.ttl())).await.unwrap();

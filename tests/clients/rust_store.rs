@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_client::{Client, Error, EventKind, Expect, Increment, KeyRange, Op};
-use quorate_harness::{Cluster, PATIENCE, free_addresses};
+use quorate_harness::{Cluster, TIMEOUT, free_addresses};
 
 use crate::quorate;
 
@@ -66,8 +66,8 @@ async fn a_scan_has_all_entries_and_a_copy_stays_up_to_date_while_leaders_are_ki
 
 #[tokio::test]
 async fn a_client_can_fail_fast_when_no_node_listens() {
-    let builder = Client::builder().endpoints(free_addresses(3)).deadline(60 * PATIENCE);
-    let nobody = tokio::time::timeout(PATIENCE, builder.connect_now()).await;
+    let builder = Client::builder().endpoints(free_addresses(3)).deadline(60 * TIMEOUT);
+    let nobody = tokio::time::timeout(TIMEOUT, builder.connect_now()).await;
     let nobody = nobody.expect("it does not wait for its deadline");
     assert!(matches!(&nobody, Err(error @ Error::Unreachable { .. }) if error.may_retry()));
     let cluster = cluster(1);

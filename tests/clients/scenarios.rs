@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 use super::driver::{Came, Driver};
-use super::{Language, PATIENCE, QUICK, clients, secured};
+use super::{Language, QUICK, TIMEOUT, clients, secured};
 use crate::quorate;
 
 struct Stage<'a> {
@@ -124,7 +124,7 @@ impl<'a> Stage<'a> {
         let began = Instant::now();
         loop {
             let result = self.does(step).await;
-            if result.is_ok() || step["eventually"] != true || began.elapsed() > PATIENCE {
+            if result.is_ok() || step["eventually"] != true || began.elapsed() > TIMEOUT {
                 return result;
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -155,7 +155,7 @@ impl<'a> Stage<'a> {
         }
         let came = match step["end"].as_str() {
             Some(tag) => {
-                let end = tokio::time::timeout(PATIENCE, self.begun.remove(tag).unwrap().0);
+                let end = tokio::time::timeout(TIMEOUT, self.begun.remove(tag).unwrap().0);
                 end.await
                     .map_err(|_| "does not end".to_owned())?
                     .map_err(|_| "the driver has ended")?

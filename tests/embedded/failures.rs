@@ -14,7 +14,7 @@ use quorate_sync::Published;
 use tempfile::TempDir;
 
 use crate::process::{held, own_process, passes, wait_for_at_most};
-use crate::{PATIENCE, quorate, refusal, start_all};
+use crate::{TIMEOUT, quorate, refusal, start_all};
 
 /// Runs `scenario` in a child process, whose disk the scenario can break. Then checks in this
 /// process that the data has every increment of `count` that the child acknowledged.
@@ -50,7 +50,7 @@ async fn write_until_the_end(node: &Node, store: &Store, fault: impl FnOnce()) -
         std::future::pending().await
     };
     let ended = async { tokio::select!(ended = node.ended() => ended, never = writing => never) };
-    tokio::time::timeout(PATIENCE, ended).await.unwrap();
+    tokio::time::timeout(TIMEOUT, ended).await.unwrap();
     count
 }
 
@@ -65,7 +65,7 @@ fn open_connection(node: &Node) -> TcpStream {
 /// Checks what holds after every fatal error.
 async fn assert_halted(node: &Node, mut connection: TcpStream) {
     drop(connection.write_all(b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n"));
-    connection.set_read_timeout(Some(PATIENCE)).unwrap();
+    connection.set_read_timeout(Some(TIMEOUT)).unwrap();
     let answer = connection.read(&mut [0; 4096]).map_err(|error| error.kind());
     let is_closed = matches!(answer, Ok(0) | Err(std::io::ErrorKind::ConnectionReset));
     assert!(is_closed, "the node has answered, or kept the connection: {answer:?}");
@@ -245,9 +245,9 @@ async fn a_failed_node_whose_disk_hangs_is_reported_and_keeps_its_directory_unti
         let connection = open_connection(&node);
         disk.stall(true);
         drop(client.submit(Op::Put(Put { key: "held up".into(), ..Put::default() }), None));
-        wait_for("write", PATIENCE, async || log_has(dir, "held up").then_some(())).await;
+        wait_for("write", TIMEOUT, async || log_has(dir, "held up").then_some(())).await;
         TRAP.set("node: stopping");
-        let ended = tokio::time::timeout(PATIENCE, node.stop()).await.unwrap();
+        let ended = tokio::time::timeout(TIMEOUT, node.stop()).await.unwrap();
         assert!(matches!(ended, Ended::Broken(_)), "{ended:?}");
         assert_eq!(refusal(Config::alone(dir)).await.0, ErrorKind::DataInUse);
         disk.heal();
@@ -267,11 +267,11 @@ async fn a_removed_node_lets_go_although_a_checkpoint_waits_for_space() {
     let own = nodes[2].client_builder().pinned(true).connect().await.unwrap();
     // A node that has applied nothing needs no checkpoint, and answers at once.
     let has_applied = async || (own.status().await.ok()?.applied_index > 0).then_some(());
-    wait_for("applied entry", PATIENCE, has_applied).await;
+    wait_for("applied entry", TIMEOUT, has_applied).await;
     own.call(Op::Admin(Admin::Snapshot), Some(Duration::from_secs(1))).await.unwrap_err();
-    let client = nodes[0].client().await.unwrap().with_deadline(PATIENCE);
+    let client = nodes[0].client().await.unwrap().with_deadline(TIMEOUT);
     client.remove_member(NodeId(3), Safety::Forced).await.unwrap();
-    assert_eq!(tokio::time::timeout(PATIENCE, nodes[2].ended()).await.unwrap(), Ended::Removed);
+    assert_eq!(tokio::time::timeout(TIMEOUT, nodes[2].ended()).await.unwrap(), Ended::Removed);
     let refused = Node::start(configs[2].clone()).await.err().map(|error| error.kind());
     assert_ne!(refused, Some(ErrorKind::DataInUse));
 }
@@ -295,7 +295,7 @@ async fn the_client_of_a_leader_that_fails_goes_on_with_the_other_members() {
         let nodes = start_all(&[1, 2, 3].map(|id| config.clone().node(id))).await;
         let client = nodes[0].client().await.unwrap();
         let leads = async || (client.status().await.ok()?.leader?.id.0 == 1).then_some(());
-        wait_for("lead of node 1", PATIENCE, leads).await;
+        wait_for("lead of node 1", TIMEOUT, leads).await;
         for count in 1..=100 {
             if count == 50 {
                 disk.fail_syncs(i64::MAX);
@@ -308,7 +308,7 @@ async fn the_client_of_a_leader_that_fails_goes_on_with_the_other_members() {
         let own = again[0].client_builder().pinned(true).start().unwrap();
         let has_all =
             async || own.get_stale("count").await.ok()?.entry.filter(|it| it.value == "100");
-        return drop(wait_for("the last increment on node 1", PATIENCE, has_all).await);
+        return drop(wait_for("the last increment on node 1", TIMEOUT, has_all).await);
     };
     let cluster = Setup::new(quorate(), 3).prepare();
     cluster.edit_config("id = 1\n", "id = 1\npriority = 1\n");

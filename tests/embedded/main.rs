@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use pollster::block_on;
 use quorate_client::{Client, Error, Grant, Role};
-use quorate_harness::{Cluster, PATIENCE, Setup, free_addresses, run, wait_for};
+use quorate_harness::{Cluster, Setup, TIMEOUT, free_addresses, run, wait_for};
 use quorate_node::{Config, Ended, ErrorKind, Node, Verdict};
 use tempfile::TempDir;
 
@@ -31,7 +31,7 @@ async fn start_all(configs: &[Config]) -> Vec<Node> {
         nodes.push(Node::start(config.clone()).await.unwrap());
     }
     for node in &nodes {
-        node.ready_within(PATIENCE).await.unwrap();
+        node.ready_within(TIMEOUT).await.unwrap();
     }
     nodes
 }
@@ -43,7 +43,7 @@ async fn leader_among(nodes: &[Node]) -> usize {
         let leader = Some(nodes[place].id());
         nodes.iter().all(|node| node.leadership().leader == leader).then_some(place)
     };
-    wait_for("leader", PATIENCE, agreed).await
+    wait_for("leader", TIMEOUT, agreed).await
 }
 
 async fn refusal(config: Config) -> (ErrorKind, String) {
@@ -132,7 +132,7 @@ async fn each_node_of_a_cluster_restarts_and_no_write_is_lost() {
         assert_eq!(nodes[place].stop().await, Ended::Stopped);
         assert_eq!(store.increment("count", 1).await.unwrap(), count);
         nodes[place] = Node::start(configs[place].clone()).await.unwrap();
-        nodes[place].ready_within(PATIENCE).await.unwrap();
+        nodes[place].ready_within(TIMEOUT).await.unwrap();
     }
 }
 
@@ -151,7 +151,7 @@ async fn a_node_without_a_majority_says_so_and_can_be_stopped() {
 async fn a_stop_ends_the_connections_of_waiting_clients() {
     let node = Node::start(Config::temporary().unwrap()).await.unwrap();
     let mut idle = TcpStream::connect(node.address()).unwrap();
-    let client = node.client_builder().deadline(PATIENCE).start().unwrap();
+    let client = node.client_builder().deadline(TIMEOUT).start().unwrap();
     let _watch = client.store().watch("").await.unwrap();
     node.stop().await;
     assert!(!matches!(std::io::Read::read(&mut idle, &mut [0]), Ok(1)));
@@ -223,11 +223,11 @@ async fn a_node_joins_a_cluster_of_binaries_and_hears_that_it_was_removed() {
         dir.path().display()
     );
     let node = Node::start(Config::parse(&toml).unwrap()).await.unwrap();
-    node.ready_within(PATIENCE).await.unwrap();
+    node.ready_within(TIMEOUT).await.unwrap();
     let store = node.client().await.unwrap().store();
     assert_eq!(store.get("before").await.unwrap().unwrap().value, "joining");
     cluster.quorate(&["member", "remove", "4", "--yes"]).success();
-    assert_eq!(tokio::time::timeout(PATIENCE, node.ended()).await.unwrap(), Ended::Removed);
+    assert_eq!(tokio::time::timeout(TIMEOUT, node.ended()).await.unwrap(), Ended::Removed);
     store.put("after", "removal").await.unwrap();
 }
 
@@ -240,7 +240,7 @@ async fn a_node_that_returns_with_an_empty_directory_hears_that_it_is_refused() 
     nodes.pop();
     std::fs::remove_dir_all(cluster.data_dir(3)).unwrap();
     let node = Node::start(configs[2].clone()).await.unwrap();
-    let error = node.ready_within(PATIENCE).await.unwrap_err();
+    let error = node.ready_within(TIMEOUT).await.unwrap_err();
     assert!(error.to_string().contains("member replace 3"), "{error}");
     assert!(matches!(node.ended().await, Ended::Refused(_)));
 }

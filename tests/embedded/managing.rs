@@ -10,7 +10,7 @@ use quorate_node::{Config, Ended, Node};
 use tempfile::TempDir;
 use tokio::time::timeout;
 
-use crate::{PATIENCE, leader_among, quorate, start_all};
+use crate::{TIMEOUT, leader_among, quorate, start_all};
 
 const NEW: NodeId = NodeId(4);
 
@@ -35,14 +35,14 @@ fn code(error: &Error) -> ErrorCode {
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_member_is_added_replaced_removed_and_added_again_in_one_process() {
     let nodes = start_all(&Config::temporary_cluster(3).unwrap()).await;
-    let client = nodes[0].client().await.unwrap().with_deadline(PATIENCE);
+    let client = nodes[0].client().await.unwrap().with_deadline(TIMEOUT);
     let dir = TempDir::new().unwrap();
     let (config, peer, address) = newcomer(&nodes[0], dir.path());
     let join = async || {
         drop(std::fs::remove_dir_all(dir.path().join("n4")));
         let node = Node::start(config.clone()).await.unwrap();
-        client.await_voter(NEW, PATIENCE).await.unwrap();
-        node.ready_within(PATIENCE).await.unwrap();
+        client.await_voter(NEW, TIMEOUT).await.unwrap();
+        node.ready_within(TIMEOUT).await.unwrap();
         node
     };
     assert_eq!(client.add_member(NEW, &peer, &address).await.unwrap().len(), 4);
@@ -55,12 +55,12 @@ async fn a_member_is_added_replaced_removed_and_added_again_in_one_process() {
     client.replace_member(NEW, Addresses::default(), Safety::Checked).await.unwrap();
     let replaced = join().await;
     assert_eq!(client.remove_member(NEW, Safety::Checked).await.unwrap().len(), 3);
-    assert_eq!(timeout(PATIENCE, replaced.ended()).await.unwrap(), Ended::Removed);
-    assert_eq!(code(&client.await_voter(NEW, PATIENCE).await.unwrap_err()), ErrorCode::NotFound);
+    assert_eq!(timeout(TIMEOUT, replaced.ended()).await.unwrap(), Ended::Removed);
+    assert_eq!(code(&client.await_voter(NEW, TIMEOUT).await.unwrap_err()), ErrorCode::NotFound);
 
     // The old directory is unlocked, but a node that starts on it is still a removed member.
     let ended = match Node::start(config.clone()).await {
-        Ok(node) => timeout(PATIENCE, node.ended()).await.unwrap().to_string(),
+        Ok(node) => timeout(TIMEOUT, node.ended()).await.unwrap().to_string(),
         Err(error) => error.to_string(),
     };
     assert_eq!(ended, Ended::Removed.to_string());
@@ -71,7 +71,7 @@ async fn a_member_is_added_replaced_removed_and_added_again_in_one_process() {
 #[tokio::test]
 async fn a_standby_votes_only_after_its_promotion() {
     let nodes = start_all(&Config::temporary_cluster(1).unwrap()).await;
-    let client = nodes[0].client().await.unwrap().with_deadline(PATIENCE);
+    let client = nodes[0].client().await.unwrap().with_deadline(TIMEOUT);
     let dir = TempDir::new().unwrap();
     let (config, peer, address) = newcomer(&nodes[0], dir.path());
     assert_eq!(client.add_standby(NEW, peer, address).await.unwrap()[1].role, "standby");
@@ -79,24 +79,24 @@ async fn a_standby_votes_only_after_its_promotion() {
     let _standby = start_all(&[config]).await;
     // The leader learns a moment later that the standby has caught up.
     let promoted = async || client.promote_member(NEW, Safety::Checked).await.ok();
-    assert_eq!(wait_for("promotion", PATIENCE, promoted).await[1].role, "voter");
+    assert_eq!(wait_for("promotion", TIMEOUT, promoted).await[1].role, "voter");
 }
 
 #[tokio::test]
 async fn the_leader_of_two_removes_itself_through_its_own_client() {
     let mut nodes = start_all(&Config::temporary_cluster(2).unwrap()).await;
     let leader = nodes.swap_remove(leader_among(&nodes).await);
-    let client = leader.client().await.unwrap().with_deadline(PATIENCE);
+    let client = leader.client().await.unwrap().with_deadline(TIMEOUT);
     let members = client.remove_member(leader.id(), Safety::Checked).await.unwrap();
     assert_eq!(members.iter().map(|it| it.id).collect::<Vec<_>>(), [nodes[0].id()]);
-    assert_eq!(timeout(PATIENCE, leader.ended()).await.unwrap(), Ended::Removed);
+    assert_eq!(timeout(TIMEOUT, leader.ended()).await.unwrap(), Ended::Removed);
     client.put("after", "removal").await.unwrap();
 }
 
 #[tokio::test]
 async fn a_replacement_that_fails_says_at_which_step() {
     let nodes = start_all(&Config::temporary_cluster(3).unwrap()).await;
-    let client = nodes[0].client().await.unwrap().with_deadline(PATIENCE);
+    let client = nodes[0].client().await.unwrap().with_deadline(TIMEOUT);
     let error = client.replace_member(NEW, Addresses::default(), Safety::Checked).await;
     let Err(ReplaceError::Removing(error)) = error else { panic!("{error:?}") };
     assert_eq!(code(&error), ErrorCode::NotFound);
@@ -157,15 +157,15 @@ async fn a_backup_that_fails_leaves_the_old_file_and_a_stale_one_needs_no_quorum
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_client_hears_of_a_new_member_without_reconnecting() {
     let first = Node::start(Config::temporary_cluster(1).unwrap().remove(0)).await.unwrap();
-    first.ready_within(PATIENCE).await.unwrap();
+    first.ready_within(TIMEOUT).await.unwrap();
     let builder = quorate_client::Client::builder().endpoint(first.address());
-    let client = builder.deadline(PATIENCE).connect().await.unwrap();
+    let client = builder.deadline(TIMEOUT).connect().await.unwrap();
     let dir = TempDir::new().unwrap();
     let (config, peer, address) = newcomer(&first, dir.path());
-    let admin = first.client().await.unwrap().with_deadline(PATIENCE);
+    let admin = first.client().await.unwrap().with_deadline(TIMEOUT);
     admin.add_member(NEW, &peer, &address).await.unwrap();
     let second = Node::start(config).await.unwrap();
-    admin.await_voter(NEW, PATIENCE).await.unwrap();
+    admin.await_voter(NEW, TIMEOUT).await.unwrap();
     admin.close().await.unwrap();
 
     let asked = async || {
@@ -173,7 +173,7 @@ async fn a_client_hears_of_a_new_member_without_reconnecting() {
         metrics.lines().filter(|line| line.contains("operation=\"members\"")).collect::<String>()
     };
     let before = asked().await;
-    wait_for("its question", 3 * PATIENCE, async || (asked().await != before).then_some(())).await;
+    wait_for("its question", 3 * TIMEOUT, async || (asked().await != before).then_some(())).await;
     client.get("a").await.unwrap();
     // Stop in this order, so that the client cannot learn of the new member from a leader transfer.
     second.stop().await;

@@ -5,7 +5,7 @@ use quorate_harness::wait_for;
 use quorate_node::{Condition, Config, ErrorKind, Leadership, LeadershipChanges, Node, Verdict};
 use tokio::time::timeout;
 
-use crate::{PATIENCE, leader_among, start_all};
+use crate::{TIMEOUT, leader_among, start_all};
 
 async fn next_with(changes: &mut LeadershipChanges, is: impl Fn(Leadership) -> bool) -> Leadership {
     let finding = async {
@@ -16,7 +16,7 @@ async fn next_with(changes: &mut LeadershipChanges, is: impl Fn(Leadership) -> b
             }
         }
     };
-    timeout(PATIENCE, finding).await.unwrap()
+    timeout(TIMEOUT, finding).await.unwrap()
 }
 
 /// Makes the node at `place` the leader. On a busy machine, another may win the election.
@@ -25,7 +25,7 @@ async fn make_leader(nodes: &[Node], place: usize) {
     let to = nodes[place].id();
     let has_won =
         async || client.transfer_leadership(Some(to)).await.ok().filter(|it| it.leader.id == to);
-    wait_for("transfer", PATIENCE, has_won).await;
+    wait_for("transfer", TIMEOUT, has_won).await;
 }
 
 #[tokio::test]
@@ -56,8 +56,8 @@ async fn a_stream_that_is_not_read_holds_up_nothing_and_then_has_the_latest_term
         make_leader(&nodes, place).await;
     }
     let leads = async || Some(nodes[0].leadership()).filter(|now| now.is_leader);
-    let latest = wait_for("lead", PATIENCE, leads).await;
-    let next = timeout(PATIENCE, changes.next()).await.unwrap().unwrap();
+    let latest = wait_for("lead", TIMEOUT, leads).await;
+    let next = timeout(TIMEOUT, changes.next()).await.unwrap().unwrap();
     assert!(next.term >= latest.term || next.leader.is_none(), "{next:?}, {latest:?}");
 }
 
@@ -91,7 +91,7 @@ async fn a_follower_reports_the_health_of_the_cluster_as_it_loses_members() {
     let follower = nodes.swap_remove((leader_among(&nodes).await + 1) % 3);
     let health_with = async |verdict| {
         let such = async || follower.health().await.ok().filter(|it| it.verdict == verdict);
-        wait_for("verdict", PATIENCE, such).await
+        wait_for("verdict", TIMEOUT, such).await
     };
     assert_eq!(health_with(Verdict::Healthy).await.may_lose, Some(1));
     let gone = nodes.pop().unwrap().id();
@@ -110,7 +110,7 @@ async fn health_has_the_alarms_of_other_members() {
     let nodes = start_all(&configs).await;
     let is_low = |alarm: &String| alarm.starts_with("n3 has") && alarm.contains("min_free_bytes");
     let has_alarm = async || nodes[0].health().await.ok().filter(|it| it.alarms.iter().any(is_low));
-    wait_for("alarm", PATIENCE, has_alarm).await;
+    wait_for("alarm", TIMEOUT, has_alarm).await;
     assert!(nodes[2].status().await.unwrap().lacks_space());
     assert!(!nodes[0].status().await.unwrap().lacks_space());
 }

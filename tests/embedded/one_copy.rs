@@ -7,7 +7,7 @@ use quorate_harness::wait_for;
 use quorate_node::{Config, Ended, Node};
 use tokio::time::timeout;
 
-use crate::{PATIENCE, leader_among, start_all};
+use crate::{TIMEOUT, leader_among, start_all};
 
 /// Longer than any test, so that no test passes because something has expired.
 const LONG: Duration = Duration::from_secs(3_600);
@@ -20,12 +20,12 @@ async fn the_next_copy_takes_over_at_once_after_an_orderly_end() {
     let next = nodes[1].client().await.unwrap().election("planner");
     let ending = async {
         let both_wait = async || (next.candidates().await.ok()?.len() == 2).then_some(());
-        wait_for("second candidate", PATIENCE, both_wait).await;
+        wait_for("second candidate", TIMEOUT, both_wait).await;
         leading.release().await.unwrap();
         first.close().await.unwrap();
         nodes[0].stop().await
     };
-    let (elected, ended) = tokio::join!(timeout(PATIENCE, next.campaign("2")), ending);
+    let (elected, ended) = tokio::join!(timeout(TIMEOUT, next.campaign("2")), ending);
     assert!(elected.unwrap().is_ok() && ended == Ended::Stopped);
 }
 
@@ -40,9 +40,9 @@ async fn resigning_and_closing_without_a_quorum_do_not_wait_for_the_deadline() {
         let leading = client.election("planner").ttl(LONG).campaign("me").await.unwrap();
         drop(nodes);
         let began = std::time::Instant::now();
-        timeout(PATIENCE, leading.release()).await.unwrap().unwrap_err();
+        timeout(TIMEOUT, leading.release()).await.unwrap().unwrap_err();
         let resigned = began.elapsed();
-        drop(timeout(PATIENCE, client.close()).await.unwrap());
+        drop(timeout(TIMEOUT, client.close()).await.unwrap());
         let closed = began.elapsed();
         assert_eq!(node.stop().await, Ended::Stopped);
         println!("resigned after {resigned:?}, closed {closed:?}, stopped {:?}", began.elapsed());
@@ -59,7 +59,7 @@ async fn a_resignation_that_was_given_up_is_made_when_the_quorum_returns() {
     leading.release().await.unwrap_err();
     let _node = Node::start(config).await.unwrap();
     let is_free = async || election.leader().await.ok()?.is_none().then_some(());
-    wait_for("resignation", PATIENCE, is_free).await;
+    wait_for("resignation", TIMEOUT, is_free).await;
 }
 
 #[tokio::test]

@@ -10,7 +10,7 @@ use quorate_node::{Config, Node};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tempfile::TempDir;
 
-use crate::{PATIENCE, start_all, use_a_node};
+use crate::{TIMEOUT, start_all, use_a_node};
 
 #[global_allocator]
 static ALLOCATOR: PeakAlloc = PeakAlloc;
@@ -54,7 +54,7 @@ pub(crate) fn held() -> (Vec<String>, usize) {
 /// Waits until this process holds no more than `before`. Tasks of clients may still have to end.
 pub(crate) async fn wait_for_at_most(before: &(Vec<String>, usize)) {
     let is_back = async || (held().0.len() <= before.0.len() && held().1 <= before.1).then_some(());
-    wait_for("end of the last threads", PATIENCE, is_back).await;
+    wait_for("end of the last threads", TIMEOUT, is_back).await;
 }
 
 fn heap_mib() -> usize {

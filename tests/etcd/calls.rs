@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 
-use quorate_harness::PATIENCE;
+use quorate_harness::TIMEOUT;
 use serde_json::{Value, json};
 
 use crate::etcd::{Gateway, b64, start, steady};
@@ -124,7 +124,7 @@ fn renew_raw(socket: &mut BufReader<TcpStream>, version: &str, lease: u64) -> (S
 fn streams_are_framed_like_those_of_etcd_and_keep_their_connection() {
     let cluster = start(1, "");
     let socket = TcpStream::connect(cluster.endpoint(1)).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     let mut socket = BufReader::new(socket);
     // Lease ids of 16 different lengths make every hexadecimal digit appear in a chunk size.
     for lease in (0..16).map(|digits| 10_u64.pow(digits)) {

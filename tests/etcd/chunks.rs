@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use quorate_harness::PATIENCE;
+use quorate_harness::TIMEOUT;
 use quorate_harness::json::b64;
 use serde_json::{Value, json};
 
@@ -17,7 +17,7 @@ impl Chunks {
     /// Starts a call whose body is sent piece by piece. Each of `headers` ends with `\r\n`.
     pub(crate) fn open(address: &str, path: &str, headers: &str) -> Self {
         let mut socket = TcpStream::connect(address).unwrap();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         socket.set_nodelay(true).unwrap();
         let head = format!("Host: {address}\r\nTransfer-Encoding: chunked\r\n{headers}");
         write!(socket, "POST /v3{path} HTTP/1.1\r\n{head}\r\n").unwrap();

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use quorate_harness::disk::Shim;
 use quorate_harness::json::b64;
-use quorate_harness::{Cluster, PATIENCE, Setup, wait_for, wait_until};
+use quorate_harness::{Cluster, Setup, TIMEOUT, wait_for, wait_until};
 use quorate_protocol::wire::client::Status;
 use serde_json::{Value, json};
 
@@ -82,10 +82,8 @@ async fn a_write_outlasts_the_usual_deadline_when_every_sync_takes_three_seconds
     let is_synced = |it: &Status| {
         it.role == "leader" && it.peers.iter().all(|peer| peer.match_index == it.last_index)
     };
-    wait_for("an idle log", PATIENCE, async || {
-        cluster.statuses().await.into_iter().find(is_synced)
-    })
-    .await;
+    wait_for("an idle log", TIMEOUT, async || cluster.statuses().await.into_iter().find(is_synced))
+        .await;
     cluster.ids().into_iter().for_each(|id| cluster.disk(id).delay_us(3_000_000));
     // Each node opens its session first, so a write waits for two syncs at least.
     write_at(&cluster, &[1, 2, 3]);

@@ -10,7 +10,7 @@ use quorate_etcd::messages::{
 };
 use quorate_harness::grpc::{RANGE, all_keys, entry};
 use quorate_harness::heavy::{self, Reader};
-use quorate_harness::{Cluster, PATIENCE, wait_for};
+use quorate_harness::{Cluster, TIMEOUT, wait_for};
 use quorate_protocol::wire::client::{KeyRange, Op, Put, Range, Transaction};
 
 use crate::etcd::{Grpc, start};
@@ -20,7 +20,7 @@ const COSTLY_CALLS: i64 = 200;
 /// The term and the address of the leader.
 async fn leader(cluster: &Cluster) -> (u64, String) {
     let leader = cluster.leader().await;
-    let status = wait_for("a status", PATIENCE, async || cluster.status(leader).await).await;
+    let status = wait_for("a status", TIMEOUT, async || cluster.status(leader).await).await;
     (status.term, cluster.endpoint(leader).to_owned())
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use quorate_etcd::messages::{PutResponse, WatchResponse};
-use quorate_harness::{Cluster, PATIENCE, wait_until};
+use quorate_harness::{Cluster, TIMEOUT, wait_until};
 use quorate_net::tls::Security;
 use rustix::process::Signal;
 use serde_json::json;
@@ -45,7 +45,7 @@ async fn stop_under_load(cluster: &mut Cluster, stopped: u64) {
         assert_eq!(code, BROKEN, "{text}");
     }
     assert_eq!(watch.next::<WatchResponse>().await.unwrap_err().0, 14);
-    assert_eq!(cluster.exit_code(stopped, PATIENCE).await, 0);
+    assert_eq!(cluster.exit_code(stopped, TIMEOUT).await, 0);
     let before = elsewhere.load(Ordering::SeqCst);
     until("later writes", async || {
         staying.is_finished() || elsewhere.load(Ordering::SeqCst) > before

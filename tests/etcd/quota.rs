@@ -3,7 +3,7 @@
 
 use quorate_harness::greedy::is_no_space;
 use quorate_harness::raw::http;
-use quorate_harness::{Cluster, PATIENCE, Setup, heavy, wait_for, wait_until};
+use quorate_harness::{Cluster, Setup, TIMEOUT, heavy, wait_for, wait_until};
 use serde_json::{Value, json};
 
 use crate::etcd::{Gateway, Grpc, b64, quorate, start, steady};
@@ -32,7 +32,7 @@ fn alarms(node: &Gateway) -> Value {
 
 async fn await_quota(cluster: &Cluster, id: u64, bytes: u64) {
     let has_it = async || cluster.status(id).await.filter(|status| status.quota_bytes == bytes);
-    wait_for("the quota", PATIENCE, has_it).await;
+    wait_for("the quota", TIMEOUT, has_it).await;
 }
 
 #[tokio::test]

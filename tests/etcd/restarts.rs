@@ -3,7 +3,7 @@
 use quorate_harness::json::{Gateway, b64};
 use quorate_harness::proxy::{Rules, Way};
 use quorate_harness::raw::Socket;
-use quorate_harness::{Cluster, PATIENCE, wait_for, wait_until};
+use quorate_harness::{Cluster, TIMEOUT, wait_for, wait_until};
 use quorate_protocol::wire::client::{Consistency, Get, Op, Success};
 use serde_json::{Value, json};
 
@@ -103,5 +103,5 @@ async fn a_member_that_receives_no_entries_acknowledges_no_write() {
     let stale = json!({"key": b64("key"), "serializable": true});
     let has_it =
         async || (gateway.ok("/kv/range", &stale)["kvs"][0]["version"] == "2").then_some(());
-    wait_for("the write, executed once", PATIENCE, has_it).await;
+    wait_for("the write, executed once", TIMEOUT, has_it).await;
 }

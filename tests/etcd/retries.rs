@@ -3,7 +3,7 @@
 
 use quorate_harness::greedy::is_no_space;
 use quorate_harness::raw::Socket;
-use quorate_harness::{Cluster, PATIENCE, wait_for, wait_until};
+use quorate_harness::{Cluster, TIMEOUT, wait_for, wait_until};
 use quorate_protocol::wire::client::{Append, ErrorCode, Op};
 use serde_json::{Value, json};
 
@@ -87,7 +87,7 @@ async fn a_retry_gets_its_first_reply_under_an_operators_alarm_and_while_a_level
     let attempt = |id| -> Value { keyed(&address, session, id).post("/kv/put", &update).1 };
     node.ok("/kv/put", &json!({"key": b64("a")}));
     let is_done = async || Some(attempt(1)["header"]["revision"].take()).filter(Value::is_string);
-    let first = wait_for("known levels", PATIENCE, is_done).await;
+    let first = wait_for("known levels", TIMEOUT, is_done).await;
 
     node.ok("/maintenance/alarm", &json!({"action": "ACTIVATE", "alarm": "NOSPACE"}));
     assert_eq!(attempt(1)["header"]["revision"], first);

@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 
 use quorate_client::{Grant, Role};
-use quorate_harness::PATIENCE;
+use quorate_harness::TIMEOUT;
 use serde_json::{Value, json};
 
 use crate::etcd::grpc::from_json::FromJson;
@@ -164,7 +164,7 @@ pub(crate) fn prepare(open: &Gateway) {
 /// Sends a call without waiting for its response.
 pub(crate) fn send(address: &str, token: Option<&str>, path: &str, request: &Value) -> TcpStream {
     let mut socket = TcpStream::connect(address).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     let body = request.to_string();
     let token = token.map_or(String::new(), |token| format!("Authorization: {token}\r\n"));
     let head = format!("Host: {address}\r\nConnection: close\r\nContent-Length: {}", body.len());

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_harness::json::{Gateway, b64};
 use quorate_harness::proxy::{Delay, Rules, Way};
-use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
+use quorate_harness::{Cluster, Setup, TIMEOUT, wait_for};
 use serde_json::json;
 
 use crate::etcd::{quorate, steady};
@@ -19,7 +19,7 @@ async fn spread(size: u64) -> Cluster {
     }
     steady::start_nodes(&mut cluster);
     for node in 1..=size {
-        wait_for("measured round trips", PATIENCE, async || {
+        wait_for("measured round trips", TIMEOUT, async || {
             cluster.status(node).await.filter(|it| it.round_trips.len() as u64 == size - 1)
         })
         .await;

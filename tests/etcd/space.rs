@@ -3,7 +3,7 @@
 use quorate_client::Error;
 use quorate_harness::greedy::is_no_space;
 use quorate_harness::raw::{Socket, http};
-use quorate_harness::{Cluster, PATIENCE, wait_for};
+use quorate_harness::{Cluster, TIMEOUT, wait_for};
 use quorate_protocol::wire::client::{Append, Delete, ErrorCode, Op};
 use serde_json::{Value, json};
 
@@ -24,7 +24,7 @@ fn guarded_put(key: &str, bytes: usize) -> Value {
 }
 
 async fn part(cluster: &Cluster, name: &str) -> u64 {
-    let parts = wait_for("a status", PATIENCE, async || cluster.status(1).await).await.size_parts;
+    let parts = wait_for("a status", TIMEOUT, async || cluster.status(1).await).await.size_parts;
     parts.into_iter().find(|(part, _)| part == name).unwrap().1
 }
 
@@ -110,7 +110,7 @@ async fn a_client_that_acknowledges_nothing_cannot_fill_the_store_and_no_write_i
     let is_limited = async || (part(&cluster, "replies").await <= 1 << 20).then_some(());
     for id in 1..=60 {
         keyed(id).ok("/kv/put", &swap);
-        wait_for("the limit of replies", PATIENCE, is_limited).await;
+        wait_for("the limit of replies", TIMEOUT, is_limited).await;
     }
     assert!(keyed(2).post("/kv/put", &swap).1.to_string().contains("stale_request"));
     assert_eq!(keyed(60).ok("/kv/put", &swap)["prev_kv"]["version"], "59");

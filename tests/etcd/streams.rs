@@ -3,7 +3,7 @@
 use std::net::TcpStream;
 
 use quorate_harness::json::{Gateway, b64};
-use quorate_harness::{Cluster, PATIENCE, wait_until};
+use quorate_harness::{Cluster, TIMEOUT, wait_until};
 use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::{self, ClientRequestBuilder, Message, WebSocket};
 
@@ -21,7 +21,7 @@ fn websocket(cluster: &Cluster, path: &str, token: &str) -> WebSocket<TcpStream>
     let request = ClientRequestBuilder::new(format!("ws://{address}/v3{path}").parse().unwrap());
     let request = request.with_sub_protocol("Bearer").with_sub_protocol(token);
     let socket = TcpStream::connect(address).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     tungstenite::client(request, socket).unwrap().0
 }
 

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorate_client::{Client, Watch, Watched};
-use quorate_harness::{PATIENCE, Setup, wait_until};
+use quorate_harness::{Setup, TIMEOUT, wait_until};
 use serde_json::{Value, json};
 
 use crate::etcd::chunks::Chunks;
@@ -217,7 +217,7 @@ async fn enabling_closes_every_interface_and_the_watches_that_are_open() {
         Client::builder().endpoints(cluster.endpoints()).token(narrow).connect().await.unwrap();
     let mut watch = client.watch(Watch::of(Watched::Prefix("".into()))).await.unwrap();
     enable(&node).ok("/kv/put", &key("secret"));
-    let next = tokio::time::timeout(PATIENCE, watch.next()).await.unwrap();
+    let next = tokio::time::timeout(TIMEOUT, watch.next()).await.unwrap();
     assert!(next.is_err(), "{next:?}");
     assert_eq!(cluster.quorate(&["get", "secret"]).code, Some(77));
     let ann = node.with("Authorization", &format!("Bearer {}", log_in(&node, "ann")));

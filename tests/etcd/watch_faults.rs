@@ -2,7 +2,7 @@
 
 use futures_util::future::join_all;
 use quorate_etcd::messages::WatchResponse;
-use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
+use quorate_harness::{Cluster, Setup, TIMEOUT, wait_for};
 
 use crate::etcd::grpc::client::Call;
 use crate::etcd::{Grpc, quorate};
@@ -45,7 +45,7 @@ impl Watched {
     async fn write(&mut self, id: u64, count: usize) {
         let node = Grpc::at(&self.cluster.addresses[&id]).await;
         let before = self.written;
-        self.written = wait_for("executed puts", PATIENCE, async || {
+        self.written = wait_for("executed puts", TIMEOUT, async || {
             let results = join_all((0..count).map(|_| node.put(KEY, 100))).await;
             results.into_iter().collect::<Result<Vec<_>, _>>().ok()?;
             Some(node.everything().await.ok()?.kvs[0].version)
@@ -103,7 +103,7 @@ async fn a_watch_misses_nothing_when_its_member_installs_a_snapshot() {
     let away = watched.cluster.leader().await % 3 + 1;
     let leader = watched.isolate(away).await;
     let status = async || watched.cluster.status(away).await;
-    let last_index = wait_for("a status", PATIENCE, status).await.last_index;
+    let last_index = wait_for("a status", TIMEOUT, status).await.last_index;
     while watched.cluster.status(leader).await.is_none_or(|it| it.first_index <= last_index + 1) {
         assert!(watched.written < 100_000, "the log is never trimmed");
         watched.write(leader, 200).await;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use quorate_client::Client;
 use quorate_harness::load::Load;
 use quorate_harness::ops::{get, put};
-use quorate_harness::{Cluster, PATIENCE, wait_for};
+use quorate_harness::{Cluster, TIMEOUT, wait_for};
 use quorate_protocol::wire::client::{Consistency, Get, Op, Success};
 use rustix::process::{Signal, WaitId, WaitIdOptions, waitid};
 
@@ -48,7 +48,7 @@ async fn failover_loses_and_doubles_no_write() {
 /// A client that is pinned to one node and ignores leader hints.
 async fn pinned(cluster: &Cluster, node: u64) -> Client {
     let builder = Client::builder().endpoint(&cluster.addresses[&node]).pinned(true);
-    builder.sessionless(true).deadline(PATIENCE).connect().await.unwrap()
+    builder.sessionless(true).deadline(TIMEOUT).connect().await.unwrap()
 }
 
 #[tokio::test]
@@ -61,7 +61,7 @@ async fn a_paused_leader_acknowledges_nothing_and_serves_no_stale_read() {
     cluster.signal(old, Signal::STOP);
     let others: Vec<String> =
         cluster.addresses.iter().filter(|(id, _)| **id != old).map(|(_, a)| a.clone()).collect();
-    let rest = Client::builder().endpoints(others).deadline(PATIENCE);
+    let rest = Client::builder().endpoints(others).deadline(TIMEOUT);
     let rest = rest.connect().await.unwrap();
     rest.call(put("key", "after"), None).await.unwrap();
     // These requests wait in the paused leader's socket until it resumes.
@@ -70,7 +70,7 @@ async fn a_paused_leader_acknowledges_nothing_and_serves_no_stale_read() {
     let read = old_client.submit(get("key"), BRIEF);
     let write = old_client.submit(put("key", "from the past"), BRIEF);
     let arrived = async || (unread_bytes(address) > before).then_some(());
-    wait_for("request in its socket", PATIENCE, arrived).await;
+    wait_for("request in its socket", TIMEOUT, arrived).await;
     cluster.signal(old, Signal::CONT);
     match read.await {
         Ok(Success::Get { entry, .. }) => assert_eq!(entry.unwrap().value, "after"),
@@ -101,7 +101,7 @@ async fn answers_alone(lease_reads: bool, consistency: Consistency) -> bool {
     }
     let is_answered = client.call(read.clone(), BRIEF).await.is_ok();
     let is_refused = async || client.call(read.clone(), BRIEF).await.err();
-    wait_for("end of the read lease", PATIENCE, is_refused).await;
+    wait_for("end of the read lease", TIMEOUT, is_refused).await;
     is_answered
 }
 
@@ -121,7 +121,7 @@ async fn a_leader_answers_alone_only_a_lease_read_with_lease_reads_on_and_not_fo
 async fn a_paused_follower_comes_back_without_disturbing_the_leader() {
     let cluster = Cluster::start(quorate(), 3, STEADY);
     let leader = cluster.leader().await;
-    let term = wait_for("a status", PATIENCE, async || cluster.status(leader).await).await.term;
+    let term = wait_for("a status", TIMEOUT, async || cluster.status(leader).await).await.term;
     let follower = *cluster.addresses.keys().find(|id| **id != leader).unwrap();
     cluster.signal(follower, Signal::STOP);
     let client = cluster.client().await;
@@ -133,7 +133,7 @@ async fn a_paused_follower_comes_back_without_disturbing_the_leader() {
     }
     cluster.signal(follower, Signal::CONT);
     cluster.settled().await;
-    let after = wait_for("a status", PATIENCE, async || cluster.status(leader).await).await;
+    let after = wait_for("a status", TIMEOUT, async || cluster.status(leader).await).await;
     assert_eq!((after.role.as_str(), after.term), ("leader", term), "the leader was disturbed");
     // A follower serves linearizable reads at an index from its leader, and stale reads on its own.
     let asked = pinned(&cluster, follower).await;
@@ -156,7 +156,7 @@ async fn a_leader_without_a_quorum_refuses_and_the_cluster_comes_back() {
     for other in &others {
         cluster.kill(*other);
     }
-    let stepped_down = wait_for("step-down", PATIENCE, async || {
+    let stepped_down = wait_for("step-down", TIMEOUT, async || {
         let status = cluster.status(leader).await?;
         (status.role != "leader").then_some(status)
     });
@@ -227,7 +227,7 @@ async fn a_client_that_is_given_one_address_outlives_that_node_unless_it_must_no
     let mut cluster = Cluster::start(quorate(), 3, "");
     let leader = cluster.leader().await;
     let builder = || Client::builder().endpoint(cluster.endpoint(leader));
-    let learning = builder().deadline(PATIENCE).start().unwrap();
+    let learning = builder().deadline(TIMEOUT).start().unwrap();
     let keeping = builder().learn_members(false).connect().await.unwrap();
     learning.put("a", "1").await.unwrap();
     let is_undisturbed = cluster.leader().await == leader;

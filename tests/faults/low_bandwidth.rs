@@ -2,7 +2,7 @@
 
 use quorate_harness::proxy::{Rules, Way};
 use quorate_harness::raw::Socket;
-use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
+use quorate_harness::{Cluster, Setup, TIMEOUT, wait_for};
 use quorate_protocol::wire::client::{ErrorCode, Get, Op, Put, Status};
 
 use crate::quorate;
@@ -37,7 +37,7 @@ impl Narrow {
     }
 
     async fn status(&self) -> Status {
-        wait_for("a status", PATIENCE, async || self.cluster.status(self.leader).await).await
+        wait_for("a status", TIMEOUT, async || self.cluster.status(self.leader).await).await
     }
 
     async fn resume(&self) -> Socket {
@@ -47,7 +47,7 @@ impl Narrow {
     /// Waits until a value of this size is on its way to a follower.
     async fn wait_until_sent(&self, bytes: u64) {
         let is_sent = |way: &Way| self.cluster.net().counts(*way).bytes > bytes;
-        wait_for("the append", PATIENCE, async || self.ways().into_iter().find(is_sent)).await;
+        wait_for("the append", TIMEOUT, async || self.ways().into_iter().find(is_sent)).await;
     }
 
     /// Checks that a value of this size has crossed each link once.
@@ -115,7 +115,7 @@ async fn a_leader_whose_heartbeats_pass_while_its_entries_are_stuck_is_replaced(
     for socket in [&mut narrow.socket, &mut again] {
         assert_eq!(socket.reply(1).await.unwrap_err().code, ErrorCode::UnknownOutcome);
     }
-    wait_for("another leader", PATIENCE, async || {
+    wait_for("another leader", TIMEOUT, async || {
         let leader = narrow.cluster.status(narrow.leader % 3 + 1).await?.leader?;
         (leader.id.0 != narrow.leader).then_some(())
     })

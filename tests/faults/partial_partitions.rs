@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use quorate_harness::load::Load;
 use quorate_harness::proxy::Way;
-use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
+use quorate_harness::{Cluster, Setup, TIMEOUT, wait_for};
 
 use crate::quorate;
 
@@ -69,7 +69,7 @@ async fn watch(cluster: &Cluster, load: &Load, before: u64) -> Seen {
     let all = async || Some(cluster.statuses().await).filter(|it| it.len() == cluster.ids().len());
     for _ in 0..LOOKS {
         tokio::time::sleep(PAUSE).await;
-        for status in wait_for("status of every node", PATIENCE, &all).await {
+        for status in wait_for("status of every node", TIMEOUT, &all).await {
             newest = newest.max(status.term);
             if status.role == "leader" {
                 leaders.insert((status.term, status.node));
@@ -91,7 +91,7 @@ async fn lives_on(name: &str, size: u64, cut: impl FnOnce(&Cluster, &[u64])) -> 
     let load = Load::start(4, &cluster.endpoints()).await;
     load.next_ack().await;
     let nodes = cast(&cluster).await;
-    let term = wait_for("a status", PATIENCE, async || cluster.status(nodes[0]).await).await.term;
+    let term = wait_for("a status", TIMEOUT, async || cluster.status(nodes[0]).await).await.term;
     cut(&cluster, &nodes);
     load.slow_down();
     let seen = watch(&cluster, &load, term).await;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use quorate_client::{Client, Watch, Watched};
 use quorate_harness::disk::Shim;
 use quorate_harness::proxy::{Place, Rules, Way};
-use quorate_harness::{Cluster, PATIENCE, Setup, wait_for, wait_until};
+use quorate_harness::{Cluster, Setup, TIMEOUT, wait_for, wait_until};
 use quorate_state::levels::{LEVEL, V0_4};
 
 use crate::{STEADY, quorate};
@@ -64,7 +64,7 @@ async fn a_node_whose_sync_fails_ends_with_74_and_the_others_go_on() {
     client.put("key", "before").await.unwrap();
     cluster.disk(leader).fail_syncs(1);
     client.put("key", "after").await.unwrap();
-    assert_eq!(cluster.exit_code(leader, PATIENCE).await, 74);
+    assert_eq!(cluster.exit_code(leader, TIMEOUT).await, 74);
     assert_eq!(cluster.disk(leader).done().syncs_failed, 1);
     cluster.start_node(leader);
     cluster.settled().await;
@@ -79,7 +79,7 @@ async fn a_node_whose_write_fails_ends_with_74_and_the_others_go_on() {
     let client = cluster.client().await;
     cluster.disk(leader).fail_writes(1);
     client.put("key", "value").await.unwrap();
-    assert_eq!(cluster.exit_code(leader, PATIENCE).await, 74);
+    assert_eq!(cluster.exit_code(leader, TIMEOUT).await, 74);
     cluster.start_node(leader);
     cluster.settled().await;
 }
@@ -123,11 +123,11 @@ async fn a_follower_whose_disk_hangs_says_so_and_watches_leave_it() {
         let status = cluster.status(follower).await?;
         (status.alarms == ["disk_hangs"]).then_some(())
     };
-    wait_for("alarm", PATIENCE, hangs).await;
+    wait_for("alarm", TIMEOUT, hangs).await;
     let last = client.put("last", "one").await.unwrap().revision;
     for watching in &mut watchers {
         let told = async { while watching.next().await.unwrap().revision < last {} };
-        tokio::time::timeout(PATIENCE, told).await.expect("the watch gets every event");
+        tokio::time::timeout(TIMEOUT, told).await.expect("the watch gets every event");
     }
     cluster.disk(follower).heal();
     cluster.settled().await;
@@ -139,14 +139,14 @@ async fn a_wall_clock_that_jumps_by_years_changes_nothing() {
     let cluster = setup(3).more(STEADY).start();
     let leader = cluster.leader().await;
     let client = cluster.client().await;
-    let before = wait_for("a status", PATIENCE, async || cluster.status(leader).await).await;
+    let before = wait_for("a status", TIMEOUT, async || cluster.status(leader).await).await;
     for shift in [-400_000_000_000, 400_000_000_000, 1_500] {
         cluster.disk(leader).clock_ms(shift);
         for _ in 0..20 {
             client.put("key", "value").await.unwrap();
         }
     }
-    let after = wait_for("a status", PATIENCE, async || cluster.status(leader).await).await;
+    let after = wait_for("a status", TIMEOUT, async || cluster.status(leader).await).await;
     assert_eq!((before.term, before.role), (after.term, after.role));
     assert!(after.uptime_ms < 3_600_000, "{}", after.uptime_ms);
     // The log timestamps after a restart show that the clock really jumped.
@@ -178,7 +178,7 @@ async fn a_wiped_disk_and_a_swapped_one_are_refused_and_a_rotten_one_is_noticed(
     cluster.kill(a);
     let aside = cluster.move_aside(a);
     cluster.start_node(a);
-    assert_eq!(cluster.exit_code(a, PATIENCE).await, 65, "the wiped disk");
+    assert_eq!(cluster.exit_code(a, TIMEOUT).await, 65, "the wiped disk");
     cluster.put_back(a, &aside);
     cluster.start_node(a);
     cluster.settled().await;
@@ -188,12 +188,12 @@ async fn a_wiped_disk_and_a_swapped_one_are_refused_and_a_rotten_one_is_noticed(
     cluster.swap(a, b);
     for id in [a, b] {
         cluster.start_node(id);
-        assert_eq!(cluster.exit_code(id, PATIENCE).await, 65, "the swapped disk");
+        assert_eq!(cluster.exit_code(id, TIMEOUT).await, 65, "the swapped disk");
     }
     cluster.swap(a, b);
     let (path, place) = cluster.rot(a);
     cluster.start_node(a);
-    assert_eq!(cluster.exit_code(a, PATIENCE).await, 76, "the rotten disk");
+    assert_eq!(cluster.exit_code(a, TIMEOUT).await, 76, "the rotten disk");
     quorate_harness::cluster::flip(&path, place);
     cluster.start_node(a);
     cluster.start_node(b);
@@ -245,7 +245,7 @@ async fn a_read_error_is_not_treated_as_damage_and_loses_nothing() {
         let puts = (0..10).map(|key| client.put(format!("key/{key}"), vec![b'v'; 2_000]));
         futures_util::future::try_join_all(puts).await.unwrap();
     }
-    wait_for("a trimmed log", PATIENCE, async || {
+    wait_for("a trimmed log", TIMEOUT, async || {
         cluster.status(1).await.filter(|status| status.first_index > 1_000).map(drop)
     })
     .await;
@@ -254,7 +254,7 @@ async fn a_read_error_is_not_treated_as_damage_and_loses_nothing() {
     for place in [4, 1_000, 100_000] {
         cluster.disk(1).bad_byte(place);
         cluster.start_node(1);
-        assert_eq!(cluster.exit_code(1, PATIENCE).await, 74, "byte {place}");
+        assert_eq!(cluster.exit_code(1, TIMEOUT).await, 74, "byte {place}");
     }
     cluster.disk(1).heal();
     cluster.start_node(1);

@@ -16,7 +16,7 @@ use tokio::process::{Child, Command};
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::{WebSocketStream, client_async};
 
-use crate::wait::PATIENCE;
+use crate::wait::TIMEOUT;
 
 /// The variable that names a folder for screenshots.
 const PICTURES: &str = "QUORATE_PICTURES";
@@ -144,7 +144,7 @@ impl Browser {
                 }
             }
         };
-        let received = tokio::time::timeout(PATIENCE, answered).await;
+        let received = tokio::time::timeout(TIMEOUT, answered).await;
         received.unwrap_or_else(|_| panic!("{method} has no answer"))
     }
 
@@ -158,7 +158,7 @@ impl Browser {
             if received["error"].is_null() {
                 return;
             }
-            assert!(began.elapsed() < PATIENCE, "{url}: {received}");
+            assert!(began.elapsed() < TIMEOUT, "{url}: {received}");
         }
     }
 
@@ -190,7 +190,7 @@ impl Browser {
             if received["result"]["result"]["value"] == true {
                 return;
             }
-            if began.elapsed() > PATIENCE {
+            if began.elapsed() > TIMEOUT {
                 let text = self.value("document.body.innerText").await;
                 panic!("never: {expression}\n{text}\n{:?}", self.complaints);
             }
@@ -226,7 +226,7 @@ impl Browser {
             if received["result"]["result"]["value"] != selector {
                 return;
             }
-            assert!(began.elapsed() < PATIENCE, "no click reaches {selector}");
+            assert!(began.elapsed() < TIMEOUT, "no click reaches {selector}");
         }
     }
 

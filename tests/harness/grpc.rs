@@ -17,7 +17,7 @@ use quorate_net::tls::{Security, dial};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-pub use crate::wait::PATIENCE;
+pub use crate::wait::TIMEOUT;
 
 /// The path of `Put`.
 pub const PUT: &str = "/etcdserverpb.KV/Put";
@@ -197,7 +197,7 @@ impl Call {
 
     /// The next response, or the status, which has code 0 after a success.
     pub async fn next<T: Message + Default>(&mut self) -> Result<T, Status> {
-        let next = timeout(PATIENCE, self.try_next()).await.expect("a response in time");
+        let next = timeout(TIMEOUT, self.try_next()).await.expect("a response in time");
         next.inspect_err(|(code, text)| assert!(*code != BROKEN, "{text}"))
     }
 

@@ -10,7 +10,7 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::{Cluster, PATIENCE, run};
+use crate::{Cluster, TIMEOUT, run};
 
 /// The arguments, one a line. The test runner would take real arguments for its own.
 const WORDS: &str = "COUNTED_WORDS";
@@ -33,7 +33,7 @@ impl Cluster {
     #[must_use]
     pub fn heap(&self, id: u64) -> Heap {
         let mut socket = UnixStream::connect(self.heap_socket(id)).expect("the node counts");
-        socket.set_read_timeout(Some(PATIENCE)).expect("a timeout can be set");
+        socket.set_read_timeout(Some(TIMEOUT)).expect("a timeout can be set");
         let mut next = || {
             let mut bytes = [0; size_of::<usize>()];
             socket.read_exact(&mut bytes).expect("the node answers");

@@ -8,7 +8,7 @@ use serde_json::{Deserializer, Value};
 use ureq::http::{Request, Response};
 use ureq::{Agent, Body};
 
-use crate::wait::{PATIENCE, wait_until};
+use crate::wait::{TIMEOUT, wait_until};
 
 /// Encodes a key or a value.
 pub fn b64(bytes: impl AsRef<[u8]>) -> String {
@@ -27,10 +27,10 @@ pub fn agent(redirects: u32) -> Agent {
         // Each connection zeroes its buffers, which is slow without optimization.
         .input_buffer_size(16 << 10)
         .output_buffer_size(16 << 10)
-        .timeout_connect(Some(PATIENCE))
-        .timeout_send_body(Some(PATIENCE))
-        .timeout_recv_response(Some(PATIENCE))
-        .timeout_recv_body(Some(PATIENCE));
+        .timeout_connect(Some(TIMEOUT))
+        .timeout_send_body(Some(TIMEOUT))
+        .timeout_recv_response(Some(TIMEOUT))
+        .timeout_recv_body(Some(TIMEOUT));
     config.build().into()
 }
 

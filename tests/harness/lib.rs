@@ -67,4 +67,4 @@ pub use cluster::{Cluster, Setup, unique_name};
 pub use ports::free_addresses;
 pub use quorate_proxy as proxy;
 pub use running::{Running, exit_code, signal};
-pub use wait::{PATIENCE, wait_for, wait_until};
+pub use wait::{TIMEOUT, wait_for, wait_until};

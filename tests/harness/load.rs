@@ -11,7 +11,7 @@ use quorate_client::{Client, Error};
 use quorate_protocol::wire::client::{Append, Get, Op, Success};
 use tokio::task::JoinHandle;
 
-use crate::PATIENCE;
+use crate::TIMEOUT;
 
 /// The pause between the writes of a session, after [`Load::slow_down`].
 const SLOW_PAUSE: Duration = Duration::from_millis(150);
@@ -67,7 +67,7 @@ impl Load {
         for number in 0..sessions {
             let client = Client::builder()
                 .endpoints(endpoints.to_vec())
-                .deadline(PATIENCE)
+                .deadline(TIMEOUT)
                 .connect()
                 .await
                 .expect("a client");
@@ -94,7 +94,7 @@ impl Load {
         let started = Instant::now();
         let before = self.acked.load(Ordering::SeqCst);
         while self.acked.load(Ordering::SeqCst) == before {
-            assert!(started.elapsed() < PATIENCE, "no write acknowledged in {PATIENCE:?}");
+            assert!(started.elapsed() < TIMEOUT, "no write acknowledged in {TIMEOUT:?}");
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
         started.elapsed()

@@ -23,7 +23,7 @@ use crate::raw::{Socket, encoded};
 /// The key that hogs watch.
 pub const WATCHED: &str = "hog/watched";
 /// How long a hog waits for an answer before it goes on without.
-const PATIENCE: Duration = Duration::from_secs(5);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How many streams a hog opens on each connection.
 const STREAMS: usize = 500;
 
@@ -77,7 +77,8 @@ impl Hog {
     pub async fn hoard(self, address: &str, token: &str, connections: usize) -> Hoard {
         let mut hoard = Hoard::new();
         for _ in 0..connections {
-            hoard.extend(timeout(PATIENCE, self.connect(address, token)).await.ok().flatten());
+            hoard
+                .extend(timeout(ANSWER_TIMEOUT, self.connect(address, token)).await.ok().flatten());
         }
         hoard
     }

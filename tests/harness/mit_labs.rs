@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::cluster::{Cluster, Setup};
 use crate::proxy::{Place, Rules, Way};
-use crate::{PATIENCE, wait_for};
+use crate::{TIMEOUT, wait_for};
 
 /// The election timeout of [`Lab::steady`].
 pub const STEADY_TIMEOUT: Duration = Duration::from_secs(3);
@@ -78,7 +78,7 @@ impl Lab {
     #[must_use]
     pub fn steady(program: &Path, size: u64) -> Self {
         let more = format!("[raft]\nelection_timeout_ms = {}\n", STEADY_TIMEOUT.as_millis());
-        Self { try_time: PATIENCE, ..Self::start(program, size, &more) }
+        Self { try_time: TIMEOUT, ..Self::start(program, size, &more) }
     }
 
     /// Applies rules to every link between nodes that is not cut.
@@ -163,7 +163,7 @@ impl Lab {
         let connected = self.connected();
         // The course's pause, in which a deposed leader hears of its successor.
         sleep(Duration::from_millis(450 + self.random.below(100))).await;
-        wait_for("leader", PATIENCE, async || self.leader_now(&connected).await).await
+        wait_for("leader", TIMEOUT, async || self.leader_now(&connected).await).await
     }
 
     /// The newest leader among `ids` and its term, without waiting for one.
@@ -188,7 +188,7 @@ impl Lab {
     /// Waits until the connected nodes agree on a term, and returns it.
     pub async fn check_terms(&mut self) -> u64 {
         let connected = self.connected();
-        wait_for("common term", PATIENCE, async || {
+        wait_for("common term", TIMEOUT, async || {
             let statuses = self.cluster.statuses_of(&connected).await;
             let term = statuses.first()?.term;
             let agreeing = statuses.iter().filter(|status| status.term == term);
@@ -231,7 +231,7 @@ impl Lab {
 
     /// Like [`Lab::one`], with a value of `bytes` bytes.
     pub async fn one_of(&mut self, expected: usize, bytes: usize) -> u64 {
-        let by = Instant::now() + PATIENCE;
+        let by = Instant::now() + TIMEOUT;
         while Instant::now() < by {
             for id in self.connected() {
                 let (number, pending) = self.offer_of(id, bytes);
@@ -243,7 +243,7 @@ impl Lab {
             }
             sleep(Duration::from_millis(50)).await;
         }
-        panic!("no agreement of {expected} within {PATIENCE:?}");
+        panic!("no agreement of {expected} within {TIMEOUT:?}");
     }
 
     /// Whether `expected` nodes apply an index in time.
@@ -276,7 +276,7 @@ impl Lab {
     }
 
     async fn commit_of(&self, id: u64) -> u64 {
-        wait_for("a status", PATIENCE, async || self.cluster.status(id).await).await.commit_index
+        wait_for("a status", TIMEOUT, async || self.cluster.status(id).await).await.commit_index
     }
 
     /// Ends a test: starts and connects all nodes, then checks that they have the same state and

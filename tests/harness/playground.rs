@@ -6,7 +6,7 @@ use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 
 use crate::ports::consecutive_ports;
-use crate::wait::PATIENCE;
+use crate::wait::TIMEOUT;
 
 /// Enough ports to span the first node's client port and the last node's peer port.
 const PORTS: u16 = 120;
@@ -63,7 +63,7 @@ impl Playground {
     pub fn hear(&mut self, words: &str) -> String {
         let mut heard = Vec::new();
         loop {
-            match self.lines.recv_timeout(PATIENCE) {
+            match self.lines.recv_timeout(TIMEOUT) {
                 Ok(line) if line.contains(words) => return line,
                 Ok(line) => heard.push(line),
                 Err(_) => panic!("\"{words}\" was never said, only: {heard:#?}"),

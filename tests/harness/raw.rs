@@ -18,7 +18,7 @@ use tokio_tungstenite::tungstenite::http::HeaderMap;
 use tokio_tungstenite::tungstenite::{Error, Message};
 use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async};
 
-use crate::PATIENCE;
+use crate::TIMEOUT;
 
 /// Encodes requests as one websocket message.
 #[must_use]
@@ -104,7 +104,7 @@ impl Socket {
     }
 
     async fn hear(&mut self) {
-        let next = tokio::time::timeout(PATIENCE, self.inner.next()).await;
+        let next = tokio::time::timeout(TIMEOUT, self.inner.next()).await;
         match next.expect("an answer in time").expect("an answer").expect("an answer") {
             Message::Binary(frame) => {
                 for reply in Replies::new(&frame) {
@@ -141,7 +141,7 @@ impl Socket {
     /// The code and reason of the close frame that ends the connection.
     pub async fn closed(&mut self) -> Option<(u16, String)> {
         loop {
-            let next = tokio::time::timeout(PATIENCE, self.inner.next()).await;
+            let next = tokio::time::timeout(TIMEOUT, self.inner.next()).await;
             match next.expect("an end in time") {
                 Some(Ok(Message::Close(frame))) => {
                     return frame.map(|frame| (frame.code.into(), frame.reason.to_string()));
@@ -155,7 +155,7 @@ impl Socket {
 
 /// A websocket that reads only on demand. Its calls block, so use it outside the async runtime.
 #[derive(Debug)]
-pub struct Deaf {
+pub struct BlockingSocket {
     stream: TcpStream,
     /// The unsent rest of the last message.
     rest: Bytes,
@@ -163,14 +163,14 @@ pub struct Deaf {
     pub taken: usize,
 }
 
-impl Deaf {
+impl BlockingSocket {
     /// Connects to a client address.
     ///
     /// # Errors
     /// The status line if the node refuses the connection, or an I/O error.
     pub fn connect(address: &str) -> io::Result<Self> {
         let mut stream = TcpStream::connect(address)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
         let request = format!(
             "GET /v1/session HTTP/1.1\r\nHost: {address}\r\nConnection: Upgrade\r\n\
              Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
@@ -189,11 +189,11 @@ impl Deaf {
         Ok(Self { stream, rest: Bytes::new(), taken: 0 })
     }
 
-    /// Sends a message. Returns `false` if the socket stays full for `patience`.
+    /// Sends a message. Returns `false` if the socket stays full for `timeout`.
     ///
     /// # Panics
     /// When the connection is lost.
-    pub fn send(&mut self, message: &Bytes, patience: Duration) -> bool {
+    pub fn send(&mut self, message: &Bytes, timeout: Duration) -> bool {
         assert!(self.rest.is_empty(), "a message is not finished");
         // A mask of zeros leaves the payload unchanged (RFC 6455 §5.3).
         let mut frame = BytesMut::from(&[0x82, 0xff][..]);
@@ -201,15 +201,15 @@ impl Deaf {
         frame.extend_from_slice(&[0; 4]);
         frame.extend_from_slice(message);
         self.rest = frame.freeze();
-        self.go_on(patience)
+        self.go_on(timeout)
     }
 
     /// Sends all but the last byte of a message of `length` bytes.
     ///
     /// # Errors
     /// If the node has closed the connection.
-    pub fn begin(&mut self, length: usize, patience: Duration) -> io::Result<()> {
-        self.stream.set_write_timeout(Some(patience))?;
+    pub fn begin(&mut self, length: usize, timeout: Duration) -> io::Result<()> {
+        self.stream.set_write_timeout(Some(timeout))?;
         self.stream.write_all(&[0x82, 0xff])?;
         self.stream.write_all(&(length as u64).to_be_bytes())?;
         self.stream.write_all(&[0; 4])?;
@@ -219,9 +219,9 @@ impl Deaf {
     /// Continues sending a partly sent message.
     ///
     /// # Panics
-    /// As [`Deaf::send`].
-    pub fn go_on(&mut self, patience: Duration) -> bool {
-        self.stream.set_write_timeout(Some(patience)).expect("a timeout can be set");
+    /// As [`BlockingSocket::send`].
+    pub fn go_on(&mut self, timeout: Duration) -> bool {
+        self.stream.set_write_timeout(Some(timeout)).expect("a timeout can be set");
         while !self.rest.is_empty() {
             match self.stream.write(&self.rest) {
                 Ok(bytes) => {
@@ -277,7 +277,7 @@ impl Deaf {
 /// If connecting, writing or reading fails.
 pub fn http(address: &str, head: &str, body: &[u8]) -> io::Result<(u16, String)> {
     let mut stream = TcpStream::connect(address)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
     let length = body.len();
     let head = format!(
         "{head} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n"

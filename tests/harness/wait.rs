@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 /// A deadline that only ends a test that hangs. It makes no claim about speed.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Polls until the closure returns a value. Panics after the deadline.
 pub async fn wait_for<T>(
@@ -26,11 +26,11 @@ pub async fn wait_for<T>(
 /// Polls until `done` returns true. Blocks, so it needs no async runtime.
 ///
 /// # Panics
-/// If that takes longer than [`PATIENCE`].
+/// If that takes longer than [`TIMEOUT`].
 pub fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
     let began = Instant::now();
     while !done() {
-        assert!(began.elapsed() < PATIENCE, "no {what} within {PATIENCE:?}");
+        assert!(began.elapsed() < TIMEOUT, "no {what} within {TIMEOUT:?}");
         std::thread::sleep(pause_after(began.elapsed()));
     }
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use quorate_client::{Client, Consistency, Error, KeyRange, KeyValue, Range, Txn};
-use quorate_harness::{Cluster, PATIENCE, run_with_input, split, wait_for};
+use quorate_harness::{Cluster, TIMEOUT, run_with_input, split, wait_for};
 use serde_json::Value;
 
 use crate::quorate;
@@ -166,7 +166,7 @@ async fn no_money_is_made_or_lost_while_leaders_are_killed() {
     let endpoints = cluster.endpoints();
     let connect = async |stale: bool| {
         let builder = Client::builder().endpoints(endpoints.clone()).sessionless(stale);
-        builder.deadline(PATIENCE).connect().await.unwrap()
+        builder.deadline(TIMEOUT).connect().await.unwrap()
     };
     let open = (0..ACCOUNTS).fold(Txn::new().if_absent(account(0)), |open, number| {
         open.put(account(number), (TOTAL / 5).to_string())
@@ -177,7 +177,7 @@ async fn no_money_is_made_or_lost_while_leaders_are_killed() {
         for _ in 0..3 {
             let leader = cluster.leader().await;
             let before = cluster.status(leader).await.map_or(0, |status| status.revision);
-            wait_for("transfers", PATIENCE, async || {
+            wait_for("transfers", TIMEOUT, async || {
                 (cluster.status(leader).await?.revision > before + 200).then_some(())
             })
             .await;

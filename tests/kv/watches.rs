@@ -9,8 +9,8 @@ use futures_util::future::join_all;
 use quorate_client::{Client, Error, EventKind, KeyRange, Watch, Watched, Watching};
 use quorate_harness::load::Load;
 use quorate_harness::mit_labs::length;
-use quorate_harness::raw::{Deaf, encoded};
-use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
+use quorate_harness::raw::{BlockingSocket, encoded};
+use quorate_harness::{Cluster, Setup, TIMEOUT, wait_for};
 use quorate_protocol::wire::client::{Hello, Op, Replies, WatchOp, decode_event};
 
 use crate::quorate;
@@ -24,7 +24,7 @@ async fn seen_until(watching: &mut Watching, last: u64) -> BTreeMap<u64, (String
     let mut seen = BTreeMap::new();
     let mut before = 0;
     while before < last {
-        let next = tokio::time::timeout(PATIENCE, watching.next()).await;
+        let next = tokio::time::timeout(TIMEOUT, watching.next()).await;
         let told = next.unwrap_or_else(|_| panic!("nothing after revision {before}")).unwrap();
         assert!(told.revision > before || told.events.is_empty(), "out of order");
         before = before.max(told.revision);
@@ -46,7 +46,7 @@ async fn every_acknowledged_write_is_seen_once_and_in_order_while_leaders_are_ki
     // Clients pick a node at random, so start one watch for each node.
     let endpoints = cluster.endpoints();
     let builder =
-        |seed| Client::builder().endpoints(endpoints.clone()).deadline(PATIENCE).seed(seed);
+        |seed| Client::builder().endpoints(endpoints.clone()).deadline(TIMEOUT).seed(seed);
     let watchers = join_all((0..3).map(async |seed| {
         let client = builder(seed).connect().await.unwrap();
         client.watch(Watch { progress_ms: 100, ..prefix("watched/") }).await.unwrap()
@@ -92,7 +92,7 @@ async fn every_acknowledged_write_is_seen_once_and_in_order_while_leaders_are_ki
 
 /// Reads a watch's events up to revision `last`. Returns their revisions, or an error if the watch
 /// ends first.
-fn read_until(socket: &mut Deaf, last: u64) -> Result<Vec<u64>, u64> {
+fn read_until(socket: &mut BlockingSocket, last: u64) -> Result<Vec<u64>, u64> {
     let mut told = Vec::new();
     while told.last() != Some(&last) {
         let frame = socket.read().unwrap();
@@ -116,10 +116,10 @@ async fn a_slow_watcher_gets_its_events_later_and_blocks_nobody() {
                 snapshot_entries = 1_000_000_000\n[limits]\nwatch_lag_events = 100\n";
     let cluster = Setup::new(quorate(), 1).more(more).count_heap().start();
     cluster.leader().await;
-    let mut deaf = Deaf::connect(&cluster.addresses[&1]).unwrap();
+    let mut deaf = BlockingSocket::connect(&cluster.addresses[&1]).unwrap();
     let hello = Op::Hello(Hello { session: Some(0), ..Hello::default() });
     let watch = Op::Watch(WatchOp::Begin(prefix("a").into()));
-    assert!(deaf.send(&encoded(&[(0, hello), (1, watch)]), PATIENCE));
+    assert!(deaf.send(&encoded(&[(0, hello), (1, watch)]), TIMEOUT));
     let answered = deaf.read().unwrap();
     assert_eq!(Replies::new(&answered).next().unwrap().unwrap().id, 0);
     let client = cluster.client().await;
@@ -181,7 +181,7 @@ async fn five_thousand_watchers_get_each_write_with_bounded_memory() {
     }
     assert!(live[2] < live[0] + (4 << 20), "{live:?}");
     drop(watchers);
-    wait_for("the end of all watches", PATIENCE, async || {
+    wait_for("the end of all watches", TIMEOUT, async || {
         let address = &cluster.addresses[&1];
         let (_, text) = quorate_harness::raw::http(address, "GET /metrics", b"").ok()?;
         text.lines().any(|line| line == "quorate_client_watches 0").then_some(())
@@ -208,7 +208,7 @@ async fn quiet_watches_survive_a_rolling_restart_under_load() {
     for id in cluster.ids() {
         assert_eq!(cluster.stop(id), Some(0));
         cluster.start_node(id);
-        wait_for("a node that has caught up", PATIENCE, async || {
+        wait_for("a node that has caught up", TIMEOUT, async || {
             let answer = quorate_harness::raw::http(cluster.endpoint(id), "GET /readyz", b"");
             answer.is_ok_and(|(code, _)| code == 200).then_some(())
         })
@@ -237,7 +237,7 @@ async fn the_command_continues_after_a_delete_too_large_to_send_with_its_values(
     command.arg("--config").arg(&cluster.config).args(["watch", "--prefix", "img/", "-o", "jsonl"]);
     command.args(["--until-revision", "23"]).stdin(Stdio::null()).stdout(Stdio::piped());
     let child = command.spawn().unwrap();
-    wait_for("the watch", PATIENCE, async || {
+    wait_for("the watch", TIMEOUT, async || {
         let answer = quorate_harness::raw::http(cluster.endpoint(1), "GET /metrics", b"");
         answer.ok()?.1.lines().any(|line| line == "quorate_client_watches 1").then_some(())
     })

@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use quorate_client::Client;
 use quorate_harness::ops::put;
 use quorate_harness::raw::{Socket, allow_open_files};
-use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
+use quorate_harness::{Cluster, Setup, TIMEOUT, wait_for};
 
 use crate::quorate;
 
@@ -36,10 +36,10 @@ async fn two_thousand_connections_stay_open_while_some_write() {
     }
     // A connection has two socket buffers, two tasks and an actor, which take about 33 KiB.
     assert!(each < 48, "{each} KiB for each connection");
-    let status = wait_for("a status", PATIENCE, async || cluster.status(1).await).await;
+    let status = wait_for("a status", TIMEOUT, async || cluster.status(1).await).await;
     assert!(status.sessions >= 1_990, "{}", status.sessions);
     drop(open);
-    wait_for("the end of all of them", PATIENCE, async || {
+    wait_for("the end of all of them", TIMEOUT, async || {
         let (_, text) = quorate_harness::raw::http(address, "GET /metrics", b"").ok()?;
         let line = text.lines().find(|line| line.starts_with("quorate_client_connections "))?;
         line.ends_with(" 0").then_some(())
@@ -59,7 +59,7 @@ async fn a_thousand_sessions_that_lose_their_leader_are_all_answered_and_none_tw
     while clients.len() < SESSIONS {
         let opening = (0..100).map(|_| {
             let builder = Client::builder().endpoints(cluster.endpoints());
-            builder.deadline(PATIENCE).connect()
+            builder.deadline(TIMEOUT).connect()
         });
         for client in join_all(opening).await {
             clients.push(client.unwrap());
@@ -128,5 +128,5 @@ async fn a_crowd_does_not_take_the_open_files_that_the_log_needs() {
     assert!(log.contains("ulimit -n"), "{log}");
     assert!(!log.contains("Too many open files"), "{log}");
     drop((silent, open));
-    wait_for("room for others", PATIENCE, async || Socket::connect(address).await.ok()).await;
+    wait_for("room for others", TIMEOUT, async || Socket::connect(address).await.ok()).await;
 }

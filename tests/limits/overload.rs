@@ -12,8 +12,8 @@ use futures_util::future::join_all;
 use quorate_client::{Client, Error};
 use quorate_harness::disk::Shim;
 use quorate_harness::ops::{get, put_bytes};
-use quorate_harness::raw::{Deaf, Socket, encoded, http};
-use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
+use quorate_harness::raw::{BlockingSocket, Socket, encoded, http};
+use quorate_harness::{Cluster, Setup, TIMEOUT, wait_for};
 use quorate_protocol::wire::client::{ErrorCode, Hello, KeyRange, Op, Range, Replies};
 
 use crate::quorate;
@@ -34,8 +34,8 @@ async fn a_session_that_has_its_window_full_stops_reading_its_socket() {
     let address = cluster.addresses[&1].clone();
     let offered = 128 * MIB;
     let sending = tokio::task::spawn_blocking(move || {
-        let mut deaf = Deaf::connect(&address).unwrap();
-        deaf.send(&encoded(&[(0, Op::Hello(Hello::default()))]), PATIENCE);
+        let mut deaf = BlockingSocket::connect(&address).unwrap();
+        deaf.send(&encoded(&[(0, Op::Hello(Hello::default()))]), TIMEOUT);
         let started = Instant::now();
         let mut sent = 0;
         while deaf.taken < offered && started.elapsed() < Duration::from_secs(2) {
@@ -59,7 +59,7 @@ async fn a_session_that_has_its_window_full_stops_reading_its_socket() {
     // Once the disk recovers, every accepted request is answered.
     cluster.disk(1).heal();
     let reading = tokio::task::spawn_blocking(move || {
-        assert!(deaf.go_on(PATIENCE));
+        assert!(deaf.go_on(TIMEOUT));
         let mut answered = 0;
         while answered <= sent {
             for reply in Replies::new(&deaf.read().unwrap()) {
@@ -74,15 +74,15 @@ async fn a_session_that_has_its_window_full_stops_reading_its_socket() {
 }
 
 /// Opens a connection that sends `times` requests and never reads an answer.
-async fn never_reads(cluster: &Cluster, times: u64, op: fn() -> Op) -> Deaf {
+async fn never_reads(cluster: &Cluster, times: u64, op: fn() -> Op) -> BlockingSocket {
     let address = cluster.addresses[&1].clone();
     let asking = tokio::task::spawn_blocking(move || {
-        let mut deaf = Deaf::connect(&address).expect("it connects");
+        let mut deaf = BlockingSocket::connect(&address).expect("it connects");
         let hello = Hello { session: Some(0), ..Hello::default() };
-        deaf.send(&encoded(&[(0, Op::Hello(hello))]), PATIENCE);
+        deaf.send(&encoded(&[(0, Op::Hello(hello))]), TIMEOUT);
         for first in (1..=times).step_by(100) {
             let hundred: Vec<_> = (first..first + 100).map(|id| (id, op())).collect();
-            deaf.send(&encoded(&hundred), PATIENCE);
+            deaf.send(&encoded(&hundred), TIMEOUT);
         }
         deaf
     });
@@ -146,7 +146,7 @@ async fn connections_beyond_the_bound_are_answered_503_and_one_that_ends_makes_r
         let mut open = Vec::new();
         while open.len() < 4 {
             let connect = async || Socket::connect(address).await.ok();
-            open.push(wait_for("a connection", PATIENCE, connect).await);
+            open.push(wait_for("a connection", TIMEOUT, connect).await);
         }
         let (status, body) = Socket::connect(address).await.unwrap_err();
         assert_eq!(status, 503, "{body}");
@@ -155,7 +155,7 @@ async fn connections_beyond_the_bound_are_answered_503_and_one_that_ends_makes_r
         // Plain HTTP requests have a separate limit.
         assert_eq!(http(address, "GET /healthz", b"").unwrap().0, 200);
         open.pop();
-        wait_for("room for another one", PATIENCE, async || Socket::connect(address).await.ok())
+        wait_for("room for another one", TIMEOUT, async || Socket::connect(address).await.ok())
             .await;
     }
 }
@@ -278,15 +278,16 @@ async fn messages_that_never_end_are_bounded_on_all_connections_together() {
         let mut begun = Vec::new();
         let mut ended = 0;
         for _ in 0..40 {
-            let mut deaf = Deaf::connect(&address).unwrap();
+            let mut deaf = BlockingSocket::connect(&address).unwrap();
             // Send all but the last byte, if the node accepts it.
-            match deaf.begin(8 * MIB - 1_000, PATIENCE) {
+            match deaf.begin(8 * MIB - 1_000, TIMEOUT) {
                 Ok(()) => begun.push(deaf),
                 Err(_) => ended += 1,
             }
         }
         // No room was left for the last message.
-        let why = begun.last_mut().map(|deaf: &mut Deaf| deaf.read().unwrap_err().to_string());
+        let why =
+            begun.last_mut().map(|deaf: &mut BlockingSocket| deaf.read().unwrap_err().to_string());
         (begun, ended, why)
     });
     let (begun, ended, why) = beginning.await.unwrap();
@@ -299,7 +300,7 @@ async fn messages_that_never_end_are_bounded_on_all_connections_together() {
     drop(begun);
     client.put("key", vec![b'v'; 1_000_000]).await.unwrap();
     let (mut socket, _) = Socket::in_session(&cluster.addresses[&1], Some(0)).await;
-    wait_for("room for what is long", PATIENCE, async || {
+    wait_for("room for what is long", TIMEOUT, async || {
         socket.ask(1, put_bytes("key", 1_000_000)).await.ok()
     })
     .await;
@@ -312,7 +313,7 @@ async fn led_patiently_by_node_1(raft: &str) -> Cluster {
     let mut cluster = Setup::new(quorate(), 3).more(&more).count_heap().prepare();
     for id in [1, 2] {
         cluster.start_node(id);
-        wait_for("start with the long timeout", PATIENCE, async || cluster.status(id).await).await;
+        wait_for("start with the long timeout", TIMEOUT, async || cluster.status(id).await).await;
     }
     cluster.edit_config("election_timeout_ms = 50_000", "election_timeout_ms = 2_000");
     cluster.start_node(3);
@@ -434,16 +435,16 @@ async fn the_longest_values_that_the_configuration_allows_work() {
     let cluster = Cluster::start(quorate(), 3, more);
     let leader = cluster.leader().await;
     let term = async || Some(cluster.status(leader).await?.term);
-    let before = wait_for("its term", PATIENCE, term).await;
+    let before = wait_for("its term", TIMEOUT, term).await;
     let client = cluster.client().await;
     let longest = 64 * MIB - 128 * 1_024;
-    client.call(put_bytes("long", longest), Some(PATIENCE)).await.unwrap();
-    let refused = client.call(put_bytes("longer", longest + 1), Some(PATIENCE)).await.unwrap_err();
+    client.call(put_bytes("long", longest), Some(TIMEOUT)).await.unwrap();
+    let refused = client.call(put_bytes("longer", longest + 1), Some(TIMEOUT)).await.unwrap_err();
     let too_large = matches!(refused, Error::NotExecuted { code: ErrorCode::TooLarge, .. });
     assert!(too_large, "{refused}");
     let read = client.get("long").await.unwrap();
     assert_eq!(read.entry.map(|entry| entry.value.len()), Some(longest));
     let page = client.page(Range::of(KeyRange::prefix("long"))).await.unwrap();
     assert_eq!((page.entries.len(), page.count, page.more), (1, 1, false));
-    assert_eq!(wait_for("its term", PATIENCE, term).await, before, "it still leads");
+    assert_eq!(wait_for("its term", TIMEOUT, term).await, before, "it still leads");
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use quorate_harness::raw::http;
-use quorate_harness::{PATIENCE, Running, free_addresses, unique_name, wait_for};
+use quorate_harness::{Running, TIMEOUT, free_addresses, unique_name, wait_for};
 use quorate_raft::Random;
 use tempfile::TempDir;
 
@@ -102,12 +102,12 @@ impl Site {
 
     pub(super) async fn has_key(&self, id: usize) {
         let read = || self.ask(id, "GET /v1/kv/order?consistency=stale");
-        wait_for("key", PATIENCE, async || (read() == (200, "1".into())).then_some(())).await;
+        wait_for("key", TIMEOUT, async || (read() == (200, "1".into())).then_some(())).await;
     }
 
     /// Waits until the log gives that reason, and checks that monitors and clients get it too.
     async fn waits(&self, id: usize, why: &str) {
-        wait_for(why, PATIENCE, async || self.log(id).contains(why).then_some(())).await;
+        wait_for(why, TIMEOUT, async || self.log(id).contains(why).then_some(())).await;
         for request in ["GET /readyz", "PUT /v1/kv/order", "GET /v1/kv/order?consistency=stale"] {
             let (status, text) = self.ask(id, request);
             assert!(status == 503 && text.contains(why), "{request}: {status} {text}");
@@ -120,7 +120,7 @@ impl Site {
 
     /// Waits until the node is refused and exits. Returns its last log line.
     async fn refused(&mut self, id: usize) -> String {
-        assert_eq!(wait_for("refusal", PATIENCE, async || self.exit_code(id)).await, 65);
+        assert_eq!(wait_for("refusal", TIMEOUT, async || self.exit_code(id)).await, 65);
         self.log(id).lines().last().unwrap().to_owned()
     }
 }
@@ -155,8 +155,8 @@ async fn a_wiped_node_that_already_tries_to_join_can_be_replaced() {
     site.run(2, "put other 1");
     let seed = site.clients[2].clone();
     site.start(1, THREE, &["--join", &seed]);
-    wait_for("node 1", PATIENCE, async || (site.ask(1, "GET /readyz").0 != 0).then_some(())).await;
-    wait_for("advice from doctor", PATIENCE, async || {
+    wait_for("node 1", TIMEOUT, async || (site.ask(1, "GET /readyz").0 != 0).then_some(())).await;
+    wait_for("advice from doctor", TIMEOUT, async || {
         let advice = site.command(2).arg("doctor").output().unwrap();
         let advice = String::from_utf8([advice.stdout, advice.stderr].concat()).unwrap();
         advice.contains("quorate member replace 1").then_some(())
@@ -210,7 +210,7 @@ async fn removed_nodes_that_return_empty_do_not_begin_the_cluster_again() {
     let mut site = Site::with_data(THREE).await;
     for id in [2, 3] {
         site.run(1, &format!("member remove {id} --yes"));
-        wait_for("removal", PATIENCE, async || site.exit_code(id)).await;
+        wait_for("removal", TIMEOUT, async || site.exit_code(id)).await;
         site.wipe(id);
     }
     site.start(2, THREE, &[]);
@@ -261,7 +261,7 @@ async fn a_node_that_tls_keeps_from_answering_does_not_count_as_silent() {
     site.run(2, "certs init");
     site.run(2, "certs node 1");
     site.start(1, THREE, &["--set", "tls.mode=require"]);
-    wait_for("TLS", PATIENCE, async || (site.ask(1, "GET /readyz").0 == 426).then_some(())).await;
+    wait_for("TLS", TIMEOUT, async || (site.ask(1, "GET /readyz").0 == 426).then_some(())).await;
     site.start(2, THREE, NO_WAIT);
     site.start(3, THREE, NO_WAIT);
     site.waits(3, "node 1, which runs and may have data").await;
@@ -292,7 +292,7 @@ async fn random_lists(seed: u64) {
         site.start(id, if !has_data && first.contains(&id) { &first } else { &drawn }, &[]);
     }
     let mut writable = BTreeSet::new();
-    wait_for(&format!("outcome of seed {seed}"), PATIENCE, async || {
+    wait_for(&format!("outcome of seed {seed}"), TIMEOUT, async || {
         for id in order.into_iter().filter(|id| site.ask(*id, "PUT /v1/kv/probe").0 == 200) {
             let status = site.ask(id, "GET /v1/status").1;
             let status: serde_json::Value = serde_json::from_str(&status).unwrap();
@@ -325,11 +325,11 @@ async fn split_is_reported(mut site: Site, expected: &str) {
     site.run(2, "put order 2");
     site.start(1, THREE, &[]);
     let is_split = || site.ask(1, "GET /metrics").1.contains("\nquorate_cluster_split 1\n");
-    wait_for("the gauge", PATIENCE, async || is_split().then_some(())).await;
+    wait_for("the gauge", TIMEOUT, async || is_split().then_some(())).await;
     // Node 1 sees the others' disks only when they dial it.
     let status = || site.command(1).args(["--endpoints", &site.clients[1], "status"]).output();
     let is_explained = || String::from_utf8(status().unwrap().stdout).unwrap().contains(expected);
-    wait_for(expected, PATIENCE, async || is_explained().then_some(())).await;
+    wait_for(expected, TIMEOUT, async || is_explained().then_some(())).await;
     for (id, word) in [(1, "status"), (1, "doctor"), (2, "status"), (2, "doctor")] {
         let output =
             site.command(id).args(["--endpoints", &site.clients[id], word]).output().unwrap();
@@ -353,7 +353,7 @@ async fn a_split_by_a_grown_list_is_reported_on_both_sides() {
 async fn a_split_by_lost_disks_names_the_directory_to_keep() {
     let mut site = Site::with_data(THREE).await;
     let met = || std::fs::read_to_string(site.path(1, "/peers.toml")).unwrap_or_default();
-    wait_for("known disks", PATIENCE, async || (met().lines().count() == 2).then_some(())).await;
+    wait_for("known disks", TIMEOUT, async || (met().lines().count() == 2).then_some(())).await;
     site.kill(1);
     site.wipe(2);
     site.wipe(3);

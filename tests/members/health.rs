@@ -7,7 +7,7 @@ use std::process::Stdio;
 use quorate_client::{NodeId, PeerStatus, StateHash};
 use quorate_harness::disk::Shim;
 use quorate_harness::proxy::Way;
-use quorate_harness::{Cluster, PATIENCE, Running, Setup, split, wait_for, wait_until};
+use quorate_harness::{Cluster, Running, Setup, TIMEOUT, split, wait_for, wait_until};
 use serde_json::Value;
 
 use crate::quorate;
@@ -88,7 +88,7 @@ async fn a_follower_on_an_older_copy_is_named_and_the_advice_brings_it_back() {
         cluster.status(leader).await?.peers.into_iter().find(|peer| peer.id == old)
     };
     let has_stored = async || row(&cluster).await.filter(|it| it.match_index >= written);
-    wait_for("an acknowledgement", PATIENCE, has_stored).await;
+    wait_for("an acknowledgement", TIMEOUT, has_stored).await;
     cluster.kill(old);
     cluster.put_back(old, &copy);
     cluster.start_node(old);

@@ -2,7 +2,7 @@
 
 use quorate_client::Client;
 use quorate_harness::load::Load;
-use quorate_harness::{Cluster, PATIENCE, Setup, split, wait_for};
+use quorate_harness::{Cluster, Setup, TIMEOUT, split, wait_for};
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{Admin, Op, Success};
 
@@ -32,14 +32,14 @@ const STEADY: &str = "[raft]\nelection_timeout_ms = 3_000\ntransfer_on_stop_ms =
 /// A client for admin requests that knows the addresses of all possible members.
 async fn operator(cluster: &Cluster) -> Client {
     let builder = Client::builder().endpoints(cluster.endpoints()).sessionless(true);
-    builder.deadline(PATIENCE).connect().await.unwrap()
+    builder.deadline(TIMEOUT).connect().await.unwrap()
 }
 
 /// Retries a request until it succeeds. A change may have to wait for the previous one, or for a
 /// leader.
 async fn admin(cluster: &Cluster, admin: Admin) {
     let last = std::cell::RefCell::new(String::new());
-    wait_for("change", PATIENCE, async || {
+    wait_for("change", TIMEOUT, async || {
         let client = operator(cluster).await;
         match client.call(Op::Admin(admin.clone()), None).await {
             Ok(_) => Some(()),
@@ -127,7 +127,7 @@ async fn leader_transfer_and_a_planned_stop_lose_no_write() {
     load.next_ack().await;
     let to = (1..=3).find(|id| *id != old).unwrap();
     admin(&cluster, Admin::TransferLeadership { to: NodeId(to) }).await;
-    wait_for("the new leader", PATIENCE, async || {
+    wait_for("the new leader", TIMEOUT, async || {
         let status = cluster.status(to).await?;
         (status.role == "leader").then_some(())
     })
@@ -166,8 +166,8 @@ async fn a_removed_node_and_a_new_disk_do_not_lead_a_group_of_their_own() {
     replace(&mut cluster, 2).await;
     let members = voters(&cluster).await;
     assert_eq!(members, [1, 2, 3]);
-    let level = wait_for("a status", PATIENCE, async || cluster.status(3).await).await.commit_index;
-    wait_for("node 1 to know", PATIENCE, async || {
+    let level = wait_for("a status", TIMEOUT, async || cluster.status(3).await).await.commit_index;
+    wait_for("node 1 to know", TIMEOUT, async || {
         (cluster.status(1).await?.commit_index >= level).then_some(())
     })
     .await;
@@ -184,10 +184,10 @@ async fn a_removed_node_and_a_new_disk_do_not_lead_a_group_of_their_own() {
     cluster.net().split(&[1, 2], &[3, 4]);
     cluster.net().join(&[1], &[2]);
     cluster.start_node(2);
-    wait_for("node 2", PATIENCE, async || cluster.status(2).await).await;
+    wait_for("node 2", TIMEOUT, async || cluster.status(2).await).await;
     let before = cluster.last_lines(1, usize::MAX).matches(ASKS).count();
     cluster.start_node(1);
-    wait_for("five elections", PATIENCE, async || {
+    wait_for("five elections", TIMEOUT, async || {
         assert_ne!(cluster.status(1).await?.role, "leader");
         let asked = cluster.last_lines(1, usize::MAX).matches(ASKS).count();
         (asked >= before + 5).then_some(())
@@ -222,14 +222,14 @@ async fn doctor_names_the_commands_that_repair_a_cluster_whose_nodes_all_moved()
     let told: Vec<&str> = told.map(|part| part.split(';').next().unwrap().trim()).collect();
     assert_eq!(told.len(), 3, "{text}");
     for words in told {
-        wait_for("a change", PATIENCE, async || {
+        wait_for("a change", TIMEOUT, async || {
             let (code, text) = cluster.quorate(&split(words)).code_and_text();
             eprintln!("{words}: {text}");
             (code == Some(0)).then_some(())
         })
         .await;
     }
-    wait_for("health", PATIENCE, async || {
+    wait_for("health", TIMEOUT, async || {
         (cluster.quorate(&split("doctor")).code == Some(0)).then_some(())
     })
     .await;

@@ -1,7 +1,7 @@
 //! An operator's slip does not end the quorum, and a change without an answer is not called undone.
 
 use quorate_harness::json::Gateway;
-use quorate_harness::{Cluster, Finished, PATIENCE, Setup, free_addresses, split, wait_until};
+use quorate_harness::{Cluster, Finished, Setup, TIMEOUT, free_addresses, split, wait_until};
 use quorate_store::data_dir::DataDir;
 use serde_json::json;
 
@@ -138,7 +138,7 @@ async fn a_node_whose_cluster_does_not_answer_gives_up_and_founds_none() {
     let join = format!("[cluster]\njoin = [\"{}\"]\n", free_addresses(1)[0]);
     cluster.edit_config("[cluster]\n", &join);
     cluster.start_node(1);
-    assert_ne!(cluster.exit_code(1, 2 * PATIENCE).await, 0);
+    assert_ne!(cluster.exit_code(1, 2 * TIMEOUT).await, 0);
     let last = cluster.last_lines(1, 1);
     assert!(last.contains("node 1 cannot join") && !last.contains("retrying"), "{last}");
     assert!(DataDir::is_new(&cluster.data_dir(1)));

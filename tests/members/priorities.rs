@@ -15,12 +15,12 @@ fn prefer(cluster: &Cluster, id: u64) {
 
 async fn await_leader(cluster: &Cluster, id: u64) {
     let leads = async || cluster.status(id).await.filter(|it| it.role == "leader");
-    wait_for("the preferred leader", PATIENCE, leads).await;
+    wait_for("the preferred leader", TIMEOUT, leads).await;
 }
 
 async fn await_status(cluster: &Cluster, text: &str) {
     let shows = async || cluster.quorate(&["status"]).out.contains(text).then_some(());
-    wait_for(text, PATIENCE, shows).await;
+    wait_for(text, TIMEOUT, shows).await;
 }
 
 #[tokio::test]
@@ -30,7 +30,7 @@ async fn leadership_returns_to_a_node_by_its_own_file_unless_an_operator_chose_a
     for (id, preferred) in [(1, 2), (2, 1), (3, 3)] {
         prefer(&cluster, preferred);
         cluster.start_node(id);
-        wait_for("a started node", PATIENCE, async || cluster.status(id).await).await;
+        wait_for("a started node", TIMEOUT, async || cluster.status(id).await).await;
     }
     await_leader(&cluster, 3).await;
     cluster.stop(3);
@@ -68,7 +68,7 @@ async fn a_stopping_leader_hands_over_to_the_nearest_voter() {
     admin(&cluster, Admin::TransferLeadership { to: NodeId(1) }).await;
     cluster.settled().await;
     let measured = async || cluster.status(1).await.filter(|it| it.round_trips.len() == 2);
-    wait_for("round trips", PATIENCE, measured).await;
+    wait_for("round trips", TIMEOUT, measured).await;
     cluster.stop(1);
     assert_eq!(cluster.leader_of(&[2, 3]).await, 2);
 }

@@ -1,6 +1,6 @@
 //! Commands that connect to a removed node, which still lists itself as a member.
 
-use quorate_harness::{Cluster, PATIENCE, Setup, wait_for, wait_until};
+use quorate_harness::{Cluster, Setup, TIMEOUT, wait_for, wait_until};
 
 use crate::quorate;
 
@@ -13,7 +13,7 @@ async fn with_an_unaware_node() -> (Cluster, u64) {
     let others = [leader, removed % 3 + 1];
     cluster.net().split(&[removed], &others);
     // A node that still knows a leader would send the commands on to it.
-    wait_for("a node without a leader", PATIENCE, async || {
+    wait_for("a node without a leader", TIMEOUT, async || {
         cluster.status(removed).await?.leader.is_none().then_some(())
     })
     .await;
@@ -23,7 +23,7 @@ async fn with_an_unaware_node() -> (Cluster, u64) {
         let removal = cluster.quorate(&remove);
         removal.code == Some(0) || removal.err.contains("not a member")
     });
-    let status = wait_for("its status", PATIENCE, async || cluster.status(removed).await).await;
+    let status = wait_for("its status", TIMEOUT, async || cluster.status(removed).await).await;
     assert_eq!(status.members.len(), 3);
     (cluster, removed)
 }

@@ -1,6 +1,6 @@
 //! Two stores with one cluster id stay apart, and both sides say so.
 
-use quorate_harness::{Finished, PATIENCE, run, wait_for};
+use quorate_harness::{Finished, TIMEOUT, run, wait_for};
 
 use super::bootstrap::{NO_WAIT, Site, THREE};
 
@@ -35,21 +35,21 @@ impl Site {
     async fn put(&self, ids: &[usize], key: &str) -> u64 {
         self.at(ids[0], &format!("put {key} 1")).success();
         let has = || ids.iter().all(|id| self.stale(*id, key).0 == 200);
-        wait_for(key, PATIENCE, async || has().then_some(())).await;
+        wait_for(key, TIMEOUT, async || has().then_some(())).await;
         self.status(ids[0])["store"].as_u64().unwrap()
     }
 
     /// Waits until the node has met that store again and again.
     async fn meets(&self, id: usize, store: u64) {
         let has_met = || self.status(id)["other_stores"][0]["store"] == store;
-        wait_for("the other store", PATIENCE, async || has_met().then_some(())).await;
+        wait_for("the other store", TIMEOUT, async || has_met().then_some(())).await;
     }
 
     async fn names_both(&self, id: usize, stores: [u64; 2]) {
         let names =
             |said: &Finished| stores.iter().all(|it| said.out.contains(&format!("store {it:x}")));
         let doctor =
-            wait_for("both names", PATIENCE, async || Some(self.at(id, "doctor")).filter(names))
+            wait_for("both names", TIMEOUT, async || Some(self.at(id, "doctor")).filter(names))
                 .await;
         assert!(doctor.code == Some(1) && doctor.out.starts_with("TWO CLUSTERS"), "{doctor:?}");
     }
@@ -69,7 +69,7 @@ async fn a_member_of_an_earlier_restore_neither_joins_nor_stops_the_later_one() 
         site.names_both(id, [first, second]).await;
     }
     for id in [1, 2] {
-        wait_for("health", PATIENCE, async || (site.ask(id, "GET /health").0 == 200).then_some(()))
+        wait_for("health", TIMEOUT, async || (site.ask(id, "GET /health").0 == 200).then_some(()))
             .await;
     }
     assert_eq!(site.put(&[1, 2], "third").await, second);
@@ -87,7 +87,7 @@ async fn a_member_of_an_earlier_restore_neither_joins_nor_stops_the_later_one() 
     site.wipe(3);
     site.start(3, THREE, &["--join", &site.clients[1].clone()]);
     assert_eq!(site.put(THREE, "fourth").await, second);
-    wait_for("an all-clear", PATIENCE, async || {
+    wait_for("an all-clear", TIMEOUT, async || {
         (site.at(3, "doctor").code == Some(0)).then_some(())
     })
     .await;
@@ -125,9 +125,9 @@ async fn a_node_records_its_store_and_finds_it_again_if_an_older_version_drops_t
     let line = format!("store = {}\n", site.status(1)["store"]);
     let file = site.path(1, "/identity.toml");
     let recorded = || std::fs::read_to_string(&file).ok().filter(|text| text.contains(&line));
-    let text = wait_for("the record", PATIENCE, async || recorded()).await;
+    let text = wait_for("the record", TIMEOUT, async || recorded()).await;
     site.kill(1);
     std::fs::write(&file, text.replace(&line, "")).unwrap();
     site.start(1, &[1], &[]);
-    wait_for("a new record", PATIENCE, async || recorded()).await;
+    wait_for("a new record", TIMEOUT, async || recorded()).await;
 }

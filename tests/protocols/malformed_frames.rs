@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use futures_util::{SinkExt, StreamExt};
-use quorate_harness::{Cluster, PATIENCE, Setup, wait_until};
+use quorate_harness::{Cluster, Setup, TIMEOUT, wait_until};
 use quorate_raft::Random;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
@@ -23,7 +23,7 @@ async fn connect(address: &str) -> Socket {
 /// The code of the close frame that ends a connection.
 async fn close_code(socket: &mut Socket) -> Option<u16> {
     loop {
-        let next = tokio::time::timeout(PATIENCE, socket.next()).await;
+        let next = tokio::time::timeout(TIMEOUT, socket.next()).await;
         match next.expect("an answer in time") {
             Some(Ok(Message::Close(frame))) => return frame.map(|frame| frame.code.into()),
             Some(Ok(_)) => {}
@@ -79,7 +79,7 @@ async fn each_wrong_frame_ends_the_connection_with_its_code() {
 /// Sends a raw websocket upgrade. Returns the socket, or the status line of the refusal.
 fn upgrade(address: &str, path: &str, headers: &str) -> Result<TcpStream, String> {
     let mut socket = TcpStream::connect(address).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     let request = format!(
         "GET {path} HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
          Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n{headers}\r\n"

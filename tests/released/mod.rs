@@ -8,7 +8,7 @@ use quorate_etcd::messages::{RangeRequest, RangeResponse};
 use quorate_harness::grpc::{Grpc, RANGE, all_keys};
 use quorate_harness::json::b64;
 use quorate_harness::raw::Socket;
-use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
+use quorate_harness::{Cluster, Setup, TIMEOUT, wait_for};
 use quorate_protocol::wire::client::{Append, LeaseOp, Op, Success};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -207,7 +207,7 @@ async fn a_small_store_of_an_older_version_records_times_only_with_start_times()
     cluster.edit_config("[storage]\n", "[storage]\nstart_times = true\n");
     cluster.restart_all();
     let is_recorded = async || has_time(&cluster).await.then_some(());
-    wait_for("time of a write", PATIENCE, is_recorded).await;
+    wait_for("time of a write", TIMEOUT, is_recorded).await;
 }
 
 /// Extracts a backup from the archive into `dir` and returns its path.

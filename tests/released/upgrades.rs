@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use quorate_harness::disk::Shim;
 use quorate_harness::json::Gateway;
 use quorate_harness::load::Load;
-use quorate_harness::{Cluster, PATIENCE, Setup, free_addresses, run, split, wait_for};
+use quorate_harness::{Cluster, Setup, TIMEOUT, free_addresses, run, split, wait_for};
 use quorate_state::levels::LEVEL;
 use serde_json::{Value, json};
 
@@ -73,7 +73,7 @@ impl Upgrade {
     async fn some_writes(&self) {
         let acked = || self.load.acked.load(Ordering::SeqCst);
         let enough = acked() + 10;
-        wait_for("ten writes", PATIENCE, async || (acked() >= enough).then_some(())).await;
+        wait_for("ten writes", TIMEOUT, async || (acked() >= enough).then_some(())).await;
     }
 
     async fn stop(&mut self, id: u64) {
@@ -91,7 +91,7 @@ impl Upgrade {
     async fn resume(&mut self, id: u64, level: usize) {
         self.cluster.start_node_with(id, &binary(level));
         self.levels[usize::try_from(id).unwrap() - 1] = level;
-        wait_for("an answer", PATIENCE, async || self.cluster.status(id).await).await;
+        wait_for("an answer", TIMEOUT, async || self.cluster.status(id).await).await;
         self.check_level().await;
     }
 
@@ -117,7 +117,7 @@ impl Upgrade {
         let old: Vec<u64> = old.map(|(id, _)| id).collect();
         let lowest = levels.iter().min();
         let expected = json!({"cluster": lowest, "newest": LEVEL, "held_back_by": old});
-        wait_for(&expected.to_string(), PATIENCE, async || {
+        wait_for(&expected.to_string(), TIMEOUT, async || {
             let status = self.cluster.quorate(&["status", "--json"]).out;
             (serde_json::from_str::<Value>(&status).unwrap()["level"] == expected).then_some(())
         })
@@ -131,7 +131,7 @@ impl Upgrade {
         let has_api = |id: u64| self.levels[usize::try_from(id).unwrap() - 1] >= WITH_ETCD;
         for id in (1..=3).filter(|id| has_api(*id)) {
             let before = self.etcd_load.count(id);
-            wait_for("a write through etcd's API", PATIENCE, async || {
+            wait_for("a write through etcd's API", TIMEOUT, async || {
                 let has_written = self.etcd_load.count(id) > before;
                 (has_written || !has_api(self.cluster.leader().await)).then_some(())
             })
@@ -152,7 +152,7 @@ impl Upgrade {
     }
 
     async fn use_level_2(&self) {
-        wait_for("a write of level 2", PATIENCE, async || self.try_level_2(1).await.ok()).await;
+        wait_for("a write of level 2", TIMEOUT, async || self.try_level_2(1).await.ok()).await;
     }
 
     /// Checks that every write succeeded and is stored once, and that all nodes have equal states.
@@ -280,10 +280,10 @@ async fn version_0_4_0_has_no_clock_to_compare_and_its_doctor_reports_those_of_n
     (2..=3).for_each(|id| cluster.start_node(id));
     for id in 1..=3 {
         let measured = async || cluster.status(id).await.filter(|it| it.round_trips.len() == 2);
-        assert!(!wait_for("round trips", PATIENCE, measured).await.has_alarm("clocks_differ"));
+        assert!(!wait_for("round trips", TIMEOUT, measured).await.has_alarm("clocks_differ"));
     }
     cluster.disk(2).clock_ms(60_000);
-    wait_for("the alarm", PATIENCE, async || {
+    wait_for("the alarm", TIMEOUT, async || {
         let mut doctor = std::process::Command::new(binary(VERSION_0_4_0));
         doctor.arg("--config").arg(&cluster.config).arg("doctor");
         let (code, said) = run(doctor).code_and_text();
@@ -355,11 +355,11 @@ async fn old_versions_refuse_the_directory_after_the_level_is_used() {
     for id in 1..=3 {
         let identity = upgrade.cluster.dir.path().join(format!("n{id}/identity.toml"));
         let is_marked = || std::fs::read_to_string(&identity).unwrap().contains("format = 2");
-        wait_for("the new format", PATIENCE, async || is_marked().then_some(())).await;
+        wait_for("the new format", TIMEOUT, async || is_marked().then_some(())).await;
         upgrade.stop(id).await;
         for level in 0..2 {
             upgrade.cluster.start_node_with(id, &binary(level));
-            assert_eq!(upgrade.cluster.exit_code(id, PATIENCE).await, 65);
+            assert_eq!(upgrade.cluster.exit_code(id, TIMEOUT).await, 65);
             assert!(upgrade.cluster.last_lines(id, 1).contains("run the newer version"));
         }
         upgrade.resume(id, TODAY).await;
@@ -380,7 +380,7 @@ async fn old_versions_refuse_a_restored_directory_and_leave_it_intact() {
     cluster.quorate(&["restore", path(&backup)]).success();
     for program in old {
         cluster.start_node_with(1, &program);
-        assert_eq!(cluster.exit_code(1, PATIENCE).await, 65);
+        assert_eq!(cluster.exit_code(1, TIMEOUT).await, 65);
         assert!(cluster.last_lines(1, 1).contains("run the newer version"));
     }
     cluster.start_node(1);
@@ -431,10 +431,10 @@ async fn version_0_1_0_stops_after_a_complete_upgrade_and_loses_nothing() {
         upgrade.replace(id, TODAY).await;
     }
     let named = async || upgrade.cluster.status(1).await.filter(|status| status.store != 0);
-    wait_for("an entry of level 1", PATIENCE, named).await;
+    wait_for("an entry of level 1", TIMEOUT, named).await;
     upgrade.stop(1).await;
     upgrade.cluster.start_node_with(1, &binary(0));
-    assert_ne!(upgrade.cluster.exit_code(1, PATIENCE).await, 0);
+    assert_ne!(upgrade.cluster.exit_code(1, TIMEOUT).await, 0);
     assert!(upgrade.cluster.last_lines(1, 1_000).contains("written by a newer version"));
     upgrade.resume(1, TODAY).await;
     upgrade.finish().await;

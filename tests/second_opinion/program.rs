@@ -39,7 +39,7 @@ mod tests;
 mod verdict;
 
 use call::Timed;
-use verdict::Verdict;
+use verdict::CheckResult;
 
 /// Judges recorded histories with a linearizability checker that is not Quorate's own.
 #[derive(Parser)]
@@ -108,7 +108,7 @@ impl Arguments {
                 let milliseconds = started.elapsed().as_millis();
                 println!("{verdict:?}: {key}, {calls} calls, {milliseconds} ms");
             }
-            if verdict == Verdict::Illegal && !is_expected {
+            if verdict == CheckResult::Illegal && !is_expected {
                 explain(&verdict::shortest(calls, self.limit()));
             }
         }
@@ -119,8 +119,8 @@ impl Arguments {
         Duration::from_secs(self.seconds)
     }
 
-    fn expected(&self) -> Verdict {
-        if self.control { Verdict::Illegal } else { Verdict::Linearizable }
+    fn expected(&self) -> CheckResult {
+        if self.control { CheckResult::Illegal } else { CheckResult::Linearizable }
     }
 }
 
@@ -137,12 +137,12 @@ fn explain(shortest: &[Timed]) {
 }
 
 impl Tally {
-    fn count(&mut self, verdict: Verdict, calls: &[Timed]) {
+    fn count(&mut self, verdict: CheckResult, calls: &[Timed]) {
         self.keys += 1;
         self.calls += calls.len();
         self.unknown += calls.iter().filter(|timed| timed.call.answer.is_none()).count();
-        self.illegal += usize::from(verdict == Verdict::Illegal);
-        self.undecided += usize::from(verdict == Verdict::Undecided);
+        self.illegal += usize::from(verdict == CheckResult::Illegal);
+        self.undecided += usize::from(verdict == CheckResult::Undecided);
     }
 
     fn add(&mut self, other: Self) {

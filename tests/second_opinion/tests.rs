@@ -70,16 +70,16 @@ fn calls(lines: &[Value]) -> Vec<Timed> {
     call::parse(&text.join("\n")).unwrap().remove(&b"k"[..]).unwrap_or_default()
 }
 
-fn verdict_of(lines: &[Value]) -> Verdict {
+fn verdict_of(lines: &[Value]) -> CheckResult {
     verdict::judge(&calls(lines), LIMIT)
 }
 
 fn assert_right(lines: &[Value]) {
-    assert_eq!(verdict_of(lines), Verdict::Linearizable);
+    assert_eq!(verdict_of(lines), CheckResult::Linearizable);
 }
 
 fn assert_wrong(lines: &[Value]) {
-    assert_eq!(verdict_of(lines), Verdict::Illegal);
+    assert_eq!(verdict_of(lines), CheckResult::Illegal);
 }
 
 /// Every operation once, one after another.
@@ -145,7 +145,7 @@ fn every_wrong_answer_of_it_is_illegal() {
         let mut history = good();
         let place = path.iter().fold(&mut history[line], |value, name| &mut value[*name]);
         *place = wrong;
-        assert_eq!(verdict_of(&history), Verdict::Illegal, "call {line}, {path:?}");
+        assert_eq!(verdict_of(&history), CheckResult::Illegal, "call {line}, {path:?}");
     }
 }
 
@@ -262,11 +262,11 @@ fn a_timeout_is_undecided_and_not_a_success() {
     let appends = (0..30).map(|number| unknown((0, 1), &append(&number.to_string())));
     let endless: Vec<Value> = appends.chain([get((2, 3), 9, &entry("none", 2, 9, 8))]).collect();
     let verdict = verdict::judge(&calls(&endless), Duration::from_millis(1));
-    assert_eq!(verdict, Verdict::Undecided);
+    assert_eq!(verdict, CheckResult::Undecided);
     let mut tally = Tally::default();
     tally.count(verdict, &calls(&good()));
     assert_eq!(tally.exit_code(false), ExitCode::from(3));
-    tally.count(Verdict::Illegal, &[]);
+    tally.count(CheckResult::Illegal, &[]);
     assert_eq!(tally.exit_code(false), ExitCode::from(1));
     assert_eq!(tally.exit_code(true), ExitCode::from(3));
 }
@@ -289,7 +289,7 @@ fn the_control_spoils_a_read_so_that_it_is_illegal() {
         get((6, 7), 3, &entry("ab", 2, 3, 2)),
     ];
     let spoilt = spoil::with_a_stale_read(&calls(&history)).unwrap();
-    assert_eq!(verdict::judge(&spoilt, LIMIT), Verdict::Illegal);
+    assert_eq!(verdict::judge(&spoilt, LIMIT), CheckResult::Illegal);
     assert!(spoil::with_a_stale_read(&calls(&history[..3])).is_none());
 }
 

@@ -11,7 +11,7 @@ use crate::store::Store;
 
 /// The checker's result for one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum CheckResult {
     /// There is an order that explains every answer.
     Linearizable,
     /// No order explains every answer.
@@ -22,9 +22,9 @@ pub(crate) enum Verdict {
 
 /// Searches for an order of the calls on one key. The checker cannot be cancelled: after a timeout,
 /// it runs in the background until the process exits.
-pub(crate) fn judge(calls: &[Timed], limit: Duration) -> Verdict {
+pub(crate) fn judge(calls: &[Timed], limit: Duration) -> CheckResult {
     if calls.is_empty() {
-        return Verdict::Linearizable;
+        return CheckResult::Linearizable;
     }
     let (told, verdict) = channel();
     let actions = actions(calls);
@@ -34,9 +34,9 @@ pub(crate) fn judge(calls: &[Timed], limit: Duration) -> Verdict {
         let _ = told.send(found);
     });
     match verdict.recv_timeout(limit) {
-        Ok(true) => Verdict::Linearizable,
-        Ok(false) => Verdict::Illegal,
-        Err(_) => Verdict::Undecided,
+        Ok(true) => CheckResult::Linearizable,
+        Ok(false) => CheckResult::Illegal,
+        Err(_) => CheckResult::Undecided,
     }
 }
 
@@ -68,7 +68,7 @@ pub(crate) fn shortest(calls: &[Timed], limit: Duration) -> Vec<Timed> {
     // Every prefix of a linearizable history is linearizable.
     let is_right = |until: &u64| {
         let left = by.saturating_duration_since(Instant::now());
-        judge(&beginning(calls, *until), left) == Verdict::Linearizable
+        judge(&beginning(calls, *until), left) == CheckResult::Linearizable
     };
     let first = ends.partition_point(is_right);
     let mut shortest = ends.get(first).map_or_else(|| calls.to_vec(), |end| beginning(calls, *end));

@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorate_client::{Client, Security};
 use quorate_harness::proxy::{Rules, Way};
-use quorate_harness::{Cluster, PATIENCE, Setup, run, split, wait_for, wait_until};
+use quorate_harness::{Cluster, Setup, TIMEOUT, run, split, wait_for, wait_until};
 use quorate_net::tls::{self, Files, Keyring, Pair, Role};
 use rcgen::{CertificateParams, DnType, Issuer, KeyPair, date_time_ymd};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -83,7 +83,7 @@ impl Load {
     /// Waits until it has written some more.
     async fn goes_on(&self) {
         let before = self.written.load(Ordering::Relaxed);
-        wait_for("further writes", PATIENCE, async || {
+        wait_for("further writes", TIMEOUT, async || {
             assert!(!self.task.is_finished(), "the load has ended");
             (self.written.load(Ordering::Relaxed) > before + 20).then_some(())
         })
@@ -289,7 +289,7 @@ async fn a_node_with_the_wrong_certificate_reports_the_mismatch() {
     let away = done(&cluster.config, &["config", "check"]);
     assert!(away.contains("n3: its certificates are not on this machine"), "{away}");
     cluster.start_node(3);
-    assert_eq!(cluster.exit_code(3, PATIENCE).await, 78);
+    assert_eq!(cluster.exit_code(3, TIMEOUT).await, 78);
     let said = cluster.last_lines(3, 1);
     assert!(said.contains("`quorate certs node 3`"), "{said}");
     std::fs::create_dir(&own).unwrap();
@@ -297,7 +297,7 @@ async fn a_node_with_the_wrong_certificate_reports_the_mismatch() {
         std::fs::copy(certs.join("node-2").join(file), own.join(file)).unwrap();
     }
     cluster.start_node(3);
-    assert_eq!(cluster.exit_code(3, PATIENCE).await, 78);
+    assert_eq!(cluster.exit_code(3, TIMEOUT).await, 78);
     let said = cluster.last_lines(3, 1);
     assert!(said.contains("/node/2, but quorate://"), "{said}");
     let (code, text) = cluster.quorate(&["config", "check"]).code_and_text();
@@ -338,7 +338,7 @@ async fn a_ca_and_then_the_leaves_are_replaced_under_load() {
 
 /// Waits for a condition without blocking other tasks.
 async fn until(what: &str, done: impl Fn() -> bool) {
-    wait_for(what, PATIENCE, async || done().then_some(())).await;
+    wait_for(what, TIMEOUT, async || done().then_some(())).await;
 }
 
 /// Whether every node has logged `what` the given number of times.

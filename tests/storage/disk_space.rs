@@ -10,7 +10,7 @@ use std::time::Duration;
 use quorate_client::{Client, Error};
 use quorate_harness::ops::put_bytes;
 use quorate_harness::raw::{Socket, http};
-use quorate_harness::{Cluster, PATIENCE, Setup, wait_for, wait_until};
+use quorate_harness::{Cluster, Setup, TIMEOUT, wait_for, wait_until};
 use quorate_protocol::wire::client::{ErrorCode, LOW_SPACE, Op, Status};
 
 use crate::quorate;
@@ -89,14 +89,14 @@ async fn refused(client: &Client, op: Op) -> Option<String> {
 }
 
 async fn until_writes_are_taken(client: &Client) {
-    wait_for("a write that is taken", PATIENCE, async || {
+    wait_for("a write that is taken", TIMEOUT, async || {
         refused(client, put_bytes("after", 10)).await.is_none().then_some(())
     })
     .await;
 }
 
 async fn status_of_first(cluster: &Cluster) -> Status {
-    wait_for("a status", PATIENCE, async || cluster.status(1).await).await
+    wait_for("a status", TIMEOUT, async || cluster.status(1).await).await
 }
 
 fn lines_with(cluster: &Cluster, words: &str) -> usize {
@@ -147,7 +147,7 @@ async fn a_full_disk_refuses_writes_and_serves_reads_and_a_restart_works_on_it()
     small.fill(0);
     // If an early alarm has ended, the node accepts writes until its next measurement.
     let is_low = async || cluster.status(1).await?.alarms.into_iter().find(|it| it == LOW_SPACE);
-    wait_for("the alarm", PATIENCE, is_low).await;
+    wait_for("the alarm", TIMEOUT, is_low).await;
     assert_eq!(client.get("key").await.unwrap().entry.unwrap().value, "before");
     let address = &cluster.addresses[&1];
     let (status, body) = http(address, "PUT /v1/kv/key", b"no").unwrap();
@@ -213,7 +213,7 @@ async fn a_checkpoint_that_does_not_fit_waits_and_the_log_is_trimmed_once_it_doe
     write(0..950).await;
     small.fill(12 * MIB);
     write(950..1_050).await;
-    wait_for("a checkpoint that is put off", PATIENCE, async || {
+    wait_for("a checkpoint that is put off", TIMEOUT, async || {
         (lines_with(&cluster, "checkpoint: postponed") == 1).then_some(())
     })
     .await;
@@ -222,7 +222,7 @@ async fn a_checkpoint_that_does_not_fit_waits_and_the_log_is_trimmed_once_it_doe
     assert!(status.alarms.is_empty(), "there is enough for writes");
     write(1_050..1_100).await;
     small.empty();
-    wait_for("the checkpoint", PATIENCE, async || {
+    wait_for("the checkpoint", TIMEOUT, async || {
         let status = cluster.status(1).await?;
         (status.snapshot_index >= 1_000 && status.first_index > 1).then_some(())
     })
@@ -285,7 +285,7 @@ async fn a_follower_whose_disk_is_full_ends_with_74_and_comes_back() {
         written += 1;
         assert!(written < 1_000, "the node keeps storing on a full disk");
     }
-    assert_eq!(cluster.exit_code(1, PATIENCE).await, 74);
+    assert_eq!(cluster.exit_code(1, TIMEOUT).await, 74);
     println!("the follower ended after {written} writes of 100 KB");
     client.put("key", "meanwhile").await.unwrap();
 
@@ -297,7 +297,7 @@ async fn a_follower_whose_disk_is_full_ends_with_74_and_comes_back() {
     client.put("key", "after").await.unwrap();
     cluster.settled().await;
     let is_well = async || cluster.status(1).await.filter(|status| status.alarms.is_empty());
-    wait_for("the alarm's end", PATIENCE, is_well).await;
+    wait_for("the alarm's end", TIMEOUT, is_well).await;
 }
 
 /// Whether such a start succeeds depends on the room that is left in the log's newest file.
@@ -315,7 +315,7 @@ async fn a_start_without_any_space_loses_nothing() {
         for number in 0..1_100 {
             client.put(format!("key/{}", number % 10), vec![b'v'; 1_000]).await.unwrap();
         }
-        wait_for("a trimmed log", PATIENCE, async || {
+        wait_for("a trimmed log", TIMEOUT, async || {
             cluster.status(1).await.filter(|status| status.first_index > round * 1_000).map(drop)
         })
         .await;
@@ -331,7 +331,7 @@ async fn a_start_without_any_space_loses_nothing() {
         if cluster.is_running(1) {
             cluster.kill(1);
         } else {
-            assert_eq!(cluster.exit_code(1, PATIENCE).await, 74);
+            assert_eq!(cluster.exit_code(1, TIMEOUT).await, 74);
         }
         small.empty();
         cluster.start_node(1);
@@ -346,7 +346,7 @@ async fn a_start_without_any_space_loses_nothing() {
 async fn until_inodes_are_reserved(cluster: &Cluster) {
     let folder = cluster.data_dir(1).join("reserve-inodes");
     let is_whole = || std::fs::read_dir(&folder).is_ok_and(|files| files.count() == 16);
-    wait_for("the reserve", PATIENCE, async || is_whole().then_some(())).await;
+    wait_for("the reserve", TIMEOUT, async || is_whole().then_some(())).await;
 }
 
 #[tokio::test]
@@ -357,7 +357,7 @@ async fn a_disk_without_inodes_refuses_writes_and_says_so_and_a_restart_works_on
     client.put("key", "before").await.unwrap();
     small.use_inodes(20);
     let sentence =
-        wait_for("a refusal", PATIENCE, async || refused(&client, put_bytes("a", 1)).await).await;
+        wait_for("a refusal", TIMEOUT, async || refused(&client, put_bytes("a", 1)).await).await;
     assert!(sentence.contains("inodes left") && !sentence.contains("MiB"), "{sentence}");
     assert_eq!(status_of_first(&cluster).await.alarms, ["low_space"]);
     for (command, expected) in [("status", 0), ("doctor", 1)] {
@@ -368,7 +368,7 @@ async fn a_disk_without_inodes_refuses_writes_and_says_so_and_a_restart_works_on
     let (_, metrics) = http(cluster.endpoint(1), "GET /metrics", b"").unwrap();
     assert!(metrics.contains("\nquorate_disk_min_free_inodes 30\n"), "{metrics}");
     let is_logged = async || (lines_with(&cluster, "inodes left") == 1).then_some(());
-    wait_for("a line in the log", PATIENCE, is_logged).await;
+    wait_for("a line in the log", TIMEOUT, is_logged).await;
     small.free_inodes();
     until_writes_are_taken(&client).await;
     until_inodes_are_reserved(&cluster).await;
@@ -398,8 +398,7 @@ async fn a_leader_without_inodes_steps_aside_and_follows_until_its_reserve_is_us
     }
     until_inodes_are_reserved(&cluster).await;
     small.use_inodes(0);
-    wait_for("another leader", PATIENCE, async || (cluster.leader().await != 1).then_some(()))
-        .await;
+    wait_for("another leader", TIMEOUT, async || (cluster.leader().await != 1).then_some(())).await;
     let client = cluster.client().await;
     for megabytes in 0.. {
         client.put("big", vec![b'v'; 1_000_000]).await.unwrap();
@@ -412,7 +411,7 @@ async fn a_leader_without_inodes_steps_aside_and_follows_until_its_reserve_is_us
         }
         assert!(megabytes < 100, "the node keeps creating files");
     }
-    assert_eq!(cluster.exit_code(1, PATIENCE).await, 74);
+    assert_eq!(cluster.exit_code(1, TIMEOUT).await, 74);
     assert_eq!(lines_with(&cluster, "the file system has no free inodes"), 1);
     small.free_inodes();
     cluster.start_node(1);
@@ -430,7 +429,7 @@ async fn a_write_that_is_out_of_space_is_never_executed_once_another_has_passed_
     let (mut socket, session) = Socket::in_session(cluster.endpoint(1), None).await;
     small.fill(4 * MIB);
     let has_alarm = async || Some(!cluster.status(1).await?.alarms.is_empty());
-    wait_for("the alarm", PATIENCE, async || has_alarm().await.filter(|has| *has)).await;
+    wait_for("the alarm", TIMEOUT, async || has_alarm().await.filter(|has| *has)).await;
     assert!(socket.ask(1, put_bytes("a", 1)).await.unwrap_err().is_out_of_space());
     // Sessions can still be resumed and opened, because readers need them.
     for session in [Some(session), None] {
@@ -438,7 +437,7 @@ async fn a_write_that_is_out_of_space_is_never_executed_once_another_has_passed_
     }
 
     small.empty();
-    wait_for("its end", PATIENCE, async || has_alarm().await.filter(|has| !has)).await;
+    wait_for("its end", TIMEOUT, async || has_alarm().await.filter(|has| !has)).await;
     socket.ask(2, put_bytes("a", 2)).await.unwrap();
     assert!(socket.ask(1, put_bytes("a", 1)).await.is_err());
     assert_eq!(cluster.client().await.get("a").await.unwrap().entry.unwrap().value, "vv");

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorate_harness::browser::{Browser, Look};
 use quorate_harness::playground::Playground;
-use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
+use quorate_harness::{Cluster, Setup, TIMEOUT, wait_for};
 
 use crate::quorate;
 
@@ -114,7 +114,7 @@ async fn the_page_names_a_node_of_an_earlier_life() {
     }
     cluster.leader_of(&[2, 3]).await;
     cluster.start_node(1);
-    wait_for("node 1", PATIENCE, async || cluster.status(1).await).await;
+    wait_for("node 1", TIMEOUT, async || cluster.status(1).await).await;
     for id in [1, 2] {
         browser.open(&format!("http://{}/ui/", cluster.endpoint(id))).await;
         browser.until(&format!("{HEALTH} === 'two clusters'")).await;

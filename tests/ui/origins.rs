@@ -1,7 +1,7 @@
 //! Pages of other origins can do nothing, unless the origin is allowed or once belonged to a
 //! member.
 
-use quorate_harness::{PATIENCE, wait_for};
+use quorate_harness::{TIMEOUT, wait_for};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -130,7 +130,7 @@ async fn an_open_page_reaches_a_later_member_even_after_its_own_node_is_removed(
     // The follower passes the first action to the leader, which refuses it until n2 is a voter.
     for action in [r#"{"lead":2}"#, r#"{"remove":1}"#] {
         let options = json!({"method": "POST", "body": action});
-        wait_for(action, PATIENCE, async || {
+        wait_for(action, TIMEOUT, async || {
             let (status, _) = fetch(&mut browser, &later, "/ui/operate", options.clone()).await;
             (status == 200).then_some(())
         })

@@ -1,10 +1,10 @@
 //! A refusal names its cause, and nothing is silently left out or swapped.
 
-use super::Place;
+use super::Shell;
 
 #[test]
 fn a_stray_character_in_etcds_settings_is_named() {
-    let place = Place::new();
+    let shell = Shell::new();
     let etcd = "quorate etcd --print-config";
     for (name, value, cause) in [
         ("DATA_DIR", "hidden\r", "ends with a carriage return"),
@@ -13,21 +13,21 @@ fn a_stray_character_in_etcds_settings_is_named() {
         ("SNAPSHOT_COUNT", "10,000", "contains \",\""),
         ("SNAPSHOT_COUNT", "1\u{200b}", "U+200B"),
     ] {
-        let said = place.refused(&format!("ETCD_{name}='{value}' {etcd}"), cause);
+        let said = shell.refused(&format!("ETCD_{name}='{value}' {etcd}"), cause);
         assert!(said.contains(name) && !said.contains("hidden"), "{said}");
     }
     let compaction = "--auto-compaction-retention 1h --auto-compaction-mode 'periodic '";
-    place.refused(&format!("{etcd} {compaction}"), "-mode: it ends with a space");
-    place.refused(&format!("{etcd} \u{2013}debug"), "U+2013");
+    shell.refused(&format!("{etcd} {compaction}"), "-mode: it ends with a space");
+    shell.refused(&format!("{etcd} \u{2013}debug"), "U+2013");
     for (text, cause) in [("a:\n\tb: c\n", "tab"), ("a: b\n\tc: d\n", "tab"), ("a: \"b", "quote")] {
-        place.write("etcd.yml", text);
-        place.refused(&format!("{etcd} --config-file etcd.yml"), cause);
+        shell.write("etcd.yml", text);
+        shell.refused(&format!("{etcd} --config-file etcd.yml"), cause);
     }
 }
 
 #[test]
 fn swapped_columns_and_a_title_are_refused_before_any_write() {
-    let place = Place::new();
+    let shell = Shell::new();
     let advice = "tail -n +4 FILE | quorate import --header";
     for (table, cause) in [
         ("value\tkey\n1\ta\n", "values would become keys"),
@@ -35,16 +35,16 @@ fn swapped_columns_and_a_title_are_refused_before_any_write() {
         ("Settings\nof May\nkey\tvalue\na\t1\n", "If the line is a title"),
         ("Settings\t\nof May\t\n\t\nkey\tvalue\na\t1\n", advice),
     ] {
-        place.write("FILE", table);
-        place.refused("quorate import --header FILE", cause);
+        shell.write("FILE", table);
+        shell.refused("quorate import --header FILE", cause);
     }
-    place.ok(advice);
-    assert_eq!(place.ok("quorate range"), "a\t1\n");
+    shell.ok(advice);
+    assert_eq!(shell.ok("quorate range"), "a\t1\n");
 }
 
 #[test]
 fn a_doubtful_header_gets_a_warning() {
-    let place = Place::new();
+    let shell = Shell::new();
     for (options, table, warning) in [
         ("--header", "a\thidden\nb\t2\n", "from the column \"a\""),
         ("--header", "Towns\ntown\tcode\n", "like a title"),
@@ -54,39 +54,39 @@ fn a_doubtful_header_gets_a_warning() {
         ("", "Settings\t\nkey\tvalue\n", "any title above"),
         ("", "\nkey\tvalue\n", "--header skips"),
     ] {
-        place.write("FILE", table);
-        let said = place.ok(&format!("quorate import {options} FILE"));
+        shell.write("FILE", table);
+        let said = shell.ok(&format!("quorate import {options} FILE"));
         assert!(said.contains(warning) && !said.contains("hidden"), "{table}: {said}");
     }
-    place.write("FILE", "key\tvalue\nname\tAda\n");
-    assert!(!place.ok("quorate import --header FILE").contains("FILE:"));
+    shell.write("FILE", "key\tvalue\nname\tAda\n");
+    assert!(!shell.ok("quorate import --header FILE").contains("FILE:"));
 }
 
 #[test]
 fn a_watch_warns_of_each_variable_that_its_command_does_not_get() {
-    let place = Place::new();
-    place.write("long", "x".repeat(200_000));
-    place.write("nul", "a\0b");
-    place.write("table", "k\0\tv\n");
-    place.ok("quorate put long @long; quorate put nul @nul; quorate import table");
+    let shell = Shell::new();
+    shell.write("long", "x".repeat(200_000));
+    shell.write("nul", "a\0b");
+    shell.write("table", "k\0\tv\n");
+    shell.ok("quorate put long @long; quorate put nul @nul; quorate import table");
     let watch = "quorate watch --from 1 --until-revision 4";
     for (key, cause) in [("long", "200000 bytes"), ("nul", "NUL")] {
-        let said = place.ok(&format!("{watch} {key} --exec 'cat > copy'; cmp copy {key}"));
+        let said = shell.ok(&format!("{watch} {key} --exec 'cat > copy'; cmp copy {key}"));
         assert!(said.contains("QUORATE_VALUE is not set") && said.contains(cause), "{said}");
     }
-    let said = place.ok(&format!("{watch} --prefix k --exec true"));
+    let said = shell.ok(&format!("{watch} --prefix k --exec true"));
     assert!(said.contains("QUORATE_KEY is not set") && !said.contains("VALUE"), "{said}");
-    assert!(place.ok(&format!("{watch} --prefix k --json")).contains("\"key"));
+    assert!(shell.ok(&format!("{watch} --prefix k --json")).contains("\"key"));
 }
 
 #[test]
 fn a_watch_whose_command_fails_says_how_to_resume_without_a_gap() {
-    let place = Place::new();
-    place.ok("quorate put b 1; quorate put a 2");
+    let shell = Shell::new();
+    shell.ok("quorate put b 1; quorate put a 2");
     let watch = "quorate watch --prefix '' --until-revision 3";
     for (start, values) in [("--from 1", "12"), ("--present", "21")] {
-        let said = place.refused(&format!("{watch} {start} --exec false"), "resume with");
+        let said = shell.refused(&format!("{watch} {start} --exec false"), "resume with");
         let resume = said.split_once("resume with").unwrap().1.trim();
-        assert_eq!(place.ok(&format!("{watch} {resume} --exec cat")), values);
+        assert_eq!(shell.ok(&format!("{watch} {resume} --exec cat")), values);
     }
 }

@@ -3,7 +3,7 @@
 use quorate_net::tls::pem::{self, Content};
 use rcgen::{CertifiedKey, KeyPair};
 
-use super::Place;
+use super::Shell;
 
 fn generate() -> CertifiedKey<KeyPair> {
     rcgen::generate_simple_self_signed(["db.example".to_owned()]).unwrap()
@@ -64,27 +64,27 @@ fn a_file_that_cannot_be_used_is_refused_by_its_cause() {
 
 #[test]
 fn config_check_names_a_wrong_order_a_wrong_key_and_an_unknown_issuer() {
-    let place = Place::new();
+    let shell = Shell::new();
     let check = "quorate --set tls.mode=require config check";
-    place.ok(
+    shell.ok(
         "quorate certs init; quorate certs node 1; cat certs/ca.pem certs/node-1/peer.pem >both",
     );
-    assert!(place.ok(check).contains("valid until"));
-    let said = place.refused(&format!("{check} --set tls.peer_cert=both"), "wrong order");
+    assert!(shell.ok(check).contains("valid until"));
+    let said = shell.refused(&format!("{check} --set tls.peer_cert=both"), "wrong order");
     assert!(!said.contains("certs init"), "{said}");
-    place.refused(&format!("{check} --set tls.peer_key=certs/ca.key"), "does not match");
-    place.write("other", generate().cert.pem());
-    place.refused(&format!("{check} --set tls.ca=other"), "not signed by tls.ca");
+    shell.refused(&format!("{check} --set tls.peer_key=certs/ca.key"), "does not match");
+    shell.write("other", generate().cert.pem());
+    shell.refused(&format!("{check} --set tls.ca=other"), "not signed by tls.ca");
 }
 
 #[test]
 fn a_certificate_is_made_only_for_host_names() {
-    let place = Place::new();
-    place.ok("quorate certs init");
+    let shell = Shell::new();
+    shell.ok("quorate certs init");
     for (host, cause) in [("https://a.example", "scheme"), ("a.example:1", "port"), ("", "empty")] {
-        place.refused(&format!("quorate certs node 1 --host '{host}'"), cause);
+        shell.refused(&format!("quorate certs node 1 --host '{host}'"), cause);
     }
-    place.ok("quorate certs node 1 --host 'a.example,b.example,*.c.example,::2'");
-    let der = place.ok("grep -v -- ----- certs/node-1/client.pem | base64 -d");
+    shell.ok("quorate certs node 1 --host 'a.example,b.example,*.c.example,::2'");
+    let der = shell.ok("grep -v -- ----- certs/node-1/client.pem | base64 -d");
     assert!(der.contains("b.example") && !der.contains(",b.example"));
 }

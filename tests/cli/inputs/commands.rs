@@ -2,19 +2,19 @@
 
 use quorate_client::{Watch, Watched};
 
-use super::Place;
+use super::Shell;
 
 #[test]
 fn a_key_with_a_lease_is_imported_as_it_was_listed() {
-    let place = Place::new();
-    place.ok("quorate put jobs done --ttl 1h; quorate put a/b c --ttl 1h");
-    place.ok("quorate range -o jsonl >lines; quorate del jobs a/b; quorate import lines");
-    assert_eq!(place.ok("quorate range"), "a/b\tc\njobs\tdone\n");
+    let shell = Shell::new();
+    shell.ok("quorate put jobs done --ttl 1h; quorate put a/b c --ttl 1h");
+    shell.ok("quorate range -o jsonl >lines; quorate del jobs a/b; quorate import lines");
+    assert_eq!(shell.ok("quorate range"), "a/b\tc\njobs\tdone\n");
 }
 
 #[test]
 fn what_etcd_answers_over_http_is_decoded() {
-    let place = Place::new();
+    let shell = Shell::new();
     let kv =
         r#"{"key":"YQ==","create_revision":"2","mod_revision":"2","version":"1","value":"MQ=="}"#;
     for shape in [
@@ -23,38 +23,38 @@ fn what_etcd_answers_over_http_is_decoded() {
         r#"{"count":1,"header":{},"kvs":[KV]}"#,
         "{\n \"count\": \"1\",\n \"header\": {},\n \"kvs\": [KV]\n}",
     ] {
-        place.write("file", shape.replace("KV", kv));
-        assert_eq!(place.ok("quorate import -q file; quorate range; quorate del a"), "a\t1\n1\n");
+        shell.write("file", shape.replace("KV", kv));
+        assert_eq!(shell.ok("quorate import -q file; quorate range; quorate del a"), "a\t1\n1\n");
     }
-    place.refused(r#"echo '{"count":3}' | quorate import"#, "an object without");
-    place.write("file", r#"{"key":"YQ==","value":"MQ=="}"#);
-    assert!(place.ok("quorate import file").contains("look like base64"));
+    shell.refused(r#"echo '{"count":3}' | quorate import"#, "an object without");
+    shell.write("file", r#"{"key":"YQ==","value":"MQ=="}"#);
+    assert!(shell.ok("quorate import file").contains("look like base64"));
 }
 
 #[test]
 fn empty_rows_are_skipped_and_consuls_flags_get_a_warning() {
-    let place = Place::new();
-    place.write("rows", "a\t1\r\n\t\r\n\t\t\r\nb\t2\r\n");
-    place.ok("quorate import rows; quorate verify rows");
-    place.write("consul", r#"[{"key": "c", "flags": 42, "value": "MQ=="}]"#);
-    assert!(place.ok("quorate import consul").contains("flags are not imported"));
+    let shell = Shell::new();
+    shell.write("rows", "a\t1\r\n\t\r\n\t\t\r\nb\t2\r\n");
+    shell.ok("quorate import rows; quorate verify rows");
+    shell.write("consul", r#"[{"key": "c", "flags": 42, "value": "MQ=="}]"#);
+    assert!(shell.ok("quorate import consul").contains("flags are not imported"));
 }
 
 #[test]
 fn a_spreadsheet_is_imported_right_or_refused() {
-    let place = Place::new();
-    place.write("table", "Name\tValue\r\nlist\t\"one, two\"\r\n");
-    place.refused("quorate import table", "--quoted");
-    place.ok("quorate import --quoted --header table; quorate verify --quoted --header table");
-    assert_eq!(place.ok("quorate range"), "list\tone, two\n");
-    assert!(place.ok("quorate import --quoted table").contains("--header"));
-    place.refused("echo 'a;1' | quorate import", "CSV");
-    place.refused("printf 'PK\\003\\004' | quorate import", "tab-separated");
+    let shell = Shell::new();
+    shell.write("table", "Name\tValue\r\nlist\t\"one, two\"\r\n");
+    shell.refused("quorate import table", "--quoted");
+    shell.ok("quorate import --quoted --header table; quorate verify --quoted --header table");
+    assert_eq!(shell.ok("quorate range"), "list\tone, two\n");
+    assert!(shell.ok("quorate import --quoted table").contains("--header"));
+    shell.refused("echo 'a;1' | quorate import", "CSV");
+    shell.refused("printf 'PK\\003\\004' | quorate import", "tab-separated");
 }
 
 #[test]
 fn a_time_without_a_unit_keeps_its_meaning_and_gets_a_warning() {
-    let place = Place::new();
+    let shell = Shell::new();
     for command in [
         "put a b --ttl TIME",
         "lease grant TIME",
@@ -63,28 +63,28 @@ fn a_time_without_a_unit_keeps_its_meaning_and_gets_a_warning() {
         "elect a b --ttl TIME -- true",
         "token create tTIME --role reader --ttl TIME",
     ] {
-        let with = |time| place.ok(&format!("quorate {}", command.replace("TIME", time)));
+        let with = |time| shell.ok(&format!("quorate {}", command.replace("TIME", time)));
         assert!(with("90500").contains("90500 is read as 90.5 s: write 90500s for seconds"));
         assert!(!with("90s").contains("is read as"));
     }
-    assert!(place.ok("quorate lease grant 3600 --json").contains("\"ttl_ms\":3600}"));
+    assert!(shell.ok("quorate lease grant 3600 --json").contains("\"ttl_ms\":3600}"));
 }
 
 #[test]
 fn a_wrong_variable_is_named_and_an_empty_one_names_no_file() {
-    let place = Place::new();
+    let shell = Shell::new();
     for value in ["\"data\"", " data", "data ", "data\r", "data # here"] {
         let script = format!("QUORATE_NODE_DATA_DIR='{value}' quorate node --id 1");
-        place.refused(&script, "environment QUORATE_NODE_DATA_DIR");
+        shell.refused(&script, "environment QUORATE_NODE_DATA_DIR");
     }
-    place.refused("QUORATE_NODE_CLIENT=x quorate node --id 1", "environment QUORATE_NODE_CLIENT");
-    place.ok("QUORATE_CA= QUORATE_CERT= QUORATE_CERT_KEY= QUORATE_TOKEN_FILE= quorate ls");
+    shell.refused("QUORATE_NODE_CLIENT=x quorate node --id 1", "environment QUORATE_NODE_CLIENT");
+    shell.ok("QUORATE_CA= QUORATE_CERT= QUORATE_CERT_KEY= QUORATE_TOKEN_FILE= quorate ls");
 }
 
 #[test]
 fn allowed_hosts_and_origins_in_a_wrong_form_get_a_warning() {
-    let place = Place::new();
-    let check = |entry| place.ok(&format!("quorate config check --set 'http.allowed_{entry}'"));
+    let shell = Shell::new();
+    let check = |entry| shell.ok(&format!("quorate config check --set 'http.allowed_{entry}'"));
     for wrong in ["hosts=https://a", "hosts=*.a", "origins=https://a/", "origins=a", "origins=*"] {
         assert!(check(wrong).contains("compared literally"), "{wrong}");
     }
@@ -95,29 +95,29 @@ fn allowed_hosts_and_origins_in_a_wrong_form_get_a_warning() {
 
 #[test]
 fn a_backup_that_was_packed_or_copied_as_text_is_named() {
-    let place = Place::new();
-    place.ok("seq 9 | quorate put a; quorate backup save file");
-    place.refused("gzip <file | quorate backup verify -", "zcat");
-    place.refused("LC_ALL=C sed 's/$/\r/' file >text; quorate backup verify text", "were changed");
+    let shell = Shell::new();
+    shell.ok("seq 9 | quorate put a; quorate backup save file");
+    shell.refused("gzip <file | quorate backup verify -", "zcat");
+    shell.refused("LC_ALL=C sed 's/$/\r/' file >text; quorate backup verify text", "were changed");
 }
 
 #[test]
 fn an_endless_value_is_refused() {
-    let place = Place::new();
-    place.refused("quorate put a - </dev/zero", "limits.value_bytes");
-    place.refused("quorate append a @/dev/zero", "limits.value_bytes");
+    let shell = Shell::new();
+    shell.refused("quorate put a - </dev/zero", "limits.value_bytes");
+    shell.refused("quorate append a @/dev/zero", "limits.value_bytes");
 }
 
 #[test]
 fn json_and_table_have_an_effect() {
-    let place = Place::new();
+    let shell = Shell::new();
     for command in ["version", "snapshot", "config check", "config explain tls.ca", "certs init"] {
-        let said = place.ok(&format!("quorate --json {command}"));
+        let said = shell.ok(&format!("quorate --json {command}"));
         assert!(serde_json::from_str::<serde_json::Value>(&said).is_ok(), "{said}");
     }
-    place.write("steps", "\nput a 1\nget a\n");
+    shell.write("steps", "\nput a 1\nget a\n");
     for command in ["txn steps", "history a", "range", "ls"] {
-        let said = place.ok(&format!("quorate -o table {command}"));
+        let said = shell.ok(&format!("quorate -o table {command}"));
         assert!(said.lines().next().unwrap().contains("KEY"), "{said}");
     }
 }
@@ -126,14 +126,14 @@ fn json_and_table_have_an_effect() {
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_peer_address_is_named_as_such() {
     let peer = r#"$(sed -n 's/^peer = "\(.*\)"/\1/p' config.toml)"#;
-    Place::new().refused(&format!("quorate --endpoints {peer} ls"), "peer address");
+    Shell::new().refused(&format!("quorate --endpoints {peer} ls"), "peer address");
 }
 
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_watch_beyond_the_limit_names_the_limit() {
-    let place = Place::with("[limits]\nwatches = 1");
-    let client = place.cluster.client().await;
+    let shell = Shell::with("[limits]\nwatches = 1");
+    let client = shell.cluster.client().await;
     let _first = client.watch(Watch::of(Watched::Key("a".into()))).await.unwrap();
-    place.refused("quorate watch b", "limits.watches");
+    shell.refused("quorate watch b", "limits.watches");
 }

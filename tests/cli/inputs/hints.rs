@@ -1,10 +1,10 @@
 //! Common mistakes of new users, and habits from other stores.
 
-use super::Place;
+use super::Shell;
 
 #[test]
 fn config_init_writes_nothing_for_a_wrong_list_of_machines() {
-    let place = Place::new();
+    let shell = Shell::new();
     for (arguments, cause) in [
         ("db1,DB1.,db3", "appears twice"),
         ("db1,,db3", "is empty"),
@@ -15,28 +15,28 @@ fn config_init_writes_nothing_for_a_wrong_list_of_machines() {
         ("3", "is a number"),
         ("db1 --name 'My Cluster'", "cluster.name"),
     ] {
-        place.refused(&format!("quorate --config new.toml config init --nodes {arguments}"), cause);
-        place.ok("test ! -e new.toml");
+        shell.refused(&format!("quorate --config new.toml config init --nodes {arguments}"), cause);
+        shell.ok("test ! -e new.toml");
     }
 }
 
 #[test]
 fn a_wrong_command_gets_the_hint_for_that_command() {
-    let place = Place::new();
-    place.refused("quorate lock x ./job", "lock NAME -- COMMAND");
-    place.refused("quorate cas key old new", "cas KEY --expect OLD NEW");
-    place.refused("quorate put cas two words", "put quotes");
-    place.refused("quorate leader transfer 2", "leader transfer --to ID");
-    place.refused("quorate leader transfer --to 9", "there is no node 9");
+    let shell = Shell::new();
+    shell.refused("quorate lock x ./job", "lock NAME -- COMMAND");
+    shell.refused("quorate cas key old new", "cas KEY --expect OLD NEW");
+    shell.refused("quorate put cas two words", "put quotes");
+    shell.refused("quorate leader transfer 2", "leader transfer --to ID");
+    shell.refused("quorate leader transfer --to 9", "there is no node 9");
 }
 
 #[test]
 fn a_url_works_as_an_endpoint_and_leads_a_browser_to_the_ui() {
-    let place = Place::new();
-    place.ok("quorate --endpoints http://$NODE/ put a 1");
-    place.ok("quorate certs init");
-    place.refused("quorate --ca certs/ca.pem --endpoints http://$NODE get a", "write https://");
-    let request = quorate::cli::shared::connect::http_get(place.cluster.endpoint(1), "/");
+    let shell = Shell::new();
+    shell.ok("quorate --endpoints http://$NODE/ put a 1");
+    shell.ok("quorate certs init");
+    shell.refused("quorate --ca certs/ca.pem --endpoints http://$NODE get a", "write https://");
+    let request = quorate::cli::shared::connect::http_get(shell.cluster.endpoint(1), "/");
     let mut page = request.header("accept", "text/html,*/*").call().unwrap();
     assert!(page.body_mut().read_to_string().unwrap().contains("main.js"));
 }

@@ -16,22 +16,22 @@ mod hints;
 mod secrets;
 
 /// A running node without TLS, and a folder to run commands in.
-struct Place {
+struct Shell {
     cluster: Cluster,
     folder: TempDir,
 }
 
-impl Place {
+impl Shell {
     fn new() -> Self {
         Self::with("")
     }
 
     fn with(settings: &str) -> Self {
         let cluster = Cluster::start(quorate(), 1, settings);
-        let place = Self { cluster, folder: tempfile::tempdir().unwrap() };
-        std::fs::copy(&place.cluster.config, place.folder.path().join("config.toml")).unwrap();
-        place.ok("quorate --timeout-ms 60000 ls");
-        place
+        let shell = Self { cluster, folder: tempfile::tempdir().unwrap() };
+        std::fs::copy(&shell.cluster.config, shell.folder.path().join("config.toml")).unwrap();
+        shell.ok("quorate --timeout-ms 60000 ls");
+        shell
     }
 
     fn run(&self, script: &str) -> Output {

@@ -21,7 +21,7 @@ mod version_0_4_0;
 mod version_0_5_0;
 mod version_0_6_0;
 
-const SOON: Duration = quorate_harness::PATIENCE;
+const SOON: Duration = quorate_harness::TIMEOUT;
 
 /// How a program reacts to each kind of error.
 fn advice(error: &Error) -> &'static str {

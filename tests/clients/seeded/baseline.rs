@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::time::{Duration, Instant};
 
 use quorate_client::Client;
-use quorate_harness::{PATIENCE, wait_for};
+use quorate_harness::{TIMEOUT, wait_for};
 
 /// The shortest time from one round to the next.
 const PACE: Duration = Duration::from_millis(250);
@@ -45,7 +45,7 @@ impl Baseline {
         let first = self.rounds.borrow().len();
         for round in first..first + count {
             let is_done = async || (self.rounds.borrow().len() > round).then_some(());
-            wait_for("write on a fresh connection", PATIENCE, is_done).await;
+            wait_for("write on a fresh connection", TIMEOUT, is_done).await;
         }
     }
 

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use quorate_harness::{PATIENCE, wait_for};
+use quorate_harness::{TIMEOUT, wait_for};
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -85,7 +85,7 @@ async fn run(seed: u64) -> Vec<String> {
             collect(&format!("{phase:?}"));
         }
         let is_alone = async || (lock.contenders().await.unwrap().len() == 1).then_some(());
-        wait_for("line without the waiters that gave up", PATIENCE, is_alone).await;
+        wait_for("line without the waiters that gave up", TIMEOUT, is_alone).await;
         each(&programs, async |it| drop(it.does(json!(["close"])).await)).await;
         each(&programs, Program::check_results).await;
         collect("at the end");

@@ -9,6 +9,6 @@ pub(super) fn code<T>(result: Result<T, Status>) -> u32 {
 }
 
 pub(crate) async fn until(what: &str, mut is_done: impl AsyncFnMut() -> bool) {
-    let waiting = wait_for(what, PATIENCE, async || is_done().await.then_some(()));
-    timeout(PATIENCE, waiting).await.expect(what);
+    let waiting = wait_for(what, TIMEOUT, async || is_done().await.then_some(()));
+    timeout(TIMEOUT, waiting).await.expect(what);
 }

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use quorate_harness::Cluster;
 use rustix::process::Signal;
 
-use super::client::{Grpc, PATIENCE};
+use super::client::{Grpc, TIMEOUT};
 use crate::etcd::{Gateway, quorate, start};
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -35,7 +35,7 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
 fn send(cluster: &Cluster, bytes: &[u8]) -> TcpStream {
     let mut socket = TcpStream::connect(cluster.endpoint(1)).unwrap();
     socket.set_nodelay(true).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     socket.write_all(bytes).unwrap();
     socket
 }

@@ -87,7 +87,7 @@ async fn streams_without_a_request_hold_no_slot() {
     let cluster = start(1, "[limits]\nhttp_requests = 2\n");
     let node = Grpc::at(cluster.endpoint(1)).await;
     for mut silent in [(); 4].map(|()| node.open(RANGE_STREAM)) {
-        tokio::time::timeout(super::client::PATIENCE, &mut silent.head).await.unwrap().unwrap();
+        tokio::time::timeout(super::client::TIMEOUT, &mut silent.head).await.unwrap().unwrap();
         std::mem::forget(silent);
     }
     node.put("key", 1).await.unwrap();

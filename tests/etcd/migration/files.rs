@@ -4,7 +4,7 @@ use std::process::Command;
 
 use bytes::Bytes;
 use quorate_etcd::file::EtcdFile;
-use quorate_harness::{PATIENCE, Setup, free_addresses, run, run_with_input, wait_for, wait_until};
+use quorate_harness::{Setup, TIMEOUT, free_addresses, run, run_with_input, wait_for, wait_until};
 use quorate_raft::Random;
 use serde_json::json;
 
@@ -239,7 +239,7 @@ async fn nodes_restored_with_different_histories_refuse_each_other_and_equal_one
         let node = Gateway::at(cluster.endpoint(1));
         cluster.leader_of(&[1, 2]).await;
         put(&node, "k", "4", 0);
-        let status = wait_for("a status", PATIENCE, async || cluster.status(3).await).await;
+        let status = wait_for("a status", TIMEOUT, async || cluster.status(3).await).await;
         assert_eq!(status.revision, last);
     }
 }

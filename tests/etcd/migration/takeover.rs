@@ -3,7 +3,7 @@
 use std::os::unix::net::UnixDatagram;
 use std::process::Command;
 
-use quorate_harness::{PATIENCE, run, wait_until};
+use quorate_harness::{TIMEOUT, run, wait_until};
 use serde_json::json;
 
 use super::etcd::restore_tool;
@@ -80,7 +80,7 @@ fn a_waiting_member_names_the_missing_one_and_asks_systemd_for_time_but_serves_n
     stop(&mut hosts);
     let notify = hosts[0].path("notify");
     let systemd = UnixDatagram::bind(&notify).unwrap();
-    systemd.set_read_timeout(Some(PATIENCE)).unwrap();
+    systemd.set_read_timeout(Some(TIMEOUT)).unwrap();
     hosts[0].start_as(Command::new(quorate()).arg("etcd").env("NOTIFY_SOCKET", notify));
     let missing = format!("waiting for {}", hosts[1].peer.strip_prefix("http://").unwrap());
     for wanted in [&missing, "EXTEND_TIMEOUT_USEC=", "EXTEND_TIMEOUT_USEC="] {

@@ -15,7 +15,7 @@ use quorate_harness::mit_labs::{Lab, is_full, length};
 use quorate_harness::proxy::Rules;
 use quorate_harness::recorder::Recorder;
 use quorate_harness::wait_for;
-use quorate_harness::{PATIENCE, history};
+use quorate_harness::{TIMEOUT, history};
 use quorate_protocol::client::Outcome;
 use quorate_protocol::wire::client::{Append, Get, Op, Put, Success};
 use quorate_raft::Random;
@@ -64,7 +64,7 @@ fn client(lab: &Lab, seed: u64) -> Client {
     let builder = Client::builder().endpoints(lab.cluster.endpoints()).seed(seed);
     // The course's clients learn of a lost message at once. A short silence timeout approximates
     // that.
-    builder.silence(Duration::from_millis(300)).deadline(PATIENCE).start().unwrap()
+    builder.silence(Duration::from_millis(300)).deadline(TIMEOUT).start().unwrap()
 }
 
 impl Generic {
@@ -353,7 +353,7 @@ async fn one_partition_4a() {
     let addresses = lab.cluster.addresses.clone();
     let of = |ids: &[u64]| {
         let endpoints: Vec<String> = ids.iter().map(|id| addresses[id].clone()).collect();
-        Client::builder().endpoints(endpoints).deadline(PATIENCE)
+        Client::builder().endpoints(endpoints).deadline(TIMEOUT)
     };
     lab.cluster.leader_of(&majority).await;
     let strong = of(&majority).connect().await.unwrap();
@@ -404,7 +404,7 @@ async fn snapshot_rpc_4b() {
     fill(&client, 4_000).await;
     client.put("b", "B").await.unwrap();
     let behind =
-        wait_for("a status", PATIENCE, async || lab.cluster.status(lagging).await).await.last_index;
+        wait_for("a status", TIMEOUT, async || lab.cluster.status(lagging).await).await.last_index;
     for id in lab.others(lagging) {
         wait_for("short log without the missed entries", Duration::from_secs(90), async || {
             let status = lab.cluster.status(id).await?;
@@ -442,7 +442,7 @@ async fn snapshot_size_4b() {
     lab.cluster.settled().await;
     for id in lab.cluster.ids() {
         let saved = async || lab.cluster.status(id).await.filter(|it| it.snapshot_index > 0);
-        let status = wait_for("snapshot", PATIENCE, saved).await;
+        let status = wait_for("snapshot", TIMEOUT, saved).await;
         assert!(status.log_bytes <= LOG_BYTES, "{} bytes of log", status.log_bytes);
         // The course allows 500 bytes for one small key. Our state also holds members and a
         // session.

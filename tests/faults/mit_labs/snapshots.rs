@@ -7,7 +7,7 @@
 use quorate_client::Client;
 use quorate_harness::mit_labs::{Lab, length};
 use quorate_harness::proxy::Rules;
-use quorate_harness::{PATIENCE, wait_for};
+use quorate_harness::{TIMEOUT, wait_for};
 use quorate_protocol::wire::client::{Op, Put};
 
 use crate::quorate;
@@ -43,7 +43,7 @@ async fn commands(client: &Client, count: u64) {
     let put = |number: u64| {
         let key = format!("key/{}", number % 50).into();
         let value = format!("{number}").into();
-        client.submit(Op::Put(Put { key, value, ..Put::default() }), Some(PATIENCE))
+        client.submit(Op::Put(Put { key, value, ..Put::default() }), Some(TIMEOUT))
     };
     let pending: Vec<_> = (0..count).map(put).collect();
     for one in pending {
@@ -78,14 +78,14 @@ async fn rounds(away: Away, is_reliable: bool) {
             Away::Crash => lab.crash(victim),
         }
         let status = async || lab.cluster.status(lab.others(victim)[0]).await;
-        let before = wait_for("status", PATIENCE, status).await.last_index;
+        let before = wait_for("status", TIMEOUT, status).await.last_index;
         commands(&client, 1_100).await;
         check_logs(&lab).await;
         if away == Away::Never {
             continue;
         }
         let rest = lab.others(victim);
-        wait_for("log without what the victim needs", PATIENCE, async || {
+        wait_for("log without what the victim needs", TIMEOUT, async || {
             let statuses = lab.cluster.statuses_of(&rest).await;
             let trimmed = statuses.iter().all(|status| status.first_index > before + 1);
             if !trimmed {
@@ -161,7 +161,7 @@ async fn snapshot_init_3d() {
     let mut lab = lab();
     let client = lab.cluster.client().await;
     commands(&client, 1_200).await;
-    wait_for("snapshot on every node", PATIENCE, async || {
+    wait_for("snapshot on every node", TIMEOUT, async || {
         let statuses = lab.cluster.statuses().await;
         let has = statuses.iter().filter(|status| status.snapshot_index > 0).count();
         (has == 3).then_some(())

@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use crate::cli::{Finished, run};
 use crate::disk::{Disk, Shim};
 use crate::proxy::Net;
-use crate::wait::{PATIENCE, wait_for};
+use crate::wait::{TIMEOUT, wait_for};
 
 mod data;
 mod growing;
@@ -323,7 +323,7 @@ impl Cluster {
 
     /// Like [`Self::leader`], but the leader and its quorum must be among `ids`.
     pub async fn leader_of(&self, ids: &[u64]) -> u64 {
-        let found = wait_for("a leader", PATIENCE, async || {
+        let found = wait_for("a leader", TIMEOUT, async || {
             let statuses = self.statuses_of(ids).await;
             let leaders = statuses.iter().filter(|status| status.role == "leader");
             let newest = leaders.max_by_key(|status| status.term)?;
@@ -351,7 +351,7 @@ impl Cluster {
             if now != last_change.1 {
                 last_change = (Instant::now(), now);
             }
-            let has_time = last_change.0.elapsed() < PATIENCE && began.elapsed() < PATIENCE * 5;
+            let has_time = last_change.0.elapsed() < TIMEOUT && began.elapsed() < TIMEOUT * 5;
             assert!(has_time, "the nodes did not converge:\n{}", last_change.1);
             tokio::time::sleep(Duration::from_millis(30)).await;
         }

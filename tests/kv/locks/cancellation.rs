@@ -147,7 +147,7 @@ async fn leased(direct: &Client) -> Vec<KeyValue> {
 
 async fn leased_reach(direct: &Client, count: usize) -> Vec<KeyValue> {
     let found = async || Some(leased(direct).await).filter(|found| found.len() == count);
-    wait_for("the places and claims", PATIENCE, found).await
+    wait_for("the places and claims", TIMEOUT, found).await
 }
 
 async fn set_up(cluster: &Cluster, word: &'static str) -> (Client, Detour, Client) {

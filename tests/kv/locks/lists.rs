@@ -84,7 +84,7 @@ async fn lists_are_of_one_revision_beside_writes_however_short_the_history() {
             view.ready().await.unwrap();
             assert_eq!(revision_in(view.entries().values()), view.revision());
         };
-        timeout(PATIENCE, programs).await.unwrap();
+        timeout(TIMEOUT, programs).await.unwrap();
         tokio::task::spawn_blocking(move || commands_list_one_revision(&cluster)).await.unwrap();
     }
 }

@@ -11,7 +11,7 @@ use quorate_client::{
     Bytes, Client, Error, ErrorCode, Held, LockError, Op, Put, Resolved, Txn, expired,
 };
 use quorate_harness::proxy::{Place, Way};
-use quorate_harness::{Cluster, PATIENCE, Running, Setup, signal, wait_for};
+use quorate_harness::{Cluster, Running, Setup, TIMEOUT, signal, wait_for};
 use rustix::process::Signal;
 
 use crate::quorate;
@@ -84,7 +84,7 @@ fn holder(cluster: &Cluster) -> Running {
 
 /// Waits until one of the processes holds the lock, and returns its index.
 async fn holding(client: &Client, processes: &[Running]) -> usize {
-    let found = wait_for("a process that holds the lock", PATIENCE, async || {
+    let found = wait_for("a process that holds the lock", TIMEOUT, async || {
         let line = client.lock("count").contenders().await.ok()?;
         let holder = &line.first()?.value;
         processes.iter().position(|process| *holder == format!("process {}", process.id()))
@@ -154,7 +154,7 @@ async fn a_lost_lock_is_reported_before_its_lease_expires_and_cancels_the_work()
     let left = others.lease_info(lease).await.unwrap().left_ms;
     assert!(others.get(key.clone()).await.unwrap().entry.is_some(), "lost, and nobody else's yet");
     assert!(work.await.unwrap().is_err(), "the work was dropped");
-    let gone = wait_for("the end of the lease", PATIENCE, async || {
+    let gone = wait_for("the end of the lease", TIMEOUT, async || {
         others.get(key.clone()).await.unwrap().entry.is_none().then(|| cut.elapsed())
     });
     println!("lost after {told:?}, with {left:?} ms left; gone after {:?}", gone.await);
@@ -170,7 +170,7 @@ async fn a_lock_can_be_requested_in_three_ways_and_lists_its_waiters() {
     assert!(lock("bob").acquire_within(SHORT / 4).await.unwrap().is_none());
     let waiting = lock("carl");
     let waiting = tokio::spawn(async move { waiting.acquire().await.unwrap() });
-    let line = wait_for("a waiter", PATIENCE, async || {
+    let line = wait_for("a waiter", TIMEOUT, async || {
         let line = lock("").contenders().await.unwrap();
         let names: Vec<String> =
             line.iter().map(|one| String::from_utf8_lossy(&one.value).into_owned()).collect();
@@ -186,7 +186,7 @@ async fn a_lock_can_be_requested_in_three_ways_and_lists_its_waiters() {
     assert!(next.fence() > fence);
 
     client.lease_revoke(next.lease().number()).await.unwrap();
-    tokio::time::timeout(PATIENCE, next.lost()).await.expect("it hears so before its next renewal");
+    tokio::time::timeout(TIMEOUT, next.lost()).await.expect("it hears so before its next renewal");
     let late = next.transaction(Txn::new().otherwise().put("late", "x")).await;
     assert!(matches!(late, Err(LockError::Lost(_))), "{late:?}");
     assert!(next.is_lost());
@@ -203,7 +203,7 @@ async fn a_semaphore_admits_no_more_holders_than_its_limit() {
         let work = async |_: &Held| {
             most.fetch_max(inside.fetch_add(1, SeqCst) + 1, SeqCst);
             let is_full = async || (most.load(SeqCst) >= 3).then_some(());
-            wait_for("three holders", PATIENCE, is_full).await;
+            wait_for("three holders", TIMEOUT, is_full).await;
             tokio::time::sleep(SHORT / 20).await;
             inside.fetch_sub(1, SeqCst);
         };
@@ -337,7 +337,7 @@ async fn an_election_reports_its_leader_and_the_next_candidate_takes_over() {
     assert!(!ann.is_lost());
     ann.release().await.unwrap();
     let bob = bob.await.unwrap();
-    let told = wait_for("bob", PATIENCE, async || {
+    let told = wait_for("bob", TIMEOUT, async || {
         leaders.next().await.filter(|leader| leader.value == "bob")
     });
     assert_eq!(told.await.fence, bob.fence());
@@ -378,7 +378,7 @@ async fn unacknowledged_queue_items_return_and_each_counts_once() {
         tokio::spawn(async move {
             let began = Instant::now();
             while queue.count().await.unwrap() != (0, 0) {
-                assert!(began.elapsed() < PATIENCE, "an item does not return");
+                assert!(began.elapsed() < TIMEOUT, "an item does not return");
                 let Some(job) = queue.take_within(SHORT).await.unwrap() else { continue };
                 let sum = job.value().clone();
                 let sum = std::str::from_utf8(&sum).unwrap().parse().unwrap();

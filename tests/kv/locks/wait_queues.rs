@@ -8,7 +8,7 @@ use super::commands::output;
 use super::*;
 
 async fn line_of(client: &Client, length: usize) {
-    wait_for("the line's length", PATIENCE, async || {
+    wait_for("the line's length", TIMEOUT, async || {
         (client.lock("job").contenders().await.ok()?.len() == length).then_some(())
     })
     .await;
@@ -125,7 +125,7 @@ async fn waiting_and_leaving_outlast_an_outage() {
     held.release().await.unwrap_err();
     hasty.put("round trip", "x").await.unwrap_err();
     cluster.start_node(1);
-    let held = timeout(PATIENCE, waiter).await.unwrap().unwrap();
+    let held = timeout(TIMEOUT, waiter).await.unwrap().unwrap();
     assert!(held.is_ok(), "{held:?}");
 }
 
@@ -155,6 +155,6 @@ async fn a_taker_and_a_holder_read_again_after_compaction() {
     output(&cluster, &["put", "a", "x"]);
     output(&cluster, &["put", "b", "x"]);
     output(&cluster, &["compact", &(held.fence() + 3).to_string()]);
-    assert_eq!(timeout(PATIENCE, taking).await.unwrap().unwrap().value(), "x");
-    timeout(PATIENCE, held.lost()).await.unwrap();
+    assert_eq!(timeout(TIMEOUT, taking).await.unwrap().unwrap().value(), "x");
+    timeout(TIMEOUT, held.lost()).await.unwrap();
 }

@@ -7,7 +7,7 @@ mod stalled_readers;
 use futures_util::future::{join_all, select_all};
 use quorate_harness::grpc::{Call, Grpc, RANGE, WATCH, all_keys};
 use quorate_harness::memory_hogs::{Hog, WATCHED, answered, creation};
-use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
+use quorate_harness::{Cluster, Setup, TIMEOUT, wait_for};
 use serde_json::Value;
 
 use crate::quorate;
@@ -66,7 +66,7 @@ async fn ten_thousand_streams_fit_in_an_empty_node_of_256_mib_and_top_shows_them
     assert!(text.contains("MEMORY, MIB") && text.contains("STREAMS"), "{text}");
     drop(all);
     let is_free = async || (bytes(&account(&cluster), "streams") == 0).then_some(());
-    wait_for("free memory", PATIENCE, is_free).await;
+    wait_for("free memory", TIMEOUT, is_free).await;
 }
 
 #[tokio::test]
@@ -83,7 +83,7 @@ async fn leaked_streams_beside_a_nearly_full_store_are_refused_and_others_go_on(
         other.put(WATCHED, 1_000).await.unwrap();
         other.put(&format!("new/{round}"), 1_000).await.unwrap();
     }
-    wait_for("another client's watch", PATIENCE, async || other.watch("a").await.ok()).await;
+    wait_for("another client's watch", TIMEOUT, async || other.watch("a").await.ok()).await;
     let row = account(&cluster);
     assert!(bytes(&row, "used") < 230 * MIB, "{row}");
 }
@@ -97,7 +97,7 @@ async fn watches_count_with_their_keys() {
         let row = account(&cluster);
         (bytes(&row, "streams") > bytes(&row, "allowance") / 10 * 9).then_some(row)
     };
-    let row = wait_for("a full pool", PATIENCE, is_full).await;
+    let row = wait_for("a full pool", TIMEOUT, is_full).await;
     assert!(bytes(&row, "used") < 200 * MIB, "{row}");
 }
 

@@ -19,7 +19,7 @@ async fn write_until_closed(cluster: &Cluster, event_bytes: usize) -> String {
         let events = cluster.quorate(&["events"]).success();
         events.lines().find(|line| line.contains("closed the connection of")).map(str::to_owned)
     };
-    let record = wait_for("a closed connection", 2 * PATIENCE, round).await;
+    let record = wait_for("a closed connection", 2 * TIMEOUT, round).await;
     client.put("after", vec![0; 10_000]).await.unwrap();
     record
 }
@@ -37,7 +37,7 @@ async fn stalled_watchers_are_closed_and_named_and_a_modest_watcher_misses_nothi
     assert!(record.contains("of 256 MiB") && record.contains("127.0.0.1:"), "{record}");
     let complains =
         async || cluster.quorate(&["doctor"]).text().contains("closed connections").then_some(());
-    wait_for("the doctor's complaint", PATIENCE, complains).await;
+    wait_for("the doctor's complaint", TIMEOUT, complains).await;
     let appended = modest.get("modest").await.unwrap().entry.unwrap().value.len();
     let mut lengths = Vec::new();
     while lengths.len() < appended {

@@ -60,7 +60,7 @@ async fn little_waits_in_the_kernel_for_watchers_that_do_not_read() {
     let _hoards = join_all(hogs.map(|hog| hog.hoard(address, "", 1))).await;
     publish(&node, 50, 100_000).await;
     let are_full = async || (bytes(&account(&cluster), "sockets") > 500 << 10).then_some(());
-    wait_for("three full sockets", PATIENCE, are_full).await;
+    wait_for("three full sockets", TIMEOUT, are_full).await;
     let port: u16 = address.rsplit_once(':').unwrap().1.parse().unwrap();
     let table = std::fs::read_to_string("/proc/net/tcp").unwrap();
     let rows = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());

@@ -8,7 +8,7 @@ use quorate_client::{Client, Error, Watch, Watched};
 use quorate_harness::json::Gateway;
 use quorate_harness::ops::put;
 use quorate_harness::raw::Socket;
-use quorate_harness::{Cluster, PATIENCE};
+use quorate_harness::{Cluster, TIMEOUT};
 use quorate_protocol::wire::client::ErrorCode;
 
 use crate::quorate;
@@ -126,7 +126,7 @@ async fn go_on_in_another_store(cluster: &mut Cluster, replace: impl FnOnce(&mut
         assert_eq!(found.as_deref(), value, "{key}");
     }
     let ended = loop {
-        match tokio::time::timeout(PATIENCE, watching.next()).await.unwrap() {
+        match tokio::time::timeout(TIMEOUT, watching.next()).await.unwrap() {
             Ok(events) => assert!(events.events.iter().all(|it| it.entry.key == "job/told")),
             Err(error) => break error,
         }
@@ -135,7 +135,7 @@ async fn go_on_in_another_store(cluster: &mut Cluster, replace: impl FnOnce(&mut
     let says_why = |text: &str| text.contains("another store") || text.contains("no longer has");
     assert!(matches!(&ended, Error::Compacted { message, .. } if says_why(message)), "{ended}");
     let ended = tokio::task::spawn_blocking(move || shell.wait_with_output().unwrap());
-    let ended = tokio::time::timeout(PATIENCE, ended).await.unwrap().unwrap();
+    let ended = tokio::time::timeout(TIMEOUT, ended).await.unwrap().unwrap();
     let err = String::from_utf8_lossy(&ended.stderr).into_owned();
     assert_eq!((ended.status.code(), says_why(&err)), (Some(1), true), "{err}");
 }

@@ -4,7 +4,7 @@ use quorate_client::{Client, Consistency, Error, Get, Op, Success, Watch, Watche
 use quorate_harness::disk::Shim;
 use quorate_harness::json::{Gateway, b64};
 use quorate_harness::raw::Socket;
-use quorate_harness::{Cluster, Finished, PATIENCE, Setup, wait_for};
+use quorate_harness::{Cluster, Finished, Setup, TIMEOUT, wait_for};
 use quorate_protocol::wire::client::{ErrorCode, WatchOp};
 use serde_json::json;
 
@@ -108,7 +108,7 @@ async fn no_position_of_the_lost_cluster_fits_the_restored_one() {
     restore(&mut cluster, &backup, &[]);
     cluster.start_node(1);
     let alone = Client::builder().endpoint(cluster.endpoint(1)).pinned(true);
-    let alone = wait_for("a node", PATIENCE, async || alone.clone().connect().await.ok()).await;
+    let alone = wait_for("a node", TIMEOUT, async || alone.clone().connect().await.ok()).await;
     let stale = Get { key: "kept".into(), consistency: Consistency::Stale, ..Get::default() };
     let read = alone.call(Op::Get(stale), None).await.unwrap();
     assert!(matches!(read, Success::Get { revision, .. } if revision == saved), "{read:?}");

@@ -22,7 +22,7 @@ fn warning(own: &Cluster, staging: &Cluster) -> String {
 
 fn wrong_first(own: &Cluster, staging: &Cluster) -> Builder {
     let endpoints = [staging.endpoint(1), own.endpoint(1)];
-    Client::builder().security(Security::Clear).endpoints(endpoints).deadline(PATIENCE)
+    Client::builder().security(Security::Clear).endpoints(endpoints).deadline(TIMEOUT)
 }
 
 async fn is_untouched(staging: &Cluster) -> bool {
@@ -81,7 +81,7 @@ async fn an_address_that_passes_to_another_cluster_is_not_followed() {
     cluster.edit_config(&cluster.name, &other);
     cluster.start_node(1);
     cluster.leader().await;
-    wait_for("the reason", PATIENCE, async || {
+    wait_for("the reason", TIMEOUT, async || {
         let error = client.call(put("order", "1"), Some(Duration::from_secs(1))).await.unwrap_err();
         error.to_string().contains(&format!("belongs to cluster {other:?}")).then_some(())
     })
@@ -170,7 +170,7 @@ async fn a_learned_address_does_not_lead_to_another_cluster_of_the_same_name() {
     std::fs::write(&own.config, config.replace("[[node]]", &advertising)).unwrap();
     own.start_node(1);
     let builder = Client::builder().security(Security::Clear).endpoint(own.endpoint(1));
-    let client = builder.deadline(PATIENCE).connect().await.unwrap();
+    let client = builder.deadline(TIMEOUT).connect().await.unwrap();
     client.put("name", "own").await.unwrap();
     assert_eq!(client.members().await.unwrap()[0].client, other.endpoint(1));
     own.kill(1);
@@ -201,7 +201,7 @@ async fn twins() -> (Cluster, Cluster) {
 async fn a_redirect_does_not_lead_to_another_cluster_of_the_same_name() {
     let (own, other) = twins().await;
     let at = |id| {
-        Client::builder().security(Security::Clear).endpoint(own.endpoint(id)).deadline(PATIENCE)
+        Client::builder().security(Security::Clear).endpoint(own.endpoint(id)).deadline(TIMEOUT)
     };
     let mut clients = Vec::new();
     for id in own.ids() {

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_harness::PATIENCE;
+use quorate_harness::TIMEOUT;
 
 use crate::protocols::gateway::Way;
 use crate::protocols::gateway::columns::At;
@@ -113,7 +113,7 @@ pub(crate) fn call(
     request: Request,
 ) -> (Answer, bool) {
     let mut send = |to: &Target| {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             match protocol.send(to, request) {
                 Answer::Busy if Instant::now() < deadline => {

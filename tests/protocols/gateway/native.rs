@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use futures_util::{SinkExt, StreamExt};
 use quorate_harness::raw::{Socket, encoded};
-use quorate_harness::{PATIENCE, wait_until};
+use quorate_harness::{TIMEOUT, wait_until};
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{
     Admin, Consistency, Delete, DeleteRange, ErrorCode, Failure, Get, Hello, KeyRange, LeaseOp, Op,
@@ -131,7 +131,7 @@ impl Connection {
                 let ok = reply.result.map_err(|failure| refusal(&failure))?;
                 return Ok(op.map_or(Success::Empty, |op| decode_success(op, &ok).unwrap()));
             }
-            match timeout(PATIENCE, self.socket.inner.next()).await {
+            match timeout(TIMEOUT, self.socket.inner.next()).await {
                 Ok(Some(Ok(Message::Binary(frame)))) => {
                     self.unread.extend(Replies::new(&frame).map(Result::unwrap));
                 }

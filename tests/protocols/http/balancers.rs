@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorate_client::Client;
 use quorate_harness::raw::{Socket, http};
-use quorate_harness::{Cluster, PATIENCE, wait_for};
+use quorate_harness::{Cluster, TIMEOUT, wait_for};
 
 use super::{agent, header, json, quorate, steady};
 
@@ -24,7 +24,7 @@ fn complaint(endpoints: &str, words: &[&str]) -> String {
 /// Waits until the log contains `text`, and returns how often it occurs.
 async fn logged(cluster: &Cluster, id: u64, text: &str) -> usize {
     let count = || cluster.last_lines(id, usize::MAX).matches(text).count();
-    wait_for(text, PATIENCE, async || Some(count()).filter(|count| *count > 0)).await
+    wait_for(text, TIMEOUT, async || Some(count()).filter(|count| *count > 0)).await
 }
 
 #[tokio::test]
@@ -34,7 +34,7 @@ async fn a_balancer_finds_the_leader_under_its_own_host_name_and_the_page_below_
     let get = |id, path| agent(0).get(format!("http://{}{path}", cluster.endpoint(id)));
     let named =
         |id, path| Some(get(id, path).header("host", "pool").call().ok()?.status().as_u16());
-    wait_for("one leader among ready nodes", PATIENCE, async || {
+    wait_for("one leader among ready nodes", TIMEOUT, async || {
         let leader = cluster.leader().await;
         let wanted = |id| [Some(200), Some(if id == leader { 200 } else { 503 })];
         (1..=3).all(|id| [named(id, "/readyz"), named(id, "/leaderz")] == wanted(id)).then_some(())
@@ -53,7 +53,7 @@ async fn an_idle_connection_stays_open_unless_it_is_over_the_limit() {
         let mut stream = TcpStream::connect(cluster.endpoint(1)).unwrap();
         stream.write_all(b"GET /healthz HTTP/1.1\r\nHost: pool\r\n\r\n").unwrap();
         assert!(BufReader::new(&stream).lines().any(|line| line.unwrap() == "ok"));
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         stream
     };
     let kept = ask();
@@ -91,7 +91,7 @@ async fn a_leader_at_its_limit_of_connections_is_named_though_followers_answer()
     let cluster = steady::start("[limits]\nconnections_per_address = 1\n");
     let leader = cluster.leader().await;
     let connect = async || Socket::connect(cluster.endpoint(leader)).await.ok();
-    let _held = wait_for("the only connection", PATIENCE, connect).await;
+    let _held = wait_for("the only connection", TIMEOUT, connect).await;
     let builder = Client::builder().endpoints(cluster.endpoints()).relay(false);
     let refused = builder.deadline(Duration::from_secs(5)).connect().await;
     let said = refused.unwrap_err().to_string();

@@ -16,10 +16,10 @@ async fn a_clients_close_frame_is_answered_with_its_code() {
         let (mut socket, _) = tokio_tungstenite::connect_async(&url).await.unwrap();
         let goodbye = code.map(|code: u16| CloseFrame { code: code.into(), reason: "done".into() });
         socket.send(Message::Close(goodbye)).await.unwrap();
-        let answer = tokio::time::timeout(PATIENCE, socket.next()).await.unwrap();
+        let answer = tokio::time::timeout(TIMEOUT, socket.next()).await.unwrap();
         let Some(Ok(Message::Close(answer))) = answer else { panic!("{code:?}: {answer:?}") };
         assert_eq!(answer.map(|answer| u16::from(answer.code)), code);
-        let end = tokio::time::timeout(PATIENCE, socket.next()).await.unwrap();
+        let end = tokio::time::timeout(TIMEOUT, socket.next()).await.unwrap();
         assert!(end.is_none(), "{end:?}");
     }
 }

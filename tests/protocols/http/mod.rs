@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use quorate_harness::json::agent;
-use quorate_harness::{Cluster, PATIENCE};
+use quorate_harness::{Cluster, TIMEOUT};
 use serde_json::Value;
 use ureq::Body;
 use ureq::http::Response;
@@ -129,7 +129,7 @@ async fn health_readiness_status_and_metrics_answer() {
     let http = agent(0);
     assert_eq!(http.get(format!("{base}/healthz")).call().unwrap().status(), 200);
     // A leader is ready once it has committed in its term.
-    quorate_harness::wait_for("ready", PATIENCE, async || {
+    quorate_harness::wait_for("ready", TIMEOUT, async || {
         let ready = http.get(format!("{base}/readyz")).call().unwrap();
         (ready.status() == 200).then_some(())
     })
@@ -158,7 +158,7 @@ async fn health_readiness_status_and_metrics_answer() {
     for other in (1..=3).filter(|id| *id != leader) {
         cluster.kill(other);
     }
-    quorate_harness::wait_for("not ready", PATIENCE, async || {
+    quorate_harness::wait_for("not ready", TIMEOUT, async || {
         let ready = http.get(format!("{base}/readyz")).call().unwrap();
         (ready.status() == 503).then_some(())
     })

@@ -6,7 +6,7 @@ use std::process::Command;
 use quorate_harness::disk::Shim;
 use quorate_harness::raw::{Socket, http};
 use quorate_harness::{
-    Cluster, PATIENCE, Running, Setup, run, run_with_input, split, wait_for, wait_until,
+    Cluster, Running, Setup, TIMEOUT, run, run_with_input, split, wait_for, wait_until,
 };
 use quorate_protocol::wire::client::{Op, Watch, WatchOp, Watched};
 use serde_json::Value;
@@ -242,7 +242,7 @@ async fn a_silent_link_between_followers_is_reported() {
     wait_until("a round trip", || link("round_trip_seconds").is_some());
     cluster.net().split(&[one], &[other]);
     let is_down = async || (link("connected") == Some(0.0)).then_some(());
-    wait_for("a broken link", PATIENCE, is_down).await;
+    wait_for("a broken link", TIMEOUT, is_down).await;
     wait_until("a complaint", || cluster.quorate(&["doctor"]).code == Some(1));
     cluster.net().heal();
     wait_until("a working link", || link("connected") == Some(1.0));

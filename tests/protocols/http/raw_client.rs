@@ -44,7 +44,7 @@ pub(crate) fn upgrade(address: &str, path: &str) -> u16 {
 
 fn until(address: &str, request: &str, is_enough: impl Fn(&[u8]) -> bool) -> Answer {
     let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     stream.write_all(request.as_bytes()).unwrap();
     let mut answer = Vec::new();
     let mut part = [0; 4096];

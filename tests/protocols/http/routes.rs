@@ -60,7 +60,7 @@ async fn load_balancers_and_monitors_are_answered() {
     cluster.leader().await;
     let address = &cluster.addresses[&1];
     let ready = async || (get(address, "/readyz") == 200).then_some(());
-    quorate_harness::wait_for("ready", PATIENCE, ready).await;
+    quorate_harness::wait_for("ready", TIMEOUT, ready).await;
     assert_eq!(
         agent(0).put(format!("http://{address}/v1/kv/a")).send("value").unwrap().status(),
         200
@@ -109,7 +109,7 @@ async fn no_response_may_be_cached() {
     let follower = *cluster.addresses.keys().find(|id| **id != leader).unwrap();
     let leader = &cluster.addresses[&leader];
     let follower = &cluster.addresses[&follower];
-    quorate_harness::wait_for("a redirect", PATIENCE, async || {
+    quorate_harness::wait_for("a redirect", TIMEOUT, async || {
         (get(follower, "/v1/kv/a") == 307).then_some(())
     })
     .await;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use quorate_harness::json::Gateway;
 use quorate_harness::proxy::{Delay, Way};
-use quorate_harness::raw::{Deaf, Socket, encoded};
-use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
+use quorate_harness::raw::{BlockingSocket, Socket, encoded};
+use quorate_harness::{Cluster, Setup, TIMEOUT, wait_for};
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{
     AccessOp, Admin, Append, Consistency, ErrorCode, Failure, Get, Grant, Hello, LeaseOp, Mode, Op,
@@ -48,7 +48,7 @@ impl Three {
     }
 
     async fn served(&self, session: Option<u64>, relay: Relay) -> (Socket, u64) {
-        wait_for("a welcome", PATIENCE, async || self.greet(session, relay).await.ok()).await
+        wait_for("a welcome", TIMEOUT, async || self.greet(session, relay).await.ok()).await
     }
 
     /// Delays the link between follower and leader, and waits until both have measured that.
@@ -57,7 +57,7 @@ impl Three {
         let net = self.cluster.net();
         net.change(way, |rules| rules.delay = Delay::Fixed(Duration::from_millis(60)));
         for node in [self.follower, self.leader] {
-            wait_for("a long round trip", PATIENCE, async || {
+            wait_for("a long round trip", TIMEOUT, async || {
                 self.cluster
                     .status(node)
                     .await?
@@ -122,7 +122,7 @@ async fn a_client_is_relayed_while_the_leader_is_far_and_redirected_once_it_is_c
 async fn the_client_stays_at_a_follower_and_writes_exactly_once_across_a_failover() {
     let mut three = Three::start().await;
     three.served(None, Relay::Always).await;
-    let builder = quorate_client::Client::builder().relay(true).deadline(PATIENCE);
+    let builder = quorate_client::Client::builder().relay(true).deadline(TIMEOUT);
     let endpoint = three.cluster.endpoint(three.follower).to_owned();
     let client = builder.endpoints([endpoint]).connect().await.unwrap();
     client.append("log", "a").await.unwrap();
@@ -202,7 +202,7 @@ async fn a_follower_answers_a_write_before_the_leader_knows_that_it_is_committed
     let (_, index) = socket.ask(1, append("a")).await.unwrap().place().unwrap();
     assert_eq!(read(&mut socket, 2, Consistency::Stale).await, "a");
     assert!(
-        wait_for("a status", PATIENCE, async || three.cluster.status(three.leader).await)
+        wait_for("a status", TIMEOUT, async || three.cluster.status(three.leader).await)
             .await
             .commit_index
             < index
@@ -222,7 +222,7 @@ async fn a_write_that_the_leader_refuses_holds_up_the_later_ones_of_its_connecti
     }
     assert_eq!(socket.ask(5, append("b")).await.unwrap_err().code, ErrorCode::Overloaded);
     three.cluster.net().heal();
-    wait_for("room in the log", PATIENCE, async || other.ask(9, append("a")).await.ok()).await;
+    wait_for("room in the log", TIMEOUT, async || other.ask(9, append("a")).await.ok()).await;
 
     let held_up = socket.ask(6, append("c")).await.unwrap_err();
     assert!(held_up.message.contains("id below"), "{held_up}");
@@ -254,9 +254,9 @@ async fn a_lagging_follower_does_not_permit_an_operator_request_by_outdated_righ
 async fn a_node_shows_life_while_a_request_is_still_arriving() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
-    let mut socket = Deaf::connect(cluster.endpoint(1)).unwrap();
-    assert!(socket.send(&encoded(&[(0, hello(Some(0), Relay::Near))]), PATIENCE));
+    let mut socket = BlockingSocket::connect(cluster.endpoint(1)).unwrap();
+    assert!(socket.send(&encoded(&[(0, hello(Some(0), Relay::Near))]), TIMEOUT));
     assert!(!socket.read().unwrap().is_empty(), "the welcome");
-    socket.begin(100_000, PATIENCE).unwrap();
+    socket.begin(100_000, TIMEOUT).unwrap();
     assert!(socket.read().unwrap().is_empty());
 }

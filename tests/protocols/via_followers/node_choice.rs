@@ -7,7 +7,7 @@ use quorate_harness::proxy::{Delay, Place, Rules, Way};
 use quorate_harness::{Cluster, run, wait_for};
 use quorate_protocol::wire::client::Relay;
 
-use super::{PATIENCE, Three};
+use super::{TIMEOUT, Three};
 use crate::quorate;
 
 impl Three {
@@ -22,7 +22,7 @@ impl Three {
     fn builder(&self) -> Builder {
         let endpoints =
             [self.leader, self.third, self.follower].map(|id| self.cluster.endpoint(id));
-        Client::builder().endpoints(endpoints).deadline(PATIENCE)
+        Client::builder().endpoints(endpoints).deadline(TIMEOUT)
     }
 }
 
@@ -41,7 +41,7 @@ async fn count(client: &Client) -> i64 {
 /// Increments a counter until the client is connected to `node`. No increment may be lost or
 /// doubled.
 async fn count_until_at(client: &Client, node: u64) {
-    wait_for("the client at the expected node", PATIENCE, async || {
+    wait_for("the client at the expected node", TIMEOUT, async || {
         let (first, second) = tokio::join!(count(client), count(client));
         assert_eq!(first.abs_diff(second), 1);
         (node_of(client).await == node).then_some(())
@@ -85,7 +85,7 @@ async fn a_new_client_writes_although_the_leader_does_not_hear_it() {
     let three = Three::start().await;
     three.cluster.net().set(way_to(three.leader), Rules::cut());
     let follower_only = Client::builder().endpoint(three.cluster.endpoint(three.follower));
-    assert_eq!(count(&follower_only.deadline(PATIENCE).start().unwrap()).await, 1);
+    assert_eq!(count(&follower_only.deadline(TIMEOUT).start().unwrap()).await, 1);
     assert_eq!(count(&three.builder().sessionless(true).start().unwrap()).await, 2);
 }
 
@@ -93,7 +93,7 @@ async fn a_new_client_writes_although_the_leader_does_not_hear_it() {
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_client_does_not_wait_out_the_silence_of_a_vanished_leader() {
     let three = Three::start().await;
-    let client = three.builder().silence(10 * PATIENCE).connect().await.unwrap();
+    let client = three.builder().silence(10 * TIMEOUT).connect().await.unwrap();
     assert_eq!(count(&client).await, 1);
     three.cluster.pause(three.leader);
     assert_eq!(count(&client).await, 2);
@@ -136,7 +136,7 @@ async fn clients_and_commands_work_although_every_handshake_is_slow() {
     let cluster = Cluster::start(quorate(), 1, "");
     let slow = slow_way_to(cluster.endpoint(1)).await;
     let builder = Client::builder().endpoint(&slow).learn_members(false);
-    let client = builder.deadline(PATIENCE).connect().await.unwrap();
+    let client = builder.deadline(TIMEOUT).connect().await.unwrap();
     let watch = Watch::of(Watched::Key("a".into()));
     let mut changes = client.watch(watch).await.unwrap();
     client.put("a", "1").await.unwrap();

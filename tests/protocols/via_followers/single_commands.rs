@@ -7,7 +7,7 @@ use quorate_harness::raw::Socket;
 use quorate_harness::{Cluster, wait_for};
 use quorate_protocol::wire::client::{ErrorCode, Grant, Mode, Op};
 
-use super::{PATIENCE, Relay, Three, append};
+use super::{Relay, TIMEOUT, Three, append};
 use crate::quorate;
 
 const HELLO: &str = "quorate-hello";
@@ -32,7 +32,7 @@ async fn commands_end_their_sessions_at_a_leader_and_at_a_follower() {
         }
     }
     assert_eq!(three.cluster.quorate(&["get", "log"]).success().trim(), "xx");
-    wait_for("no session", PATIENCE, async || {
+    wait_for("no session", TIMEOUT, async || {
         three.cluster.status(three.leader).await.filter(|status| status.sessions == 0)
     })
     .await;
@@ -48,7 +48,7 @@ async fn a_bye_that_arrives_with_the_end_of_the_connection_is_executed() {
     socket.send(&[(1, Op::Bye)]).await;
     drop(socket);
     cluster.resume(1);
-    wait_for("no session", PATIENCE, async || {
+    wait_for("no session", TIMEOUT, async || {
         cluster.status(1).await.filter(|status| status.sessions == 0)
     })
     .await;

@@ -6,14 +6,14 @@ use quorate_client::{Builder, Client, Consistency, Error, ErrorCode, Get};
 use quorate_harness::proxy::{Delay, Place, Rules, Way};
 use quorate_harness::wait_for;
 
-use super::{PATIENCE, Three};
+use super::{TIMEOUT, Three};
 
 fn way_to(node: u64) -> Way {
     Way::new(Place::Clients, Place::Node(node))
 }
 
 fn builder(three: &Three) -> Builder {
-    Client::builder().endpoints(three.cluster.endpoints()).deadline(PATIENCE)
+    Client::builder().endpoints(three.cluster.endpoints()).deadline(TIMEOUT)
 }
 
 async fn stale(client: &Client) -> String {
@@ -94,7 +94,7 @@ async fn stale_reads_need_no_quorum() {
 async fn a_stale_read_fails_rather_than_miss_the_clients_own_write() {
     let (three, _) = filled().await;
     let leader = three.cluster.endpoint(three.leader);
-    let client = Client::builder().endpoint(leader).sessionless(true).deadline(PATIENCE);
+    let client = Client::builder().endpoint(leader).sessionless(true).deadline(TIMEOUT);
     let client = client.connect().await.unwrap();
     outdate_follower(&three, &client).await;
     for node in [three.leader, three.third] {
@@ -118,6 +118,6 @@ async fn stale_reads_continue_in_a_new_store_with_lower_revisions() {
         three.cluster.wipe(node);
     }
     (1..=3).for_each(|node| three.cluster.start_node(node));
-    let read = wait_for("an answer", PATIENCE, async || client.get_stale("a").await.ok()).await;
+    let read = wait_for("an answer", TIMEOUT, async || client.get_stale("a").await.ok()).await;
     assert!(read.entry.is_none() && read.revision < seen, "{read:?}");
 }

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use super::*;
 
 /// A node waits 30 s for a client that reads nothing.
-const LONGER_THAN_ITS_PATIENCE: Duration = Duration::from_secs(90);
+const BEYOND_NODE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A raw HTTP connection.
 struct Http(TcpStream);
@@ -14,7 +14,7 @@ struct Http(TcpStream);
 impl Http {
     fn connect(address: &str) -> Self {
         let stream = TcpStream::connect(address).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         Self(stream)
     }
 
@@ -38,7 +38,7 @@ impl Http {
 
 /// Waits until a condition holds.
 async fn soon(what: &str, mut holds: impl FnMut() -> bool) {
-    wait_for(what, LONGER_THAN_ITS_PATIENCE, async || holds().then_some(())).await;
+    wait_for(what, BEYOND_NODE_TIMEOUT, async || holds().then_some(())).await;
 }
 
 #[tokio::test]
@@ -91,10 +91,10 @@ async fn a_client_that_reads_nothing_loses_its_connection_and_its_place() {
     stuck.send(&gets(66..67)).await;
     // This connects only once the stuck client's slot is free.
     let connect = async || Socket::connect(cluster.endpoint(1)).await.ok();
-    let mut other = wait_for("a free place", LONGER_THAN_ITS_PATIENCE, connect).await;
+    let mut other = wait_for("a free place", BEYOND_NODE_TIMEOUT, connect).await;
     assert!(other.hello(Some(0)).await.is_ok());
     let ping = async || stuck.inner.send(Message::Ping(bytes::Bytes::new())).await.err();
-    wait_for("end of the socket", PATIENCE, ping).await;
+    wait_for("end of the socket", TIMEOUT, ping).await;
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use futures_util::{SinkExt, StreamExt};
 use quorate_harness::disk::Shim;
 use quorate_harness::ops::put;
 use quorate_harness::raw::Socket;
-use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
+use quorate_harness::{Cluster, Setup, TIMEOUT, wait_for};
 use quorate_protocol::wire::client::{Append, Consistency, Get, Op, Success};
 use tokio_tungstenite::tungstenite::Message;
 
@@ -17,7 +17,7 @@ mod unknown_peers;
 
 /// A socket with a new session at whichever of these nodes leads.
 async fn at_leader(cluster: &Cluster, among: &[u64]) -> (Socket, u64) {
-    wait_for("a session at the leader", PATIENCE, async || {
+    wait_for("a session at the leader", TIMEOUT, async || {
         for id in among {
             let Ok(mut socket) = Socket::connect(cluster.endpoint(*id)).await else { continue };
             if let Ok(session) = socket.hello(None).await {

@@ -84,7 +84,7 @@ async fn a_guest_is_dialled_for_as_long_as_it_is_connected() {
     let second = introduce(&cluster, 9, &address).await.unwrap();
     drop(first);
     for _ in 0..5 {
-        assert!(is_dialled(&listener, PATIENCE).await, "it has a connection left");
+        assert!(is_dialled(&listener, TIMEOUT).await, "it has a connection left");
     }
     drop(second);
     // Dial attempts are less than a second apart, so two quiet seconds mean that they have stopped.
@@ -111,7 +111,7 @@ async fn no_more_than_sixteen_guests_are_dialled_and_none_of_an_id_that_cannot_b
     assert!(!is_dialled(&listener, Duration::from_secs(1)).await, "a seventeenth is dialled");
     drop(one_more);
     drop(guests.pop());
-    wait_for("room for another guest", PATIENCE, async || {
+    wait_for("room for another guest", TIMEOUT, async || {
         let _again = introduce(&cluster, 26, &address).await.unwrap();
         is_dialled(&listener, Duration::from_secs(1)).await.then_some(())
     })
@@ -150,7 +150,7 @@ async fn sessions_are_numbered_as_the_oldest_member_reads_it() {
             third.push(shake_hands(guest, hello(&cluster, to, 3, &nobody)).await.unwrap());
         }
         // The node records the level only after it has sent its welcome.
-        wait_for("a session of that level", PATIENCE, async || {
+        wait_for("a session of that level", TIMEOUT, async || {
             ((at_leader(&cluster, &[1, 2]).await.1 >= DRAWN) == upgraded).then_some(())
         })
         .await;
@@ -165,7 +165,7 @@ async fn a_peer_that_learns_of_another_store_after_its_handshake_is_disconnected
         let mut guest = introduce(&cluster, 9, &free_addresses(1)[0]).await.unwrap();
         guest.send(Message::Ping(format!("store {store}").into())).await.unwrap();
         guest.send(Message::Ping("next".into())).await.unwrap();
-        let answer = timeout(PATIENCE, guest.next()).await.unwrap();
+        let answer = timeout(TIMEOUT, guest.next()).await.unwrap();
         assert_eq!(matches!(answer, Some(Ok(Message::Pong(_)))), stays, "{answer:?}");
     }
 }

@@ -11,7 +11,7 @@ use quorate_client::{
     Watched,
 };
 use quorate_harness::raw::Socket;
-use quorate_harness::{Cluster, Finished, PATIENCE, run, wait_for, wait_until};
+use quorate_harness::{Cluster, Finished, TIMEOUT, run, wait_for, wait_until};
 use quorate_protocol::wire::client::Put;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -276,9 +276,7 @@ async fn a_token_expires() {
     let created = Instant::now();
     let secret = guarded.create(&["brief", "--role", "writer", "--ttl", "2s"]);
     let refusal = match guarded.try_client(Some(&secret)).await {
-        Ok(client) => {
-            wait_for("its end", PATIENCE, async || client.put("a", "1").await.err()).await
-        }
+        Ok(client) => wait_for("its end", TIMEOUT, async || client.put("a", "1").await.err()).await,
         // After a stall, the token has expired before its first use.
         Err(error) => error,
     };
@@ -448,12 +446,12 @@ async fn restart_alone_after_auth_init(megabytes_written_since: usize) {
     for knows_what_it_has_applied in [true, false] {
         cluster.start_node(1);
         let listens = async || TcpStream::connect(cluster.endpoint(1)).await.is_ok().then_some(());
-        wait_for("the node", PATIENCE, listens).await;
+        wait_for("the node", TIMEOUT, listens).await;
         assert_eq!(http(&cluster, 1, stale, None).await.0, 503, "nobody leads");
         let with_token = async || http(&cluster, 1, stale, Some(&secret)).await.0;
         if knows_what_it_has_applied {
             let is_served = async || (with_token().await == 200).then_some(());
-            wait_for("the tokens of its own log", PATIENCE, is_served).await;
+            wait_for("the tokens of its own log", TIMEOUT, is_served).await;
             cluster.kill(1);
             std::fs::remove_file(cluster.data_dir(1).join("applied")).unwrap();
         } else {
@@ -462,6 +460,6 @@ async fn restart_alone_after_auth_init(megabytes_written_since: usize) {
     }
     [2, 3].into_iter().for_each(|id| cluster.start_node(id));
     let verdict = async || Some(http(&cluster, 1, stale, None).await.0).filter(|it| *it != 503);
-    assert_eq!(wait_for("a leader", PATIENCE, verdict).await, 401);
+    assert_eq!(wait_for("a leader", TIMEOUT, verdict).await, 401);
     assert_eq!(http(&cluster, 1, stale, Some(&secret)).await.0, 200);
 }

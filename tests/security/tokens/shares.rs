@@ -51,7 +51,7 @@ impl Tenants {
 
     async fn await_alarm(&self, words: &str) {
         let names = |it: &String| it.contains("\"leaky\" has") && it.contains(words);
-        wait_for(words, PATIENCE, async || self.alarm().await.filter(names)).await;
+        wait_for(words, TIMEOUT, async || self.alarm().await.filter(names)).await;
         let doctor = self.guarded.as_root(&["doctor"]);
         assert!(doctor.code == Some(1) && doctor.err.contains("\"leaky\""), "{}", doctor.text());
     }
@@ -62,7 +62,7 @@ impl Tenants {
             self.guarded.as_root(words).success();
         }
         self.guarded.as_root(&["token", "revoke", "leaky"]).success();
-        wait_for("no alarm", PATIENCE, async || self.alarm().await.is_none().then_some(())).await;
+        wait_for("no alarm", TIMEOUT, async || self.alarm().await.is_none().then_some(())).await;
     }
 }
 
@@ -104,7 +104,7 @@ async fn leaked_sessions_lock_nobody_out_and_end_with_their_token() {
     tenants.await_alarm("of 80 sessions").await;
     tenants.repair().await;
     let freed = async || tenants.guarded.cluster.status(1).await.filter(|it| it.sessions < 10);
-    wait_for("the end of the sessions", PATIENCE, freed).await;
+    wait_for("the end of the sessions", TIMEOUT, freed).await;
 }
 
 #[tokio::test]
@@ -121,7 +121,7 @@ async fn an_operator_can_delete_when_clients_without_tokens_have_used_everything
             kept.push(socket);
             (kept.len() == 7).then_some(())
         };
-        wait_for(limit, PATIENCE, fill).await;
+        wait_for(limit, TIMEOUT, fill).await;
         for words in [&["del", "key"][..], &["du"], &["top", "--once"], &["token", "list"]] {
             run(command(&cluster, words)).success();
         }
@@ -156,7 +156,7 @@ async fn leaked_connections_leave_room_also_if_they_show_no_token() {
         silent.push(dial().await);
     }
     let put = async || try_put(dial().await?.with("token", &tenants.calm), "calm").await;
-    wait_for("a write by a new connection", PATIENCE, put).await;
+    wait_for("a write by a new connection", TIMEOUT, put).await;
 }
 
 #[tokio::test]
@@ -180,7 +180,7 @@ async fn leaked_connections_to_the_status_page_end_with_their_token() {
         let (_, metrics) = tenants.guarded.http(1, "GET /metrics", Some(root)).await;
         metrics.contains("{limit=\"limits.connections\"} 0.0").then_some(())
     };
-    wait_for("the end of the connections", PATIENCE, is_free).await;
+    wait_for("the end of the connections", TIMEOUT, is_free).await;
 }
 
 #[tokio::test]
@@ -218,7 +218,7 @@ async fn leaked_leases_do_not_fill_the_store() {
     tenants.await_alarm("quorate lease revoke --owner").await;
     tenants.guarded.as_root(&["token", "revoke", "leaky"]).success();
     let by_number = async || tenants.alarm().await.filter(|it| it.contains("the revoked"));
-    let alarm = wait_for("the token's number", PATIENCE, by_number).await;
+    let alarm = wait_for("the token's number", TIMEOUT, by_number).await;
     let number = alarm.split('"').nth(1).unwrap();
     tenants.guarded.as_root(&["lease", "revoke", "--owner", number, "--yes"]).success();
     assert_eq!(tenants.guarded.cluster.status(1).await.unwrap().size_parts["leases"], LEASE_BYTES);
@@ -273,7 +273,7 @@ async fn the_alarm_names_a_leak_beside_a_larger_tenant() {
     let tenants = Tenants::start(1, "[limits]\nsessions = 80").await;
     for (secret, count) in [(&tenants.calm, 40), (&tenants.leaky, 32)] {
         for _ in 0..count {
-            wait_for("a session", PATIENCE, async || {
+            wait_for("a session", TIMEOUT, async || {
                 hello(tenants.address(), secret, None).await.ok()
             })
             .await;

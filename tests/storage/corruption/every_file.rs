@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use quorate_harness::{PATIENCE, wait_for};
+use quorate_harness::{TIMEOUT, wait_for};
 use quorate_sim::chance::Chance;
 
 use super::fixture::{KEYS, Stopped, files, keys, stop};
@@ -74,7 +74,7 @@ async fn serves_all_or_refuses(stopped: &mut Stopped, damaged: &Path) -> bool {
     }
     let cluster = &mut stopped.cluster;
     cluster.ids().into_iter().take(2).for_each(|id| cluster.start_node(id));
-    let started = wait_for("a status or an exit", PATIENCE, async || match cluster.ended(1) {
+    let started = wait_for("a status or an exit", TIMEOUT, async || match cluster.ended(1) {
         Some(code) => Some(Err(code)),
         None => cluster.statuses_of(&[1]).await.pop().map(Ok),
     });

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use futures_util::future::join_all;
-use quorate_harness::{Cluster, Finished, PATIENCE, Setup, wait_for};
+use quorate_harness::{Cluster, Finished, Setup, TIMEOUT, wait_for};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::quorate;
@@ -40,7 +40,7 @@ impl Stopped {
         cluster.client().await.put("key/0", vec![1; 300_000]).await.unwrap();
         write(&cluster, 0..30).await;
         cluster.settled().await;
-        wait_for("values in files", PATIENCE, async || {
+        wait_for("values in files", TIMEOUT, async || {
             checkpoint(&cluster).await;
             cluster.data_dir(1).join("state/values").exists().then_some(())
         })
@@ -96,14 +96,14 @@ async fn write(cluster: &Cluster, numbers: Range<usize>) {
     for number in numbers {
         client.put(format!("key/{number}"), value(number)).await.unwrap();
     }
-    wait_for("the keys", PATIENCE, async || cluster.status(1).await.filter(|it| it.keys == count))
+    wait_for("the keys", TIMEOUT, async || cluster.status(1).await.filter(|it| it.keys == count))
         .await;
 }
 
 async fn checkpoint(cluster: &Cluster) {
-    let status = wait_for("a status", PATIENCE, async || cluster.status(1).await).await;
+    let status = wait_for("a status", TIMEOUT, async || cluster.status(1).await).await;
     cluster.ask(1, quorate_protocol::wire::client::Admin::Snapshot);
-    wait_for("a checkpoint", PATIENCE, async || {
+    wait_for("a checkpoint", TIMEOUT, async || {
         cluster.status(1).await.filter(|it| it.snapshot_index >= status.state_hash.index)
     })
     .await;

@@ -71,7 +71,7 @@ async fn write_and_flip(cluster: &Cluster, id: u64) {
 
 /// Checks that node `id` has mended the value by itself, and that a restart loses no key.
 async fn assert_mended(cluster: &mut Cluster, id: u64) {
-    wait_for("the cure", 3 * PATIENCE, async || {
+    wait_for("the cure", 3 * TIMEOUT, async || {
         cluster.status(id).await.filter(|it| it.has_alarm("state_replaced"))
     })
     .await;

@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use quorate_harness::{Cluster, PATIENCE, run, split, wait_for};
+use quorate_harness::{Cluster, TIMEOUT, run, split, wait_for};
 
 mod every_file;
 mod fixture;
@@ -35,7 +35,7 @@ async fn a_log_without_its_newest_segment_is_refused_and_recover_says_what_is_mi
     let before = files(&stopped.dir);
     assert_eq!(stopped.doctor().code, Some(76));
     stopped.cluster.start_node(1);
-    assert_eq!(stopped.cluster.exit_code(1, PATIENCE).await, 76);
+    assert_eq!(stopped.cluster.exit_code(1, TIMEOUT).await, 76);
     let log = stopped.cluster.last_lines(1, 3);
     assert!(log.contains("which had been synced"), "{log}");
 
@@ -57,7 +57,7 @@ async fn a_start_keeps_every_byte_of_a_damaged_checkpoint_and_recover_corrects_i
     let before = files(&stopped.dir.join("state"));
     for _ in 0..2 {
         stopped.cluster.start_node(1);
-        let status = wait_for("a status", PATIENCE, async || stopped.cluster.status(1).await).await;
+        let status = wait_for("a status", TIMEOUT, async || stopped.cluster.status(1).await).await;
         assert_eq!(status.alarms, ["lacks_state"]);
         stopped.cluster.kill(1);
         assert_eq!(files(&stopped.dir.join("state.damaged-1")), before);
@@ -104,7 +104,7 @@ async fn a_node_without_its_identity_and_log_does_not_start_empty() {
     std::fs::remove_dir_all(stopped.dir.join("state")).unwrap();
     let before = files(&stopped.dir);
     stopped.cluster.start_node(1);
-    assert_eq!(stopped.cluster.exit_code(1, PATIENCE).await, 76);
+    assert_eq!(stopped.cluster.exit_code(1, TIMEOUT).await, 76);
     assert_eq!(files(&stopped.dir), before);
 }
 
@@ -127,7 +127,7 @@ async fn a_node_that_is_asked_to_drop_committed_entries_stops_and_keeps_them() {
     let cluster = &mut stopped.cluster;
     cluster.put_back(1, &stopped.older);
     cluster.start_node(3);
-    let term = wait_for("a status", PATIENCE, async || cluster.status(3).await).await.term;
+    let term = wait_for("a status", TIMEOUT, async || cluster.status(3).await).await.term;
     // A leader of the same term would write entries that look like those of node 3.
     loop {
         stop(cluster);
@@ -137,7 +137,7 @@ async fn a_node_that_is_asked_to_drop_committed_entries_stops_and_keeps_them() {
         }
     }
     cluster.start_node(3);
-    assert_eq!(cluster.exit_code(3, PATIENCE).await, 65);
+    assert_eq!(cluster.exit_code(3, TIMEOUT).await, 65);
     let log = cluster.last_lines(3, 10);
     assert!(
         log.contains("conflicts with the entries committed") && !log.contains("panic"),

@@ -48,7 +48,7 @@ fn execute_wrongly(cluster: &Cluster) {
 
 async fn alarm(cluster: &Cluster, id: u64, name: &str) -> Status {
     // The scrub needs two passes, with a pause before each.
-    wait_for(name, 3 * PATIENCE, async || cluster.status(id).await.filter(|it| it.has_alarm(name)))
+    wait_for(name, 3 * TIMEOUT, async || cluster.status(id).await.filter(|it| it.has_alarm(name)))
         .await
 }
 
@@ -88,7 +88,7 @@ async fn a_wrong_leader_only_warns_until_a_majority_outvotes_it() {
     assert!(said.contains("n1 had a wrong state") && !said.contains("nothing is wrong"), "{said}");
     std::fs::remove_file(cluster.data_dir(1).join(FILE)).unwrap();
     let is_calm = |it: &Status| it.alarms.iter().all(|alarm| !alarm.starts_with("state"));
-    wait_for("no alarm", PATIENCE, async || {
+    wait_for("no alarm", TIMEOUT, async || {
         cluster.statuses().await.iter().all(is_calm).then_some(())
     })
     .await;
@@ -183,7 +183,7 @@ async fn a_damaged_checkpoint_is_replaced_and_its_alarm_ends() {
     stopped.cluster.quorate(&["backup", "save", &stopped.backup()]).success();
     assert_eq!(stopped.restored_keys().await.len(), KEYS);
     let cluster = &mut stopped.cluster;
-    wait_for("no alarm", 3 * PATIENCE, async || {
+    wait_for("no alarm", 3 * TIMEOUT, async || {
         cluster.status(1).await.filter(|it| !it.has_alarm("damage_found"))
     })
     .await;
@@ -200,7 +200,7 @@ async fn a_node_that_is_stopped_replaces_its_damaged_checkpoint_first() {
     rot(&dir.join("state/db"), "<041>");
     alarm(&cluster, 1, "damage_found").await;
     cluster.signal(1, Signal::TERM);
-    assert_eq!(cluster.exit_code(1, PATIENCE).await, 0);
+    assert_eq!(cluster.exit_code(1, TIMEOUT).await, 0);
     cluster.start_node(1);
     assert_eq!(keys(&cluster).await.len(), KEYS);
 }
@@ -216,7 +216,7 @@ async fn a_leader_with_a_damaged_log_can_restart_once_its_alarm_has_ended() {
     // After a restart, the entries that a checkpoint covers are only on disk.
     for id in 1..=2 {
         let has_all = |it: &Status| it.keys == 1 && it.snapshot_index == it.last_index;
-        wait_for("a checkpoint", PATIENCE, async || {
+        wait_for("a checkpoint", TIMEOUT, async || {
             cluster.ask(id, Admin::Snapshot);
             cluster.status(id).await.filter(has_all)
         })
@@ -231,7 +231,7 @@ async fn a_leader_with_a_damaged_log_can_restart_once_its_alarm_has_ended() {
     alarm(&cluster, leader, "cannot_restart").await;
 
     let client = cluster.client().await;
-    wait_for("no alarm", 3 * PATIENCE, async || {
+    wait_for("no alarm", 3 * TIMEOUT, async || {
         client.put("filler", vec![1; 100_000]).await.unwrap();
         cluster.ask(leader, Admin::Snapshot);
         cluster.status(leader).await.filter(|it| !it.has_alarm("cannot_restart"))

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use quorate_client::Client;
 use quorate_harness::proxy::Way;
-use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
+use quorate_harness::{Cluster, Setup, TIMEOUT, wait_for};
 use quorate_protocol::wire::client::Status;
 
 use crate::quorate;
@@ -66,7 +66,7 @@ async fn fill(cluster: &Cluster) {
 }
 
 async fn status_of(cluster: &Cluster, id: u64) -> Status {
-    wait_for("status", PATIENCE, async || cluster.status(id).await).await
+    wait_for("status", TIMEOUT, async || cluster.status(id).await).await
 }
 
 #[tokio::test]
@@ -95,7 +95,7 @@ async fn a_log_is_trimmed_after_checkpoints_and_a_restart_loses_nothing() {
         cluster.start_node(id);
     }
     // The nodes may agree before the new leader's first entry is applied, so wait for that entry.
-    let after = wait_for("the new term's entry", PATIENCE, async || {
+    let after = wait_for("the new term's entry", TIMEOUT, async || {
         let (index, hash) = cluster.settled().await;
         (index > last).then_some(hash)
     });
@@ -143,7 +143,7 @@ async fn a_follower_is_not_ready_while_its_snapshot_is_on_the_way() {
         cluster.net().change(Way::nodes(id, away), |rules| rules.bytes_per_second = Some(500_000));
     }
     cluster.start_node(away);
-    wait_for("an offer", PATIENCE, async || {
+    wait_for("an offer", TIMEOUT, async || {
         cluster.last_lines(away, 100).contains("records from node").then_some(())
     })
     .await;
@@ -236,10 +236,10 @@ async fn a_damaged_checkpoint_is_moved_aside_and_the_state_comes_from_the_leader
         let status = cluster.status(victim).await?;
         (status.alarms == expected).then_some(())
     };
-    wait_for("alarm", PATIENCE, async || alarms(&["lacks_state"]).await).await;
+    wait_for("alarm", TIMEOUT, async || alarms(&["lacks_state"]).await).await;
     others.for_each(|id| cluster.start_node(id));
     cluster.settled().await;
-    wait_for("end of the alarm", PATIENCE, async || {
+    wait_for("end of the alarm", TIMEOUT, async || {
         cluster.status(victim).await.filter(|it| it.alarms.is_empty())
     })
     .await;
