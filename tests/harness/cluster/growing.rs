@@ -2,18 +2,10 @@
 
 use std::net::TcpStream;
 use std::path::Path;
-use std::time::Duration;
-
-use quorate_protocol::types::NodeId;
-use quorate_protocol::wire::client::{Admin, Op, Success};
 
 use super::{Cluster, Setup};
 use crate::ports::free_addresses;
 use crate::wait::wait_until;
-use crate::wait_for;
-
-/// A node that joins a large store needs minutes.
-const JOIN_TIME: Duration = Duration::from_secs(600);
 
 impl Cluster {
     /// Starts the first of `size` nodes as a single-node cluster. The others are configured to join
@@ -37,19 +29,6 @@ impl Cluster {
         let text = text.replacen("[cluster]\n", &join, 1);
         std::fs::write(&cluster.config, text).expect("the configuration can be written");
         cluster
-    }
-
-    /// Adds a node of [`Self::start_one_of`] to the members, and starts it.
-    pub async fn join(&mut self, id: u64) {
-        let (peer, address) = self.addresses_of(id);
-        let add = Admin::AddMember { id: NodeId(id), peer, client: address, standby: false };
-        let client = self.client().await;
-        let added = async || match client.call(Op::Admin(add.clone()), None).await {
-            Ok(_) => Some(()),
-            Err(error) => error.to_string().contains("already").then_some(()),
-        };
-        wait_for("a new member", JOIN_TIME, added).await;
-        self.start_node(id);
     }
 
     /// Gives every node new addresses in the configuration. Only for a stopped cluster without
