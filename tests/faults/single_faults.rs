@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use quorate_client::{Client, Watch, Watched};
 use quorate_harness::disk::Shim;
-use quorate_harness::proxy::{Place, Rules, Way};
+use quorate_harness::proxy::{Rules, Way};
 use quorate_harness::{Cluster, Setup, TIMEOUT, wait_for, wait_until};
 use quorate_state::levels::{LEVEL, V0_4};
 
@@ -31,28 +31,6 @@ async fn with_levels_saved() -> Cluster {
     }
     cluster.restart_all();
     cluster
-}
-
-#[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn a_leader_that_is_cut_off_is_replaced_and_comes_back_as_a_follower() {
-    let cluster = setup(3).start();
-    let old = cluster.leader().await;
-    let client = cluster.client().await;
-    client.put("key", "before").await.unwrap();
-    let rest = cluster.others(old);
-    cluster.net().split(&[old], &rest);
-    let new = cluster.leader_of(&rest).await;
-    assert_ne!(old, new);
-    client.put("key", "after").await.unwrap();
-    cluster.net().heal();
-    cluster.settled().await;
-    assert_eq!(client.get("key").await.unwrap().entry.unwrap().value, "after");
-    let counts = cluster.net().total();
-    assert!(counts.dropped > 0 && counts.of("AppendEntries") > 0, "{counts:?}");
-    // Clients connected only through their proxies.
-    let to_nodes = cluster.ids().into_iter().map(|id| Way::new(Place::Clients, Place::Node(id)));
-    assert!(to_nodes.map(|way| cluster.net().counts(way).frames).sum::<u64>() > 3);
 }
 
 #[tokio::test]

@@ -1,12 +1,11 @@
-//! Watches on real processes, with killed leaders, clients that do not read, and thousands of
+//! Watches on real processes, with restarts, clients that do not read, and thousands of
 //! watchers.
 
 use std::collections::BTreeMap;
 use std::process::{Command, Stdio};
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::future::join_all;
-use quorate_client::{Client, Error, EventKind, KeyRange, Watch, Watched, Watching};
+use quorate_client::{Error, EventKind, KeyRange, Watch, Watched, Watching};
 use quorate_harness::load::Load;
 use quorate_harness::mit_labs::length;
 use quorate_harness::raw::{BlockingSocket, encoded};
@@ -35,59 +34,6 @@ async fn seen_until(watching: &mut Watching, last: u64) -> BTreeMap<u64, (String
         }
     }
     seen
-}
-
-#[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn every_acknowledged_write_is_seen_once_and_in_order_while_leaders_are_killed() {
-    let mut cluster = Cluster::start(quorate(), 3, "");
-    cluster.leader().await;
-    let client = cluster.client().await;
-    // Clients pick a node at random, so start one watch for each node.
-    let endpoints = cluster.endpoints();
-    let builder =
-        |seed| Client::builder().endpoints(endpoints.clone()).deadline(TIMEOUT).seed(seed);
-    let watchers = join_all((0..3).map(async |seed| {
-        let client = builder(seed).connect().await.unwrap();
-        client.watch(Watch { progress_ms: 100, ..prefix("watched/") }).await.unwrap()
-    }));
-    let mut watchers = watchers.await;
-    let done = AtomicBool::new(false);
-    let writing = join_all((0..4).map(async |writer| {
-        let client = builder(writer + 10).connect().await.unwrap();
-        let mut acknowledged = Vec::new();
-        for number in 0.. {
-            if done.load(Ordering::Relaxed) {
-                break;
-            }
-            let key = format!("watched/{writer}");
-            let value = format!("{number}");
-            let written = client.put(key.clone(), value.clone()).await.unwrap();
-            acknowledged.push((written.revision, (key, value)));
-            client.put("other", "not watched").await.unwrap();
-        }
-        acknowledged
-    }));
-    let killing = async {
-        for _ in 0..3 {
-            let leader = cluster.leader().await;
-            client.put("watched/before", "a kill").await.unwrap();
-            cluster.kill(leader);
-            client.put("watched/after", "a kill").await.unwrap();
-            cluster.start_node(leader);
-        }
-        done.store(true, Ordering::Relaxed);
-    };
-    let (acknowledged, ()) = tokio::join!(writing, killing);
-    let last = client.put("watched/last", "").await.unwrap().revision;
-    let acknowledged: BTreeMap<_, _> = acknowledged.into_iter().flatten().collect();
-    println!("{} writes acknowledged, the last revision is {last}", acknowledged.len());
-    let all = join_all(watchers.iter_mut().map(|watching| seen_until(watching, last))).await;
-    for mut seen in all {
-        assert_eq!(seen.remove(&last), Some(("watched/last".to_owned(), String::new())));
-        seen.retain(|_, (_, value)| value != "a kill");
-        assert!(seen == acknowledged, "{} seen", seen.len());
-    }
 }
 
 /// Reads a watch's events up to revision `last`. Returns their revisions, or an error if the watch

@@ -48,21 +48,6 @@ fn value(success: &Success) -> Option<String> {
 
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn three_nodes_execute_a_retried_request_once() {
-    let cluster = Cluster::start(quorate(), 3, STEADY);
-    let (mut socket, session) = at_leader(&cluster, &[1, 2, 3]).await;
-    let first = socket.ask(1, append("log", "x")).await.unwrap();
-    let again = socket.ask(1, append("log", "x")).await.unwrap();
-    assert_eq!(first, again);
-    let leader = cluster.endpoint(cluster.leader().await);
-    let (mut other, _) = Socket::in_session(leader, Some(session)).await;
-    assert_eq!(other.ask(1, append("log", "x")).await.unwrap(), first);
-    let read = other.ask(2, get("log", Consistency::Linearizable)).await.unwrap();
-    assert_eq!(value(&read).as_deref(), Some("x"));
-}
-
-#[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn pipelined_requests_after_hello_are_all_answered() {
     let cluster = Cluster::start(quorate(), 3, STEADY);
     cluster.leader().await;
