@@ -7,6 +7,7 @@
 //! uses [`args`].
 
 pub mod args;
+#[path = "../tools/bench/mod.rs"]
 pub mod bench;
 pub mod cluster;
 pub mod data;

@@ -31,6 +31,7 @@ pub(super) mod late;
 mod libraries;
 mod logging;
 mod reload;
+#[path = "../../../tools/playground/attach.rs"]
 pub mod staged;
 pub(super) mod systemd;
 

@@ -3,12 +3,14 @@
 
 mod archive;
 mod complaints;
+#[path = "../../../tools/etcd_limits.rs"]
 pub(crate) mod fits;
 mod follow;
 mod for_etcd;
 mod keys;
 mod nodes;
 pub(crate) mod progress;
+#[path = "../../../tools/backup_entries.rs"]
 pub(crate) mod saved;
 
 use std::borrow::Cow;

@@ -22,6 +22,7 @@ use crate::config::address_of;
 mod advice;
 pub(crate) mod cluster_filter;
 pub(crate) mod http;
+#[path = "../../../tools/http/refusal.rs"]
 pub(crate) mod refusal;
 pub(crate) mod short;
 
