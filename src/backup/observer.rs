@@ -22,4 +22,7 @@ pub trait Progress {
 
     /// Adds to that number.
     fn add(&self, more: u64);
+
+    /// Corrects the total, so that this many units remain.
+    fn set_remaining(&self, remaining: u64);
 }

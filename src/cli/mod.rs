@@ -7,10 +7,10 @@
 //! uses [`args`].
 
 pub mod args;
-#[path = "../tools/bench/mod.rs"]
 pub mod bench;
 pub mod cluster;
 pub mod data;
+mod frontend;
 pub mod locks;
 pub mod repair;
 pub mod shared;

@@ -6,24 +6,25 @@ use quorate_protocol::wire::client::KeyValue;
 use quorate_state::kv::Record;
 use quorate_state::kv::backup::Head;
 
-use crate::cli::args::Common;
-use crate::cli::shared::output::{Failed, escape};
-use crate::cli::shared::say::say;
+use crate::Frontend;
+use crate::text::escape;
 
 /// Verifies the whole file, then passes each entry of the prefix to `found`, in order. Returns the
 /// file's head.
-pub(crate) fn each_entry(
-    common: &Common,
+///
+/// # Errors
+/// If the file cannot be read, or `found` fails.
+pub fn each_entry<E: From<quorate_backup::Error>>(
+    frontend: &dyn Frontend,
     source: &Source<'_>,
     prefix: &[u8],
-    mut found: impl FnMut(KeyValue) -> Result<(), Failed>,
-) -> Result<Head, Failed> {
-    let (backup, _) = Verified::read(common, source, &std::env::temp_dir(), 0)?;
+    mut found: impl FnMut(KeyValue) -> Result<(), E>,
+) -> Result<Head, E> {
+    let (backup, _) = Verified::read(frontend, source, &std::env::temp_dir(), 0)?;
     let head = &backup.head;
-    if !common.quiet && !common.json() {
-        let cluster = escape(head.cluster.as_bytes());
-        say(format_args!("reading a backup of cluster {cluster} at revision {}", head.revision));
-    }
+
+    let cluster = escape(head.cluster.as_bytes());
+    frontend.note(&format!("reading a backup of cluster {cluster} at revision {}", head.revision));
     backup.with_keys(|records: &mut dyn Iterator<Item = Record>| {
         for record in records {
             let entry =
@@ -32,7 +33,7 @@ pub(crate) fn each_entry(
                 found(entry)?;
             }
         }
-        Ok::<_, Failed>(())
+        Ok::<_, E>(())
     })?;
     Ok(head.clone())
 }

@@ -3,14 +3,15 @@
 use quorate_backup::etcd::{Longest, Snapshot};
 use quorate_state::kv::{Outline, in_words};
 
-use crate::cli::shared::output::{Failed, escape, exit};
+use crate::text::escape;
+use crate::{Cause, Error};
 
 /// Checks the snapshot against the limits for keys and values, and the quota.
 pub(crate) fn check_fits(
     snapshot: &Snapshot,
     outline: &Outline,
     [key_bytes, value_bytes, quota_bytes]: [u64; 3],
-) -> Result<(), Failed> {
+) -> Result<(), Error> {
     check_lengths(&snapshot.longest, key_bytes, value_bytes)?;
     let size = outline.summary().size_bytes;
     if size >= quota_bytes {
@@ -24,7 +25,7 @@ pub(crate) fn check_fits(
     check_users(snapshot)
 }
 
-pub(crate) fn check_users(snapshot: &Snapshot) -> Result<(), Failed> {
+pub(crate) fn check_users(snapshot: &Snapshot) -> Result<(), Error> {
     let fits = snapshot.file.access.users().fits();
     fits.then_some(()).ok_or_else(|| does_not_fit("its users and roles exceed 1 MiB: delete some"))
 }
@@ -33,7 +34,7 @@ pub(crate) fn check_lengths(
     longest: &Longest,
     key_bytes: u64,
     value_bytes: u64,
-) -> Result<(), Failed> {
+) -> Result<(), Error> {
     let all = [
         ("the key", &longest.key, longest.key.len(), key_bytes, "limits.key_bytes"),
         ("the value of", &longest.value.0, longest.value.1, value_bytes, "limits.value_bytes"),
@@ -46,6 +47,6 @@ pub(crate) fn check_lengths(
     )))
 }
 
-fn does_not_fit(why: &str) -> Failed {
-    Failed::new(exit::CONFIG, "too_large", format!("etcd's data does not fit: {why}"))
+fn does_not_fit(why: &str) -> Error {
+    Error::new(Cause::TooLarge, format!("etcd's data does not fit: {why}"))
 }

@@ -19,6 +19,7 @@ const RARE: [(&str, &[&str]); 4] = [
             "src/cli/repair/",
             "src/etcd/",
             "src/server/etcd/",
+            "src/tools/",
         ],
     ),
     (
@@ -39,6 +40,8 @@ const RARE: [(&str, &[&str]); 4] = [
             "src/protocol/Cargo.toml",
             "src/state/Cargo.toml",
             "src/sync/Cargo.toml",
+            "src/tools/etcd_launcher/",
+            "src/tools/playground/",
         ],
     ),
     (

@@ -309,6 +309,7 @@ fn the_libraries_take_nothing_that_belongs_to_the_process() {
         "src/server/",
         "src/store/",
         "src/sync/",
+        "src/tools/",
     ];
     for (name, text) in all() {
         if libraries.iter().any(|folder| name.starts_with(folder)) && !name.contains("tests") {

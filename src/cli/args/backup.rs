@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use quorate_tools::text::milliseconds;
 
 use super::rollback::{Then, then};
-use super::values::{milliseconds, node_id};
+use super::values::node_id;
 
 /// The subcommands of `backup`.
 #[derive(Debug, Subcommand)]

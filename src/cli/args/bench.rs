@@ -112,13 +112,6 @@ pub enum Arrivals {
     Poisson,
 }
 
-/// The name of an enum value on the command line and in JSON.
-#[must_use]
-pub fn word(choice: impl ValueEnum + Copy) -> String {
-    let possible = choice.to_possible_value();
-    possible.map(|value| value.get_name().to_owned()).unwrap_or_default()
-}
-
 /// The arguments of `fsync`.
 #[derive(Debug, Args)]
 pub struct FsyncArgs {

@@ -1,10 +1,11 @@
 //! The arguments of the commands for single keys, and of `del` and `watch`.
 
 use clap::{Args, ValueEnum};
+use quorate_tools::text::milliseconds;
 
 use super::Escapes;
 use super::past_time::{PastTime, past_time};
-use super::values::{lease_id, milliseconds, typed};
+use super::values::{lease_id, typed};
 
 /// The arguments of `put`.
 #[derive(Debug, Args)]

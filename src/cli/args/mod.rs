@@ -3,8 +3,10 @@
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
+use quorate_tools::text::waiting;
 
-use crate::cli::args::values::{node_id, waiting};
+use crate::cli::args::values::node_id;
+
 pub use past_time::PastTime;
 
 /// A fault-tolerant key-value store on Raft.
@@ -121,13 +123,13 @@ pub mod values;
 pub use backup::{
     BackupCommand, BackupFormat, Encrypt, FollowArgs, Identity, RecoverArgs, RestoreArgs,
 };
-pub use bench::{Arrivals, BenchArgs, BenchConsistency, BenchWhat, Distribution, FsyncArgs, word};
+pub use bench::{Arrivals, BenchArgs, BenchConsistency, BenchWhat, Distribution, FsyncArgs};
 pub use bulk::{CellArgs, ExportArgs, ImportArgs, VerifyArgs};
 pub use events::EventsArgs;
 pub use keys::{AppendArgs, CasArgs, DelArgs, Freshness, GetArgs, IncrArgs, PutArgs, WatchArgs};
 pub use migrate::MigrateArgs;
 pub use operator::{AddArgs, LeaderCommand, MemberCommand, ReplaceArgs};
-pub use playground::{Chaos, MAX_NODES, PlaygroundArgs};
+pub use playground::{Chaos, PlaygroundArgs};
 pub use quota::QuotaCommand;
 #[cfg(test)]
 pub(crate) use range::TXN_FORMS;

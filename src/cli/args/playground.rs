@@ -3,9 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-
-/// The most nodes a playground can have, and its highest node id.
-pub const MAX_NODES: u64 = 9;
+use quorate_tools::playground::MAX_NODES;
 
 /// The arguments of `playground`.
 #[derive(Debug, Args)]

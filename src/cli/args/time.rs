@@ -1,10 +1,11 @@
 //! The arguments of `lease`, `session`, `history`, `lock` and `elect`.
 
 use clap::{Args, Subcommand};
+use quorate_tools::text::{milliseconds, waiting};
 
 use super::Escapes;
 use super::past_time::{PastTime, past_time};
-use crate::cli::args::values::{lease_id, milliseconds, waiting, write_id};
+use crate::cli::args::values::{lease_id, write_id};
 
 /// The subcommands of `lease`.
 #[derive(Debug, Subcommand)]

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 use quorate_protocol::wire::client::{Mode, Role};
+use quorate_tools::text::milliseconds;
 
 use super::Escapes;
-use crate::cli::args::values::milliseconds;
 
 /// The subcommands of `auth`.
 #[derive(Debug, Subcommand)]

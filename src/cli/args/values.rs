@@ -60,32 +60,6 @@ pub(crate) fn lease_id(word: &str) -> Result<u64, String> {
         .ok_or_else(|| "write a lease as 26, 0x1a or 000000000000001a".to_owned())
 }
 
-/// Parses a duration into milliseconds: `10s`, `5m`, `2h`, `1d`, `250ms` or `250`.
-pub(crate) fn milliseconds(word: &str) -> Result<u64, String> {
-    let digits = word.trim_end_matches(|letter: char| letter.is_ascii_alphabetic());
-    let scale = match word.strip_prefix(digits) {
-        Some("" | "ms") => 1,
-        Some("s") => 1_000,
-        Some("m") => 60_000,
-        Some("h") => 3_600_000,
-        Some("d") => 86_400_000,
-        _ => 0,
-    };
-    let number = digits.parse::<u64>().ok().and_then(|number| number.checked_mul(scale));
-    let is_time = scale != 0 && !digits.is_empty() && digits.bytes().all(|it| it.is_ascii_digit());
-    match number {
-        Some(time @ 1..) => Ok(time),
-        Some(0) if is_time => Err("the time must be longer than 0".to_owned()),
-        None if is_time => Err("the time is too long".to_owned()),
-        _ => Err("write a time such as 250ms, 10s, 5m, 2h or 1d".to_owned()),
-    }
-}
-
-/// Like [`milliseconds`], but also accepts zero.
-pub(crate) fn waiting(word: &str) -> Result<u64, String> {
-    if matches!(word, "0" | "0ms" | "0s" | "0m" | "0h" | "0d") { Ok(0) } else { milliseconds(word) }
-}
-
 /// Parses `SESSION:ID`, which identifies a write.
 pub(crate) fn write_id(word: &str) -> Result<(u64, u64), String> {
     let numbers = word
@@ -96,6 +70,7 @@ pub(crate) fn write_id(word: &str) -> Result<(u64, u64), String> {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

@@ -6,10 +6,11 @@ use std::path::Path;
 
 use quorate_net::secrets::redact;
 use quorate_node::tls::check_certificates;
+use quorate_tools::files::LOCAL_CONFIG;
 use serde_json::json;
 
 use crate::cli::args::{Common, ConfigCommand, InitArgs};
-use crate::cli::shared::config_file::{BUILT_IN_DATA, LOCAL_CONFIG, load_for};
+use crate::cli::shared::config_file::{BUILT_IN_DATA, load_for};
 use crate::cli::shared::output::{Failed, exit, print_line};
 use crate::cli::shared::say::say;
 use crate::config::machines::{for_machines, is_local, normal_host};

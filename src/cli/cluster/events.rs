@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate_server::ui::{Events, NodeEvent};
+use quorate_tools::text::escape;
 use serde_json::{Value, json};
 
 use crate::cli::args::{Common, EventsArgs, Format};
 use crate::cli::shared::connect::http::Nodes;
-use crate::cli::shared::output::{Failed, escape, exit, print_line, warn};
+use crate::cli::shared::output::{Failed, exit, print_line, warn};
 use crate::cli::shared::times;
 
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::Status;
+use quorate_tools::files::LOCAL_CONFIG;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 use tokio::process::{Child, Command};
@@ -14,11 +15,10 @@ use tokio::task::JoinSet;
 
 use crate::cli::args::Common;
 use crate::cli::cluster::status::{admitted, ask_all, leader};
-use crate::cli::shared::access;
-use crate::cli::shared::config_file::{BUILT_IN_DATA, LOCAL_CONFIG, is_built_in, load};
+use crate::cli::shared::config_file::{BUILT_IN_DATA, is_built_in, load};
 use crate::cli::shared::output::{Failed, exit, print_line};
-use crate::cli::shared::private;
 use crate::cli::shared::say::{Lines, say};
+use crate::cli::shared::{access, private};
 use crate::config::Config;
 
 /// How long to wait for a leader before printing a warning.

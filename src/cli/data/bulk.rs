@@ -9,13 +9,13 @@ use quorate_client::{Client, Error, Limits, Pending};
 use quorate_etcd::Code;
 use quorate_protocol::wire::client::{Get, Op, Put, Success};
 use quorate_state::kv::copy::CopyOp;
+use quorate_tools::text::escape;
 use serde_json::{Value, json};
 
 use crate::cli::args::{CellArgs, Common, ImportArgs, VerifyArgs};
 use crate::cli::data::read_ahead::{self, BufferedRecord};
-use crate::cli::repair::migrate::Target;
-use crate::cli::shared::connect::builder;
-use crate::cli::shared::output::{Failed, escape, exit, print_line};
+use crate::cli::shared::connect::{builder, copy_target};
+use crate::cli::shared::output::{Failed, exit, print_line};
 use crate::cli::shared::records::{Cells, Record, Records};
 
 /// A progress bar on stderr, or a spinner if the total is unknown. Only shown on a terminal.
@@ -120,11 +120,11 @@ impl Raising<'_> {
             return Ok(());
         }
         self.above = revision;
-        let cluster = Target::new(self.common)?;
+        let cluster = copy_target(self.common)?;
         let Err(refused) = cluster.execute(&CopyOp::Raise(revision)).await else { return Ok(()) };
         // Only warn on older nodes, or with a limited token: import has always worked with those.
         if !refused.is(Code::Unimplemented) && !refused.is_about_rights() {
-            return Err(cluster.failed(&refused));
+            return Err(cluster.failed(&refused).into());
         }
         self.above = u64::MAX;
         let text = format!(

@@ -5,6 +5,7 @@ use std::io::IsTerminal;
 
 use quorate_client::{Error, Event, Watch, Watched};
 use quorate_protocol::wire::client::{Get, Op, Resolved, Success};
+use quorate_tools::text::escape;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -12,7 +13,7 @@ use crate::cli::args::{Common, HistoryArgs, SessionCommand};
 use crate::cli::data::watch;
 use crate::cli::shared::connect::http::{Nodes, percent};
 use crate::cli::shared::connect::{self, short};
-use crate::cli::shared::output::{Failed, escape, exit, print_line, print_list, warn};
+use crate::cli::shared::output::{Failed, exit, print_line, print_list, warn};
 use crate::cli::shared::say::say;
 use crate::cli::shared::times;
 

@@ -7,6 +7,7 @@ use quorate_client::Client;
 use quorate_protocol::wire::client::{
     Append, CompareAndSwap, Consistency, Delete, Expect, Get, Increment, KeyValue, Op, Put, Success,
 };
+use quorate_tools::text::escape;
 use serde_json::{Value, json};
 
 use crate::cli::args::{
@@ -15,7 +16,7 @@ use crate::cli::args::{
 use crate::cli::data::{patterns, range};
 use crate::cli::shared::connect::{self, short};
 use crate::cli::shared::output::{
-    Failed, entry_json, escape, exit, hint, insert_bytes, print_bytes, print_line,
+    Failed, entry_json, exit, hint, insert_bytes, print_bytes, print_line,
 };
 use crate::cli::shared::times;
 

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use quorate_client::{
     Client, Consistency, DeletedRange, Error, ErrorCode, Found, KeyRange, KeyValue, Pages, Range,
 };
+use quorate_tools::text::escape;
 use serde_json::{Value, json};
 
 use crate::cli::args::{Common, DelArgs, Format, Freshness, ListArgs, RangeArgs};
@@ -13,8 +14,7 @@ use crate::cli::data::patterns;
 use crate::cli::shared::confirm::confirm;
 use crate::cli::shared::connect::{key, short};
 use crate::cli::shared::output::{
-    Failed, entry_json, escape, exit, hint, insert_bytes, is_read, print_line, print_table,
-    unread_is_fine,
+    Failed, entry_json, exit, hint, insert_bytes, is_read, print_line, print_table, unread_is_fine,
 };
 use crate::cli::shared::say::say;
 

@@ -7,11 +7,12 @@ use std::process::{Command, Stdio};
 
 use bytes::Bytes;
 use quorate_client::{Client, Event, EventKind, Watch, Watched, Watching};
+use quorate_tools::text::escape;
 use serde_json::{Map, Value};
 
 use crate::cli::args::{Common, WatchArgs};
 use crate::cli::shared::connect::{self, builder};
-use crate::cli::shared::output::{Failed, escape, insert_bytes, is_read, print_line};
+use crate::cli::shared::output::{Failed, insert_bytes, is_read, print_line};
 use crate::cli::shared::say::say;
 
 /// How often the node reports its revision when `--until-revision` is set.

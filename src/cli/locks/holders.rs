@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use quorate_tools::text::escape;
 use serde_json::Value;
 
 use crate::cli::args::Common;
 use crate::cli::shared::connect::http::Nodes;
-use crate::cli::shared::output::escape;
 
 /// For each lease, the client that most recently granted or renewed it.
 #[derive(Default)]

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_client::{Client, Error};
 use quorate_protocol::wire::client::{ErrorCode, Lease, LeaseOp, Op, Success};
+use quorate_tools::text::escape;
 use serde_json::{Value, json};
 
 use super::holders::{Holders, address, text};
@@ -13,7 +14,7 @@ use crate::cli::args::{Common, LeaseCommand};
 use crate::cli::shared::confirm::confirm;
 use crate::cli::shared::connect::http::{Nodes, percent};
 use crate::cli::shared::connect::short;
-use crate::cli::shared::output::{Failed, escape, exit, print_line, print_list};
+use crate::cli::shared::output::{Failed, exit, print_line, print_list};
 use crate::cli::shared::say::say;
 
 /// How many of an owner's leases are revoked at a time.

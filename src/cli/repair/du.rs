@@ -1,13 +1,15 @@
 //! `du`: what counts towards the quota, largest first: keys by prefix, leases and sessions by owner.
 
-use comfy_table::{CellAlignment, Table, presets::NOTHING};
+use comfy_table::presets::NOTHING;
+use comfy_table::{CellAlignment, Table};
 use indicatif::HumanBytes;
+use quorate_tools::text::escape;
 use serde_json::Value;
 
 use crate::cli::args::{Common, DuArgs, Format};
 use crate::cli::shared::connect::http::{Nodes, decode, percent};
 use crate::cli::shared::connect::key;
-use crate::cli::shared::output::{Failed, escape, print_line};
+use crate::cli::shared::output::{Failed, print_line};
 
 /// Runs `quorate du`.
 ///

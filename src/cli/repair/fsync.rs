@@ -1,81 +1,20 @@
 //! `fsync`: measures whether a disk is fast enough for a node. Every write waits for a quorum to
 //! sync, and a leader loses leadership if slow syncs delay its heartbeats.
 
-use std::io;
-use std::path::Path;
 use std::time::Duration;
 
-use hdrhistogram::Histogram;
-use serde_json::{Value, json};
+use quorate_tools::bench::sync_times::Times;
+use serde_json::json;
 
 use crate::cli::args::{Common, FsyncArgs};
 use crate::cli::shared::output::{Failed, exit, print_line};
-use crate::store::sync_time::{Space, is_in_memory, sync_times};
+use crate::store::sync_time::{Space, is_in_memory};
 
 /// The limit for the 99th percentile of sync times. It follows the advice of etcd, which uses the
 /// same heartbeat interval.
 const SUITABLE: Duration = Duration::from_millis(10);
 /// The time limit for each of the two measurements.
 const WITHIN: Duration = Duration::from_secs(20);
-
-/// The percentiles to print.
-const PERCENTILES: [(&str, f64); 5] =
-    [("p50", 0.5), ("p90", 0.9), ("p99", 0.99), ("p999", 0.999), ("max", 1.0)];
-
-/// A histogram of sync durations.
-#[derive(Clone, Debug)]
-pub struct Times(Histogram<u64>);
-
-impl Times {
-    /// Times up to `count` syncs in a directory, stopping after `within`.
-    ///
-    /// # Errors
-    /// If the test file cannot be written or synced.
-    ///
-    /// # Panics
-    /// Never: the histogram's bounds are valid constants.
-    pub fn measure(
-        directory: &Path,
-        space: Space,
-        count: u32,
-        within: Duration,
-    ) -> io::Result<Self> {
-        let mut times = Histogram::new_with_bounds(1, 3_600_000_000_000, 3)
-            .expect("an hour and three digits are bounds");
-        for time in sync_times(directory, space, count, within)? {
-            times.saturating_record(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX));
-        }
-        Ok(Self(times))
-    }
-
-    fn at(&self, quantile: f64) -> Duration {
-        Duration::from_nanos(self.0.value_at_quantile(quantile))
-    }
-
-    /// A percentile in milliseconds.
-    #[must_use]
-    pub fn millis(&self, quantile: f64) -> f64 {
-        self.at(quantile).as_secs_f64() * 1e3
-    }
-
-    /// The percentiles in milliseconds and the number of syncs, as JSON.
-    #[must_use]
-    pub fn json(&self) -> Value {
-        let mut all = json!({ "syncs": self.0.len() });
-        for (name, quantile) in PERCENTILES {
-            all[name] = self.millis(quantile).into();
-        }
-        all
-    }
-
-    fn row(&self, what: &str) -> String {
-        let mut row = format!("{what:28}");
-        for (_, quantile) in PERCENTILES {
-            row.push_str(&format!("{:>9.3}", self.millis(quantile)));
-        }
-        row
-    }
-}
 
 /// Runs `quorate fsync`.
 ///
@@ -137,9 +76,7 @@ mod tests {
     use super::*;
 
     fn times(millis: &[u64]) -> Times {
-        let mut times = Times(Histogram::new_with_bounds(1, 3_600_000_000_000, 3).unwrap());
-        millis.iter().for_each(|millis| times.0.saturating_record(millis * 1_000_000));
-        times
+        Times::of(&millis.iter().copied().map(Duration::from_millis).collect::<Vec<_>>())
     }
 
     #[test]

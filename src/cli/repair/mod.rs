@@ -4,12 +4,8 @@ pub mod backup;
 pub mod doctor;
 pub mod du;
 pub mod fsync;
-#[path = "../../tools/migrate/mod.rs"]
 pub mod migrate;
 pub mod quota;
-#[path = "../../tools/recover/mod.rs"]
 pub mod recover;
-#[path = "../../tools/restore/mod.rs"]
 pub mod restore;
-#[path = "../../tools/rollback/mod.rs"]
 pub mod rollback;

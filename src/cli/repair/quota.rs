@@ -1,14 +1,16 @@
 //! `quota`: sets, lists and removes the quotas of prefixes.
 
-use comfy_table::{CellAlignment, Table, presets::NOTHING};
+use comfy_table::presets::NOTHING;
+use comfy_table::{CellAlignment, Table};
 use indicatif::HumanBytes;
+use quorate_tools::text::escape;
 use serde_json::Value;
 use ureq::http::Method;
 
 use crate::cli::args::{Common, Format, QuotaCommand};
 use crate::cli::shared::connect::http::{Nodes, decode, percent};
 use crate::cli::shared::connect::key;
-use crate::cli::shared::output::{Failed, escape, exit, print_line};
+use crate::cli::shared::output::{Failed, exit, print_line};
 use crate::cli::shared::say::say;
 
 const PATH: &str = "/v1/quotas";

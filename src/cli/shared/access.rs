@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use quorate_client::{Builder, Security, TokenFile};
-use quorate_net::tls::pem::{self, Content};
 use quorate_net::tls::{self, Files, Keyring, Pair, Role};
 use quorate_protocol::types::NodeId;
-use ureq::tls::{ClientCert, PemItem, PrivateKey, RootCerts, TlsConfig, parse_pem};
+use quorate_tools::http::http_tls_of;
+use ureq::tls::TlsConfig;
 
 use crate::cli::args::{AuthCommand, Command, Common, Trust};
 use crate::cli::shared::config_file::found_config;
@@ -98,12 +98,6 @@ pub(crate) fn is_needed(command: &Command) -> bool {
             | Command::Version
     )
 }
-
-/// The warning after a migration or restore that has brought etcd's users.
-pub(crate) const LOGINS_APPLY: &str = "etcd's logins apply here too, so `quorate status` and \
-    /metrics need a token. On a running node's machine: run `quorate auth recover --out \
-    admin.token`, then `quorate --token-file admin.token token create metrics --role reader --out \
-    metrics.token`";
 
 /// Loads the TLS settings and the token for a client command.
 ///
@@ -205,33 +199,6 @@ pub(crate) fn of_files(ca: PathBuf, own: Option<Pair>, or_clear: bool) -> Result
 pub(crate) fn http_tls() -> TlsConfig {
     let Security::Tls { keyring, .. } = security() else { return TlsConfig::builder().build() };
     http_tls_of(keyring.files())
-}
-
-/// The TLS configuration for HTTP requests, made from these files.
-pub(crate) fn http_tls_of(files: &Files) -> TlsConfig {
-    let builder = TlsConfig::builder();
-    install_crypto();
-    let roots = certificates(&files.ca);
-    let own = files.own.as_ref().and_then(|pair| {
-        let key = PrivateKey::from_pem(pem::read(&pair.key, Content::Key).ok()?.as_bytes()).ok()?;
-        Some(ClientCert::new_with_certs(&certificates(&pair.certificate), key))
-    });
-    builder.root_certs(RootCerts::new_with_certs(&roots)).client_cert(own).build()
-}
-
-/// ureq uses the process's default crypto provider (`ureq:tls/rustls.rs`).
-fn install_crypto() {
-    let _ = (*tls::provider()).clone().install_default();
-}
-
-/// The certificates in a file; none if it cannot be read.
-fn certificates(file: &Path) -> Vec<ureq::tls::Certificate<'static>> {
-    let pem = pem::read(file, Content::Certificates).unwrap_or_default().into_bytes();
-    let certificate = |item| match item {
-        Ok(PemItem::Certificate(certificate)) => Some(certificate),
-        _ => None,
-    };
-    parse_pem(&pem).filter_map(certificate).collect()
 }
 
 /// Returns `https` or `http`. If both are allowed, probes the node to find out.

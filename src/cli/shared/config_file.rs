@@ -4,6 +4,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use quorate_protocol::types::NodeId;
+use quorate_tools::files::LOCAL_CONFIG;
 
 use crate::cli::args::Common;
 use crate::cli::shared::output::{Failed, exit};
@@ -11,8 +12,6 @@ use crate::config::{Config, Warning, shipped};
 
 /// The data directory of the built-in configuration, relative to the current directory.
 pub(crate) const BUILT_IN_DATA: &str = "quorate-data";
-/// The configuration file in the current directory.
-pub(crate) const LOCAL_CONFIG: &str = "config.toml";
 /// The configuration file of an installed node.
 const SYSTEM_CONFIG: &str = "/etc/quorate/config.toml";
 

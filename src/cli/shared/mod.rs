@@ -5,8 +5,6 @@ pub(crate) mod client_log;
 pub(crate) mod config_file;
 pub mod confirm;
 pub mod connect;
-#[path = "../../tools/grpc/mod.rs"]
-pub(crate) mod grpc;
 pub(crate) mod out_file;
 pub mod output;
 pub mod panics;

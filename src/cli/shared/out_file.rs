@@ -12,6 +12,7 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use quorate_tools::files::dir;
 use tempfile::{Builder, NamedTempFile};
 
 use crate::cli::shared::private;
@@ -50,14 +51,6 @@ impl OutFile {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
             Ok(_) | Err(_) => Self::beside(resolve_links(path)?, json),
         }
-    }
-
-    /// Replaces a small file atomically. It installs no signal handlers, so a node may call it.
-    pub(crate) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-        let mut file =
-            Builder::new().prefix(".quorate-").suffix(".partial").tempfile_in(dir(path))?;
-        file.write_all(bytes)?;
-        file.persist(path).map(drop).map_err(|refused| refused.error)
     }
 
     fn stdout(file: File, json: bool) -> Self {
@@ -126,10 +119,6 @@ impl Write for OutFile {
 
 fn is_same(one: &Metadata, other: &Metadata) -> bool {
     (one.dev(), one.ino()) == (other.dev(), other.ino())
-}
-
-fn dir(path: &Path) -> &Path {
-    path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 /// Follows symbolic links to the final path, which need not exist yet.

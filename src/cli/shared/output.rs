@@ -1,13 +1,14 @@
 //! Output helpers, exit codes and the error type of all commands.
 
-use std::fmt::Write as _;
 use std::io::{self, IsTerminal, Write};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use comfy_table::{Table, presets::NOTHING};
+use comfy_table::Table;
+use comfy_table::presets::NOTHING;
 use quorate_net::secrets::redact;
 use quorate_protocol::wire::client::{ErrorCode, KeyValue, Leader, Success};
+use quorate_tools::text::escape;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde_json::{Map, Value, json};
 
@@ -153,6 +154,50 @@ impl From<quorate_backup::Error> for Failed {
     }
 }
 
+impl From<quorate_tools::Error> for Failed {
+    fn from(error: quorate_tools::Error) -> Self {
+        use quorate_tools::{Cause, Error};
+        let Error { cause, message } = error;
+        let (exit, code) = match cause {
+            Cause::Client(error) => return (*error).into(),
+            Cause::Node(error) => return Self { message, ..(*error).into() },
+            Cause::Backup(cause) => return quorate_backup::Error { cause, message }.into(),
+            Cause::DataDir(exit) => (exit, "data_directory"),
+            Cause::Usage => (exit::USAGE, "usage"),
+            Cause::Config => (exit::CONFIG, "config"),
+            Cause::File => (exit::DISK, "file"),
+            Cause::Disk => (exit::DISK, "disk"),
+            Cause::Damaged => (exit::DAMAGED, "damaged"),
+            Cause::WrongDataDir => (exit::WRONG_DATA_DIRECTORY, "data_directory"),
+            Cause::WrongCluster => (exit::CONFIG, "wrong_cluster"),
+            Cause::Unreachable => (exit::UNREACHABLE, "unreachable"),
+            Cause::NotPermitted => (exit::NOT_PERMITTED, "permission_denied"),
+            Cause::Refused => (exit::NO, "refused"),
+            Cause::TooLarge => (exit::CONFIG, "too_large"),
+            Cause::Internal => (exit::INTERNAL, "internal"),
+            Cause::NotCopied => (exit::NO, "not_copied"),
+            Cause::Different => (exit::NO, "different"),
+            Cause::SourceWritten => (exit::NO, "source_written"),
+            Cause::SourceDamaged => (exit::NO, "source_damaged"),
+            Cause::Replaced => (exit::NO, "replaced"),
+            Cause::Interrupted => (exit::NO, "interrupted"),
+            Cause::Timeout => (exit::UNREACHABLE, "timeout"),
+            Cause::UnknownOutcome => (exit::UNKNOWN, "unknown_outcome"),
+            Cause::NoState => (exit::NO, "not_found"),
+            Cause::ShorterLog => (exit::NO, "shorter_log"),
+            Cause::DifferentRun => (exit::USAGE, "different_run"),
+            Cause::MissingEvents => (exit::INTERNAL, "missing"),
+            Cause::Script => (exit::USAGE, "script"),
+            Cause::NoFreePorts => (exit::IN_USE, "ports"),
+            Cause::Spawn => (exit::INTERNAL, "spawn"),
+            Cause::NodeExited => (exit::INTERNAL, "node"),
+            Cause::NoLeader => (exit::UNREACHABLE, "playground"),
+            Cause::Inconsistent => (exit::INTERNAL, "playground"),
+        };
+        Self::new(exit, code, message)
+    }
+}
+
 impl From<quorate_client::Error> for Failed {
     fn from(error: quorate_client::Error) -> Self {
         use quorate_client::Error;
@@ -219,37 +264,6 @@ pub(crate) fn hint(common: &Common, advice: Option<String>) {
     if let Some(advice) = advice.filter(|_| !common.quiet && !common.json()) {
         warn(false, &advice);
     }
-}
-
-/// Whether a character breaks the line or changes the direction of the text after it.
-fn changes_layout(character: char) -> bool {
-    matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-}
-
-/// Escapes bytes for a terminal: printable text is kept, and other bytes become `\xNN`.
-#[must_use]
-pub fn escape(bytes: &[u8]) -> String {
-    let mut out = String::new();
-    for chunk in bytes.utf8_chunks() {
-        for character in chunk.valid().chars() {
-            match character {
-                '\\' => out.push_str("\\\\"),
-                '\n' => out.push_str("\\n"),
-                '\t' => out.push_str("\\t"),
-                control if control.is_control() || changes_layout(control) => {
-                    let mut buffer = [0; 4];
-                    for byte in control.encode_utf8(&mut buffer).bytes() {
-                        let _ = write!(out, "\\x{byte:02x}");
-                    }
-                }
-                plain => out.push(plain),
-            }
-        }
-        for byte in chunk.invalid() {
-            let _ = write!(out, "\\x{byte:02x}");
-        }
-    }
-    out
 }
 
 /// Decodes the escape sequences in `text`.

@@ -5,12 +5,12 @@ use std::io::{Read, Write};
 use std::path::Path;
 
 use quorate_net::secrets;
+use quorate_tools::text::is_utf16;
 use serde_json::json;
 
 use crate::cli::args::Common;
 use crate::cli::shared::out_file::OutFile;
 use crate::cli::shared::output::{Failed, exit};
-use crate::cli::shared::records::start::is_utf16;
 
 /// The most bytes to read from a token file, far more than any token needs.
 const LONGEST_BYTES: u64 = 64 << 10;

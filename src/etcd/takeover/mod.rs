@@ -18,7 +18,7 @@
 //!                           └─► Switch, or Refuse
 //! ```
 //!
-//! The drivers are `src/cli/cluster/etcd/takeover/driver.rs` and `src/sim/takeover/`.
+//! The drivers are `src/tools/etcd_launcher/takeover/driver.rs` and `src/sim/takeover/`.
 
 mod agreement;
 mod choice;

@@ -5,8 +5,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use super::settings::Settings;
-use crate::cli::args::word;
-use crate::cli::shared::output::{Failed, exit};
+use crate::{Cause, Error};
 
 /// The settings that must be equal in both runs, as JSON pointer and name. The duration may differ.
 const SHAPE: [(&str, &str); 11] = [
@@ -36,22 +35,22 @@ const FIGURES: [(&str, &str, &str); 7] = [
 
 /// The JSON output of an earlier run.
 #[derive(Debug)]
-pub(super) struct Earlier(Value);
+pub struct Earlier(Value);
 
 impl Earlier {
     /// Reads and validates the file, before the benchmark starts.
     ///
     /// # Errors
     /// If the file is unreadable, is not benchmark output, or has different settings.
-    pub(super) fn read(path: &Path, settings: &Settings) -> Result<Self, Failed> {
+    pub fn read(path: &Path, settings: &Settings) -> Result<Self, Error> {
         let name = path.display().to_string();
-        let text = std::fs::read_to_string(path).map_err(|error| Failed::file(&name, &error))?;
+        let text = std::fs::read_to_string(path).map_err(|error| Error::file(&name, &error))?;
         let value: Value = serde_json::from_str(&text).map_err(|error| {
-            Failed::usage(format!("{name} is not what `bench --json` prints: {error}"))
+            Error::usage(format!("{name} is not what `bench --json` prints: {error}"))
         })?;
         if value["operation"].as_str().is_none() || value["per_second"].as_f64().is_none() {
             let text = format!("{name} is not what `bench --json` prints: it has no rate");
-            return Err(Failed::usage(text));
+            return Err(Error::usage(text));
         }
         let differences = differences(&value, &shape(settings));
         if differences.is_empty() {
@@ -61,7 +60,7 @@ impl Earlier {
             "{name} is from a different kind of run, so the figures cannot be compared: {}",
             differences.join(", ")
         );
-        Err(Failed::new(exit::USAGE, "different_run", text))
+        Err(Error::new(Cause::DifferentRun, text))
     }
 
     /// The figures of both runs.
@@ -76,7 +75,7 @@ impl Earlier {
 
 fn shape(settings: &Settings) -> Value {
     json!({
-        "operation": word(settings.what), "clients": settings.clients,
+        "operation": settings.what.as_str(), "clients": settings.clients,
         "outstanding": settings.outstanding, "value_bytes": settings.value_bytes,
         "settings": settings.json(),
     })

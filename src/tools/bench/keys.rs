@@ -5,8 +5,8 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use rand_distr::{Distribution as _, Zipf};
 
+use super::options::Distribution;
 use super::settings::Settings;
-use crate::cli::args::Distribution;
 
 /// The exponent of the zipf distribution, as in YCSB.
 const EXPONENT: f64 = 0.99;

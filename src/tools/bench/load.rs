@@ -19,7 +19,7 @@ use super::record::{Measurements, Span};
 use super::schedule::Schedule;
 use super::settings::Settings;
 use super::workload::{Asked, Workload};
-use crate::cli::shared::output::Failed;
+use crate::Error;
 
 /// The shortest alarm, in nanoseconds. More precision is not worth the cost.
 const TICK: u64 = 50_000;
@@ -200,7 +200,7 @@ pub(super) async fn fill(
     clients: &[Client],
     workload: &mut Workload,
     bar: &ProgressBar,
-) -> Result<(), Failed> {
+) -> Result<(), Error> {
     let mut outcomes = Outcomes::new();
     let mut taken = Vec::new();
     let mut in_flight = 0;

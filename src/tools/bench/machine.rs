@@ -5,10 +5,10 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use quorate_store::sync_time::{Space, is_in_memory};
 use serde_json::{Value, json};
 
-use crate::cli::repair::fsync::Times;
-use crate::store::sync_time::{Space, is_in_memory};
+use crate::bench::sync_times::Times;
 
 /// The number of samples per measurement. Sampling of syncs also stops after `WITHIN`.
 const TIMES: u32 = 200;
@@ -16,7 +16,7 @@ const WITHIN: Duration = Duration::from_millis(500);
 
 /// The machine's baseline timings.
 #[derive(Debug)]
-pub(super) struct Machine {
+pub struct Machine {
     directory: String,
     in_memory: bool,
     /// The sync times, or why they could not be measured.
@@ -28,7 +28,7 @@ pub(super) struct Machine {
 
 impl Machine {
     /// Measures the machine. Call this while it is otherwise idle.
-    pub(super) fn measure(directory: Option<&Path>) -> Self {
+    pub fn measure(directory: Option<&Path>) -> Self {
         let temporary = std::env::temp_dir();
         let directory = directory.unwrap_or(&temporary);
         let syncs = Times::measure(directory, Space::ZeroFilled, TIMES, WITHIN);

@@ -1,7 +1,7 @@
-//! `bench`: how many requests a second a cluster answers, and how long each of them takes.
+//! Measures how many requests a second a cluster answers, and how long each of them takes.
 //!
 //! `load` runs a closed or open loop of the requests defined by `workload`, `keys` and `schedule`.
-//! `record` collects the measurements. `report` prints them with the machine's baseline (`machine`)
+//! `record` collects the measurements. `report` formats them with the machine's baseline (`machine`)
 //! and the nodes' resource use (`servers`). `docs/sizing.md` explains the output. Range
 //! operations and load from several machines are not supported.
 
@@ -10,6 +10,7 @@ mod compare;
 mod keys;
 mod load;
 mod machine;
+mod options;
 mod ownership;
 mod record;
 mod report;
@@ -17,53 +18,88 @@ mod schedule;
 mod servers;
 mod settings;
 mod sparkline;
-mod watch;
+pub mod sync_times;
+pub mod watch;
 mod workload;
 
+use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
 
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use quorate_client::{Client, Consistency};
+use indicatif::ProgressBar;
+use quorate_client::{Builder, Client, Consistency};
+use quorate_node::process::cpu_seconds;
+use serde_json::Value;
+use ureq::RequestBuilder;
+use ureq::typestate::WithoutBody;
 
-use crate::cli::args::{BenchArgs, BenchWhat, Common, word};
-use crate::cli::shared::connect::builder;
-use crate::cli::shared::output::Failed;
-use crate::process::cpu_seconds;
-use compare::Earlier;
+use crate::Error;
 use load::Load;
-use machine::Machine;
 use record::Measurements;
 use report::{Generator, Report};
 use schedule::Schedule;
 use servers::{Nodes, Readings, Servers};
-use settings::Settings;
 use workload::Workload;
+
+pub use compare::Earlier;
+pub use machine::Machine;
+pub use options::{Arrivals, Distribution, Operation, Options};
+pub use settings::Settings;
 
 /// A fixed seed, so that every run uses the same keys, values and arrival times.
 const SEED: u64 = 7;
 /// How often the progress bar is updated.
 const BAR_STEP: Duration = Duration::from_millis(200);
 
-/// Runs `quorate bench`.
+/// How to reach the cluster.
+pub struct Target {
+    /// Makes the clients.
+    pub builder: Builder,
+    /// Requests the nodes' metrics.
+    pub http_get: HttpGet,
+}
+
+impl Target {
+    /// Each client gets its own seed, which spreads the retries and the watches.
+    fn client(&self) -> Builder {
+        self.builder.clone().seed(RandomState::new().hash_one(0))
+    }
+}
+
+/// Builds a GET request from a node's address and a path.
+pub type HttpGet = fn(&str, &str) -> RequestBuilder<WithoutBody>;
+
+/// Makes a progress bar from its length and its message.
+pub type NewBar<'a> = dyn Fn(u64, &'static str) -> ProgressBar + 'a;
+
+/// The results of a run.
+pub struct Results {
+    /// The figures as JSON.
+    pub json: Value,
+    /// The figures as text.
+    pub lines: Vec<String>,
+    /// An error if no request succeeded, or events are missing.
+    pub outcome: Result<(), Error>,
+}
+
+/// Runs a benchmark of requests, and compares it with an `earlier` one.
 ///
 /// # Errors
-/// If the arguments are invalid, the run to compare with had other settings, no client can connect,
-/// a key of the run belongs to a user, or no request succeeds.
-pub async fn bench(common: &Common, args: &BenchArgs) -> Result<(), Failed> {
-    if args.what == BenchWhat::Watch {
-        return watch::bench(common, args).await;
-    }
-    let settings = Settings::of(args)?;
-    let earlier = args.compare.as_deref().map(|path| Earlier::read(path, &settings)).transpose()?;
-    let machine = Machine::measure(args.fsync_in.as_deref());
-    let clients = connect(common, &settings).await?;
-    let mut workload = Workload::new(&settings, SEED);
+/// If no client can connect, a size exceeds the cluster's limit, or a key belongs to a user.
+pub async fn run(
+    target: &Target,
+    settings: &Settings,
+    machine: Machine,
+    earlier: Option<&Earlier>,
+    new_bar: &NewBar<'_>,
+) -> Result<Results, Error> {
+    let clients = connect(target, settings).await?;
+    let mut workload = Workload::new(settings, SEED);
     if settings.prefill {
-        let bar = bar(common, settings.keys, "filling");
-        load::fill(&settings, &clients, &mut workload, &bar).await?;
+        let bar = new_bar(settings.keys, "filling");
+        load::fill(settings, &clients, &mut workload, &bar).await?;
         bar.finish_and_clear();
     }
-    let (record, usage) = measure(common, &settings, &clients, workload).await?;
+    let (record, usage) = measure(target, settings, &clients, workload, new_bar).await?;
     for client in clients {
         // A session that is not closed expires.
         let _ = client.close().await;
@@ -75,14 +111,13 @@ pub async fn bench(common: &Common, args: &BenchArgs) -> Result<(), Failed> {
         seconds: settings.time.as_secs_f64(),
         requests: answered,
     };
-    Report { settings: &settings, record, machine, servers, generator }
-        .print(common, earlier.as_ref())
+    Ok(Report { settings, record, machine, servers, generator }.results(earlier))
 }
 
 /// Connects all clients, and checks the run against the cluster's limits and keys.
-async fn connect(common: &Common, settings: &Settings) -> Result<Vec<Client>, Failed> {
+async fn connect(target: &Target, settings: &Settings) -> Result<Vec<Client>, Error> {
     // Opening a session needs a quorum, and stale reads do not.
-    let sessionless = settings.what == BenchWhat::Get
+    let sessionless = settings.what == Operation::Get
         && settings.consistency == Consistency::Stale
         && !settings.prefill;
     let mut clients = Vec::new();
@@ -90,7 +125,7 @@ async fn connect(common: &Common, settings: &Settings) -> Result<Vec<Client>, Fa
         let window = settings.share(number) as u64;
         // During the prefill, all outstanding requests may belong to one client.
         let queue = settings.outstanding.max(1_024);
-        let builder = builder(common)?.sessionless(sessionless).window(window).queue(queue);
+        let builder = target.client().sessionless(sessionless).window(window).queue(queue);
         clients.push(builder.connect().await?);
     }
     if let Some(first) = clients.first() {
@@ -110,11 +145,12 @@ struct Usage {
 }
 
 async fn measure(
-    common: &Common,
+    target: &Target,
     settings: &Settings,
     clients: &[Client],
     workload: Workload,
-) -> Result<(Measurements, Usage), Failed> {
+    new_bar: &NewBar<'_>,
+) -> Result<(Measurements, Usage), Error> {
     let members = match clients.first() {
         Some(client) => Nodes::of(client).await.unwrap_or_default(),
         None => Nodes::default(),
@@ -122,27 +158,28 @@ async fn measure(
     let origin = Instant::now();
     let schedule = Schedule::of(settings, SEED);
     let load = Load::new(settings, clients, workload, origin).run(schedule);
-    let bar = bar(common, (settings.warm_up + settings.time).as_secs(), "");
-    let (record, usage) = tokio::join!(load, observe(settings, &members, origin, &bar));
+    let bar = new_bar((settings.warm_up + settings.time).as_secs(), "");
+    let (record, usage) = tokio::join!(load, observe(target, settings, &members, origin, &bar));
     bar.finish_and_clear();
-    Ok((record.map_err(|error| Failed::file("the timer", &error))?, usage))
+    Ok((record.map_err(|error| Error::file("the timer", &error))?, usage))
 }
 
 /// Shows progress, and samples the resource use of the nodes and of this process.
 async fn observe(
+    target: &Target,
     settings: &Settings,
     members: &Nodes,
     origin: Instant,
     bar: &ProgressBar,
 ) -> Usage {
-    bar.set_message(format!("{}, warming up", word(settings.what)));
+    bar.set_message(format!("{}, warming up", settings.what.as_str()));
     wait(origin, settings.warm_up, bar).await;
-    let before = Readings::take(members).await;
+    let before = Readings::take(members, target.http_get).await;
     let own = cpu_seconds();
-    bar.set_message(format!("{}, measuring", word(settings.what)));
+    bar.set_message(format!("{}, measuring", settings.what.as_str()));
     wait(origin, settings.warm_up + settings.time, bar).await;
     let own_cpu_seconds = cpu_seconds() - own;
-    Usage { before, after: Readings::take(members).await, own_cpu_seconds }
+    Usage { before, after: Readings::take(members, target.http_get).await, own_cpu_seconds }
 }
 
 async fn wait(origin: Instant, until: Duration, bar: &ProgressBar) {
@@ -154,16 +191,4 @@ async fn wait(origin: Instant, until: Duration, bar: &ProgressBar) {
         }
         tokio::time::sleep((until - passed).min(BAR_STEP)).await;
     }
-}
-
-/// A progress bar on stderr, hidden for quiet or JSON output.
-fn bar(common: &Common, length: u64, message: &'static str) -> ProgressBar {
-    let bar = ProgressBar::new(length).with_message(message);
-    if let Ok(style) = ProgressStyle::with_template("{msg:>20} {bar:30} {pos} of {len}") {
-        bar.set_style(style);
-    }
-    if common.quiet || common.json() {
-        bar.set_draw_target(ProgressDrawTarget::hidden());
-    }
-    bar
 }

@@ -7,16 +7,17 @@ use quorate_client::{Client, KeyRange};
 
 use super::SEED;
 use super::keys::Keys;
+use super::options::Operation;
 use super::settings::Settings;
 use super::workload::{SECOND_KEY, value};
-use crate::cli::args::BenchWhat;
-use crate::cli::shared::output::{Failed, escape};
+use crate::Error;
+use crate::text::escape;
 
 /// How many bytes at the start of a value identify it.
 const MARK_BYTES: usize = 8;
 
 /// Checks all keys that a run with these settings may write.
-pub(super) async fn check(client: &Client, settings: &Settings) -> Result<(), Failed> {
+pub(super) async fn check(client: &Client, settings: &Settings) -> Result<(), Error> {
     let mut keys = Keys::new(settings, SEED);
     let mut end = keys.bytes(settings.keys - 1).to_vec();
     // The range ends after the last key and its second key.
@@ -40,11 +41,11 @@ pub(super) async fn check_range(
     is_written: impl Fn(&[u8]) -> bool,
     is_own: impl Fn(&[u8]) -> bool,
     advice: &str,
-) -> Result<(), Failed> {
+) -> Result<(), Error> {
     let mut scan = client.store().scan(range);
     while let Some(entry) = scan.next().await.transpose()? {
         if is_written(&entry.key) && (entry.lease != 0 || !is_own(&entry.value)) {
-            return Err(Failed::usage(format!(
+            return Err(Error::usage(format!(
                 "the benchmark would overwrite the key {}, which it does not recognise as its \
                  own: nothing was written. {advice}",
                 escape(&entry.key)
@@ -56,7 +57,7 @@ pub(super) async fn check_range(
 
 /// Whether a key between the run's first and last key is one of the run's keys.
 fn is_written(settings: &Settings, key: &[u8]) -> bool {
-    let first = key.strip_suffix(SECOND_KEY).filter(|_| settings.what == BenchWhat::Txn);
+    let first = key.strip_suffix(SECOND_KEY).filter(|_| settings.what == Operation::Txn);
     let key = first.unwrap_or(key);
     key.len() == settings.key_bytes
         && key.iter().skip(settings.prefix.len()).all(u8::is_ascii_digit)

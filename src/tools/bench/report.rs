@@ -1,16 +1,17 @@
-//! Prints a benchmark's results as text or JSON.
+//! Formats a benchmark's results as text or JSON.
 
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
+use super::Results;
 use super::compare::Earlier;
 use super::machine::Machine;
+use super::options::Operation;
 use super::record::{Measurements, PERCENTILES, float, latency_json};
 use super::servers::Servers;
 use super::settings::Settings;
 use super::sparkline::sparkline;
-use crate::cli::args::{BenchWhat, Common, word};
-use crate::cli::shared::output::{Failed, exit, print_line};
+use crate::{Cause, Error};
 
 /// Above this share of one core, the generator is the bottleneck rather than the cluster.
 const BUSY_PERCENT: f64 = 90.0;
@@ -46,36 +47,30 @@ pub(super) struct Report<'a> {
 }
 
 impl Report<'_> {
-    /// Prints the report.
-    ///
-    /// # Errors
-    /// If no request succeeded, with exit status 69.
-    pub(super) fn print(&self, common: &Common, earlier: Option<&Earlier>) -> Result<(), Failed> {
+    pub(super) fn results(&self, earlier: Option<&Earlier>) -> Results {
         let mut json = self.json();
-        let compared = earlier.map(|earlier| earlier.beside(&json));
-        if common.json() {
-            if let Some(compared) = &compared {
-                json["compared"] = compared.json();
-            }
-            print_line(json)?;
-        } else {
-            self.lines().into_iter().try_for_each(print_line)?;
-            let lines = compared.iter().flat_map(super::compare::Compared::lines);
-            lines.into_iter().try_for_each(print_line)?;
+        let mut lines = self.lines();
+        if let Some(compared) = earlier.map(|earlier| earlier.beside(&json)) {
+            json["compared"] = compared.json();
+            lines.extend(compared.lines());
         }
+        Results { json, lines, outcome: self.outcome() }
+    }
+
+    fn outcome(&self) -> Result<(), Error> {
         if self.record.completed() > 0 {
             return Ok(());
         }
         let why = self.record.last_error.as_deref().unwrap_or("none was scheduled within the run");
         let text = format!("no request succeeded: {why}");
-        Err(Failed::new(exit::UNREACHABLE, "unreachable", text))
+        Err(Error::new(Cause::Unreachable, text))
     }
 
     fn json(&self) -> Value {
         let settings = self.settings;
         let record = &self.record;
         let mut out = json!({
-            "operation": word(settings.what), "clients": settings.clients,
+            "operation": settings.what.as_str(), "clients": settings.clients,
             "outstanding": settings.outstanding, "value_bytes": settings.value_bytes,
             "seconds": record.took().as_secs_f64(), "completed": record.completed(),
             "failed": record.failed_in_all(), "per_second": record.per_second(),
@@ -97,7 +92,7 @@ impl Report<'_> {
                 "percent_of_a_core": self.generator.percent(),
             },
         });
-        if settings.what == BenchWhat::Mixed {
+        if settings.what == Operation::Mixed {
             out["read_latency_ms"] = latency_json(&record.reads);
             out["write_latency_ms"] = latency_json(&record.writes);
         }
@@ -112,14 +107,14 @@ impl Report<'_> {
         let record = &self.record;
         let mut lines = vec![format!(
             "{}  {:.0}/s   {} in {:.1} s, {}",
-            word(settings.what),
+            settings.what.as_str(),
             record.per_second(),
             record.completed(),
             record.took().as_secs_f64(),
             settings.words()
         )];
         lines.push(times("latency", &record.all()));
-        if settings.what == BenchWhat::Mixed {
+        if settings.what == Operation::Mixed {
             lines.push(times("  reads", &record.reads));
             lines.push(times("  writes", &record.writes));
         }
@@ -135,7 +130,7 @@ impl Report<'_> {
 
     fn add_what_went_wrong(&self, lines: &mut Vec<String>) {
         let record = &self.record;
-        if matches!(self.settings.what, BenchWhat::Cas | BenchWhat::Txn) {
+        if matches!(self.settings.what, Operation::Cas | Operation::Txn) {
             let share = 100.0 * float(record.conflicts) / float(record.completed().max(1));
             lines.push(format!("conflicts  {} ({share:.1} %)", record.conflicts));
         }

@@ -4,9 +4,9 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use rand_distr::{Distribution as _, Exp1};
 
+use super::options::Arrivals;
 use super::record::float;
 use super::settings::Settings;
-use crate::cli::args::Arrivals;
 
 /// One second, in nanoseconds.
 const SECOND: u128 = 1_000_000_000;

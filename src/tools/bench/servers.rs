@@ -6,8 +6,8 @@ use std::time::Duration;
 use quorate_client::{Client, Error, MemberInfo};
 use serde_json::{Value, json};
 
+use super::HttpGet;
 use super::record::float;
-use crate::cli::shared::connect::http_get;
 
 /// How long a node may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -38,11 +38,11 @@ pub(super) struct Readings(Vec<(u64, String, Option<Reading>)>);
 
 impl Readings {
     /// Queries all members concurrently.
-    pub(super) async fn take(nodes: &Nodes) -> Self {
+    pub(super) async fn take(nodes: &Nodes, http_get: HttpGet) -> Self {
         let Nodes { ref members, store } = *nodes;
         let ask = |member: &MemberInfo| {
             let address = member.client.clone();
-            tokio::task::spawn_blocking(move || ask(&address, store))
+            tokio::task::spawn_blocking(move || ask(http_get, &address, store))
         };
         let asked: Vec<_> = members.iter().map(ask).collect();
         let mut readings = Vec::new();
@@ -54,16 +54,16 @@ impl Readings {
     }
 }
 
-fn ask(address: &str, store: u64) -> Option<Reading> {
-    let status: Value = serde_json::from_str(&get(address, "/v1/status")?).ok()?;
+fn ask(http_get: HttpGet, address: &str, store: u64) -> Option<Reading> {
+    let status: Value = serde_json::from_str(&get(http_get, address, "/v1/status")?).ok()?;
     // A member's address may lead to another cluster from here.
     if status["store"].as_u64().unwrap_or(0) != store {
         return None;
     }
-    read(&get(address, "/metrics")?)
+    read(&get(http_get, address, "/metrics")?)
 }
 
-fn get(address: &str, page: &str) -> Option<String> {
+fn get(http_get: HttpGet, address: &str, page: &str) -> Option<String> {
     let request = http_get(address, page).config().timeout_global(Some(TIMEOUT));
     request.build().call().ok()?.body_mut().read_to_string().ok()
 }

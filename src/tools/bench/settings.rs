@@ -5,8 +5,8 @@ use std::time::Duration;
 use quorate_client::{Consistency, Limits};
 use serde_json::{Value, json};
 
-use crate::cli::args::{Arrivals, BenchArgs, BenchConsistency, BenchWhat, Distribution, word};
-use crate::cli::shared::output::Failed;
+use super::options::{Arrivals, Distribution, Operation, Options};
+use crate::Error;
 
 /// Key prefixes that keep the benchmark away from real data. The first that fits is used.
 const PREFIXES: [&str; 4] = ["bench/", "b/", "b", ""];
@@ -17,8 +17,8 @@ pub(super) const APPENDED_BYTES: u64 = 64 << 10;
 
 /// The validated settings of a benchmark.
 #[derive(Clone, Debug)]
-pub(super) struct Settings {
-    pub(super) what: BenchWhat,
+pub struct Settings {
+    pub(super) what: Operation,
     pub(super) clients: usize,
     pub(super) outstanding: usize,
     pub(super) keys: u64,
@@ -36,57 +36,55 @@ pub(super) struct Settings {
 }
 
 impl Settings {
+    /// Validates the options.
+    ///
     /// # Errors
     /// If an argument is invalid. The message says which values are allowed.
-    pub(super) fn of(args: &BenchArgs) -> Result<Self, Failed> {
-        between("--clients", args.clients as u64, 1, 10_000)?;
-        between("--outstanding", args.outstanding as u64, 1, 1_000_000)?;
-        between("--keys", args.keys, 1, 1_000_000_000)?;
-        between("--seconds", args.seconds, 1, 86_400)?;
-        between("--warm-up", args.warm_up, 0, 86_400)?;
-        between("--reads", args.reads.into(), 0, 100)?;
-        between("--rate", args.rate.unwrap_or(1), 1, 100_000_000)?;
-        if args.outstanding < args.clients {
-            return Err(Failed::usage(format!(
+    pub fn of(options: &Options) -> Result<Self, Error> {
+        between("--clients", options.clients as u64, 1, 10_000)?;
+        between("--outstanding", options.outstanding as u64, 1, 1_000_000)?;
+        between("--keys", options.keys, 1, 1_000_000_000)?;
+        between("--seconds", options.seconds, 1, 86_400)?;
+        between("--warm-up", options.warm_up, 0, 86_400)?;
+        between("--reads", options.reads.into(), 0, 100)?;
+        between("--rate", options.rate.unwrap_or(1), 1, 100_000_000)?;
+        if options.outstanding < options.clients {
+            return Err(Error::usage(format!(
                 "--outstanding {} is less than --clients {}: each client needs a request of its own",
-                args.outstanding, args.clients
+                options.outstanding, options.clients
             )));
         }
-        if args.what == BenchWhat::Append && args.value_bytes as u64 > APPENDED_BYTES {
-            return Err(Failed::usage(format!(
+        if options.what == Operation::Append && options.value_bytes as u64 > APPENDED_BYTES {
+            return Err(Error::usage(format!(
                 "--value-bytes {} is over {APPENDED_BYTES}, the largest size that values reach in \
                  this benchmark",
-                args.value_bytes
+                options.value_bytes
             )));
         }
-        let digits = (args.keys - 1).to_string().len();
-        let fits = |prefix: &&str| prefix.len() + digits <= args.key_bytes;
+        let digits = (options.keys - 1).to_string().len();
+        let fits = |prefix: &&str| prefix.len() + digits <= options.key_bytes;
         let Some(prefix) = PREFIXES.into_iter().find(fits) else {
-            return Err(Failed::usage(format!(
+            return Err(Error::usage(format!(
                 "--key-bytes {} is too small: numbering {} keys needs {digits} bytes",
-                args.key_bytes, args.keys
+                options.key_bytes, options.keys
             )));
         };
         Ok(Self {
-            what: args.what,
-            clients: args.clients,
-            outstanding: args.outstanding,
-            keys: args.keys,
-            key_bytes: args.key_bytes,
+            what: options.what,
+            clients: options.clients,
+            outstanding: options.outstanding,
+            keys: options.keys,
+            key_bytes: options.key_bytes,
             prefix,
-            distribution: args.distribution,
-            value_bytes: args.value_bytes,
-            reads: args.reads,
-            consistency: match args.consistency {
-                BenchConsistency::Linearizable => Consistency::Linearizable,
-                BenchConsistency::Lease => Consistency::Lease,
-                BenchConsistency::Stale => Consistency::Stale,
-            },
-            time: Duration::from_secs(args.seconds),
-            warm_up: Duration::from_secs(args.warm_up),
-            prefill: args.prefill,
-            rate: args.rate,
-            arrivals: args.arrivals,
+            distribution: options.distribution,
+            value_bytes: options.value_bytes,
+            reads: options.reads,
+            consistency: options.consistency,
+            time: Duration::from_secs(options.seconds),
+            warm_up: Duration::from_secs(options.warm_up),
+            prefill: options.prefill,
+            rate: options.rate,
+            arrivals: options.arrivals,
         })
     }
 
@@ -94,13 +92,13 @@ impl Settings {
     ///
     /// # Errors
     /// If a size exceeds its limit.
-    pub(super) fn fit(&self, limits: &Limits) -> Result<(), Failed> {
+    pub(super) fn fit(&self, limits: &Limits) -> Result<(), Error> {
         let key = ("--key-bytes", self.key_bytes as u64, limits.key_bytes, "key_bytes");
         let value = ("--value-bytes", self.value_bytes as u64, limits.value_bytes, "value_bytes");
         for (flag, asked, most, limit) in [key, value] {
             if asked > most {
                 let text = format!("{flag} {asked} is over the cluster's limits.{limit} of {most}");
-                return Err(Failed::usage(text));
+                return Err(Error::usage(text));
             }
         }
         Ok(())
@@ -113,25 +111,25 @@ impl Settings {
 
     /// Whether some of the requests are reads.
     pub(super) fn reads_at_all(&self) -> bool {
-        self.what == BenchWhat::Get || self.what == BenchWhat::Mixed && self.reads > 0
+        self.what == Operation::Get || self.what == Operation::Mixed && self.reads > 0
     }
 
     /// Whether the run writes any key.
     pub(super) fn writes_at_all(&self) -> bool {
         let only_reads =
-            self.what == BenchWhat::Get || self.what == BenchWhat::Mixed && self.reads == 100;
+            self.what == Operation::Get || self.what == Operation::Mixed && self.reads == 100;
         self.prefill || !only_reads
     }
 
     /// The settings that affect the result, as JSON. Those that do not apply are null.
     pub(super) fn json(&self) -> Value {
-        let mixed = self.what == BenchWhat::Mixed;
+        let mixed = self.what == Operation::Mixed;
         json!({
             "keys": self.keys, "key_bytes": self.key_bytes,
-            "distribution": word(self.distribution),
+            "distribution": self.distribution.as_str(),
             "reads_percent": mixed.then_some(self.reads),
             "consistency": self.reads_at_all().then(|| self.consistency.as_str()),
-            "rate": self.rate, "arrivals": self.rate.map(|_| word(self.arrivals)),
+            "rate": self.rate, "arrivals": self.rate.map(|_| self.arrivals.as_str()),
             "seconds": self.time.as_secs(), "warm_up_seconds": self.warm_up.as_secs(),
             "prefill": self.prefill,
         })
@@ -144,8 +142,8 @@ impl Settings {
         let keys = plural(self.keys, "key");
         let mut words =
             format!("{clients}, {} outstanding, {} B values", self.outstanding, self.value_bytes);
-        words.push_str(&format!(", {keys} {}", word(self.distribution)));
-        if self.what == BenchWhat::Mixed {
+        words.push_str(&format!(", {keys} {}", self.distribution.as_str()));
+        if self.what == Operation::Mixed {
             words.push_str(&format!(", {} % reads", self.reads));
         }
         if self.reads_at_all() {
@@ -154,30 +152,55 @@ impl Settings {
         match self.rate {
             None => words.push_str(", closed loop"),
             Some(rate) => {
-                words.push_str(&format!(", open loop, {rate}/s {}", word(self.arrivals)));
+                words.push_str(&format!(", open loop, {rate}/s {}", self.arrivals.as_str()));
             }
         }
         words
     }
 }
 
-fn between(flag: &str, value: u64, least: u64, most: u64) -> Result<(), Failed> {
+fn between(flag: &str, value: u64, least: u64, most: u64) -> Result<(), Error> {
     if (least..=most).contains(&value) {
         return Ok(());
     }
-    Err(Failed::usage(format!("{flag} {value} is not between {least} and {most}")))
+    Err(Error::usage(format!("{flag} {value} is not between {least} and {most}")))
 }
 
 /// Parses a command line into settings, for the benchmark's unit tests.
 #[cfg(test)]
-pub(super) fn parsed(words: &str) -> Result<Settings, Failed> {
-    use crate::cli::args::{Cli, Command};
-    use clap::Parser;
-    let words = ["quorate", "bench"].into_iter().chain(words.split_whitespace());
-    match Cli::try_parse_from(words).expect("the words are known").command {
-        Command::Bench(args) => Settings::of(&args),
-        other => panic!("{other:?}"),
-    }
+pub(super) fn parsed(words: &str) -> Result<Settings, Error> {
+    use Operation::{Append, Cas, Get, Mixed, Put};
+    let words: Vec<&str> = words.split_whitespace().collect();
+    let value = |flag| words.windows(2).find(|pair| pair[0] == flag).map(|pair| pair[1]);
+    let number = |flag| value(flag).map(|word| word.parse::<u64>().unwrap());
+    let size = |flag| value(flag).map(|word| word.parse::<usize>().unwrap());
+    Settings::of(&Options {
+        what: [Append, Cas, Get, Mixed, Put]
+            .into_iter()
+            .find(|it| it.as_str() == words[0])
+            .unwrap(),
+        clients: size("--clients").unwrap_or(4),
+        watchers: 0,
+        outstanding: size("--outstanding").unwrap_or(256),
+        keys: number("--keys").unwrap_or(10_000),
+        key_bytes: size("--key-bytes").unwrap_or(16),
+        distribution: match value("--distribution") {
+            Some("zipf") => Distribution::Zipf,
+            Some("sequential") => Distribution::Sequential,
+            _ => Distribution::Uniform,
+        },
+        value_bytes: size("--value-bytes").unwrap_or(256),
+        reads: number("--reads").unwrap_or(50).try_into().unwrap(),
+        consistency: Consistency::Linearizable,
+        seconds: number("--seconds").unwrap_or(10),
+        warm_up: number("--warm-up").unwrap_or(1),
+        prefill: false,
+        rate: number("--rate"),
+        arrivals: match value("--arrivals") {
+            Some("poisson") => Arrivals::Poisson,
+            _ => Arrivals::Constant,
+        },
+    })
 }
 
 #[cfg(test)]
@@ -203,7 +226,7 @@ mod tests {
             ("put --key-bytes 3", "--key-bytes 3 is too small: numbering 10000 keys needs 4 bytes"),
         ] {
             let failed = parsed(words).expect_err(words);
-            assert_eq!(failed.exit, crate::cli::shared::output::exit::USAGE, "{words}");
+            assert!(matches!(failed.cause, crate::Cause::Usage), "{words}");
             assert!(failed.message.contains(said), "{words}: {}", failed.message);
         }
     }

@@ -7,17 +7,17 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt;
 use futures_util::stream::select_all;
 use hdrhistogram::Histogram;
-use quorate_client::{Client, Error, Events, KeyRange, Watch, Watched, Watching};
+use quorate_client::{Client, Error as ClientError, Events, KeyRange, Watch, Watched, Watching};
+use quorate_node::process::cpu_seconds;
 use serde_json::json;
 
+use super::options::Options;
 use super::ownership::check_range;
 use super::record::{float, histogram, latency_json};
 use super::report::times;
 use super::servers::{Nodes, Readings, Servers};
-use crate::cli::args::{BenchArgs, Common};
-use crate::cli::shared::connect::builder;
-use crate::cli::shared::output::{Failed, exit, print_line};
-use crate::process::cpu_seconds;
+use super::{Results, Target};
+use crate::{Cause, Error};
 
 /// The prefix of the keys that are written and watched.
 const PREFIX: &str = "bench-watch/";
@@ -39,25 +39,45 @@ struct Tally {
     last: Cell<Instant>,
 }
 
-/// Runs `quorate bench watch`.
+/// The validated settings of a run.
+#[derive(Clone, Copy)]
+pub struct Settings<'a> {
+    options: &'a Options,
+    rate: u64,
+}
+
+impl<'a> Settings<'a> {
+    /// Validates the options.
+    ///
+    /// # Errors
+    /// If there would be nothing to measure.
+    pub fn of(options: &'a Options) -> Result<Self, Error> {
+        let rate = options.rate.unwrap_or(RATE);
+        if options.watchers == 0 || options.value_bytes < size_of::<u64>() || rate == 0 {
+            let text =
+                "`bench watch` needs at least one watcher, one write a second and 8-byte values";
+            return Err(Error::usage(text));
+        }
+        Ok(Self { options, rate })
+    }
+}
+
+/// Runs the benchmark.
 ///
 /// # Errors
 /// When the watches do not begin, or the writer fails.
-pub(super) async fn bench(common: &Common, args: &BenchArgs) -> Result<(), Failed> {
-    let watchers = args.watchers;
-    let rate = args.rate.unwrap_or(RATE);
-    if watchers == 0 || args.value_bytes < size_of::<u64>() || rate == 0 {
-        let text = "`bench watch` needs at least one watcher, one write a second and 8-byte values";
-        return Err(Failed::usage(text));
-    }
-    let connections = args.clients.max(watchers.div_ceil(SHARED)).min(watchers);
+pub async fn run(target: &Target, settings: Settings<'_>) -> Result<Results, Error> {
+    let Settings { options, rate } = settings;
+    let watchers = options.watchers;
+
+    let connections = options.clients.max(watchers.div_ceil(SHARED)).min(watchers);
     let mut clients = Vec::new();
     for _ in 0..connections {
-        clients.push(builder(common)?.sessionless(true).start()?);
+        clients.push(target.client().sessionless(true).start()?);
     }
     let watching = begin(&clients, watchers).await?;
-    let writer = builder(common)?.connect().await?;
-    check_keys(&writer, args.keys.max(1)).await?;
+    let writer = target.client().connect().await?;
+    check_keys(&writer, options.keys.max(1)).await?;
     let members = Nodes::of(&writer).await?;
     let now = Instant::now();
     let tally = Tally {
@@ -66,47 +86,51 @@ pub(super) async fn bench(common: &Common, args: &BenchArgs) -> Result<(), Faile
         delivered: Cell::new(0),
         last: Cell::new(now),
     };
-    let before = Readings::take(&members).await;
+    let before = Readings::take(&members, target.http_get).await;
     let own = cpu_seconds();
     let begun = Instant::now();
     let written = tokio::select! {
-        written = write(&writer, args, rate, &tally) => written?,
+        written = write(&writer, options, rate, &tally) => written?,
         failed = receive(watching, &tally) => return Err(failed.into()),
     };
     let took = tally.last.get().duration_since(begun).as_secs_f64();
     let own = cpu_seconds() - own;
-    let servers = Servers::between(&before, &Readings::take(&members).await, written);
+    let servers =
+        Servers::between(&before, &Readings::take(&members, target.http_get).await, written);
     let _ = writer.close().await;
     let delivered = tally.delivered.get();
     let latency = tally.latency.into_inner();
     let per_second = float(delivered) / took;
-    if common.json() {
-        print_line(json!({
-            "operation": "watch", "watchers": watchers, "connections": connections, "rate": rate,
-            "value_bytes": args.value_bytes, "seconds": took, "written": written,
-            "delivered": delivered, "events_per_second": per_second,
-            "latency_ms": latency_json(&latency), "generator_cpu_seconds": own,
-        }))?;
-    } else {
-        print_line(format_args!(
-            "watch  {per_second:.0} events/s   {delivered} in {took:.1} s, {watchers} watchers over \
+    let json = json!({
+        "operation": "watch", "watchers": watchers, "connections": connections, "rate": rate,
+        "value_bytes": options.value_bytes, "seconds": took, "written": written,
+        "delivered": delivered, "events_per_second": per_second,
+        "latency_ms": latency_json(&latency), "generator_cpu_seconds": own,
+    });
+    let summary = format!(
+        "watch  {per_second:.0} events/s   {delivered} in {took:.1} s, {watchers} watchers over \
              {connections} connections, {written} writes of {} B",
-            args.value_bytes
-        ))?;
-        print_line(times("latency", &latency))?;
-        print_line(format_args!("servers    {}", servers.line()))?;
-        print_line(format_args!("generator  {own:.2} s CPU"))?;
-    }
-    let expected = written * watchers as u64;
+        options.value_bytes
+    );
+    let lines = vec![
+        summary,
+        times("latency", &latency),
+        format!("servers    {}", servers.line()),
+        format!("generator  {own:.2} s CPU"),
+    ];
+    Ok(Results { json, lines, outcome: require_all(delivered, written * watchers as u64) })
+}
+
+fn require_all(delivered: u64, expected: u64) -> Result<(), Error> {
     if delivered == expected {
         return Ok(());
     }
     let text = format!("{delivered} of {expected} events arrived within {} s", GRACE.as_secs());
-    Err(Failed::new(exit::INTERNAL, "missing", text))
+    Err(Error::new(Cause::MissingEvents, text))
 }
 
 /// Refuses to overwrite a key whose value is not a write's number and its padding.
-async fn check_keys(writer: &Client, keys: u64) -> Result<(), Failed> {
+async fn check_keys(writer: &Client, keys: u64) -> Result<(), Error> {
     let is_written = |key: &[u8]| {
         let name = String::from_utf8_lossy(key.get(PREFIX.len()..).unwrap_or_default());
         name.parse::<u64>().is_ok_and(|number| number < keys && number.to_string() == name)
@@ -121,17 +145,17 @@ async fn check_keys(writer: &Client, keys: u64) -> Result<(), Failed> {
     check_range(writer, KeyRange::prefix(PREFIX), is_written, is_own, advice).await
 }
 
-async fn begin(clients: &[Client], watchers: usize) -> Result<Vec<Watching>, Failed> {
+async fn begin(clients: &[Client], watchers: usize) -> Result<Vec<Watching>, Error> {
     let watch = || Watch::of(Watched::Prefix(PREFIX.into()));
     let all = clients.iter().cycle().take(watchers).map(|client| client.watch(watch()));
     let begun = futures_util::future::join_all(all).await;
-    Ok(begun.into_iter().collect::<Result<_, Error>>()?)
+    Ok(begun.into_iter().collect::<Result<_, ClientError>>()?)
 }
 
 /// Writes at the given rate, then waits for the remaining events. Returns the number of writes.
-async fn write(writer: &Client, args: &BenchArgs, rate: u64, tally: &Tally) -> Result<u64, Failed> {
+async fn write(writer: &Client, options: &Options, rate: u64, tally: &Tally) -> Result<u64, Error> {
     let begun = Instant::now();
-    let time = Duration::from_secs(args.seconds);
+    let time = Duration::from_secs(options.seconds);
     let mut ticks =
         tokio::time::interval(Duration::from_secs(1) / u32::try_from(rate).unwrap_or(1));
     let mut in_flight = Vec::new();
@@ -139,9 +163,9 @@ async fn write(writer: &Client, args: &BenchArgs, rate: u64, tally: &Tally) -> R
         ticks.tick().await;
         let number = in_flight.len() as u64;
         let mut value = number.to_be_bytes().to_vec();
-        value.resize(args.value_bytes, PADDING);
+        value.resize(options.value_bytes, PADDING);
         tally.sent.borrow_mut().push(Instant::now());
-        let key = format!("{PREFIX}{}", number % args.keys.max(1));
+        let key = format!("{PREFIX}{}", number % options.keys.max(1));
         let put =
             quorate_client::Put { key: key.into(), value: value.into(), ..Default::default() };
         in_flight.push(writer.submit(quorate_client::Op::Put(put), None));
@@ -151,7 +175,7 @@ async fn write(writer: &Client, args: &BenchArgs, rate: u64, tally: &Tally) -> R
         write.await?;
     }
     let waits = Instant::now();
-    let expected = written * args.watchers as u64;
+    let expected = written * options.watchers as u64;
     while tally.delivered.get() < expected && waits.elapsed() < GRACE {
         ticks.tick().await;
     }
@@ -159,7 +183,7 @@ async fn write(writer: &Client, args: &BenchArgs, rate: u64, tally: &Tally) -> R
 }
 
 /// Counts the events that the watchers receive. Returns only when a watch fails.
-async fn receive(watching: Vec<Watching>, tally: &Tally) -> Error {
+async fn receive(watching: Vec<Watching>, tally: &Tally) -> ClientError {
     let mut all = select_all(watching);
     while let Some(events) = all.next().await {
         match events {
@@ -167,7 +191,7 @@ async fn receive(watching: Vec<Watching>, tally: &Tally) -> Error {
             Err(error) => return error,
         }
     }
-    Error::Unreachable { reason: "the watches have ended".to_owned() }
+    ClientError::Unreachable { reason: "the watches have ended".to_owned() }
 }
 
 fn count(events: &Events, tally: &Tally) {

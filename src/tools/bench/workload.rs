@@ -9,9 +9,9 @@ use rand::rngs::SmallRng;
 use rand::{Rng, RngExt, SeedableRng};
 
 use super::keys::Keys;
+use super::options::Operation;
 use super::record::Ended;
 use super::settings::{APPENDED_BYTES, Settings};
-use crate::cli::args::BenchWhat;
 
 /// What `txn` adds to a key to name the second key that it writes.
 pub(super) const SECOND_KEY: &[u8] = b"+";
@@ -49,10 +49,10 @@ impl Workload {
     pub(super) fn next(&mut self) -> (Asked, Op) {
         let key = self.keys.next();
         let is_read = match self.settings.what {
-            BenchWhat::Get => true,
-            BenchWhat::Mixed => self.keys.random.random_range(0..100) < self.settings.reads,
-            BenchWhat::Put | BenchWhat::Append | BenchWhat::Cas => false,
-            BenchWhat::Txn | BenchWhat::Watch => false,
+            Operation::Get => true,
+            Operation::Mixed => self.keys.random.random_range(0..100) < self.settings.reads,
+            Operation::Put | Operation::Append | Operation::Cas => false,
+            Operation::Txn | Operation::Watch => false,
         };
         (Asked { key, is_read }, if is_read { self.get(key) } else { self.write(key) })
     }
@@ -66,7 +66,7 @@ impl Workload {
 
     /// Records the revision of a key written by the prefill.
     pub(super) fn filled(&mut self, key: u64, written: &Success) {
-        if let (BenchWhat::Cas | BenchWhat::Txn, Success::Put { revision, .. }) =
+        if let (Operation::Cas | Operation::Txn, Success::Put { revision, .. }) =
             (self.settings.what, written)
         {
             self.revisions.insert(key, *revision);
@@ -80,10 +80,10 @@ impl Workload {
 
     fn write(&mut self, number: u64) -> Op {
         match self.settings.what {
-            BenchWhat::Put | BenchWhat::Mixed | BenchWhat::Get | BenchWhat::Watch => {
+            Operation::Put | Operation::Mixed | Operation::Get | Operation::Watch => {
                 self.put(number)
             }
-            BenchWhat::Append => {
+            Operation::Append => {
                 let key = self.keys.bytes(number);
                 let value = self.value.clone();
                 // An earlier append filled this value, so reset it.
@@ -92,13 +92,13 @@ impl Workload {
                 }
                 Op::Append(Append { key, value })
             }
-            BenchWhat::Cas => {
+            Operation::Cas => {
                 let expect = Expect::ModRevision(self.revision(number));
                 let key = self.keys.bytes(number);
                 let value = Some(self.value.clone());
                 Op::CompareAndSwap(CompareAndSwap { key, expect, value })
             }
-            BenchWhat::Txn => {
+            Operation::Txn => {
                 // No condition refers to the second key, so writing it causes no conflicts.
                 let key = self.keys.bytes(number);
                 let other = [&key[..], SECOND_KEY].concat();

@@ -2,13 +2,14 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs};
 
+use quorate_config::address_of;
+use quorate_config::machines::{host_of, is_local};
 use tokio::net::TcpSocket;
 
 use super::given::Given;
 use super::refused;
-use crate::cli::shared::output::{Failed, escape};
-use crate::config::address_of;
-use crate::config::machines::{host_of, is_local};
+use crate::Error;
+use crate::text::escape;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Url {
@@ -18,7 +19,7 @@ pub(super) struct Url {
 }
 
 impl Url {
-    pub(super) fn parse(flag: &str, text: &str) -> Result<Self, Failed> {
+    pub(super) fn parse(flag: &str, text: &str) -> Result<Self, Error> {
         let wrong = |why: &str| {
             let text =
                 if text.contains('@') { "a URL".to_owned() } else { escape(text.as_bytes()) };
@@ -86,7 +87,7 @@ impl Url {
     }
 }
 
-pub(super) fn urls(given: &Given, flag: &str) -> Result<Vec<Url>, Failed> {
+pub(super) fn urls(given: &Given, flag: &str) -> Result<Vec<Url>, Error> {
     given.list(flag).into_iter().map(|text| Url::parse(flag, text)).collect()
 }
 
@@ -122,7 +123,7 @@ pub(super) struct Listening {
 }
 
 impl Listening {
-    pub(super) fn on(mut urls: Vec<Url>, advertised: Option<&Url>) -> Result<Self, Failed> {
+    pub(super) fn on(mut urls: Vec<Url>, advertised: Option<&Url>) -> Result<Self, Error> {
         let mut reserved = Vec::new();
         for url in &mut urls {
             // As in Go: `localhost` means IPv4, and `0.0.0.0` covers both IPv4 and IPv6.

@@ -8,8 +8,8 @@ use quorate_actors::shared::settings::RootPassword;
 
 use super::given::{Given, environment};
 use super::refused;
-use crate::cli::shared::connect::read_bounded;
-use crate::cli::shared::output::Failed;
+use crate::Error;
+use crate::files::read_bounded;
 
 /// More than any password has.
 const FILE_BYTES: u64 = 4_096;
@@ -20,7 +20,10 @@ fn is_yes(word: &str) -> bool {
 
 /// Present if the variables ask for logins. The password may then be empty, because the scripts remove
 /// it once they have enabled logins.
-pub(in crate::cli::cluster) fn root_password() -> Result<Option<RootPassword>, Failed> {
+///
+/// # Errors
+/// If a variable or the password's file cannot be read.
+pub fn root_password() -> Result<Option<RootPassword>, Error> {
     let mut env = environment()?;
     if let Some(file) = env.get("ETCD_ROOT_PASSWORD_FILE") {
         // The message leaves out the path, which may be the password by mistake.
@@ -38,7 +41,7 @@ pub(in crate::cli::cluster) fn root_password() -> Result<Option<RootPassword>, F
 }
 
 /// Finds the data where the scripts keep it, and refuses to start empty where they would restore.
-pub(super) fn find_data(given: &mut Given, env: &BTreeMap<String, String>) -> Result<(), Failed> {
+pub(super) fn find_data(given: &mut Given, env: &BTreeMap<String, String>) -> Result<(), Error> {
     // Without the address the start is refused later: the scripts' default is open to every host.
     if given.text("data-dir").is_none()
         && given.text("listen-client-urls").is_some()

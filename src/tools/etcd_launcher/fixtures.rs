@@ -6,13 +6,12 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use jiff::{ToSpan, Zoned};
+use quorate_config::machines::host_of;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, date_time_ymd};
 
 use super::addresses::Url;
 use super::refused;
-use crate::cli::shared::out_file::OutFile;
-use crate::cli::shared::output::Failed;
-use crate::config::machines::host_of;
+use crate::{Error, files};
 
 /// PKCS #8 for the Ed25519 key whose seed is all zeros (RFC 8410 §7). Peers without certificates
 /// share no secret, so their CA uses this publicly known key. Their own keys are random.
@@ -23,14 +22,14 @@ pub(super) fn paths(data_dir: &Path, side: &str) -> [PathBuf; 3] {
     ["cert.pem", "key.pem", "ca.pem"].map(|name| data_dir.join("fixtures").join(side).join(name))
 }
 
-pub(super) fn write(data_dir: &Path, side: &str, urls: &[Url], years: u64) -> Result<(), Failed> {
+pub(super) fn write(data_dir: &Path, side: &str, urls: &[Url], years: u64) -> Result<(), Error> {
     let texts = make(side, urls, years)
         .map_err(|it| refused(format!("cannot make a certificate: {it}")))?;
     for (path, text) in paths(data_dir, side).iter().zip(texts) {
         let dir = path.parent().unwrap_or(data_dir);
         let made = DirBuilder::new().recursive(true).mode(0o700).create(dir);
-        let written = made.and_then(|()| OutFile::replace(path, text.as_bytes()));
-        written.map_err(|error| Failed::file(&path.to_string_lossy(), &error))?;
+        let written = made.and_then(|()| files::replace(path, text.as_bytes()));
+        written.map_err(|error| Error::file(&path.to_string_lossy(), &error))?;
     }
     Ok(())
 }

@@ -5,21 +5,23 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
+use quorate_config::keys::nearest;
+
 use super::table::{self, Value};
 use super::{bitnami, refused, stray, yaml};
-use crate::cli::shared::output::{Failed, escape};
-use crate::config::keys::nearest;
+use crate::Error;
+use crate::text::escape;
 
 /// The flags that have a value, by their names in the table.
 #[derive(Debug, Default)]
-pub(super) struct Given {
+pub struct Given {
     pub(super) values: BTreeMap<&'static str, String>,
     /// Notes for the log about settings that were given but are not read.
     pub(super) notes: Vec<String>,
 }
 
 /// The variables that begin with `ETCD_`, and are not empty.
-pub(super) fn environment() -> Result<BTreeMap<String, String>, Failed> {
+pub(super) fn environment() -> Result<BTreeMap<String, String>, Error> {
     let all = std::env::vars_os().map(|(name, value)| (name.to_string_lossy().into_owned(), value));
     let ours = all.filter(|(name, value)| name.starts_with("ETCD_") && !value.is_empty());
     let as_text = |(name, value): (String, std::ffi::OsString)| match value.into_string() {
@@ -30,12 +32,16 @@ pub(super) fn environment() -> Result<BTreeMap<String, String>, Failed> {
 }
 
 impl Given {
-    pub(super) fn of_line(words: &[String]) -> Result<Self, Failed> {
+    /// Parses a command line.
+    ///
+    /// # Errors
+    /// If a flag is unknown, or has a wrong value.
+    pub fn of_line(words: &[String]) -> Result<Self, Error> {
         let mut given = Self::default();
         let mut words = words.iter().filter(|word| *word != "--");
         while let Some(word) = words.next() {
             let Some(flag) = word.strip_prefix("--").or_else(|| word.strip_prefix('-')) else {
-                return Err(Failed::usage(match word.as_str() {
+                return Err(Error::usage(match word.as_str() {
                     "gateway" | "grpc-proxy" => {
                         format!("Quorate has no {word}: run etcd's {word} in front of it")
                     }
@@ -53,7 +59,7 @@ impl Given {
                 (None, Value::Switch) => "true",
                 (Some(value), _) => value,
                 (None, _) => {
-                    words.next().ok_or_else(|| Failed::usage(format!("--{name} needs a value")))?
+                    words.next().ok_or_else(|| Error::usage(format!("--{name} needs a value")))?
                 }
             };
             given.set(name, value)?;
@@ -62,7 +68,7 @@ impl Given {
     }
 
     /// Checks a value, and replaces an earlier one. Returns whether there is such a flag.
-    pub(super) fn set(&mut self, name: &str, value: &str) -> Result<bool, Failed> {
+    pub(super) fn set(&mut self, name: &str, value: &str) -> Result<bool, Error> {
         let Some((flag, kind, _)) = table::find(name) else { return Ok(false) };
         let wanted = match kind {
             Value::Switch => switch(value).is_none().then_some("true or false"),
@@ -78,7 +84,7 @@ impl Given {
                     stray::clause(value, stray::is_outside_words)
                 }
             };
-            return Err(Failed::usage(format!("--{name} takes {wanted}{cause}")));
+            return Err(Error::usage(format!("--{name} takes {wanted}{cause}")));
         }
         // Only this flag adds to its earlier values.
         let earlier = self.text(flag).filter(|_| *flag == "feature-gates");
@@ -91,7 +97,7 @@ impl Given {
     pub(super) fn with_environment(
         mut self,
         env: &BTreeMap<String, String>,
-    ) -> Result<Self, Failed> {
+    ) -> Result<Self, Error> {
         if let Some(file) =
             self.text("config-file").or(env.get("ETCD_CONFIG_FILE").map(String::as_str))
         {
@@ -114,11 +120,11 @@ impl Given {
                 continue;
             }
             if table::find(&name).is_some_and(|row| flags.contains(&row.0)) {
-                return Err(Failed::usage(format!(
+                return Err(Error::usage(format!(
                     "{variable} and --{name} are both set: remove one"
                 )));
             }
-            let named = |failed: Failed| Failed::usage(format!("{variable}: {failed}"));
+            let named = |failed: Error| Error::usage(format!("{variable}: {failed}"));
             if !self.set(&name, value).map_err(named)? {
                 self.notes.push(format!(
                     "{} is not read: etcd has no such flag",
@@ -141,7 +147,8 @@ impl Given {
         items.filter(|item| !item.is_empty()).collect()
     }
 
-    pub(super) fn is_on(&self, name: &str) -> bool {
+    /// Whether a switch is set.
+    pub fn is_on(&self, name: &str) -> bool {
         self.text(name).and_then(switch).unwrap_or(false)
     }
 
@@ -155,10 +162,10 @@ impl Given {
     }
 }
 
-fn unknown(name: &str) -> Failed {
+fn unknown(name: &str) -> Error {
     let hint = nearest(name, table::FLAGS.iter().map(|row| row.0))
         .map(|it| format!(": did you mean --{it}?"));
-    Failed::usage(format!(
+    Error::usage(format!(
         "etcd has no flag --{}{}",
         escape(name.as_bytes()),
         hint.unwrap_or_default()

@@ -8,7 +8,7 @@ use super::addresses::{Url, urls};
 use super::given::Given;
 use super::refused;
 use super::settings::Settings;
-use crate::cli::shared::output::Failed;
+use crate::Error;
 
 fn has_gateway(given: &Given) -> bool {
     given.text("enable-grpc-gateway").is_none() || given.is_on("enable-grpc-gateway")
@@ -16,7 +16,7 @@ fn has_gateway(given: &Given) -> bool {
 
 /// Returns the URLs for HTTP alone. A node has TLS only if its main address has, so an https URL
 /// joins `clients` if those are all plain. It then serves nobody who could not use JSON there.
-pub(super) fn urls_beside(given: &Given, clients: &mut Vec<Url>) -> Result<Vec<Url>, Failed> {
+pub(super) fn urls_beside(given: &Given, clients: &mut Vec<Url>) -> Result<Vec<Url>, Error> {
     let mut http = urls(given, "listen-client-http-urls")?;
     http.retain(|url| url.is_any_port() || !clients.contains(url));
     if clients.iter().all(|url| !url.has_tls) && http.iter().any(|url| url.has_tls) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::given::{Given, duration};
 use super::refused;
-use crate::cli::shared::output::Failed;
+use crate::Error;
 
 const JWT_TTL: Duration = Duration::from_secs(300);
 /// What `--auth-token-ttl=0` means (`etcd:server/auth/simple_token.go`).
@@ -22,7 +22,7 @@ fn is_jwt(given: &Given) -> bool {
 }
 
 /// How long a login lasts, however much it is used.
-pub(super) fn ttl(given: &Given, notes: &mut Vec<String>) -> Result<Option<Duration>, Failed> {
+pub(super) fn ttl(given: &Given, notes: &mut Vec<String>) -> Result<Option<Duration>, Error> {
     let options: Option<BTreeMap<_, _>> = match given.list("auth-token")[..] {
         [] | ["simple", ..] => return Ok(None),
         ["jwt", ref options @ ..] => options.iter().map(|it| it.split_once('=')).collect(),

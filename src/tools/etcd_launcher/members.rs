@@ -6,10 +6,12 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorate_actors::lifecycle::is_announced;
+use quorate_config::peer_in;
 use quorate_core::start::{Identity, Owner, Refusal};
 use quorate_node::settings::cluster_id;
 use quorate_protocol::types::{ClusterId, Member, Membership, NodeId};
 use quorate_protocol::wire::client::MemberInfo;
+use quorate_store::data_dir::survey;
 use serde::Deserialize;
 use ureq::Agent;
 
@@ -17,12 +19,10 @@ use super::addresses::{Url, preferred};
 use super::given::Given;
 use super::refused;
 use super::saved::restorable;
-use crate::cli::repair::doctor::{refused_start, unusable};
-use crate::cli::shared::config_file::LOCAL_CONFIG;
-use crate::cli::shared::connect::refusal::plain;
-use crate::cli::shared::output::{Failed, exit};
-use crate::config::peer_in;
-use crate::store::data_dir::survey;
+use crate::files::LOCAL_CONFIG;
+use crate::http::refusal::plain;
+use crate::offline::{refused_start, unusable};
+use crate::{Cause, Error};
 
 /// How long to try to join. The other members may be starting, or may not have applied the change
 /// that adds this member.
@@ -45,7 +45,7 @@ pub(super) struct Place {
 }
 
 /// The members of `--initial-cluster` by name, each with one URL. Every node picks the same URL.
-pub(super) fn listed(given: &Given) -> Result<BTreeMap<String, Url>, Failed> {
+pub(super) fn listed(given: &Given) -> Result<BTreeMap<String, Url>, Error> {
     let mut all = BTreeMap::<&str, Vec<Url>>::new();
     for entry in given.list("initial-cluster") {
         let (name, url) = entry
@@ -66,7 +66,7 @@ impl Place {
     }
 
     /// The place of a node that has already been in a cluster. As in etcd, it overrides the flags.
-    pub(super) fn stored(data_dir: &Path) -> Result<Option<Self>, Failed> {
+    pub(super) fn stored(data_dir: &Path) -> Result<Option<Self>, Error> {
         let files = survey(data_dir).map_err(|error| unusable(&error))?;
         let has_store = files.has_store();
         let Owner { cluster, node: id, .. } = match files.identity {
@@ -106,7 +106,7 @@ impl Place {
         given: &Given,
         name: &str,
         listed: &BTreeMap<String, Url>,
-    ) -> Result<Self, Failed> {
+    ) -> Result<Self, Error> {
         let mut place = Self::new(
             cluster_name(given.text("initial-cluster-token").unwrap_or("etcd-cluster")),
             NodeId(1),
@@ -131,7 +131,7 @@ impl Place {
         own: &Url,
         others: &[&Url],
         listed: &BTreeMap<String, Url>,
-    ) -> Result<Self, Failed> {
+    ) -> Result<Self, Error> {
         if others.is_empty() {
             return Err(refused(
                 "--initial-cluster-state is existing, but --initial-cluster names no other member, and the data directory is empty",
@@ -157,7 +157,7 @@ impl Place {
                     "cannot join: no member of --initial-cluster answers as a node of Quorate ({}). Quorate cannot join a cluster of etcd",
                     errors.join("; ")
                 );
-                return Err(Failed::new(exit::UNREACHABLE, "unreachable", text));
+                return Err(Error::new(Cause::Unreachable, text));
             }
             std::thread::sleep(PAUSE);
         }
@@ -184,7 +184,7 @@ struct List {
 }
 
 /// The cluster of the node at a peer URL, if it answers.
-pub(crate) fn cluster_at(agent: &Agent, url: &str) -> Option<ClusterId> {
+pub fn cluster_at(agent: &Agent, url: &str) -> Option<ClusterId> {
     ask(agent, &Url::parse("initial-cluster", url).ok()?).ok().map(|list| list.cluster_id)
 }
 
@@ -199,7 +199,7 @@ fn ask(agent: &Agent, url: &Url) -> Result<List, String> {
 }
 
 impl List {
-    fn place_of(&self, own: &Url, listed: &BTreeMap<String, Url>) -> Option<Result<Place, Failed>> {
+    fn place_of(&self, own: &Url, listed: &BTreeMap<String, Url>) -> Option<Result<Place, Error>> {
         let named = self.members.iter().find(|it| it.peer.eq_ignore_ascii_case(&own.address()));
         let member = named.or_else(|| self.members.iter().find(|it| own.leads_to(&it.peer)))?;
         if member.role == "voter" {
@@ -209,11 +209,7 @@ impl List {
                  its votes are lost: run `etcdctl member remove` and `etcdctl member add`, and start again",
                 own.address()
             );
-            return Some(founder.ok_or(Failed::new(
-                exit::WRONG_DATA_DIRECTORY,
-                "data_directory",
-                text,
-            )));
+            return Some(founder.ok_or(Error::new(Cause::WrongDataDir, text)));
         }
         let others = self.members.iter().filter(|it| it.id != member.id);
         let join = others.map(|it| it.client.clone()).collect();

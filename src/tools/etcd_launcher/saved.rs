@@ -5,19 +5,21 @@
 
 use std::cell::Cell;
 use std::convert::Infallible;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_node::founding::{FROM_FLAGS, is_from_flags};
-use quorate_protocol::types::{ClusterId, Index, Member, MemberRole, Membership};
+use quorate_protocol::types::{ClusterId, Index, Member, MemberRole, Membership, NodeId};
 use quorate_server::run::Probe;
+use quorate_store::marker;
 
 use super::takeover::forcing;
 use super::translation::Translation;
-use crate::cli::shared::config_file::LOCAL_CONFIG;
-use crate::cli::shared::out_file::OutFile;
-use crate::cli::shared::output::Failed;
-use crate::store::marker;
+use crate::Error;
+use crate::files::{self, LOCAL_CONFIG};
+
+/// Users filter by this name, so it does not follow the module's path.
+const LOG_TARGET: &str = "quorate::cli::cluster::etcd::saved";
 
 /// How often to look whether the node has started, or has its directory back.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -77,7 +79,7 @@ pub(super) fn heading(origin: &Origin, named: &[String]) -> String {
 }
 
 /// The other peer addresses in the flags of the node that has saved this file.
-pub(crate) fn named_peers(file: &Path) -> Vec<String> {
+pub fn named_peers(file: &Path) -> Vec<String> {
     read(file).lines().filter_map(|line| line.strip_prefix(ALSO_NAMED)).map(Into::into).collect()
 }
 
@@ -98,13 +100,13 @@ pub(crate) fn restorable(membership: &Membership) -> Vec<Member> {
 }
 
 /// Lists members with their peer addresses.
-pub(crate) fn describe(members: &[Member]) -> String {
+pub fn describe(members: &[Member]) -> String {
     let each: Vec<_> = members.iter().map(|it| format!("n{} at {}", it.id, it.peer)).collect();
     each.join(", ")
 }
 
 /// What a node gets from etcd's flags, in addition to its configuration.
-pub(in crate::cli::cluster) struct FromFlags {
+pub struct FromFlags {
     translation: Translation,
     has_force_flag: bool,
     is_marked: Cell<bool>,
@@ -117,18 +119,31 @@ impl FromFlags {
         Self { translation, has_force_flag, is_marked: Cell::new(false), saved: None }
     }
 
+    /// The node's id.
+    pub fn id(&self) -> NodeId {
+        self.translation.place.id
+    }
+
+    /// Where the configuration is saved.
+    pub fn config_file(&self) -> PathBuf {
+        self.translation.data_dir.join(LOCAL_CONFIG)
+    }
+
     /// The cluster that a new member joins.
-    pub(in crate::cli::cluster) fn joins(&self) -> Option<ClusterId> {
+    pub fn joins(&self) -> Option<ClusterId> {
         self.translation.place.joins
     }
 
     /// Saves the configuration that the node starts with, and closes the directory to etcd.
-    pub(in crate::cli::cluster) fn save(&self) -> Result<(), Failed> {
+    ///
+    /// # Errors
+    /// If the use of `--force-new-cluster` cannot be recorded.
+    pub fn save(&self) -> Result<(), Error> {
         let dir = &self.translation.data_dir;
         self.write(&self.translation.text());
         self.mark();
         forcing::remember(dir, self.has_force_flag)
-            .map_err(|error| Failed::file(&dir.to_string_lossy(), &error))
+            .map_err(|error| Error::file(&dir.to_string_lossy(), &error))
     }
 
     /// A failure is not fatal, because a node on a full disk must still run.
@@ -136,7 +151,7 @@ impl FromFlags {
         let dir = &self.translation.data_dir;
         match marker::put(dir) {
             Ok(()) => self.is_marked.set(true),
-            Err(error) => log::warn!(
+            Err(error) => log::warn!(target: LOG_TARGET,
                 "node: cannot write {}/member, so etcd could start here: {error}",
                 dir.display()
             ),
@@ -144,11 +159,7 @@ impl FromFlags {
     }
 
     /// Runs a node, and saves each change of its cluster's members.
-    pub(in crate::cli::cluster) async fn follow_during<T>(
-        mut self,
-        probe: &Probe,
-        node: impl Future<Output = T>,
-    ) -> T {
+    pub async fn follow_during<T>(mut self, probe: &Probe, node: impl Future<Output = T>) -> T {
         let ended = tokio::select! {
             ended = node => ended,
             never = self.follow(probe) => match never {},
@@ -185,17 +196,17 @@ impl FromFlags {
 
     /// Returns false after a failure. That is not fatal: a node on a full disk must still run.
     fn write(&self, text: &str) -> bool {
-        let path = self.translation.data_dir.join(LOCAL_CONFIG);
+        let path = self.config_file();
         let name = path.display();
         // The file is not synced, so a power cut may leave it empty.
         if path.metadata().is_ok_and(|file| file.len() > 0) && !is_from_flags(&path) {
-            log::warn!(
+            log::warn!(target: LOG_TARGET,
                 "node: {name} was not generated from etcd's flags, so it is not overwritten"
             );
             return true;
         }
-        OutFile::replace(&path, text.as_bytes())
-            .inspect_err(|error| log::warn!("node: cannot save {name} for other commands: {error}"))
+        files::replace(&path, text.as_bytes())
+            .inspect_err(|error| log::warn!(target: LOG_TARGET, "node: cannot save {name} for other commands: {error}"))
             .is_ok()
     }
 }

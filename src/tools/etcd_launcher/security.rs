@@ -6,7 +6,7 @@ use super::given::Given;
 use super::settings::Settings;
 use super::translation::absolute;
 use super::{fixtures, refused};
-use crate::cli::shared::output::Failed;
+use crate::Error;
 
 /// The certificate, the key and the CA of one side.
 pub(super) struct Side {
@@ -16,7 +16,7 @@ pub(super) struct Side {
 }
 
 /// `prefix` is empty for clients, and `peer-` for peers.
-pub(super) fn side(given: &Given, prefix: &str, data_dir: &Path) -> Result<Side, Failed> {
+pub(super) fn side(given: &Given, prefix: &str, data_dir: &Path) -> Result<Side, Error> {
     let file = |name: &str| given.text(&format!("{prefix}{name}")).map(absolute).transpose();
     let ca = file("trusted-ca-file")?;
     let proves = given.is_on(&format!("{prefix}client-cert-auth"));
@@ -54,7 +54,7 @@ const PEER_CHECKS: [&str; 5] = [
 ];
 
 /// Refuses a security flag that would protect nothing. etcd only warns of such a flag.
-fn refuse_idle(given: &Given, checks: &[&str], side: Option<&Side>) -> Result<(), Failed> {
+fn refuse_idle(given: &Given, checks: &[&str], side: Option<&Side>) -> Result<(), Error> {
     let is_set = |name: &&&str| {
         if name.ends_with("-auth") { given.is_on(name) } else { given.text(name).is_some() }
     };
@@ -75,7 +75,7 @@ pub(super) fn translate(
     given: &Given,
     [clients, peers]: [Option<&Side>; 2],
     settings: &mut Settings,
-) -> Result<(), Failed> {
+) -> Result<(), Error> {
     refuse_idle(given, &CLIENT_CHECKS, clients)?;
     refuse_idle(given, &PEER_CHECKS, peers)?;
     let connections = match (clients, peers) {
@@ -111,7 +111,7 @@ pub(super) fn translate(
     protocol(given, settings)
 }
 
-fn protocol(given: &Given, settings: &mut Settings) -> Result<(), Failed> {
+fn protocol(given: &Given, settings: &mut Settings) -> Result<(), Error> {
     let least = given.text("tls-min-version").unwrap_or("TLS1.2");
     match (least, given.text("tls-max-version").unwrap_or("TLS1.3")) {
         ("TLS1.2", "TLS1.3") => {}

@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use quorate_config::keys::{Kind, find};
 use toml::{Table, Value};
 
 use super::given::{Given, duration};
 use super::{logins, refused};
-use crate::cli::shared::output::Failed;
-use crate::config::keys::{Kind, find};
+use crate::Error;
 
 /// The bytes by which etcd lets a request exceed `--max-request-bytes`.
 const REQUEST_OVERHEAD: u64 = 512 << 10;
@@ -56,7 +56,7 @@ pub(super) fn translate(
     given: &Given,
     settings: &mut Settings,
     notes: &mut Vec<String>,
-) -> Result<(), Failed> {
+) -> Result<(), Error> {
     let heartbeat = given.number("heartbeat-interval").map(|ms| ms.max(10));
     // If only the heartbeat is given, use etcd's default timeout: Quorate's own may be too short.
     let election = given.number("election-timeout").or(heartbeat.map(|_| 1_000));
@@ -100,7 +100,7 @@ pub(super) fn translate(
     Ok(())
 }
 
-fn retention(given: &Given, notes: &mut Vec<String>) -> Result<Option<Duration>, Failed> {
+fn retention(given: &Given, notes: &mut Vec<String>) -> Result<Option<Duration>, Error> {
     let Some(word) = given.text("auto-compaction-retention") else { return Ok(None) };
     match given.text("auto-compaction-mode").unwrap_or("periodic") {
         "periodic" => {}

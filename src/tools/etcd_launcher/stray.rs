@@ -1,11 +1,11 @@
 //! Names the character that spoils a setting. The setting is not quoted, since it may be a secret.
 
 use super::given::Given;
-use crate::cli::shared::output::Failed;
+use crate::Error;
 
 /// Adds the stray characters of the flags that a refusal names. As in etcd, a text may have quotes
 /// and spaces, so they are a likely cause only once it is refused.
-pub(super) fn explain(given: &Given, failed: Failed) -> Failed {
+pub(super) fn explain(given: &Given, failed: Error) -> Error {
     let words = failed.message.split(|it: char| !it.is_ascii_alphanumeric() && it != '-');
     let flags: Vec<&str> = words.filter_map(|word| word.strip_prefix("--")).collect();
     let mut lines = vec![failed.message.clone()];
@@ -13,7 +13,7 @@ pub(super) fn explain(given: &Given, failed: Failed) -> Failed {
         let cause = clause(value, |it| " \"'".contains(it) || is_hard_to_see(it));
         lines.extend((!cause.is_empty()).then(|| format!("Check the value of --{flag}{cause}")));
     }
-    Failed { message: lines.join("\n"), ..failed }
+    Error { message: lines.join("\n"), ..failed }
 }
 
 /// A clause to append to a refusal, about the first character that `is_stray`. Empty if none is.

@@ -5,7 +5,8 @@ use std::sync::LazyLock;
 use super::flags::GROUPS;
 use super::given::{Given, switch};
 use super::refused;
-use crate::cli::shared::output::{Failed, escape};
+use crate::Error;
+use crate::text::escape;
 
 /// The kind of value that a flag takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,7 +60,7 @@ pub(super) fn find(name: &str) -> Option<&'static Flag> {
 ///
 /// # Errors
 /// Names every flag that is refused, with the reason.
-pub(super) fn judge(given: &Given) -> Result<Vec<String>, Failed> {
+pub(super) fn judge(given: &Given) -> Result<Vec<String>, Error> {
     let mut notes = given.notes.clone();
     let mut refusals = Vec::new();
     for (name, value, (fate, why)) in FLAGS.iter().filter(|it| given.text(it.0).is_some()) {
@@ -118,7 +119,7 @@ impl Fate {
 }
 
 /// The help text. Each flag starts a line, because test tools search for flags that way.
-pub(super) fn help() -> String {
+pub fn help() -> String {
     let mut text = "Usage: etcd [FLAGS], or quorate etcd [FLAGS]\n\nRuns a node of Quorate with \
                     etcd's flags, its ETCD_* variables or its --config-file.\n"
         .to_owned();

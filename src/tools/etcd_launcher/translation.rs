@@ -17,9 +17,9 @@ use super::saved::{self, Origin};
 use super::security::{self, Side};
 use super::settings::{self, Settings};
 use super::{fixtures, http, refused};
-use crate::cli::shared::access::http_tls_of;
-use crate::cli::shared::connect::agent_with;
-use crate::cli::shared::output::{Failed, escape};
+use crate::Error;
+use crate::http::{agent_with, http_tls_of};
+use crate::text::escape;
 
 /// How long founders wait for a missing member, which may already have data. It is short, because
 /// etcd begins as soon as a majority runs.
@@ -48,11 +48,11 @@ fn name(given: &Given) -> &str {
     given.text("name").unwrap_or("default")
 }
 
-pub(super) fn absolute(path: &str) -> Result<PathBuf, Failed> {
-    std::path::absolute(path).map_err(|error| Failed::file(path, &error))
+pub(super) fn absolute(path: &str) -> Result<PathBuf, Error> {
+    std::path::absolute(path).map_err(|error| Error::file(path, &error))
 }
 
-pub(super) fn data_dir(given: &Given) -> Result<PathBuf, Failed> {
+pub(super) fn data_dir(given: &Given) -> Result<PathBuf, Error> {
     if given.text("data-dir").is_none() && std::path::Path::new("/bitnami/etcd").is_dir() {
         return Err(refused(
             "/bitnami/etcd is mounted, but only Bitnami's scripts use it by default: set \
@@ -64,7 +64,7 @@ pub(super) fn data_dir(given: &Given) -> Result<PathBuf, Failed> {
 
 impl Addresses {
     /// `listed` is the node's URL in `--initial-cluster`, by which the others know it.
-    fn of(given: &Given, listed: Option<&Url>) -> Result<Self, Failed> {
+    fn of(given: &Given, listed: Option<&Url>) -> Result<Self, Error> {
         let or_usual = |flag, usual| match urls(given, flag)? {
             none if none.is_empty() => Url::parse(flag, usual).map(|url| vec![url]),
             urls => Ok(urls),
@@ -102,7 +102,7 @@ fn last_advertised(given: &Given, address: &str) -> Option<Url> {
 }
 
 /// Catches a unit file that was copied with `--name` unchanged: the node would act as another member.
-fn check_own_entry(given: &Given, listed: Option<&Url>) -> Result<(), Failed> {
+fn check_own_entry(given: &Given, listed: Option<&Url>) -> Result<(), Error> {
     let name = escape(name(given).as_bytes());
     let advertised = urls(given, "initial-advertise-peer-urls")?;
     let is_own = |listed: &Url| {
@@ -119,7 +119,7 @@ fn check_own_entry(given: &Given, listed: Option<&Url>) -> Result<(), Failed> {
 }
 
 /// etcd discovers its members only if it has no data (`etcd:server/embed/etcd.go`).
-fn check_discovery(given: &Given, has_data: bool, notes: &mut Vec<String>) -> Result<(), Failed> {
+fn check_discovery(given: &Given, has_data: bool, notes: &mut Vec<String>) -> Result<(), Error> {
     let flags = ["discovery", "discovery-srv", "discovery-endpoints"];
     for flag in flags.into_iter().filter(|flag| given.text(flag).is_some()) {
         if !has_data {
@@ -132,7 +132,7 @@ fn check_discovery(given: &Given, has_data: bool, notes: &mut Vec<String>) -> Re
     Ok(())
 }
 
-fn mixed_peers() -> Failed {
+fn mixed_peers() -> Error {
     refused("the peer URLs must all begin with http://, or all with https://")
 }
 
@@ -144,7 +144,7 @@ impl Translation {
         taken: Option<Place>,
         prints: bool,
         notes: &mut Vec<String>,
-    ) -> Result<Self, Failed> {
+    ) -> Result<Self, Error> {
         let (name, data_dir) = (name(given), data_dir(given)?);
         let stored = taken.map_or_else(|| Place::stored(&data_dir), |place| Ok(Some(place)))?;
         check_discovery(given, stored.is_some(), notes)?;
@@ -252,7 +252,7 @@ fn first_place(
     listed: &BTreeMap<String, Url>,
     own: &Url,
     tls: Option<&Side>,
-) -> Result<Place, Failed> {
+) -> Result<Place, Error> {
     if listed.values().any(|url| url.has_tls != own.has_tls) {
         return Err(mixed_peers());
     }
@@ -268,11 +268,11 @@ fn first_place(
 }
 
 /// A client for the peer addresses of the other members.
-fn agent(tls: Option<&Side>, own: &Url) -> Result<Agent, Failed> {
+fn agent(tls: Option<&Side>, own: &Url) -> Result<Agent, Error> {
     let Some(side) = tls else { return Ok(agent_with(TlsConfig::default(), false)) };
     // Use temporary certificates: the node's own are made only once it is certain to start.
     let scratch = side.is_automatic.then(tempfile::tempdir).transpose();
-    let scratch = scratch.map_err(|error| Failed::file("a temporary directory", &error))?;
+    let scratch = scratch.map_err(|error| Error::file("a temporary directory", &error))?;
     scratch
         .iter()
         .try_for_each(|dir| fixtures::write(dir.path(), "peer", std::slice::from_ref(own), 1))?;

@@ -10,13 +10,13 @@ use yaml_rust2::{Yaml, YamlLoader};
 use super::given::Given;
 use super::table::{self, Value};
 use super::{refused, stray};
-use crate::cli::shared::connect::read_bounded;
-use crate::cli::shared::output::{Failed, escape};
-use crate::cli::shared::records::start::is_utf16;
+use crate::Error;
+use crate::files::read_bounded;
+use crate::text::{escape, is_utf16};
 
 const FILE_BYTES: u64 = 1 << 20;
 
-pub(super) fn read(path: &Path) -> Result<Given, Failed> {
+pub(super) fn read(path: &Path) -> Result<Given, Error> {
     let name = path.display();
     let bytes = std::fs::File::open(path).and_then(|file| read_bounded(file, FILE_BYTES));
     let bytes = bytes.map_err(|error| refused(format!("cannot read {name}: {error}")))?;

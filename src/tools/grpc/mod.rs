@@ -2,22 +2,24 @@
 //! fails, so every request must be safe to repeat.
 
 use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use bytes::{BufMut, Bytes};
 use h2::client::SendRequest;
 use prost::Message;
+use quorate_backup::Observer;
 use quorate_client::Security;
 use quorate_etcd::Code;
 use quorate_etcd::messages::{AuthenticateRequest, AuthenticateResponse};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-use crate::cli::shared::output::{Failed, exit, warn};
+use crate::{Cause, Error};
 
 mod responses;
 
-pub(crate) use responses::{Refused, Responses};
+pub use responses::{Refused, Responses};
 
 /// If an endpoint is silent for this long, the client moves to the next one.
 const SILENCE: Duration = Duration::from_secs(5);
@@ -28,21 +30,23 @@ const STREAM_WINDOW: u32 = 8 << 20;
 
 /// How a client proves who it is.
 #[derive(Clone)]
-pub(crate) enum Login {
+pub enum Login {
+    /// It does not.
     Anonymous,
-    /// With this process's token.
-    Token,
+    /// With the token that this function returns for an address.
+    Token(fn(&str) -> Option<String>),
+    /// As one of etcd's users.
     Password(AuthenticateRequest),
 }
 
 /// A cluster that speaks etcd's API.
-pub(crate) struct Remote {
+pub struct Remote {
     /// The cluster's name in messages.
     name: &'static str,
     endpoints: Vec<String>,
     security: Security,
     login: Login,
-    json: bool,
+    observer: Rc<dyn Observer>,
     /// How long a failing call is retried.
     pub(crate) patience: Cell<Duration>,
     turn: Cell<usize>,
@@ -63,19 +67,21 @@ impl Drop for Connection {
 }
 
 impl Remote {
-    pub(crate) fn new(
+    /// Creates a client, which connects at its first call.
+    pub fn new(
         name: &'static str,
         (endpoints, security): (Vec<String>, Security),
         login: Login,
-        common: &crate::cli::args::Common,
+        patience: Duration,
+        observer: Rc<dyn Observer>,
     ) -> Self {
         Self {
             name,
             endpoints,
             security,
             login,
-            json: common.json(),
-            patience: Duration::from_millis(common.timeout_ms).into(),
+            observer,
+            patience: patience.into(),
             turn: Cell::new(0),
             connection: RefCell::new(None),
         }
@@ -88,7 +94,7 @@ impl Remote {
             endpoints: vec![address.to_owned()],
             security: self.security.clone(),
             login: self.login.clone(),
-            json: self.json,
+            observer: Rc::clone(&self.observer),
             patience: Duration::ZERO.into(),
             turn: Cell::new(0),
             connection: RefCell::new(None),
@@ -140,7 +146,7 @@ impl Remote {
             }
             if reminded.elapsed() >= REMINDER {
                 reminded = Instant::now();
-                warn(self.json, &format!("still trying to reach {}: {refused}", self.name));
+                self.observer.warn(&format!("still trying to reach {}: {refused}", self.name));
             }
             sleep(PAUSE).await;
         }
@@ -148,7 +154,10 @@ impl Remote {
 
     /// Starts a call at the current endpoint. Unless `is_last` is set, the request stream stays
     /// open.
-    pub(crate) async fn open(
+    ///
+    /// # Errors
+    /// If the connection or the login fails.
+    pub async fn open(
         &self,
         path: &str,
         request: &impl Message,
@@ -169,14 +178,14 @@ impl Remote {
     }
 
     /// The failure of a command that cannot go on after this refusal.
-    pub(crate) fn failed(&self, refused: &Refused) -> Failed {
+    pub(crate) fn failed(&self, refused: &Refused) -> Error {
         let text = format!("{}: {refused}", self.name);
         if refused.is_about_rights() {
-            Failed::new(exit::NOT_PERMITTED, "permission_denied", text)
+            Error::new(Cause::NotPermitted, text)
         } else if refused.may_pass() {
-            Failed::new(exit::UNREACHABLE, "unreachable", text)
+            Error::new(Cause::Unreachable, text)
         } else {
-            Failed::new(exit::NO, "refused", text)
+            Error::new(Cause::Refused, text)
         }
     }
 
@@ -204,7 +213,7 @@ impl Remote {
     async fn log_in(&self, requests: SendRequest<Bytes>) -> Result<Option<String>, Refused> {
         let request = match &self.login {
             Login::Anonymous => return Ok(None),
-            Login::Token => return Ok(super::access::token_for(self.address())),
+            Login::Token(token_for) => return Ok(token_for(self.address())),
             Login::Password(request) => request,
         };
         let call = self.send(requests, None, "/etcdserverpb.Auth/Authenticate", request, true);
@@ -252,6 +261,6 @@ impl Connection {
 }
 
 /// The error for an endpoint that does not answer.
-pub(crate) fn silent() -> Refused {
+pub fn silent() -> Refused {
     Refused::broken("no answer")
 }

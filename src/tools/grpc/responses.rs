@@ -10,8 +10,9 @@ use prost::Message;
 use quorate_etcd::Code;
 
 /// Why a call failed.
-#[derive(Debug)]
-pub(crate) struct Refused {
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub struct Refused {
     pub(super) code: u32,
     pub(crate) message: String,
 }
@@ -22,7 +23,8 @@ impl Refused {
         Self { code: Code::Unavailable.number(), message: error.to_string() }
     }
 
-    pub(crate) fn is(&self, code: Code) -> bool {
+    /// Whether the call ended with this status.
+    pub fn is(&self, code: Code) -> bool {
         self.code == code.number()
     }
 
@@ -38,21 +40,15 @@ impl Refused {
 
     /// Whether this is about a login or a permission. It goes by the text, because etcd gives most
     /// of these errors the code of an invalid argument, or no code.
-    pub(crate) fn is_about_rights(&self) -> bool {
+    pub fn is_about_rights(&self) -> bool {
         let texts =
             ["user name is empty", "authentication failed", "permission denied", "auth token"];
         texts.iter().any(|text| self.message.contains(text))
     }
 }
 
-impl fmt::Display for Refused {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
-    }
-}
-
 /// The responses of one call. Dropping this cancels the call.
-pub(crate) struct Responses {
+pub struct Responses {
     head: ResponseFuture,
     body: Option<RecvStream>,
     buffer: BytesMut,
@@ -71,7 +67,10 @@ impl Responses {
     }
 
     /// The next response, or `None` once the call has ended successfully. Safe to cancel.
-    pub(crate) async fn next<T: Message + Default>(&mut self) -> Result<Option<T>, Refused> {
+    ///
+    /// # Errors
+    /// If the connection or the call fails.
+    pub async fn next<T: Message + Default>(&mut self) -> Result<Option<T>, Refused> {
         loop {
             if let Some(message) = self.take_message() {
                 return T::decode(message).map(Some).map_err(Refused::broken);

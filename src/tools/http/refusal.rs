@@ -6,32 +6,31 @@ use ureq::http::{Request, Response};
 use ureq::middleware::MiddlewareNext;
 use ureq::{Body, Error, SendBody};
 
-use crate::cli::shared::output::{Failed, exit};
-
 /// The most bytes to read from an error response.
 const BODY_BYTES: u64 = 16 << 10;
 
 /// How the plain text of a failed probe begins.
-pub(crate) const NOT_READY: &str = "not ready: ";
+pub const NOT_READY: &str = "not ready: ";
 /// How that text goes on at a member that has not yet taken over etcd's directory.
-pub(crate) const TAKEOVER: &str = "takeover of etcd: ";
+pub const TAKEOVER: &str = "takeover of etcd: ";
 
 /// An HTTP error status with the node's message.
 #[derive(Debug, thiserror::Error)]
 #[error("{message} (HTTP {status})")]
-pub(crate) struct Refusal {
-    pub(crate) status: u16,
+pub struct Refusal {
+    /// The HTTP status.
+    pub status: u16,
     message: String,
 }
 
 impl Refusal {
     /// Why a node is not ready, if this is the answer of its `/readyz`.
-    pub(crate) fn not_ready(&self) -> Option<&str> {
+    pub fn not_ready(&self) -> Option<&str> {
         self.message.strip_prefix(NOT_READY)
     }
 
     /// The refusal inside an error, if it is one.
-    pub(crate) fn of(error: &Error) -> Option<&Self> {
+    pub fn of(error: &Error) -> Option<&Self> {
         let Error::Other(inner) = error else { return None };
         inner.downcast_ref()
     }
@@ -51,7 +50,7 @@ pub(super) fn keep_reason(
 }
 
 /// The error for a status and the node's message.
-pub(crate) fn of_status(status: u16, message: Option<String>) -> Error {
+pub fn of_status(status: u16, message: Option<String>) -> Error {
     match (status, message) {
         // For a missing token or CA the command line has advice of its own.
         (401 | 426, _) | (_, None) => Error::StatusCode(status),
@@ -68,20 +67,8 @@ fn message_of(body: &mut Body) -> Option<String> {
     Some(json.get("message")?.as_str()?.to_owned())
 }
 
-/// Converts HTTP 401 and 403 to a failure. Retrying these, even on another node, cannot help.
-pub(crate) fn refused(error: &Error) -> Option<Failed> {
-    let text = match error {
-        Error::StatusCode(401) => {
-            "the cluster asks for a token: pass --token-file FILE or set QUORATE_TOKEN_FILE"
-        }
-        Error::StatusCode(403) => "refused with HTTP 403 and no reason: is a proxy in the way?",
-        _ => &Refusal::of(error).filter(|refusal| refusal.status == 403)?.to_string(),
-    };
-    Some(Failed::new(exit::NOT_PERMITTED, "permission_denied", text))
-}
-
 /// Whether a request that ended with this error may have been executed.
-pub(crate) fn leaves_doubt(error: &Error) -> bool {
+pub fn leaves_doubt(error: &Error) -> bool {
     if let Error::Io(error) = error {
         return error.kind() != std::io::ErrorKind::ConnectionRefused;
     }
@@ -91,7 +78,7 @@ pub(crate) fn leaves_doubt(error: &Error) -> bool {
 }
 
 /// Why a request over HTTP failed.
-pub(crate) fn plain(error: &Error) -> String {
+pub fn plain(error: &Error) -> String {
     match error {
         Error::Other(error) => error.to_string(),
         Error::Io(error) => tls::plain(error),

@@ -7,7 +7,7 @@ use quorate_state::kv::copy::{CopyStep, Removal, Version, keys_digest};
 
 use super::Halt;
 use super::target::Target;
-use crate::cli::repair::backup::fits::check_lengths;
+use crate::etcd_limits::check_lengths;
 
 /// The usual size of a step.
 const STEP_BYTES: u64 = 1 << 20;

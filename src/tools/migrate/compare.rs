@@ -14,15 +14,15 @@ use super::batches::size_of;
 use super::events::Events;
 use super::source::RANGE;
 use super::{Halt, Migration, unreadable};
-use crate::cli::repair::backup::progress::bytes_bar;
-use crate::cli::shared::output::{Failed, escape, exit};
+use crate::text::escape;
+use crate::{Cause, Error};
 
 const PAGE_BYTES: u64 = 1 << 20;
 
 impl Migration<'_> {
     /// Checks that the copy had exactly the snapshot's keys at its revision.
-    pub(super) async fn compare_keys(&self, snapshot: &Snapshot) -> Result<(), Failed> {
-        let bar = bytes_bar(self.common, "comparing", snapshot.file.size());
+    pub(super) async fn compare_keys(&self, snapshot: &Snapshot) -> Result<(), Error> {
+        let bar = self.frontend.step("comparing", snapshot.file.size());
         let mut keys = snapshot.file.keys(&snapshot.scan);
         let mut next = keys.next().transpose().map_err(unreadable)?;
         let mut start = Bytes::from("\0");
@@ -39,7 +39,7 @@ impl Migration<'_> {
             if next.is_none() {
                 return Ok(());
             }
-            bar.inc(bytes);
+            bar.add(bytes);
             start = end;
         }
     }
@@ -50,7 +50,7 @@ impl Migration<'_> {
         range_end: Bytes,
         revision: u64,
         wanted: &[Version],
-    ) -> Result<(), Failed> {
+    ) -> Result<(), Error> {
         let limit = (wanted.len() as u64 + 1).cast_signed();
         let request = RangeRequest {
             key,
@@ -115,10 +115,10 @@ impl<'a> KeysHash<'a> {
     }
 }
 
-pub(super) fn different(how: &str, revision: u64) -> Failed {
+pub(super) fn different(how: &str, revision: u64) -> Error {
     let text = format!(
         "at revision {revision} the copy differs from etcd {how}. Check that etcd's members agree \
          (etcdctl endpoint hashkv --cluster), and copy it again into empty data directories"
     );
-    Failed::new(exit::NO, "different", text)
+    Error::new(Cause::Different, text)
 }

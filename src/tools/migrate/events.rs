@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use super::Halt;
 use super::source::Source;
-use crate::cli::shared::grpc::{Refused, Responses};
+use crate::grpc::{Refused, Responses};
 
 /// The command gives up after this many attempts in a row in which etcd has not created the watch.
 const REFUSALS: u32 = 20;

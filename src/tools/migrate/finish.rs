@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use quorate_backup::etcd::Snapshot;
 use quorate_state::kv::copy::{CopyState, CopyStep, Stage, leases_digest};
 use quorate_state::kv::users::Users;
@@ -11,10 +12,9 @@ use super::compare::{KeysHash, different};
 use super::freeze::and;
 use super::members::Members;
 use super::{Halt, Migration, unreadable};
-use crate::cli::repair::backup::fits::check_users;
-use crate::cli::shared::access::LOGINS_APPLY;
-use crate::cli::shared::output::{Failed, exit, warn};
-use crate::cli::shared::signals;
+use crate::etcd_limits::check_users;
+use crate::migrate::LOGINS_APPLY;
+use crate::{Cause, Error};
 
 /// Without `--freeze`, etcd's revision must stay the same for this long before the comparison
 /// starts.
@@ -32,10 +32,18 @@ struct Compared<'a> {
 }
 
 impl Migration<'_> {
-    pub(super) async fn finish(&self, freezes: bool) -> Result<(), Failed> {
+    /// Compares the copy with etcd, and opens it for writes.
+    ///
+    /// # Errors
+    /// If etcd still receives writes or differs from the copy, or `interrupted` completes first.
+    pub async fn finish(
+        &self,
+        freezes: bool,
+        interrupted: LocalBoxFuture<'_, ()>,
+    ) -> Result<(), Error> {
         let opened = tokio::select! {
             biased;
-            () = signals::stop_or_hangup() => Err(Failed::new(exit::NO, "interrupted", "interrupted")),
+            () = interrupted => Err(Error::new(Cause::Interrupted, "interrupted")),
             opened = self.open(freezes) => opened,
         };
         match opened {
@@ -45,7 +53,7 @@ impl Migration<'_> {
     }
 
     /// Opens the copy, unless an earlier run has.
-    async fn open(&self, freezes: bool) -> Result<CopyState, Failed> {
+    async fn open(&self, freezes: bool) -> Result<CopyState, Error> {
         self.source.revision().await?;
         self.freeze.is_earlier.set(self.source.is_frozen().await?);
         let freezes = freezes && !self.freeze.is_earlier.get();
@@ -53,7 +61,7 @@ impl Migration<'_> {
         self.freeze.was_closed.set(copy.is_none_or(|copy| copy.stage != Stage::Done));
         let text = "the copy does not have all keys yet: run this command without --finish, until it \
                     says that it is following etcd";
-        let copy = copy.ok_or_else(|| not_opened(Failed::new(exit::NO, "not_copied", text)))?;
+        let copy = copy.ok_or_else(|| not_opened(Error::new(Cause::NotCopied, text)))?;
         if copy.stage == Stage::Done {
             return self.confirm(&copy, freezes).await.map(|()| copy);
         }
@@ -62,15 +70,15 @@ impl Migration<'_> {
         switched.map_err(|it| if self.freeze.is_opening.get() { it } else { not_opened(it) })
     }
 
-    async fn confirm(&self, copy: &CopyState, freezes: bool) -> Result<(), Failed> {
+    async fn confirm(&self, copy: &CopyState, freezes: bool) -> Result<(), Error> {
         self.require_no_later_write(copy).await?;
         if freezes { self.frozen(self.require_no_later_write(copy)).await } else { Ok(()) }
     }
 
-    async fn compare_and_switch(&self, freezes: bool) -> Result<CopyState, Failed> {
+    async fn compare_and_switch(&self, freezes: bool) -> Result<CopyState, Error> {
         let must_stand_still = !freezes && !self.freeze.is_earlier.get();
         let still = if must_stand_still { Some(self.stands_still().await?) } else { None };
-        let members = self.source.agreeing_members(self.common.json()).await?;
+        let members = self.source.agreeing_members(self.frontend).await?;
         let snapshot = self.compared().await?;
         let hash = KeysHash::new(self, &snapshot);
         let users = &snapshot.file.served_users();
@@ -82,12 +90,12 @@ impl Migration<'_> {
         let switch = self.switch(&mut compared, still);
         let copy = if freezes { self.frozen(switch).await } else { switch.await }?;
         if users.is_enabled {
-            warn(self.common.json(), LOGINS_APPLY);
+            self.frontend.warn(LOGINS_APPLY);
         }
         Ok(copy)
     }
 
-    async fn stands_still(&self) -> Result<u64, Failed> {
+    async fn stands_still(&self) -> Result<u64, Error> {
         let revision = self.source.revision().await?;
         tokio::time::sleep(QUIET).await;
         require_still(revision, self.source.revision().await?).map(|()| revision)
@@ -95,9 +103,9 @@ impl Migration<'_> {
 
     /// Takes a new snapshot, and checks that the copy equals it at that revision. Only a snapshot
     /// has the passwords.
-    async fn compared(&self) -> Result<Snapshot, Failed> {
-        let file = self.source.snapshot(self.common).await?;
-        let (snapshot, _) = Snapshot::of(self.common, file, 0).map_err(unreadable)?;
+    async fn compared(&self) -> Result<Snapshot, Error> {
+        let file = self.source.snapshot(self.frontend).await?;
+        let (snapshot, _) = Snapshot::of(self.frontend, file, 0).map_err(unreadable)?;
         let (_, copy) = self.advance(Some(snapshot.scan.revision)).await?;
         self.compare_keys(&snapshot).await?;
         check_users(&snapshot)?;
@@ -108,7 +116,7 @@ impl Migration<'_> {
     }
 
     /// Brings the copy and the hash up to etcd's revision, and returns that revision.
-    async fn catch_up(&self, hash: &mut KeysHash<'_>) -> Result<u64, Failed> {
+    async fn catch_up(&self, hash: &mut KeysHash<'_>) -> Result<u64, Error> {
         let revision = self.source.revision().await?;
         self.advance(Some(revision)).await?;
         hash.at(revision).await.map_err(Halt::failed)?;
@@ -120,7 +128,7 @@ impl Migration<'_> {
         &self,
         compared: &mut Compared<'_>,
         still: Option<u64>,
-    ) -> Result<CopyState, Failed> {
+    ) -> Result<CopyState, Error> {
         let mut refusal = String::new();
         for _ in 0..ATTEMPTS {
             let (attempt, revision) = self.verify(compared, still).await?;
@@ -147,7 +155,7 @@ impl Migration<'_> {
         &self,
         Compared { members, hash, users }: &mut Compared<'_>,
         still: Option<u64>,
-    ) -> Result<(u64, u64), Failed> {
+    ) -> Result<(u64, u64), Error> {
         let revision = self.catch_up(hash).await?;
         let (report, copy) = self.advance(Some(revision)).await?;
         if copy.stage != Stage::Done {
@@ -155,7 +163,7 @@ impl Migration<'_> {
         }
         if !self.source.has_users(users).await? {
             let text = "etcd's users or roles have changed during the comparison: try again";
-            return Err(Failed::new(exit::NO, "source_written", text));
+            return Err(Error::new(Cause::SourceWritten, text));
         }
         let others = members.require_revision(revision).await;
         require_still(still.unwrap_or(revision), self.source.revision().await?)?;
@@ -168,15 +176,15 @@ impl Migration<'_> {
     }
 
     /// Says what to do next, unless etcd was written after the switch.
-    async fn finished(&self, copy: &CopyState) -> Result<(), Failed> {
+    async fn finished(&self, copy: &CopyState) -> Result<(), Error> {
         self.source.remote.patience.set(Duration::ZERO);
         match self.require_no_later_write(copy).await {
-            Err(failed) if failed.code == "source_written" => {
+            Err(failed) if matches!(failed.cause, Cause::SourceWritten) => {
                 return Err(and(failed, "Quorate is open for writes"));
             }
             Err(failed) => {
                 let text = format!("could not check etcd for later writes: {}", failed.message);
-                warn(self.common.json(), &text);
+                self.frontend.warn(&text);
             }
             Ok(()) => {}
         }
@@ -188,11 +196,11 @@ impl Migration<'_> {
             "Quorate equals etcd at revision {revision}, and is open for writes. Stop etcd now, because \
              it still renews leases that expire here. Then point its clients here{soon}"
         );
-        self.tell("finished", revision, &text)
+        (self.on_stage)("finished", revision, &text)
     }
 }
 
-fn require_still(before: u64, now: u64) -> Result<(), Failed> {
+fn require_still(before: u64, now: u64) -> Result<(), Error> {
     if before == now {
         return Ok(());
     }
@@ -200,9 +208,9 @@ fn require_still(before: u64, now: u64) -> Result<(), Failed> {
         "etcd is still receiving writes: its revision went from {before} to {now}. Stop its \
          writers, or add --freeze, which also keeps its leases from expiring"
     );
-    Err(Failed::new(exit::NO, "source_written", text))
+    Err(Error::new(Cause::SourceWritten, text))
 }
 
-fn not_opened(failed: Failed) -> Failed {
+fn not_opened(failed: Error) -> Error {
     and(failed, "Quorate was not opened for writes")
 }

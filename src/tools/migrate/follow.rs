@@ -42,7 +42,7 @@ impl Migration<'_> {
             }
             if !std::mem::replace(&mut is_announced, true) {
                 let text = "following etcd; to switch, run this command with --finish";
-                self.tell("following", batches.sent, text)?;
+                (self.on_stage)("following", batches.sent, text)?;
             }
             gather(&mut events, &mut batches).await?;
         }

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use super::Migration;
-use crate::cli::shared::output::{Failed, exit};
+use crate::{Cause, Error};
 
 /// How long etcd may be frozen for the last changes.
 const SWITCH: Duration = Duration::from_secs(60);
@@ -31,11 +31,11 @@ impl Migration<'_> {
     /// Freezes etcd, and does `work` within the time limit.
     pub(super) async fn frozen<T>(
         &self,
-        work: impl Future<Output = Result<T, Failed>>,
-    ) -> Result<T, Failed> {
+        work: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
         let text = "freezing etcd. If this is interrupted, run it again, or unfreeze etcd with \
                     `etcdctl alarm disarm`";
-        self.tell("freezing", self.source.revision().await?, text)?;
+        (self.on_stage)("freezing", self.source.revision().await?, text)?;
         self.freeze.is_own.set(true);
         within(SWITCH, async {
             self.source.set_frozen(true).await?;
@@ -47,13 +47,13 @@ impl Migration<'_> {
     /// Does `work`, with a time limit if etcd is frozen already.
     pub(super) async fn bounded<T>(
         &self,
-        work: impl Future<Output = Result<T, Failed>>,
-    ) -> Result<T, Failed> {
+        work: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
         if self.freeze.is_earlier.get() { within(COMPARISON, work).await } else { work.await }
     }
 
     /// Unfreezes etcd if that is safe, and adds the state of both clusters to the failure's message.
-    pub(super) async fn way_out(&self, failed: Failed) -> Failed {
+    pub(super) async fn way_out(&self, failed: Error) -> Error {
         let Freeze { is_earlier, is_own, was_closed, is_opening } = &self.freeze;
         if is_opening.get() {
             let etcd = match is_earlier.get() || is_own.get() {
@@ -62,7 +62,7 @@ impl Migration<'_> {
             };
             let text = "Quorate may already be open for writes: run this command again";
             let text = format!("{}. {text}. {etcd}", failed.message);
-            return Failed::new(exit::UNKNOWN, "unknown_outcome", text);
+            return Error::new(Cause::UnknownOutcome, text);
         }
         if is_earlier.get() {
             let condition =
@@ -81,14 +81,14 @@ impl Migration<'_> {
 
 async fn within<T>(
     limit: Duration,
-    work: impl Future<Output = Result<T, Failed>>,
-) -> Result<T, Failed> {
+    work: impl Future<Output = Result<T, Error>>,
+) -> Result<T, Error> {
     tokio::time::timeout(limit, work).await.unwrap_or_else(|_| {
         let text = format!("the switch has not ended within {} s", limit.as_secs());
-        Err(Failed::new(exit::UNREACHABLE, "timeout", text))
+        Err(Error::new(Cause::Timeout, text))
     })
 }
 
-pub(super) fn and(failed: Failed, sentence: &str) -> Failed {
-    Failed { message: format!("{}. {sentence}", failed.message), ..failed }
+pub(super) fn and(failed: Error, sentence: &str) -> Error {
+    Error { message: format!("{}. {sentence}", failed.message), ..failed }
 }

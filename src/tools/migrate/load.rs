@@ -9,16 +9,15 @@ use quorate_state::kv::copy::{Begin, CopyOp, CopyStep, Version};
 
 use super::batches::{Batches, room, size_of};
 use super::{Halt, Migration, unreadable};
-use crate::cli::repair::backup::fits::{check_fits, check_lengths};
-use crate::cli::repair::backup::progress::bytes_bar;
-use crate::cli::shared::output::{Failed, exit, warn};
+use crate::etcd_limits::{check_fits, check_lengths};
+use crate::{Cause, Error};
 
 impl Migration<'_> {
     /// Starts a new attempt at the copy, in place of the attempt `replaces`. Its history starts at
     /// revision `earliest` or later.
     pub(super) async fn load(&self, replaces: u64, earliest: u64) -> Result<(), Halt> {
-        let file = self.source.snapshot(self.common).await?;
-        let (snapshot, outline) = Snapshot::of(self.common, file, 0).map_err(unreadable)?;
+        let file = self.source.snapshot(self.frontend).await?;
+        let (snapshot, outline) = Snapshot::of(self.frontend, file, 0).map_err(unreadable)?;
         let (limits, _) = self.target.report().await?;
         check_fits(
             &snapshot,
@@ -28,7 +27,7 @@ impl Migration<'_> {
         if snapshot.file.served_users().is_enabled && limits.is_open {
             let text = "etcd asks for a login, but anybody can read this copy until --finish \
                 copies etcd's users. To prevent that: quorate auth init";
-            warn(self.common.json(), text);
+            self.frontend.warn(text);
         }
         let newest = outline.summary().revision;
         let file = snapshot.into_file();
@@ -38,7 +37,7 @@ impl Migration<'_> {
             return Err(super::ahead_of_source(revision, newest).into());
         }
         let attempt = getrandom::u64().map_err(|error| {
-            Failed::new(exit::INTERNAL, "internal", format!("cannot get a random number: {error}"))
+            Error::new(Cause::Internal, format!("cannot get a random number: {error}"))
         })?;
         self.attempt.set(Some(attempt));
         let source = self.source.cluster();
@@ -50,7 +49,11 @@ impl Migration<'_> {
         self.send_keys(&file, &limits, begin).await?;
         self.send_changes(&file, &limits, begin, newest).await?;
         let keys = outline.summary().keys;
-        Ok(self.tell("copied", newest, &format!("copied {keys} keys up to revision {newest}"))?)
+        Ok((self.on_stage)(
+            "copied",
+            newest,
+            &format!("copied {keys} keys up to revision {newest}"),
+        )?)
     }
 
     async fn send_keys(
@@ -60,14 +63,14 @@ impl Migration<'_> {
         Begin { attempt, revision, .. }: Begin,
     ) -> Result<(), Halt> {
         let scan = file.scan(revision, 0, |_| ()).map_err(unreadable)?;
-        let bar = bytes_bar(self.common, "copying", file.size());
+        let bar = self.frontend.step("copying", file.size());
         let mut keys = Vec::new();
         let mut bytes = 0;
         for key in file.keys(&scan) {
             let key = key.map_err(unreadable)?;
             if bytes + size_of(&key) > room(limits).0 && !keys.is_empty() {
                 self.target.step(attempt, CopyStep::Keys(std::mem::take(&mut keys))).await?;
-                bar.inc(std::mem::take(&mut bytes));
+                bar.add(std::mem::take(&mut bytes));
             }
             bytes += size_of(&key);
             keys.push(key);
@@ -82,11 +85,11 @@ impl Migration<'_> {
         Begin { attempt, revision, .. }: Begin,
         newest: u64,
     ) -> Result<(), Halt> {
-        let bar = bytes_bar(self.common, "history", file.size());
+        let bar = self.frontend.step("history", file.size());
         let mut batches = Batches::new(&self.target, limits, attempt, revision);
         for change in file.changes_after(revision) {
             let change = change.map_err(unreadable)?;
-            bar.inc(size_of(&change));
+            bar.add(size_of(&change));
             batches.add(change).await?;
             if self.is_report_due() {
                 self.report_progress(attempt, newest).await?;
@@ -98,7 +101,7 @@ impl Migration<'_> {
 
 /// The last revision after `start` that writes, replaces or removes a key or value which is too long.
 /// The keys that exist now were checked before.
-fn last_too_long(file: &EtcdFile<Input>, limits: &CopyReport, start: u64) -> Result<u64, Failed> {
+fn last_too_long(file: &EtcdFile<Input>, limits: &CopyReport, start: u64) -> Result<u64, Error> {
     let fits = |it: &Version| {
         check_lengths(&Longest::of(it), limits.key_bytes, limits.value_bytes).is_ok()
     };

@@ -11,8 +11,9 @@ use quorate_etcd::messages::{
 };
 
 use super::source::{RANGE, Source, count_nothing};
-use crate::cli::shared::grpc::Remote;
-use crate::cli::shared::output::{Failed, escape, exit, warn};
+use crate::grpc::Remote;
+use crate::text::escape;
+use crate::{Cause, Error, Frontend};
 
 const ANSWER: Duration = Duration::from_secs(5);
 /// The time limit for a hash, for which a member reads its whole database.
@@ -32,19 +33,19 @@ struct Reached {
 
 impl Source {
     /// Fails for etcd's gRPC proxy, which lists only itself, without an id.
-    pub(super) async fn voters(&self) -> Result<Vec<Member>, Failed> {
+    pub(super) async fn voters(&self) -> Result<Vec<Member>, Error> {
         let path = "/etcdserverpb.Cluster/MemberList";
         let listed: MemberListResponse = self.call(path, &MemberListRequest::default()).await?;
         if listed.members.is_empty() || listed.members.iter().any(|member| member.id == 0) {
             let text = "--from names a gRPC proxy, through which etcd's members cannot be compared: \
                         name the members themselves";
-            return Err(Failed::new(exit::NO, "refused", text));
+            return Err(Error::new(Cause::Refused, text));
         }
         Ok(listed.members.into_iter().filter(|member| !member.is_learner).collect())
     }
 
     /// Returns the members, if all that answer have the same keys and are a majority.
-    pub(super) async fn agreeing_members(&self, json: bool) -> Result<Members, Failed> {
+    pub(super) async fn agreeing_members(&self, frontend: &dyn Frontend) -> Result<Members, Error> {
         let voters = self.voters().await?;
         if voters.len() == 1 {
             return Ok(Members::default());
@@ -57,10 +58,10 @@ impl Source {
                 "too few of etcd's members can be compared. Add the addresses of these to --from: {}",
                 missing.join(", ")
             );
-            return Err(Failed::new(exit::UNREACHABLE, "unreachable", text));
+            return Err(Error::new(Cause::Unreachable, text));
         }
         for member in missing {
-            warn(json, &format!("etcd's member {member} does not answer, and is not compared"));
+            frontend.warn(&format!("etcd's member {member} does not answer, and is not compared"));
         }
         members.compare().await.map(|()| members)
     }
@@ -96,7 +97,7 @@ impl Source {
 }
 
 impl Members {
-    async fn compare(&self) -> Result<(), Failed> {
+    async fn compare(&self) -> Result<(), Error> {
         let mut seen = String::new();
         for _ in 0..ROUNDS {
             let newest = self.revisions().await.into_iter().flatten().max().unwrap_or(0);
@@ -114,7 +115,7 @@ impl Members {
     }
 
     /// Checks that every member that still answers is at this revision.
-    pub(super) async fn require_revision(&self, revision: u64) -> Result<(), Failed> {
+    pub(super) async fn require_revision(&self, revision: u64) -> Result<(), Error> {
         let found = self.0.iter().zip(self.revisions().await);
         let mut found = found.filter_map(|(member, own)| Some((&member.name, own?)));
         found.find(|(_, own)| own.cast_unsigned() != revision).map_or(Ok(()), |(name, own)| {
@@ -162,10 +163,10 @@ fn described(member: &Member) -> String {
     escape(format!("{} ({})", member.name, member.client_urls.join(", ")).as_bytes())
 }
 
-fn disagree(how: &str) -> Failed {
+fn disagree(how: &str) -> Error {
     let text = format!(
         "etcd's members differ {how}. Replace the damaged member, and then copy etcd again into \
          empty data directories"
     );
-    Failed::new(exit::NO, "different", text)
+    Error::new(Cause::Different, text)
 }

@@ -1,4 +1,4 @@
-//! `migrate`: copies a running etcd into an empty cluster, with its revisions.
+//! Copies a running etcd into an empty cluster, with its revisions.
 //!
 //! The command keeps no state of its own. The cluster knows how far the copy has got, and refuses a
 //! step that does not fit ([`quorate_state::kv::copy`]). So it can be killed at any time.
@@ -10,12 +10,12 @@ use std::time::{Duration, Instant};
 
 use quorate_etcd::messages::CopyReport;
 use quorate_state::kv::copy::{CopyState, Stage};
-use serde_json::json;
 
-use crate::cli::args::{Common, MigrateArgs};
-use crate::cli::shared::output::{Failed, exit, print_line, warn};
+use crate::grpc::Remote;
+use crate::{Cause, Error, Frontend};
 use source::Source;
-pub(crate) use target::Target;
+
+pub use target::Target;
 
 mod batches;
 mod compare;
@@ -37,17 +37,17 @@ enum Halt {
     TooLarge(u64),
     /// The cluster has refused a step.
     Refused(String),
-    Failed(Failed),
+    Failed(Error),
 }
 
-impl From<Failed> for Halt {
-    fn from(failed: Failed) -> Self {
+impl From<Error> for Halt {
+    fn from(failed: Error) -> Self {
         Self::Failed(failed)
     }
 }
 
 impl Halt {
-    fn failed(self) -> Failed {
+    fn failed(self) -> Error {
         let text = match self {
             Self::Failed(failed) => return failed,
             Self::Compacted => "etcd has compacted changes that were not copied yet".to_owned(),
@@ -56,12 +56,24 @@ impl Halt {
             }
             Self::Refused(why) => why,
         };
-        Failed::new(exit::NO, "refused", text)
+        Error::new(Cause::Refused, text)
     }
 }
 
-struct Migration<'a> {
-    common: &'a Common,
+/// The warning after a migration or restore that has brought etcd's users.
+pub const LOGINS_APPLY: &str = "etcd's logins apply here too, so `quorate status` and \
+    /metrics need a token. On a running node's machine: run `quorate auth recover --out \
+    admin.token`, then `quorate --token-file admin.token token create metrics --role reader --out \
+    metrics.token`";
+
+/// Receives the name of a stage that was reached, the revision, and a sentence about it. An error
+/// stops the migration.
+pub type OnStage<'a> = dyn Fn(&str, u64, &str) -> Result<(), Error> + 'a;
+
+/// A copy from etcd to Quorate.
+pub struct Migration<'a> {
+    on_stage: &'a OnStage<'a>,
+    frontend: &'a dyn Frontend,
     source: Source,
     target: Target,
     /// The attempt that this command has last begun or followed.
@@ -72,44 +84,55 @@ struct Migration<'a> {
     freeze: freeze::Freeze,
 }
 
-/// Runs `quorate migrate`.
-///
-/// # Errors
-/// If either side refuses, the data does not fit, or `--finish` finds that etcd still receives
-/// writes or differs from the copy.
-pub async fn migrate(common: &Common, args: &MigrateArgs) -> Result<(), Failed> {
-    let migration = Migration {
-        common,
-        source: Source::new(common, args)?,
-        target: Target::new(common)?,
-        attempt: Cell::new(None),
-        leases: RefCell::default(),
-        reported: Cell::new(None),
-        freeze: freeze::Freeze::default(),
-    };
-    if args.finish {
-        return migration.finish(args.freeze).await;
+impl<'a> Migration<'a> {
+    /// Prepares a copy of the etcd at `source`. Neither side is contacted yet.
+    pub fn new(
+        frontend: &'a dyn Frontend,
+        source: Remote,
+        target: Target,
+        on_stage: &'a OnStage<'a>,
+    ) -> Self {
+        Self {
+            frontend,
+            on_stage,
+            source: Source::new(source),
+            target,
+            attempt: Cell::new(None),
+            leases: RefCell::default(),
+            reported: Cell::new(None),
+            freeze: freeze::Freeze::default(),
+        }
     }
-    migration.source.revision().await?;
-    let (_, copy) = migration.report().await?;
-    migration.source.voters().await?;
-    migration.source.is_frozen().await?;
-    if let Some(copy) = copy.filter(|copy| copy.stage == Stage::Done) {
-        migration.require_no_later_write(&copy).await?;
-    }
-    let copy = tokio::select! {
-        advanced = migration.advance(None) => advanced?.1,
-        // etcd is stopped right after the switch, and `advance` would wait for it forever.
-        copy = Target::new(common)?.finished() => copy,
-    };
-    let revision = copy.source_revision;
-    migration.tell("finished", revision, &format!("the copy was finished at revision {revision}"))
-}
 
-impl Migration<'_> {
+    /// Copies etcd, and follows it until another run finishes the copy. `monitor` is a second
+    /// connection to the target, which watches for that.
+    ///
+    /// # Errors
+    /// If either side refuses, or the data does not fit.
+    pub async fn copy(&self, monitor: Target) -> Result<(), Error> {
+        self.source.revision().await?;
+        let (_, copy) = self.report().await?;
+        self.source.voters().await?;
+        self.source.is_frozen().await?;
+        if let Some(copy) = copy.filter(|copy| copy.stage == Stage::Done) {
+            self.require_no_later_write(&copy).await?;
+        }
+        let copy = tokio::select! {
+            advanced = self.advance(None) => advanced?.1,
+            // etcd is stopped right after the switch, and `advance` would wait for it forever.
+            copy = monitor.finished() => copy,
+        };
+        let revision = copy.source_revision;
+        (self.on_stage)(
+            "finished",
+            revision,
+            &format!("the copy was finished at revision {revision}"),
+        )
+    }
+
     /// Copies until the target has revision `until`, or else until the copy is finished. Returns the
     /// target's report at that point.
-    async fn advance(&self, until: Option<u64>) -> Result<(CopyReport, CopyState), Failed> {
+    async fn advance(&self, until: Option<u64>) -> Result<(CopyReport, CopyState), Error> {
         let mut halt: Option<Halt> = None;
         loop {
             let (report, copy) = self.report().await?;
@@ -127,11 +150,7 @@ impl Migration<'_> {
             let outcome = match halt.take() {
                 Some(Halt::Failed(failed)) => return Err(failed),
                 Some(_) if is_replaced => {
-                    return Err(Failed::new(
-                        exit::NO,
-                        "replaced",
-                        "another `migrate` has taken over",
-                    ));
+                    return Err(Error::new(Cause::Replaced, "another `migrate` has taken over"));
                 }
                 Some(halt @ Halt::Refused(_)) => return Err(halt.failed()),
                 Some(halt) => self.load_again(attempt, halt).await,
@@ -152,12 +171,12 @@ impl Migration<'_> {
     async fn load_again(&self, replaces: u64, halt: Halt) -> Result<(), Halt> {
         let earliest = if let Halt::TooLarge(revision) = halt { revision } else { 0 };
         let why = halt.failed().message;
-        warn(self.common.json(), &format!("{why}: copying all keys again, with less history"));
+        self.frontend.warn(&format!("{why}: copying all keys again, with less history"));
         self.load(replaces, earliest).await
     }
 
     /// The target's report. Fails if the target cannot take a copy of this etcd.
-    async fn report(&self) -> Result<(CopyReport, Option<CopyState>), Failed> {
+    async fn report(&self) -> Result<(CopyReport, Option<CopyState>), Error> {
         let (report, copy) = self.target.report().await?;
         let why = match copy {
             _ if report.cluster_id == self.source.cluster() => "--from names this cluster itself",
@@ -165,15 +184,14 @@ impl Migration<'_> {
             None if !report.is_empty => "it has keys, leases or users, and must be empty",
             Some(_) | None => return Ok((report, copy)),
         };
-        Err(Failed::new(
-            exit::NO,
-            "refused",
+        Err(Error::new(
+            Cause::Refused,
             format!("nothing was copied to {:?}: {why}", report.cluster),
         ))
     }
 
     /// Checks that etcd is still at the revision of a finished copy.
-    async fn require_no_later_write(&self, copy: &CopyState) -> Result<(), Failed> {
+    async fn require_no_later_write(&self, copy: &CopyState) -> Result<(), Error> {
         let (switched, now) = (copy.source_revision, self.source.revision().await?);
         match now.cmp(&switched) {
             Ordering::Equal => return Ok(()),
@@ -193,7 +211,7 @@ impl Migration<'_> {
             "etcd accepted writes after the switch: its revisions {} to {now} were not copied. {advice}",
             switched + 1
         );
-        Err(Failed::new(exit::NO, "source_written", text))
+        Err(Error::new(Cause::SourceWritten, text))
     }
 
     /// Once both sides have answered, a command that only follows etcd waits through any outage.
@@ -207,24 +225,17 @@ impl Migration<'_> {
         self.source.remote.patience.set(patience);
         self.target.remote.patience.set(patience);
     }
-
-    fn tell(&self, stage: &str, revision: u64, text: &str) -> Result<(), Failed> {
-        if self.common.json() {
-            return print_line(json!({"stage": stage, "revision": revision}));
-        }
-        if self.common.quiet { Ok(()) } else { print_line(text) }
-    }
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "it is an argument of `map_err`")]
-fn unreadable(what: String) -> Failed {
-    Failed::new(exit::DAMAGED, "damaged", format!("etcd's snapshot cannot be read: {what}"))
+fn unreadable(what: String) -> Error {
+    Error::new(Cause::Damaged, format!("etcd's snapshot cannot be read: {what}"))
 }
 
-fn ahead_of_source(own: u64, source: u64) -> Failed {
+fn ahead_of_source(own: u64, source: u64) -> Error {
     let text = format!(
         "this cluster is at revision {own}, but etcd only at {source}: copy etcd into empty data \
          directories"
     );
-    Failed::new(exit::NO, "refused", text)
+    Error::new(Cause::Refused, text)
 }

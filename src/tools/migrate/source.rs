@@ -3,30 +3,21 @@
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
-use std::path::Path;
 use std::time::Duration;
 
 use prost::Message;
 use quorate_backup::etcd::Input;
 use quorate_backup::spool::Spool;
-use quorate_client::Security;
 use quorate_etcd::file::{EtcdFile, ttl_ms};
 use quorate_etcd::messages::{
-    AlarmAction, AlarmRequest, AlarmResponse, AlarmType, AuthenticateRequest, Empty,
-    LeaseLeasesResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeRequest,
-    RangeResponse, ResponseHeader, SnapshotResponse,
+    AlarmAction, AlarmRequest, AlarmResponse, AlarmType, Empty, LeaseLeasesResponse,
+    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeRequest, RangeResponse, ResponseHeader,
+    SnapshotResponse,
 };
-use quorate_net::tls::Pair;
 use tokio::time::timeout;
 
-use crate::cli::args::{Common, MigrateArgs};
-use crate::cli::repair::backup::progress::bytes_bar;
-use crate::cli::shared::access::of_files;
-use crate::cli::shared::connect::read_bounded;
-use crate::cli::shared::grpc::{Login, Refused, Remote, silent};
-use crate::cli::shared::output::{Failed, exit};
-use crate::cli::shared::records::start::is_utf16;
-use crate::config::address_of;
+use crate::grpc::{Refused, Remote, silent};
+use crate::{Cause, Error, Frontend};
 
 pub(super) const RANGE: &str = "/etcdserverpb.KV/Range";
 pub(super) const LEASES: &str = "/etcdserverpb.Lease/LeaseLeases";
@@ -44,18 +35,17 @@ pub(super) struct Source {
 }
 
 impl Source {
-    pub(super) fn new(common: &Common, args: &MigrateArgs) -> Result<Self, Failed> {
-        let remote = Remote::new("etcd", (endpoints(args)?, security(args)?), login(args)?, common);
-        Ok(Self { remote, cluster: Cell::new(None) })
+    pub(super) fn new(remote: Remote) -> Self {
+        Self { remote, cluster: Cell::new(None) }
     }
 
     pub(super) fn cluster(&self) -> u64 {
         self.cluster.get().unwrap_or(0)
     }
 
-    pub(super) fn failed(&self, refused: &Refused) -> Failed {
+    pub(super) fn failed(&self, refused: &Refused) -> Error {
         let mut failed = self.remote.failed(refused);
-        if failed.exit == exit::NOT_PERMITTED {
+        if matches!(failed.cause, Cause::NotPermitted) {
             failed.message += ". --from-user or --from-cert must name a user with the role root";
         }
         failed
@@ -65,30 +55,30 @@ impl Source {
         &self,
         path: &str,
         of: &impl Message,
-    ) -> Result<T, Failed> {
+    ) -> Result<T, Error> {
         self.remote.call(path, of).await.map_err(|refused| self.failed(&refused))
     }
 
     /// Checks that an answer is from the same cluster as the first one.
-    pub(super) fn check(&self, header: Option<ResponseHeader>) -> Result<ResponseHeader, Failed> {
+    pub(super) fn check(&self, header: Option<ResponseHeader>) -> Result<ResponseHeader, Error> {
         let header = header.unwrap_or_default();
         if self.cluster.replace(Some(header.cluster_id)).is_some_and(|id| id != header.cluster_id) {
-            return Err(Failed::usage("the addresses of --from belong to different clusters"));
+            return Err(Error::usage("the addresses of --from belong to different clusters"));
         }
         Ok(header)
     }
 
     /// etcd's current revision, which includes every write that it has acknowledged.
-    pub(super) async fn revision(&self) -> Result<u64, Failed> {
+    pub(super) async fn revision(&self) -> Result<u64, Error> {
         Ok(self.header().await?.revision.cast_unsigned())
     }
 
-    async fn header(&self) -> Result<ResponseHeader, Failed> {
+    async fn header(&self) -> Result<ResponseHeader, Error> {
         self.check(self.call::<RangeResponse>(RANGE, &count_nothing()).await?.header)
     }
 
     /// Whether `revision` can no longer be read.
-    pub(super) async fn has_compacted(&self, revision: u64) -> Result<bool, Failed> {
+    pub(super) async fn has_compacted(&self, revision: u64) -> Result<bool, Error> {
         let revision = revision.cast_signed();
         let request = RangeRequest { key: "\0".into(), revision, ..Default::default() };
         match self.remote.call::<RangeResponse>(RANGE, &request).await {
@@ -99,7 +89,7 @@ impl Source {
 
     /// Lists etcd's leases. A member answers this without asking the leader, so a read first makes
     /// that member catch up.
-    async fn lease_ids(&self) -> Result<impl Iterator<Item = i64> + use<>, Failed> {
+    async fn lease_ids(&self) -> Result<impl Iterator<Item = i64> + use<>, Error> {
         let mut caught_up = BTreeSet::new();
         for reads in 1..=LISTINGS {
             // A balancer may send each call to the next member.
@@ -113,14 +103,14 @@ impl Source {
         }
         let text =
             "different etcd members answer at one address: list the members directly in --from";
-        Err(Failed::new(exit::NO, "refused", text))
+        Err(Error::new(Cause::Refused, text))
     }
 
     /// All leases with their times to live. Those in `known` are not asked for again.
     pub(super) async fn leases(
         &self,
         known: &BTreeMap<u64, u64>,
-    ) -> Result<BTreeMap<u64, u64>, Failed> {
+    ) -> Result<BTreeMap<u64, u64>, Error> {
         let mut all = BTreeMap::new();
         for id in self.lease_ids().await? {
             let lease = id.cast_unsigned();
@@ -133,7 +123,7 @@ impl Source {
         Ok(all)
     }
 
-    async fn time_to_live(&self, id: i64) -> Result<Option<u64>, Failed> {
+    async fn time_to_live(&self, id: i64) -> Result<Option<u64>, Error> {
         let request = LeaseTimeToLiveRequest { id, keys: false };
         let path = "/etcdserverpb.Lease/LeaseTimeToLive";
         let found: LeaseTimeToLiveResponse = self.call(path, &request).await?;
@@ -142,7 +132,7 @@ impl Source {
 
     /// Whether a run of this command has frozen etcd. Fails if etcd has found damage. The alarm for
     /// a full database is ignored, because such an etcd can be copied.
-    pub(super) async fn is_frozen(&self) -> Result<bool, Failed> {
+    pub(super) async fn is_frozen(&self) -> Result<bool, Error> {
         let raised: AlarmResponse = self.call(ALARM, &AlarmRequest::default()).await?;
         let alarms = raised.alarms.iter().filter(|it| it.alarm != AlarmType::NoSpace as i32);
         let Some(other) = alarms.clone().find(|it| it.member_id != FREEZER) else {
@@ -154,24 +144,24 @@ impl Source {
              disarm`. Then copy etcd into empty data directories",
             other.member_id
         );
-        Err(Failed::new(exit::NO, "source_damaged", text))
+        Err(Error::new(Cause::SourceDamaged, text))
     }
 
     /// Raises or clears the alarm with which etcd applies no write and revokes no lease
     /// (`etcd:server/etcdserver/apply/corrupt.go`).
-    pub(super) async fn set_frozen(&self, is_frozen: bool) -> Result<(), Failed> {
+    pub(super) async fn set_frozen(&self, is_frozen: bool) -> Result<(), Error> {
         let action = if is_frozen { AlarmAction::Activate } else { AlarmAction::Deactivate } as i32;
         let request = AlarmRequest { action, member_id: FREEZER, alarm: AlarmType::Corrupt as i32 };
         self.call::<AlarmResponse>(ALARM, &request).await.map(drop)
     }
 
     /// Downloads a snapshot with every write that etcd has acknowledged, to a temporary file.
-    pub(super) async fn snapshot(&self, common: &Common) -> Result<EtcdFile<Input>, Failed> {
+    pub(super) async fn snapshot(&self, frontend: &dyn Frontend) -> Result<EtcdFile<Input>, Error> {
         let mut last = silent();
         for _ in 0..DOWNLOADS {
             // This read makes the member catch up, and the download uses the same connection.
             self.revision().await?;
-            let opened = self.download(common).await.and_then(|spool| {
+            let opened = self.download(frontend).await.and_then(|spool| {
                 EtcdFile::open(Input::Spool(spool), |_| ())
                     .map_err(|what| Refused::broken(format!("its snapshot is damaged: {what}")))
             });
@@ -185,17 +175,17 @@ impl Source {
         Err(self.failed(&last))
     }
 
-    async fn download(&self, common: &Common) -> Result<Spool, Refused> {
+    async fn download(&self, frontend: &dyn Frontend) -> Result<Spool, Refused> {
         let path = "/etcdserverpb.Maintenance/Snapshot";
         let mut responses = self.remote.open(path, &Empty {}, true).await?;
         let mut spool = Spool::new(&std::env::temp_dir());
-        let bar = bytes_bar(common, "downloading", 0);
+        let bar = frontend.step("downloading", 0);
         while let Some(SnapshotResponse { blob, remaining_bytes, .. }) =
             timeout(DOWNLOAD_SILENCE, responses.next()).await.map_err(|_| silent())??
         {
             spool.write_all(&blob).map_err(Refused::broken)?;
-            bar.inc(blob.len() as u64);
-            bar.set_length(bar.position().saturating_add(remaining_bytes));
+            bar.add(blob.len() as u64);
+            bar.set_remaining(remaining_bytes);
         }
         Ok(spool)
     }
@@ -204,54 +194,4 @@ impl Source {
 /// The cheapest read that makes a member catch up.
 pub(super) fn count_nothing() -> RangeRequest {
     RangeRequest { key: "\0".into(), count_only: true, ..Default::default() }
-}
-
-fn endpoints(args: &MigrateArgs) -> Result<Vec<String>, Failed> {
-    if args.from.iter().any(|written| written.contains('@')) {
-        return Err(Failed::usage("--from holds a user or a password: use --from-user"));
-    }
-    let written = args.from.iter().flat_map(|written| written.split_whitespace());
-    let bare = written.map(|written| {
-        let (scheme, address) = written.split_once("://").unwrap_or(("", written));
-        let address = address.trim_end_matches('/');
-        let why = match (scheme, args.from_ca.is_some(), address_of(address)) {
-            (_, _, Err(why)) => format!("{why}: write HOST:PORT"),
-            ("https", false, _) => "needs the CA of its certificate: add --from-ca FILE".to_owned(),
-            ("http", true, _) => "asks for plaintext, but --from-ca requires TLS".to_owned(),
-            ("" | "http" | "https", _, _) => return Ok(address.to_owned()),
-            _ => "is neither http:// nor https://".to_owned(),
-        };
-        Err(Failed::usage(format!("--from: \"{written}\" {why}")))
-    });
-    let all = bare.collect::<Result<Vec<_>, _>>()?;
-    if all.is_empty() { Err(Failed::usage("--from names no address")) } else { Ok(all) }
-}
-
-fn security(args: &MigrateArgs) -> Result<Security, Failed> {
-    let own = args.from_cert.clone().map(|certificate| {
-        let key = args.from_key.clone().unwrap_or_else(|| certificate.with_extension("key"));
-        Pair { certificate, key }
-    });
-    args.from_ca.clone().map_or(Ok(Security::Clear), |ca| of_files(ca, own, false))
-}
-
-fn login(args: &MigrateArgs) -> Result<Login, Failed> {
-    let Some(user) = &args.from_user else { return Ok(Login::Anonymous) };
-    let (name, password) = match (&args.from_password_file, user.split_once(':')) {
-        (Some(file), _) => (user.as_str(), password_in(file)?),
-        (None, Some((name, password))) => (name, password.to_owned()),
-        (None, None) => return Err(Failed::usage("--from-user needs --from-password-file FILE")),
-    };
-    Ok(Login::Password(AuthenticateRequest { name: name.to_owned(), password }))
-}
-
-/// Drops what an editor adds: a byte order mark, and line ends after the password.
-fn password_in(file: &Path) -> Result<String, Failed> {
-    let name = file.to_string_lossy();
-    let read = std::fs::File::open(file).and_then(|file| read_bounded(file, 64 << 10));
-    let bytes = read.map_err(|error| Failed::file(&name, &error))?;
-    let text = str::from_utf8(&bytes).ok().filter(|_| !is_utf16(&bytes));
-    let password = text.map(|it| it.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']));
-    let password = password.filter(|it| !it.is_empty() && !it.contains('\n')).map(str::to_owned);
-    password.ok_or_else(|| Failed::usage(format!("{name} must be one line of UTF-8: the password")))
 }

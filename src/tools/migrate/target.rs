@@ -13,59 +13,50 @@ use quorate_state::kv::copy::{CopyOp, CopyState, CopyStep, Stage};
 
 use super::Halt;
 use super::source::LEASES;
-use crate::cli::args::Common;
-use crate::cli::shared::access;
-use crate::cli::shared::connect;
-use crate::cli::shared::grpc::{Login, Refused, Remote};
-use crate::cli::shared::output::{Failed, exit};
+use crate::grpc::{Refused, Remote};
+use crate::{Cause, Error};
 
 const LEASES_AT_ONCE: usize = 2_000;
 
-pub(crate) struct Target {
-    pub(crate) remote: Remote,
+/// A cluster of Quorate, reached through etcd's API.
+pub struct Target {
+    /// The connection.
+    pub remote: Remote,
     /// The name that the cluster must have.
-    name: Option<String>,
+    pub name: Option<String>,
 }
 
 impl Target {
-    pub(crate) fn new(common: &Common) -> Result<Self, Failed> {
-        let (endpoints, name) = connect::target(common)?;
-        Ok(Self {
-            remote: Remote::new("Quorate", (endpoints, access::security()), Login::Token, common),
-            name,
-        })
-    }
-
-    pub(super) async fn call<T>(&self, path: &str, request: &impl Message) -> Result<T, Failed>
+    pub(super) async fn call<T>(&self, path: &str, request: &impl Message) -> Result<T, Error>
     where
         T: Message + Default,
     {
         self.remote.call(path, request).await.map_err(|refused| self.failed(&refused))
     }
 
-    pub(crate) fn failed(&self, refused: &Refused) -> Failed {
+    /// The error for a refusal, with advice.
+    pub fn failed(&self, refused: &Refused) -> Error {
         let mut failed = self.remote.failed(refused);
         if refused.is(Code::Unimplemented) {
             failed.message += ". All nodes need version 0.4.0 or later, with etcd.enabled";
-        } else if failed.exit == exit::NOT_PERMITTED {
+        } else if matches!(failed.cause, Cause::NotPermitted) {
             failed.message += ". --token-file must hold an admin's token for all keys";
         }
         failed
     }
 
     /// The cluster's limits, and its latest copy.
-    pub(crate) async fn report(&self) -> Result<(CopyReport, Option<CopyState>), Failed> {
+    ///
+    /// # Errors
+    /// If the call fails, or the cluster has another name.
+    pub async fn report(&self) -> Result<(CopyReport, Option<CopyState>), Error> {
         let report: CopyReport = self.call(COPY_REPORT, &Empty {}).await?;
         if let Some(name) = self.name.as_ref().filter(|name| **name != report.cluster) {
             let text = format!("the cluster is named {:?}, and not {name:?}", report.cluster);
-            return Err(Failed::new(exit::CONFIG, "wrong_cluster", text));
+            return Err(Error::new(Cause::WrongCluster, text));
         }
         let copy = whole::from_slice(&report.copy).map_err(|error| {
-            Failed::new(
-                exit::INTERNAL,
-                "internal",
-                format!("the node's report is unreadable: {error}"),
-            )
+            Error::new(Cause::Internal, format!("the node's report is unreadable: {error}"))
         })?;
         Ok((report, copy))
     }
@@ -81,7 +72,14 @@ impl Target {
         }
     }
 
-    pub(crate) async fn execute(&self, op: &CopyOp) -> Result<(), Refused> {
+    /// Sends one operation.
+    ///
+    /// # Errors
+    /// If the call fails.
+    ///
+    /// # Panics
+    /// Never: the operation is encoded in memory.
+    pub async fn execute(&self, op: &CopyOp) -> Result<(), Refused> {
         let op = rmp_serde::to_vec(op).expect("writes into memory cannot fail").into();
         self.remote.call::<Empty>(COPY_STEP, &CopyRequest { op }).await.map(drop)
     }

@@ -9,10 +9,10 @@ use quorate_etcd::messages::{
 use quorate_state::kv::users::{ROOT, Users};
 
 use super::source::Source;
-use crate::cli::shared::output::Failed;
+use crate::Error;
 
 impl Source {
-    pub(super) async fn has_users(&self, users: &Users) -> Result<bool, Failed> {
+    pub(super) async fn has_users(&self, users: &Users) -> Result<bool, Error> {
         match self.remote.call("/etcdserverpb.Auth/AuthStatus", &Empty {}).await {
             Ok(AuthStatusResponse { enabled, auth_revision, .. }) => {
                 Ok(enabled == users.is_enabled && auth_revision.max(1) == users.changes + 1)
@@ -25,7 +25,7 @@ impl Source {
         }
     }
 
-    async fn lists_users(&self, users: &Users) -> Result<bool, Failed> {
+    async fn lists_users(&self, users: &Users) -> Result<bool, Error> {
         let all: AuthUserListResponse = self.call("/etcdserverpb.Auth/UserList", &Empty {}).await?;
         let mut is_same = all.users.iter().eq(users.users.keys());
         for (name, user) in users.users.iter().filter(|(name, _)| all.users.contains(name)) {
@@ -37,7 +37,7 @@ impl Source {
         Ok(is_same)
     }
 
-    async fn lists_roles(&self, users: &Users) -> Result<bool, Failed> {
+    async fn lists_roles(&self, users: &Users) -> Result<bool, Error> {
         let all: AuthRoleListResponse = self.call("/etcdserverpb.Auth/RoleList", &Empty {}).await?;
         let mut is_same = all.roles.iter().eq(users.roles.keys());
         // The role root may do everything, whatever is stored or listed for it.

@@ -6,28 +6,31 @@ use std::path::{Path, PathBuf};
 
 use quorate_actors::lifecycle::Start;
 use quorate_protocol::types::NodeId;
+use quorate_store::troubled::{Trouble, TroubledLog, TroubledSpace};
 
-use crate::cli::shared::output::Failed;
-use crate::store::troubled::{Trouble, TroubledLog, TroubledSpace};
+use crate::Error;
 
 /// The file with the addresses to dial: one `ID HOST:PORT` line for each peer.
 #[must_use]
-pub fn dial_file(folder: &Path, id: u64) -> PathBuf {
+pub(super) fn dial_file(folder: &Path, id: u64) -> PathBuf {
     folder.join(format!("n{id}.dial"))
 }
 
 /// The file that names the disk fault to inject.
 #[must_use]
-pub fn disk_file(folder: &Path, id: u64) -> PathBuf {
+pub(super) fn disk_file(folder: &Path, id: u64) -> PathBuf {
     folder.join(format!("n{id}.disk"))
 }
 
 /// Makes a node use the playground's proxies and disk faults.
-pub(super) fn attach_to_playground(start: Start, folder: &Path) -> Result<Start, Failed> {
+///
+/// # Errors
+/// If the file with the proxies cannot be read.
+pub fn attach_to_playground(start: Start, folder: &Path) -> Result<Start, Error> {
     let id = start.settings.id.0;
     let file = dial_file(folder, id);
     let text = std::fs::read_to_string(&file)
-        .map_err(|error| Failed::file(&file.display().to_string(), &error))?;
+        .map_err(|error| Error::file(&file.display().to_string(), &error))?;
     let dial: BTreeMap<NodeId, String> = text
         .lines()
         .filter_map(|line| line.split_once(' '))

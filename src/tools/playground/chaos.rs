@@ -5,7 +5,15 @@ use std::time::Duration;
 use quorate_raft::Random;
 
 use super::words::{Action, DiskFault, NodeAction, Target};
-use crate::cli::args::Chaos;
+
+/// How often a fault is injected.
+#[derive(Clone, Copy, Debug)]
+pub enum Chaos {
+    /// Every ten seconds.
+    Calm,
+    /// Every three seconds.
+    Spicy,
+}
 
 impl Chaos {
     /// How long a fault lasts, and how long the cluster then runs undisturbed.

@@ -20,9 +20,9 @@ use tokio::process::{Child, Command};
 use tokio::task::JoinHandle;
 
 use super::faults::Faults;
-use crate::cli::args::MAX_NODES;
-use crate::cli::cluster::node::staged::{dial_file, disk_file};
-use crate::cli::shared::output::{Failed, exit};
+use crate::playground::MAX_NODES;
+use crate::playground::attach::{dial_file, disk_file};
+use crate::{Cause, Error};
 
 /// The offset from client ports to peer ports, as in the default configuration.
 const PEERS: u16 = 100;
@@ -52,12 +52,12 @@ pub(super) struct Cluster {
 
 impl Cluster {
     /// Prepares `size` nodes on the first free ports from `port`, without starting them.
-    pub(super) fn set(size: u64, port: u16) -> Result<Self, Failed> {
+    pub(super) fn set(size: u64, port: u16) -> Result<Self, Error> {
         let dir = tempfile::Builder::new()
             .prefix("quorate-playground-")
             .permissions(PermissionsExt::from_mode(0o700))
             .tempdir()
-            .map_err(|error| Failed::file("a temporary folder", &error))?;
+            .map_err(|error| Error::file("a temporary folder", &error))?;
         let clients = free(port)?;
         let peers = free(port.saturating_add(PEERS))?;
         let addresses: BTreeMap<u64, Addresses> = (1..)
@@ -87,7 +87,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    fn write_config(&self) -> Result<(), Failed> {
+    fn write_config(&self) -> Result<(), Error> {
         let mut text = String::from("[cluster]\nname = \"playground\"\n");
         for (id, Addresses { client, peer }) in &self.addresses {
             if self.nodes.contains_key(id) {
@@ -130,14 +130,14 @@ impl Cluster {
     }
 
     /// Adds a node with an empty disk. It joins the cluster when it is started.
-    pub(super) fn add(&mut self, id: u64) -> Result<(), Failed> {
+    pub(super) fn add(&mut self, id: u64) -> Result<(), Error> {
         let _ = std::fs::remove_dir_all(self.dir.path().join(format!("n{id}")));
         self.nodes.insert(id, true);
         self.write_config()
     }
 
     /// Removes a killed node from the configuration.
-    pub(super) fn remove(&mut self, id: u64) -> Result<(), Failed> {
+    pub(super) fn remove(&mut self, id: u64) -> Result<(), Error> {
         self.nodes.remove(&id);
         self.faults.lock().forget(id);
         self.write_config()
@@ -163,7 +163,7 @@ impl Cluster {
     }
 
     /// Repairs all network and disk faults.
-    pub(super) fn heal(&self) -> Result<(), Failed> {
+    pub(super) fn heal(&self) -> Result<(), Error> {
         self.net.heal();
         self.faults.lock().cuts.clear();
         self.faults.lock().delays_ms.clear();
@@ -171,7 +171,7 @@ impl Cluster {
     }
 
     /// Repairs all faults, and resumes or starts every node.
-    pub(super) fn restore(&mut self) -> Result<(), Failed> {
+    pub(super) fn restore(&mut self) -> Result<(), Error> {
         self.heal()?;
         for id in self.ids() {
             if let Some(pid) = self.cancel_pause(id) {
@@ -183,7 +183,7 @@ impl Cluster {
     }
 
     /// Sets or clears the fault of a node's disk.
-    pub(super) fn set_disk_fault(&self, id: u64, fault: Option<&str>) -> Result<(), Failed> {
+    pub(super) fn set_disk_fault(&self, id: u64, fault: Option<&str>) -> Result<(), Error> {
         match fault {
             Some(fault) => self.faults.lock().disks.insert(id, fault.to_owned()),
             None => self.faults.lock().disks.remove(&id),
@@ -192,22 +192,22 @@ impl Cluster {
         match fault {
             Some(fault) => write(&file, fault),
             None if file.exists() => std::fs::remove_file(&file)
-                .map_err(|error| Failed::file(&file.display().to_string(), &error)),
+                .map_err(|error| Error::file(&file.display().to_string(), &error)),
             None => Ok(()),
         }
     }
 
     /// Starts a node. Returns false if it was already running.
-    pub(super) fn start(&mut self, id: u64) -> Result<bool, Failed> {
+    pub(super) fn start(&mut self, id: u64) -> Result<bool, Error> {
         if self.runs(id) {
             return Ok(false);
         }
         let path = self.dir.path().join(format!("n{id}.log"));
-        let failed = |error| Failed::file(&path.display().to_string(), &error);
+        let failed = |error| Error::file(&path.display().to_string(), &error);
         let log = File::options().create(true).append(true).open(&path).map_err(failed)?;
         let errors = log.try_clone().map_err(failed)?;
         let program =
-            std::env::current_exe().map_err(|error| Failed::file("this program", &error))?;
+            std::env::current_exe().map_err(|error| Error::file("this program", &error))?;
         let mut command = Command::new(program);
         command.arg("--config").arg(self.dir.path().join("config.toml"));
         command.args(["node", "--with-parent", "--id", &id.to_string()]);
@@ -221,7 +221,7 @@ impl Cluster {
         // In its own process group the node gets no Ctrl-C. This process gets it, and stops the
         // nodes.
         let child = command.process_group(0).kill_on_drop(true).spawn().map_err(|error| {
-            Failed::new(exit::INTERNAL, "spawn", format!("cannot start node {id}: {error}"))
+            Error::new(Cause::Spawn, format!("cannot start node {id}: {error}"))
         })?;
         self.running.insert(id, child);
         self.faults.lock().running.insert(id);
@@ -296,18 +296,18 @@ impl Cluster {
     }
 
     /// Kills all nodes and removes their files.
-    pub(super) async fn clear(mut self) -> Result<(), Failed> {
+    pub(super) async fn clear(mut self) -> Result<(), Error> {
         for id in self.running.keys().copied().collect::<Vec<_>>() {
             self.kill(id).await;
         }
         let folder: PathBuf = self.dir.path().to_owned();
         let removed = self.dir.close();
-        removed.map_err(|error| Failed::file(&folder.display().to_string(), &error))
+        removed.map_err(|error| Error::file(&folder.display().to_string(), &error))
     }
 }
 
-fn write(path: &Path, text: &str) -> Result<(), Failed> {
-    std::fs::write(path, text).map_err(|error| Failed::file(&path.display().to_string(), &error))
+fn write(path: &Path, text: &str) -> Result<(), Error> {
+    std::fs::write(path, text).map_err(|error| Error::file(&path.display().to_string(), &error))
 }
 
 /// A random port below the range that the system assigns automatically.
@@ -317,7 +317,7 @@ pub(super) fn random_port() -> u16 {
 }
 
 /// Finds a free loopback address for each possible node, starting at port `from`.
-fn free(from: u16) -> Result<Vec<String>, Failed> {
+fn free(from: u16) -> Result<Vec<String>, Error> {
     let is_free = |port: &u16| TcpListener::bind(("127.0.0.1", *port)).is_ok();
     let count = usize::try_from(MAX_NODES).unwrap_or(usize::MAX);
     let found: Vec<String> = (from..from.saturating_add(PEERS))
@@ -327,7 +327,7 @@ fn free(from: u16) -> Result<Vec<String>, Failed> {
         .collect();
     if found.len() < count {
         let text = format!("there are too few free ports at or above {from}");
-        return Err(Failed::new(exit::IN_USE, "ports", text));
+        return Err(Error::new(Cause::NoFreePorts, text));
     }
     Ok(found)
 }

@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::faults::Faults;
 use super::proof::Proof;
 use super::words::{Action, parse};
-use crate::cli::shared::output::Failed;
+use crate::Error;
 
 /// The page's request for the URL of the playground's own websocket.
 const REMOTE: &str = "remote";
@@ -32,11 +32,11 @@ pub(super) type Sender = mpsc::UnboundedSender<Request>;
 
 /// Reads standard input on a separate thread, because a terminal read cannot be cancelled. The end
 /// of the input quits the playground if at least one command was read.
-pub(super) fn listen_to_stdin(sender: Sender) {
+pub(super) fn listen_to_stdin(sender: Sender, warn: fn(&str)) {
     std::thread::spawn(move || {
         let mut heard = false;
         for line in std::io::stdin().lock().lines().map_while(Result::ok) {
-            if let Some(action) = parse(&line).transpose() {
+            if let Some(action) = parse(&line, warn).transpose() {
                 heard = true;
                 if sender.send(Request { action, reply: None }).is_err() {
                     return;
@@ -55,6 +55,7 @@ pub(super) struct Controls {
     pub(super) proof: Arc<Proof>,
     pub(super) faults: Arc<Mutex<Faults>>,
     pub(super) sender: Sender,
+    pub(super) warn: fn(&str),
 }
 
 impl Controls {
@@ -67,7 +68,7 @@ impl Controls {
 
     /// Executes one command.
     pub(super) async fn execute(&self, line: &str) -> PlaygroundReply {
-        let action = match parse(line) {
+        let action = match parse(line, self.warn) {
             Ok(Some(action)) => action,
             Ok(None) => return PlaygroundReply::new(String::new(), true),
             Err(why) => return PlaygroundReply::new(why, false),
@@ -82,14 +83,10 @@ impl Controls {
 
 /// Accepts the page's commands through the nodes. On request, sends the page the `url` of the
 /// playground's own websocket.
-pub(super) fn listen_to_pages(
-    folder: &Path,
-    controls: Controls,
-    url: String,
-) -> Result<(), Failed> {
+pub(super) fn listen_to_pages(folder: &Path, controls: Controls, url: String) -> Result<(), Error> {
     let path = folder.join(SOCKET);
     let listener = UnixListener::bind(&path)
-        .map_err(|error| Failed::file(&path.display().to_string(), &error))?;
+        .map_err(|error| Error::file(&path.display().to_string(), &error))?;
     tokio::spawn(async move {
         while let Ok((socket, _)) = listener.accept().await {
             tokio::spawn(answer(socket, controls.clone(), url.clone()));

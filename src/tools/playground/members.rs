@@ -2,26 +2,26 @@
 
 use std::time::Duration;
 
-use quorate_client::{Client, Error};
+use quorate_client::{Client, Error as ClientError};
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{Admin, Op};
 
 use super::play::Play;
-use crate::cli::args::MAX_NODES;
-use crate::cli::shared::output::Failed;
+use crate::Error;
+use crate::playground::MAX_NODES;
 
 /// A change waits for two commits, and perhaps for an election.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-impl Play {
+impl Play<'_> {
     /// Sends a membership change to the leader.
-    async fn ask(&self, admin: Admin) -> Result<(), Error> {
+    async fn ask(&self, admin: Admin) -> Result<(), ClientError> {
         let client = Client::builder().endpoints(self.cluster.clients()).sessionless(true);
         client.start()?.call(Op::Admin(admin), Some(PATIENCE)).await.map(drop)
     }
 
     /// Adds a node, which catches up as a learner and then gets a vote.
-    pub(super) async fn add(&mut self) -> Result<(), Failed> {
+    pub(super) async fn add(&mut self) -> Result<(), Error> {
         let Some(id) = self.cluster.next_id() else {
             self.fail(format!(
                 "all {MAX_NODES} node ids have been used, and an id is never used twice"
@@ -37,7 +37,7 @@ impl Play {
     }
 
     /// Adds a member and starts it with an empty disk. The inner error is the cluster's refusal.
-    async fn admit(&mut self, id: u64) -> Result<Result<(), Error>, Failed> {
+    async fn admit(&mut self, id: u64) -> Result<Result<(), ClientError>, Error> {
         let Some((client, peer)) = self.cluster.addresses(id) else { return Ok(Ok(())) };
         let admin = Admin::AddMember { id: NodeId(id), peer, client, standby: false };
         if let Err(why) = self.ask(admin).await {
@@ -49,7 +49,7 @@ impl Play {
     }
 
     /// Removes a node from the cluster and kills it.
-    pub(super) async fn remove(&mut self, id: u64) -> Result<(), Failed> {
+    pub(super) async fn remove(&mut self, id: u64) -> Result<(), Error> {
         if let Err(why) = self.ask(Admin::RemoveMember { id: NodeId(id), force: false }).await {
             let fate = if why.is_certain() { "stays" } else { "may or may not be removed" };
             self.fail(format!("n{id} {fate}: {why}"));
@@ -62,7 +62,7 @@ impl Play {
     }
 
     /// Erases a node's disk. Its votes and log are lost, so it must rejoin as a new member.
-    pub(super) async fn wipe(&mut self, id: u64) -> Result<(), Failed> {
+    pub(super) async fn wipe(&mut self, id: u64) -> Result<(), Error> {
         self.cluster.kill(id).await;
         if let Err(why) = self.ask(Admin::RemoveMember { id: NodeId(id), force: false }).await {
             self.fail(format!("n{id} was killed, but its disk was not erased: {why}"));

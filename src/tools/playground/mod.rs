@@ -1,9 +1,9 @@
-//! `quorate playground` runs real nodes that the user breaks from the terminal or the web UI, while
+//! Runs real nodes that the user breaks from the terminal or the web UI, while
 //! clients check that nothing is lost.
 
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,16 +11,20 @@ use quorate_raft::Random;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use crate::cli::args::PlaygroundArgs;
-use crate::cli::shared::output::{Failed, exit};
-use crate::cli::shared::records::start::is_utf16;
+use crate::text::is_utf16;
+use crate::{Cause, Error};
 use cluster::{Cluster, random_port};
 use input::{Controls, Request, listen_to_pages, listen_to_stdin};
 use play::Play;
 use words::{Action, Target, parse};
 
+pub use chaos::Chaos;
+pub use console::{Console, Statuses};
+
+pub mod attach;
 mod chaos;
 mod cluster;
+mod console;
 mod faults;
 mod input;
 mod ledger;
@@ -31,42 +35,75 @@ mod proof;
 mod remote;
 mod words;
 
-/// Runs `quorate playground`.
+/// The most nodes a playground can have, and its highest node id.
+pub const MAX_NODES: u64 = 9;
+
+/// The flags of `quorate playground`.
+pub struct Options {
+    /// How many nodes to start.
+    pub nodes: u64,
+    /// The first node's client port.
+    pub port: u16,
+    /// A file with commands, which are read instead of standard input.
+    pub script: Option<PathBuf>,
+    /// How often to inject a random fault.
+    pub chaos: Option<Chaos>,
+}
+
+/// How a playground has ended.
+pub struct Summary {
+    /// The results of the checks.
+    pub lines: Vec<String>,
+    /// An error if data was lost, or a command has stopped the playground.
+    pub outcome: Result<(), Error>,
+}
+
+/// Runs a playground until it is stopped. Any thread may call `warn`.
 ///
 /// # Errors
-/// If a node cannot be started or the script has a wrong command. Exits with 70 if data was lost.
-pub async fn playground(args: &PlaygroundArgs) -> Result<(), Failed> {
-    let stop = crate::cli::shared::signals::stop();
-    let script = args.script.as_deref().map(read_script).transpose()?;
+/// If the script has a wrong command, or the nodes cannot be started or removed.
+pub async fn playground(
+    console: &dyn Console,
+    warn: fn(&str),
+    options: &Options,
+) -> Result<Summary, Error> {
+    let stop = console.stop_signal();
+    let script = options.script.as_deref().map(|path| read_script(path, warn)).transpose()?;
     let started = tokio::select! {
-        () = stop => return Ok(()),
-        started = start(args.nodes, args.port) => started,
+        () = stop => return Ok(Summary { lines: Vec::new(), outcome: Ok(()) }),
+        started = start(console, options.nodes, options.port) => started,
     };
     let (cluster, first, took) = started?;
-    let mut play = Play::of(cluster);
+    let mut play = Play::of(console, cluster);
     let (sender, requests) = mpsc::unbounded_channel();
     let controls = Controls {
         proof: Arc::clone(&play.proof),
         faults: Arc::clone(&play.cluster.faults),
         sender: sender.clone(),
+        warn,
     };
     let url = remote::listen(controls.clone()).await;
-    let url = url.map_err(|error| Failed::file("the playground's websocket", &error))?;
+    let url = url.map_err(|error| Error::file("the playground's websocket", &error))?;
     listen_to_pages(play.cluster.folder(), controls, url)?;
     if script.is_none() {
-        listen_to_stdin(sender);
+        listen_to_stdin(sender, warn);
     }
     greet(&play, first, took);
-    let ended = run(&mut play, args, script, requests).await;
-    play.end().await.and(ended)
+    let ended = run(&mut play, options, script, requests).await;
+    let Summary { lines, outcome } = play.end().await?;
+    Ok(Summary { lines, outcome: outcome.and(ended) })
 }
 
 /// Starts the nodes and waits for a leader. Retries once on other ports, in case one was taken.
-async fn start(nodes: u64, port: u16) -> Result<(Cluster, u64, Duration), Failed> {
+async fn start(
+    console: &dyn Console,
+    nodes: u64,
+    port: u16,
+) -> Result<(Cluster, u64, Duration), Error> {
     let mut ports = [port, random_port()].into_iter();
     loop {
         let mut cluster = Cluster::set(nodes, ports.next().unwrap_or(port))?;
-        match Play::begin(&mut cluster).await {
+        match Play::begin(console, &mut cluster).await {
             Ok((first, took)) => return Ok((cluster, first, took)),
             Err(failed) => {
                 cluster.clear().await?;
@@ -78,7 +115,7 @@ async fn start(nodes: u64, port: u16) -> Result<(Cluster, u64, Duration), Failed
     }
 }
 
-fn greet(play: &Play, first: u64, took: Duration) {
+fn greet(play: &Play<'_>, first: u64, took: Duration) {
     let ids = play.cluster.ids();
     let clients = play.cluster.clients();
     let took = took.as_secs_f64();
@@ -95,19 +132,19 @@ fn greet(play: &Play, first: u64, took: Duration) {
 }
 
 /// Parses the whole script, so that mistakes are found before any node starts.
-fn read_script(path: &Path) -> Result<VecDeque<Action>, Failed> {
+fn read_script(path: &Path, warn: fn(&str)) -> Result<VecDeque<Action>, Error> {
     let name = path.display().to_string();
-    let text = std::fs::read(path).map_err(|error| Failed::file(&name, &error))?;
+    let text = std::fs::read(path).map_err(|error| Error::file(&name, &error))?;
     let text = match String::from_utf8(text) {
         Ok(text) if !is_utf16(text.as_bytes()) => text,
-        _ => return Err(Failed::usage(format!("{name} is not UTF-8: save it as UTF-8"))),
+        _ => return Err(Error::usage(format!("{name} is not UTF-8: save it as UTF-8"))),
     };
     let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
     let mut actions = VecDeque::new();
     for (number, line) in text.lines().enumerate() {
-        let action = parse(line).map_err(|why| {
+        let action = parse(line, warn).map_err(|why| {
             let text = format!("{name}, line {}: {why}", number + 1);
-            Failed::new(exit::USAGE, "script", text)
+            Error::new(Cause::Script, text)
         })?;
         actions.extend(action);
     }
@@ -116,20 +153,19 @@ fn read_script(path: &Path) -> Result<VecDeque<Action>, Failed> {
 
 /// Executes commands until the script ends or the user quits.
 async fn run(
-    play: &mut Play,
-    args: &PlaygroundArgs,
+    play: &mut Play<'_>,
+    options: &Options,
     script: Option<VecDeque<Action>>,
     mut requests: mpsc::UnboundedReceiver<Request>,
-) -> Result<(), Failed> {
-    let stop = crate::cli::shared::signals::stop();
-    tokio::pin!(stop);
+) -> Result<(), Error> {
+    let mut stop = play.console.stop_signal();
     let mut random = Random::new(RandomState::new().hash_one(0));
     let has_script = script.is_some();
     let mut program = script.unwrap_or_default();
     let mut next = Instant::now();
     let mut exit_checks = tokio::time::interval(Duration::from_millis(250));
     loop {
-        if let (Some(chaos), true) = (args.chaos, program.is_empty()) {
+        if let (Some(chaos), true) = (options.chaos, program.is_empty()) {
             program.extend(chaos.next(&play.cluster.ids(), &mut random));
         }
         tokio::select! {
@@ -161,10 +197,10 @@ async fn run(
 }
 
 /// Stops a script that names a node which does not exist.
-fn require_nodes(action: Action, ids: &[u64]) -> Result<(), Failed> {
+fn require_nodes(action: Action, ids: &[u64]) -> Result<(), Error> {
     let require = |target| match target {
         Target::Node(id) if !ids.contains(&id) => {
-            Err(Failed::new(exit::USAGE, "script", format!("the script stops: there is no n{id}")))
+            Err(Error::new(Cause::Script, format!("the script stops: there is no n{id}")))
         }
         Target::Node(_) | Target::Leader => Ok(()),
     };

@@ -1,20 +1,19 @@
 //! Executes the playground's commands.
 
 use std::cell::{Cell, RefCell};
-use std::io::IsTerminal;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use indicatif::{ProgressBar, ProgressStyle};
 use quorate_protocol::wire::client::Status;
 use quorate_server::ui::PlaygroundReply;
+use ureq::tls::TlsConfig;
 
 use super::cluster::Cluster;
 use super::proof::Proof;
 use super::words::{Action, HELP, Target};
-use crate::cli::cluster::status::{ask_all, leader};
-use crate::cli::shared::connect::http_get;
-use crate::cli::shared::output::{Failed, exit, print_line};
+use super::{Console, Summary};
+use crate::http::agent_with;
+use crate::{Cause, Error};
 
 /// How long the nodes may take to elect their first leader.
 const READY_TIME: Duration = Duration::from_secs(30);
@@ -24,66 +23,55 @@ const ELECTION_TIME: Duration = Duration::from_secs(5);
 const ANSWER_TIME: Duration = Duration::from_millis(500);
 
 /// A running playground.
-pub(super) struct Play {
+pub(super) struct Play<'a> {
     pub(super) cluster: Cluster,
     pub(super) proof: Arc<Proof>,
-    bar: ProgressBar,
+    pub(super) console: &'a dyn Console,
     /// The lines printed since the last reply was taken.
     output: RefCell<Vec<String>>,
     /// Whether one of those lines reports a failure.
     failed: Cell<bool>,
 }
 
-impl Play {
+impl<'a> Play<'a> {
     /// Starts the nodes. Returns the first leader and how long it took to elect.
-    pub(super) async fn begin(cluster: &mut Cluster) -> Result<(u64, Duration), Failed> {
+    pub(super) async fn begin(
+        console: &dyn Console,
+        cluster: &mut Cluster,
+    ) -> Result<(u64, Duration), Error> {
         let began = Instant::now();
         for id in cluster.ids() {
             cluster.start(id)?;
         }
         loop {
-            if let Some(status) = leader(&ask_all(&cluster.clients(), ANSWER_TIME).await) {
-                return Ok((status.node, began.elapsed()));
+            if let Some(leader) = console.ask_nodes(cluster.clients(), ANSWER_TIME).await.leader {
+                return Ok((leader, began.elapsed()));
             }
             if let Some((id, why)) = cluster.ended().pop() {
                 let text = format!("node {id} did not start: {why}");
-                return Err(Failed::new(exit::INTERNAL, "node", text));
+                return Err(Error::new(Cause::NodeExited, text));
             }
             if began.elapsed() > READY_TIME {
                 let text = format!("no leader after {} s", READY_TIME.as_secs());
-                return Err(Failed::new(exit::UNREACHABLE, "playground", text));
+                return Err(Error::new(Cause::NoLeader, text));
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 
     /// Starts the checking clients and the status line, for a cluster that has a leader.
-    pub(super) fn of(cluster: Cluster) -> Self {
+    pub(super) fn of(console: &'a dyn Console, cluster: Cluster) -> Self {
         let proof = Proof::begin(&cluster.clients());
-        let bar = ProgressBar::new_spinner();
-        bar.set_style(
-            ProgressStyle::with_template("{msg}")
-                .unwrap_or_else(|_| ProgressStyle::default_spinner()),
-        );
+
         let line = Arc::clone(&proof);
-        let shown = bar.clone();
-        tokio::spawn(async move {
-            while !shown.is_finished() {
-                shown.set_message(line.line());
-                tokio::time::sleep(Duration::from_millis(250)).await;
-            }
-        });
-        Self { cluster, proof, bar, output: RefCell::default(), failed: Cell::new(false) }
+        console.show_status(Box::new(move || line.line()));
+        Self { cluster, proof, console, output: RefCell::default(), failed: Cell::new(false) }
     }
 
     /// Prints a line above the status line, and adds it to the reply.
     pub(super) fn print(&self, line: impl std::fmt::Display) {
         let line = line.to_string();
-        if std::io::stderr().is_terminal() {
-            self.bar.println(&line);
-        } else {
-            let _ = print_line(&line);
-        }
+        self.console.print(&line);
         self.output.borrow_mut().push(line);
     }
 
@@ -109,7 +97,7 @@ impl Play {
     ///
     /// # Errors
     /// If a file cannot be written or a process cannot be started.
-    pub(super) async fn act(&mut self, action: Action) -> Result<(), Failed> {
+    pub(super) async fn act(&mut self, action: Action) -> Result<(), Error> {
         match action {
             Action::Heal => {
                 self.cluster.heal()?;
@@ -145,7 +133,7 @@ impl Play {
         Ok(())
     }
 
-    async fn act_on(&mut self, id: u64, action: super::words::NodeAction) -> Result<(), Failed> {
+    async fn act_on(&mut self, id: u64, action: super::words::NodeAction) -> Result<(), Error> {
         use super::words::NodeAction;
         match action {
             NodeAction::Kill => {
@@ -242,8 +230,9 @@ impl Play {
     async fn await_leader(&self) -> Option<u64> {
         let began = Instant::now();
         while began.elapsed() < ELECTION_TIME {
-            if let Some(status) = leader(&ask_all(&self.cluster.clients(), ANSWER_TIME).await) {
-                return Some(status.node);
+            let answers = self.console.ask_nodes(self.cluster.clients(), ANSWER_TIME).await;
+            if let Some(leader) = answers.leader {
+                return Some(leader);
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
@@ -251,16 +240,16 @@ impl Play {
     }
 
     async fn status(&self) {
-        let answers = ask_all(&self.cluster.clients(), ANSWER_TIME).await;
-        for (id, answer) in self.cluster.ids().into_iter().zip(answers) {
-            let state = answer.status.map_or_else(
-                |_| "does not answer".to_owned(),
+        let answers = self.console.ask_nodes(self.cluster.clients(), ANSWER_TIME).await;
+        for (id, (address, status)) in self.cluster.ids().into_iter().zip(answers.nodes) {
+            let state = status.map_or_else(
+                || "does not answer".to_owned(),
                 |status| {
                     let Status { role, term, commit_index, .. } = *status;
                     format!("{role}, term {term}, commit {commit_index}")
                 },
             );
-            self.print(format!("n{id}  {}  {state}", answer.address));
+            self.print(format!("n{id}  {address}  {state}"));
         }
         self.print(self.proof.line());
     }
@@ -271,7 +260,8 @@ impl Play {
         self.await_leader().await;
         for address in self.cluster.clients() {
             let asking = move || {
-                let mut answer = http_get(&address, "/ui/film").call().ok()?;
+                let agent = agent_with(TlsConfig::default(), false);
+                let mut answer = agent.get(format!("http://{address}/ui/film")).call().ok()?;
                 let text = answer.body_mut().read_to_string().ok()?;
                 serde_json::from_str::<serde_json::Value>(&text).ok()
             };
@@ -286,22 +276,23 @@ impl Play {
         self.fail("no node has a failover to replay");
     }
 
-    /// Stops the clients and nodes, and prints the result of the checks.
-    pub(super) async fn end(mut self) -> Result<(), Failed> {
+    /// Stops the clients and nodes, and returns the result of the checks.
+    pub(super) async fn end(mut self) -> Result<Summary, Error> {
         self.proof.stop().await;
         // The final check needs a majority. If this fails, the unread keys are reported below.
         let _ = self.cluster.restore();
         let unread = self.proof.check_all(&self.cluster.clients()).await;
-        self.bar.finish_and_clear();
+        self.console.clear_status();
         self.cluster.clear().await?;
+        let mut lines = Vec::new();
         if unread > 0 {
-            print_line(format!("the final check is incomplete: {unread} keys could not be read"))?;
+            lines.push(format!("the final check is incomplete: {unread} keys could not be read"));
         }
-        print_line(self.proof.line())?;
+        lines.push(self.proof.line());
         if self.proof.holds() {
-            return Ok(());
+            return Ok(Summary { lines, outcome: Ok(()) });
         }
         let text = "the cluster broke a promise: please report it";
-        Err(Failed::new(exit::INTERNAL, "playground", text))
+        Ok(Summary { lines, outcome: Err(Error::new(Cause::Inconsistent, text)) })
     }
 }

@@ -3,8 +3,7 @@
 
 use std::time::Duration;
 
-use crate::cli::args::values::waiting;
-use crate::cli::shared::say::say;
+use crate::text::waiting;
 
 /// The node that a command applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,7 +121,7 @@ const PAUSE: Duration = Duration::from_secs(5);
 const LONGEST: Duration = Duration::from_secs(3_600);
 
 /// Parses a line. Returns `None` for an empty line or a comment.
-pub(super) fn parse(line: &str) -> Result<Option<Action>, String> {
+pub(super) fn parse(line: &str, warn: fn(&str)) -> Result<Option<Action>, String> {
     let line = line.split('#').next().unwrap_or_default().to_lowercase().replace("->", " -> ");
     let words: Vec<&str> = line.split_whitespace().collect();
     Ok(Some(match words[..] {
@@ -132,13 +131,13 @@ pub(super) fn parse(line: &str) -> Result<Option<Action>, String> {
         ["start"] => Action::StartAll,
         ["restart", node] => Action::To(target(node)?, NodeAction::Restart),
         ["pause", node] => Action::To(target(node)?, NodeAction::Pause(PAUSE)),
-        ["pause", node, time] => Action::To(target(node)?, NodeAction::Pause(span(time)?)),
+        ["pause", node, time] => Action::To(target(node)?, NodeAction::Pause(span(time, warn)?)),
         ["cut", from, "->", to] => {
             Action::Cut { from: target(from)?, to: target(to)?, both: false }
         }
         ["cut", from, to] => Action::Cut { from: target(from)?, to: target(to)?, both: true },
         ["isolate", node] => Action::To(target(node)?, NodeAction::Isolate),
-        ["slow", node, time] => Action::To(target(node)?, NodeAction::Slow(span(time)?)),
+        ["slow", node, time] => Action::To(target(node)?, NodeAction::Slow(span(time, warn)?)),
         ["disk", node, word] => Action::To(target(node)?, NodeAction::Disk(fault(word)?)),
         ["wipe", node] => Action::To(target(node)?, NodeAction::Wipe),
         ["add"] => Action::Add,
@@ -149,7 +148,7 @@ pub(super) fn parse(line: &str) -> Result<Option<Action>, String> {
                 format!("\"{rate}\" is not a number of writes a second, such as 500")
             })?)
         }
-        ["wait", time] => Action::Wait(span(time)?),
+        ["wait", time] => Action::Wait(span(time, warn)?),
         ["status"] => Action::Status,
         ["replay"] => Action::Replay,
         ["help" | "?"] => Action::Help,
@@ -178,11 +177,11 @@ fn fault(word: &str) -> Result<DiskFault, String> {
 }
 
 /// Parses a duration like the other commands do, except that a bare number means seconds.
-fn span(word: &str) -> Result<Duration, String> {
+fn span(word: &str, warn: fn(&str)) -> Result<Duration, String> {
     let millis = match word.parse::<u64>() {
         Ok(0) | Err(_) => waiting(word).ok(),
         Ok(seconds) => {
-            say(format_args!("quorate: {word} is read as {word} s: write {word}s, or {word}ms"));
+            warn(&format!("{word} is read as {word} s: write {word}s, or {word}ms"));
             seconds.checked_mul(1_000)
         }
     };
@@ -209,9 +208,9 @@ mod tests {
             ("start", Action::StartAll),
             ("load 500", Action::Load(500)),
         ] {
-            assert_eq!(parse(line), Ok(Some(action)), "{line}");
+            assert_eq!(parse(line, |_| ()), Ok(Some(action)), "{line}");
         }
-        assert_eq!(parse("# nothing"), Ok(None));
+        assert_eq!(parse("# nothing", |_| ()), Ok(None));
     }
 
     #[test]
@@ -224,7 +223,7 @@ mod tests {
             ("load many", "\"many\" is not a number"),
             ("disk n1 broken", "slow, full, fails or well"),
         ] {
-            let refused = parse(line).unwrap_err();
+            let refused = parse(line, |_| ()).unwrap_err();
             assert!(refused.contains(part), "{line}: {refused}");
         }
     }

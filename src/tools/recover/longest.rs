@@ -1,66 +1,84 @@
 //! Refuses to recover from a log that is shorter than another node's, which would lose writes.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use quorate_config::Config;
 use quorate_core::health::names;
 use quorate_protocol::types::{ClusterId, Membership, NodeId, Position, StoreId};
+use quorate_protocol::wire::client::Status;
+use quorate_store::data_dir::DataDir;
+use quorate_store::salvage::{Rebuilt, reach};
 
-use crate::cli::args::{Common, RecoverArgs};
-use crate::cli::cluster::status::{Answer, Survey};
-use crate::cli::repair::doctor::{offline, unusable};
-use crate::cli::shared::access;
-use crate::cli::shared::config_file::found_config;
-use crate::cli::shared::connect;
-use crate::cli::shared::output::{Failed, exit, warn};
-use crate::store::data_dir::DataDir;
-use crate::store::salvage::{Rebuilt, reach};
+use crate::offline::{offline, unusable};
+use crate::{Cause, Error, Frontend};
+
+/// Where a longer log may be.
+pub struct OtherNodes<'a> {
+    /// Data directories that the user has named.
+    pub directories: &'a [PathBuf],
+    /// The cluster's configuration, which names more directories.
+    pub config: Option<Config>,
+    /// Asks the nodes that may be running.
+    pub ask: Box<dyn Fn() -> Vec<NodeReport> + 'a>,
+}
+
+/// What was found at a node's address.
+pub struct NodeReport {
+    /// The client address.
+    pub address: String,
+    /// The node's status, or why the request failed.
+    pub status: Result<Box<Status>, String>,
+    /// If the node gives no status although it is running, why.
+    pub runs: Option<String>,
+}
 
 /// Compares the log that gave `rebuilt` with those of the named directories, and with the directories
 /// and running nodes of the configuration. The length of another store's log says nothing about this one.
 pub(super) fn require(
-    common: &Common,
-    args: &RecoverArgs,
+    frontend: &dyn Frontend,
+    from: &Path,
+    others: &OtherNodes<'_>,
     data: &DataDir,
     rebuilt: &Rebuilt,
-) -> Result<(), Failed> {
+) -> Result<(), Error> {
     let own = rebuilt.to;
     let store = Some(rebuilt.state.store()).filter(|it| it.is_known()).unwrap_or(data.store());
     let is_ours = |cluster: ClusterId, theirs: StoreId| {
         cluster == data.cluster_id() && (theirs == store || !theirs.is_known() || !store.is_known())
     };
     let mut compared = BTreeSet::from([data.node()]);
-    let is_other = |dir: &&Path| dir.canonicalize().ok() != args.from.canonicalize().ok();
+    let is_other = |dir: &&Path| dir.canonicalize().ok() != from.canonicalize().ok();
     let mut longer = Vec::new();
-    for dir in args.compare.iter().map(AsRef::as_ref).filter(is_other) {
+    for dir in others.directories.iter().map(AsRef::as_ref).filter(is_other) {
         let other = DataDir::look(dir).map_err(|error| unusable(&error))?;
         if !is_ours(other.cluster_id(), other.store()) {
-            return Err(Failed::usage(format!("{} belongs to another cluster", dir.display())));
+            return Err(Error::usage(format!("{} belongs to another cluster", dir.display())));
         }
         compared.insert(other.node());
-        longer.extend(of_directory(common, dir, &other, own)?);
+        longer.extend(of_directory(frontend, dir, &other, own)?);
     }
-    let config = found_config(common).filter(|config| config.cluster.name == data.cluster());
-    let listed = config.iter().flat_map(|config| &config.nodes).map(|node| node.data_dir.as_path());
-    for dir in listed.filter(is_other).filter(|dir| !args.compare.iter().any(|it| it == dir)) {
+
+    let listed =
+        others.config.iter().flat_map(|config| &config.nodes).map(|node| node.data_dir.as_path());
+    for dir in listed.filter(is_other).filter(|dir| !others.directories.iter().any(|it| it == dir))
+    {
         // A directory that is in use belongs to a node that is asked below.
         if let Some(other) =
             DataDir::look(dir).ok().filter(|it| is_ours(it.cluster_id(), it.store()))
         {
             compared.insert(other.node());
-            longer.extend(of_directory(common, dir, &other, own)?);
+            longer.extend(of_directory(frontend, dir, &other, own)?);
         }
     }
-    if config.is_some() || !common.endpoints.is_empty() {
-        let mut answers = answers(common);
-        answers.retain(|answer| {
-            let status = answer.status.as_ref().ok();
-            status.is_none_or(|it| is_ours(ClusterId(it.cluster_id), StoreId(it.store)))
-        });
-        let reports = answers.iter().filter_map(|answer| answer.status.as_ref().ok());
-        compared.extend(reports.map(|it| NodeId(it.node)));
-        longer.extend(answers.iter().filter_map(|answer| of_node(answer, own)));
-    }
+    let mut answers = (others.ask)();
+    answers.retain(|answer| {
+        let status = answer.status.as_ref().ok();
+        status.is_none_or(|it| is_ours(ClusterId(it.cluster_id), StoreId(it.store)))
+    });
+    let reports = answers.iter().filter_map(|answer| answer.status.as_ref().ok());
+    compared.extend(reports.map(|it| NodeId(it.node)));
+    longer.extend(answers.iter().filter_map(|answer| of_node(answer, own)));
     if longer.is_empty() {
         let voters = rebuilt.state.membership().into_iter().flat_map(Membership::voters);
         let others = names(voters.filter(|id| !compared.contains(id)));
@@ -69,51 +87,43 @@ pub(super) fn require(
                 "this log ends at {own}, and was not compared with {others}: if their disks \
                  survive, run `quorate doctor DIRECTORY` on them to see where their logs end"
             );
-            warn(common.json(), &text);
+            frontend.warn(&text);
         }
         return Ok(());
     }
     let text = format!(
         "nothing was written, because writes could be lost: the log in {} ends at {own}, but {}. Stop all \
          nodes and recover from the longest log, or pass --force",
-        args.from.display(),
+        from.display(),
         longer.join(", and ")
     );
-    Err(Failed::new(exit::NO, "shorter_log", text))
+    Err(Error::new(Cause::ShorterLog, text))
 }
 
 /// A log with a later term is the longer one, as in an election (Raft §5.4.1).
 fn of_directory(
-    common: &Common,
+    frontend: &dyn Frontend,
     dir: &Path,
     other: &DataDir,
     own: Position,
-) -> Result<Option<String>, Failed> {
+) -> Result<Option<String>, Error> {
     let name = dir.display();
-    Ok(match offline(other, reach) {
+    Ok(match offline(frontend, other, reach) {
         Ok(end) if (end.term, end.index) > (own.term, own.index) => {
             Some(format!("the log in {name} ends at {end}"))
         }
         Ok(_) => None,
-        Err(failed) if failed.exit == exit::DISK => return Err(failed),
+        Err(failed) if matches!(failed.cause, Cause::Disk) => return Err(failed),
         Err(damage) => {
-            warn(common.json(), &format!("{name} was not compared: {}", damage.message));
+            frontend.warn(&format!("{name} was not compared: {}", damage.message));
             None
         }
     })
 }
 
-fn answers(common: &Common) -> Vec<Answer> {
-    let survey = access::prepare(common).and_then(|()| connect::run(Survey::take_now(common)));
-    survey.map(|survey| survey.answers).unwrap_or_else(|failed| {
-        warn(common.json(), &format!("running nodes were not compared: {}", failed.message));
-        Vec::new()
-    })
-}
-
 /// A node does not report the term of its last entry, so its current term is used instead.
-fn of_node(answer: &Answer, own: Position) -> Option<String> {
-    let Answer { address, status, runs, .. } = answer;
+fn of_node(answer: &NodeReport, own: Position) -> Option<String> {
+    let NodeReport { address, status, runs } = answer;
     match status {
         Ok(it) if it.term > own.term.0 || it.last_index > own.index.0 => Some(format!(
             "node {} runs at {address} and has {} entries in term {}",

@@ -1,4 +1,4 @@
-//! `recover`: makes a backup from the data directory of a node that survived its cluster.
+//! Rebuilds the state from the data directory of a node that survived its cluster.
 
 use std::path::Path;
 
@@ -6,64 +6,57 @@ use bytes::Bytes;
 use quorate_core::verdict::Verdict;
 use quorate_node::last_heard::known_archives;
 use quorate_protocol::types::Index;
-use quorate_state::kv::Flaw;
 use quorate_state::kv::backup::Head;
+use quorate_state::kv::{Flaw, StateMachine};
+use quorate_store::data_dir::{DataDir, DataDirError};
+use quorate_store::quarantine;
+use quorate_store::salvage::{Rebuilt, Salvage, salvage};
 
-use crate::cli::args::{Common, RecoverArgs};
-use crate::cli::repair::backup::{begin, line, write};
-use crate::cli::repair::doctor::{offline, unusable};
-use crate::cli::shared::output::{Failed, exit, warn};
-use crate::store::data_dir::{DataDir, DataDirError};
-use crate::store::quarantine;
-use crate::store::salvage::{Rebuilt, Salvage, salvage};
+use crate::offline::offline;
+use crate::{Cause, Error, Frontend};
 
 mod longest;
 
-/// Runs `quorate recover`: applies the node's whole log to its checkpoint. This includes entries
+pub use longest::{NodeReport, OtherNodes};
+
+/// The contents of a backup that is made from a data directory.
+pub struct Recovered {
+    /// The state after the last entry that could be applied.
+    pub state: StateMachine,
+    /// The backup's head.
+    pub head: Head,
+    /// How many entries were applied to the checkpoint.
+    pub entries: u64,
+    /// What the node had and the state lacks; empty if nothing.
+    pub missing: String,
+}
+
+/// Applies the node's whole log to its checkpoint. This includes entries
 /// that may not have been committed, because losing an acknowledged write would be worse.
 ///
 /// # Errors
-/// If the directory is in use or holds no state, or if another node has a longer log. If damage has
-/// cost data, it writes the backup and then fails, so that no script restores it unnoticed.
-pub fn recover(common: &Common, args: &RecoverArgs) -> Result<(), Failed> {
-    let data = open(common, &args.from).map_err(|error| unusable(&error))?;
-    let out = begin(common, &args.out)?;
-    let found = offline(&data, salvage)?;
-    require_state(&args.from, &found)?;
-    if !args.force {
-        longest::require(common, args, &data, &found.best)?;
+/// If the directory holds no state, or one of the `others` has a longer log.
+pub fn recover(
+    frontend: &dyn Frontend,
+    dir: &Path,
+    data: &DataDir,
+    others: Option<&OtherNodes<'_>>,
+) -> Result<Recovered, Error> {
+    let found = offline(frontend, data, salvage)?;
+    require_state(dir, &found)?;
+    if let Some(others) = others {
+        longest::require(frontend, dir, others, data, &found.best)?;
     }
-    damage(&found.verdict).inspect(|damage| warn(common.json(), damage));
-    let missing = missing(&args.from, &found);
+    damage(&found.verdict).inspect(|damage| frontend.warn(damage));
+    let missing = missing(dir, &found);
     let Rebuilt { state, from, to, lost_keys, flaws } = found.best;
     let lost = lost_keys.iter().map(|key| format!("the value of {} is lost", quoted(key)));
-    flaws.iter().filter_map(warning).chain(lost).for_each(|text| warn(common.json(), &text));
+    flaws.iter().filter_map(warning).chain(lost).for_each(|text| frontend.warn(&text));
     let state = state.nameless();
     let entries = to.index.0 - from.0;
     let head = Head::of(&state, data.cluster(), data.cluster_id(), env!("CARGO_PKG_VERSION"));
-    let head = Head { archives: known_archives(&args.from), ..head };
-    let to_stderr = out.is_stdout();
-    write(common, (&args.out, out), state, &head)?;
-    let from = format!(
-        "from node {}'s checkpoint and {entries} entries of its log. The backup lacks acknowledged writes that this node \
-         never received, and may include writes that no quorum stored",
-        data.node()
-    );
-    line(to_stderr, from)?;
-    let file = if to_stderr { "FILE".into() } else { args.out.to_string_lossy() };
-    line(to_stderr, format_args!("next: quorate restore {file} --config NEW.toml"))?;
-    if missing.is_empty() {
-        return Ok(());
-    }
-    let text = format!(
-        "the backup was written, but {missing}. Another node's directory or another backup may have \
-         more"
-    );
-    if !args.force {
-        return Err(damaged(text));
-    }
-    warn(common.json(), &text);
-    Ok(())
+    let head = Head { archives: known_archives(dir), ..head };
+    Ok(Recovered { state, head, entries, missing })
 }
 
 fn quoted(key: &Bytes) -> String {
@@ -96,19 +89,23 @@ fn loss(flaw: &Flaw) -> Option<String> {
     }
 }
 
-fn open(common: &Common, dir: &Path) -> Result<DataDir, DataDirError> {
+/// Opens a directory for reading, even if its identity is damaged.
+///
+/// # Errors
+/// If it is in use, or is not a node's directory.
+pub fn open(frontend: &dyn Frontend, dir: &Path) -> Result<DataDir, DataDirError> {
     match DataDir::look(dir) {
         Err(error @ DataDirError::Damaged { .. }) => {
             let data = DataDir::look_without_identity(dir)?.ok_or(error)?;
-            warn(common.json(), "identity.toml is damaged, so the cluster's name is unknown");
+            frontend.warn("identity.toml is damaged, so the cluster's name is unknown");
             Ok(data)
         }
         other => other,
     }
 }
 
-pub(crate) fn require_state(dir: &Path, found: &Salvage) -> Result<(), Failed> {
-    let not_found = |text| Failed::new(exit::NO, "not_found", text);
+pub(crate) fn require_state(dir: &Path, found: &Salvage) -> Result<(), Error> {
+    let not_found = |text| Error::new(Cause::NoState, text);
     if found.best.to.index > Index(0) {
         return found.best.state.require_keys().map_err(|failure| not_found(failure.message));
     }
@@ -154,6 +151,6 @@ pub(crate) fn missing(dir: &Path, found: &Salvage) -> String {
     missing.join(", and ")
 }
 
-fn damaged(text: String) -> Failed {
-    Failed::new(exit::DAMAGED, "damaged", text)
+fn damaged(text: String) -> Error {
+    Error::new(Cause::Damaged, text)
 }

@@ -1,6 +1,7 @@
 //! Writes the first state of a new cluster into a data directory.
 
 use quorate_backup::verified::Verified;
+use quorate_config::Config;
 use quorate_core::wal::Keep;
 use quorate_node::last_heard::expect_archives;
 use quorate_node::settings::cluster_id;
@@ -9,13 +10,12 @@ use quorate_protocol::types::{ClusterId, HardState};
 use quorate_state::kv::backup::Head;
 use quorate_state::kv::{Outline, Record};
 use quorate_state::levels::{V0_4, V0_5};
+use quorate_store::checkpoint::SledCheckpoints;
+use quorate_store::data_dir::DataDir;
+use quorate_store::{logs, marker};
 
-use crate::cli::repair::doctor::unusable;
-use crate::cli::shared::output::{Failed, exit};
-use crate::config::Config;
-use crate::store::checkpoint::SledCheckpoints;
-use crate::store::data_dir::DataDir;
-use crate::store::{logs, marker};
+use crate::offline::unusable;
+use crate::{Cause, Error};
 
 /// The size of sled's cache. A restore never reads what it has written.
 const CACHE_BYTES: u64 = 8 << 20;
@@ -37,8 +37,8 @@ pub(crate) fn new_cluster_id(
     ClusterId(cluster_id(name, &members).0 ^ (salt >> 11))
 }
 
-pub(crate) fn nothing_restored(error: &dyn std::fmt::Display) -> Failed {
-    Failed::new(exit::DISK, "disk", format!("disk error: {error}. Nothing was restored: try again"))
+pub(crate) fn nothing_restored(error: &dyn std::fmt::Display) -> Error {
+    Error::new(Cause::Disk, format!("disk error: {error}. Nothing was restored: try again"))
 }
 
 /// Fills a node's directory as if the node had just installed this state as a snapshot.
@@ -47,7 +47,7 @@ pub(crate) fn fill(
     data: &mut DataDir,
     backup: &Verified<'_>,
     state: &Outline,
-) -> Result<(), Failed> {
+) -> Result<(), Error> {
     let dir = data.path();
     let disk = |error: StoreError| nothing_restored(&error);
     let (checkpoints, _) = SledCheckpoints::open(&dir.join("state"), CACHE_BYTES)

@@ -6,13 +6,13 @@
 
 use std::path::Path;
 
+use quorate_config::{Config, Node, without_scheme};
 use quorate_node::settings::membership;
 use quorate_protocol::types::{ClusterId, Index, Member, Membership};
 use quorate_state::kv::backup::Head;
 
-use crate::cli::cluster::etcd::saved::{Origin, describe, restorable};
-use crate::cli::shared::output::{Failed, exit};
-use crate::config::{Config, Node, without_scheme};
+use crate::etcd_launcher::saved::{Origin, describe, restorable};
+use crate::{Cause, Error};
 
 const LIST_IN_FILE: &str = "give every machine a configuration with a [[node]] for each member";
 
@@ -38,7 +38,7 @@ impl<'a> Evidence<'a> {
     }
 
     /// Refuses a list with which the machines may not form one cluster.
-    pub(super) fn check(&self) -> Result<(), Failed> {
+    pub(super) fn check(&self) -> Result<(), Error> {
         let Some(doubt) = self.doubt() else { return Ok(()) };
         let old = match describe(&restorable(&self.old)) {
             none if none.is_empty() => none,
@@ -53,7 +53,7 @@ impl<'a> Evidence<'a> {
              To restore several nodes, {remedy}",
             self.config.name()
         );
-        Err(Failed::new(exit::CONFIG, "config", text))
+        Err(Error::new(Cause::Config, text))
     }
 
     /// The warning if the new cluster keeps only some members, or is smaller than the old one.

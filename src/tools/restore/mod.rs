@@ -1,153 +1,140 @@
-//! `restore`: creates the data directories of a new cluster from a backup, an archive, or one of etcd's files.
+//! Creates the data directories of a new cluster from a backup, an archive, or one of etcd's files.
 
 use std::path::Path;
-use std::time::{SystemTime, UNIX_EPOCH};
 
-use quorate_backup::Observer;
+use quorate_backup::Source;
 use quorate_backup::etcd::Snapshot;
 use quorate_backup::verified::Verified;
+use quorate_config::{Config, Node};
 use quorate_node::founding::lock_if_unused;
 use quorate_node::settings::{membership, quota_bytes};
-use quorate_protocol::types::{ClusterId, NodeId};
-use quorate_state::kv::{Jump, Outline, first_revision, longest_jump};
+use quorate_protocol::types::ClusterId;
+use quorate_state::kv::{Jump, Outline, longest_jump};
+use quorate_store::data_dir::{DataDir, DataDirError, Wanted};
+use quorate_store::restoring::{self, Restoring};
 
 use self::fill::{fill, new_cluster_id, nothing_restored};
 use self::members::Evidence;
-use crate::cli::args::{Common, RestoreArgs};
-use crate::cli::cluster::etcd::saved::describe;
-use crate::cli::repair::backup;
-use crate::cli::repair::backup::fits::check_fits;
-use crate::cli::repair::doctor::unusable;
-use crate::cli::shared::config_file::{BUILT_IN_DATA, is_there, load, load_built_in};
-use crate::cli::shared::output::{Failed, escape, exit, print_line, warn};
-use crate::config::{Config, Node};
-use crate::store::data_dir::{DataDir, DataDirError, Wanted};
-use crate::store::restoring::{self, Restoring};
+use crate::etcd_limits::check_fits;
+use crate::offline::unusable;
+use crate::text::escape;
+use crate::{Error, Frontend};
 
 pub(crate) mod fill;
 mod members;
 
-/// Runs `quorate restore`.
+/// What to restore, and how. The switches are the flags of `quorate restore`.
+pub struct Options<'a> {
+    /// The backup.
+    pub source: Source<'a>,
+    /// The file that the configuration comes from.
+    pub config_file: &'a Path,
+    /// One node founds the cluster, whatever members the backup has.
+    pub single_node: bool,
+    /// The old cluster took no write after the backup, so the revision and the history are kept.
+    pub planned_move: bool,
+    /// etcd may have taken writes after the backup.
+    pub after_loss: bool,
+    /// How far the revision rises, instead of to the clock.
+    pub revision_jump: Option<u64>,
+    /// The backup's tokens are left out.
+    pub without_tokens: bool,
+}
+
+/// The new cluster.
+pub struct Restored {
+    /// Its id.
+    pub cluster: ClusterId,
+    /// Its first state.
+    pub state: Outline,
+    /// Whether it has the backup's history.
+    pub has_history: bool,
+    /// How its revision rises.
+    pub jump: Jump,
+}
+
+/// Fills the directories of these nodes.
 ///
 /// # Errors
-/// If the backup is damaged, the members are in doubt, a data directory is not empty, or a write fails.
-pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
-    let config = new_config(common, args)?;
-    let mut nodes = targets(&config, args.id)?;
+/// If the backup is damaged, the members are in doubt, a directory is not empty, or a write fails.
+pub fn restore(
+    frontend: &dyn Frontend,
+    config: &Config,
+    mut nodes: Vec<&Node>,
+    options: &Options<'_>,
+) -> Result<Restored, Error> {
     let again = nodes.iter().any(|node| restoring::is_marked(&node.data_dir));
     if !again {
         nodes.iter().try_for_each(|node| must_be_free(node))?;
     }
     let first_dir = nodes.first().map_or(Path::new("."), |node| &node.data_dir);
-    let asked = if args.planned_move { Some(0) } else { args.revision_jump };
+    let asked = if options.planned_move { Some(0) } else { options.revision_jump };
     let history_bytes = if asked == Some(0) { config.storage.history_bytes } else { 0 };
-    let source = backup::source(&args.file, &args.identity, args.to.clone(), args.line.as_deref());
-    let (backup, state) = Verified::read(common, &source, first_dir, history_bytes)?;
-    check_members(common, args, &config, &backup, &state)?;
+
+    let (backup, state) = Verified::read(frontend, &options.source, first_dir, history_bytes)?;
+    check_members(frontend, options, config, &backup, &state)?;
     let jump = jump(asked, state.summary().revision)?;
     if let Some(snapshot) = backup.of_etcd() {
-        check_etcds(common, args, &config, snapshot, &state)?;
+        check_etcds(frontend, options, config, snapshot, &state)?;
     }
     let state = match jump {
-        Jump::By(0) => state.continued(membership(&config)),
-        Jump::By(_) | Jump::ToClock => state.restored(membership(&config), jump),
+        Jump::By(0) => state.continued(membership(config)),
+        Jump::By(_) | Jump::ToClock => state.restored(membership(config), jump),
     };
-    let state = if args.without_tokens { state.without_tokens() } else { state };
-    let keys = state.summary().keys;
-    let revision = state.summary().revision;
+    let state = if options.without_tokens { state.without_tokens() } else { state };
+
     let history = (backup.has_history() && jump == Jump::By(0)).then_some(history_bytes);
     let cluster = new_cluster_id(&config.cluster.name, &backup.head, &state, history);
     for archive in &backup.head.archives {
-        common.note(&format!(
+        frontend.note(&format!(
             "the new cluster expects `quorate backup follow` to go on in {}. If it shall not, run \
              `quorate backup forget` once the nodes run",
             escape(archive.name.as_bytes())
         ));
     }
-    let all_nodes = nodes.clone();
+
     if again {
         // Skip directories that the interrupted restore finished: a node may be using them by now.
         nodes.retain(|node| {
             let is_free = restoring::is_free(&node.data_dir).unwrap_or(false);
-            is_free || !DataDir::is_of(&node.data_dir, &wanted(&config, node, cluster))
+            is_free || !DataDir::is_of(&node.data_dir, &wanted(config, node, cluster))
         });
         nodes.iter().try_for_each(|node| must_be_free(node))?;
     }
     if !nodes.is_empty() {
-        fill_all(&config, &nodes, cluster, backup, &state)?;
+        fill_all(config, &nodes, cluster, backup, &state)?;
     }
-    for node in all_nodes {
-        let dir = node.data_dir.display();
-        print_line(format_args!("n{}: {keys} keys in {dir}, revision {revision}", node.id))?;
-    }
-    let members = describe(&membership(&config).members);
-    print_line(format_args!("the members of the new cluster {:016x}: {members}", cluster.0))?;
-    if history.is_some() {
-        print_line(format_args!("the history begins at revision {}", state.oldest_revision()))?;
-    }
-    if state.access().users().is_enabled {
-        warn(common.json(), crate::cli::shared::access::LOGINS_APPLY);
-    }
-    if jump == Jump::ToClock {
-        print_line("the first new leader raises the revision to the Unix time in microseconds")?;
-        common.note("APISIX and other Lua clients round such revisions: they need --revision-jump");
-        warn_of_wrong_clock(common, revision);
-    }
-    print_line("start the nodes: they are a new cluster, and the old one's sessions are gone")
-}
-
-/// The configuration of the new cluster.
-fn new_config(common: &Common, args: &RestoreArgs) -> Result<Config, Failed> {
-    let mut config = if common.config.is_some() || is_there(common.config_file()) {
-        load(common)?
-    } else {
-        let text = format!(
-            "there is no config.toml here: using the built-in configuration of `quorate cluster`, \
-             whose three nodes keep their data in {BUILT_IN_DATA}"
-        );
-        warn(common.json(), &text);
-        load_built_in(common)?
-    };
-    if args.single_node {
-        if config.nodes.len() > 1 {
-            return Err(Failed::usage(format!(
-                "--single-node needs a configuration with one [[node]]: remove the others from {}",
-                config.name()
-            )));
-        }
-        config.cluster.peers.clear();
-    }
-    Ok(config)
+    Ok(Restored { cluster, state, has_history: history.is_some(), jump })
 }
 
 fn check_members(
-    common: &Common,
-    args: &RestoreArgs,
+    frontend: &dyn Frontend,
+    options: &Options<'_>,
     config: &Config,
     backup: &Verified<'_>,
     state: &Outline,
-) -> Result<(), Failed> {
+) -> Result<(), Error> {
     let old = backup.membership(state);
-    let evidence = Evidence::new(config, common.config_file(), &backup.head, old);
-    if !args.single_node {
+    let evidence = Evidence::new(config, options.config_file, &backup.head, old);
+    if !options.single_node {
         evidence.check()?;
     }
-    evidence.warning().iter().for_each(|text| warn(common.json(), text));
+    evidence.warning().iter().for_each(|text| frontend.warn(text));
     Ok(())
 }
 
 /// Checks that a file from etcd fits, and that the operator has chosen whether to keep its revision.
 fn check_etcds(
-    common: &Common,
-    args: &RestoreArgs,
+    frontend: &dyn Frontend,
+    options: &Options<'_>,
     config: &Config,
     snapshot: &Snapshot,
     state: &Outline,
-) -> Result<(), Failed> {
+) -> Result<(), Error> {
     let limits = [config.limits.key_bytes, config.limits.value_bytes, quota_bytes(config)];
     check_fits(snapshot, state, limits)?;
-    if !args.planned_move && !args.after_loss && args.revision_jump.is_none() {
-        return Err(Failed::usage(format!(
+    if !options.planned_move && !options.after_loss && options.revision_jump.is_none() {
+        return Err(Error::usage(format!(
             "this file comes from etcd, at revision {}. If etcd took no write after that, add \
              --planned-move: clients then continue where they were. If it did, or you are not \
              sure, add --after-loss: the revision rises, and clients read everything again. \
@@ -155,63 +142,39 @@ fn check_etcds(
             state.summary().revision
         )));
     }
-    if !args.without_tokens && state.access().tokens().next().is_some() {
+    if !options.without_tokens && state.access().tokens().next().is_some() {
         let text = "etcd got this data from Quorate, whose tokens of that time are restored too: \
                     check them with `quorate token list`";
-        warn(common.json(), text);
+        frontend.warn(text);
     }
-    if args.planned_move && !snapshot.file.has_checksum {
+    if options.planned_move && !snapshot.file.has_checksum {
         let text = "a member's db lacks the last writes if the member was killed or lagged: check that \
                     the revision below is etcd's last one before you start the nodes";
-        warn(common.json(), text);
+        frontend.warn(text);
     }
     Ok(())
 }
 
 /// The rise from the backup's revision that `--revision-jump` asks for.
-fn jump(asked: Option<u64>, revision: u64) -> Result<Jump, Failed> {
+fn jump(asked: Option<u64>, revision: u64) -> Result<Jump, Error> {
     let longest = longest_jump(revision);
     match asked {
         None => Ok(Jump::ToClock),
         Some(jump) if jump <= longest => Ok(Jump::By(jump)),
-        Some(jump) => Err(Failed::usage(format!(
+        Some(jump) => Err(Error::usage(format!(
             "--revision-jump is {jump}, and must be at most {longest} for this backup: some \
              clients cannot hold a higher revision exactly"
         ))),
     }
 }
 
-/// Warns while the operator can still correct the clock: any node may be the first leader.
-fn warn_of_wrong_clock(common: &Common, revision: u64) {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let now_us = u64::try_from(since.as_micros()).unwrap_or(u64::MAX);
-    if first_revision(revision, now_us) != now_us {
-        let text = "this machine's clock is wrong or behind the backup's revision. Correct it \
-                    before you start the nodes, or restore with --revision-jump";
-        warn(common.json(), text);
-    }
-}
-
-/// The nodes whose directories are on this machine.
-fn targets(config: &Config, id: Option<u64>) -> Result<Vec<&Node>, Failed> {
-    let id = match (id, std::env::var("QUORATE_NODE_ID")) {
-        (Some(id), _) => id,
-        _ if !config.needs_several_machines() => return Ok(config.nodes.iter().collect()),
-        (None, Ok(word)) => crate::cli::args::values::node_id(&word)
-            .map_err(|why| Failed::usage(format!("QUORATE_NODE_ID: {why}")))?,
-        (None, Err(_)) => crate::cli::shared::this_machine::node(config)?.id.0,
-    };
-    let node = config.node(NodeId(id));
-    Ok(vec![node.map_err(|text| Failed::new(exit::USAGE, "no_such_node", text))?])
-}
-
-fn must_be_free(node: &Node) -> Result<(), Failed> {
+fn must_be_free(node: &Node) -> Result<(), Error> {
     let dir = &node.data_dir;
     match restoring::is_free(dir) {
         Ok(true) => Ok(()),
         Ok(false) if lock_if_unused(node).is_some() => Ok(()),
         Ok(false) => Err(unusable(&DataDirError::NotEmpty { path: dir.display().to_string() })),
-        Err(error) => Err(Failed::file(&dir.to_string_lossy(), &error)),
+        Err(error) => Err(Error::file(&dir.to_string_lossy(), &error)),
     }
 }
 
@@ -227,7 +190,7 @@ fn fill_all(
     cluster: ClusterId,
     backup: Verified<'_>,
     state: &Outline,
-) -> Result<(), Failed> {
+) -> Result<(), Error> {
     for node in nodes {
         if let Some(_lock) = lock_if_unused(node) {
             restoring::mark_as_free(&node.data_dir).map_err(|error| nothing_restored(&error))?;

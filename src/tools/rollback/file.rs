@@ -12,18 +12,19 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::plan::Change;
 use super::selection::Wanted;
-use crate::cli::shared::output::{Failed, exit};
+use crate::{Cause, Error};
 
 const FORMAT: &str = "quorate rollback plan 1";
 
 /// The head of a plan, which says what the plan is for.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Head {
+pub struct Head {
     /// The ids of the cluster and of its store.
     pub(super) store: (u64, u64),
-    pub(super) wanted: Wanted,
+    /// The keys.
+    pub wanted: Wanted,
     /// Describes the earlier state that the plan goes back to.
-    pub(super) source: String,
+    pub source: String,
 }
 
 /// Writes a plan. `name` is for messages.
@@ -34,40 +35,40 @@ pub(super) struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
-    pub(super) fn new(file: &'a File, name: &'a str, head: &Head) -> Result<Self, Failed> {
+    pub(super) fn new(file: &'a File, name: &'a str, head: &Head) -> Result<Self, Error> {
         let mut writer = Self { out: BufWriter::new(file), name, hash: Xxh3::new() };
         writer.write(&FORMAT)?;
         writer.write(head)?;
         Ok(writer)
     }
 
-    pub(super) fn add(&mut self, change: &Change) -> Result<(), Failed> {
+    pub(super) fn add(&mut self, change: &Change) -> Result<(), Error> {
         self.write(&Some(change))
     }
 
-    pub(super) fn finish(mut self) -> Result<(), Failed> {
+    pub(super) fn finish(mut self) -> Result<(), Error> {
         self.write(&None::<Change>)?;
         self.write(&self.hash.digest())?;
         self.out.flush().map_err(|error| not_saved(self.name, &error))
     }
 
-    fn write(&mut self, item: &impl Serialize) -> Result<(), Failed> {
+    fn write(&mut self, item: &impl Serialize) -> Result<(), Error> {
         let bytes = encoded(item);
         self.hash.update(&bytes);
         self.out.write_all(&bytes).map_err(|error| not_saved(self.name, &error))
     }
 }
 
-pub(super) fn not_saved(name: &str, error: &io::Error) -> Failed {
+pub(super) fn not_saved(name: &str, error: &io::Error) -> Error {
     let text = format!(
         "cannot save the plan in {name}: {error}. Set XDG_STATE_HOME to use another directory. \
          Nothing was written"
     );
-    Failed::new(exit::DISK, "file", text)
+    Error::new(Cause::File, text)
 }
 
 /// Reads a plan. Damage may show only at the end, so read all of it once before you act on it.
-pub(super) struct Reader<'a> {
+pub struct Reader<'a> {
     input: BufReader<&'a File>,
     name: &'a str,
     hash: Xxh3,
@@ -75,23 +76,23 @@ pub(super) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(mut file: &'a File, name: &'a str) -> Result<(Head, Self), Failed> {
-        file.rewind().map_err(|error| Failed::file(name, &error))?;
+    pub(super) fn new(mut file: &'a File, name: &'a str) -> Result<(Head, Self), Error> {
+        file.rewind().map_err(|error| Error::file(name, &error))?;
         let mut reader =
             Self { input: BufReader::new(file), name, hash: Xxh3::new(), has_ended: false };
         if !reader.read::<String>().is_ok_and(|format| format == FORMAT) {
-            return Err(Failed::usage(format!("{name} is not the plan of a rollback")));
+            return Err(Error::usage(format!("{name} is not the plan of a rollback")));
         }
         Ok((reader.read()?, reader))
     }
 
-    fn read<T: Serialize + DeserializeOwned>(&mut self) -> Result<T, Failed> {
+    fn read<T: Serialize + DeserializeOwned>(&mut self) -> Result<T, Error> {
         let item = rmp_serde::from_read(&mut self.input).map_err(|_| self.damaged())?;
         self.hash.update(&encoded(&item));
         Ok(item)
     }
 
-    fn next_change(&mut self) -> Result<Option<Change>, Failed> {
+    fn next_change(&mut self) -> Result<Option<Change>, Error> {
         let change: Option<Change> = self.read()?;
         let hash = self.hash.digest();
         if change.is_none() && self.read::<u64>()? != hash {
@@ -100,17 +101,13 @@ impl<'a> Reader<'a> {
         Ok(change)
     }
 
-    fn damaged(&self) -> Failed {
-        Failed::new(
-            exit::DAMAGED,
-            "damaged",
-            format!("the plan {} is damaged or cut short", self.name),
-        )
+    fn damaged(&self) -> Error {
+        Error::new(Cause::Damaged, format!("the plan {} is damaged or cut short", self.name))
     }
 }
 
 impl Iterator for Reader<'_> {
-    type Item = Result<Change, Failed>;
+    type Item = Result<Change, Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
         let next = if self.has_ended { None } else { self.next_change().transpose() };

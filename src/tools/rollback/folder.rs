@@ -1,5 +1,6 @@
 //! Where plans are kept. An unfinished plan is named after its command, so that the same command finds it.
 
+use std::any::Any;
 use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
@@ -8,19 +9,17 @@ use std::path::{Path, PathBuf};
 use tempfile::NamedTempFile;
 
 use super::file::not_saved;
-use crate::cli::shared::output::Failed;
-use crate::cli::shared::private;
-use crate::cli::shared::unfinished::Unfinished;
+use crate::{Error, Frontend, files};
 
 /// How many finished plans are kept.
 const KEPT: usize = 10;
 
 /// A folder that only its owner can read, because plans have values.
-pub(super) struct Folder(PathBuf);
+pub struct Folder(PathBuf);
 
 impl Folder {
     /// The first folder that can be written. A container may have no home.
-    pub(super) fn find() -> Result<Self, Failed> {
+    pub(super) fn find() -> Result<Self, Error> {
         let variable =
             |name| std::env::var_os(name).map(PathBuf::from).filter(|it| it.is_absolute());
         let state =
@@ -35,7 +34,8 @@ impl Folder {
         Ok(Self(last))
     }
 
-    pub(super) fn name(&self) -> String {
+    /// Its path, for messages.
+    pub fn name(&self) -> String {
         self.0.to_string_lossy().into_owned()
     }
 
@@ -45,17 +45,31 @@ impl Folder {
     }
 
     /// A file without a name.
-    pub(super) fn scratch(&self) -> Result<File, Failed> {
-        private::scratch_in(&self.0).map_err(|error| not_saved(&self.name(), &error))
+    pub(super) fn scratch(&self) -> Result<File, Error> {
+        files::scratch_in(&self.0).map_err(|error| not_saved(&self.name(), &error))
     }
 
     /// A file that is removed unless it is [saved](Self::save).
-    pub(super) fn draft(&self) -> Result<(NamedTempFile, Unfinished), Failed> {
-        let made = Unfinished::make(|| NamedTempFile::new_in(&self.0));
-        made.map_err(|error| not_saved(&self.name(), &error))
+    ///
+    /// # Errors
+    /// If it cannot be created.
+    ///
+    /// # Panics
+    /// If the frontend returns a guard without creating the file.
+    pub fn draft(&self, frontend: &dyn Frontend) -> Result<(NamedTempFile, Box<dyn Any>), Error> {
+        let mut file = None;
+        let mut create = || Ok(file.insert(NamedTempFile::new_in(&self.0)?).path().to_owned());
+        let guard = frontend
+            .remove_on_signal(&mut create)
+            .map_err(|error| not_saved(&self.name(), &error))?;
+        Ok((file.expect("the frontend has called `create`"), guard))
     }
 
-    pub(super) fn save(&self, draft: NamedTempFile, path: &Path) -> Result<File, Failed> {
+    /// Syncs a draft, and gives it its name.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn save(&self, draft: NamedTempFile, path: &Path) -> Result<File, Error> {
         let save = || {
             draft.as_file().sync_all()?;
             let file = draft.persist(path)?;
@@ -66,7 +80,7 @@ impl Folder {
 
     /// Renames a plan that finished at this revision, and returns its path. A plan that the user
     /// keeps outside this folder is not renamed.
-    pub(super) fn finish(&self, plan: &Path, revision: u64) -> PathBuf {
+    pub fn finish(&self, plan: &Path, revision: u64) -> PathBuf {
         let done = plan.with_extension(format!("{revision}.done"));
         let is_ours =
             plan.parent().and_then(|it| it.canonicalize().ok()) == self.0.canonicalize().ok();
@@ -90,6 +104,6 @@ fn prepare(folder: &Path, user: u32) -> io::Result<()> {
     if folder.symlink_metadata()?.uid() != user {
         return Err(io::Error::other("it belongs to another user"));
     }
-    private::restrict(File::open(folder)?)?;
+    files::restrict(File::open(folder)?)?;
     tempfile::tempfile_in(folder).map(drop)
 }

@@ -1,33 +1,33 @@
-//! `rollback`: brings keys back to an earlier state, by new writes.
+//! Brings keys back to an earlier state, by new writes.
 //!
 //! It compares, saves a plan, and then writes from that plan. So it can be stopped anywhere: the same
 //! command finds the plan, and goes on.
 
 use std::fs::File;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use quorate_client::{KeyValue, Limits};
+use quorate_backup::Source;
+use quorate_client::{Builder, KeyValue, Limits};
 
-use self::file::{Head, Reader, Writer};
-use self::folder::Folder;
-use self::plan::{Action, Change, Leases, Planner};
-use self::report::{SHOWN, Summary, counted};
-use self::selection::Wanted;
-use self::write::Written;
-use crate::cli::args::{Common, RollbackArgs, Then};
-use crate::cli::repair::backup::{self, saved};
-use crate::cli::shared::confirm::confirm;
-use crate::cli::shared::connect::http::{Nodes, percent};
-use crate::cli::shared::connect::{builder, key, run};
-use crate::cli::shared::output::{Failed, escape, exit, warn};
-use crate::cli::shared::say::say;
-use crate::cli::shared::times::{self, Purpose};
+use self::file::Writer;
+use self::plan::{Leases, Planner};
+use crate::backup_entries::each_entry;
+use crate::runtime::block_on;
+use crate::text::escape;
+use crate::{Cause, Error, Frontend};
+
+pub use self::file::{Head, Reader};
+pub use self::folder::Folder;
+pub use self::plan::{Action, Change};
+
+pub use self::selection::Wanted;
+pub use self::write::Written;
 
 mod file;
 mod folder;
 mod plan;
-mod report;
+
 mod selection;
 mod write;
 
@@ -36,121 +36,168 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// After this time, repeating a command may mean a new rollback, so its plan is not resumed.
 const SAME_MEANING: Duration = Duration::from_secs(3_600);
 
-struct Rollback<'a> {
-    common: &'a Common,
-    args: &'a RollbackArgs,
-    folder: Folder,
+/// The flags of `quorate rollback`.
+pub struct Options {
+    /// The revision or the time, as it was written. It only identifies the command.
+    pub to: Option<String>,
+    /// The backup. It only identifies the command.
+    pub from: Option<PathBuf>,
+    /// The plan to undo, instead of going back to an earlier state.
+    pub undo: Option<PathBuf>,
+    /// Only deleted keys are brought back.
+    pub missing_only: bool,
+    /// Keys that have a lease, or were deleted and written again, are changed too.
+    pub force: bool,
+    /// The plan will only be shown.
+    pub dry_run: bool,
+}
+
+/// Where the earlier values come from.
+pub enum EarlierState<'a> {
+    /// The cluster's history.
+    Revision(u64),
+    /// A backup or an archive.
+    Backup(Source<'a>),
+}
+
+/// Makes and applies plans for one store.
+pub struct Rollback<'a> {
+    builder: Builder,
+    frontend: &'a dyn Frontend,
+    options: &'a Options,
+    /// Where the plans are kept.
+    pub folder: Folder,
     /// The ids of the cluster and of its store.
     store: (u64, u64),
     limits: Limits,
 }
 
-/// Runs `quorate rollback`.
-///
-/// # Errors
-/// If a request fails. Exit code 1 if the user declines, or keys that somebody else wrote were left.
-pub fn rollback(common: &Common, args: &RollbackArgs) -> Result<(), Failed> {
-    let keys =
-        |all: &[String]| all.iter().map(|it| key(it, &args.escapes)).collect::<Result<_, _>>();
-    let wanted = Wanted { prefixes: keys(&args.prefix)?, patterns: keys(&args.pattern)? };
-    let (store, limits) = run(async {
-        let client = builder(common)?.sessionless(true).connect().await?;
-        let status = client.status().await?;
-        Ok(((status.cluster_id, status.store), client.connection().await?.limits))
-    })?;
-    let rollback = Rollback { common, args, folder: Folder::find()?, store, limits };
-    let path =
-        args.resume.clone().unwrap_or_else(|| rollback.folder.unfinished(rollback.hash(&wanted)));
-    if args.resume.is_some() || path.exists() {
-        return rollback.resume(&path);
+impl<'a> Rollback<'a> {
+    /// Asks the cluster for its identity and its limits.
+    ///
+    /// # Errors
+    /// If a request fails, or there is no folder for plans.
+    pub fn connect(
+        frontend: &'a dyn Frontend,
+        builder: Builder,
+        options: &'a Options,
+    ) -> Result<Self, Error> {
+        let (store, limits) = block_on(async {
+            let client = builder.clone().sessionless(true).connect().await?;
+            let status = client.status().await?;
+            Ok::<_, Error>(((status.cluster_id, status.store), client.connection().await?.limits))
+        })?;
+        Ok(Self { builder, frontend, options, folder: Folder::find()?, store, limits })
     }
-    let (draft, _unfinished) = rollback.folder.draft()?;
-    let name = rollback.folder.name();
-    rollback.make_plan(wanted, draft.as_file())?;
-    if rollback.ask(draft.as_file(), &name)? {
-        rollback.execute(&rollback.folder.save(draft, &path)?, &path)?;
-    }
-    Ok(())
-}
 
-impl Rollback<'_> {
+    /// Where this command's plan is kept until it is finished.
+    pub fn plan_path(&self, wanted: &Wanted) -> PathBuf {
+        self.folder.unfinished(self.hash(wanted))
+    }
+
     /// Identifies the command and its store.
     fn hash(&self, wanted: &Wanted) -> u64 {
-        let RollbackArgs { to, from, undo, missing_only, force, .. } = self.args;
-        let to = to.as_ref().map(|to| match to {
-            Then::Revision(revision) => revision.to_string(),
-            Then::Time(time) => time.written.clone(),
-        });
+        let Options { to, from, undo, missing_only, force, .. } = self.options;
+
         let files = [from, undo].map(|it| it.as_ref().and_then(|it| std::path::absolute(it).ok()));
         let words = format!("{:?} {wanted:?} {to:?} {files:?} {missing_only} {force}", self.store);
         xxhash_rust::xxh3::xxh3_64(words.as_bytes())
     }
 
-    fn resume(&self, path: &Path) -> Result<(), Failed> {
+    /// Opens an unfinished plan.
+    ///
+    /// # Errors
+    /// If it cannot be read, or is old and the user has not named it.
+    pub fn resume(&self, path: &Path, is_named: bool) -> Result<File, Error> {
         let name = path.to_string_lossy();
-        let plan = File::open(path).map_err(|error| Failed::file(&name, &error))?;
+        let plan = File::open(path).map_err(|error| Error::file(&name, &error))?;
         let (Head { source, .. }, _) = self.read(&plan, &name)?;
         let age =
             plan.metadata().and_then(|it| it.modified()).ok().and_then(|it| it.elapsed().ok());
-        if self.args.resume.is_none() && age.is_none_or(|age| age > SAME_MEANING) {
-            return Err(Failed::usage(format!(
+        if !is_named && age.is_none_or(|age| age > SAME_MEANING) {
+            return Err(Error::usage(format!(
                 "this command was interrupted over an hour ago, while rolling back to {source}. \
                  Finish it with `quorate rollback --resume {name}`, or delete that file"
             )));
         }
-        warn(
-            self.common.json(),
-            &format!("resuming the plan {name}, back to {source}. Later changes are kept"),
-        );
-        if self.ask(&plan, &name)? { self.execute(&plan, path) } else { Ok(()) }
+        self.frontend
+            .warn(&format!("resuming the plan {name}, back to {source}. Later changes are kept"));
+        Ok(plan)
     }
 
     /// Opens a plan, which must be for this store.
-    fn read<'a>(&self, plan: &'a File, name: &'a str) -> Result<(Head, Reader<'a>), Failed> {
+    ///
+    /// # Errors
+    /// If it is damaged, or for another store.
+    pub fn read<'f>(&self, plan: &'f File, name: &'f str) -> Result<(Head, Reader<'f>), Error> {
         let (head, changes) = Reader::new(plan, name)?;
         if head.store != self.store {
             let text = format!("the plan {name} was made for another cluster. Nothing was written");
-            return Err(Failed::new(exit::CONFIG, "wrong_cluster", text));
+            return Err(Error::new(Cause::WrongCluster, text));
         }
         Ok((head, changes))
     }
 
-    fn make_plan(&self, wanted: Wanted, plan: &File) -> Result<(), Failed> {
+    /// Compares the keys with their earlier state, and writes the differences to `plan`.
+    ///
+    /// # Errors
+    /// If a state cannot be read, or all keys of a prefix would be removed.
+    pub fn make_plan(
+        &self,
+        wanted: Wanted,
+        state: &EarlierState<'_>,
+        plan: &File,
+    ) -> Result<(), Error> {
         let folder = self.folder.name();
-        let (earlier, name) = if let Some(path) = &self.args.undo {
+        let (earlier, name) = if let Some(path) = &self.options.undo {
             let name = path.to_string_lossy().into_owned();
-            (File::open(path).map_err(|error| Failed::file(&name, &error))?, name)
+            (File::open(path).map_err(|error| Error::file(&name, &error))?, name)
         } else {
-            (self.save_earlier(wanted)?, folder.clone())
+            (self.save_earlier(wanted, state)?, folder.clone())
         };
         let (mut head, earlier) = self.read(&earlier, &name)?;
-        if self.args.undo.is_some() {
+        if self.options.undo.is_some() {
             head.source = "the state before a rollback".to_owned();
         }
-        run(async {
-            let client = builder(self.common)?.sessionless(true).connect().await?;
+        block_on(async {
+            let client = self.builder.clone().sessionless(true).connect().await?;
             let plan = Writer::new(plan, &folder, &head)?;
-            let planner = Planner { args: self.args, leases: Leases::new(&client), plan };
+            let planner = Planner { options: self.options, leases: Leases::new(&client), plan };
             planner.compare(earlier, head.wanted.entries(&client, 0)).await
         })
     }
 
+    /// How many transactions a plan takes.
+    ///
+    /// # Errors
+    /// If the plan is damaged, or the cluster would refuse one of its keys.
+    pub fn count_transactions(&self, plan: &File, name: &str) -> Result<usize, Error> {
+        let mut batches = write::batches(self.read(plan, name)?.1, self.limits);
+        batches.try_fold(0, |count, batch| batch.map(|_| count + 1))
+    }
+
+    /// Writes the changes of a plan.
+    ///
+    /// # Errors
+    /// If a request fails. The plan can then be applied again.
+    pub fn apply(&self, changes: Reader<'_>, timeout: Duration) -> Result<Written, Error> {
+        // Use a new connection: the user may have taken longer to confirm than a session lasts.
+        block_on(async {
+            let client = self.builder.clone().deadline(PATIENCE.max(timeout)).connect().await?;
+            let written = write::write(&client, write::batches(changes, self.limits)).await;
+            let _ = client.close().await;
+            written
+        })
+    }
+
     /// Copies the entries of the earlier state to a temporary file without a name.
-    fn save_earlier(&self, wanted: Wanted) -> Result<File, Failed> {
-        let Self { common, args, .. } = *self;
-        let (revision, source) = match (&args.from, &args.to) {
-            (Some(from), to) => {
-                let moment = to.as_ref().map(|to| format!(" at {to}")).unwrap_or_default();
-                (0, format!("the backup {}{moment}", from.display()))
+    fn save_earlier(&self, wanted: Wanted, state: &EarlierState<'_>) -> Result<File, Error> {
+        let (revision, source) = match state {
+            EarlierState::Backup(Source { path, to, .. }) => {
+                let moment = to.as_ref().map(|(_, to)| format!(" at {to}")).unwrap_or_default();
+                (0, format!("the backup {}{moment}", path.display()))
             }
-            (None, to) => {
-                let revision = match to {
-                    Some(Then::Revision(revision)) => *revision,
-                    Some(Then::Time(time)) => times::revision_at(common, time, Purpose::Write)?,
-                    None => 0,
-                };
-                (revision, format!("revision {revision}"))
-            }
+            EarlierState::Revision(revision) => (*revision, format!("revision {revision}")),
         };
         let head = Head { store: self.store, wanted, source };
         let (file, name) = (self.folder.scratch()?, self.folder.name());
@@ -160,22 +207,20 @@ impl Rollback<'_> {
             without_keys.strike(&entry.key);
             writer.add(&Change::back_to(entry))
         };
-        if let Some(backup) = &args.from {
+        if let EarlierState::Backup(source) = state {
             let add_selected = |it: KeyValue| {
                 if head.wanted.has(&it.key) { add(it) } else { Ok(()) }
             };
-            let source =
-                backup::source(backup, &args.identity, args.to.clone(), args.line.as_deref());
-            let saved = saved::each_entry(common, &source, b"", add_selected)?;
+            let saved = each_entry(self.frontend, source, b"", add_selected)?;
             self.warn_of_another_cluster(&saved);
         } else {
-            run(async {
-                let client = builder(common)?.sessionless(true).connect().await?;
+            block_on(async {
+                let client = self.builder.clone().sessionless(true).connect().await?;
                 let mut entries = head.wanted.entries(&client, revision);
                 while let Some(entry) = entries.next(None).await? {
                     add(entry)?;
                 }
-                Ok(())
+                Ok::<_, Error>(())
             })?;
         }
         writer.finish()?;
@@ -188,23 +233,23 @@ impl Rollback<'_> {
                 "this is a backup of another cluster, named {}, or of this one before a restore",
                 escape(saved.cluster.as_bytes())
             );
-            warn(self.common.json(), &text);
+            self.frontend.warn(&text);
         }
     }
 
     /// Refuses to remove all keys of a prefix or pattern that had none in the earlier state: the
     /// time or the backup is probably wrong.
-    fn refuse_to_empty(&self, without_keys: &Wanted) -> Result<(), Failed> {
-        let RollbackArgs { force, dry_run, missing_only, .. } = *self.args;
+    fn refuse_to_empty(&self, without_keys: &Wanted) -> Result<(), Error> {
+        let Options { force, dry_run, missing_only, .. } = *self.options;
         if force || dry_run || missing_only || without_keys.covering().is_empty() {
             return Ok(());
         }
-        run(async {
-            let client = builder(self.common)?.sessionless(true).connect().await?;
+        block_on(async {
+            let client = self.builder.clone().sessionless(true).connect().await?;
             let mut entries = without_keys.entries(&client, 0);
             while let Some(entry) = entries.next(None).await? {
                 if entry.lease == 0 {
-                    return Err(Failed::usage(format!(
+                    return Err(Error::usage(format!(
                         "{} had no keys then, so the rollback would remove all keys there. Check \
                          the time or the backup, or add --force. Nothing was written",
                         without_keys.shown()
@@ -213,73 +258,5 @@ impl Rollback<'_> {
             }
             Ok(())
         })
-    }
-
-    /// Shows a plan, and returns whether to apply it.
-    fn ask(&self, plan: &File, name: &str) -> Result<bool, Failed> {
-        let Self { common, args, .. } = *self;
-        let (head, changes) = self.read(plan, name)?;
-        if args.dry_run {
-            return report::dry_run(common, changes).map(|()| false);
-        }
-        let summary = Summary::of(changes, &Written::default(), SHOWN)?;
-        summary.print(|_| !common.json())?;
-        let mut batches = write::batches(self.read(plan, name)?.1, self.limits);
-        match batches.try_fold(0, |count, batch| batch.map(|_| count + 1))? {
-            0 => {
-                let changes = self.read(plan, name)?.1;
-                return report::result(common, changes, &Written::default(), None).map(|()| false);
-            }
-            count @ 2.. if !common.json() => say(format_args!(
-                "this takes {count} transactions, so readers may see it half done. If it is \
-                 interrupted, run the same command again"
-            )),
-            _ => {}
-        }
-        let keys = counted(summary.count(Action::writes));
-        let removed = summary.count(|action| action == Action::Remove);
-        let question =
-            format!("change {keys} under {} (removing {removed} of them)?", head.wanted.shown());
-        confirm(&question, args.yes).map(|()| true)
-    }
-
-    fn execute(&self, plan: &File, path: &Path) -> Result<(), Failed> {
-        let name = path.to_string_lossy();
-        let (head, changes) = self.read(plan, &name)?;
-        self.record(&head, "begins");
-        // Use a new connection: the user may have taken longer to confirm than a session lasts.
-        let written = run(async {
-            let patience = PATIENCE.max(Duration::from_millis(self.common.timeout_ms));
-            let client = builder(self.common)?.deadline(patience).connect().await?;
-            let written = write::write(&client, write::batches(changes, self.limits)).await;
-            let _ = client.close().await;
-            written
-        });
-        let again = format!("run the same command again, or `quorate rollback --resume {name}`");
-        let written = written.map_err(|it| Failed {
-            message: format!("{}. The rollback is not complete: {again}", it.message),
-            ..it
-        })?;
-        let left = counted(written.left.len());
-        self.record(
-            &head,
-            &format!("has ended at revision {}, with {left} in conflict", written.revision),
-        );
-        let saved = self.folder.finish(path, written.revision);
-        report::result(self.common, self.read(plan, &name)?.1, &written, Some(&saved))
-    }
-
-    /// Puts a step in the cluster's timeline. The rollback does not depend on that.
-    fn record(&self, head: &Head, step: &str) {
-        let what = format!("of {} to {}", head.wanted.shown(), head.source);
-        let what: String =
-            what.char_indices().take_while(|(at, _)| *at < 300).map(|it| it.1).collect();
-        let prefix = percent(head.wanted.covering().first().map_or(&[], |prefix| prefix));
-        let text = percent(format!("{what} {step}").as_bytes());
-        let query = format!("/v1/events/rollback?prefix={prefix}&text={text}");
-        let sent = Nodes::new(self.common).and_then(|mut it| it.change(http::Method::PUT, &query));
-        if let Err(failed) = sent {
-            log::debug!("the rollback is not in the timeline: {}", failed.message);
-        }
     }
 }

@@ -3,41 +3,51 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_client::{Client, Error, ErrorCode, KeyValue};
+use quorate_client::{Client, Error as ClientError, ErrorCode, KeyValue};
 use quorate_state::kv::LineKind;
 use serde::{Deserialize, Serialize};
 
+use super::Options;
 use super::file::{Reader, Writer};
 use super::selection::Entries;
-use crate::cli::args::RollbackArgs;
-use crate::cli::shared::output::Failed;
+use crate::Error;
 
 /// What happens to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) enum Action {
+pub enum Action {
+    /// Deleted since: brought back.
     Restore,
+    /// Changed since: set to the earlier value and lease.
     Overwrite,
+    /// Created since: removed.
     Remove,
+    /// Deleted and written again: left alone without `--force`.
     KeepRewritten,
+    /// Changed during the rollback: left alone.
     KeepChanged,
+    /// Had a lease that has ended: left alone.
     KeepExpired,
+    /// Part of a lock or an election: left alone.
     KeepLock,
+    /// Held by a live lease: left alone without `--force`.
     KeepLeased,
+    /// Put on a live lease since: left alone without `--force`.
     KeepTaken,
 }
 
 impl Action {
-    pub(super) fn writes(self) -> bool {
+    /// Whether the key is written.
+    pub fn writes(self) -> bool {
         matches!(self, Self::Restore | Self::Overwrite | Self::Remove)
     }
 
     /// Whether the key is left alone because somebody else has written it.
-    pub(super) fn is_conflict(self) -> bool {
+    pub fn is_conflict(self) -> bool {
         matches!(self, Self::KeepRewritten | Self::KeepChanged | Self::KeepTaken)
     }
 
     /// Its name in JSON, and what it means.
-    pub(super) fn words(self) -> (&'static str, &'static str) {
+    pub fn words(self) -> (&'static str, &'static str) {
         match self {
             Self::Restore => ("restore", "deleted since: brought back"),
             Self::Overwrite => ("overwrite", "changed since: set to the earlier value and lease"),
@@ -76,9 +86,11 @@ pub(super) fn is_same(one: Option<&Version>, other: Option<&Version>) -> bool {
 
 /// A key that differs from its earlier state.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Change {
-    pub(super) key: Bytes,
-    pub(super) action: Action,
+pub struct Change {
+    /// The key.
+    pub key: Bytes,
+    /// What happens to it.
+    pub action: Action,
     pub(super) earlier: Option<Version>,
     /// What the key held when it was compared.
     pub(super) now: Option<Version>,
@@ -109,7 +121,7 @@ impl Change {
 
 /// Makes a plan.
 pub(super) struct Planner<'a> {
-    pub(super) args: &'a RollbackArgs,
+    pub(super) options: &'a Options,
     pub(super) leases: Leases<'a>,
     pub(super) plan: Writer<'a>,
 }
@@ -121,7 +133,7 @@ impl Planner<'_> {
         mut self,
         earlier: Reader<'_>,
         mut current: Entries<'_>,
-    ) -> Result<(), Failed> {
+    ) -> Result<(), Error> {
         for then in earlier {
             let then = then?;
             let mut found = None;
@@ -134,7 +146,7 @@ impl Planner<'_> {
             }
             let seen = found.as_ref().map_or(0, |entry| entry.mod_revision);
             let now = found.map(Version::of);
-            match self.args.undo {
+            match self.options.undo {
                 Some(_) => self.undo(then, now, seen).await?,
                 None => self.roll_back(Change { now, seen, ..then }).await?,
             }
@@ -145,8 +157,8 @@ impl Planner<'_> {
         self.plan.finish()
     }
 
-    async fn created(&mut self, entry: KeyValue) -> Result<(), Failed> {
-        if self.args.undo.is_some() {
+    async fn created(&mut self, entry: KeyValue) -> Result<(), Error> {
+        if self.options.undo.is_some() {
             return Ok(());
         }
         let (key, seen) = (entry.key.clone(), entry.mod_revision);
@@ -154,8 +166,8 @@ impl Planner<'_> {
         self.roll_back(Change { key, action: Action::Remove, earlier: None, now, seen }).await
     }
 
-    async fn roll_back(&mut self, change: Change) -> Result<(), Failed> {
-        let RollbackArgs { missing_only, force, .. } = *self.args;
+    async fn roll_back(&mut self, change: Change) -> Result<(), Error> {
+        let Options { missing_only, force, .. } = *self.options;
         let is_place = |it: &Version| LineKind::of(&change.key, it.lease).is_some();
         let action = match (&change.earlier, &change.now) {
             (_, Some(_)) if missing_only => return Ok(()),
@@ -172,18 +184,18 @@ impl Planner<'_> {
         self.add(Change { action, ..change }).await
     }
 
-    async fn undo(&mut self, done: Change, now: Option<Version>, seen: u64) -> Result<(), Failed> {
+    async fn undo(&mut self, done: Change, now: Option<Version>, seen: u64) -> Result<(), Error> {
         if !done.action.writes() {
             return Ok(());
         }
         let is_ours = is_same(done.earlier.as_ref(), now.as_ref());
         let change = Change { earlier: done.now, now, seen, ..done };
         let action =
-            if is_ours || self.args.force { change.write() } else { Action::KeepRewritten };
+            if is_ours || self.options.force { change.write() } else { Action::KeepRewritten };
         self.add(Change { action, ..change }).await
     }
 
-    async fn add(&mut self, mut change: Change) -> Result<(), Failed> {
+    async fn add(&mut self, mut change: Change) -> Result<(), Error> {
         if is_same(change.earlier.as_ref(), change.now.as_ref()) {
             return Ok(());
         }
@@ -209,12 +221,12 @@ impl<'a> Leases<'a> {
         Self { client, has_ended: [(0, false)].into() }
     }
 
-    pub(super) async fn has_ended(&mut self, lease: u64) -> Result<bool, Error> {
+    pub(super) async fn has_ended(&mut self, lease: u64) -> Result<bool, ClientError> {
         if let Some(has_ended) = self.has_ended.get(&lease) {
             return Ok(*has_ended);
         }
         let has_ended = match self.client.lease_info(lease).await {
-            Err(Error::NotExecuted { code: ErrorCode::NotFound, .. }) => true,
+            Err(ClientError::NotExecuted { code: ErrorCode::NotFound, .. }) => true,
             found => found.map(|_| false)?,
         };
         self.has_ended.insert(lease, has_ended);

@@ -6,23 +6,28 @@ use bytes::Bytes;
 use quorate_client::{Client, KeyRange, KeyValue, Pages, Range};
 use serde::{Deserialize, Serialize};
 
-use crate::cli::shared::output::{Failed, escape};
+use crate::Error;
+use crate::text::escape;
 
-/// The prefixes and patterns, as the user has given them.
+/// The prefixes and patterns, as the user has given them. Their `Debug` form is hashed into the name
+/// of an unfinished plan, so these names must stay.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Wanted {
-    pub(super) prefixes: Vec<Bytes>,
-    pub(super) patterns: Vec<Bytes>,
+pub struct Wanted {
+    /// The values of `--prefix`.
+    pub prefixes: Vec<Bytes>,
+    /// The values of `--pattern`.
+    pub patterns: Vec<Bytes>,
 }
 
 impl Wanted {
-    pub(super) fn shown(&self) -> String {
+    /// All of them in quotes, for messages.
+    pub fn shown(&self) -> String {
         let all = self.prefixes.iter().chain(&self.patterns);
         all.map(|it| format!("\"{}\"", escape(it))).collect::<Vec<_>>().join(", ")
     }
 
     /// Prefixes that cover all these keys, in order. None of them begins with another.
-    pub(super) fn covering(&self) -> Vec<Bytes> {
+    pub fn covering(&self) -> Vec<Bytes> {
         let start = |it: &Bytes| it.slice(..it.iter().take_while(|byte| **byte != b'*').count());
         let mut all: Vec<_> =
             self.prefixes.iter().cloned().chain(self.patterns.iter().map(start)).collect();
@@ -82,7 +87,7 @@ pub(super) struct Entries<'a> {
 
 impl Entries<'_> {
     /// Takes the next entry, unless its key comes after `last`.
-    pub(super) async fn next(&mut self, last: Option<&[u8]>) -> Result<Option<KeyValue>, Failed> {
+    pub(super) async fn next(&mut self, last: Option<&[u8]>) -> Result<Option<KeyValue>, Error> {
         while self.page.is_empty() {
             let Some(pages) = &mut self.pages else {
                 let Some(prefix) = self.prefixes.pop_front() else { return Ok(None) };

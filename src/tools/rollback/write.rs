@@ -6,10 +6,11 @@ use std::iter::Peekable;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use quorate_client::{Client, Error, ErrorCode, Limits, Txn};
+use quorate_client::{Client, Error as ClientError, ErrorCode, Limits, Txn};
 
 use super::plan::{Action, Change, Leases, Version, is_same};
-use crate::cli::shared::output::{Failed, escape};
+use crate::Error;
+use crate::text::escape;
 
 /// The most transactions in flight.
 const IN_FLIGHT: usize = 4;
@@ -20,9 +21,9 @@ const OVERHEAD_BYTES: usize = 160;
 
 /// Groups the changes that need a write into transactions. Fails if the cluster would refuse a key.
 pub(super) fn batches(
-    changes: impl Iterator<Item = Result<Change, Failed>>,
+    changes: impl Iterator<Item = Result<Change, Error>>,
     limits: Limits,
-) -> impl Iterator<Item = Result<Vec<Change>, Failed>> {
+) -> impl Iterator<Item = Result<Vec<Change>, Error>> {
     let mut writes =
         changes.filter(|it| !it.as_ref().is_ok_and(|it| !it.action.writes())).peekable();
     std::iter::from_fn(move || {
@@ -32,9 +33,9 @@ pub(super) fn batches(
 }
 
 fn next_batch(
-    writes: &mut Peekable<impl Iterator<Item = Result<Change, Failed>>>,
+    writes: &mut Peekable<impl Iterator<Item = Result<Change, Error>>>,
     limits: &Limits,
-) -> Result<Vec<Change>, Failed> {
+) -> Result<Vec<Change>, Error> {
     let length = |version: &Option<Version>| version.as_ref().map_or(0, |it| it.value.len());
     // Count the longer of the two values, because the replaced one is in memory too.
     let size = |it: &Change| {
@@ -50,7 +51,7 @@ fn next_batch(
         let value_bytes = length(&change.earlier) as u64;
         if change.key.len() as u64 > limits.key_bytes || value_bytes > limits.value_bytes {
             let key = escape(&change.key);
-            return Err(Failed::usage(format!(
+            return Err(Error::usage(format!(
                 "\"{key}\" exceeds limits.key_bytes or limits.value_bytes. Nothing was written"
             )));
         }
@@ -62,19 +63,19 @@ fn next_batch(
 
 /// The result of applying a plan.
 #[derive(Default)]
-pub(super) struct Written {
+pub struct Written {
     /// All its writes are at this revision or before.
-    pub(super) revision: u64,
+    pub revision: u64,
     /// How many keys had their earlier values already.
-    pub(super) already: usize,
+    pub already: usize,
     /// The keys that were left alone after all, and why.
-    pub(super) left: BTreeMap<Bytes, Action>,
+    pub left: BTreeMap<Bytes, Action>,
 }
 
 pub(super) async fn write(
     client: &Client,
-    batches: impl Iterator<Item = Result<Vec<Change>, Failed>>,
-) -> Result<Written, Failed> {
+    batches: impl Iterator<Item = Result<Vec<Change>, Error>>,
+) -> Result<Written, Error> {
     let writes = stream::iter(batches).map(async |batch| Ok(write_batch(client, batch?).await?));
     let add = async |mut all: Written, one: Written| {
         all.revision = all.revision.max(one.revision);
@@ -87,14 +88,14 @@ pub(super) async fn write(
 
 /// If a transaction's conditions fail, reads its keys: an earlier run or another client may have
 /// written them.
-async fn write_batch(client: &Client, mut batch: Vec<Change>) -> Result<Written, Error> {
+async fn write_batch(client: &Client, mut batch: Vec<Change>) -> Result<Written, ClientError> {
     let mut written = Written::default();
     while !batch.is_empty() {
         match client.transaction(batch.iter().fold(Txn::new(), guarded)).await {
             Ok(done) if done.succeeded => {
                 return Ok(Written { revision: done.revision, ..written });
             }
-            Ok(_) | Err(Error::NotExecuted { code: ErrorCode::NotFound, .. }) => {}
+            Ok(_) | Err(ClientError::NotExecuted { code: ErrorCode::NotFound, .. }) => {}
             Err(error) => return Err(error),
         }
         let found =

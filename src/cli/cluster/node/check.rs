@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use quorate_protocol::types::NodeId;
+use quorate_tools::http::refusal::plain;
 
 use crate::cli::args::Common;
 use crate::cli::shared::config_file::load;
 use crate::cli::shared::connect::http_get;
-use crate::cli::shared::connect::refusal::plain;
 use crate::cli::shared::output::{Failed, exit};
 use crate::cli::shared::{access, this_machine};
 

@@ -11,19 +11,20 @@ use quorate_node::start::{self, Launcher};
 use quorate_node::{boot, exposure, founding, join, tls};
 use quorate_protocol::types::{ClusterId, NodeId};
 use quorate_server::run::{Listeners, Probe};
+use quorate_tools::etcd_launcher::{FromFlags, bitnami};
+use quorate_tools::playground::attach::attach_to_playground;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use super::etcd::{FromFlags, bitnami};
 use crate::cli::args::{Common, NodeArgs};
-use crate::cli::shared::access;
 use crate::cli::shared::config_file::load_for;
 use crate::cli::shared::connect::{self, addresses};
 use crate::cli::shared::output::{Failed, exit};
 use crate::cli::shared::signals::Stop;
-use crate::cli::shared::this_machine;
+use crate::cli::shared::{access, this_machine};
 use crate::config::{Config, Node, Warning};
-pub(super) use logging::NodeLog;
 use reload::Reloads;
+
+pub(super) use logging::NodeLog;
 
 mod allocator;
 mod check;
@@ -31,9 +32,7 @@ pub(super) mod late;
 mod libraries;
 mod logging;
 mod reload;
-#[path = "../../../tools/playground/attach.rs"]
-pub mod staged;
-pub(super) mod systemd;
+pub(crate) mod systemd;
 
 /// Runs `quorate node`.
 ///
@@ -118,7 +117,7 @@ pub(super) fn serve(common: &Common, args: &NodeArgs, launch: Launch) -> Result<
     start.settings.web.root_password = root_password;
     let first_start = founding::prepare(&config, node, &start)?;
     if let Some(folder) = &args.playground {
-        start = staged::attach_to_playground(start, folder)?;
+        start = attach_to_playground(start, folder)?;
     }
     let listeners = Listeners::bind(&node.client, &node.peer).map_err(quorate_node::Error::from)?;
     crate::cli::shared::panics::abort_on_panic();

@@ -38,7 +38,7 @@ pub(super) fn extend_start() {
 }
 
 /// Sets the line that `systemctl status` shows.
-pub(in crate::cli::cluster) fn status(text: &str) {
+pub(crate) fn status(text: &str) {
     notify(NotifyState::Status(&text.replace('\n', " ")));
 }
 

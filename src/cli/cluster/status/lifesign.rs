@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use quorate_tools::http::refusal::{Refusal, TAKEOVER};
+use quorate_tools::text::escape;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use crate::cli::shared::connect::http_get;
-use crate::cli::shared::connect::refusal::{Refusal, TAKEOVER};
-use crate::cli::shared::output::escape;
 
 /// Fragments of the error messages that only a running node can cause.
 const REFUSALS: [&str; 4] =

@@ -4,20 +4,24 @@ use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
-use comfy_table::{CellAlignment, Table, presets::NOTHING};
+use comfy_table::presets::NOTHING;
+use comfy_table::{CellAlignment, Table};
 use quorate_core::health::{Health, Verdict};
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{
     ArchiveStatus, ErrorCode, Op, PeerStatus, Status, Success, THREAD_STUCK,
 };
 use quorate_state::kv::in_words;
+use quorate_tools::http::refusal::TAKEOVER;
 use serde_json::{Value, json};
 
 use crate::cli::args::Common;
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
-use crate::cli::shared::connect::refusal::TAKEOVER;
 use crate::cli::shared::connect::{client, http_get};
 use crate::cli::shared::output::{Failed, exit, is_read, print_line};
+use level::Level;
+use stopping::Stop;
+use way_back::WayBack;
 
 mod level;
 mod lifesign;
@@ -27,11 +31,8 @@ mod stuck;
 mod survey;
 mod way_back;
 
-use level::Level;
-use stopping::Stop;
 pub use stopping::safe_to_stop;
 pub use survey::{Survey, ask_endpoints};
-use way_back::WayBack;
 
 /// One node's answer to a status request.
 pub struct Answer {

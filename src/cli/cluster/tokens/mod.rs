@@ -4,13 +4,12 @@ use std::time::{Duration, SystemTime};
 
 use quorate_client::{Bytes, Client, Grant, Mode, Token, Tokens};
 use quorate_net::tls::certificate::day;
+use quorate_tools::text::escape;
 use serde_json::{Value, json};
 
 use crate::cli::args::{AuthCommand, Common, CreateArgs, Escapes, TokenCommand};
 use crate::cli::shared::connect::{builder, key, short};
-use crate::cli::shared::output::{
-    Failed, escape, exit, insert_bytes, print_line, print_list, warn,
-};
+use crate::cli::shared::output::{Failed, exit, insert_bytes, print_line, print_list, warn};
 use crate::cli::shared::say::say;
 use crate::cli::shared::token_file::Destination;
 

@@ -5,13 +5,13 @@ use std::time::Duration;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use quorate_actors::monitoring::client_stats::Order;
 use quorate_server::ui::ClusterTop;
+use quorate_tools::http::refusal::{Refusal, leaves_doubt, plain};
 use ureq::{Agent, Error, RequestBuilder};
 
 use crate::cli::args::Common;
 use crate::cli::shared::access;
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
-use crate::cli::shared::connect::refusal::{Refusal, leaves_doubt, plain, refused};
-use crate::cli::shared::connect::{http_agent, shows_token};
+use crate::cli::shared::connect::{http_agent, refused, shows_token};
 use crate::cli::shared::output::{Failed, exit};
 
 /// The program name under which this command appears in the list of clients.

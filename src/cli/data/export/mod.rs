@@ -3,12 +3,13 @@
 use std::sync::Once;
 
 use quorate_client::{Client, KeyRange, Range};
+use quorate_tools::backup_entries;
 use serde_json::{Map, Value};
 
 use crate::cli::args::{Common, ExportArgs, Then};
 use crate::cli::data::patterns;
 use crate::cli::data::range::warn_if_torn;
-use crate::cli::repair::backup::{self, saved};
+use crate::cli::repair::backup;
 use crate::cli::shared::connect::{key, run, short};
 use crate::cli::shared::output::{Failed, exit, hint, insert_bytes, is_read, print_line, warn};
 use crate::cli::shared::{private, times};
@@ -31,7 +32,7 @@ pub fn export(common: &Common, args: &ExportArgs) -> Result<(), Failed> {
         let to = args.revision.map(Then::Revision).or(args.at.clone().map(Then::Time));
         let source =
             backup::source(file, &args.identity, to.or(args.to.clone()), args.line.as_deref());
-        return saved::each_entry(common, &source, &prefix, |it| {
+        return backup_entries::each_entry(common, &source, &prefix, |it| {
             print_entry(common, &it.key, &it.value, it.lease != 0)
         })
         .map(drop);

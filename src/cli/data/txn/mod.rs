@@ -4,10 +4,11 @@ mod json;
 mod parse;
 
 use quorate_protocol::wire::client::Success;
+use quorate_tools::files::read_bounded;
 use serde_json::{Map, Value, json};
 
 use crate::cli::args::{Common, Format, TxnArgs};
-use crate::cli::shared::connect::{read_bounded, short};
+use crate::cli::shared::connect::short;
 use crate::cli::shared::output::{Failed, entry_json, exit, print_bytes, print_line, print_table};
 use crate::cli::shared::records::without_at;
 

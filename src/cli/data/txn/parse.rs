@@ -7,10 +7,10 @@ use bytes::{Bytes, BytesMut};
 use quorate_client::{KeyRange, Relation, Target, Transaction, Txn};
 use quorate_protocol::wire::client::{Decoded, Limits, Op, Requests};
 use quorate_protocol::wire::pack;
+use quorate_tools::text::is_utf16;
 use serde_json::Value;
 
 use crate::cli::shared::output::{Failed, unescape};
-use crate::cli::shared::records::start::is_utf16;
 use crate::cli::shared::suggestions::meant;
 
 /// Parses a transaction in either format.

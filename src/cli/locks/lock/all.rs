@@ -1,12 +1,14 @@
 //! `lock --list` without a name: all locks and elections, those that are held longest first.
 
-use comfy_table::{Table, presets::NOTHING};
+use comfy_table::Table;
+use comfy_table::presets::NOTHING;
+use quorate_tools::text::escape;
 use serde_json::Value;
 
 use crate::cli::args::Common;
 use crate::cli::locks::holders::{Holders, address, text};
 use crate::cli::shared::connect::http::{Nodes, decode};
-use crate::cli::shared::output::{Failed, escape, print_line, print_list, warn};
+use crate::cli::shared::output::{Failed, print_line, print_list, warn};
 use crate::cli::shared::say::say;
 
 pub(super) fn list(common: &Common) -> Result<(), Failed> {

@@ -5,6 +5,7 @@ use std::io;
 use std::time::Duration;
 
 use quorate_client::Held;
+use quorate_tools::text::escape;
 use rustix::process::{
     Pid, Signal, WaitOptions, WaitStatus, kill_process, kill_process_group,
     test_kill_process_group, wait,
@@ -15,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::descendants::Descendants;
 use super::endings::Endings;
 use super::{detach, lost};
-use crate::cli::shared::output::{Failed, escape, exit};
+use crate::cli::shared::output::{Failed, exit};
 use crate::cli::shared::say::say;
 
 /// How long an interrupted job's remaining processes get to clean up after its main process exits.

@@ -3,15 +3,14 @@
 use std::time::Duration;
 
 use quorate_client::{Client, Contender, Error, Held, Lock};
+use quorate_tools::text::escape;
 use serde_json::{Map, Value};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use tokio::time::timeout;
 
 use crate::cli::args::{Common, ElectArgs, LockArgs};
 use crate::cli::shared::connect::builder;
-use crate::cli::shared::output::{
-    Failed, escape, exit, insert_bytes, is_read, print_line, print_list,
-};
+use crate::cli::shared::output::{Failed, exit, insert_bytes, is_read, print_line, print_list};
 use endings::Endings;
 
 mod all;

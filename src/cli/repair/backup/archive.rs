@@ -6,13 +6,13 @@ use quorate_backup::archive::Moment;
 use quorate_backup::archive::inspect::{Covered, Summary, inspect};
 use quorate_protocol::wire::client::Status;
 use quorate_state::kv::in_words;
+use quorate_tools::http::refusal::plain;
 use serde_json::{Value, json};
 
 use super::nodes::{prepared, url};
 use crate::cli::args::Common;
 use crate::cli::cluster::status::{Survey, admitted};
-use crate::cli::shared::connect::refusal::{plain, refused};
-use crate::cli::shared::connect::{http_agent, run};
+use crate::cli::shared::connect::{http_agent, refused, run};
 use crate::cli::shared::output::{Failed, exit, print_line};
 
 /// Prints the moments that are covered. Fails if a file is missing, or if `verifies` and one is

@@ -8,6 +8,8 @@ use quorate_backup::archive::follow::{Complaints, Contact, Follower, Host, Nodes
 use quorate_core::log_feed::Mark;
 use quorate_protocol::types::StoreId;
 use quorate_protocol::wire::client::Status;
+use quorate_tools::http::refusal::{Refusal, plain};
+use quorate_tools::text::escape;
 use serde_json::json;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
@@ -15,9 +17,8 @@ use signal_hook::flag;
 use super::complaints::OnceAMinute;
 use super::{keys, nodes};
 use crate::cli::args::{Common, FollowArgs};
-use crate::cli::shared::connect::refusal::{Refusal, plain, refused};
-use crate::cli::shared::connect::{endpoints, http, http_agent};
-use crate::cli::shared::output::{Failed, escape, exit, warn};
+use crate::cli::shared::connect::{endpoints, http, http_agent, refused};
+use crate::cli::shared::output::{Failed, exit, warn};
 use crate::cli::shared::say::say;
 
 /// Runs until SIGTERM or SIGINT.

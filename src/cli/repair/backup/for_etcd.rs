@@ -10,13 +10,12 @@ use quorate_backup::spool::Spool;
 use quorate_etcd::file::{EtcdFile, locks_out_root};
 use quorate_etcd::messages::{Empty, SnapshotResponse};
 use quorate_state::kv::users::ROOT;
+use quorate_tools::grpc::{Refused, silent};
 use tokio::time::timeout;
 
 use super::{begin, finish, name};
 use crate::cli::args::Common;
-use crate::cli::repair::migrate::Target;
-use crate::cli::shared::connect::run;
-use crate::cli::shared::grpc::{Refused, silent};
+use crate::cli::shared::connect::{copy_target, run};
 use crate::cli::shared::out_file::OutFile;
 use crate::cli::shared::output::{Failed, warn};
 
@@ -47,7 +46,7 @@ pub(super) fn save(common: &Common, path: &Path, recipients: &Recipients) -> Res
 }
 
 async fn download(common: &Common, path: &Path, to: &mut impl Write) -> Result<(), Failed> {
-    let cluster = Target::new(common)?;
+    let cluster = copy_target(common)?;
     // This finds a node of the right cluster, and of a version that writes etcd's format.
     cluster.report().await?;
     let failed = |refused: Refused| cluster.failed(&refused);

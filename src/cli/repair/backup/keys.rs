@@ -4,9 +4,8 @@ use std::path::Path;
 
 use quorate_backup::Error;
 use quorate_backup::encryption::{Identities, Recipients};
-
-use crate::cli::shared::connect::read_bounded;
-use crate::cli::shared::records::start::is_utf16;
+use quorate_tools::files::read_bounded;
+use quorate_tools::text::is_utf16;
 
 const KEY_FILE_BYTES: u64 = 1 << 20;
 const PRIVATE: &str = "AGE-SECRET-KEY-";

@@ -3,15 +3,10 @@
 
 mod archive;
 mod complaints;
-#[path = "../../../tools/etcd_limits.rs"]
-pub(crate) mod fits;
 mod follow;
 mod for_etcd;
 mod keys;
 mod nodes;
-pub(crate) mod progress;
-#[path = "../../../tools/backup_entries.rs"]
-pub(crate) mod saved;
 
 use std::borrow::Cow;
 use std::fmt::Display;
@@ -28,13 +23,14 @@ use quorate_client::Consistency;
 use quorate_client::download::{NotCopied, NotSent, Request};
 use quorate_state::kv::StateMachine;
 use quorate_state::kv::backup::{Head, Writer};
+use quorate_tools::http::refusal::{of_status, plain};
 use serde_json::json;
 
 use crate::cli::args::{BackupCommand, BackupFormat, Common, Identity, Then};
 use crate::cli::cluster::status::{Survey, admitted};
 use crate::cli::shared::access;
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
-use crate::cli::shared::connect::refusal::{of_status, plain, refused};
+use crate::cli::shared::connect::refused;
 use crate::cli::shared::out_file::OutFile;
 use crate::cli::shared::output::{Failed, exit, print_line};
 use crate::cli::shared::say::say;

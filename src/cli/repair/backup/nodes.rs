@@ -8,12 +8,12 @@ use quorate_client::Consistency;
 use quorate_client::download::Request;
 use quorate_core::log_feed::{Excerpt, Mark};
 use quorate_protocol::types::{Index, StoreId};
+use quorate_tools::http::refusal::plain;
 use ureq::{Agent, RequestBuilder};
 
 use super::not_sent;
 use crate::cli::shared::access;
 use crate::cli::shared::connect::http::percent;
-use crate::cli::shared::connect::refusal::plain;
 use crate::cli::shared::connect::shows_token;
 
 /// An entry may be far larger than a node's usual answer.

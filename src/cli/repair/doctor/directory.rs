@@ -3,20 +3,19 @@
 use std::path::Path;
 
 use quorate_backup::etcd_directory::EtcdDirectory;
-use quorate_core::start::{Answers, Decision, EtcdFlags, Files, Flags, Member, Refusal, decide};
+use quorate_core::start::{Answers, Decision, EtcdFlags, Files, Flags, Member, decide};
 use quorate_core::verdict::Verdict;
-use quorate_protocol::store::StoreError;
 use quorate_protocol::types::Index;
+use quorate_tools::etcd_launcher::read_and_decide;
+use quorate_tools::offline::{offline, refused_start, unusable};
 use serde_json::json;
 
 use super::findings::Findings;
 use crate::cli::args::Common;
-use crate::cli::cluster::etcd::read_and_decide;
 use crate::cli::shared::output::{Failed, exit};
-use crate::cli::shared::unfinished::Unfinished;
-use crate::store::data_dir::{DataDir, DataDirError, survey, survey_unlocked};
-use crate::store::evidence::{Examined, Examiner};
-use crate::store::{private, quarantine, trial};
+use crate::store::data_dir::{DataDir, survey, survey_unlocked};
+use crate::store::evidence::Examined;
+use crate::store::{private, quarantine};
 
 /// Runs `quorate doctor DIRECTORY`.
 ///
@@ -29,7 +28,7 @@ pub fn directory(common: &Common, path: &Path) -> Result<(), Failed> {
     let flags = Flags { etcd: Some(EtcdFlags::default()), ..Flags::default() };
     let (decision, files, of_etcd) = read_and_decide(common, path, None, &flags)?;
     if let Decision::Refuse(refusal) = decision {
-        return Err(refused_start(refusal));
+        return Err(refused_start(refusal).into());
     }
     if let Some(why) = decision.obstacle(&files) {
         return Err(Failed::new(exit::WRONG_DATA_DIRECTORY, "data_directory", why));
@@ -76,13 +75,13 @@ fn own_data(common: &Common, path: &Path, flags: &Flags) -> Result<(), Failed> {
         data.cluster_id(),
         data.incarnation()
     ))?;
-    let found = offline(&data, |examiner| examiner.examine())?;
+    let found = offline(common, &data, |examiner| examiner.examine())?;
     findings.note(format_args!("log         {}", describe_log(&found)))?;
     findings.note(format_args!("checkpoint  {}", describe_checkpoint(&found)))?;
     let files = survey(path).map_err(|error| unusable(&error))?;
     let files = Files { verdict: Some(found.verdict.clone()), ..files };
     let decision = decide(&files, flags, &Answers::default());
-    findings.problems.extend(problem(&data, &found, &decision, &files)?);
+    findings.problems.extend(problem(common, &data, &found, &decision, &files)?);
     findings.problems.extend(quarantine::objection(path));
     let exposed = private::exposed(path);
     for path in &exposed {
@@ -99,34 +98,6 @@ fn own_data(common: &Common, path: &Path, flags: &Flags) -> Result<(), Failed> {
         "its data is whole, but not private: the next start corrects that"
     };
     findings.finish(details, fine, exit::DAMAGED)
-}
-
-/// The failure for a directory that cannot be opened.
-pub(crate) fn unusable(error: &DataDirError) -> Failed {
-    Failed::new(error.exit_code(), "data_directory", error.to_string())
-}
-
-/// The failure of a start that is refused.
-pub(crate) fn refused_start(refusal: Refusal) -> Failed {
-    quorate_node::Error::from(refusal).into()
-}
-
-/// Reads a stopped node's directory. A signal meanwhile leaves no temporary copy on the disk.
-pub(crate) fn offline<T>(
-    data: &DataDir,
-    read: impl FnOnce(&Examiner<'_>) -> Result<T, StoreError>,
-) -> Result<T, Failed> {
-    let _copies = trial::places(data.path()).map(|place| Unfinished::make(|| Ok(place)));
-    read(&Examiner::offline(data)).map_err(|error| match error {
-        StoreError::Io { .. } => Failed::new(
-            exit::DISK,
-            "disk",
-            format!("disk error: {error}. The rest was not checked"),
-        ),
-        StoreError::Damaged { .. } | StoreError::Foreign { .. } => {
-            Failed::new(exit::DAMAGED, "damaged", format!("damaged data: {error}"))
-        }
-    })
 }
 
 fn describe_log(found: &Examined) -> String {
@@ -169,6 +140,7 @@ fn describe_checkpoint(found: &Examined) -> String {
 
 /// What is wrong, and what to do.
 fn problem(
+    common: &Common,
     data: &DataDir,
     found: &Examined,
     decision: &Decision,
@@ -182,7 +154,7 @@ fn problem(
                 .to_owned()
         }
         Decision::Repair { needs_leader: true, .. } => {
-            match offline(data, |examiner| Ok(examiner.usable_aside()))? {
+            match offline(common, data, |examiner| Ok(examiner.usable_aside()))? {
                 Some(aside) => format!(
                     "{} holds the state: start the node, which will use it again",
                     aside.file_name().unwrap_or_default().display()

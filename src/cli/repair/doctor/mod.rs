@@ -10,4 +10,3 @@ mod strangers;
 
 pub use cluster::cluster;
 pub use directory::directory;
-pub(crate) use directory::{offline, refused_start, unusable};

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use quorate_protocol::wire::client::Status;
+use quorate_tools::etcd_launcher::{cluster_at, saved};
+use quorate_tools::http::http_tls_of;
 use ureq::tls::TlsConfig;
 
 use crate::cli::args::Common;
-use crate::cli::cluster::etcd::{cluster_at, saved};
 use crate::cli::cluster::status::{Survey, ask_all};
-use crate::cli::shared::access::http_tls_of;
 use crate::cli::shared::config_file::found_config;
 use crate::cli::shared::connect::{addresses, agent_with};
 use crate::config::Config;

@@ -3,9 +3,11 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
+use quorate_tools::files::LOCAL_CONFIG;
+
 use crate::cli::args::Common;
 use crate::cli::shared::access;
-use crate::cli::shared::config_file::{LOCAL_CONFIG, is_there};
+use crate::cli::shared::config_file::is_there;
 use crate::cli::shared::output::{Failed, exit};
 
 /// The variables that people set in place of `QUORATE_ENDPOINTS`.

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use quorate_protocol::client::{Home, Verdict};
 use quorate_protocol::wire::client::{ErrorCode, Introduction, Status};
+use quorate_tools::http::refusal::{Refusal, plain};
 use serde_json::Value;
 
-use super::refusal::{Refusal, plain};
 use super::{http_get, target};
 use crate::cli::args::Common;
 use crate::cli::shared::output::{Failed, warn};

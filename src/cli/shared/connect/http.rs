@@ -4,16 +4,17 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use quorate_tools::http::refusal::{Refusal, leaves_doubt, plain};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use ureq::http::{Method, Uri};
 use ureq::{Agent, RequestBuilder};
 
 use super::cluster_filter::ClusterFilter;
-use super::refusal::{Refusal, leaves_doubt, plain, refused};
 use super::{http_agent, shows_token};
 use crate::cli::args::Common;
 use crate::cli::shared::access;
+use crate::cli::shared::connect::refused;
 use crate::cli::shared::output::{Failed, exit};
 
 /// The most requests in a chain of redirects, which grows while leaders change.

@@ -1,13 +1,18 @@
 //! Turns command-line arguments into endpoints, clients, keys and values.
 
-use std::io::{self, IsTerminal, Read};
-use std::pin::{Pin, pin};
+use std::io::{self, IsTerminal};
+use std::rc::Rc;
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_client::{Builder, Client, Security};
 use quorate_protocol::wire::client::REPAIR_PROGRAM;
+use quorate_tools::files::read_bounded;
+use quorate_tools::grpc::{Login, Remote};
+use quorate_tools::http::agent_config;
+use quorate_tools::http::refusal::Refusal;
+use quorate_tools::migrate::Target;
 use ureq::config::AutoHeaderValue;
 use ureq::typestate::WithoutBody;
 use ureq::{Agent, RequestBuilder};
@@ -22,8 +27,6 @@ use crate::config::address_of;
 mod advice;
 pub(crate) mod cluster_filter;
 pub(crate) mod http;
-#[path = "../../../tools/http/refusal.rs"]
-pub(crate) mod refusal;
 pub(crate) mod short;
 
 pub use advice::explained;
@@ -163,13 +166,8 @@ pub fn http_agent() -> Agent {
 
 /// Like `http_agent`, with other certificates.
 pub(crate) fn agent_with(tls: ureq::tls::TlsConfig, only_tls: bool) -> Agent {
-    Agent::config_builder()
+    agent_config(tls, only_tls)
         .user_agent(REPAIR_NAME.get().map_or(AutoHeaderValue::Default, Into::into))
-        .https_only(only_tls)
-        .proxy(None)
-        .http_status_as_error(false)
-        .middleware(refusal::keep_reason)
-        .tls_config(tls)
         .build()
         .into()
 }
@@ -194,10 +192,7 @@ pub fn shows_token<B>(request: RequestBuilder<B>) -> RequestBuilder<B> {
 /// # Errors
 /// If the runtime cannot be created, or `work` fails.
 pub fn run<T>(work: impl Future<Output = Result<T, Failed>>) -> Result<T, Failed> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| Failed::file("the runtime", &error))?;
-    // With `dyn`, tokio's scheduler is not compiled again for each command.
-    runtime.block_on::<Pin<&mut dyn Future<Output = _>>>(pin!(work))
+    quorate_tools::runtime::block_on(work)
 }
 
 /// Converts a key argument to bytes.
@@ -222,13 +217,6 @@ pub fn value(text: Option<&str>, escapes: &Escapes) -> Result<Bytes, Failed> {
         return Err(Failed::new(exit::USAGE, "too_large", text));
     }
     Ok(bytes)
-}
-
-/// Reads at most one byte more than `most`: the source may have no end.
-pub(crate) fn read_bounded(source: impl Read, most: u64) -> io::Result<Bytes> {
-    let mut bytes = Vec::new();
-    source.take(most + 1).read_to_end(&mut bytes)?;
-    Ok(bytes.into())
 }
 
 fn read_value(text: Option<&str>, escapes: &Escapes) -> Result<Bytes, Failed> {
@@ -269,4 +257,36 @@ fn word(text: &str, escapes: &Escapes) -> Result<Bytes, Failed> {
         return unescape(text).map(Bytes::from);
     }
     Ok(Bytes::copy_from_slice(text.as_bytes()))
+}
+
+/// Converts HTTP 401 and 403 to a failure. Retrying these, even on another node, cannot help.
+pub(crate) fn refused(error: &ureq::Error) -> Option<Failed> {
+    let text = match error {
+        ureq::Error::StatusCode(401) => {
+            "the cluster asks for a token: pass --token-file FILE or set QUORATE_TOKEN_FILE"
+        }
+        ureq::Error::StatusCode(403) => {
+            "refused with HTTP 403 and no reason: is a proxy in the way?"
+        }
+        _ => &Refusal::of(error).filter(|refusal| refusal.status == 403)?.to_string(),
+    };
+    Some(Failed::new(exit::NOT_PERMITTED, "permission_denied", text))
+}
+
+/// A client of etcd's API, with the timeout from the command line. `name` is for messages.
+pub(crate) fn grpc(
+    common: &Common,
+    name: &'static str,
+    endpoints: (Vec<String>, Security),
+    login: Login,
+) -> Remote {
+    let timeout = Duration::from_millis(common.timeout_ms);
+    Remote::new(name, endpoints, login, timeout, Rc::new(common.clone()))
+}
+
+/// The cluster from the command line, as the target of a copy of etcd.
+pub(crate) fn copy_target(common: &Common) -> Result<Target, Failed> {
+    let (endpoints, name) = target(common)?;
+    let login = Login::Token(access::token_for);
+    Ok(Target { remote: grpc(common, "Quorate", (endpoints, access::security()), login), name })
 }

@@ -3,8 +3,9 @@
 //!
 //! Any word can be a key, so only a clear mistake is an error. A doubt is a warning.
 
+use quorate_tools::text::escape;
+
 use super::Record;
-use crate::cli::shared::output::escape;
 
 const KEY_NAMES: [&str; 7] = ["key", "keys", "name", "id", "path", "setting", "parameter"];
 const VALUE_NAMES: [&str; 6] = ["value", "values", "content", "wert", "valeur", "valor"];

@@ -3,6 +3,7 @@
 use std::io::{self, BufRead};
 
 use quorate_backup::packed::{ZIP, packer};
+use quorate_tools::text::is_utf16;
 
 /// The most bytes to read for detection. Reading also stops at a newline, since a pipe may be slow.
 const HEAD_BYTES: usize = 64;
@@ -70,11 +71,4 @@ pub(super) fn detect_form(head: &[u8]) -> Result<(Form, usize), String> {
     let empty_array = text == b"[]";
     let form = if in_array || spread || empty_array { Form::Objects } else { Form::Lines };
     Ok((form, mark))
-}
-
-/// Detects UTF-16 by its byte order mark, or by the zero in every second byte of ASCII text.
-pub(crate) fn is_utf16(head: &[u8]) -> bool {
-    let zeros = |first: usize| head.iter().skip(first).step_by(2).all(|byte| *byte == 0);
-    let marked = head.starts_with(b"\xff\xfe") || head.starts_with(b"\xfe\xff");
-    marked || (head.len() >= 4 && (zeros(0) || zeros(1)))
 }

@@ -12,16 +12,18 @@ use quorate_backup::verified::Verified;
 use quorate_etcd::takeover::{Action, Conversion, Input, Report, Start, Takeover, cluster_name};
 use quorate_node::settings::quota_bytes;
 use quorate_protocol::types::Moment;
+use quorate_store::replacing::Replacing;
 
 use super::lobby::Lobby;
 use super::new_store::NewStore;
 use super::{LINGER, PAUSE, Site, calls, not_changed};
-use crate::cli::cluster::etcd::addresses::best_address;
-use crate::cli::cluster::node::systemd;
-use crate::cli::repair::backup::fits::check_fits;
-use crate::cli::repair::doctor::unusable;
-use crate::cli::shared::output::Failed;
-use crate::store::replacing::Replacing;
+use crate::Error;
+use crate::etcd_launcher::addresses::best_address;
+use crate::etcd_limits::check_fits;
+use crate::offline::unusable;
+
+/// Users filter by this name, so it does not follow the module's path.
+const LOG_TARGET: &str = "quorate::cli::cluster::etcd::takeover::driver";
 
 struct Driver<'a> {
     site: &'a Site<'a>,
@@ -38,7 +40,7 @@ pub(super) fn take_over(
     site: &Site<'_>,
     found: &EtcdDirectory,
     is_forced: bool,
-) -> Result<(), Failed> {
+) -> Result<(), Error> {
     let history_bytes = site.config.storage.history_bytes;
     let EtcdDirectory { keys_hash, hash, .. } = *found;
     let salt = if found.account.is_restored { draw() } else { 0 };
@@ -57,13 +59,13 @@ pub(super) fn take_over(
     let addresses = driver.run().inspect_err(|_| driver.linger())?;
     calls::begin(site, &cluster_name(&found.account), addresses);
     let kept = driver.replacing.switch().map_err(|error| unusable(&error))?;
-    log::info!("takeover: done. etcd's files are kept in {}", kept.display());
+    log::info!(target: LOG_TARGET, "takeover: done. etcd's files are kept in {}", kept.display());
     Ok(())
 }
 
 impl Driver<'_> {
     /// Returns when this member may switch, with the addresses that it must call.
-    fn run(&mut self) -> Result<Vec<String>, Failed> {
+    fn run(&mut self) -> Result<Vec<String>, Error> {
         let began = Instant::now();
         let mut input = Input::Ready;
         loop {
@@ -93,7 +95,7 @@ impl Driver<'_> {
     fn wait(&mut self, why: String) {
         self.report(&why);
         if why != self.logged {
-            log::warn!("takeover: {why}. So far, etcd can start here again");
+            log::warn!(target: LOG_TARGET, "takeover: {why}. So far, etcd can start here again");
             self.logged = why;
         }
         sleep(PAUSE);
@@ -102,7 +104,7 @@ impl Driver<'_> {
     /// Tells `quorate status` and `systemctl status` what this member is doing.
     fn report(&self, text: &str) {
         if self.lobby.explain(text) {
-            systemd::status(text);
+            self.site.frontend.set_service_status(text);
         }
     }
 
@@ -112,15 +114,15 @@ impl Driver<'_> {
         }
     }
 
-    fn prepare(&self, conversion: Conversion) -> Result<Input, Failed> {
-        let Site { common, config, node, peers, .. } = self.site;
+    fn prepare(&self, conversion: Conversion) -> Result<Input, Error> {
+        let Site { frontend, config, node, peers, .. } = self.site;
         let Conversion { source, holder, members, id, salt, former } = conversion;
         let Report { account, history_bytes, hash, .. } = source;
         let text = format!("converting etcd's database at revision {}", account.revision);
-        log::info!("takeover: {text}");
+        log::info!(target: LOG_TARGET, "takeover: {text}");
         self.report(&text);
         if self.found.account.is_restored && !account.is_restored {
-            log::warn!(
+            log::warn!(target: LOG_TARGET,
                 "takeover: only a minority was restored, so the other members' data is used"
             );
         }
@@ -128,12 +130,12 @@ impl Driver<'_> {
         let path = dir.join(DATABASE);
         let (backup, state) = match &holder {
             None => {
-                let file = File::open(&path).map_err(|it| Failed::file(DATABASE, &it))?;
-                Verified::of_etcds(*common, &path, (Some(file), io::empty()), dir, history_bytes)?
+                let file = File::open(&path).map_err(|it| Error::file(DATABASE, &it))?;
+                Verified::of_etcds(*frontend, &path, (Some(file), io::empty()), dir, history_bytes)?
             }
             Some(at) => {
                 let copied = peers.database(at).and_then(|from| {
-                    Verified::of_etcds(*common, Path::new(at), (None, from), dir, history_bytes)
+                    Verified::of_etcds(*frontend, Path::new(at), (None, from), dir, history_bytes)
                         .map_err(|error| error.message)
                 });
                 match copied {

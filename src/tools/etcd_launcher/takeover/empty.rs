@@ -8,19 +8,19 @@ use quorate_etcd::takeover::Stage;
 
 use super::Site;
 use super::lobby::Lobby;
-use crate::cli::shared::output::Failed;
+use crate::Error;
 
 /// Members dial a missing one at least twice a second.
 const LISTENING_TIME: Duration = Duration::from_millis(800);
 
 /// Asks the listed members. A node that lists none waits for a call instead.
-pub(super) fn member_with_data(site: &Site<'_>) -> Result<MemberWithData, Failed> {
+pub(super) fn member_with_data(site: &Site<'_>) -> Result<MemberWithData, Error> {
     let listed: Vec<_> = site.config.cluster.other_peers().map(|(_, it)| it.to_owned()).collect();
     let found = if listed.is_empty() { caller(site)? } else { etcd_among(site, &listed) };
     Ok(found.unwrap_or_default())
 }
 
-fn caller(site: &Site<'_>) -> Result<Option<MemberWithData>, Failed> {
+fn caller(site: &Site<'_>) -> Result<Option<MemberWithData>, Error> {
     let lobby = Lobby::open(site, Vec::new(), Stage::Empty)?;
     sleep(LISTENING_TIME);
     Ok(lobby.caller().map(|from| MemberWithData::Caller(from.to_string())))

@@ -13,20 +13,23 @@ use quorate_etcd::takeover::{Stage, forcing};
 use quorate_protocol::types::{ClusterId, Membership, NodeId};
 use quorate_state::kv::Jump;
 use quorate_state::kv::backup::Head;
+use quorate_store::data_dir::{DataDir, write};
+use quorate_store::layout::FORCE_FLAG_SEEN;
+use quorate_store::replacing::Replacing;
+use quorate_store::salvage::salvage;
 
 use super::lobby::Lobby;
 use super::new_store::NewStore;
 use super::{LINGER, Site, not_changed};
-use crate::cli::repair::doctor::{offline, unusable};
-use crate::cli::repair::recover::{missing, require_state};
-use crate::cli::shared::output::Failed;
-use crate::store::data_dir::{DataDir, write};
-use crate::store::layout::FORCE_FLAG_SEEN;
-use crate::store::replacing::Replacing;
-use crate::store::salvage::salvage;
+use crate::Error;
+use crate::offline::{offline, unusable};
+use crate::recover::{missing, require_state};
+
+/// Users filter by this name, so it does not follow the module's path.
+const LOG_TARGET: &str = "quorate::cli::cluster::etcd::takeover::forcing";
 
 /// Records in a locked directory whether this start has the flag.
-pub(in crate::cli::cluster::etcd) fn remember(dir: &Path, has_flag: bool) -> io::Result<()> {
+pub(in crate::etcd_launcher) fn remember(dir: &Path, has_flag: bool) -> io::Result<()> {
     match (has_flag, dir.join(FORCE_FLAG_SEEN).try_exists()?) {
         (true, false) => write(dir, FORCE_FLAG_SEEN, ""),
         (false, true) => std::fs::remove_file(dir.join(FORCE_FLAG_SEEN)),
@@ -35,10 +38,10 @@ pub(in crate::cli::cluster::etcd) fn remember(dir: &Path, has_flag: bool) -> io:
 }
 
 /// Makes a node with data the only member of a new cluster.
-pub(super) fn force(site: &Site<'_>) -> Result<(), Failed> {
+pub(super) fn force(site: &Site<'_>) -> Result<(), Error> {
     let dir = &site.node.data_dir;
     let data = DataDir::look(dir).map_err(|error| unusable(&error))?;
-    let found = offline(&data, salvage)?;
+    let found = offline(site.frontend, &data, salvage)?;
     let old = found.best.state.membership().cloned().unwrap_or_default();
     let id = data.node();
     if matches!(&old.members[..], [only] if only.id == id && only.peer == site.node.peer_advertise)
@@ -61,13 +64,13 @@ pub(super) fn force(site: &Site<'_>) -> Result<(), Failed> {
     let state = found.best.state.nameless();
     let head = Head::of(&state, &name, former, env!("CARGO_PKG_VERSION"));
     let head = Head { archives: quorate_node::last_heard::known_archives(dir), ..head };
-    let (backup, state) = Verified::of_state(site.common, dir, head, state)?;
+    let (backup, state) = Verified::of_state(site.frontend, dir, head, state)?;
     let state = state.restored(site.alone(id), Jump::ToClock);
     let replacing = Replacing::of(data);
     NewStore { name, id, backup, state, history_bytes: None, salt: draw(), former: Some(former) }
         .write(site, &replacing)?;
     let kept = replacing.set_prepared("{}").and_then(|()| replacing.switch());
-    log::warn!(
+    log::warn!(target: LOG_TARGET,
         "node: this is now the only member of a new cluster, which lacks any writes that this node \
          had not received. The old files are kept in {}",
         kept.map_err(|error| unusable(&error))?.display()
@@ -76,7 +79,7 @@ pub(super) fn force(site: &Site<'_>) -> Result<(), Failed> {
 }
 
 /// Refuses if the other members would go on as a second store.
-fn check(site: &Site<'_>, old: ClusterId, members: &Membership, own: NodeId) -> Result<(), Failed> {
+fn check(site: &Site<'_>, old: ClusterId, members: &Membership, own: NodeId) -> Result<(), Error> {
     let stages = site.peers.stages(&forcing::others(members, own, &site.node.peer_advertise));
     forcing::check(old, members, &stages).map_err(|why| {
         if stages.iter().any(|(_, stage)| matches!(stage, Stage::Leaving(_))) {

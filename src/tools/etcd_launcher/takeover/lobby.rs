@@ -34,9 +34,9 @@ use super::Site;
 use super::peers::{
     CALLER_HEADER, DATABASE_PATH, PASS_HEADER, STAGE_PATH, has_auto_tls, is_of_etcd, pass,
 };
-use crate::cli::cluster::etcd::refused;
-use crate::cli::shared::connect::refusal::{NOT_READY, TAKEOVER};
-use crate::cli::shared::output::Failed;
+use crate::Error;
+use crate::etcd_launcher::refused;
+use crate::http::refusal::{NOT_READY, TAKEOVER};
 
 const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
 /// The pause after a connection could not be accepted.
@@ -73,11 +73,7 @@ struct Shared {
 
 impl Lobby {
     /// `members` has the known peer addresses. This also shows that the client address is free.
-    pub(super) fn open(
-        site: &Site<'_>,
-        members: Vec<String>,
-        stage: Stage,
-    ) -> Result<Self, Failed> {
+    pub(super) fn open(site: &Site<'_>, members: Vec<String>, stage: Stage) -> Result<Self, Error> {
         Self::listen(site, members, stage, false)
     }
 
@@ -86,7 +82,7 @@ impl Lobby {
         site: &Site<'_>,
         members: Vec<String>,
         stage: Stage,
-    ) -> Result<Self, Failed> {
+    ) -> Result<Self, Error> {
         Self::listen(site, members, stage, true)
     }
 
@@ -95,7 +91,7 @@ impl Lobby {
         members: Vec<String>,
         stage: Stage,
         answers_clients: bool,
-    ) -> Result<Self, Failed> {
+    ) -> Result<Self, Error> {
         let Site { config, node, .. } = site;
         let main = Listeners::bind(&node.client, &node.peer).map_err(quorate_node::Error::from)?;
         let mut sockets = vec![(main.peers, Side::Peers)];

@@ -17,26 +17,27 @@ use std::time::Duration;
 
 use quorate_actors::runtime::sockets::tls::Tls;
 use quorate_backup::etcd_directory::{self, EtcdDirectory};
+use quorate_config::{Config, Node};
 use quorate_core::start::{
     Answers, Decision, EtcdFlags, EtcdLog, Files, Flags, Part, Question, Step, decide,
 };
 use quorate_etcd::takeover::cluster_name;
 use quorate_node::founding::record_outlived;
 use quorate_protocol::types::{Member, Membership, NodeId};
+use quorate_store::data_dir::survey_unlocked;
+use quorate_store::layout::OUTLIVED;
+use quorate_store::replacing::Replacing;
 
 use self::peers::Peers;
 use super::addresses::{best_address, urls};
 use super::given::Given;
 use super::members::Place;
 use super::translation::{Translation, data_dir};
-use crate::cli::args::Common;
-use crate::cli::cluster::node::late;
-use crate::cli::repair::doctor::{refused_start, unusable};
-use crate::cli::shared::output::{Failed, exit, warn};
-use crate::config::{Config, Node};
-use crate::store::data_dir::survey_unlocked;
-use crate::store::layout::OUTLIVED;
-use crate::store::replacing::Replacing;
+use crate::offline::{refused_start, unusable};
+use crate::{Cause, Error, Frontend};
+
+/// Users filter by this name, so it does not follow the module's path.
+const LOG_TARGET: &str = "quorate::cli::cluster::etcd::takeover";
 
 /// The pause between two rounds of questions to the other members.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -54,7 +55,7 @@ pub(super) enum Work {
 
 /// The node that is about to start.
 struct Site<'a> {
-    common: &'a Common,
+    frontend: &'a dyn Frontend,
     translation: &'a Translation,
     config: &'a Config,
     node: &'a Node,
@@ -75,7 +76,7 @@ impl Site<'_> {
 
 impl Work {
     /// Reads the data directory. It changes it only to finish what was begun there.
-    pub(super) fn find(common: &Common, given: &Given) -> Result<Self, Failed> {
+    pub(super) fn find(frontend: &dyn Frontend, given: &Given) -> Result<Self, Error> {
         let dir = &data_dir(given)?;
         let wal = given.text("wal-dir").map(PathBuf::from);
         // No other member can know a port that the system chooses, or reach the default address.
@@ -87,9 +88,9 @@ impl Work {
             etcd: Some(EtcdFlags { forces, has_wal_dir: wal.is_some(), is_reachable }),
         };
         loop {
-            let (decision, files, found) = read_and_decide(common, dir, wal.as_deref(), &flags)?;
+            let (decision, files, found) = read_and_decide(frontend, dir, wal.as_deref(), &flags)?;
             match (decision, found) {
-                (Decision::Prepare(step), _) => prepare(dir, &step)?,
+                (Decision::Prepare(step), _) => prepare(frontend, dir, &step)?,
                 (Decision::Refuse(refusal), _) => return Err(refused_start(refusal)),
                 (Decision::TakeOver { is_forced }, Some(found)) => {
                     return Ok(Self::TakeOver { found: found.into(), is_forced });
@@ -117,16 +118,16 @@ impl Work {
     /// Returns whether the directory may now belong to another cluster.
     pub(super) fn run(
         self,
-        common: &Common,
+        frontend: &dyn Frontend,
         translation: &Translation,
         config: &Config,
-    ) -> Result<bool, Failed> {
+    ) -> Result<bool, Error> {
         let site = |is_empty| {
             let node = &config.nodes[0];
-            late::wait(node)?;
+
             let tls = quorate_node::tls::keyrings(config, node)?;
             let peers = Peers::new(config, &tls, is_empty);
-            Ok::<_, Failed>(Site { common, translation, config, node, tls, peers })
+            Ok::<_, Error>(Site { frontend, translation, config, node, tls, peers })
         };
         match self {
             Self::Nothing => Ok(false),
@@ -134,12 +135,14 @@ impl Work {
                 let site = site(true)?;
                 let member_with_data = Some(empty::member_with_data(&site)?);
                 match decide(&files, &flags, &Answers { member_with_data, ..Answers::default() }) {
-                    Decision::Prepare(step) => prepare(&site.node.data_dir, &step).map(|()| false),
+                    Decision::Prepare(step) => {
+                        prepare(frontend, &site.node.data_dir, &step).map(|()| false)
+                    }
                     _ => Ok(false),
                 }
             }
             Self::IgnoreForce => {
-                log::warn!(
+                log::warn!(target: LOG_TARGET,
                     "flags: --force-new-cluster is ignored, because the last start had it too. To \
                      use it again, start once without it"
                 );
@@ -154,12 +157,15 @@ impl Work {
 }
 
 /// Decides, and reads etcd's files if the decision needs them. `wal` is `--wal-dir`.
-pub(crate) fn read_and_decide(
-    common: &Common,
+///
+/// # Errors
+/// If the files cannot be read.
+pub fn read_and_decide(
+    frontend: &dyn Frontend,
     dir: &Path,
     wal: Option<&Path>,
     flags: &Flags,
-) -> Result<(Decision, Files, Option<EtcdDirectory>), Failed> {
+) -> Result<(Decision, Files, Option<EtcdDirectory>), Error> {
     let wal = wal.map_or_else(|| dir.join("member/wal"), Path::to_owned);
     let mut files = survey_unlocked(dir).map_err(|error| unusable(&error))?;
     let mut logs = Vec::new();
@@ -172,7 +178,7 @@ pub(crate) fn read_and_decide(
                 files.etcd_log = Some(EtcdLog { path: wal.display().to_string(), first_file });
             }
             Decision::Read(Part::EtcdDatabase) => {
-                let etcd = found.insert(EtcdDirectory::read(common, dir, &logs)?);
+                let etcd = found.insert(EtcdDirectory::read(frontend, dir, &logs)?);
                 files.is_restored_by_etcd = Some(etcd.account.is_restored);
             }
             decision => return Ok((decision, files, found)),
@@ -180,7 +186,7 @@ pub(crate) fn read_and_decide(
     }
 }
 
-fn prepare(dir: &Path, step: &Step) -> Result<(), Failed> {
+fn prepare(frontend: &dyn Frontend, dir: &Path, step: &Step) -> Result<(), Error> {
     let failed = |error| unusable(&error);
     match step {
         Step::FinishSwitch => {
@@ -194,7 +200,7 @@ fn prepare(dir: &Path, step: &Step) -> Result<(), Failed> {
                 dir.display(),
                 kept.display()
             );
-            warn(false, &text);
+            frontend.warn_at_start(&text);
             Ok(())
         }
         Step::RecordOutlived(why) => {
@@ -202,15 +208,15 @@ fn prepare(dir: &Path, step: &Step) -> Result<(), Failed> {
             Err(wrong_directory(recorded.unwrap_or_else(|error| format!("{why}. Also, {error}"))))
         }
         Step::ForgetOutlived => std::fs::remove_file(dir.join(OUTLIVED))
-            .map_err(|error| Failed::file(&dir.to_string_lossy(), &error)),
+            .map_err(|error| Error::file(&dir.to_string_lossy(), &error)),
         Step::Discard => unreachable!("only a node with a configuration discards its first start"),
     }
 }
 
-fn not_changed(why: &str) -> Failed {
+fn not_changed(why: &str) -> Error {
     wrong_directory(format!("{why}. No data was changed"))
 }
 
-fn wrong_directory(text: String) -> Failed {
-    Failed::new(exit::WRONG_DATA_DIRECTORY, "data_directory", text)
+fn wrong_directory(text: String) -> Error {
+    Error::new(Cause::WrongDataDir, text)
 }

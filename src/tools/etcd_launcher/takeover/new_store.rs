@@ -4,17 +4,17 @@ use quorate_backup::verified::Verified;
 use quorate_etcd::takeover::salted;
 use quorate_protocol::types::{ClusterId, NodeId};
 use quorate_state::kv::{Outline, in_words};
+use quorate_store::data_dir::{DataDir, Wanted, write};
+use quorate_store::layout::FORCE_FLAG_SEEN;
+use quorate_store::replacing::Replacing;
+use quorate_store::restoring::Restoring;
 
 use super::Site;
-use crate::cli::cluster::etcd::members::Place;
-use crate::cli::repair::doctor::unusable;
-use crate::cli::repair::restore::fill::{fill, new_cluster_id, nothing_restored};
-use crate::cli::shared::config_file::LOCAL_CONFIG;
-use crate::cli::shared::output::{Failed, exit};
-use crate::store::data_dir::{DataDir, Wanted, write};
-use crate::store::layout::FORCE_FLAG_SEEN;
-use crate::store::replacing::Replacing;
-use crate::store::restoring::Restoring;
+use crate::etcd_launcher::members::Place;
+use crate::files::LOCAL_CONFIG;
+use crate::offline::unusable;
+use crate::restore::fill::{fill, new_cluster_id, nothing_restored};
+use crate::{Cause, Error};
 
 /// Room for the files that a node creates when it starts.
 const START_BYTES: u64 = 32 << 20;
@@ -36,7 +36,7 @@ pub(super) struct NewStore<'a> {
 
 impl NewStore<'_> {
     /// Returns the new cluster's id.
-    pub(super) fn write(self, site: &Site<'_>, replacing: &Replacing) -> Result<ClusterId, Failed> {
+    pub(super) fn write(self, site: &Site<'_>, replacing: &Replacing) -> Result<ClusterId, Error> {
         let Self { name, id, backup, state, history_bytes, salt, former } = self;
         let cluster_id = salted(new_cluster_id(&name, &backup.head, &state, history_bytes), salt);
         let members = state.membership().cloned().unwrap_or_default();
@@ -62,7 +62,7 @@ impl NewStore<'_> {
 }
 
 /// The old store stays in use if the new one would refuse every write.
-fn check_space(site: &Site<'_>) -> Result<(), Failed> {
+fn check_space(site: &Site<'_>) -> Result<(), Error> {
     let Ok(disk) = rustix::fs::statvfs(&site.node.data_dir) else { return Ok(()) };
     let free = disk.f_bavail.saturating_mul(disk.f_frsize);
     let needed = site.config.storage.min_free_bytes.saturating_add(START_BYTES);
@@ -75,5 +75,5 @@ fn check_space(site: &Site<'_>) -> Result<(), Failed> {
         in_words(free),
         in_words(needed)
     );
-    Err(Failed::new(exit::DISK, "disk", text))
+    Err(Error::new(Cause::Disk, text))
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorate_actors::runtime::sockets::tls::Tls;
 use quorate_actors::shared::node_status::first_start;
+use quorate_config::Config;
 use quorate_etcd::takeover::{Caller, Stage};
 use rustls::{AlertDescription, CertificateError};
 use sha2::{Digest, Sha256};
@@ -12,11 +13,9 @@ use ureq::tls::TlsConfig;
 use ureq::typestate::WithoutBody;
 use ureq::{Agent, Body, RequestBuilder};
 
-use crate::cli::cluster::etcd::fixtures;
-use crate::cli::shared::access::http_tls_of;
-use crate::cli::shared::connect::agent_with;
-use crate::cli::shared::connect::refusal::plain;
-use crate::config::Config;
+use crate::etcd_launcher::fixtures;
+use crate::http::refusal::plain;
+use crate::http::{agent_with, http_tls_of};
 
 pub(super) const STAGE_PATH: &str = "/v1/takeover";
 pub(super) const DATABASE_PATH: &str = "/v1/takeover/database";

@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use bytes::Bytes;
+use quorate_tools::rollback::{Action, Reader, Written};
+use quorate_tools::text::escape;
 use serde_json::{Map, Value, json};
 
-use super::file::Reader;
-use super::plan::Action;
-use super::write::Written;
 use crate::cli::args::Common;
-use crate::cli::shared::output::{Failed, escape, exit, insert_bytes, print_line};
+use crate::cli::shared::output::{Failed, exit, insert_bytes, print_line};
 use crate::cli::shared::say::say;
 
 /// How many keys of each kind are shown before the question.

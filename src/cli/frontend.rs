@@ -1,11 +1,18 @@
-//! Shows the progress and the warnings of work on a backup.
+//! Shows the progress and the warnings of the libraries, and acts on the process for them.
+
+use std::any::Any;
+use std::io;
+use std::path::PathBuf;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 use quorate_backup::{Observer, Progress};
+use quorate_tools::Frontend;
 
 use crate::cli::args::Common;
+use crate::cli::cluster::node::systemd;
 use crate::cli::shared::output::warn;
 use crate::cli::shared::say::say;
+use crate::cli::shared::unfinished::Unfinished;
 
 impl Observer for Common {
     fn warn(&self, text: &str) {
@@ -27,6 +34,23 @@ impl Observer for Common {
     }
 }
 
+impl Frontend for Common {
+    fn warn_at_start(&self, text: &str) {
+        warn(false, text);
+    }
+
+    fn set_service_status(&self, text: &str) {
+        systemd::status(text);
+    }
+
+    fn remove_on_signal(
+        &self,
+        create: &mut dyn FnMut() -> io::Result<PathBuf>,
+    ) -> io::Result<Box<dyn Any>> {
+        Ok(Box::new(Unfinished::make(create)?.1))
+    }
+}
+
 struct Bar(ProgressBar);
 
 impl Progress for Bar {
@@ -36,6 +60,10 @@ impl Progress for Bar {
 
     fn add(&self, more: u64) {
         self.0.inc(more);
+    }
+
+    fn set_remaining(&self, remaining: u64) {
+        self.0.set_length(self.0.position().saturating_add(remaining));
     }
 }
 

@@ -1,0 +1,60 @@
+//! `recover`: makes a backup from the data directory of a node that survived its cluster.
+
+use quorate_tools::offline::unusable;
+use quorate_tools::recover::{self, NodeReport, OtherNodes, Recovered};
+
+use crate::cli::args::{Common, RecoverArgs};
+use crate::cli::cluster::status::{Answer, Survey};
+use crate::cli::repair::backup::{begin, line, write};
+use crate::cli::shared::config_file::found_config;
+use crate::cli::shared::output::{Failed, exit, warn};
+use crate::cli::shared::{access, connect};
+
+/// Runs `quorate recover`.
+///
+/// # Errors
+/// If the directory is in use or holds no state, or if another node has a longer log. If damage has
+/// cost data, it writes the backup and then fails, so that no script restores it unnoticed.
+pub fn recover(common: &Common, args: &RecoverArgs) -> Result<(), Failed> {
+    let data = recover::open(common, &args.from).map_err(|error| unusable(&error))?;
+    let out = begin(common, &args.out)?;
+    let others = (!args.force).then(|| {
+        let config = found_config(common).filter(|config| config.cluster.name == data.cluster());
+        let has_addresses = config.is_some() || !common.endpoints.is_empty();
+        let ask = Box::new(move || if has_addresses { answers(common) } else { Vec::new() });
+        OtherNodes { directories: &args.compare, config, ask }
+    });
+    let Recovered { state, head, entries, missing } =
+        recover::recover(common, &args.from, &data, others.as_ref())?;
+    let to_stderr = out.is_stdout();
+    write(common, (&args.out, out), state, &head)?;
+    let from = format!(
+        "from node {}'s checkpoint and {entries} entries of its log. The backup lacks acknowledged writes that this node \
+         never received, and may include writes that no quorum stored",
+        data.node()
+    );
+    line(to_stderr, from)?;
+    let file = if to_stderr { "FILE".into() } else { args.out.to_string_lossy() };
+    line(to_stderr, format_args!("next: quorate restore {file} --config NEW.toml"))?;
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let text = format!(
+        "the backup was written, but {missing}. Another node's directory or another backup may have \
+         more"
+    );
+    if !args.force {
+        return Err(Failed::new(exit::DAMAGED, "damaged", text));
+    }
+    warn(common.json(), &text);
+    Ok(())
+}
+
+fn answers(common: &Common) -> Vec<NodeReport> {
+    let survey = access::prepare(common).and_then(|()| connect::run(Survey::take_now(common)));
+    let report = |Answer { address, status, runs, .. }| NodeReport { address, status, runs };
+    survey.map(|survey| survey.answers.into_iter().map(report).collect()).unwrap_or_else(|failed| {
+        warn(common.json(), &format!("running nodes were not compared: {}", failed.message));
+        Vec::new()
+    })
+}

@@ -1,0 +1,146 @@
+//! `rollback`: brings keys back to an earlier state, by new writes.
+
+use std::fs::File;
+use std::path::Path;
+use std::time::Duration;
+
+use quorate_tools::rollback::{Action, EarlierState, Head, Options, Rollback, Wanted, Written};
+
+use self::report::{SHOWN, Summary, counted};
+use crate::cli::args::{Common, RollbackArgs, Then};
+use crate::cli::repair::backup;
+use crate::cli::shared::confirm::confirm;
+use crate::cli::shared::connect::http::{Nodes, percent};
+use crate::cli::shared::connect::{builder, key};
+use crate::cli::shared::output::Failed;
+use crate::cli::shared::say::say;
+use crate::cli::shared::times::{self, Purpose};
+
+mod report;
+
+struct Command<'a> {
+    common: &'a Common,
+    args: &'a RollbackArgs,
+    rollback: Rollback<'a>,
+}
+
+/// Runs `quorate rollback`.
+///
+/// # Errors
+/// If a request fails. Exit code 1 if the user declines, or keys that somebody else wrote were left.
+pub fn rollback(common: &Common, args: &RollbackArgs) -> Result<(), Failed> {
+    let keys =
+        |all: &[String]| all.iter().map(|it| key(it, &args.escapes)).collect::<Result<_, _>>();
+    let wanted = Wanted { prefixes: keys(&args.prefix)?, patterns: keys(&args.pattern)? };
+    let to = args.to.as_ref().map(|to| match to {
+        Then::Revision(revision) => revision.to_string(),
+        Then::Time(time) => time.written.clone(),
+    });
+    let RollbackArgs { missing_only, force, dry_run, .. } = *args;
+    let options = Options {
+        to,
+        from: args.from.clone(),
+        undo: args.undo.clone(),
+        missing_only,
+        force,
+        dry_run,
+    };
+    let rollback = Rollback::connect(common, builder(common)?, &options)?;
+    Command { common, args, rollback }.run(wanted)
+}
+
+impl Command<'_> {
+    fn run(&self, wanted: Wanted) -> Result<(), Failed> {
+        let Self { common, args, rollback } = self;
+        let path = args.resume.clone().unwrap_or_else(|| rollback.plan_path(&wanted));
+        if args.resume.is_some() || path.exists() {
+            let plan = rollback.resume(&path, args.resume.is_some())?;
+            let is_confirmed = self.ask(&plan, &path.to_string_lossy())?;
+            return if is_confirmed { self.execute(&plan, &path) } else { Ok(()) };
+        }
+        let (draft, _unfinished) = rollback.folder.draft(*common)?;
+        rollback.make_plan(wanted, &self.earlier_state()?, draft.as_file())?;
+        if self.ask(draft.as_file(), &rollback.folder.name())? {
+            self.execute(&rollback.folder.save(draft, &path)?, &path)?;
+        }
+        Ok(())
+    }
+
+    fn earlier_state(&self) -> Result<EarlierState<'_>, Failed> {
+        let Self { common, args, .. } = *self;
+        Ok(match (&args.from, &args.to) {
+            (Some(from), to) => EarlierState::Backup(backup::source(
+                from,
+                &args.identity,
+                to.clone(),
+                args.line.as_deref(),
+            )),
+            (None, Some(Then::Revision(revision))) => EarlierState::Revision(*revision),
+            (None, Some(Then::Time(time))) => {
+                EarlierState::Revision(times::revision_at(common, time, Purpose::Write)?)
+            }
+            (None, None) => EarlierState::Revision(0),
+        })
+    }
+
+    /// Shows a plan, and returns whether to apply it.
+    fn ask(&self, plan: &File, name: &str) -> Result<bool, Failed> {
+        let Self { common, args, .. } = *self;
+        let (head, changes) = self.rollback.read(plan, name)?;
+        if args.dry_run {
+            return report::dry_run(common, changes).map(|()| false);
+        }
+        let summary = Summary::of(changes, &Written::default(), SHOWN)?;
+        summary.print(|_| !common.json())?;
+        match self.rollback.count_transactions(plan, name)? {
+            0 => {
+                let changes = self.rollback.read(plan, name)?.1;
+                return report::result(common, changes, &Written::default(), None).map(|()| false);
+            }
+            count @ 2.. if !common.json() => say(format_args!(
+                "this takes {count} transactions, so readers may see it half done. If it is \
+                 interrupted, run the same command again"
+            )),
+            _ => {}
+        }
+        let keys = counted(summary.count(Action::writes));
+        let removed = summary.count(|action| action == Action::Remove);
+        let question =
+            format!("change {keys} under {} (removing {removed} of them)?", head.wanted.shown());
+        confirm(&question, args.yes).map(|()| true)
+    }
+
+    fn execute(&self, plan: &File, path: &Path) -> Result<(), Failed> {
+        let name = path.to_string_lossy();
+        let (head, changes) = self.rollback.read(plan, &name)?;
+        self.record(&head, "begins");
+        let timeout = Duration::from_millis(self.common.timeout_ms);
+        let written = self.rollback.apply(changes, timeout).map_err(Failed::from);
+        let again = format!("run the same command again, or `quorate rollback --resume {name}`");
+        let written = written.map_err(|it| Failed {
+            message: format!("{}. The rollback is not complete: {again}", it.message),
+            ..it
+        })?;
+        let left = counted(written.left.len());
+        self.record(
+            &head,
+            &format!("has ended at revision {}, with {left} in conflict", written.revision),
+        );
+        let saved = self.rollback.folder.finish(path, written.revision);
+        report::result(self.common, self.rollback.read(plan, &name)?.1, &written, Some(&saved))
+    }
+
+    /// Puts a step in the cluster's timeline. The rollback does not depend on that.
+    fn record(&self, head: &Head, step: &str) {
+        let what = format!("of {} to {}", head.wanted.shown(), head.source);
+        let what: String =
+            what.char_indices().take_while(|(at, _)| *at < 300).map(|it| it.1).collect();
+        let prefix = percent(head.wanted.covering().first().map_or(&[], |prefix| prefix));
+        let text = percent(format!("{what} {step}").as_bytes());
+        let query = format!("/v1/events/rollback?prefix={prefix}&text={text}");
+        let sent = Nodes::new(self.common).and_then(|mut it| it.change(http::Method::PUT, &query));
+        if let Err(failed) = sent {
+            log::debug!("the rollback is not in the timeline: {}", failed.message);
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Reads and escapes text that comes from users.
+
+use std::fmt::Write as _;
+
+/// Escapes bytes for a terminal: printable text is kept, and other bytes become `\xNN`.
+#[must_use]
+pub fn escape(bytes: &[u8]) -> String {
+    let mut out = String::new();
+    for chunk in bytes.utf8_chunks() {
+        for character in chunk.valid().chars() {
+            match character {
+                '\\' => out.push_str("\\\\"),
+                '\n' => out.push_str("\\n"),
+                '\t' => out.push_str("\\t"),
+                control if control.is_control() || changes_layout(control) => {
+                    let mut buffer = [0; 4];
+                    for byte in control.encode_utf8(&mut buffer).bytes() {
+                        let _ = write!(out, "\\x{byte:02x}");
+                    }
+                }
+                plain => out.push(plain),
+            }
+        }
+        for byte in chunk.invalid() {
+            let _ = write!(out, "\\x{byte:02x}");
+        }
+    }
+    out
+}
+
+/// Whether a character breaks the line or changes the direction of the text after it.
+fn changes_layout(character: char) -> bool {
+    matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Detects UTF-16 by its byte order mark, or by the zero in every second byte of ASCII text.
+pub fn is_utf16(head: &[u8]) -> bool {
+    let zeros = |first: usize| head.iter().skip(first).step_by(2).all(|byte| *byte == 0);
+    let marked = head.starts_with(b"\xff\xfe") || head.starts_with(b"\xfe\xff");
+    marked || (head.len() >= 4 && (zeros(0) || zeros(1)))
+}
+
+/// Parses a duration into milliseconds: `10s`, `5m`, `2h`, `1d`, `250ms` or `250`.
+///
+/// # Errors
+/// If the word is not a duration above zero.
+pub fn milliseconds(word: &str) -> Result<u64, String> {
+    let digits = word.trim_end_matches(|letter: char| letter.is_ascii_alphabetic());
+    let scale = match word.strip_prefix(digits) {
+        Some("" | "ms") => 1,
+        Some("s") => 1_000,
+        Some("m") => 60_000,
+        Some("h") => 3_600_000,
+        Some("d") => 86_400_000,
+        _ => 0,
+    };
+    let number = digits.parse::<u64>().ok().and_then(|number| number.checked_mul(scale));
+    let is_time = scale != 0 && !digits.is_empty() && digits.bytes().all(|it| it.is_ascii_digit());
+    match number {
+        Some(time @ 1..) => Ok(time),
+        Some(0) if is_time => Err("the time must be longer than 0".to_owned()),
+        None if is_time => Err("the time is too long".to_owned()),
+        _ => Err("write a time such as 250ms, 10s, 5m, 2h or 1d".to_owned()),
+    }
+}
+
+/// Like [`milliseconds`], but also accepts zero.
+///
+/// # Errors
+/// If the word is not a duration.
+pub fn waiting(word: &str) -> Result<u64, String> {
+    if matches!(word, "0" | "0ms" | "0s" | "0m" | "0h" | "0d") { Ok(0) } else { milliseconds(word) }
+}
