@@ -11,8 +11,8 @@ use quorate_tools::Frontend;
 use crate::cli::args::Common;
 use crate::cli::cluster::node::systemd;
 use crate::cli::shared::output::warn;
-use crate::cli::shared::say::say;
-use crate::cli::shared::unfinished::Unfinished;
+use crate::cli::shared::signal_cleanup::Unfinished;
+use crate::cli::shared::stderr::say;
 
 impl Observer for Common {
     fn warn(&self, text: &str) {

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use quorate_tools::etcd_launcher::{Given, Launcher, help};
 
-use super::node::{self, Launch, NodeLog, late};
+use super::node::{self, Launch, NodeLog, boot_wait};
 use crate::cli::args::{Common, NodeArgs};
 use crate::cli::shared::output::{Failed, print_bytes, print_line, warn};
 use crate::config::keys;
@@ -53,7 +53,7 @@ pub fn etcd(common: &Common, flags: &[String]) -> Result<(), Failed> {
     }
     node::log_warnings(&launcher.warnings);
     if launcher.contacts_peers() {
-        late::wait(&launcher.config.nodes[0])?;
+        boot_wait::wait(&launcher.config.nodes[0])?;
     }
     let (config, from_flags) = launcher.prepare(common)?;
     // A reload reads the saved file.

@@ -17,7 +17,7 @@ use crate::cli::args::Common;
 use crate::cli::cluster::status::{admitted, ask_all, leader};
 use crate::cli::shared::config_file::{BUILT_IN_DATA, is_built_in, load};
 use crate::cli::shared::output::{Failed, exit, print_line};
-use crate::cli::shared::say::{Lines, say};
+use crate::cli::shared::stderr::{Lines, say};
 use crate::cli::shared::{access, private};
 use crate::config::Config;
 

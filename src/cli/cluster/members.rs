@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-use comfy_table::{Table, presets::NOTHING};
+use comfy_table::Table;
+use comfy_table::presets::NOTHING;
 use quorate_client::{Addresses, Client, Error, Failure, Leader, Safety};
 use quorate_core::health::{Condition, Health, Verdict, quorum};
 use quorate_core::replica::refusals::is_change_refusal;
@@ -20,16 +21,17 @@ use crate::cli::shared::config_file::load;
 use crate::cli::shared::confirm::confirm;
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
 use crate::cli::shared::connect::http::{Nodes, percent};
-use crate::cli::shared::connect::{client, short};
+use crate::cli::shared::connect::{client, short_lived};
 use crate::cli::shared::output::{Failed, exit, print_line, without_all_clear};
-use crate::cli::shared::say::say;
+use crate::cli::shared::stderr::say;
 
 /// Runs `quorate members`.
 ///
 /// # Errors
 /// If the request fails. Exit code 1 if the nodes belong to different clusters.
 pub async fn members(common: &Common) -> Result<(), Failed> {
-    let listing = async { Ok::<_, Failed>(short::sessionless(common).await?.members().await?) };
+    let listing =
+        async { Ok::<_, Failed>(short_lived::sessionless(common).await?.members().await?) };
     let (members, survey) = tokio::join!(listing, Survey::take_now(common));
     let survey = survey?;
     let members = members.or_else(|failed| survey.one_cluster().and(Err(failed)))?;
@@ -153,7 +155,7 @@ fn of_command(error: Error, check: &str) -> Failed {
 
 async fn for_changes(common: &Common) -> Result<Client, Failed> {
     // A change waits for two commits, and perhaps for an election.
-    Ok(short::sessionless(common).await?.with_deadline(Duration::from_secs(30)))
+    Ok(short_lived::sessionless(common).await?.with_deadline(Duration::from_secs(30)))
 }
 
 fn safety(force: bool) -> Safety {

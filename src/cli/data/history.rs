@@ -12,9 +12,9 @@ use serde_json::json;
 use crate::cli::args::{Common, HistoryArgs, SessionCommand};
 use crate::cli::data::watch;
 use crate::cli::shared::connect::http::{Nodes, percent};
-use crate::cli::shared::connect::{self, short};
+use crate::cli::shared::connect::{self, short_lived};
 use crate::cli::shared::output::{Failed, exit, print_line, print_list, warn};
-use crate::cli::shared::say::say;
+use crate::cli::shared::stderr::say;
 use crate::cli::shared::times;
 
 /// Runs `quorate history`: prints each change of a key that is still in the history.
@@ -24,7 +24,7 @@ use crate::cli::shared::times;
 pub async fn history(common: &Common, args: &HistoryArgs) -> Result<(), Failed> {
     let key = connect::key(&args.key, &args.escapes)?;
     let until = Some(times::revision(common, None, args.at.as_ref())?).filter(|it| *it > 0);
-    let client = short::sessionless(common).await?;
+    let client = short_lived::sessionless(common).await?;
     let answer = client
         .call(
             Op::Get(Get { key: key.clone(), revision: until.unwrap_or(0), ..Get::default() }),
@@ -166,9 +166,9 @@ fn stamps(common: &Common, key: &[u8]) -> Result<BTreeMap<u64, Stamp>, Failed> {
 /// # Errors
 /// If the request fails.
 pub async fn compact(common: &Common, revision: u64) -> Result<(), Failed> {
-    let client = short::with_session(common).await?;
+    let client = short_lived::with_session(common).await?;
     let answer = client.call(Op::Compact { revision }, None).await;
-    short::leave(client).await;
+    short_lived::leave(client).await;
     match answer? {
         Success::Compact { revision, oldest, .. } if common.json() => {
             print_line(json!({"revision": revision, "oldest": oldest}))
@@ -187,7 +187,7 @@ pub async fn compact(common: &Common, revision: u64) -> Result<(), Failed> {
 /// outcome is no longer known.
 pub async fn session(common: &Common, command: &SessionCommand) -> Result<(), Failed> {
     let SessionCommand::Resolve { write: (session, id) } = *command;
-    let client = short::sessionless(common).await?;
+    let client = short_lived::sessionless(common).await?;
     let answer = client.call(Op::Resolve { session, id }, None).await?;
     let Success::Resolved(resolved) = answer else { return Err(Failed::surprised(&answer)) };
     let (state, revision, why) = match &*resolved {

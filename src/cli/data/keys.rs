@@ -14,7 +14,7 @@ use crate::cli::args::{
     AppendArgs, CasArgs, Common, DelArgs, Format, Freshness, GetArgs, IncrArgs, PutArgs,
 };
 use crate::cli::data::{patterns, range};
-use crate::cli::shared::connect::{self, short};
+use crate::cli::shared::connect::{self, short_lived};
 use crate::cli::shared::output::{
     Failed, entry_json, exit, hint, insert_bytes, print_bytes, print_line,
 };
@@ -30,7 +30,7 @@ struct Session<'a> {
 impl<'a> Session<'a> {
     async fn open(common: &'a Common) -> Result<Self, Failed> {
         let started = Instant::now();
-        let client = short::with_session(common).await?;
+        let client = short_lived::with_session(common).await?;
         Ok(Self { common, client, started })
     }
 
@@ -57,7 +57,7 @@ impl<'a> Session<'a> {
 
     /// Ends the session at once, so that the cluster need not wait for it to expire.
     async fn close(self) {
-        short::leave(self.client).await;
+        short_lived::leave(self.client).await;
     }
 
     /// Prints a write's result: JSON if requested, a short line on a terminal, otherwise nothing.
@@ -123,7 +123,7 @@ pub async fn get(common: &Common, args: &GetArgs) -> Result<(), Failed> {
     if get.max_age_ms.is_some() && consistency != Consistency::Stale {
         return Err(Failed::usage("--max-age-ms requires --consistency stale"));
     }
-    let client = short::reader(common, consistency).await?;
+    let client = short_lived::reader(common, consistency).await?;
     let answer = client.call(Op::Get(get.clone()), None).await?;
     let Success::Get { revision, entry, .. } = answer else {
         return Err(Failed::surprised(&answer));

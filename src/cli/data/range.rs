@@ -12,11 +12,11 @@ use serde_json::{Value, json};
 use crate::cli::args::{Common, DelArgs, Format, Freshness, ListArgs, RangeArgs};
 use crate::cli::data::patterns;
 use crate::cli::shared::confirm::confirm;
-use crate::cli::shared::connect::{key, short};
+use crate::cli::shared::connect::{key, short_lived};
 use crate::cli::shared::output::{
     Failed, entry_json, exit, hint, insert_bytes, is_read, print_line, print_table, unread_is_fine,
 };
-use crate::cli::shared::say::say;
+use crate::cli::shared::stderr::say;
 
 /// Runs `quorate ls`.
 ///
@@ -64,7 +64,7 @@ pub async fn range(common: &Common, args: &RangeArgs) -> Result<(), Failed> {
         revision: crate::cli::shared::times::revision(common, args.revision, args.at.as_ref())?,
         ..Range::of(keys)
     };
-    let client = short::reader(common, consistency).await?;
+    let client = short_lived::reader(common, consistency).await?;
     if args.count {
         let found = client.page(range).await?;
         hint(common, patterns::for_range(args, found.count == 0));
@@ -222,7 +222,7 @@ async fn delete_in_parts(client: &Client, keys: KeyRange) -> Result<DeletedRange
 pub async fn delete_prefix(common: &Common, args: &DelArgs, prefix: &str) -> Result<(), Failed> {
     let prefix = key(prefix, &args.escapes)?;
     let keys = KeyRange::Prefix(prefix.clone());
-    let client = short::with_session(common).await?;
+    let client = short_lived::with_session(common).await?;
     if !args.yes {
         let count = Range { count_only: true, ..Range::of(keys.clone()) };
         let count = client.page(count).await?.count;
@@ -234,7 +234,7 @@ pub async fn delete_prefix(common: &Common, args: &DelArgs, prefix: &str) -> Res
         }
         removed => removed?,
     };
-    short::leave(client).await;
+    short_lived::leave(client).await;
     if common.json() {
         let mut map = serde_json::Map::new();
         insert_bytes(&mut map, "prefix", &prefix);

@@ -13,7 +13,7 @@ use serde_json::{Map, Value};
 use crate::cli::args::{Common, WatchArgs};
 use crate::cli::shared::connect::{self, builder};
 use crate::cli::shared::output::{Failed, insert_bytes, is_read, print_line};
-use crate::cli::shared::say::say;
+use crate::cli::shared::stderr::say;
 
 /// How often the node reports its revision when `--until-revision` is set.
 const PROGRESS_MS: u64 = 200;

@@ -13,9 +13,9 @@ use super::holders::{Holders, address, text};
 use crate::cli::args::{Common, LeaseCommand};
 use crate::cli::shared::confirm::confirm;
 use crate::cli::shared::connect::http::{Nodes, percent};
-use crate::cli::shared::connect::short;
+use crate::cli::shared::connect::short_lived;
 use crate::cli::shared::output::{Failed, exit, print_line, print_list};
-use crate::cli::shared::say::say;
+use crate::cli::shared::stderr::say;
 
 /// How many of an owner's leases are revoked at a time.
 const AT_ONCE: usize = 128;
@@ -25,7 +25,7 @@ const AT_ONCE: usize = 128;
 /// # Errors
 /// If a request fails. Exit code 1 if there is no such lease.
 pub async fn lease(common: &Common, command: &LeaseCommand) -> Result<(), Failed> {
-    let client = short::with_session(common).await?;
+    let client = short_lived::with_session(common).await?;
     let done = match command {
         LeaseCommand::Grant { ttl } => {
             call_lease(&client, LeaseOp::Grant { lease: 0, ttl_ms: *ttl }).await.and_then(|lease| {
@@ -42,7 +42,7 @@ pub async fn lease(common: &Common, command: &LeaseCommand) -> Result<(), Failed
         LeaseCommand::List => list(common, &client).await,
     };
     // Close the session now, so that the cluster need not wait for it to expire.
-    short::leave(client).await;
+    short_lived::leave(client).await;
     done
 }
 

@@ -11,7 +11,7 @@ use crate::cli::args::{Common, Format, QuotaCommand};
 use crate::cli::shared::connect::http::{Nodes, decode, percent};
 use crate::cli::shared::connect::key;
 use crate::cli::shared::output::{Failed, exit, print_line};
-use crate::cli::shared::say::say;
+use crate::cli::shared::stderr::say;
 
 const PATH: &str = "/v1/quotas";
 

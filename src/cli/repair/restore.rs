@@ -6,7 +6,7 @@ use quorate_backup::Observer;
 use quorate_node::settings::membership;
 use quorate_protocol::types::NodeId;
 use quorate_state::kv::{Jump, first_revision};
-use quorate_tools::etcd_launcher::saved::describe;
+use quorate_tools::etcd_launcher::saved_config::describe;
 use quorate_tools::migrate::LOGINS_APPLY;
 use quorate_tools::restore::{self, Options, Restored};
 

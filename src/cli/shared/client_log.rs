@@ -4,8 +4,7 @@ use log::{Level, Log, Metadata, Record};
 use quorate_client::{OTHER_CLUSTER_LOG, TOKEN_LOG};
 
 use crate::cli::args::Common;
-use crate::cli::shared::output;
-use crate::cli::shared::say;
+use crate::cli::shared::{output, stderr};
 
 /// The targets of the client's warnings that are shown like the command's own.
 const WARNINGS: [&str; 2] = [OTHER_CLUSTER_LOG, TOKEN_LOG];
@@ -17,9 +16,9 @@ struct ClientLog {
 
 pub(crate) fn start(common: &Common) {
     let level = if common.verbose { "debug" } else { "error" };
-    let lines = env_logger::Target::Pipe(Box::new(say::Lines));
+    let lines = env_logger::Target::Pipe(Box::new(stderr::Lines));
     let mut builder = env_logger::Builder::new();
-    let rest = builder.parse_filters(level).target(lines).write_style(say::style()).build();
+    let rest = builder.parse_filters(level).target(lines).write_style(stderr::style()).build();
     log::set_max_level(rest.filter().max(Level::Warn.to_level_filter()));
     let logger = ClientLog { rest, json: common.json() };
     log::set_logger(Box::leak(Box::new(logger))).expect("a process runs one command");

@@ -3,7 +3,7 @@
 use std::io::{BufRead, IsTerminal};
 
 use crate::cli::shared::output::{Failed, exit};
-use crate::cli::shared::say::ask;
+use crate::cli::shared::stderr::ask;
 
 /// Asks for confirmation on a terminal. Scripts must pass `--yes`.
 ///

@@ -16,7 +16,7 @@ use quorate_tools::files::dir;
 use tempfile::{Builder, NamedTempFile};
 
 use crate::cli::shared::private;
-use crate::cli::shared::unfinished::Unfinished;
+use crate::cli::shared::signal_cleanup::Unfinished;
 
 /// The most symbolic links that Linux follows in one path (path_resolution(7)).
 const LINKS: usize = 40;

@@ -13,7 +13,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde_json::{Map, Value, json};
 
 use crate::cli::args::{Common, Format};
-use crate::cli::shared::say::say;
+use crate::cli::shared::stderr::say;
 
 /// The exit codes of every command.
 pub mod exit {

@@ -47,7 +47,7 @@ pub(crate) fn stop() -> impl Future<Output = ()> {
 
 /// Like [`stop`], but also completes on SIGHUP (a lost terminal), unless `nohup` has been used.
 pub(crate) fn stop_or_hangup() -> impl Future<Output = ()> {
-    let is_ignored = crate::cli::shared::unfinished::ignored() & 1 == 1;
+    let is_ignored = crate::cli::shared::signal_cleanup::ignored() & 1 == 1;
     let hangup = (!is_ignored).then(|| signal(SignalKind::hangup()).ok()).flatten();
     let stop = stop();
     async move {
@@ -70,7 +70,7 @@ fn on_first(act: impl FnOnce(i32) + Send + 'static) -> io::Result<()> {
 /// If this process is PID 1, makes it exit on SIGTERM and SIGINT like any other process.
 pub(crate) fn end_as_first_process() {
     if std::process::id() == 1 {
-        let ended = on_first(|number| crate::cli::shared::unfinished::end_by(number));
+        let ended = on_first(|number| crate::cli::shared::signal_cleanup::end_by(number));
         ended.unwrap_or_else(|error| log::warn!("cannot install signal handlers: {error}"));
     }
 }

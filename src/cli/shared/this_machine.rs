@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use crate::cli::shared::output::{Failed, exit};
-use crate::cli::shared::say::say;
+use crate::cli::shared::stderr::say;
 use crate::config::this_machine::{self, candidates};
 use crate::config::{Config, Node};
 

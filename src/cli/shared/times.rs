@@ -12,7 +12,7 @@ use crate::cli::args::past_time::shown;
 use crate::cli::args::{Common, PastTime};
 use crate::cli::shared::connect::http::Nodes;
 use crate::cli::shared::output::{Failed, exit, warn};
-use crate::cli::shared::say::say;
+use crate::cli::shared::stderr::say;
 
 /// Formats a time from the history in this machine's time zone.
 pub(crate) fn local(unix_ms: i64) -> String {

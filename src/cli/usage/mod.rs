@@ -8,11 +8,11 @@ use quorate_net::secrets::redact;
 
 use crate::cli::args::Cli;
 use crate::cli::shared::output::exit;
-use crate::cli::shared::say::say;
+use crate::cli::shared::stderr::say;
 use line::Line;
 
-mod habits;
 mod line;
+mod other_tools;
 
 /// Prints the requested help or the usage error, and returns the exit code. If the command
 /// `takes_values`, an unexpected argument is not quoted, since it may be a secret.
@@ -73,7 +73,7 @@ fn next_step(error: &Error, line: &Line<'_>) -> Option<String> {
     let word = word?.to_string();
     let has_similar = error.get(ContextKind::SuggestedArg).is_some()
         || error.get(ContextKind::SuggestedSubcommand).is_some();
-    let form = || habits::form(&line.path).filter(|_| !has_similar).map(str::to_owned);
+    let form = || other_tools::form(&line.path).filter(|_| !has_similar).map(str::to_owned);
     match error.kind() {
         ErrorKind::UnknownArgument if word.starts_with('-') => for_flag(line).or_else(|| {
             // After an argument, the word may be a value or a part of a job's command.
@@ -95,7 +95,7 @@ fn for_word(line: &Line<'_>, word: &str) -> Option<String> {
         let rule = if word.contains(' ') { "without quotes around it" } else { "in lower case" };
         return Some(format!("write the command {rule}: {} {}", line.name(), command.get_name()));
     }
-    if let Some(hint) = habits::word(&line.path, word) {
+    if let Some(hint) = other_tools::word(&line.path, word) {
         return Some(hint.to_owned());
     }
     let parents = line.command.get_subcommands().filter(|it| it.find_subcommand(word).is_some());
@@ -110,7 +110,7 @@ fn for_flag(line: &Line<'_>) -> Option<String> {
     if line.flag(&format!("--{name}")).is_some() {
         return Some(format!("write two dashes: --{name}"));
     }
-    if let Some(hint) = habits::flag(&line.path, name) {
+    if let Some(hint) = other_tools::flag(&line.path, name) {
         return Some(hint.to_owned());
     }
     let mut later = line.command.get_subcommands().flat_map(clap::Command::get_arguments);

@@ -14,10 +14,10 @@ use std::time::{Duration, Instant};
 use indicatif::ProgressBar;
 use quorate_client::{Client, Outcomes, Tagged};
 
-use super::alarm::Alarm;
-use super::record::{Measurements, Span};
+use super::measurements::{Measurements, Span};
 use super::schedule::Schedule;
 use super::settings::Settings;
+use super::timer::Alarm;
 use super::workload::{Asked, Workload};
 use crate::Error;
 

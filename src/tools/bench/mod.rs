@@ -1,24 +1,24 @@
 //! Measures how many requests a second a cluster answers, and how long each of them takes.
 //!
 //! `load` runs a closed or open loop of the requests defined by `workload`, `keys` and `schedule`.
-//! `record` collects the measurements. `report` formats them with the machine's baseline (`machine`)
-//! and the nodes' resource use (`servers`). `docs/sizing.md` explains the output. Range
+//! `measurements` collects the measurements. `report` formats them with the machine's baseline (`machine`)
+//! and the nodes' resource use (`node_usage`). `docs/sizing.md` explains the output. Range
 //! operations and load from several machines are not supported.
 
-mod alarm;
 mod compare;
 mod keys;
 mod load;
 mod machine;
+mod measurements;
+mod node_usage;
 mod options;
-mod ownership;
-mod record;
+mod overwrite_check;
 mod report;
 mod schedule;
-mod servers;
 mod settings;
 mod sparkline;
 pub mod sync_times;
+mod timer;
 pub mod watch;
 mod workload;
 
@@ -34,10 +34,10 @@ use ureq::typestate::WithoutBody;
 
 use crate::Error;
 use load::Load;
-use record::Measurements;
+use measurements::Measurements;
+use node_usage::{Nodes, Readings, Servers};
 use report::{Generator, Report};
 use schedule::Schedule;
-use servers::{Nodes, Readings, Servers};
 use workload::Workload;
 
 pub use compare::Earlier;
@@ -131,7 +131,7 @@ async fn connect(target: &Target, settings: &Settings) -> Result<Vec<Client>, Er
     if let Some(first) = clients.first() {
         settings.fit(&first.connection().await?.limits)?;
         if settings.writes_at_all() {
-            ownership::check(first, settings).await?;
+            overwrite_check::check(first, settings).await?;
         }
     }
     Ok(clients)

@@ -4,8 +4,8 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use rand_distr::{Distribution as _, Exp1};
 
+use super::measurements::float;
 use super::options::Arrivals;
-use super::record::float;
 use super::settings::Settings;
 
 /// One second, in nanoseconds.

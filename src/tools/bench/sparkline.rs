@@ -1,6 +1,6 @@
 //! The rate over time, as a line of bars.
 
-use super::record::float;
+use super::measurements::float;
 
 /// The most bars in a line.
 const COLUMNS: usize = 60;

@@ -11,11 +11,11 @@ use quorate_client::{Client, Error as ClientError, Events, KeyRange, Watch, Watc
 use quorate_node::process::cpu_seconds;
 use serde_json::json;
 
+use super::measurements::{float, histogram, latency_json};
+use super::node_usage::{Nodes, Readings, Servers};
 use super::options::Options;
-use super::ownership::check_range;
-use super::record::{float, histogram, latency_json};
+use super::overwrite_check::check_range;
 use super::report::times;
-use super::servers::{Nodes, Readings, Servers};
 use super::{Results, Target};
 use crate::{Cause, Error};
 

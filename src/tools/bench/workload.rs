@@ -9,8 +9,8 @@ use rand::rngs::SmallRng;
 use rand::{Rng, RngExt, SeedableRng};
 
 use super::keys::Keys;
+use super::measurements::Ended;
 use super::options::Operation;
-use super::record::Ended;
 use super::settings::{APPENDED_BYTES, Settings};
 
 /// What `txn` adds to a key to name the second key that it writes.

@@ -6,7 +6,7 @@ use quorate_config::address_of;
 use quorate_config::machines::{host_of, is_local};
 use tokio::net::TcpSocket;
 
-use super::given::Given;
+use super::flag_set::Given;
 use super::refused;
 use crate::Error;
 use crate::text::escape;

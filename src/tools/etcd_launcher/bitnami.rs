@@ -6,7 +6,7 @@ use std::path::Path;
 
 use quorate_actors::shared::settings::RootPassword;
 
-use super::given::{Given, environment};
+use super::flag_set::{Given, environment};
 use super::refused;
 use crate::Error;
 use crate::files::read_bounded;

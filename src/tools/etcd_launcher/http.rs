@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use quorate_net::tls::{Files, Keyring, Pair, Role, Rules};
 
 use super::addresses::{Url, urls};
-use super::given::Given;
+use super::flag_set::Given;
 use super::refused;
 use super::settings::Settings;
 use crate::Error;

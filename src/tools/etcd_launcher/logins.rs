@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::given::{Given, duration};
+use super::flag_set::{Given, duration};
 use super::refused;
 use crate::Error;
 

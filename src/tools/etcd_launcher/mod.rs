@@ -6,18 +6,18 @@
 //! ```
 
 mod addresses;
+mod auto_tls;
 pub mod bitnami;
-mod fixtures;
-mod flags;
-mod given;
+mod bootstrap;
+mod flag_set;
+mod flag_support;
+mod flag_table;
 mod http;
 mod logins;
-mod members;
-pub mod saved;
+pub mod saved_config;
 mod security;
 mod settings;
-mod stray;
-mod table;
+mod stray_characters;
 mod takeover;
 #[cfg(test)]
 mod tests;
@@ -32,10 +32,10 @@ use self::takeover::Work;
 use self::translation::Translation;
 use crate::{Cause, Error, Frontend};
 
-pub use self::given::Given;
-pub use self::members::cluster_at;
-pub use self::saved::FromFlags;
-pub use self::table::help;
+pub use self::bootstrap::cluster_at;
+pub use self::flag_set::Given;
+pub use self::flag_support::help;
+pub use self::saved_config::FromFlags;
 pub use self::takeover::read_and_decide;
 
 /// A node with etcd's flags that has not started yet.
@@ -65,9 +65,9 @@ impl<'a> Launcher<'a> {
         overrides: &'a [(String, String)],
     ) -> Result<Self, Error> {
         let prints = line.is_on("print-config");
-        let given = line.with_environment(&given::environment()?)?;
-        let explain = |failed| stray::explain(&given, failed);
-        let mut notes = table::judge(&given).map_err(explain)?;
+        let given = line.with_environment(&flag_set::environment()?)?;
+        let explain = |failed| stray_characters::explain(&given, failed);
+        let mut notes = flag_support::judge(&given).map_err(explain)?;
         let work =
             if prints { Work::Nothing } else { Work::find(frontend, &given).map_err(explain)? };
         let translation =

@@ -2,10 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use super::given::Given;
+use super::flag_set::Given;
 use super::settings::Settings;
 use super::translation::absolute;
-use super::{fixtures, refused};
+use super::{auto_tls, refused};
 use crate::Error;
 
 /// The certificate, the key and the CA of one side.
@@ -33,7 +33,7 @@ pub(super) fn side(given: &Given, prefix: &str, data_dir: &Path) -> Result<Side,
         }
         (None, None) if given.is_on(&format!("{prefix}auto-tls")) && !proves && ca.is_none() => {
             let name = if prefix.is_empty() { "client" } else { "peer" };
-            Ok(Side { files: fixtures::paths(data_dir, name), is_automatic: true })
+            Ok(Side { files: auto_tls::paths(data_dir, name), is_automatic: true })
         }
         _ => Err(refused(format!(
             "an https URL needs --{prefix}cert-file and --{prefix}key-file. --{prefix}auto-tls can \

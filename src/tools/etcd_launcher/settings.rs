@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_config::keys::{Kind, find};
 use toml::{Table, Value};
 
-use super::given::{Given, duration};
+use super::flag_set::{Given, duration};
 use super::{logins, refused};
 use crate::Error;
 

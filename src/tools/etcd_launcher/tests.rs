@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use quorate_config::Config;
 use quorate_protocol::types::NodeId;
 
-use super::flags::GROUPS;
-use super::given::Given;
-use super::members::Place;
+use super::bootstrap::Place;
+use super::flag_set::Given;
+use super::flag_table::GROUPS;
 use super::translation::Translation;
-use super::{table, yaml};
-use quorate_config::Config;
+use super::{flag_support, yaml};
 
 fn given(line: &str, env: &[(&str, &str)]) -> Result<Given, String> {
     let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
@@ -19,7 +19,7 @@ fn given(line: &str, env: &[(&str, &str)]) -> Result<Given, String> {
 }
 
 fn translated(given: &Given) -> Result<Config, String> {
-    let mut notes = table::judge(given).map_err(|it| it.message)?;
+    let mut notes = flag_support::judge(given).map_err(|it| it.message)?;
     let text = Translation::of(given, None, true, &mut notes).map_err(|it| it.message)?.text();
     let parsed = Config::parse("flags", &text, Path::new(""), &BTreeMap::new(), &[], None);
     parsed.map(|(config, _)| config).map_err(|errors| errors.to_string())
@@ -167,7 +167,7 @@ fn logins_last_as_long_as_in_etcd_if_a_flag_asks_for_that() {
 #[test]
 fn flags_that_only_etcd_3_4_has_are_ignored() {
     let given = given("--log-output stderr --next-cluster-version-compatible", &[]).unwrap();
-    assert_eq!(table::judge(&given).unwrap().len(), 2);
+    assert_eq!(flag_support::judge(&given).unwrap().len(), 2);
 }
 
 #[test]
@@ -175,7 +175,7 @@ fn discovery_is_refused_only_without_data() {
     for flag in ["discovery", "discovery-srv", "discovery-endpoints"] {
         let given = given(&format!("--{flag} example.invalid"), &[]).unwrap();
         assert!(translated(&given).unwrap_err().starts_with(&format!("--{flag} is refused")));
-        let mut notes = table::judge(&given).unwrap();
+        let mut notes = flag_support::judge(&given).unwrap();
         let place = Place::new("etcd-7".to_owned(), NodeId(1));
         assert!(Translation::of(&given, Some(place), true, &mut notes).is_ok());
         assert_eq!(notes, [format!("--{flag} is ignored: this member has data")]);

@@ -11,12 +11,12 @@ use ureq::Agent;
 use ureq::tls::TlsConfig;
 
 use super::addresses::{Listening, Url, preferred, urls};
-use super::given::Given;
-use super::members::{self, Place};
-use super::saved::{self, Origin};
+use super::bootstrap::{self, Place};
+use super::flag_set::Given;
+use super::saved_config::{self, Origin};
 use super::security::{self, Side};
 use super::settings::{self, Settings};
-use super::{fixtures, http, refused};
+use super::{auto_tls, http, refused};
 use crate::Error;
 use crate::http::{agent_with, http_tls_of};
 use crate::text::escape;
@@ -148,7 +148,7 @@ impl Translation {
         let (name, data_dir) = (name(given), data_dir(given)?);
         let stored = taken.map_or_else(|| Place::stored(&data_dir), |place| Ok(Some(place)))?;
         check_discovery(given, stored.is_some(), notes)?;
-        let listed = members::listed(given)?;
+        let listed = bootstrap::listed(given)?;
         if stored.is_none() && !listed.is_empty() {
             check_own_entry(given, listed.get(name))?;
         }
@@ -180,7 +180,7 @@ impl Translation {
         let clients = [clients, addresses.http.urls.clone()].concat();
         for ((purpose, urls), side) in [("client", clients), ("peer", peers)].iter().zip(&sides) {
             if !prints && side.as_ref().is_some_and(|side| side.is_automatic) {
-                fixtures::write(
+                auto_tls::write(
                     &data_dir,
                     purpose,
                     urls,
@@ -214,7 +214,7 @@ impl Translation {
         // The members' files give one cluster only if they spell each address the same way.
         let own = all.member(place.id).filter(|_| !place.peers.is_empty());
         let peer = own.map_or_else(|| self.addresses.peer.address(), |own| own.peer.clone());
-        let members = saved::describe(&saved::restorable(all));
+        let members = saved_config::describe(&saved_config::restorable(all));
         self.text_at(&place, &peer, &Origin::Followed { cluster, index, members })
     }
 
@@ -243,7 +243,7 @@ impl Translation {
         ];
         let node: Table = node.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
         settings.0.insert("node".to_owned(), vec![node].into());
-        format!("{}\n\n{}", saved::heading(origin, named), settings.0)
+        format!("{}\n\n{}", saved_config::heading(origin, named), settings.0)
     }
 }
 
@@ -275,9 +275,9 @@ fn agent(tls: Option<&Side>, own: &Url) -> Result<Agent, Error> {
     let scratch = scratch.map_err(|error| Error::file("a temporary directory", &error))?;
     scratch
         .iter()
-        .try_for_each(|dir| fixtures::write(dir.path(), "peer", std::slice::from_ref(own), 1))?;
+        .try_for_each(|dir| auto_tls::write(dir.path(), "peer", std::slice::from_ref(own), 1))?;
     let [certificate, key, ca] =
-        scratch.as_ref().map_or(side.files.clone(), |it| fixtures::paths(it.path(), "peer"));
+        scratch.as_ref().map_or(side.files.clone(), |it| auto_tls::paths(it.path(), "peer"));
     let keyring = Keyring::open(Files { ca, own: Some(Pair { certificate, key }) }, Role::Client)
         .map_err(refused)?;
     Ok(agent_with(http_tls_of(keyring.files()), true))

@@ -7,9 +7,9 @@ use yaml_rust2::parser::{Event, MarkedEventReceiver, Parser};
 use yaml_rust2::scanner::{Marker, ScanError};
 use yaml_rust2::{Yaml, YamlLoader};
 
-use super::given::Given;
-use super::table::{self, Value};
-use super::{refused, stray};
+use super::flag_set::Given;
+use super::flag_support::{self, Value};
+use super::{refused, stray_characters};
 use crate::Error;
 use crate::files::read_bounded;
 use crate::text::{escape, is_utf16};
@@ -75,7 +75,7 @@ pub(super) fn parse(text: &str) -> Result<Given, String> {
 fn syntax_error(text: &str, error: &ScanError) -> String {
     let number = error.marker().line();
     let line = text.lines().nth(number.saturating_sub(1)).unwrap_or_default();
-    let cause = stray::clause(line, stray::is_hard_to_see);
+    let cause = stray_characters::clause(line, stray_characters::is_hard_to_see);
     format!("line {number} is not YAML{cause} ({})", escape(error.info().as_bytes()))
 }
 
@@ -101,7 +101,7 @@ fn add(given: &mut Given, section: &str, keys: &Yaml) -> Result<(), String> {
             );
         } else if value.as_hash().is_some() {
             add(given, &key, value)?;
-        } else if let Some((_, kind, _)) = table::find(&name) {
+        } else if let Some((_, kind, _)) = flag_support::find(&name) {
             let word =
                 word(value, *kind).ok_or_else(|| format!("{key} has a value of the wrong type"))?;
             given.set(&name, &word).map_err(|failed| failed.message)?;

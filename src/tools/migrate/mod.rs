@@ -23,7 +23,7 @@ mod events;
 mod finish;
 mod follow;
 mod freeze;
-mod load;
+mod initial_copy;
 mod members;
 mod source;
 mod target;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_raft::Random;
 
-use super::words::{Action, DiskFault, NodeAction, Target};
+use super::commands::{Action, DiskFault, NodeAction, Target};
 
 /// How often a fault is injected.
 #[derive(Clone, Copy, Debug)]

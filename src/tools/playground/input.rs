@@ -1,5 +1,5 @@
 //! Reads commands from standard input and from the web UI. The nodes forward the page's commands
-//! over a socket in the playground's folder, unless the page is connected to `remote`.
+//! over a socket in the playground's folder, unless the page is connected to `websocket`.
 
 use std::io::BufRead;
 use std::path::Path;
@@ -12,9 +12,9 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{mpsc, oneshot};
 
+use super::checker::Proof;
+use super::commands::{Action, parse};
 use super::faults::Faults;
-use super::proof::Proof;
-use super::words::{Action, parse};
 use crate::Error;
 
 /// The page's request for the URL of the playground's own websocket.

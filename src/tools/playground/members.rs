@@ -6,7 +6,7 @@ use quorate_client::{Client, Error as ClientError};
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{Admin, Op};
 
-use super::play::Play;
+use super::execute::Play;
 use crate::Error;
 use crate::playground::MAX_NODES;
 

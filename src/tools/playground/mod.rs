@@ -14,26 +14,26 @@ use tokio::time::Instant;
 use crate::text::is_utf16;
 use crate::{Cause, Error};
 use cluster::{Cluster, random_port};
+use commands::{Action, Target, parse};
+use execute::Play;
 use input::{Controls, Request, listen_to_pages, listen_to_stdin};
-use play::Play;
-use words::{Action, Target, parse};
 
 pub use chaos::Chaos;
 pub use console::{Console, Statuses};
 
+mod acknowledged;
 pub mod attach;
 mod chaos;
+mod checker;
 mod cluster;
+mod commands;
 mod console;
+mod execute;
 mod faults;
 mod input;
-mod ledger;
 mod members;
 mod outages;
-mod play;
-mod proof;
-mod remote;
-mod words;
+mod websocket;
 
 /// The most nodes a playground can have, and its highest node id.
 pub const MAX_NODES: u64 = 9;
@@ -82,7 +82,7 @@ pub async fn playground(
         sender: sender.clone(),
         warn,
     };
-    let url = remote::listen(controls.clone()).await;
+    let url = websocket::listen(controls.clone()).await;
     let url = url.map_err(|error| Error::file("the playground's websocket", &error))?;
     listen_to_pages(play.cluster.folder(), controls, url)?;
     if script.is_none() {

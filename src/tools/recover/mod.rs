@@ -15,9 +15,9 @@ use quorate_store::salvage::{Rebuilt, Salvage, salvage};
 use crate::offline::offline;
 use crate::{Cause, Error, Frontend};
 
-mod longest;
+mod longest_log;
 
-pub use longest::{NodeReport, OtherNodes};
+pub use longest_log::{NodeReport, OtherNodes};
 
 /// The contents of a backup that is made from a data directory.
 pub struct Recovered {
@@ -45,7 +45,7 @@ pub fn recover(
     let found = offline(frontend, data, salvage)?;
     require_state(dir, &found)?;
     if let Some(others) = others {
-        longest::require(frontend, dir, others, data, &found.best)?;
+        longest_log::require(frontend, dir, others, data, &found.best)?;
     }
     damage(&found.verdict).inspect(|damage| frontend.warn(damage));
     let missing = missing(dir, &found);

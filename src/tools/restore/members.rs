@@ -11,7 +11,7 @@ use quorate_node::settings::membership;
 use quorate_protocol::types::{ClusterId, Index, Member, Membership};
 use quorate_state::kv::backup::Head;
 
-use crate::etcd_launcher::saved::{Origin, describe, restorable};
+use crate::etcd_launcher::saved_config::{Origin, describe, restorable};
 use crate::{Cause, Error};
 
 const LIST_IN_FILE: &str = "give every machine a configuration with a [[node]] for each member";

@@ -10,23 +10,23 @@ use std::time::Duration;
 use quorate_backup::Source;
 use quorate_client::{Builder, KeyValue, Limits};
 
-use self::file::Writer;
 use self::plan::{Leases, Planner};
+use self::plan_file::Writer;
 use crate::backup_entries::each_entry;
 use crate::runtime::block_on;
 use crate::text::escape;
 use crate::{Cause, Error, Frontend};
 
-pub use self::file::{Head, Reader};
-pub use self::folder::Folder;
 pub use self::plan::{Action, Change};
+pub use self::plan_file::{Head, Reader};
+pub use self::plan_folder::Folder;
 
 pub use self::selection::Wanted;
 pub use self::write::Written;
 
-mod file;
-mod folder;
 mod plan;
+mod plan_file;
+mod plan_folder;
 
 mod selection;
 mod write;

@@ -8,7 +8,7 @@ use quorate_state::kv::LineKind;
 use serde::{Deserialize, Serialize};
 
 use super::Options;
-use super::file::{Reader, Writer};
+use super::plan_file::{Reader, Writer};
 use super::selection::Entries;
 use crate::Error;
 

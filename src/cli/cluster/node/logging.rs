@@ -14,7 +14,7 @@ use quorate_sync::Published;
 use serde_json::json;
 
 use crate::cli::shared::private;
-use crate::cli::shared::say::{self, Lines};
+use crate::cli::shared::stderr::{self, Lines};
 use crate::config::Config;
 
 thread_local! {
@@ -41,7 +41,7 @@ impl NodeLog {
         let handle = Self(Arc::new(Published::new(settings)));
         log::set_boxed_logger(Box::new(handle.clone())).expect("a node has no other logger");
         if chosen_filters().is_none() {
-            super::libraries::log_only_warnings();
+            super::library_logs::log_only_warnings();
         }
         handle
     }
@@ -91,7 +91,7 @@ fn settings(config: &Config, verbose: bool) -> Settings {
 fn writer(is_json: bool) -> Logger {
     let mut builder = env_logger::Builder::new();
     builder.filter_level(LevelFilter::Trace).format_timestamp_millis().format_target(false);
-    builder.target(Target::Pipe(Box::new(Lines))).write_style(say::style());
+    builder.target(Target::Pipe(Box::new(Lines))).write_style(stderr::style());
     if is_json {
         builder.format(write_json);
     }

@@ -27,9 +27,9 @@ use reload::Reloads;
 pub(super) use logging::NodeLog;
 
 mod allocator;
+pub(super) mod boot_wait;
 mod check;
-pub(super) mod late;
-mod libraries;
+mod library_logs;
 mod logging;
 mod reload;
 pub(crate) mod systemd;
@@ -93,7 +93,7 @@ pub(super) fn serve(common: &Common, args: &NodeArgs, launch: Launch) -> Result<
     let node = config.node(id).map_err(|text| Failed::new(exit::USAGE, "no_such_node", text))?;
     // `quorate cluster` is run by hand, and should report a wrong address at once.
     if !args.with_parent {
-        late::wait(node)?;
+        boot_wait::wait(node)?;
     }
     exposure::check(&config, node)?;
     crate::config::this_machine::warn_of_loopback(&config, node);

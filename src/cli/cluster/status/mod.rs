@@ -19,19 +19,19 @@ use crate::cli::args::Common;
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
 use crate::cli::shared::connect::{client, http_get};
 use crate::cli::shared::output::{Failed, exit, is_read, print_line};
+use downgrade::WayBack;
 use level::Level;
-use stopping::Stop;
-use way_back::WayBack;
+use safe_to_stop::Stop;
 
+mod downgrade;
 mod level;
-mod lifesign;
+mod liveness;
 mod placement;
-mod stopping;
-mod stuck;
+mod safe_to_stop;
+mod stuck_threads;
 mod survey;
-mod way_back;
 
-pub use stopping::safe_to_stop;
+pub use safe_to_stop::safe_to_stop;
 pub use survey::{Survey, ask_endpoints};
 
 /// One node's answer to a status request.
@@ -153,7 +153,7 @@ async fn ask(address: String, timeout: Duration, closed: ClosedPort) -> Answer {
         }
         answer
     };
-    let sign = lifesign::Lifesign::ask(&address, timeout);
+    let sign = liveness::Lifesign::ask(&address, timeout);
     let status = match tokio::time::timeout(timeout, asking).await {
         Ok(Ok(Success::Status(status))) => Ok(status),
         Ok(Ok(_)) => Err("sent an unexpected reply".to_owned()),
@@ -302,7 +302,7 @@ fn print_table(survey: &Survey) -> Result<(), Failed> {
     // Scripts read the lines above by position, so new lines go last.
     print_line(Level::of(survey).line())?;
     let placement = placement::round_trips(survey).into_iter().chain(placement::priorities(survey));
-    let last = stopping::lines(survey).into_iter().chain(space(survey)).chain(archives(survey));
+    let last = safe_to_stop::lines(survey).into_iter().chain(space(survey)).chain(archives(survey));
     let way_back = WayBack::of(survey).map(|it| it.line());
     placement.chain(last).chain(way_back).try_for_each(print_line)
 }

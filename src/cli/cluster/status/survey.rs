@@ -10,7 +10,7 @@ use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::Status;
 use quorate_raft::longest_lag;
 
-use super::{Answer, ClosedPort, ask_each, filter_by_name, filter_by_store, leader, stuck};
+use super::{Answer, ClosedPort, ask_each, filter_by_name, filter_by_store, leader, stuck_threads};
 use crate::cli::args::Common;
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
 use crate::cli::shared::output::{Failed, exit};
@@ -106,7 +106,7 @@ impl Survey {
             let mut own = self.answers.iter_mut().filter(|it| it.address == member.client);
             if is_heard
                 && let Some(answer) = own.find(|it| it.status.is_err())
-                && let Some(cause) = stuck::cause(&member.peer).await
+                && let Some(cause) = stuck_threads::cause(&member.peer).await
             {
                 answer.runs = Some("it is stuck".to_owned());
                 self.stuck.push((member.id, cause));

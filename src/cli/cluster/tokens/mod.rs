@@ -8,9 +8,9 @@ use quorate_tools::text::escape;
 use serde_json::{Value, json};
 
 use crate::cli::args::{AuthCommand, Common, CreateArgs, Escapes, TokenCommand};
-use crate::cli::shared::connect::{builder, key, short};
+use crate::cli::shared::connect::{builder, key, short_lived};
 use crate::cli::shared::output::{Failed, exit, insert_bytes, print_line, print_list, warn};
-use crate::cli::shared::say::say;
+use crate::cli::shared::stderr::say;
 use crate::cli::shared::token_file::Destination;
 
 mod recovery;
@@ -20,7 +20,7 @@ mod recovery;
 /// # Errors
 /// If a request fails. Exit code 1 if `init` finds authentication already on.
 pub async fn auth(common: &Common, command: &AuthCommand) -> Result<(), Failed> {
-    let client = || short::with_session(common);
+    let client = || short_lived::with_session(common);
     match command {
         AuthCommand::Recover(args) => recovery::recover(common, args).await,
         AuthCommand::Init { name, accept, out } => {
@@ -74,7 +74,7 @@ async fn init(
 /// # Errors
 /// If a request fails. Exit code 1 if there is no such token.
 pub async fn token(common: &Common, command: &TokenCommand) -> Result<(), Failed> {
-    let client = short::with_session(common).await?;
+    let client = short_lived::with_session(common).await?;
     match command {
         TokenCommand::Create(args) => create(common, &client, args).await,
         TokenCommand::Revoke { name } if quorate_net::secrets::kind_in(name).is_some() => {

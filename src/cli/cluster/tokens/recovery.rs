@@ -9,7 +9,7 @@ use quorate_protocol::wire::client::Token;
 use crate::cli::args::{Common, RecoverTokenArgs};
 use crate::cli::shared::config_file::load;
 use crate::cli::shared::output::{Failed, exit};
-use crate::cli::shared::say::say;
+use crate::cli::shared::stderr::say;
 use crate::cli::shared::token_file::Destination;
 use crate::store::{locks, token_request};
 

@@ -10,7 +10,7 @@ use crate::cli::args::{Common, ExportArgs, Then};
 use crate::cli::data::patterns;
 use crate::cli::data::range::warn_if_torn;
 use crate::cli::repair::backup;
-use crate::cli::shared::connect::{key, run, short};
+use crate::cli::shared::connect::{key, run, short_lived};
 use crate::cli::shared::output::{Failed, exit, hint, insert_bytes, is_read, print_line, warn};
 use crate::cli::shared::{private, times};
 
@@ -40,7 +40,7 @@ pub fn export(common: &Common, args: &ExportArgs) -> Result<(), Failed> {
     let revision = times::revision(common, args.revision, args.at.as_ref())?;
     let mut has_connected = false;
     let result = run(async {
-        let client = short::sessionless(common).await?;
+        let client = short_lived::sessionless(common).await?;
         has_connected = true;
         let range = Range { revision, ..Range::of(KeyRange::Prefix(prefix.clone())) };
         if print_range(common, &client, range).await? == 0 && is_read() {

@@ -8,7 +8,7 @@ use quorate_tools::files::read_bounded;
 use serde_json::{Map, Value, json};
 
 use crate::cli::args::{Common, Format, TxnArgs};
-use crate::cli::shared::connect::short;
+use crate::cli::shared::connect::short_lived;
 use crate::cli::shared::output::{Failed, entry_json, exit, print_bytes, print_line, print_table};
 use crate::cli::shared::records::without_at;
 
@@ -36,9 +36,9 @@ pub async fn txn(common: &Common, args: &TxnArgs) -> Result<(), Failed> {
         return Err(Failed::usage("there is no transaction: the input is empty"));
     }
     let transaction = parse::transaction(&text)?;
-    let client = short::with_session(common).await?;
+    let client = short_lived::with_session(common).await?;
     let result = client.transaction(transaction).await?;
-    short::leave(client).await;
+    short_lived::leave(client).await;
     if common.json() {
         print_line(json!({
             "succeeded": result.succeeded,

@@ -9,7 +9,7 @@ use crate::cli::args::Common;
 use crate::cli::locks::holders::{Holders, address, text};
 use crate::cli::shared::connect::http::{Nodes, decode};
 use crate::cli::shared::output::{Failed, print_line, print_list, warn};
-use crate::cli::shared::say::say;
+use crate::cli::shared::stderr::say;
 
 pub(super) fn list(common: &Common) -> Result<(), Failed> {
     let mut answer: Value = Nodes::new(common)?.retry("/v1/locks?limit=10000")?;

@@ -14,10 +14,10 @@ use tokio::signal::unix::{self, SignalKind};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::descendants::Descendants;
-use super::endings::Endings;
+use super::stop_signals::Endings;
 use super::{detach, lost};
 use crate::cli::shared::output::{Failed, exit};
-use crate::cli::shared::say::say;
+use crate::cli::shared::stderr::say;
 
 /// How long an interrupted job's remaining processes get to clean up after its main process exits.
 const CLEANUP: Duration = Duration::from_secs(5);

@@ -11,13 +11,13 @@ use tokio::time::timeout;
 use crate::cli::args::{Common, ElectArgs, LockArgs};
 use crate::cli::shared::connect::builder;
 use crate::cli::shared::output::{Failed, exit, insert_bytes, is_read, print_line, print_list};
-use endings::Endings;
+use stop_signals::Endings;
 
 mod all;
 mod descendants;
 mod detach;
-mod endings;
 mod job;
+mod stop_signals;
 
 pub use detach::become_job_if_asked;
 

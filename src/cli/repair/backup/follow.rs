@@ -14,12 +14,12 @@ use serde_json::json;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 
-use super::complaints::OnceAMinute;
+use super::retry_warnings::OnceAMinute;
 use super::{keys, nodes};
 use crate::cli::args::{Common, FollowArgs};
 use crate::cli::shared::connect::{endpoints, http, http_agent, refused};
 use crate::cli::shared::output::{Failed, exit, warn};
-use crate::cli::shared::say::say;
+use crate::cli::shared::stderr::say;
 
 /// Runs until SIGTERM or SIGINT.
 pub(super) fn follow(common: &Common, args: &FollowArgs) -> Result<(), Failed> {

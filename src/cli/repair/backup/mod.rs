@@ -2,11 +2,11 @@
 //! [`quorate_backup`] has the formats, archives, S3 and encryption.
 
 mod archive;
-mod complaints;
 mod follow;
 mod for_etcd;
 mod keys;
 mod nodes;
+mod retry_warnings;
 
 use std::borrow::Cow;
 use std::fmt::Display;
@@ -33,7 +33,7 @@ use crate::cli::shared::connect::cluster_filter::ClusterFilter;
 use crate::cli::shared::connect::refused;
 use crate::cli::shared::out_file::OutFile;
 use crate::cli::shared::output::{Failed, exit, print_line};
-use crate::cli::shared::say::say;
+use crate::cli::shared::stderr::say;
 
 /// Runs `quorate backup`.
 ///

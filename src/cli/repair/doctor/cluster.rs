@@ -10,7 +10,7 @@ use quorate_protocol::wire::client::{MemberInfo, Status};
 
 use super::findings::Findings;
 use super::metrics::Scrapes;
-use super::{moved, strangers};
+use super::{moved_members, other_clusters};
 use crate::cli::args::Common;
 use crate::cli::cluster::status::{Answer, Survey, admitted, as_json, role};
 use crate::cli::shared::config_file::found_config;
@@ -41,7 +41,7 @@ pub async fn cluster(common: &Common) -> Result<(), Failed> {
     let mut survey = Survey::take(common).await?;
     admitted(&survey.answers)?;
     if survey.health.split.is_none()
-        && let Some(split) = strangers::find(common, &survey).await
+        && let Some(split) = other_clusters::find(common, &survey).await
     {
         survey.health.split = Some(split);
         survey.health.verdict = Verdict::Split;
@@ -306,7 +306,7 @@ async fn moves(common: &Common, survey: &Survey) -> Vec<String> {
         return vec![];
     }
     let members: Vec<_> = survey.health.members.iter().map(|it| it.member.clone()).collect();
-    let commands = moved::moved(&config, &members).await;
+    let commands = moved_members::moved(&config, &members).await;
     if commands.is_empty() || survey.health.leader.is_some() {
         return commands;
     }

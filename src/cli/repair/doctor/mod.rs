@@ -5,8 +5,8 @@ mod cluster;
 mod directory;
 mod findings;
 mod metrics;
-mod moved;
-mod strangers;
+mod moved_members;
+mod other_clusters;
 
 pub use cluster::cluster;
 pub use directory::directory;

@@ -13,7 +13,7 @@ use crate::cli::shared::confirm::confirm;
 use crate::cli::shared::connect::http::{Nodes, percent};
 use crate::cli::shared::connect::{builder, key};
 use crate::cli::shared::output::Failed;
-use crate::cli::shared::say::say;
+use crate::cli::shared::stderr::say;
 use crate::cli::shared::times::{self, Purpose};
 
 mod report;

@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 
 use crate::cli::args::Common;
 use crate::cli::shared::output::{Failed, exit, insert_bytes, print_line};
-use crate::cli::shared::say::say;
+use crate::cli::shared::stderr::say;
 
 /// How many keys of each kind are shown before the question.
 pub(super) const SHOWN: usize = 10;

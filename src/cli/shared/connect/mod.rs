@@ -21,13 +21,13 @@ use crate::cli::args::{Common, Escapes};
 use crate::cli::shared::access;
 use crate::cli::shared::config_file::{is_there, load};
 use crate::cli::shared::output::{Failed, exit, unescape};
-use crate::cli::shared::say::say;
+use crate::cli::shared::stderr::say;
 use crate::config::address_of;
 
 mod advice;
 pub(crate) mod cluster_filter;
 pub(crate) mod http;
-pub(crate) mod short;
+pub(crate) mod short_lived;
 
 pub use advice::explained;
 

@@ -10,7 +10,7 @@ use quorate_client::Limits;
 use quorate_protocol::wire::client::is_line_key;
 
 use crate::cli::shared::output::{Failed, exit};
-use crate::cli::shared::say::say;
+use crate::cli::shared::stderr::say;
 
 mod cells;
 mod header;

@@ -14,9 +14,9 @@ use quorate_node::settings::quota_bytes;
 use quorate_protocol::types::Moment;
 use quorate_store::replacing::Replacing;
 
-use super::lobby::Lobby;
 use super::new_store::NewStore;
-use super::{LINGER, PAUSE, Site, calls, not_changed};
+use super::server::Lobby;
+use super::{LINGER, PAUSE, Site, announce, not_changed};
 use crate::Error;
 use crate::etcd_launcher::addresses::best_address;
 use crate::etcd_limits::check_fits;
@@ -57,7 +57,7 @@ pub(super) fn take_over(
     let lobby = Lobby::open_to_clients(site, takeover.addresses(), takeover.stage())?;
     let mut driver = Driver { site, found, takeover, replacing, lobby, logged: String::new() };
     let addresses = driver.run().inspect_err(|_| driver.linger())?;
-    calls::begin(site, &cluster_name(&found.account), addresses);
+    announce::begin(site, &cluster_name(&found.account), addresses);
     let kept = driver.replacing.switch().map_err(|error| unusable(&error))?;
     log::info!(target: LOG_TARGET, "takeover: done. etcd's files are kept in {}", kept.display());
     Ok(())

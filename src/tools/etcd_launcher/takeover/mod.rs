@@ -1,16 +1,16 @@
 //! Gives a node the store that etcd would start with, given the same flags and directory.
 //!
 //! [`decide`] says what is to be done. This module reads the files for it, and carries that out: a
-//! takeover in [`driver`], `--force-new-cluster` in [`forcing`], and the question of a node without
-//! data in [`empty`].
+//! takeover in [`driver`], `--force-new-cluster` in [`force_new_cluster`], and the question of a node without
+//! data in [`empty_member`].
 
-mod calls;
+mod announce;
 mod driver;
-mod empty;
-pub(super) mod forcing;
-mod lobby;
+mod empty_member;
+pub(super) mod force_new_cluster;
 mod new_store;
 mod peers;
+mod server;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -30,8 +30,8 @@ use quorate_store::replacing::Replacing;
 
 use self::peers::Peers;
 use super::addresses::{best_address, urls};
-use super::given::Given;
-use super::members::Place;
+use super::bootstrap::Place;
+use super::flag_set::Given;
 use super::translation::{Translation, data_dir};
 use crate::offline::{refused_start, unusable};
 use crate::{Cause, Error, Frontend};
@@ -133,7 +133,7 @@ impl Work {
             Self::Nothing => Ok(false),
             Self::CheckEmpty(files, flags) => {
                 let site = site(true)?;
-                let member_with_data = Some(empty::member_with_data(&site)?);
+                let member_with_data = Some(empty_member::member_with_data(&site)?);
                 match decide(&files, &flags, &Answers { member_with_data, ..Answers::default() }) {
                     Decision::Prepare(step) => {
                         prepare(frontend, &site.node.data_dir, &step).map(|()| false)
@@ -148,7 +148,7 @@ impl Work {
                 );
                 Ok(false)
             }
-            Self::Force => forcing::force(&site(false)?).map(|()| true),
+            Self::Force => force_new_cluster::force(&site(false)?).map(|()| true),
             Self::TakeOver { found, is_forced } => {
                 driver::take_over(&site(false)?, &found, is_forced).map(|()| true)
             }

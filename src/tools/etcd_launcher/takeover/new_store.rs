@@ -10,7 +10,7 @@ use quorate_store::replacing::Replacing;
 use quorate_store::restoring::Restoring;
 
 use super::Site;
-use crate::etcd_launcher::members::Place;
+use crate::etcd_launcher::bootstrap::Place;
 use crate::files::LOCAL_CONFIG;
 use crate::offline::unusable;
 use crate::restore::fill::{fill, new_cluster_id, nothing_restored};

@@ -13,7 +13,7 @@ use ureq::tls::TlsConfig;
 use ureq::typestate::WithoutBody;
 use ureq::{Agent, Body, RequestBuilder};
 
-use crate::etcd_launcher::fixtures;
+use crate::etcd_launcher::auto_tls;
 use crate::http::refusal::plain;
 use crate::http::{agent_with, http_tls_of};
 
@@ -34,7 +34,7 @@ pub(super) fn pass(config: &Config) -> String {
 }
 
 pub(super) fn has_auto_tls(config: &Config) -> bool {
-    fixtures::paths(&config.nodes[0].data_dir, "peer").contains(&config.tls.peer_ca.clone().into())
+    auto_tls::paths(&config.nodes[0].data_dir, "peer").contains(&config.tls.peer_ca.clone().into())
 }
 
 /// With `--peer-auto-tls`, nodes accept each other, but not the P-521 certificate that etcd makes.

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use quorate_config::keys::nearest;
 
-use super::table::{self, Value};
-use super::{bitnami, refused, stray, yaml};
+use super::flag_support::{self, Value};
+use super::{bitnami, refused, stray_characters, yaml};
 use crate::Error;
 use crate::text::escape;
 
@@ -48,13 +48,13 @@ impl Given {
                     _ => format!(
                         "an argument is not a flag{}. To give a switch a value, use =, as in \
                          --debug=false",
-                        stray::clause(word, stray::is_hard_to_see)
+                        stray_characters::clause(word, stray_characters::is_hard_to_see)
                     ),
                 }));
             };
             let (name, value) =
                 flag.split_once('=').map_or((flag, None), |(it, value)| (it, Some(value)));
-            let row = table::find(name).ok_or_else(|| unknown(name))?;
+            let row = flag_support::find(name).ok_or_else(|| unknown(name))?;
             let value = match (value, row.1) {
                 (None, Value::Switch) => "true",
                 (Some(value), _) => value,
@@ -69,7 +69,7 @@ impl Given {
 
     /// Checks a value, and replaces an earlier one. Returns whether there is such a flag.
     pub(super) fn set(&mut self, name: &str, value: &str) -> Result<bool, Error> {
-        let Some((flag, kind, _)) = table::find(name) else { return Ok(false) };
+        let Some((flag, kind, _)) = flag_support::find(name) else { return Ok(false) };
         let wanted = match kind {
             Value::Switch => switch(value).is_none().then_some("true or false"),
             Value::Number => number(value).is_none().then_some("a whole number"),
@@ -79,9 +79,9 @@ impl Given {
         };
         if let Some(wanted) = wanted {
             let cause = match kind {
-                Value::Text => stray::clause(value, char::is_control),
+                Value::Text => stray_characters::clause(value, char::is_control),
                 Value::Switch | Value::Number | Value::Time => {
-                    stray::clause(value, stray::is_outside_words)
+                    stray_characters::clause(value, stray_characters::is_outside_words)
                 }
             };
             return Err(Error::usage(format!("--{name} takes {wanted}{cause}")));
@@ -113,13 +113,13 @@ impl Given {
             // Skip variables that are not flags. Kubernetes sets those with `PORT` or `SERVICE` for
             // a service named etcd, and container images set the others.
             if ["port", "service"].iter().any(|it| name.split('-').any(|word| word == *it))
-                && table::find(&name).is_none()
+                && flag_support::find(&name).is_none()
                 || ["version", "unsupported-arch", "root-password", "root-password-file"]
                     .contains(&name.as_str())
             {
                 continue;
             }
-            if table::find(&name).is_some_and(|row| flags.contains(&row.0)) {
+            if flag_support::find(&name).is_some_and(|row| flags.contains(&row.0)) {
                 return Err(Error::usage(format!(
                     "{variable} and --{name} are both set: remove one"
                 )));
@@ -138,7 +138,7 @@ impl Given {
 
     /// An empty value counts as none.
     pub(super) fn text(&self, name: &str) -> Option<&str> {
-        debug_assert!(table::find(name).is_some_and(|row| row.0 == name), "{name}");
+        debug_assert!(flag_support::find(name).is_some_and(|row| row.0 == name), "{name}");
         self.values.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
 
@@ -163,7 +163,7 @@ impl Given {
 }
 
 fn unknown(name: &str) -> Error {
-    let hint = nearest(name, table::FLAGS.iter().map(|row| row.0))
+    let hint = nearest(name, flag_support::FLAGS.iter().map(|row| row.0))
         .map(|it| format!(": did you mean --{it}?"));
     Error::usage(format!(
         "etcd has no flag --{}{}",

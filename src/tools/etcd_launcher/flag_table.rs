@@ -2,8 +2,8 @@
 //!
 //! A flag that protects something is translated or refused, never ignored.
 
-use super::table::Fate::{self, Becomes, Ignored, Refused};
-use super::table::Value::{self, Number, Switch, Text, Time};
+use super::flag_support::Fate::{self, Becomes, Ignored, Refused};
+use super::flag_support::Value::{self, Number, Switch, Text, Time};
 
 /// Flags that are treated the same way, with the explanation.
 pub(super) type Group = (Fate, &'static str, &'static [(&'static str, Value)]);

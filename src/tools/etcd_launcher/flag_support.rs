@@ -2,8 +2,8 @@
 
 use std::sync::LazyLock;
 
-use super::flags::GROUPS;
-use super::given::{Given, switch};
+use super::flag_set::{Given, switch};
+use super::flag_table::GROUPS;
 use super::refused;
 use crate::Error;
 use crate::text::escape;

@@ -7,7 +7,7 @@ use quorate_client::{Client, Error, MemberInfo};
 use serde_json::{Value, json};
 
 use super::HttpGet;
-use super::record::float;
+use super::measurements::float;
 
 /// How long a node may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(2);

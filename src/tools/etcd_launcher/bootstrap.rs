@@ -16,9 +16,9 @@ use serde::Deserialize;
 use ureq::Agent;
 
 use super::addresses::{Url, preferred};
-use super::given::Given;
+use super::flag_set::Given;
 use super::refused;
-use super::saved::restorable;
+use super::saved_config::restorable;
 use crate::files::LOCAL_CONFIG;
 use crate::http::refusal::plain;
 use crate::offline::{refused_start, unusable};

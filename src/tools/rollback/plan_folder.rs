@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use tempfile::NamedTempFile;
 
-use super::file::not_saved;
+use super::plan_file::not_saved;
 use crate::{Error, Frontend, files};
 
 /// How many finished plans are kept.

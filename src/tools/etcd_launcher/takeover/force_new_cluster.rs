@@ -18,8 +18,8 @@ use quorate_store::layout::FORCE_FLAG_SEEN;
 use quorate_store::replacing::Replacing;
 use quorate_store::salvage::salvage;
 
-use super::lobby::Lobby;
 use super::new_store::NewStore;
+use super::server::Lobby;
 use super::{LINGER, Site, not_changed};
 use crate::Error;
 use crate::offline::{offline, unusable};

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::ledger::{Counts, Ledger};
+use super::acknowledged::{Counts, Ledger};
 use super::outages::Outages;
 
 /// The number of writers.

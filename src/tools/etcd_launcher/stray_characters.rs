@@ -1,6 +1,6 @@
 //! Names the character that spoils a setting. The setting is not quoted, since it may be a secret.
 
-use super::given::Given;
+use super::flag_set::Given;
 use crate::Error;
 
 /// Adds the stray characters of the flags that a refusal names. As in etcd, a text may have quotes

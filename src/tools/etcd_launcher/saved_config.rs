@@ -13,7 +13,7 @@ use quorate_protocol::types::{ClusterId, Index, Member, MemberRole, Membership, 
 use quorate_server::run::Probe;
 use quorate_store::marker;
 
-use super::takeover::forcing;
+use super::takeover::force_new_cluster;
 use super::translation::Translation;
 use crate::Error;
 use crate::files::{self, LOCAL_CONFIG};
@@ -142,7 +142,7 @@ impl FromFlags {
         let dir = &self.translation.data_dir;
         self.write(&self.translation.text());
         self.mark();
-        forcing::remember(dir, self.has_force_flag)
+        force_new_cluster::remember(dir, self.has_force_flag)
             .map_err(|error| Error::file(&dir.to_string_lossy(), &error))
     }
 

@@ -22,7 +22,7 @@ pub(super) struct Endings(Vec<(i32, Signal)>);
 
 impl Endings {
     pub(super) fn listen() -> Self {
-        let ignored = crate::cli::shared::unfinished::ignored();
+        let ignored = crate::cli::shared::signal_cleanup::ignored();
         let others = OTHERS.into_iter().chain(of_this_system());
         let others = others.filter(|number| ignored >> (number - 1) & 1 == 0);
         // The C library keeps some real-time signals for itself.

@@ -8,9 +8,9 @@ use quorate_protocol::wire::client::Status;
 use quorate_server::ui::PlaygroundReply;
 use ureq::tls::TlsConfig;
 
+use super::checker::Proof;
 use super::cluster::Cluster;
-use super::proof::Proof;
-use super::words::{Action, HELP, Target};
+use super::commands::{Action, HELP, Target};
 use super::{Console, Summary};
 use crate::http::agent_with;
 use crate::{Cause, Error};
@@ -133,8 +133,8 @@ impl<'a> Play<'a> {
         Ok(())
     }
 
-    async fn act_on(&mut self, id: u64, action: super::words::NodeAction) -> Result<(), Error> {
-        use super::words::NodeAction;
+    async fn act_on(&mut self, id: u64, action: super::commands::NodeAction) -> Result<(), Error> {
+        use super::commands::NodeAction;
         match action {
             NodeAction::Kill => {
                 if self.cluster.kill(id).await {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use quorate_protocol::wire::client::Status;
-use quorate_tools::etcd_launcher::{cluster_at, saved};
+use quorate_tools::etcd_launcher::{cluster_at, saved_config};
 use quorate_tools::http::http_tls_of;
 use ureq::tls::TlsConfig;
 
@@ -55,7 +55,7 @@ async fn at_clients(config: &Config, own: &Status) -> Vec<(String, u64)> {
 
 /// The same for peer addresses. With TLS, this needs the node's own certificate.
 async fn at_peers(common: &Common, config: &Config, own: &Status) -> Vec<(String, u64)> {
-    let mut named = BTreeSet::from_iter(saved::named_peers(common.config_file()));
+    let mut named = BTreeSet::from_iter(saved_config::named_peers(common.config_file()));
     named.extend(config.cluster.other_peers().map(|(_, peer)| peer.to_owned()));
     named.retain(|address| own.members.iter().all(|member| member.peer != *address));
     let Some(node) = config.nodes.first().filter(|_| !named.is_empty()) else { return vec![] };

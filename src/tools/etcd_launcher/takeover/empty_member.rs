@@ -7,7 +7,7 @@ use quorate_core::start::MemberWithData;
 use quorate_etcd::takeover::Stage;
 
 use super::Site;
-use super::lobby::Lobby;
+use super::server::Lobby;
 use crate::Error;
 
 /// Members dial a missing one at least twice a second.

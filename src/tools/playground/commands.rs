@@ -1,5 +1,5 @@
 //! Parses the playground's commands. To add one, extend `Action`, `parse` and `HELP`, and execute
-//! it in `play.rs`.
+//! it in `execute.rs`.
 
 use std::time::Duration;
 
