@@ -11,7 +11,7 @@ use quorate_tools::Frontend;
 use crate::cli::args::Common;
 use crate::cli::cluster::node::systemd;
 use crate::cli::shared::output::warn;
-use crate::cli::shared::signal_cleanup::Unfinished;
+use crate::cli::shared::signal_cleanup::RemoveOnSignal;
 use crate::cli::shared::stderr::say;
 
 impl Observer for Common {
@@ -47,7 +47,7 @@ impl Frontend for Common {
         &self,
         create: &mut dyn FnMut() -> io::Result<PathBuf>,
     ) -> io::Result<Box<dyn Any>> {
-        Ok(Box::new(Unfinished::make(create)?.1))
+        Ok(Box::new(RemoveOnSignal::make(create)?.1))
     }
 }
 

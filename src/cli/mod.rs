@@ -65,7 +65,7 @@ pub fn run(cli: Cli) -> Result<(), Failed> {
         access::prepare(&common)?;
     }
     if frees_resources(&command) {
-        connect::use_spare_places();
+        connect::use_reserved_slots();
     }
     if let Command::Watch(args) = &command {
         data::patterns::check_watch(&common, args);

@@ -71,3 +71,25 @@ pub fn milliseconds(word: &str) -> Result<u64, String> {
 pub fn waiting(word: &str) -> Result<u64, String> {
     if matches!(word, "0" | "0ms" | "0s" | "0m" | "0h" | "0d") { Ok(0) } else { milliseconds(word) }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_have_units_and_a_bare_number_is_milliseconds() {
+        let times =
+            [("250", 250), ("250ms", 250), ("10s", 10_000), ("5m", 300_000), ("2h", 7_200_000)];
+        for (word, wanted) in times {
+            assert_eq!(milliseconds(word), Ok(wanted));
+        }
+        for word in
+            ["", "s", "0s", "-1s", "1.5s", "10 s", "10w", "99999999999999999999d", "213503982335d"]
+        {
+            assert!(milliseconds(word).is_err(), "{word}");
+        }
+        for (word, why) in [("213503982335d", "too long"), ("0s", "than 0"), ("1w", "such as")] {
+            assert!(milliseconds(word).unwrap_err().contains(why), "{word}");
+        }
+    }
+}

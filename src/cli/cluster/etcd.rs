@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::path::Path;
 
-use quorate_tools::etcd_launcher::{Given, Launcher, help};
+use quorate_tools::etcd_launcher::{FlagSet, Launcher, help};
 
 use super::node::{self, Launch, NodeLog, boot_wait};
 use crate::cli::args::{Common, NodeArgs};
@@ -31,7 +31,7 @@ pub fn as_command(words: impl Iterator<Item = OsString>) -> Vec<OsString> {
 /// # Errors
 /// If a flag is wrong or refused, or the node cannot start.
 pub fn etcd(common: &Common, flags: &[String]) -> Result<(), Failed> {
-    let line = Given::of_line(flags)?;
+    let line = FlagSet::of_line(flags)?;
     if line.is_on("help") || line.is_on("h") {
         return print_line(help());
     }
@@ -48,7 +48,7 @@ pub fn etcd(common: &Common, flags: &[String]) -> Result<(), Failed> {
     let log = NodeLog::install(&launcher.config, common.verbose);
     log::info!("node: Quorate {} runs in place of etcd", env!("CARGO_PKG_VERSION"));
     launcher.notes.iter().for_each(|note| log::info!("flags: {note}"));
-    if launcher.given.is_on("enable-v2") {
+    if launcher.flag_set.is_on("enable-v2") {
         log::warn!("flags: despite --enable-v2, clients of version 2 of the API will fail");
     }
     node::log_warnings(&launcher.warnings);

@@ -23,8 +23,7 @@ pub async fn playground(args: &PlaygroundArgs) -> Result<(), Failed> {
     });
     let options =
         Options { nodes: args.nodes, port: args.port, script: args.script.clone(), chaos };
-    let summary =
-        playground::playground(&Terminal::new(), |text| warn(false, text), &options).await?;
+    let summary = playground::run(&Terminal::new(), |text| warn(false, text), &options).await?;
     summary.lines.into_iter().try_for_each(print_line)?;
     Ok(summary.outcome?)
 }

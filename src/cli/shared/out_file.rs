@@ -16,7 +16,7 @@ use quorate_tools::files::dir;
 use tempfile::{Builder, NamedTempFile};
 
 use crate::cli::shared::private;
-use crate::cli::shared::signal_cleanup::Unfinished;
+use crate::cli::shared::signal_cleanup::RemoveOnSignal;
 
 /// The most symbolic links that Linux follows in one path (path_resolution(7)).
 const LINKS: usize = 40;
@@ -27,7 +27,7 @@ pub(crate) enum OutFile {
     /// Standard output, or an existing target that is not a regular file.
     Direct { file: File, is_stdout: bool },
     /// A temporary file next to the target. The fields are dropped in this order.
-    Beside { file: NamedTempFile, _unfinished: Unfinished, target: PathBuf, json: bool },
+    Beside { file: NamedTempFile, _unfinished: RemoveOnSignal, target: PathBuf, json: bool },
 }
 
 impl OutFile {
@@ -63,7 +63,7 @@ impl OutFile {
         // 600, because the store's data is private.
         let make =
             || Builder::new().prefix(".quorate-").suffix(".partial").tempfile_in(dir(&target));
-        let (file, unfinished) = Unfinished::make(make)?;
+        let (file, unfinished) = RemoveOnSignal::make(make)?;
         Ok(Self::Beside { file, _unfinished: unfinished, target, json })
     }
 

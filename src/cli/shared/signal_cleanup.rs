@@ -25,9 +25,9 @@ struct Registry {
 /// Registers a path for removal if a signal terminates the process. Dropping this guard only
 /// unregisters the path.
 #[derive(Debug)]
-pub(crate) struct Unfinished(PathBuf);
+pub(crate) struct RemoveOnSignal(PathBuf);
 
-impl Unfinished {
+impl RemoveOnSignal {
     /// Calls `make` to create a file or directory, and registers its path.
     ///
     /// # Errors
@@ -48,7 +48,7 @@ impl Unfinished {
     }
 }
 
-impl Drop for Unfinished {
+impl Drop for RemoveOnSignal {
     fn drop(&mut self) {
         registry().paths.remove(&self.0);
     }

@@ -21,12 +21,12 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 
 /// How long to wait for a stalled reader before dropping lines.
-const PATIENCE: Timespec = Timespec { tv_sec: 1, tv_nsec: 0 };
+const READER_TIMEOUT: Timespec = Timespec { tv_sec: 1, tv_nsec: 0 };
 const AT_ONCE: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
 /// The most bytes that a writable pipe accepts without blocking (`PIPE_BUF` in pipe(7)).
 const PIECE: usize = 4_096;
 /// How long to wait for another thread to finish its line.
-const TURN_PATIENCE: Duration = Duration::from_millis(20);
+const TURN_TIMEOUT: Duration = Duration::from_millis(20);
 const TURN_POLL: Duration = Duration::from_micros(50);
 
 /// How many writes were dropped since the last successful one. Global, as standard error is.
@@ -54,7 +54,7 @@ impl Lines {
     fn has_room() -> bool {
         let stderr = io::stderr();
         let mut asked = [PollFd::new(&stderr, PollFlags::OUT)];
-        let time = if DROPPED.load(Ordering::Relaxed) == 0 { PATIENCE } else { AT_ONCE };
+        let time = if DROPPED.load(Ordering::Relaxed) == 0 { READER_TIMEOUT } else { AT_ONCE };
         let ready = match poll(&mut asked, Some(&time)) {
             // A signal, usually SIGTERM, interrupted the wait. The pipe may still be full.
             Err(Errno::INTR) => poll(&mut asked, Some(&AT_ONCE)),
@@ -115,7 +115,7 @@ impl Turns {
         let began = Instant::now();
         let next = |last: u64| (last + 1) | 1;
         let claim = |last: u64| {
-            (last.is_multiple_of(2) || began.elapsed() >= TURN_PATIENCE).then(|| next(last))
+            (last.is_multiple_of(2) || began.elapsed() >= TURN_TIMEOUT).then(|| next(last))
         };
         loop {
             match self.0.fetch_update(Ordering::SeqCst, Ordering::SeqCst, claim) {
@@ -155,7 +155,7 @@ mod tests {
         let stuck = turns.take();
         let began = Instant::now();
         drop(turns.take());
-        assert!(began.elapsed() >= TURN_PATIENCE);
+        assert!(began.elapsed() >= TURN_TIMEOUT);
         assert!(is_free());
         let _later = turns.take();
         drop(stuck);

@@ -48,14 +48,14 @@ pub(crate) enum Purpose {
 }
 
 /// A time by the leader's clock, in milliseconds since 1970.
-pub(crate) struct Placed {
+pub(crate) struct LeaderTime {
     pub(crate) time_ms: i64,
     /// The earliest and latest that this time could be, by the other relevant clocks.
     doubt: [i64; 2],
 }
 
 /// Converts a time to the leader's clock. Nodes of version 0.4.0 do not report their clock.
-pub(crate) fn place(nodes: &mut Nodes, time: &PastTime) -> Result<Placed, Failed> {
+pub(crate) fn place(nodes: &mut Nodes, time: &PastTime) -> Result<LeaderTime, Failed> {
     let (clock, lead) = leaders_clock(nodes)?;
     let now_ms = Timestamp::now().as_millisecond();
     let next_day = time.local.tomorrow().map(|it| it.timestamp().as_millisecond());
@@ -83,7 +83,7 @@ fn leaders_clock(nodes: &mut Nodes) -> Result<(ClusterTime, i64), Failed> {
 }
 
 /// `None` if the time is in the future by both clocks.
-fn by_clocks(time: &PastTime, now_ms: i64, lead: i64, clock: ClusterTime) -> Option<Placed> {
+fn by_clocks(time: &PastTime, now_ms: i64, lead: i64, clock: ClusterTime) -> Option<LeaderTime> {
     let local = time.local.timestamp().as_millisecond();
     let time_ms = if time.is_relative { local + lead } else { local };
     // The user may have read the time from this machine's clock, or from the history.
@@ -93,13 +93,13 @@ fn by_clocks(time: &PastTime, now_ms: i64, lead: i64, clock: ClusterTime) -> Opt
     let is_of_this_leader = now_ms + lead - first + difference < clock.led_ms.cast_signed();
     let margin = if is_of_this_leader { 0 } else { difference };
     let doubt = [first - margin, last + margin];
-    (local <= now_ms + lead.max(0)).then_some(Placed { time_ms, doubt })
+    (local <= now_ms + lead.max(0)).then_some(LeaderTime { time_ms, doubt })
 }
 
 /// Asks for the revision at a time, and names both on standard error.
 pub(crate) fn revision_at(common: &Common, time: &PastTime, to: Purpose) -> Result<u64, Failed> {
     let mut nodes = Nodes::new(common)?;
-    let Placed { time_ms, doubt } = place(&mut nodes, time)?;
+    let LeaderTime { time_ms, doubt } = place(&mut nodes, time)?;
     let mut ask = |ms: i64| nodes.retry::<Found>(&format!("/v1/revision?time_ms={}", ms.max(0)));
     let Found { revision, earliest, latest, oldest_ms } = ask(time_ms)?;
     let placed = Timestamp::from_millisecond(time_ms).unwrap_or_default();
@@ -155,7 +155,7 @@ mod tests {
         let time = PastTime { local, is_relative, written: String::new() };
         let clock =
             ClusterTime { leader_ms: 0, difference_ms: difference * 1_000, led_ms: led * 1_000 };
-        let Placed { time_ms, doubt } = by_clocks(&time, 0, lead * 1_000, clock)?;
+        let LeaderTime { time_ms, doubt } = by_clocks(&time, 0, lead * 1_000, clock)?;
         Some([doubt[0], time_ms, doubt[1]].map(|ms| ms / 1_000))
     }
 

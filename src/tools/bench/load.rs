@@ -17,11 +17,11 @@ use quorate_client::{Client, Outcomes, Tagged};
 use super::measurements::{Measurements, Span};
 use super::schedule::Schedule;
 use super::settings::Settings;
-use super::timer::Alarm;
+use super::timer::Timer;
 use super::workload::{Asked, Workload};
 use crate::Error;
 
-/// The shortest alarm, in nanoseconds. More precision is not worth the cost.
+/// The shortest timer, in nanoseconds. More precision is not worth the cost.
 const TICK: u64 = 50_000;
 /// The most outcomes taken at once.
 const BATCH: usize = 4_096;
@@ -106,7 +106,7 @@ impl<'a> Load<'a> {
     }
 
     async fn open(&mut self, mut schedule: Schedule) -> io::Result<()> {
-        let mut alarm = Alarm::new()?;
+        let mut timer = Timer::new()?;
         let mut set_to = None;
         let mut taken = Vec::with_capacity(BATCH);
         let until = self.record.span.until;
@@ -123,17 +123,17 @@ impl<'a> Load<'a> {
             if now >= until && self.in_flight() == 0 {
                 break;
             }
-            // Without a free slot, the next request waits for a reply rather than for the alarm.
+            // Without a free slot, the next request waits for a reply rather than for the timer.
             let next = schedule.next().max(now + TICK).min(until);
             let wakes = now < until && !self.free.is_empty();
             if wakes && set_to != Some(schedule.next()) {
-                alarm.set(Duration::from_nanos(next.saturating_sub(self.now())))?;
+                timer.set(Duration::from_nanos(next.saturating_sub(self.now())))?;
                 set_to = Some(schedule.next());
             }
             tokio::select! {
                 _ = self.outcomes.take(&mut taken, BATCH) => {}
-                rung = alarm.rung(), if wakes => {
-                    rung?;
+                fired = timer.fired(), if wakes => {
+                    fired?;
                     set_to = None;
                 }
             }
@@ -172,18 +172,18 @@ impl<'a> Load<'a> {
     }
 
     fn send(&mut self, client: usize, due: u64) {
-        let Some(place) = self.free.pop() else { return };
+        let Some(slot) = self.free.pop() else { return };
         let (asked, op) = self.workload.next();
-        self.requests[place] = Request { due, client, asked };
+        self.requests[slot] = Request { due, client, asked };
         self.room[client] -= 1;
-        self.clients[client].submit_to(&self.outcomes, place as u64, op, None);
+        self.clients[client].submit_to(&self.outcomes, slot as u64, op, None);
     }
 
     /// Records an outcome, and returns the index of its client.
     fn ended(&mut self, (tag, result): Tagged, now: u64) -> usize {
-        let place = usize::try_from(tag).expect("tags are places in memory");
-        let Request { due, client, asked } = self.requests[place];
-        self.free.push(place);
+        let slot = usize::try_from(tag).expect("tags are places in memory");
+        let Request { due, client, asked } = self.requests[slot];
+        self.free.push(slot);
         self.room[client] += 1;
         let ended = self.workload.answered(asked, result);
         self.record.ended(due, now, asked.is_read, &ended);

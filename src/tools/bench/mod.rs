@@ -1,7 +1,7 @@
 //! Measures how many requests a second a cluster answers, and how long each of them takes.
 //!
 //! `load` runs a closed or open loop of the requests defined by `workload`, `keys` and `schedule`.
-//! `measurements` collects the measurements. `report` formats them with the machine's baseline (`machine`)
+//! `measurements` has the figures. `report` formats them with the machine's baseline (`machine`)
 //! and the nodes' resource use (`node_usage`). `docs/sizing.md` explains the output. Range
 //! operations and load from several machines are not supported.
 
@@ -35,7 +35,7 @@ use ureq::typestate::WithoutBody;
 use crate::Error;
 use load::Load;
 use measurements::Measurements;
-use node_usage::{Nodes, Readings, Servers};
+use node_usage::{NodeUsage, Nodes, Readings};
 use report::{Generator, Report};
 use schedule::Schedule;
 use workload::Workload;
@@ -105,7 +105,7 @@ pub async fn run(
         let _ = client.close().await;
     }
     let answered = record.each_second.iter().sum();
-    let servers = Servers::between(&usage.before, &usage.after, answered);
+    let servers = NodeUsage::between(&usage.before, &usage.after, answered);
     let generator = Generator {
         cpu_seconds: usage.own_cpu_seconds,
         seconds: settings.time.as_secs_f64(),

@@ -90,13 +90,13 @@ struct Used {
 
 /// The nodes' resource use between two samples.
 #[derive(Clone, Debug)]
-pub(super) struct Servers {
+pub(super) struct NodeUsage {
     nodes: Vec<Used>,
     /// How many requests were answered meanwhile.
     requests: u64,
 }
 
-impl Servers {
+impl NodeUsage {
     pub(super) fn between(before: &Readings, after: &Readings, requests: u64) -> Self {
         let cpu_before = |node: u64| {
             let found = before.0.iter().find(|(other, _, _)| *other == node);
@@ -171,7 +171,7 @@ mod tests {
     fn a_silent_or_restarted_node_is_unknown() {
         let before = readings(&[Some(1.0), Some(2.0), None, Some(9.0)]);
         let after = readings(&[Some(4.0), None, Some(1.0), Some(0.5)]);
-        let servers = Servers::between(&before, &after, 1_000_000);
+        let servers = NodeUsage::between(&before, &after, 1_000_000);
         assert_eq!(
             servers.line(),
             "n1 3.00 s CPU (3.0 us each), 1 MiB; n2 unknown; n3 unknown; n4 unknown"
@@ -181,7 +181,7 @@ mod tests {
             (&json[0]["cpu_us_per_operation"], &json[1]["cpu_seconds"]),
             (&3.0.into(), &Value::Null)
         );
-        let none = Servers::between(&before, &after, 0);
+        let none = NodeUsage::between(&before, &after, 0);
         assert_eq!(none.json()[0]["cpu_us_per_operation"], Value::Null);
     }
 }

@@ -7,7 +7,7 @@ use super::Results;
 use super::compare::Earlier;
 use super::machine::Machine;
 use super::measurements::{Measurements, PERCENTILES, float, latency_json};
-use super::node_usage::Servers;
+use super::node_usage::NodeUsage;
 use super::options::Operation;
 use super::settings::Settings;
 use super::sparkline::sparkline;
@@ -42,7 +42,7 @@ pub(super) struct Report<'a> {
     pub(super) settings: &'a Settings,
     pub(super) record: Measurements,
     pub(super) machine: Machine,
-    pub(super) servers: Servers,
+    pub(super) servers: NodeUsage,
     pub(super) generator: Generator,
 }
 

@@ -5,11 +5,11 @@ use std::io;
 use std::time::Duration;
 
 #[cfg(target_os = "linux")]
-pub(super) use kernel::Alarm;
+pub(super) use kernel::Timer;
 #[cfg(not(target_os = "linux"))]
-pub(super) use runtime::Alarm;
+pub(super) use runtime::Timer;
 
-/// An alarm based on timerfd, which is only tens of microseconds late.
+/// A timer based on timerfd, which is only tens of microseconds late.
 #[cfg(target_os = "linux")]
 mod kernel {
     use std::os::fd::OwnedFd;
@@ -23,9 +23,9 @@ mod kernel {
     use super::{Duration, io};
 
     /// A one-shot timer.
-    pub(in super::super) struct Alarm(AsyncFd<OwnedFd>);
+    pub(in super::super) struct Timer(AsyncFd<OwnedFd>);
 
-    impl Alarm {
+    impl Timer {
         /// # Errors
         /// If the kernel cannot create the timer.
         pub(in super::super) fn new() -> io::Result<Self> {
@@ -39,7 +39,7 @@ mod kernel {
             Ok(Self(registered))
         }
 
-        /// Sets the alarm, replacing any earlier time.
+        /// Sets the timer, replacing any earlier time.
         pub(in super::super) fn set(&mut self, after: Duration) -> io::Result<()> {
             // A zero duration would disarm the timer.
             let value = Timespec::try_from(after.max(Duration::from_nanos(1)));
@@ -50,15 +50,15 @@ mod kernel {
             Ok(())
         }
 
-        /// Waits until the alarm fires. Dropping the future leaves the alarm set.
-        pub(in super::super) async fn rung(&mut self) -> io::Result<()> {
+        /// Waits until the timer fires. Dropping the future leaves the timer set.
+        pub(in super::super) async fn fired(&mut self) -> io::Result<()> {
             loop {
                 let mut guard = self.0.readable().await?;
                 let mut count = [0; 8];
                 let read = guard.try_io(|fd| Ok(rustix::io::read(fd, &mut count)?));
                 match read {
                     Ok(read) => return read.map(drop),
-                    // The alarm was reset after it became readable.
+                    // The timer was reset after it became readable.
                     Err(_) => continue,
                 }
             }
@@ -71,9 +71,9 @@ mod kernel {
 mod runtime {
     use super::{Duration, io};
 
-    pub(in super::super) struct Alarm(tokio::time::Instant);
+    pub(in super::super) struct Timer(tokio::time::Instant);
 
-    impl Alarm {
+    impl Timer {
         pub(in super::super) fn new() -> io::Result<Self> {
             Ok(Self(tokio::time::Instant::now()))
         }
@@ -83,7 +83,7 @@ mod runtime {
             Ok(())
         }
 
-        pub(in super::super) async fn rung(&mut self) -> io::Result<()> {
+        pub(in super::super) async fn fired(&mut self) -> io::Result<()> {
             tokio::time::sleep_until(self.0).await;
             Ok(())
         }
@@ -98,17 +98,17 @@ mod tests {
 
     #[tokio::test]
     async fn it_rings_not_before_its_time_and_can_be_set_again() {
-        let mut alarm = Alarm::new().unwrap();
+        let mut timer = Timer::new().unwrap();
         for after in [Duration::ZERO, Duration::from_micros(300), Duration::from_millis(3)] {
             let set = Instant::now();
-            alarm.set(after).unwrap();
-            alarm.rung().await.unwrap();
+            timer.set(after).unwrap();
+            timer.fired().await.unwrap();
             assert!(set.elapsed() >= after, "{:?} after {after:?}", set.elapsed());
         }
-        alarm.set(Duration::from_secs(3_600)).unwrap();
-        let waiting = tokio::time::timeout(Duration::from_millis(5), alarm.rung());
+        timer.set(Duration::from_secs(3_600)).unwrap();
+        let waiting = tokio::time::timeout(Duration::from_millis(5), timer.fired());
         assert!(waiting.await.is_err());
-        alarm.set(Duration::from_micros(100)).unwrap();
-        alarm.rung().await.unwrap();
+        timer.set(Duration::from_micros(100)).unwrap();
+        timer.fired().await.unwrap();
     }
 }

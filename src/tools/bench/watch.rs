@@ -12,7 +12,7 @@ use quorate_node::process::cpu_seconds;
 use serde_json::json;
 
 use super::measurements::{float, histogram, latency_json};
-use super::node_usage::{Nodes, Readings, Servers};
+use super::node_usage::{NodeUsage, Nodes, Readings};
 use super::options::Options;
 use super::overwrite_check::check_range;
 use super::report::times;
@@ -96,7 +96,7 @@ pub async fn run(target: &Target, settings: Settings<'_>) -> Result<Results, Err
     let took = tally.last.get().duration_since(begun).as_secs_f64();
     let own = cpu_seconds() - own;
     let servers =
-        Servers::between(&before, &Readings::take(&members, target.http_get).await, written);
+        NodeUsage::between(&before, &Readings::take(&members, target.http_get).await, written);
     let _ = writer.close().await;
     let delivered = tally.delivered.get();
     let latency = tally.latency.into_inner();

@@ -6,7 +6,7 @@ use quorate_config::address_of;
 use quorate_config::machines::{host_of, is_local};
 use tokio::net::TcpSocket;
 
-use super::flag_set::Given;
+use super::flag_set::FlagSet;
 use super::refused;
 use crate::Error;
 use crate::text::escape;
@@ -87,8 +87,8 @@ impl Url {
     }
 }
 
-pub(super) fn urls(given: &Given, flag: &str) -> Result<Vec<Url>, Error> {
-    given.list(flag).into_iter().map(|text| Url::parse(flag, text)).collect()
+pub(super) fn urls(flag_set: &FlagSet, flag: &str) -> Result<Vec<Url>, Error> {
+    flag_set.list(flag).into_iter().map(|text| Url::parse(flag, text)).collect()
 }
 
 /// The URL that other machines can most likely reach.

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use quorate_actors::shared::settings::RootPassword;
 
-use super::flag_set::{Given, environment};
+use super::flag_set::{FlagSet, environment};
 use super::refused;
 use crate::Error;
 use crate::files::read_bounded;
@@ -41,17 +41,20 @@ pub fn root_password() -> Result<Option<RootPassword>, Error> {
 }
 
 /// Finds the data where the scripts keep it, and refuses to start empty where they would restore.
-pub(super) fn find_data(given: &mut Given, env: &BTreeMap<String, String>) -> Result<(), Error> {
+pub(super) fn find_data(
+    flag_set: &mut FlagSet,
+    env: &BTreeMap<String, String>,
+) -> Result<(), Error> {
     // Without the address the start is refused later: the scripts' default is open to every host.
-    if given.text("data-dir").is_none()
-        && given.text("listen-client-urls").is_some()
+    if flag_set.text("data-dir").is_none()
+        && flag_set.text("listen-client-urls").is_some()
         && Path::new("/bitnami/etcd").is_dir()
     {
-        given.set("data-dir", "/bitnami/etcd/data")?;
+        flag_set.set("data-dir", "/bitnami/etcd/data")?;
     }
     let has_data = |dir| std::fs::read_dir(dir).is_ok_and(|mut files| files.next().is_some());
     if env.get("ETCD_START_FROM_SNAPSHOT").is_some_and(|word| is_yes(word))
-        && !given.text("data-dir").is_some_and(has_data)
+        && !flag_set.text("data-dir").is_some_and(has_data)
     {
         return Err(refused(
             "ETCD_START_FROM_SNAPSHOT is read only by the scripts of Bitnami's image, so the store \

@@ -16,7 +16,7 @@ use serde::Deserialize;
 use ureq::Agent;
 
 use super::addresses::{Url, preferred};
-use super::flag_set::Given;
+use super::flag_set::FlagSet;
 use super::refused;
 use super::saved_config::restorable;
 use crate::files::LOCAL_CONFIG;
@@ -27,12 +27,12 @@ use crate::{Cause, Error};
 /// How long to try to join. The other members may be starting, or may not have applied the change
 /// that adds this member.
 const JOIN_TIME: Duration = Duration::from_secs(60);
-const NEWS_TIME: Duration = Duration::from_secs(5);
+const MEMBER_ADD_WAIT: Duration = Duration::from_secs(5);
 const ANSWER_TIME: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// A node's place in its cluster.
-pub(super) struct Place {
+/// What a node starts with: its id, its cluster, and the members to found it with or to join.
+pub(super) struct Bootstrap {
     pub(super) cluster: String,
     pub(super) id: NodeId,
     /// The peer address that the node had at its last start.
@@ -45,9 +45,9 @@ pub(super) struct Place {
 }
 
 /// The members of `--initial-cluster` by name, each with one URL. Every node picks the same URL.
-pub(super) fn listed(given: &Given) -> Result<BTreeMap<String, Url>, Error> {
+pub(super) fn listed(flag_set: &FlagSet) -> Result<BTreeMap<String, Url>, Error> {
     let mut all = BTreeMap::<&str, Vec<Url>>::new();
-    for entry in given.list("initial-cluster") {
+    for entry in flag_set.list("initial-cluster") {
         let (name, url) = entry
             .split_once('=')
             .ok_or_else(|| refused("--initial-cluster takes NAME=URL,NAME=URL"))?;
@@ -60,12 +60,12 @@ pub(super) fn listed(given: &Given) -> Result<BTreeMap<String, Url>, Error> {
     Ok(all.into_iter().filter_map(choose).collect())
 }
 
-impl Place {
+impl Bootstrap {
     pub(super) fn new(cluster: String, id: NodeId) -> Self {
         Self { cluster, id, address: None, peers: Vec::new(), joins: None, join: Vec::new() }
     }
 
-    /// The place of a node that has already been in a cluster. As in etcd, it overrides the flags.
+    /// The bootstrap of a node that has already been in a cluster. As in etcd, it overrides the flags.
     pub(super) fn stored(data_dir: &Path) -> Result<Option<Self>, Error> {
         let files = survey(data_dir).map_err(|error| unusable(&error))?;
         let has_store = files.has_store();
@@ -88,27 +88,27 @@ impl Place {
         Ok(Some(Self { address: address.map(Into::into), peers, join, ..Self::new(cluster, id) }))
     }
 
-    /// This node's place among these members. If a restore would leave it out, it can only join.
+    /// This node's bootstrap with these members. If a restore would leave it out, it can only join.
     pub(super) fn among(&self, membership: &Membership) -> Self {
-        let mut place = Self::new(self.cluster.clone(), self.id);
+        let mut bootstrap = Self::new(self.cluster.clone(), self.id);
         let members = restorable(membership);
         let others = members.iter().filter(|it| it.id != self.id);
         match members.iter().any(|it| it.id == self.id) {
-            true => place.peers = others.map(|it| format!("{}={}", it.id, it.peer)).collect(),
-            false => place.join = others.map(|it| it.client.clone()).collect(),
+            true => bootstrap.peers = others.map(|it| format!("{}={}", it.id, it.peer)).collect(),
+            false => bootstrap.join = others.map(|it| it.client.clone()).collect(),
         }
-        place
+        bootstrap
     }
 
-    /// The place of a founding node. Ids follow the order of the names, so all founders agree on
+    /// The bootstrap of a founding node. Ids follow the order of the names, so all founders agree on
     /// them.
     pub(super) fn founding(
-        given: &Given,
+        flag_set: &FlagSet,
         name: &str,
         listed: &BTreeMap<String, Url>,
     ) -> Result<Self, Error> {
-        let mut place = Self::new(
-            cluster_name(given.text("initial-cluster-token").unwrap_or("etcd-cluster")),
+        let mut bootstrap = Self::new(
+            cluster_name(flag_set.text("initial-cluster-token").unwrap_or("etcd-cluster")),
             NodeId(1),
         );
         let mut seen = Vec::new();
@@ -118,11 +118,11 @@ impl Place {
             }
             seen.push(url.address());
             match other == name {
-                true => place.id = NodeId(id),
-                false => place.peers.push(format!("{id}={}", url.address())),
+                true => bootstrap.id = NodeId(id),
+                false => bootstrap.peers.push(format!("{id}={}", url.address())),
             }
         }
-        Ok(place)
+        Ok(bootstrap)
     }
 
     /// Asks the other members for the id of the member that was added with the URL `own`.
@@ -141,10 +141,10 @@ impl Place {
         loop {
             let answers: Vec<_> = others.iter().map(|url| ask(agent, url)).collect();
             let mut lists = answers.iter().flatten();
-            if let Some(place) = lists.find_map(|list| list.place_of(own, listed)) {
-                return place;
+            if let Some(bootstrap) = lists.find_map(|list| list.bootstrap_of(own, listed)) {
+                return bootstrap;
             }
-            if answers.iter().any(Result::is_ok) && began.elapsed() > NEWS_TIME {
+            if answers.iter().any(Result::is_ok) && began.elapsed() > MEMBER_ADD_WAIT {
                 let text = format!(
                     "no member has the peer URL {}: run `etcdctl member add` first",
                     own.text()
@@ -199,7 +199,11 @@ fn ask(agent: &Agent, url: &Url) -> Result<List, String> {
 }
 
 impl List {
-    fn place_of(&self, own: &Url, listed: &BTreeMap<String, Url>) -> Option<Result<Place, Error>> {
+    fn bootstrap_of(
+        &self,
+        own: &Url,
+        listed: &BTreeMap<String, Url>,
+    ) -> Option<Result<Bootstrap, Error>> {
         let named = self.members.iter().find(|it| it.peer.eq_ignore_ascii_case(&own.address()));
         let member = named.or_else(|| self.members.iter().find(|it| own.leads_to(&it.peer)))?;
         if member.role == "voter" {
@@ -213,16 +217,16 @@ impl List {
         }
         let others = self.members.iter().filter(|it| it.id != member.id);
         let join = others.map(|it| it.client.clone()).collect();
-        Some(Ok(Place {
+        Some(Ok(Bootstrap {
             joins: Some(self.cluster_id),
             join,
-            ..Place::new(self.cluster.clone(), member.id)
+            ..Bootstrap::new(self.cluster.clone(), member.id)
         }))
     }
 
-    /// The place of a founder that starts after the others. A leader ignores a voter with an empty
+    /// The bootstrap of a founder that starts after the others. A leader ignores a voter with an empty
     /// log, so it needs the founders' first entry. The cluster's id shows which list that had.
-    fn late_founder(&self, own: &MemberInfo, listed: &BTreeMap<String, Url>) -> Option<Place> {
+    fn late_founder(&self, own: &MemberInfo, listed: &BTreeMap<String, Url>) -> Option<Bootstrap> {
         let founder = |id, peer: &str| Member::voter(id, peer, peer);
         let of_flags =
             listed.values().zip(1..).map(|(url, id)| founder(NodeId(id), &url.address()));
@@ -232,6 +236,6 @@ impl List {
         let first = lists
             .map(Membership::of)
             .find(|it| cluster_id(&self.cluster, it) == self.cluster_id)?;
-        first.votes(own.id).then(|| Place::new(self.cluster.clone(), own.id).among(&first))
+        first.votes(own.id).then(|| Bootstrap::new(self.cluster.clone(), own.id).among(&first))
     }
 }

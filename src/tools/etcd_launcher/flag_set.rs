@@ -14,7 +14,7 @@ use crate::text::escape;
 
 /// The flags that have a value, by their names in the table.
 #[derive(Debug, Default)]
-pub struct Given {
+pub struct FlagSet {
     pub(super) values: BTreeMap<&'static str, String>,
     /// Notes for the log about settings that were given but are not read.
     pub(super) notes: Vec<String>,
@@ -31,13 +31,13 @@ pub(super) fn environment() -> Result<BTreeMap<String, String>, Error> {
     ours.map(as_text).collect()
 }
 
-impl Given {
+impl FlagSet {
     /// Parses a command line.
     ///
     /// # Errors
     /// If a flag is unknown, or has a wrong value.
     pub fn of_line(words: &[String]) -> Result<Self, Error> {
-        let mut given = Self::default();
+        let mut flag_set = Self::default();
         let mut words = words.iter().filter(|word| *word != "--");
         while let Some(word) = words.next() {
             let Some(flag) = word.strip_prefix("--").or_else(|| word.strip_prefix('-')) else {
@@ -62,9 +62,9 @@ impl Given {
                     words.next().ok_or_else(|| Error::usage(format!("--{name} needs a value")))?
                 }
             };
-            given.set(name, value)?;
+            flag_set.set(name, value)?;
         }
-        Ok(given)
+        Ok(flag_set)
     }
 
     /// Checks a value, and replaces an earlier one. Returns whether there is such a flag.
@@ -101,11 +101,11 @@ impl Given {
         if let Some(file) =
             self.text("config-file").or(env.get("ETCD_CONFIG_FILE").map(String::as_str))
         {
-            let mut given = yaml::read(Path::new(file))?;
-            given.notes.push(format!(
+            let mut flag_set = yaml::read(Path::new(file))?;
+            flag_set.notes.push(format!(
                 "{file} has the settings; as in etcd, other flags and variables are not read"
             ));
-            return Ok(given);
+            return Ok(flag_set);
         }
         let flags: Vec<&str> = self.values.keys().copied().collect();
         for (variable, value) in env {

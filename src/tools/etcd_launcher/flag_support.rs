@@ -1,8 +1,8 @@
-//! Looks flags up in the table, applies its verdicts, and prints it.
+//! Looks flags up in the table, refuses the unsupported ones, and prints it.
 
 use std::sync::LazyLock;
 
-use super::flag_set::{Given, switch};
+use super::flag_set::{FlagSet, switch};
 use super::flag_table::GROUPS;
 use super::refused;
 use crate::Error;
@@ -18,21 +18,21 @@ pub(super) enum Value {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum Support {
     /// The flag is translated, or Quorate always behaves that way.
-    Becomes,
+    Translated,
     /// The flag has no meaning here, and the node logs that it is ignored.
     Ignored,
     /// The node does not start, unless the flag is off or empty.
     Refused,
 }
 
-/// A flag's name, what it takes, and its fate with the explanation.
-pub(super) type Flag = (&'static str, Value, (Fate, &'static str));
+/// A flag's name, what it takes, and how it is supported, with the explanation.
+pub(super) type Flag = (&'static str, Value, (Support, &'static str));
 
 pub(super) static FLAGS: LazyLock<Vec<Flag>> = LazyLock::new(|| {
-    let each = GROUPS.iter().flat_map(|(fate, text, flags)| {
-        flags.iter().map(|(name, value)| (*name, *value, (*fate, *text)))
+    let each = GROUPS.iter().flat_map(|(support, text, flags)| {
+        flags.iter().map(|(name, value)| (*name, *value, (*support, *text)))
     });
     each.collect()
 });
@@ -60,42 +60,42 @@ pub(super) fn find(name: &str) -> Option<&'static Flag> {
 ///
 /// # Errors
 /// Names every flag that is refused, with the reason.
-pub(super) fn judge(given: &Given) -> Result<Vec<String>, Error> {
-    let mut notes = given.notes.clone();
+pub(super) fn check(flag_set: &FlagSet) -> Result<Vec<String>, Error> {
+    let mut notes = flag_set.notes.clone();
     let mut refusals = Vec::new();
-    for (name, value, (fate, why)) in FLAGS.iter().filter(|it| given.text(it.0).is_some()) {
-        match fate {
-            Fate::Ignored => notes.push(format!("--{name} is ignored: {why}")),
-            Fate::Refused if asks_for_it(given, name, *value) => {
+    for (name, value, (support, why)) in FLAGS.iter().filter(|it| flag_set.text(it.0).is_some()) {
+        match support {
+            Support::Ignored => notes.push(format!("--{name} is ignored: {why}")),
+            Support::Refused if asks_for_it(flag_set, name, *value) => {
                 refusals.push(format!("--{name} is refused: {why}"));
             }
-            Fate::Refused | Fate::Becomes => {}
+            Support::Refused | Support::Translated => {}
         }
     }
-    refusals.extend(refused_values(given));
+    refusals.extend(refused_values(flag_set));
     if refusals.is_empty() { Ok(notes) } else { Err(refused(refusals.join("\n"))) }
 }
 
-fn asks_for_it(given: &Given, name: &str, value: Value) -> bool {
+fn asks_for_it(flag_set: &FlagSet, name: &str, value: Value) -> bool {
     match (name, value) {
-        ("proxy", _) => given.text(name) != Some("off"),
+        ("proxy", _) => flag_set.text(name) != Some("off"),
         ("peer-client-cert-file" | "peer-client-key-file", _) => {
-            given.text(name) != given.text(&name.replace("client-", ""))
+            flag_set.text(name) != flag_set.text(&name.replace("client-", ""))
         }
-        (_, Value::Switch) => given.is_on(name),
-        (_, Value::Number) => given.number(name).is_some(),
-        (_, Value::Time) => given.duration(name).is_some(),
+        (_, Value::Switch) => flag_set.is_on(name),
+        (_, Value::Number) => flag_set.number(name).is_some(),
+        (_, Value::Time) => flag_set.duration(name).is_some(),
         (_, Value::Text) => true,
     }
 }
 
 /// The flags of which only some values are refused.
-fn refused_values(given: &Given) -> Vec<String> {
+fn refused_values(flag_set: &FlagSet) -> Vec<String> {
     let mut refusals = Vec::new();
-    if given.number("bcrypt-cost") > Some(10) {
+    if flag_set.number("bcrypt-cost") > Some(10) {
         refusals.push("--bcrypt-cost is refused above 10: passwords are hashed with Argon2id, and with bcrypt at cost 10 so that you can move back to etcd".to_owned());
     }
-    for gate in given.list("feature-gates") {
+    for gate in flag_set.list("feature-gates") {
         let (name, value) = gate.split_once('=').unwrap_or((gate, ""));
         let why = match (name.trim(), switch(value.trim())) {
             (_, None) => "write NAME=true or NAME=false",
@@ -108,10 +108,10 @@ fn refused_values(given: &Given) -> Vec<String> {
     refusals
 }
 
-impl Fate {
+impl Support {
     pub(super) fn prefix(self) -> &'static str {
         match self {
-            Self::Becomes => "",
+            Self::Translated => "",
             Self::Ignored => "ignored: ",
             Self::Refused => "refused: ",
         }
@@ -123,9 +123,9 @@ pub fn help() -> String {
     let mut text = "Usage: etcd [FLAGS], or quorate etcd [FLAGS]\n\nRuns a node of Quorate with \
                     etcd's flags, its ETCD_* variables or its --config-file.\n"
         .to_owned();
-    for (fate, why, flags) in GROUPS {
+    for (support, why, flags) in GROUPS {
         text.extend(flags.iter().map(|(name, _)| format!("\n  --{name}")));
-        text += &format!("\n      {}{why}", fate.prefix());
+        text += &format!("\n      {}{why}", support.prefix());
     }
     text
 }

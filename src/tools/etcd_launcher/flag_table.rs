@@ -2,81 +2,89 @@
 //!
 //! A flag that protects something is translated or refused, never ignored.
 
-use super::flag_support::Fate::{self, Becomes, Ignored, Refused};
+use super::flag_support::Support::{self, Ignored, Refused, Translated};
 use super::flag_support::Value::{self, Number, Switch, Text, Time};
 
 /// Flags that are treated the same way, with the explanation.
-pub(super) type Group = (Fate, &'static str, &'static [(&'static str, Value)]);
+pub(super) type Group = (Support, &'static str, &'static [(&'static str, Value)]);
 
 pub(super) const GROUPS: &[Group] = &[
-    (Becomes, "`etcd.name`", &[("name", Text)]),
-    (Becomes, "the node's `data_dir`", &[("data-dir", Text)]),
-    (Becomes, "the node's `client`, and `listen.clients`", &[("listen-client-urls", Text)]),
-    (Becomes, "`listen.http`", &[("listen-client-http-urls", Text)]),
-    (Becomes, "`etcd.json` and `http.enabled`", &[("enable-grpc-gateway", Switch)]),
+    (Translated, "`etcd.name`", &[("name", Text)]),
+    (Translated, "the node's `data_dir`", &[("data-dir", Text)]),
+    (Translated, "the node's `client`, and `listen.clients`", &[("listen-client-urls", Text)]),
+    (Translated, "`listen.http`", &[("listen-client-http-urls", Text)]),
+    (Translated, "`etcd.json` and `http.enabled`", &[("enable-grpc-gateway", Switch)]),
     (
-        Becomes,
+        Translated,
         "with a plain `listen.http`, JSON is served only if this certificate (by default the \
          server's) would pass as a client's",
         &[("client-cert-file", Text), ("client-key-file", Text)],
     ),
-    (Becomes, "the node's `peer`, and `listen.peers`", &[("listen-peer-urls", Text)]),
-    (Becomes, "`listen.probes`", &[("listen-metrics-urls", Text)]),
+    (Translated, "the node's `peer`, and `listen.peers`", &[("listen-peer-urls", Text)]),
+    (Translated, "`listen.probes`", &[("listen-metrics-urls", Text)]),
     (
-        Becomes,
+        Translated,
         "`client_advertise`, `peer_advertise`: the first URL that is not loopback",
         &[("advertise-client-urls", Text), ("initial-advertise-peer-urls", Text)],
     ),
-    (Becomes, "`cluster.peers`; read only at the first start", &[("initial-cluster", Text)]),
-    (Becomes, "`cluster.name`; read only at the first start", &[("initial-cluster-token", Text)]),
-    (Becomes, "`existing` joins the cluster", &[("initial-cluster-state", Text)]),
-    (Becomes, "the member becomes a cluster of its own, once", &[("force-new-cluster", Switch)]),
+    (Translated, "`cluster.peers`; read only at the first start", &[("initial-cluster", Text)]),
     (
-        Becomes,
+        Translated,
+        "`cluster.name`; read only at the first start",
+        &[("initial-cluster-token", Text)],
+    ),
+    (Translated, "`existing` joins the cluster", &[("initial-cluster-state", Text)]),
+    (Translated, "the member becomes a cluster of its own, once", &[("force-new-cluster", Switch)]),
+    (
+        Translated,
         "where etcd's log is read in a takeover. Quorate's log is in the data directory",
         &[("wal-dir", Text)],
     ),
-    (Becomes, "the other flags are read from it", &[("config-file", Text)]),
+    (Translated, "the other flags are read from it", &[("config-file", Text)]),
     (
-        Becomes,
+        Translated,
         "`raft.heartbeat_ms`, `raft.election_timeout_ms`",
         &[("heartbeat-interval", Number), ("election-timeout", Number)],
     ),
     (
-        Becomes,
+        Translated,
         "`raft.snapshot_entries` (at least 1,000), `raft.trailing_entries`",
         &[("snapshot-count", Number), ("snapshot-catchup-entries", Number)],
     ),
-    (Becomes, "`storage.quota_bytes`", &[("quota-backend-bytes", Number)]),
-    (Becomes, "`limits.value_bytes` and `limits.request_bytes`", &[("max-request-bytes", Number)]),
-    (Becomes, "`limits.txn_ops`", &[("max-txn-ops", Number)]),
-    (Becomes, "`etcd.streams`", &[("max-concurrent-streams", Number)]),
+    (Translated, "`storage.quota_bytes`", &[("quota-backend-bytes", Number)]),
     (
-        Becomes,
+        Translated,
+        "`limits.value_bytes` and `limits.request_bytes`",
+        &[("max-request-bytes", Number)],
+    ),
+    (Translated, "`limits.txn_ops`", &[("max-txn-ops", Number)]),
+    (Translated, "`etcd.streams`", &[("max-concurrent-streams", Number)]),
+    (
+        Translated,
         "`storage.history_ms`, up to a day. A number of revisions is ignored",
         &[("auto-compaction-mode", Text), ("auto-compaction-retention", Text)],
     ),
-    (Becomes, "`etcd.progress_ms`", &[("watch-progress-notify-interval", Time)]),
-    (Becomes, "`tls.client_cert`, `tls.client_key`", &[("cert-file", Text), ("key-file", Text)]),
-    (Becomes, "`tls.ca` and `tls.client_certificates`", &[("trusted-ca-file", Text)]),
+    (Translated, "`etcd.progress_ms`", &[("watch-progress-notify-interval", Time)]),
+    (Translated, "`tls.client_cert`, `tls.client_key`", &[("cert-file", Text), ("key-file", Text)]),
+    (Translated, "`tls.ca` and `tls.client_certificates`", &[("trusted-ca-file", Text)]),
     (
-        Becomes,
+        Translated,
         "`tls.certificate_logins`; it needs `--trusted-ca-file`",
         &[("client-cert-auth", Switch)],
     ),
     (
-        Becomes,
+        Translated,
         "`tls.client_crl`, `tls.client_hosts`",
         &[("client-crl-file", Text), ("client-cert-allowed-hostname", Text)],
     ),
     (
-        Becomes,
+        Translated,
         "`tls.peer_cert`, `tls.peer_key`, `tls.peer_ca`; all three are needed",
         &[("peer-cert-file", Text), ("peer-key-file", Text), ("peer-trusted-ca-file", Text)],
     ),
-    (Becomes, "peers always present their certificates", &[("peer-client-cert-auth", Switch)]),
+    (Translated, "peers always present their certificates", &[("peer-client-cert-auth", Switch)]),
     (
-        Becomes,
+        Translated,
         "`tls.peer_crl`, `tls.peer_names`, `tls.peer_hosts`",
         &[
             ("peer-crl-file", Text),
@@ -85,25 +93,29 @@ pub(super) const GROUPS: &[Group] = &[
         ],
     ),
     (
-        Becomes,
+        Translated,
         "new certificates at each start. They encrypt, but do not prove identity",
         &[("auto-tls", Switch), ("peer-auto-tls", Switch), ("self-signed-cert-validity", Number)],
     ),
     (
-        Becomes,
+        Translated,
         "`tls.versions`, `tls.cipher_suites`",
         &[("tls-min-version", Text), ("tls-max-version", Text), ("cipher-suites", Text)],
     ),
-    (Becomes, "`etcd.check_peer_source = false`", &[("peer-skip-client-san-verification", Switch)]),
-    (Becomes, "`http.allowed_origins`; `*` allows no further ones", &[("cors", Text)]),
-    (Becomes, "`http.only_hosts`; with `*`, `http.allowed_hosts`", &[("host-whitelist", Text)]),
     (
-        Becomes,
+        Translated,
+        "`etcd.check_peer_source = false`",
+        &[("peer-skip-client-san-verification", Switch)],
+    ),
+    (Translated, "`http.allowed_origins`; `*` allows no further ones", &[("cors", Text)]),
+    (Translated, "`http.only_hosts`; with `*`, `http.allowed_hosts`", &[("host-whitelist", Text)]),
+    (
+        Translated,
         "`log.level`, `log.format`",
         &[("log-level", Text), ("debug", Switch), ("log-format", Text)],
     ),
     (
-        Becomes,
+        Translated,
         "nodes always compare their states, when they connect and then every two seconds",
         &[
             ("initial-corrupt-check", Switch),
@@ -113,24 +125,28 @@ pub(super) const GROUPS: &[Group] = &[
         ],
     ),
     (
-        Becomes,
+        Translated,
         "a change that would lose the quorum is always refused",
         &[("strict-reconfig-check", Switch)],
     ),
-    (Becomes, "unknown gates are refused; the others change nothing", &[("feature-gates", Text)]),
     (
-        Becomes,
+        Translated,
+        "unknown gates are refused; the others change nothing",
+        &[("feature-gates", Text)],
+    ),
+    (
+        Translated,
         "the `ttl` of `jwt` is `etcd.login_ttl_ms`. Tokens that others sign are refused",
         &[("auth-token", Text)],
     ),
-    (Becomes, "`etcd.login_idle_ms`", &[("auth-token-ttl", Number)]),
+    (Translated, "`etcd.login_idle_ms`", &[("auth-token-ttl", Number)]),
     (
-        Becomes,
+        Translated,
         "passwords are hashed with Argon2id, and with bcrypt at cost 10. A higher cost is refused",
         &[("bcrypt-cost", Number)],
     ),
     (
-        Becomes,
+        Translated,
         "print this table, the versions, or the equivalent config.toml",
         &[("help", Switch), ("h", Switch), ("version", Switch), ("print-config", Switch)],
     ),
@@ -140,7 +156,7 @@ pub(super) const GROUPS: &[Group] = &[
         &[("peer-client-cert-file", Text), ("peer-client-key-file", Text)],
     ),
     (
-        Becomes,
+        Translated,
         "as in etcd, a member with data does not read it. A first start is refused: list the members \
          in `--initial-cluster`",
         &[("discovery", Text), ("discovery-srv", Text), ("discovery-endpoints", Text)],

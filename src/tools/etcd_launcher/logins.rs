@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::flag_set::{Given, duration};
+use super::flag_set::{FlagSet, duration};
 use super::refused;
 use crate::Error;
 
@@ -12,18 +12,18 @@ const JWT_TTL: Duration = Duration::from_secs(300);
 const SIMPLE_TTL: Duration = Duration::from_secs(300);
 
 /// How long a login lasts without use. etcd reads that flag only for simple tokens.
-pub(super) fn idle(given: &Given) -> Option<Duration> {
-    let is_read = given.text("auth-token-ttl").is_some() && !is_jwt(given);
-    is_read.then(|| given.number("auth-token-ttl").map_or(SIMPLE_TTL, Duration::from_secs))
+pub(super) fn idle(flag_set: &FlagSet) -> Option<Duration> {
+    let is_read = flag_set.text("auth-token-ttl").is_some() && !is_jwt(flag_set);
+    is_read.then(|| flag_set.number("auth-token-ttl").map_or(SIMPLE_TTL, Duration::from_secs))
 }
 
-fn is_jwt(given: &Given) -> bool {
-    given.list("auth-token").first() == Some(&"jwt")
+fn is_jwt(flag_set: &FlagSet) -> bool {
+    flag_set.list("auth-token").first() == Some(&"jwt")
 }
 
 /// How long a login lasts, however much it is used.
-pub(super) fn ttl(given: &Given, notes: &mut Vec<String>) -> Result<Option<Duration>, Error> {
-    let options: Option<BTreeMap<_, _>> = match given.list("auth-token")[..] {
+pub(super) fn ttl(flag_set: &FlagSet, notes: &mut Vec<String>) -> Result<Option<Duration>, Error> {
+    let options: Option<BTreeMap<_, _>> = match flag_set.list("auth-token")[..] {
         [] | ["simple", ..] => return Ok(None),
         ["jwt", ref options @ ..] => options.iter().map(|it| it.split_once('=')).collect(),
         _ => None,

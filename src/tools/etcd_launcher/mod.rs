@@ -1,8 +1,8 @@
 //! Translates etcd's flags into the configuration of an ordinary node, and prepares its directory.
 //!
 //! ```text
-//! flags, ETCD_*, --config-file ─► given ─► table: translated, ignored or refused
-//!                                   └────► addresses, members, security, settings ─► config.toml
+//! flags, ETCD_*, --config-file ─► flag_set ─► flag_support: translated, ignored or refused
+//!                                   └───────► addresses, bootstrap, security, settings ─► config.toml
 //! ```
 
 mod addresses;
@@ -28,12 +28,12 @@ use std::path::Path;
 
 use quorate_config::{Config, Warning};
 
-use self::takeover::Work;
+use self::takeover::Preparation;
 use self::translation::Translation;
 use crate::{Cause, Error, Frontend};
 
 pub use self::bootstrap::cluster_at;
-pub use self::flag_set::Given;
+pub use self::flag_set::FlagSet;
 pub use self::flag_support::help;
 pub use self::saved_config::FromFlags;
 pub use self::takeover::read_and_decide;
@@ -41,7 +41,7 @@ pub use self::takeover::read_and_decide;
 /// A node with etcd's flags that has not started yet.
 pub struct Launcher<'a> {
     /// The flags, with those from the environment or the file.
-    pub given: Given,
+    pub flag_set: FlagSet,
     /// The node's configuration. [`Self::prepare`] returns the final one.
     pub config: Config,
     /// The warnings about that configuration.
@@ -50,7 +50,7 @@ pub struct Launcher<'a> {
     pub notes: Vec<String>,
     overrides: &'a [(String, String)],
     translation: Translation,
-    work: Work,
+    preparation: Preparation,
 }
 
 impl<'a> Launcher<'a> {
@@ -61,19 +61,22 @@ impl<'a> Launcher<'a> {
     /// If a flag is wrong or refused, or the data directory cannot be used.
     pub fn new(
         frontend: &dyn Frontend,
-        line: Given,
+        line: FlagSet,
         overrides: &'a [(String, String)],
     ) -> Result<Self, Error> {
         let prints = line.is_on("print-config");
-        let given = line.with_environment(&flag_set::environment()?)?;
-        let explain = |failed| stray_characters::explain(&given, failed);
-        let mut notes = flag_support::judge(&given).map_err(explain)?;
-        let work =
-            if prints { Work::Nothing } else { Work::find(frontend, &given).map_err(explain)? };
-        let translation =
-            Translation::of(&given, work.place(), prints, &mut notes).map_err(explain)?;
+        let flag_set = line.with_environment(&flag_set::environment()?)?;
+        let explain = |failed| stray_characters::explain(&flag_set, failed);
+        let mut notes = flag_support::check(&flag_set).map_err(explain)?;
+        let preparation = if prints {
+            Preparation::Nothing
+        } else {
+            Preparation::find(frontend, &flag_set).map_err(explain)?
+        };
+        let translation = Translation::of(&flag_set, preparation.bootstrap(), prints, &mut notes)
+            .map_err(explain)?;
         let (config, warnings) = parse(overrides, &translation).map_err(explain)?;
-        Ok(Self { given, config, warnings, notes, overrides, translation, work })
+        Ok(Self { flag_set, config, warnings, notes, overrides, translation, preparation })
     }
 
     /// The equivalent `config.toml`.
@@ -83,7 +86,7 @@ impl<'a> Launcher<'a> {
 
     /// Whether [`Self::prepare`] needs the node's addresses, which a booting machine may lack.
     pub fn contacts_peers(&self) -> bool {
-        !matches!(self.work, Work::Nothing | Work::IgnoreForce)
+        !matches!(self.preparation, Preparation::Nothing | Preparation::IgnoreForce)
     }
 
     /// Takes over etcd's data or forces a new cluster, if the directory and the flags call for it.
@@ -91,12 +94,12 @@ impl<'a> Launcher<'a> {
     /// # Errors
     /// If that is refused, or the disk fails.
     pub fn prepare(self, frontend: &dyn Frontend) -> Result<(Config, FromFlags), Error> {
-        let Self { given, mut config, overrides, mut translation, work, .. } = self;
-        if work.run(frontend, &translation, &config)? {
-            translation = Translation::of(&given, None, false, &mut Vec::new())?;
+        let Self { flag_set, mut config, overrides, mut translation, preparation, .. } = self;
+        if preparation.run(frontend, &translation, &config)? {
+            translation = Translation::of(&flag_set, None, false, &mut Vec::new())?;
             (config, _) = parse(overrides, &translation)?;
         }
-        Ok((config, FromFlags::new(translation, given.is_on("force-new-cluster"))))
+        Ok((config, FromFlags::new(translation, flag_set.is_on("force-new-cluster"))))
     }
 }
 
@@ -106,7 +109,7 @@ fn parse(
     translation: &Translation,
 ) -> Result<(Config, Vec<Warning>), Error> {
     let name = "the configuration from etcd's flags";
-    let id = Some(translation.place.id);
+    let id = Some(translation.bootstrap.id);
     let parse = |env| Config::parse(name, &translation.text(), Path::new(""), &env, overrides, id);
     quorate_config::environment().and_then(parse).map_err(|errors| refused(errors.to_string()))
 }

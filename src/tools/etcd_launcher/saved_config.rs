@@ -121,7 +121,7 @@ impl FromFlags {
 
     /// The node's id.
     pub fn id(&self) -> NodeId {
-        self.translation.place.id
+        self.translation.bootstrap.id
     }
 
     /// Where the configuration is saved.
@@ -131,7 +131,7 @@ impl FromFlags {
 
     /// The cluster that a new member joins.
     pub fn joins(&self) -> Option<ClusterId> {
-        self.translation.place.joins
+        self.translation.bootstrap.joins
     }
 
     /// Saves the configuration that the node starts with, and closes the directory to etcd.
@@ -151,7 +151,8 @@ impl FromFlags {
         let dir = &self.translation.data_dir;
         match marker::put(dir) {
             Ok(()) => self.is_marked.set(true),
-            Err(error) => log::warn!(target: LOG_TARGET,
+            Err(error) => log::warn!(
+                target: LOG_TARGET,
                 "node: cannot write {}/member, so etcd could start here: {error}",
                 dir.display()
             ),
@@ -189,8 +190,9 @@ impl FromFlags {
         if membership.members.is_empty() || self.saved.as_ref() == Some(&membership) {
             return;
         }
-        let place = &self.translation.place;
-        let is_done = self.write(&self.translation.text_with(place, cluster, index, &membership));
+        let bootstrap = &self.translation.bootstrap;
+        let is_done =
+            self.write(&self.translation.text_with(bootstrap, cluster, index, &membership));
         self.saved = is_done.then_some(membership);
     }
 
@@ -200,13 +202,16 @@ impl FromFlags {
         let name = path.display();
         // The file is not synced, so a power cut may leave it empty.
         if path.metadata().is_ok_and(|file| file.len() > 0) && !is_from_flags(&path) {
-            log::warn!(target: LOG_TARGET,
+            log::warn!(
+                target: LOG_TARGET,
                 "node: {name} was not generated from etcd's flags, so it is not overwritten"
             );
             return true;
         }
         files::replace(&path, text.as_bytes())
-            .inspect_err(|error| log::warn!(target: LOG_TARGET, "node: cannot save {name} for other commands: {error}"))
+            .inspect_err(|error| {
+log::warn!(target: LOG_TARGET, "node: cannot save {name} for other commands: {error}");
+})
             .is_ok()
     }
 }

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::flag_set::Given;
+use super::flag_set::FlagSet;
 use super::settings::Settings;
 use super::translation::absolute;
 use super::{auto_tls, refused};
@@ -16,10 +16,10 @@ pub(super) struct Side {
 }
 
 /// `prefix` is empty for clients, and `peer-` for peers.
-pub(super) fn side(given: &Given, prefix: &str, data_dir: &Path) -> Result<Side, Error> {
-    let file = |name: &str| given.text(&format!("{prefix}{name}")).map(absolute).transpose();
+pub(super) fn side(flag_set: &FlagSet, prefix: &str, data_dir: &Path) -> Result<Side, Error> {
+    let file = |name: &str| flag_set.text(&format!("{prefix}{name}")).map(absolute).transpose();
     let ca = file("trusted-ca-file")?;
-    let proves = given.is_on(&format!("{prefix}client-cert-auth"));
+    let proves = flag_set.is_on(&format!("{prefix}client-cert-auth"));
     let no_ca = || {
         refused(format!(
             "--{prefix}trusted-ca-file is needed: the system's CAs are not used, because anybody \
@@ -31,7 +31,7 @@ pub(super) fn side(given: &Given, prefix: &str, data_dir: &Path) -> Result<Side,
             let ca = ca.or((!proves && prefix.is_empty()).then(|| certificate.clone()));
             Ok(Side { files: [certificate, key, ca.ok_or_else(no_ca)?], is_automatic: false })
         }
-        (None, None) if given.is_on(&format!("{prefix}auto-tls")) && !proves && ca.is_none() => {
+        (None, None) if flag_set.is_on(&format!("{prefix}auto-tls")) && !proves && ca.is_none() => {
             let name = if prefix.is_empty() { "client" } else { "peer" };
             Ok(Side { files: auto_tls::paths(data_dir, name), is_automatic: true })
         }
@@ -54,9 +54,9 @@ const PEER_CHECKS: [&str; 5] = [
 ];
 
 /// Refuses a security flag that would protect nothing. etcd only warns of such a flag.
-fn refuse_idle(given: &Given, checks: &[&str], side: Option<&Side>) -> Result<(), Error> {
+fn refuse_idle(flag_set: &FlagSet, checks: &[&str], side: Option<&Side>) -> Result<(), Error> {
     let is_set = |name: &&&str| {
-        if name.ends_with("-auth") { given.is_on(name) } else { given.text(name).is_some() }
+        if name.ends_with("-auth") { flag_set.is_on(name) } else { flag_set.text(name).is_some() }
     };
     // systemd units often name all files, and let the URL's scheme decide whether they are used.
     let demand = checks[1..].iter().find(is_set);
@@ -64,7 +64,7 @@ fn refuse_idle(given: &Given, checks: &[&str], side: Option<&Side>) -> Result<()
         (Some(flag), None) => Err(refused(format!(
             "--{flag} is refused: no URL that it applies to begins with https://, so it would let everybody in"
         ))),
-        (Some(flag), Some(_)) if given.text(checks[0]).is_none() => {
+        (Some(flag), Some(_)) if flag_set.text(checks[0]).is_none() => {
             Err(refused(format!("--{flag} needs --{}, or no certificate is checked", checks[0])))
         }
         _ => Ok(()),
@@ -72,12 +72,12 @@ fn refuse_idle(given: &Given, checks: &[&str], side: Option<&Side>) -> Result<()
 }
 
 pub(super) fn translate(
-    given: &Given,
+    flag_set: &FlagSet,
     [clients, peers]: [Option<&Side>; 2],
     settings: &mut Settings,
 ) -> Result<(), Error> {
-    refuse_idle(given, &CLIENT_CHECKS, clients)?;
-    refuse_idle(given, &PEER_CHECKS, peers)?;
+    refuse_idle(flag_set, &CLIENT_CHECKS, clients)?;
+    refuse_idle(flag_set, &PEER_CHECKS, peers)?;
     let connections = match (clients, peers) {
         (None, None) => return Ok(()),
         (Some(_), Some(_)) => "all",
@@ -90,30 +90,30 @@ pub(super) fn translate(
         settings.paths(["tls.client_cert", "tls.client_key", "tls.ca"], &side.files);
         // With a CA, etcd requires a client certificate. The name in that certificate counts as a
         // user only with `--client-cert-auth`.
-        settings.set("tls.client_certificates", given.text("trusted-ca-file").is_some());
-        settings.set("tls.certificate_logins", given.is_on("client-cert-auth"));
+        settings.set("tls.client_certificates", flag_set.text("trusted-ca-file").is_some());
+        settings.set("tls.certificate_logins", flag_set.is_on("client-cert-auth"));
     }
     if let Some(side) = peers {
         settings.paths(["tls.peer_cert", "tls.peer_key", "tls.peer_ca"], &side.files);
         settings.set("tls.peer_identity", "host");
-        if side.is_automatic || given.is_on("peer-skip-client-san-verification") {
+        if side.is_automatic || flag_set.is_on("peer-skip-client-san-verification") {
             settings.set("etcd.check_peer_source", false);
         }
     }
     for (key, flag) in [("tls.client_crl", "client-crl-file"), ("tls.peer_crl", "peer-crl-file")] {
-        if let Some(file) = given.text(flag) {
+        if let Some(file) = flag_set.text(flag) {
             settings.paths([key], &[absolute(file)?]);
         }
     }
-    settings.list("tls.client_hosts", given.list("client-cert-allowed-hostname"));
-    settings.list("tls.peer_hosts", given.list("peer-cert-allowed-hostname"));
-    settings.list("tls.peer_names", given.list("peer-cert-allowed-cn"));
-    protocol(given, settings)
+    settings.list("tls.client_hosts", flag_set.list("client-cert-allowed-hostname"));
+    settings.list("tls.peer_hosts", flag_set.list("peer-cert-allowed-hostname"));
+    settings.list("tls.peer_names", flag_set.list("peer-cert-allowed-cn"));
+    protocol(flag_set, settings)
 }
 
-fn protocol(given: &Given, settings: &mut Settings) -> Result<(), Error> {
-    let least = given.text("tls-min-version").unwrap_or("TLS1.2");
-    match (least, given.text("tls-max-version").unwrap_or("TLS1.3")) {
+fn protocol(flag_set: &FlagSet, settings: &mut Settings) -> Result<(), Error> {
+    let least = flag_set.text("tls-min-version").unwrap_or("TLS1.2");
+    match (least, flag_set.text("tls-max-version").unwrap_or("TLS1.3")) {
         ("TLS1.2", "TLS1.3") => {}
         ("TLS1.2", "TLS1.2") => settings.set("tls.versions", "1.2"),
         ("TLS1.3", "TLS1.3") => settings.set("tls.versions", "1.3"),
@@ -124,7 +124,7 @@ fn protocol(given: &Given, settings: &mut Settings) -> Result<(), Error> {
             ));
         }
     }
-    let suites = given.list("cipher-suites");
+    let suites = flag_set.list("cipher-suites");
     if suites.iter().any(|suite| !suite.starts_with("TLS_")) {
         return Err(refused(
             "--cipher-suites takes names such as TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_config::keys::{Kind, find};
 use toml::{Table, Value};
 
-use super::flag_set::{Given, duration};
+use super::flag_set::{FlagSet, duration};
 use super::{logins, refused};
 use crate::Error;
 
@@ -53,56 +53,57 @@ fn millis(time: Duration) -> u64 {
 }
 
 pub(super) fn translate(
-    given: &Given,
+    flag_set: &FlagSet,
     settings: &mut Settings,
     notes: &mut Vec<String>,
 ) -> Result<(), Error> {
-    let heartbeat = given.number("heartbeat-interval").map(|ms| ms.max(10));
+    let heartbeat = flag_set.number("heartbeat-interval").map(|ms| ms.max(10));
     // If only the heartbeat is given, use etcd's default timeout: Quorate's own may be too short.
-    let election = given.number("election-timeout").or(heartbeat.map(|_| 1_000));
-    let request = given.number("max-request-bytes");
+    let election = flag_set.number("election-timeout").or(heartbeat.map(|_| 1_000));
+    let request = flag_set.number("max-request-bytes");
     for (key, number) in [
         ("raft.heartbeat_ms", heartbeat),
         ("raft.election_timeout_ms", election),
         ("session.ttl_ms", election.map(|ms| ms.saturating_mul(10)).filter(|ms| *ms > 60_000)),
-        ("raft.snapshot_entries", given.number("snapshot-count")),
-        ("raft.trailing_entries", given.number("snapshot-catchup-entries")),
-        ("storage.quota_bytes", given.number("quota-backend-bytes")),
-        ("storage.history_ms", retention(given, notes)?.map(millis)),
+        ("raft.snapshot_entries", flag_set.number("snapshot-count")),
+        ("raft.trailing_entries", flag_set.number("snapshot-catchup-entries")),
+        ("storage.quota_bytes", flag_set.number("quota-backend-bytes")),
+        ("storage.history_ms", retention(flag_set, notes)?.map(millis)),
         ("limits.value_bytes", request),
         ("limits.request_bytes", request.map(|bytes| bytes.min(64 << 20) + REQUEST_OVERHEAD)),
-        ("limits.txn_ops", given.number("max-txn-ops")),
-        ("etcd.login_ttl_ms", logins::ttl(given, notes)?.map(millis)),
-        ("etcd.login_idle_ms", logins::idle(given).map(millis)),
-        ("etcd.streams", given.number("max-concurrent-streams")),
-        ("etcd.progress_ms", given.duration("watch-progress-notify-interval").map(millis)),
+        ("limits.txn_ops", flag_set.number("max-txn-ops")),
+        ("etcd.login_ttl_ms", logins::ttl(flag_set, notes)?.map(millis)),
+        ("etcd.login_idle_ms", logins::idle(flag_set).map(millis)),
+        ("etcd.streams", flag_set.number("max-concurrent-streams")),
+        ("etcd.progress_ms", flag_set.duration("watch-progress-notify-interval").map(millis)),
     ] {
         number.into_iter().for_each(|number| settings.number(key, number, notes));
     }
-    let allows_any = given.list("host-whitelist").contains(&"*");
+    let allows_any = flag_set.list("host-whitelist").contains(&"*");
     let hosts = if allows_any { "http.allowed_hosts" } else { "http.only_hosts" };
     for (key, flag) in [("http.allowed_origins", "cors"), (hosts, "host-whitelist")] {
-        let (any, named): (Vec<&str>, _) = given.list(flag).into_iter().partition(|it| *it == "*");
+        let (any, named): (Vec<&str>, _) =
+            flag_set.list(flag).into_iter().partition(|it| *it == "*");
         if !any.is_empty() {
             notes.push(format!("--{flag} has *, which is ignored: list each name"));
         }
         settings.list(key, named);
     }
-    match given.text("log-level").filter(|_| !given.is_on("debug")) {
+    match flag_set.text("log-level").filter(|_| !flag_set.is_on("debug")) {
         Some("dpanic" | "panic" | "fatal") => settings.set("log.level", "error"),
         Some(level) => settings.set("log.level", level.to_ascii_lowercase()),
-        None if given.is_on("debug") => settings.set("log.level", "debug"),
+        None if flag_set.is_on("debug") => settings.set("log.level", "debug"),
         None => {}
     }
-    if let Some(format) = given.text("log-format") {
+    if let Some(format) = flag_set.text("log-format") {
         settings.set("log.format", if format == "console" { "text" } else { format });
     }
     Ok(())
 }
 
-fn retention(given: &Given, notes: &mut Vec<String>) -> Result<Option<Duration>, Error> {
-    let Some(word) = given.text("auto-compaction-retention") else { return Ok(None) };
-    match given.text("auto-compaction-mode").unwrap_or("periodic") {
+fn retention(flag_set: &FlagSet, notes: &mut Vec<String>) -> Result<Option<Duration>, Error> {
+    let Some(word) = flag_set.text("auto-compaction-retention") else { return Ok(None) };
+    match flag_set.text("auto-compaction-mode").unwrap_or("periodic") {
         "periodic" => {}
         "revision" => {
             notes.push(

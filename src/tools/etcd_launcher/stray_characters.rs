@@ -1,15 +1,15 @@
 //! Names the character that spoils a setting. The setting is not quoted, since it may be a secret.
 
-use super::flag_set::Given;
+use super::flag_set::FlagSet;
 use crate::Error;
 
 /// Adds the stray characters of the flags that a refusal names. As in etcd, a text may have quotes
 /// and spaces, so they are a likely cause only once it is refused.
-pub(super) fn explain(given: &Given, failed: Error) -> Error {
+pub(super) fn explain(flag_set: &FlagSet, failed: Error) -> Error {
     let words = failed.message.split(|it: char| !it.is_ascii_alphanumeric() && it != '-');
     let flags: Vec<&str> = words.filter_map(|word| word.strip_prefix("--")).collect();
     let mut lines = vec![failed.message.clone()];
-    for (flag, value) in given.values.iter().filter(|(flag, _)| flags.contains(flag)) {
+    for (flag, value) in flag_set.values.iter().filter(|(flag, _)| flags.contains(flag)) {
         let cause = clause(value, |it| " \"'".contains(it) || is_hard_to_see(it));
         lines.extend((!cause.is_empty()).then(|| format!("Check the value of --{flag}{cause}")));
     }

@@ -6,36 +6,36 @@ use std::path::Path;
 use quorate_config::Config;
 use quorate_protocol::types::NodeId;
 
-use super::bootstrap::Place;
-use super::flag_set::Given;
+use super::bootstrap::Bootstrap;
+use super::flag_set::FlagSet;
 use super::flag_table::GROUPS;
 use super::translation::Translation;
 use super::{flag_support, yaml};
 
-fn given(line: &str, env: &[(&str, &str)]) -> Result<Given, String> {
+fn flag_set(line: &str, env: &[(&str, &str)]) -> Result<FlagSet, String> {
     let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
     let env = env.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-    Given::of_line(&words).and_then(|it| it.with_environment(&env)).map_err(|it| it.message)
+    FlagSet::of_line(&words).and_then(|it| it.with_environment(&env)).map_err(|it| it.message)
 }
 
-fn translated(given: &Given) -> Result<Config, String> {
-    let mut notes = flag_support::judge(given).map_err(|it| it.message)?;
-    let text = Translation::of(given, None, true, &mut notes).map_err(|it| it.message)?.text();
+fn translated(flag_set: &FlagSet) -> Result<Config, String> {
+    let mut notes = flag_support::check(flag_set).map_err(|it| it.message)?;
+    let text = Translation::of(flag_set, None, true, &mut notes).map_err(|it| it.message)?.text();
     let parsed = Config::parse("flags", &text, Path::new(""), &BTreeMap::new(), &[], None);
     parsed.map(|(config, _)| config).map_err(|errors| errors.to_string())
 }
 
 fn config(line: &str) -> Result<Config, String> {
-    translated(&given(line, &[])?)
+    translated(&flag_set(line, &[])?)
 }
 
 #[test]
 fn flags_and_variables_are_read_as_etcd_reads_them() {
     let line = "-name a --name=b --debug=F --max-txn-ops 0x10 -experimental-watch-progress-notify-interval=1m2.5s";
     let env = [("ETCD_SNAPSHOT_COUNT", "5"), ("ETCD_PORT", "tcp://x"), ("ETCD_NAMES", "secret")];
-    let given_ = given(line, &env).unwrap();
-    assert_eq!(given_.notes, ["ETCD_NAMES is not read: etcd has no such flag"]);
-    let config = translated(&given_).unwrap();
+    let parsed = flag_set(line, &env).unwrap();
+    assert_eq!(parsed.notes, ["ETCD_NAMES is not read: etcd has no such flag"]);
+    let config = translated(&parsed).unwrap();
     assert_eq!((&*config.etcd.name, &*config.log.level), ("b", "info"));
     assert_eq!(
         [config.limits.txn_ops, config.etcd.progress_ms, config.raft.snapshot_entries],
@@ -50,7 +50,7 @@ fn flags_and_variables_are_read_as_etcd_reads_them() {
         ("--debug false", ("ETCD_NAME", "b"), "not a flag"),
         ("--data-dri x", ("ETCD_NAME", "b"), "--data-dir?"),
     ] {
-        assert!(given(line, &[variable]).unwrap_err().contains(why), "{line} {variable:?}");
+        assert!(flag_set(line, &[variable]).unwrap_err().contains(why), "{line} {variable:?}");
     }
 }
 
@@ -106,9 +106,9 @@ fn the_installers_lines_are_accepted() {
         let (env, flags): (Vec<_>, Vec<_>) =
             line.split_whitespace().partition(|it| it.starts_with("ETCD_"));
         let env: Vec<_> = env.iter().map(|it| it.split_once('=').unwrap()).collect();
-        let given =
-            if line.contains(": ") { yaml::parse(line) } else { given(&flags.join(" "), &env) };
-        assert_eq!(given.and_then(|it| translated(&it)).err(), None, "{installer}");
+        let flag_set =
+            if line.contains(": ") { yaml::parse(line) } else { flag_set(&flags.join(" "), &env) };
+        assert_eq!(flag_set.and_then(|it| translated(&it)).err(), None, "{installer}");
     }
 }
 
@@ -166,18 +166,18 @@ fn logins_last_as_long_as_in_etcd_if_a_flag_asks_for_that() {
 
 #[test]
 fn flags_that_only_etcd_3_4_has_are_ignored() {
-    let given = given("--log-output stderr --next-cluster-version-compatible", &[]).unwrap();
-    assert_eq!(flag_support::judge(&given).unwrap().len(), 2);
+    let flag_set = flag_set("--log-output stderr --next-cluster-version-compatible", &[]).unwrap();
+    assert_eq!(flag_support::check(&flag_set).unwrap().len(), 2);
 }
 
 #[test]
 fn discovery_is_refused_only_without_data() {
     for flag in ["discovery", "discovery-srv", "discovery-endpoints"] {
-        let given = given(&format!("--{flag} example.invalid"), &[]).unwrap();
-        assert!(translated(&given).unwrap_err().starts_with(&format!("--{flag} is refused")));
-        let mut notes = flag_support::judge(&given).unwrap();
-        let place = Place::new("etcd-7".to_owned(), NodeId(1));
-        assert!(Translation::of(&given, Some(place), true, &mut notes).is_ok());
+        let flag_set = flag_set(&format!("--{flag} example.invalid"), &[]).unwrap();
+        assert!(translated(&flag_set).unwrap_err().starts_with(&format!("--{flag} is refused")));
+        let mut notes = flag_support::check(&flag_set).unwrap();
+        let bootstrap = Bootstrap::new("etcd-7".to_owned(), NodeId(1));
+        assert!(Translation::of(&flag_set, Some(bootstrap), true, &mut notes).is_ok());
         assert_eq!(notes, [format!("--{flag} is ignored: this member has data")]);
     }
 }
@@ -200,9 +200,9 @@ fn founders_agree_on_their_cluster_in_whatever_order_they_list_it() {
 #[test]
 fn the_manual_has_the_table() {
     let mut table = "| flags | here |\n|---|---|\n".to_owned();
-    for (fate, text, flags) in GROUPS {
+    for (support, text, flags) in GROUPS {
         let names: Vec<String> = flags.iter().map(|(name, _)| format!("`{name}`")).collect();
-        table += &format!("| {} | {}{text} |\n", names.join(", "), fate.prefix());
+        table += &format!("| {} | {}{text} |\n", names.join(", "), support.prefix());
     }
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/coming-from.md");
     let page = std::fs::read_to_string(path).unwrap();

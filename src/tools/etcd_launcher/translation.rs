@@ -11,8 +11,8 @@ use ureq::Agent;
 use ureq::tls::TlsConfig;
 
 use super::addresses::{Listening, Url, preferred, urls};
-use super::bootstrap::{self, Place};
-use super::flag_set::Given;
+use super::bootstrap::{self, Bootstrap};
+use super::flag_set::FlagSet;
 use super::saved_config::{self, Origin};
 use super::security::{self, Side};
 use super::settings::{self, Settings};
@@ -27,7 +27,7 @@ const FIRST_START_WAIT_MS: i64 = 5_000;
 
 pub(super) struct Translation {
     pub(super) data_dir: PathBuf,
-    pub(super) place: Place,
+    pub(super) bootstrap: Bootstrap,
     settings: Settings,
     addresses: Addresses,
     origin: Origin,
@@ -44,38 +44,38 @@ struct Addresses {
     peer: Url,
 }
 
-fn name(given: &Given) -> &str {
-    given.text("name").unwrap_or("default")
+fn name(flag_set: &FlagSet) -> &str {
+    flag_set.text("name").unwrap_or("default")
 }
 
 pub(super) fn absolute(path: &str) -> Result<PathBuf, Error> {
     std::path::absolute(path).map_err(|error| Error::file(path, &error))
 }
 
-pub(super) fn data_dir(given: &Given) -> Result<PathBuf, Error> {
-    if given.text("data-dir").is_none() && std::path::Path::new("/bitnami/etcd").is_dir() {
+pub(super) fn data_dir(flag_set: &FlagSet) -> Result<PathBuf, Error> {
+    if flag_set.text("data-dir").is_none() && std::path::Path::new("/bitnami/etcd").is_dir() {
         return Err(refused(
             "/bitnami/etcd is mounted, but only Bitnami's scripts use it by default: set \
              ETCD_DATA_DIR=/bitnami/etcd/data and ETCD_LISTEN_CLIENT_URLS",
         ));
     }
-    absolute(given.text("data-dir").unwrap_or(&format!("{}.etcd", name(given))))
+    absolute(flag_set.text("data-dir").unwrap_or(&format!("{}.etcd", name(flag_set))))
 }
 
 impl Addresses {
     /// `listed` is the node's URL in `--initial-cluster`, by which the others know it.
-    fn of(given: &Given, listed: Option<&Url>) -> Result<Self, Error> {
-        let or_usual = |flag, usual| match urls(given, flag)? {
+    fn of(flag_set: &FlagSet, listed: Option<&Url>) -> Result<Self, Error> {
+        let or_usual = |flag, usual| match urls(flag_set, flag)? {
             none if none.is_empty() => Url::parse(flag, usual).map(|url| vec![url]),
             urls => Ok(urls),
         };
-        let wanted = urls(given, "advertise-client-urls")?;
+        let wanted = urls(flag_set, "advertise-client-urls")?;
         let wanted = preferred(&wanted);
         let mut clients = or_usual("listen-client-urls", "http://localhost:2379")?;
-        let http = Listening::on(http::urls_beside(given, &mut clients)?, wanted)?;
+        let http = Listening::on(http::urls_beside(flag_set, &mut clients)?, wanted)?;
         let clients = Listening::on(clients, wanted)?;
-        let probes = Listening::on(urls(given, "listen-metrics-urls")?, wanted)?;
-        let of_peer = urls(given, "initial-advertise-peer-urls")?;
+        let probes = Listening::on(urls(flag_set, "listen-metrics-urls")?, wanted)?;
+        let of_peer = urls(flag_set, "initial-advertise-peer-urls")?;
         let of_peer = listed.or(preferred(&of_peer));
         let peers = Listening::on(or_usual("listen-peer-urls", "http://localhost:2380")?, of_peer)?;
         if peers.urls.iter().chain(of_peer).any(|url| url.has_tls != peers.own().has_tls) {
@@ -88,7 +88,7 @@ impl Addresses {
 
 /// The peer URL of the node's last start, if it still listens there. As in etcd, only a first start
 /// needs `--initial-advertise-peer-urls`.
-fn last_advertised(given: &Given, address: &str) -> Option<Url> {
+fn last_advertised(flag_set: &FlagSet, address: &str) -> Option<Url> {
     let (host, port) = address.rsplit_once(':')?;
     let is_name = host.trim_matches(['[', ']']).parse::<IpAddr>().is_err();
     let covers = |url: &&Url| {
@@ -97,14 +97,14 @@ fn last_advertised(given: &Given, address: &str) -> Option<Url> {
         own.strip_suffix(&format!(":{port}"))
             .is_some_and(|own| may_be_named || [host, "0.0.0.0", "[::]"].contains(&own))
     };
-    let has_tls = urls(given, "listen-peer-urls").ok()?.iter().find(covers)?.has_tls;
+    let has_tls = urls(flag_set, "listen-peer-urls").ok()?.iter().find(covers)?.has_tls;
     Url::parse("", &format!("{}://{address}", if has_tls { "https" } else { "http" })).ok()
 }
 
 /// Catches a unit file that was copied with `--name` unchanged: the node would act as another member.
-fn check_own_entry(given: &Given, listed: Option<&Url>) -> Result<(), Error> {
-    let name = escape(name(given).as_bytes());
-    let advertised = urls(given, "initial-advertise-peer-urls")?;
+fn check_own_entry(flag_set: &FlagSet, listed: Option<&Url>) -> Result<(), Error> {
+    let name = escape(name(flag_set).as_bytes());
+    let advertised = urls(flag_set, "initial-advertise-peer-urls")?;
     let is_own = |listed: &Url| {
         advertised.is_empty() || advertised.iter().any(|url| url.leads_to(&listed.address()))
     };
@@ -119,9 +119,13 @@ fn check_own_entry(given: &Given, listed: Option<&Url>) -> Result<(), Error> {
 }
 
 /// etcd discovers its members only if it has no data (`etcd:server/embed/etcd.go`).
-fn check_discovery(given: &Given, has_data: bool, notes: &mut Vec<String>) -> Result<(), Error> {
+fn check_discovery(
+    flag_set: &FlagSet,
+    has_data: bool,
+    notes: &mut Vec<String>,
+) -> Result<(), Error> {
     let flags = ["discovery", "discovery-srv", "discovery-endpoints"];
-    for flag in flags.into_iter().filter(|flag| given.text(flag).is_some()) {
+    for flag in flags.into_iter().filter(|flag| flag_set.text(flag).is_some()) {
         if !has_data {
             return Err(refused(format!(
                 "--{flag} is refused: members are not discovered: list them in `--initial-cluster`"
@@ -138,41 +142,42 @@ fn mixed_peers() -> Error {
 
 impl Translation {
     /// If `prints` is set, nothing is written. A new member still asks the others for its id.
-    /// `taken` is the place of a member whose directory is still etcd's.
+    /// `taken` is the bootstrap of a member whose directory is still etcd's.
     pub(super) fn of(
-        given: &Given,
-        taken: Option<Place>,
+        flag_set: &FlagSet,
+        taken: Option<Bootstrap>,
         prints: bool,
         notes: &mut Vec<String>,
     ) -> Result<Self, Error> {
-        let (name, data_dir) = (name(given), data_dir(given)?);
-        let stored = taken.map_or_else(|| Place::stored(&data_dir), |place| Ok(Some(place)))?;
-        check_discovery(given, stored.is_some(), notes)?;
-        let listed = bootstrap::listed(given)?;
+        let (name, data_dir) = (name(flag_set), data_dir(flag_set)?);
+        let stored =
+            taken.map_or_else(|| Bootstrap::stored(&data_dir), |bootstrap| Ok(Some(bootstrap)))?;
+        check_discovery(flag_set, stored.is_some(), notes)?;
+        let listed = bootstrap::listed(flag_set)?;
         if stored.is_none() && !listed.is_empty() {
-            check_own_entry(given, listed.get(name))?;
+            check_own_entry(flag_set, listed.get(name))?;
         }
-        let is_moved = stored.is_some() && given.text("initial-advertise-peer-urls").is_some();
-        let known = stored.as_ref().and_then(|it| last_advertised(given, it.address.as_ref()?));
+        let is_moved = stored.is_some() && flag_set.text("initial-advertise-peer-urls").is_some();
+        let known = stored.as_ref().and_then(|it| last_advertised(flag_set, it.address.as_ref()?));
         let own = listed.get(name).or(known.as_ref());
-        let addresses = Addresses::of(given, own.filter(|_| !is_moved))?;
+        let addresses = Addresses::of(flag_set, own.filter(|_| !is_moved))?;
         let side = |url: &Url, prefix| {
-            url.has_tls.then(|| security::side(given, prefix, &data_dir)).transpose()
+            url.has_tls.then(|| security::side(flag_set, prefix, &data_dir)).transpose()
         };
         let sides = [side(&addresses.client, "")?, side(&addresses.peer, "peer-")?];
         let mut settings = Settings::default();
-        settings::translate(given, &mut settings, notes)?;
-        security::translate(given, sides.each_ref().map(Option::as_ref), &mut settings)?;
+        settings::translate(flag_set, &mut settings, notes)?;
+        security::translate(flag_set, sides.each_ref().map(Option::as_ref), &mut settings)?;
         http::translate(
-            given,
+            flag_set,
             [&addresses.clients.urls, &addresses.http.urls],
             &mut settings,
             notes,
         );
         let is_listed = prints && stored.is_none() && !listed.is_empty();
-        let mut place = match stored {
-            Some(place) => place,
-            None => first_place(given, &listed, &addresses.peer, sides[1].as_ref())?,
+        let mut bootstrap = match stored {
+            Some(bootstrap) => bootstrap,
+            None => first_bootstrap(flag_set, &listed, &addresses.peer, sides[1].as_ref())?,
         };
         let [clients, peers] =
             [(&addresses.clients, &addresses.client), (&addresses.peers, &addresses.peer)]
@@ -184,55 +189,55 @@ impl Translation {
                     &data_dir,
                     purpose,
                     urls,
-                    given.number("self-signed-cert-validity").unwrap_or(1),
+                    flag_set.number("self-signed-cert-validity").unwrap_or(1),
                 )?;
             }
         }
         settings.set("etcd.name", name);
         // This node may have moved to the original address of another member.
-        place.peers.retain(|other| !other.ends_with(&format!("={}", addresses.peer.address())));
+        bootstrap.peers.retain(|other| !other.ends_with(&format!("={}", addresses.peer.address())));
         let origin = if is_listed { Origin::Listed } else { Origin::Unconfirmed };
         let others = listed.iter().filter(|(other, _)| *other != name);
         let named = others.map(|(_, url)| url.address()).collect();
-        Ok(Self { data_dir, place, settings, addresses, origin, named })
+        Ok(Self { data_dir, bootstrap, settings, addresses, origin, named })
     }
 
     /// The configuration that the node starts with.
     pub(super) fn text(&self) -> String {
-        self.text_at(&self.place, &self.addresses.peer.address(), &self.origin)
+        self.text_at(&self.bootstrap, &self.addresses.peer.address(), &self.origin)
     }
 
     /// The configuration with the members that the node knew when its log ended at `index`.
     pub(super) fn text_with(
         &self,
-        place: &Place,
+        bootstrap: &Bootstrap,
         cluster: ClusterId,
         index: Index,
         all: &Membership,
     ) -> String {
-        let place = place.among(all);
+        let bootstrap = bootstrap.among(all);
         // The members' files give one cluster only if they spell each address the same way.
-        let own = all.member(place.id).filter(|_| !place.peers.is_empty());
+        let own = all.member(bootstrap.id).filter(|_| !bootstrap.peers.is_empty());
         let peer = own.map_or_else(|| self.addresses.peer.address(), |own| own.peer.clone());
         let members = saved_config::describe(&saved_config::restorable(all));
-        self.text_at(&place, &peer, &Origin::Followed { cluster, index, members })
+        self.text_at(&bootstrap, &peer, &Origin::Followed { cluster, index, members })
     }
 
-    fn text_at(&self, place: &Place, peer: &str, origin: &Origin) -> String {
+    fn text_at(&self, bootstrap: &Bootstrap, peer: &str, origin: &Origin) -> String {
         let Self { data_dir, addresses, named, .. } = self;
         let Addresses { clients, peers, probes, client, .. } = addresses;
         let mut settings = self.settings.clone();
-        settings.set("cluster.name", &*place.cluster);
-        settings.list("cluster.join", place.join.clone());
-        settings.list("cluster.peers", place.peers.clone());
-        if !place.peers.is_empty() {
+        settings.set("cluster.name", &*bootstrap.cluster);
+        settings.list("cluster.join", bootstrap.join.clone());
+        settings.list("cluster.peers", bootstrap.peers.clone());
+        if !bootstrap.peers.is_empty() {
             settings.set("cluster.first_start_wait_ms", FIRST_START_WAIT_MS);
         }
         settings.list("listen.clients", clients.urls[1..].iter().map(Url::text).collect());
         settings.list("listen.peers", peers.urls[1..].iter().map(Url::address).collect());
         settings.list("listen.probes", probes.urls.iter().map(Url::text).collect());
         let node = [
-            ("id", Value::from(place.id.0.cast_signed())),
+            ("id", Value::from(bootstrap.id.0.cast_signed())),
             ("client", clients.own().address().into()),
             ("client_advertise", client.address().into()),
             ("peer", peers.own().address().into()),
@@ -247,21 +252,21 @@ impl Translation {
     }
 }
 
-fn first_place(
-    given: &Given,
+fn first_bootstrap(
+    flag_set: &FlagSet,
     listed: &BTreeMap<String, Url>,
     own: &Url,
     tls: Option<&Side>,
-) -> Result<Place, Error> {
+) -> Result<Bootstrap, Error> {
     if listed.values().any(|url| url.has_tls != own.has_tls) {
         return Err(mixed_peers());
     }
-    match given.text("initial-cluster-state").unwrap_or("new") {
-        "new" => Place::founding(given, name(given), listed),
+    match flag_set.text("initial-cluster-state").unwrap_or("new") {
+        "new" => Bootstrap::founding(flag_set, name(flag_set), listed),
         "existing" => {
-            let others = listed.iter().filter(|(other, _)| *other != name(given));
+            let others = listed.iter().filter(|(other, _)| *other != name(flag_set));
             let others: Vec<_> = others.map(|(_, url)| url).collect();
-            Place::joining(&agent(tls, own)?, own, &others, listed)
+            Bootstrap::joining(&agent(tls, own)?, own, &others, listed)
         }
         _ => Err(refused("--initial-cluster-state takes new or existing")),
     }

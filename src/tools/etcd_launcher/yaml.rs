@@ -7,7 +7,7 @@ use yaml_rust2::parser::{Event, MarkedEventReceiver, Parser};
 use yaml_rust2::scanner::{Marker, ScanError};
 use yaml_rust2::{Yaml, YamlLoader};
 
-use super::flag_set::Given;
+use super::flag_set::FlagSet;
 use super::flag_support::{self, Value};
 use super::{refused, stray_characters};
 use crate::Error;
@@ -16,7 +16,7 @@ use crate::text::{escape, is_utf16};
 
 const FILE_BYTES: u64 = 1 << 20;
 
-pub(super) fn read(path: &Path) -> Result<Given, Error> {
+pub(super) fn read(path: &Path) -> Result<FlagSet, Error> {
     let name = path.display();
     let bytes = std::fs::File::open(path).and_then(|file| read_bounded(file, FILE_BYTES));
     let bytes = bytes.map_err(|error| refused(format!("cannot read {name}: {error}")))?;
@@ -55,7 +55,7 @@ impl MarkedEventReceiver for UniqueKeys {
     }
 }
 
-pub(super) fn parse(text: &str) -> Result<Given, String> {
+pub(super) fn parse(text: &str) -> Result<FlagSet, String> {
     let mut keys = UniqueKeys::default();
     let text = text.trim_start_matches('\u{feff}');
     let parsed = Parser::new_from_str(text).load(&mut keys, true);
@@ -64,12 +64,12 @@ pub(super) fn parse(text: &str) -> Result<Given, String> {
     if keys.has_keys && documents.is_empty() {
         return Err("every key must be a word".to_owned());
     }
-    let mut given = Given::default();
+    let mut flag_set = FlagSet::default();
     match documents.first() {
         None | Some(Yaml::Null) => {}
-        Some(document) => add(&mut given, "", document)?,
+        Some(document) => add(&mut flag_set, "", document)?,
     }
-    Ok(given)
+    Ok(flag_set)
 }
 
 fn syntax_error(text: &str, error: &ScanError) -> String {
@@ -79,7 +79,7 @@ fn syntax_error(text: &str, error: &ScanError) -> String {
     format!("line {number} is not YAML{cause} ({})", escape(error.info().as_bytes()))
 }
 
-fn add(given: &mut Given, section: &str, keys: &Yaml) -> Result<(), String> {
+fn add(flag_set: &mut FlagSet, section: &str, keys: &Yaml) -> Result<(), String> {
     let keys = keys.as_hash().ok_or("it must have keys with values, such as `name: default`")?;
     let mut last = BTreeMap::new();
     for (key, value) in keys {
@@ -87,7 +87,9 @@ fn add(given: &mut Given, section: &str, keys: &Yaml) -> Result<(), String> {
         let key = key.as_str().and_then(|key| key.split('\0').next()).unwrap_or_default();
         if last.insert(key.to_ascii_lowercase(), value).is_some() {
             let key = escape(key.as_bytes());
-            given.notes.push(format!("the key {key} is repeated: as in etcd, the last one counts"));
+            flag_set
+                .notes
+                .push(format!("the key {key} is repeated: as in etcd, the last one counts"));
         }
     }
     for (key, value) in last.into_iter().filter(|(_, value)| !value.is_null()) {
@@ -100,13 +102,13 @@ fn add(given: &mut Given, section: &str, keys: &Yaml) -> Result<(), String> {
                     .to_owned(),
             );
         } else if value.as_hash().is_some() {
-            add(given, &key, value)?;
+            add(flag_set, &key, value)?;
         } else if let Some((_, kind, _)) = flag_support::find(&name) {
             let word =
                 word(value, *kind).ok_or_else(|| format!("{key} has a value of the wrong type"))?;
-            given.set(&name, &word).map_err(|failed| failed.message)?;
+            flag_set.set(&name, &word).map_err(|failed| failed.message)?;
         } else {
-            given.notes.push(format!(
+            flag_set.notes.push(format!(
                 "the key {} is not read: etcd has no such key",
                 escape(key.as_bytes())
             ));

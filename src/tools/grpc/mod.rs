@@ -40,7 +40,7 @@ pub enum Login {
 }
 
 /// A cluster that speaks etcd's API.
-pub struct Remote {
+pub struct GrpcClient {
     /// The cluster's name in messages.
     name: &'static str,
     endpoints: Vec<String>,
@@ -48,7 +48,7 @@ pub struct Remote {
     login: Login,
     observer: Rc<dyn Observer>,
     /// How long a failing call is retried.
-    pub(crate) patience: Cell<Duration>,
+    pub(crate) retry_timeout: Cell<Duration>,
     turn: Cell<usize>,
     connection: RefCell<Option<Connection>>,
 }
@@ -66,13 +66,13 @@ impl Drop for Connection {
     }
 }
 
-impl Remote {
+impl GrpcClient {
     /// Creates a client, which connects at its first call.
     pub fn new(
         name: &'static str,
         (endpoints, security): (Vec<String>, Security),
         login: Login,
-        patience: Duration,
+        retry_timeout: Duration,
         observer: Rc<dyn Observer>,
     ) -> Self {
         Self {
@@ -81,7 +81,7 @@ impl Remote {
             security,
             login,
             observer,
-            patience: patience.into(),
+            retry_timeout: retry_timeout.into(),
             turn: Cell::new(0),
             connection: RefCell::new(None),
         }
@@ -95,7 +95,7 @@ impl Remote {
             security: self.security.clone(),
             login: self.login.clone(),
             observer: Rc::clone(&self.observer),
-            patience: Duration::ZERO.into(),
+            retry_timeout: Duration::ZERO.into(),
             turn: Cell::new(0),
             connection: RefCell::new(None),
         }
@@ -134,13 +134,14 @@ impl Remote {
             // A large request over a slow link gets more time at each attempt.
             let limit = SILENCE * (1 + failures / 3).min(12);
             let refused = match self.attempt(path, request, limit).await {
-                Err(refused) if refused.may_pass() => refused,
+                Err(refused) if refused.is_retryable() => refused,
                 ended => return ended,
             };
             let refused = Refused { message: format!("{}: {refused}", self.address()), ..refused };
             failures += 1;
             self.leave();
-            if started.elapsed() >= self.patience.get() && failures as usize >= self.endpoints.len()
+            if started.elapsed() >= self.retry_timeout.get()
+                && failures as usize >= self.endpoints.len()
             {
                 return Err(refused);
             }
@@ -182,7 +183,7 @@ impl Remote {
         let text = format!("{}: {refused}", self.name);
         if refused.is_about_rights() {
             Error::new(Cause::NotPermitted, text)
-        } else if refused.may_pass() {
+        } else if refused.is_retryable() {
             Error::new(Cause::Unreachable, text)
         } else {
             Error::new(Cause::Refused, text)

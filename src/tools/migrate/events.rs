@@ -59,7 +59,7 @@ impl<'a> Events<'a> {
             Err(refused) => refused,
         };
         self.close();
-        self.source.remote.leave();
+        self.source.client.leave();
         self.refusals += 1;
         if self.refusals < REFUSALS {
             Ok(Vec::new())
@@ -102,7 +102,7 @@ impl<'a> Events<'a> {
             ..Default::default()
         };
         let request = WatchRequest { create_request: Some(create), ..Default::default() };
-        let opened = self.source.remote.open("/etcdserverpb.Watch/Watch", &request, false).await;
+        let opened = self.source.client.open("/etcdserverpb.Watch/Watch", &request, false).await;
         Ok(opened.map(|responses| {
             self.responses = Some(responses);
             Some(WatchResponse::default())

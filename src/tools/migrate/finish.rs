@@ -20,7 +20,7 @@ use crate::{Cause, Error};
 /// starts.
 const QUIET: Duration = Duration::from_secs(2);
 /// How long either side may be unreachable. etcd may be frozen meanwhile.
-const PATIENCE: Duration = Duration::from_secs(20);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
 /// How many times to try the switch. A `migrate` that still runs may change the leases just before.
 const ATTEMPTS: usize = 3;
 
@@ -48,7 +48,7 @@ impl Migration<'_> {
         };
         match opened {
             Ok(copy) => self.finished(&copy).await,
-            Err(failed) => Err(self.way_out(failed).await),
+            Err(failed) => Err(self.clean_up_after(failed).await),
         }
     }
 
@@ -65,7 +65,7 @@ impl Migration<'_> {
         if copy.stage == Stage::Done {
             return self.confirm(&copy, freezes).await.map(|()| copy);
         }
-        self.set_patience(PATIENCE);
+        self.set_retry_timeout(RETRY_TIMEOUT);
         let switched = self.bounded(Box::pin(self.compare_and_switch(freezes))).await;
         switched.map_err(|it| if self.freeze.is_opening.get() { it } else { not_opened(it) })
     }
@@ -177,7 +177,7 @@ impl Migration<'_> {
 
     /// Says what to do next, unless etcd was written after the switch.
     async fn finished(&self, copy: &CopyState) -> Result<(), Error> {
-        self.source.remote.patience.set(Duration::ZERO);
+        self.source.client.retry_timeout.set(Duration::ZERO);
         match self.require_no_later_write(copy).await {
             Err(failed) if matches!(failed.cause, Cause::SourceWritten) => {
                 return Err(and(failed, "Quorate is open for writes"));

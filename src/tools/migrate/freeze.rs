@@ -53,7 +53,7 @@ impl Migration<'_> {
     }
 
     /// Unfreezes etcd if that is safe, and adds the state of both clusters to the failure's message.
-    pub(super) async fn way_out(&self, failed: Error) -> Error {
+    pub(super) async fn clean_up_after(&self, failed: Error) -> Error {
         let Freeze { is_earlier, is_own, was_closed, is_opening } = &self.freeze;
         if is_opening.get() {
             let etcd = match is_earlier.get() || is_own.get() {

@@ -11,7 +11,7 @@ use quorate_etcd::messages::{
 };
 
 use super::source::{RANGE, Source, count_nothing};
-use crate::grpc::Remote;
+use crate::grpc::GrpcClient;
 use crate::text::escape;
 use crate::{Cause, Error, Frontend};
 
@@ -28,7 +28,7 @@ pub(super) struct Members(Vec<Reached>);
 struct Reached {
     id: u64,
     name: String,
-    remote: Remote,
+    client: GrpcClient,
 }
 
 impl Source {
@@ -68,10 +68,10 @@ impl Source {
 
     /// Tries the given addresses, and then those that the other members advertise.
     async fn reach(&self, voters: &[Member]) -> Members {
-        let given = self.remote.endpoints();
+        let given = self.client.endpoints();
         let mut found = self.ask(given.iter().map(String::as_str), voters).await;
         let others = voters.iter().filter(|voter| !found.contains_key(&voter.id));
-        let scheme = format!("{}://", self.remote.scheme());
+        let scheme = format!("{}://", self.client.scheme());
         let advertised =
             others.flat_map(|it| &it.client_urls).filter_map(|it| it.strip_prefix(&scheme));
         // Another machine's loopback address would lead to this machine.
@@ -87,10 +87,10 @@ impl Source {
         voters: &[Member],
     ) -> BTreeMap<u64, Reached> {
         let ask = async |address: &str| {
-            let remote = self.remote.at(address.trim_end_matches('/'));
-            let header = header(&remote).await.filter(|it| it.cluster_id == self.cluster())?;
+            let client = self.client.at(address.trim_end_matches('/'));
+            let header = header(&client).await.filter(|it| it.cluster_id == self.cluster())?;
             let voter = voters.iter().find(|voter| voter.id == header.member_id)?;
-            Some((voter.id, Reached { id: voter.id, name: escape(voter.name.as_bytes()), remote }))
+            Some((voter.id, Reached { id: voter.id, name: escape(voter.name.as_bytes()), client }))
         };
         join_all(addresses.map(ask)).await.into_iter().flatten().collect()
     }
@@ -124,7 +124,7 @@ impl Members {
     }
 
     async fn revisions(&self) -> Vec<Option<i64>> {
-        join_all(self.0.iter().map(async |it| Some(header(&it.remote).await?.revision))).await
+        join_all(self.0.iter().map(async |it| Some(header(&it.client).await?.revision))).await
     }
 }
 
@@ -132,10 +132,10 @@ impl Reached {
     /// The member's hash, and the compacted revision from which it is computed.
     async fn hash(&self, revision: i64) -> Result<(u32, i64), String> {
         // This read makes the member catch up.
-        header(&self.remote).await;
+        header(&self.client).await;
         let ask = async |revision| {
             let (path, request) = ("/etcdserverpb.Maintenance/HashKV", HashKvRequest { revision });
-            self.remote.attempt::<HashKvResponse>(path, &request, HASHING).await
+            self.client.attempt::<HashKvResponse>(path, &request, HASHING).await
         };
         let found = match ask(revision).await {
             // If the newest revision is compacted, etcd gives its hash only as "the current
@@ -151,8 +151,8 @@ impl Reached {
     }
 }
 
-async fn header(remote: &Remote) -> Option<ResponseHeader> {
-    remote.attempt::<RangeResponse>(RANGE, &count_nothing(), ANSWER).await.ok()?.header
+async fn header(client: &GrpcClient) -> Option<ResponseHeader> {
+    client.attempt::<RangeResponse>(RANGE, &count_nothing(), ANSWER).await.ok()?.header
 }
 
 fn is_loopback(address: &str) -> bool {

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use quorate_etcd::messages::CopyReport;
 use quorate_state::kv::copy::{CopyState, Stage};
 
-use crate::grpc::Remote;
+use crate::grpc::GrpcClient;
 use crate::{Cause, Error, Frontend};
 use source::Source;
 
@@ -88,7 +88,7 @@ impl<'a> Migration<'a> {
     /// Prepares a copy of the etcd at `source`. Neither side is contacted yet.
     pub fn new(
         frontend: &'a dyn Frontend,
-        source: Remote,
+        source: GrpcClient,
         target: Target,
         on_stage: &'a OnStage<'a>,
     ) -> Self {
@@ -217,13 +217,13 @@ impl<'a> Migration<'a> {
     /// Once both sides have answered, a command that only follows etcd waits through any outage.
     fn wait_for_ever(&self, until: Option<u64>) {
         if until.is_none() {
-            self.set_patience(Duration::MAX);
+            self.set_retry_timeout(Duration::MAX);
         }
     }
 
-    fn set_patience(&self, patience: Duration) {
-        self.source.remote.patience.set(patience);
-        self.target.remote.patience.set(patience);
+    fn set_retry_timeout(&self, retry_timeout: Duration) {
+        self.source.client.retry_timeout.set(retry_timeout);
+        self.target.client.retry_timeout.set(retry_timeout);
     }
 }
 

@@ -16,7 +16,7 @@ use quorate_etcd::messages::{
 };
 use tokio::time::timeout;
 
-use crate::grpc::{Refused, Remote, silent};
+use crate::grpc::{GrpcClient, Refused, silent};
 use crate::{Cause, Error, Frontend};
 
 pub(super) const RANGE: &str = "/etcdserverpb.KV/Range";
@@ -26,17 +26,17 @@ const DOWNLOAD_SILENCE: Duration = Duration::from_secs(15);
 const DOWNLOADS: usize = 5;
 const LISTINGS: usize = 10;
 /// etcd takes any number as an alarm's member. This one, "quorate" in ASCII, marks a freeze as ours.
-const FREEZER: u64 = 0x0071_756f_7261_7465;
+const FREEZE_MEMBER_ID: u64 = 0x0071_756f_7261_7465;
 
 pub(super) struct Source {
-    pub(super) remote: Remote,
+    pub(super) client: GrpcClient,
     /// The cluster's id, from its first answer.
     cluster: Cell<Option<u64>>,
 }
 
 impl Source {
-    pub(super) fn new(remote: Remote) -> Self {
-        Self { remote, cluster: Cell::new(None) }
+    pub(super) fn new(client: GrpcClient) -> Self {
+        Self { client, cluster: Cell::new(None) }
     }
 
     pub(super) fn cluster(&self) -> u64 {
@@ -44,7 +44,7 @@ impl Source {
     }
 
     pub(super) fn failed(&self, refused: &Refused) -> Error {
-        let mut failed = self.remote.failed(refused);
+        let mut failed = self.client.failed(refused);
         if matches!(failed.cause, Cause::NotPermitted) {
             failed.message += ". --from-user or --from-cert must name a user with the role root";
         }
@@ -56,7 +56,7 @@ impl Source {
         path: &str,
         of: &impl Message,
     ) -> Result<T, Error> {
-        self.remote.call(path, of).await.map_err(|refused| self.failed(&refused))
+        self.client.call(path, of).await.map_err(|refused| self.failed(&refused))
     }
 
     /// Checks that an answer is from the same cluster as the first one.
@@ -81,7 +81,7 @@ impl Source {
     pub(super) async fn has_compacted(&self, revision: u64) -> Result<bool, Error> {
         let revision = revision.cast_signed();
         let request = RangeRequest { key: "\0".into(), revision, ..Default::default() };
-        match self.remote.call::<RangeResponse>(RANGE, &request).await {
+        match self.client.call::<RangeResponse>(RANGE, &request).await {
             Err(refused) if refused.message.contains("has been compacted") => Ok(true),
             read => read.map(|_| false).map_err(|refused| self.failed(&refused)),
         }
@@ -135,7 +135,7 @@ impl Source {
     pub(super) async fn is_frozen(&self) -> Result<bool, Error> {
         let raised: AlarmResponse = self.call(ALARM, &AlarmRequest::default()).await?;
         let alarms = raised.alarms.iter().filter(|it| it.alarm != AlarmType::NoSpace as i32);
-        let Some(other) = alarms.clone().find(|it| it.member_id != FREEZER) else {
+        let Some(other) = alarms.clone().find(|it| it.member_id != FREEZE_MEMBER_ID) else {
             return Ok(alarms.count() > 0);
         };
         let text = format!(
@@ -151,7 +151,8 @@ impl Source {
     /// (`etcd:server/etcdserver/apply/corrupt.go`).
     pub(super) async fn set_frozen(&self, is_frozen: bool) -> Result<(), Error> {
         let action = if is_frozen { AlarmAction::Activate } else { AlarmAction::Deactivate } as i32;
-        let request = AlarmRequest { action, member_id: FREEZER, alarm: AlarmType::Corrupt as i32 };
+        let request =
+            AlarmRequest { action, member_id: FREEZE_MEMBER_ID, alarm: AlarmType::Corrupt as i32 };
         self.call::<AlarmResponse>(ALARM, &request).await.map(drop)
     }
 
@@ -167,17 +168,17 @@ impl Source {
             });
             match opened {
                 Ok(file) => return Ok(file),
-                Err(refused) if refused.may_pass() => last = refused,
+                Err(refused) if refused.is_retryable() => last = refused,
                 Err(refused) => return Err(self.failed(&refused)),
             }
-            self.remote.leave();
+            self.client.leave();
         }
         Err(self.failed(&last))
     }
 
     async fn download(&self, frontend: &dyn Frontend) -> Result<Spool, Refused> {
         let path = "/etcdserverpb.Maintenance/Snapshot";
-        let mut responses = self.remote.open(path, &Empty {}, true).await?;
+        let mut responses = self.client.open(path, &Empty {}, true).await?;
         let mut spool = Spool::new(&std::env::temp_dir());
         let bar = frontend.step("downloading", 0);
         while let Some(SnapshotResponse { blob, remaining_bytes, .. }) =

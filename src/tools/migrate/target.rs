@@ -13,7 +13,7 @@ use quorate_state::kv::copy::{CopyOp, CopyState, CopyStep, Stage};
 
 use super::Halt;
 use super::source::LEASES;
-use crate::grpc::{Refused, Remote};
+use crate::grpc::{GrpcClient, Refused};
 use crate::{Cause, Error};
 
 const LEASES_AT_ONCE: usize = 2_000;
@@ -21,7 +21,7 @@ const LEASES_AT_ONCE: usize = 2_000;
 /// A cluster of Quorate, reached through etcd's API.
 pub struct Target {
     /// The connection.
-    pub remote: Remote,
+    pub client: GrpcClient,
     /// The name that the cluster must have.
     pub name: Option<String>,
 }
@@ -31,12 +31,12 @@ impl Target {
     where
         T: Message + Default,
     {
-        self.remote.call(path, request).await.map_err(|refused| self.failed(&refused))
+        self.client.call(path, request).await.map_err(|refused| self.failed(&refused))
     }
 
     /// The error for a refusal, with advice.
     pub fn failed(&self, refused: &Refused) -> Error {
-        let mut failed = self.remote.failed(refused);
+        let mut failed = self.client.failed(refused);
         if refused.is(Code::Unimplemented) {
             failed.message += ". All nodes need version 0.4.0 or later, with etcd.enabled";
         } else if matches!(failed.cause, Cause::NotPermitted) {
@@ -81,7 +81,7 @@ impl Target {
     /// Never: the operation is encoded in memory.
     pub async fn execute(&self, op: &CopyOp) -> Result<(), Refused> {
         let op = rmp_serde::to_vec(op).expect("writes into memory cannot fail").into();
-        self.remote.call::<Empty>(COPY_STEP, &CopyRequest { op }).await.map(drop)
+        self.client.call::<Empty>(COPY_STEP, &CopyRequest { op }).await.map(drop)
     }
 
     pub(super) async fn send(&self, op: &CopyOp) -> Result<(), Halt> {

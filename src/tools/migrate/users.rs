@@ -13,7 +13,7 @@ use crate::Error;
 
 impl Source {
     pub(super) async fn has_users(&self, users: &Users) -> Result<bool, Error> {
-        match self.remote.call("/etcdserverpb.Auth/AuthStatus", &Empty {}).await {
+        match self.client.call("/etcdserverpb.Auth/AuthStatus", &Empty {}).await {
             Ok(AuthStatusResponse { enabled, auth_revision, .. }) => {
                 Ok(enabled == users.is_enabled && auth_revision.max(1) == users.changes + 1)
             }

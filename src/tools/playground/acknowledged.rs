@@ -22,7 +22,7 @@ pub(super) struct Counts {
 
 /// All acknowledged writes, and what the reads have found.
 #[derive(Default)]
-pub(super) struct Ledger {
+pub(super) struct Acknowledged {
     keys: BTreeMap<String, Expected>,
     /// Sets of key and token, so that a token counts once however often its key is read.
     lost: BTreeSet<(String, u64)>,
@@ -30,7 +30,7 @@ pub(super) struct Ledger {
     counts: Counts,
 }
 
-impl Ledger {
+impl Acknowledged {
     pub(super) fn acknowledge(&mut self, key: &str, token: u64, revision: u64) {
         let expected = self.keys.entry(key.to_owned()).or_default();
         expected.tokens.push(token);
@@ -77,16 +77,16 @@ mod tests {
 
     #[test]
     fn a_missing_token_is_lost_unless_the_read_is_outdated() {
-        let mut ledger = Ledger::default();
-        ledger.acknowledge("a", 0, 10);
-        ledger.acknowledge("a", 1, 11);
-        let expected = ledger.expected("a");
+        let mut acknowledged = Acknowledged::default();
+        acknowledged.acknowledge("a", 0, 10);
+        acknowledged.acknowledge("a", 1, 11);
+        let expected = acknowledged.expected("a");
         // Acknowledged after the reads began, so they need not see it.
-        ledger.acknowledge("a", 2, 12);
-        ledger.compare("a", &expected, "0,", 10);
-        assert_eq!(ledger.counts().lost, 0);
-        ledger.compare("a", &expected, "0,", 11);
+        acknowledged.acknowledge("a", 2, 12);
+        acknowledged.compare("a", &expected, "0,", 10);
+        assert_eq!(acknowledged.counts().lost, 0);
+        acknowledged.compare("a", &expected, "0,", 11);
         let counts = Counts { acknowledged: 3, lost: 1, doubled: 0, reads: 2, stale: 1 };
-        assert_eq!(ledger.counts(), counts);
+        assert_eq!(acknowledged.counts(), counts);
     }
 }

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::acknowledged::{Counts, Ledger};
+use super::acknowledged::{Acknowledged, Counts};
 use super::outages::Outages;
 
 /// The number of writers.
@@ -35,28 +35,28 @@ const ROUND_PAUSE: Duration = Duration::from_secs(1);
 /// The pause between two keys of a round, which bounds the load that the rounds add.
 const KEY_PAUSE: Duration = Duration::from_millis(10);
 /// How long the final check waits for an answer. Nodes may have to start and elect a leader.
-const FINAL_PATIENCE: Duration = Duration::from_secs(10);
+const FINAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How many reads the final check has in flight.
 const FINAL_READS: usize = 32;
 
 /// The clients and their combined results.
 #[derive(Default)]
-pub(super) struct Proof {
+pub(super) struct Checker {
     rate: AtomicU64,
     clients: Mutex<JoinSet<()>>,
-    ledger: Mutex<Ledger>,
+    acknowledged: Mutex<Acknowledged>,
     outages: Mutex<Outages>,
 }
 
-impl Proof {
+impl Checker {
     /// Starts the clients.
     pub(super) fn begin(endpoints: &[String]) -> Arc<Self> {
-        let proof = Arc::new(Self { rate: AtomicU64::new(RATE), ..Self::default() });
+        let checker = Arc::new(Self { rate: AtomicU64::new(RATE), ..Self::default() });
         for writer in 0..WRITERS {
-            proof.clients.lock().spawn(Arc::clone(&proof).write(writer, endpoints.to_vec()));
+            checker.clients.lock().spawn(Arc::clone(&checker).write(writer, endpoints.to_vec()));
         }
-        proof.clients.lock().spawn(Arc::clone(&proof).read_in_rounds(endpoints.to_vec()));
-        proof
+        checker.clients.lock().spawn(Arc::clone(&checker).read_in_rounds(endpoints.to_vec()));
+        checker
     }
 
     /// Sets the number of writes a second.
@@ -66,7 +66,7 @@ impl Proof {
 
     /// Whether nothing was lost, doubled or stale.
     pub(super) fn holds(&self) -> bool {
-        matches!(self.ledger.lock().counts(), Counts { lost: 0, doubled: 0, stale: 0, .. })
+        matches!(self.acknowledged.lock().counts(), Counts { lost: 0, doubled: 0, stale: 0, .. })
     }
 
     /// The longest outage since the last call.
@@ -76,7 +76,7 @@ impl Proof {
 
     /// Formats the results as the status line.
     pub(super) fn line(&self) -> String {
-        let counts = self.ledger.lock().counts();
+        let counts = self.acknowledged.lock().counts();
         let outages = self.outages.lock();
         let now = Instant::now();
         let part = |name: &str, length: Option<Duration>| {
@@ -97,7 +97,7 @@ impl Proof {
 
     /// The results and the rate, for the page.
     pub(super) fn to_json(&self) -> Value {
-        let counts = self.ledger.lock().counts();
+        let counts = self.acknowledged.lock().counts();
         let outages = self.outages.lock();
         let now = Instant::now();
         let millis = |length: Option<Duration>| length.map(|length| length.as_millis());
@@ -126,7 +126,7 @@ impl Proof {
                 self.check(&client, &key).await;
             }
             if let Ok(appended) = client.append(key.clone(), format!("{token},")).await {
-                self.ledger.lock().acknowledge(&key, token, appended.revision);
+                self.acknowledged.lock().acknowledge(&key, token, appended.revision);
                 self.outages.lock().end_wait(writer, Instant::now());
             }
             let pause = Duration::from_micros(1_000_000 * WRITERS / rate);
@@ -159,7 +159,7 @@ impl Proof {
         let client = connect(&endpoints).await;
         loop {
             sleep(ROUND_PAUSE).await;
-            let keys = self.ledger.lock().keys();
+            let keys = self.acknowledged.lock().keys();
             for key in keys {
                 self.check(&client, &key).await;
                 sleep(KEY_PAUSE).await;
@@ -167,12 +167,17 @@ impl Proof {
         }
     }
 
-    /// Compares a key with the ledger. Returns whether it could be read.
+    /// Compares a key with its acknowledged writes. Returns whether it could be read.
     async fn check(&self, client: &Client, key: &str) -> bool {
-        let expected = self.ledger.lock().expected(key);
+        let expected = self.acknowledged.lock().expected(key);
         let Ok(read) = client.get(key.to_owned()).await else { return false };
         let value = read.entry.map(|entry| entry.value).unwrap_or_default();
-        self.ledger.lock().compare(key, &expected, &String::from_utf8_lossy(&value), read.revision);
+        self.acknowledged.lock().compare(
+            key,
+            &expected,
+            &String::from_utf8_lossy(&value),
+            read.revision,
+        );
         true
     }
 
@@ -188,12 +193,12 @@ impl Proof {
 
     /// Checks every key once more. Returns how many could not be read.
     pub(super) async fn check_all(&self, endpoints: &[String]) -> usize {
-        let keys = self.ledger.lock().keys();
+        let keys = self.acknowledged.lock().keys();
         let mut unread = keys.len();
-        let Ok(client) = timeout(FINAL_PATIENCE, connect(endpoints)).await else { return unread };
+        let Ok(client) = timeout(FINAL_TIMEOUT, connect(endpoints)).await else { return unread };
         let checks = stream::iter(&keys).map(|key| self.check(&client, key));
         let mut checks = checks.buffer_unordered(FINAL_READS);
-        while let Ok(Some(was_read)) = timeout(FINAL_PATIENCE, checks.next()).await {
+        while let Ok(Some(was_read)) = timeout(FINAL_TIMEOUT, checks.next()).await {
             unread -= usize::from(was_read);
         }
         unread

@@ -8,7 +8,7 @@ use quorate_protocol::wire::client::Status;
 use quorate_server::ui::PlaygroundReply;
 use ureq::tls::TlsConfig;
 
-use super::checker::Proof;
+use super::checker::Checker;
 use super::cluster::Cluster;
 use super::commands::{Action, HELP, Target};
 use super::{Console, Summary};
@@ -23,9 +23,9 @@ const ELECTION_TIME: Duration = Duration::from_secs(5);
 const ANSWER_TIME: Duration = Duration::from_millis(500);
 
 /// A running playground.
-pub(super) struct Play<'a> {
+pub(super) struct Playground<'a> {
     pub(super) cluster: Cluster,
-    pub(super) proof: Arc<Proof>,
+    pub(super) checker: Arc<Checker>,
     pub(super) console: &'a dyn Console,
     /// The lines printed since the last reply was taken.
     output: RefCell<Vec<String>>,
@@ -33,7 +33,7 @@ pub(super) struct Play<'a> {
     failed: Cell<bool>,
 }
 
-impl<'a> Play<'a> {
+impl<'a> Playground<'a> {
     /// Starts the nodes. Returns the first leader and how long it took to elect.
     pub(super) async fn begin(
         console: &dyn Console,
@@ -61,11 +61,11 @@ impl<'a> Play<'a> {
 
     /// Starts the checking clients and the status line, for a cluster that has a leader.
     pub(super) fn of(console: &'a dyn Console, cluster: Cluster) -> Self {
-        let proof = Proof::begin(&cluster.clients());
+        let checker = Checker::begin(&cluster.clients());
 
-        let line = Arc::clone(&proof);
+        let line = Arc::clone(&checker);
         console.show_status(Box::new(move || line.line()));
-        Self { cluster, proof, console, output: RefCell::default(), failed: Cell::new(false) }
+        Self { cluster, checker, console, output: RefCell::default(), failed: Cell::new(false) }
     }
 
     /// Prints a line above the status line, and adds it to the reply.
@@ -104,7 +104,7 @@ impl<'a> Play<'a> {
                 self.print("all network and disk faults are repaired");
             }
             Action::Load(rate) => {
-                self.proof.set_rate(rate);
+                self.checker.set_rate(rate);
                 self.print(format!("{rate} writes a second"));
             }
             Action::StartAll => {
@@ -114,7 +114,7 @@ impl<'a> Play<'a> {
                     }
                 }
             }
-            Action::Cost => self.print(match self.proof.take_cost() {
+            Action::Cost => self.print(match self.checker.take_cost() {
                 Some(gap) => format!("that cost {} ms without a write", gap.as_millis()),
                 None => "that cost nothing".to_owned(),
             }),
@@ -251,7 +251,7 @@ impl<'a> Play<'a> {
             );
             self.print(format!("n{id}  {address}  {state}"));
         }
-        self.print(self.proof.line());
+        self.print(self.checker.line());
     }
 
     /// Prints the last failover, from the first node that answers.
@@ -278,18 +278,18 @@ impl<'a> Play<'a> {
 
     /// Stops the clients and nodes, and returns the result of the checks.
     pub(super) async fn end(mut self) -> Result<Summary, Error> {
-        self.proof.stop().await;
+        self.checker.stop().await;
         // The final check needs a majority. If this fails, the unread keys are reported below.
         let _ = self.cluster.restore();
-        let unread = self.proof.check_all(&self.cluster.clients()).await;
+        let unread = self.checker.check_all(&self.cluster.clients()).await;
         self.console.clear_status();
         self.cluster.clear().await?;
         let mut lines = Vec::new();
         if unread > 0 {
             lines.push(format!("the final check is incomplete: {unread} keys could not be read"));
         }
-        lines.push(self.proof.line());
-        if self.proof.holds() {
+        lines.push(self.checker.line());
+        if self.checker.holds() {
             return Ok(Summary { lines, outcome: Ok(()) });
         }
         let text = "the cluster broke a promise: please report it";

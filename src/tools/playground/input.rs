@@ -12,7 +12,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{mpsc, oneshot};
 
-use super::checker::Proof;
+use super::checker::Checker;
 use super::commands::{Action, parse};
 use super::faults::Faults;
 use crate::Error;
@@ -52,7 +52,7 @@ pub(super) fn listen_to_stdin(sender: Sender, warn: fn(&str)) {
 /// What a page can see and do.
 #[derive(Clone)]
 pub(super) struct Controls {
-    pub(super) proof: Arc<Proof>,
+    pub(super) checker: Arc<Checker>,
     pub(super) faults: Arc<Mutex<Faults>>,
     pub(super) sender: Sender,
     pub(super) warn: fn(&str),
@@ -61,7 +61,7 @@ pub(super) struct Controls {
 impl Controls {
     /// The results of the checks, and the faults that are in effect.
     pub(super) fn state(&self) -> Value {
-        let mut state = self.proof.to_json();
+        let mut state = self.checker.to_json();
         state["faults"] = json!(*self.faults.lock());
         state
     }
@@ -103,8 +103,8 @@ async fn answer(socket: UnixStream, controls: Controls, remote_url: String) {
     }
     let answer = match line.trim() {
         PROOF => PlaygroundReply {
-            said: controls.proof.line(),
-            ok: controls.proof.holds(),
+            said: controls.checker.line(),
+            ok: controls.checker.holds(),
             state: Some(controls.state()),
         },
         REMOTE => PlaygroundReply::new(remote_url, true),

@@ -6,18 +6,18 @@ use quorate_client::{Client, Error as ClientError};
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{Admin, Op};
 
-use super::execute::Play;
+use super::execute::Playground;
 use crate::Error;
 use crate::playground::MAX_NODES;
 
 /// A change waits for two commits, and perhaps for an election.
-const PATIENCE: Duration = Duration::from_secs(10);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
-impl Play<'_> {
+impl Playground<'_> {
     /// Sends a membership change to the leader.
     async fn ask(&self, admin: Admin) -> Result<(), ClientError> {
         let client = Client::builder().endpoints(self.cluster.clients()).sessionless(true);
-        client.start()?.call(Op::Admin(admin), Some(PATIENCE)).await.map(drop)
+        client.start()?.call(Op::Admin(admin), Some(CHANGE_TIMEOUT)).await.map(drop)
     }
 
     /// Adds a node, which catches up as a learner and then gets a vote.

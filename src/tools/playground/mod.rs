@@ -15,7 +15,7 @@ use crate::text::is_utf16;
 use crate::{Cause, Error};
 use cluster::{Cluster, random_port};
 use commands::{Action, Target, parse};
-use execute::Play;
+use execute::Playground;
 use input::{Controls, Request, listen_to_pages, listen_to_stdin};
 
 pub use chaos::Chaos;
@@ -62,7 +62,7 @@ pub struct Summary {
 ///
 /// # Errors
 /// If the script has a wrong command, or the nodes cannot be started or removed.
-pub async fn playground(
+pub async fn run(
     console: &dyn Console,
     warn: fn(&str),
     options: &Options,
@@ -74,23 +74,23 @@ pub async fn playground(
         started = start(console, options.nodes, options.port) => started,
     };
     let (cluster, first, took) = started?;
-    let mut play = Play::of(console, cluster);
+    let mut playground = Playground::of(console, cluster);
     let (sender, requests) = mpsc::unbounded_channel();
     let controls = Controls {
-        proof: Arc::clone(&play.proof),
-        faults: Arc::clone(&play.cluster.faults),
+        checker: Arc::clone(&playground.checker),
+        faults: Arc::clone(&playground.cluster.faults),
         sender: sender.clone(),
         warn,
     };
     let url = websocket::listen(controls.clone()).await;
     let url = url.map_err(|error| Error::file("the playground's websocket", &error))?;
-    listen_to_pages(play.cluster.folder(), controls, url)?;
+    listen_to_pages(playground.cluster.folder(), controls, url)?;
     if script.is_none() {
         listen_to_stdin(sender, warn);
     }
-    greet(&play, first, took);
-    let ended = run(&mut play, options, script, requests).await;
-    let Summary { lines, outcome } = play.end().await?;
+    greet(&playground, first, took);
+    let ended = execute_commands(&mut playground, options, script, requests).await;
+    let Summary { lines, outcome } = playground.end().await?;
     Ok(Summary { lines, outcome: outcome.and(ended) })
 }
 
@@ -103,7 +103,7 @@ async fn start(
     let mut ports = [port, random_port()].into_iter();
     loop {
         let mut cluster = Cluster::set(nodes, ports.next().unwrap_or(port))?;
-        match Play::begin(console, &mut cluster).await {
+        match Playground::begin(console, &mut cluster).await {
             Ok((first, took)) => return Ok((cluster, first, took)),
             Err(failed) => {
                 cluster.clear().await?;
@@ -115,18 +115,19 @@ async fn start(
     }
 }
 
-fn greet(play: &Play<'_>, first: u64, took: Duration) {
-    let ids = play.cluster.ids();
-    let clients = play.cluster.clients();
+fn greet(playground: &Playground<'_>, first: u64, took: Duration) {
+    let ids = playground.cluster.ids();
+    let clients = playground.cluster.clients();
     let took = took.as_secs_f64();
-    play.print(format!("{} nodes run, and n{first} leads after {took:.1} s", ids.len()));
+    playground.print(format!("{} nodes run, and n{first} leads after {took:.1} s", ids.len()));
     for (id, address) in ids.iter().zip(&clients) {
-        play.print(format!("n{id}  {address}"));
+        playground.print(format!("n{id}  {address}"));
     }
     if let Some(address) = clients.first() {
-        play.print(format!("\nSee it live, and break it with the mouse: http://{address}/ui/"));
+        playground
+            .print(format!("\nSee it live, and break it with the mouse: http://{address}/ui/"));
     }
-    play.print(
+    playground.print(
         "Or type: kill leader, then replay. isolate leader, then heal. pause n2 5s. `help` shows all commands.\n",
     );
 }
@@ -152,13 +153,13 @@ fn read_script(path: &Path, warn: fn(&str)) -> Result<VecDeque<Action>, Error> {
 }
 
 /// Executes commands until the script ends or the user quits.
-async fn run(
-    play: &mut Play<'_>,
+async fn execute_commands(
+    playground: &mut Playground<'_>,
     options: &Options,
     script: Option<VecDeque<Action>>,
     mut requests: mpsc::UnboundedReceiver<Request>,
 ) -> Result<(), Error> {
-    let mut stop = play.console.stop_signal();
+    let mut stop = playground.console.stop_signal();
     let mut random = Random::new(RandomState::new().hash_one(0));
     let has_script = script.is_some();
     let mut program = script.unwrap_or_default();
@@ -166,7 +167,7 @@ async fn run(
     let mut exit_checks = tokio::time::interval(Duration::from_millis(250));
     loop {
         if let (Some(chaos), true) = (options.chaos, program.is_empty()) {
-            program.extend(chaos.next(&play.cluster.ids(), &mut random));
+            program.extend(chaos.next(&playground.cluster.ids(), &mut random));
         }
         tokio::select! {
             () = &mut stop => return Ok(()),
@@ -174,22 +175,22 @@ async fn run(
                 match action {
                     Ok(Action::Quit) => return Ok(()),
                     Ok(action) => {
-                        play.take_reply();
-                        play.act(action).await?;
+                        playground.take_reply();
+                        playground.act(action).await?;
                     }
-                    Err(why) => play.fail(why),
+                    Err(why) => playground.fail(why),
                 }
-                reply.map(|reply| reply.send(play.take_reply()));
+                reply.map(|reply| reply.send(playground.take_reply()));
             }
-            _ = exit_checks.tick() => play.report_exits(),
+            _ = exit_checks.tick() => playground.report_exits(),
             () = tokio::time::sleep_until(next), if has_script || !program.is_empty() => match program.pop_front() {
                 Some(Action::Quit) | None => return Ok(()),
                 Some(Action::Wait(time)) => next = Instant::now() + time,
                 Some(action) => {
                     if has_script {
-                        require_nodes(action, &play.cluster.ids())?;
+                        require_nodes(action, &playground.cluster.ids())?;
                     }
-                    play.act(action).await?;
+                    playground.act(action).await?;
                 }
             },
         }

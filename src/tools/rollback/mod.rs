@@ -32,7 +32,7 @@ mod selection;
 mod write;
 
 /// A write is retried for at least this long, so that a failover does not interrupt the rollback.
-const PATIENCE: Duration = Duration::from_secs(30);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 /// After this time, repeating a command may mean a new rollback, so its plan is not resumed.
 const SAME_MEANING: Duration = Duration::from_secs(3_600);
 
@@ -183,7 +183,8 @@ impl<'a> Rollback<'a> {
     pub fn apply(&self, changes: Reader<'_>, timeout: Duration) -> Result<Written, Error> {
         // Use a new connection: the user may have taken longer to confirm than a session lasts.
         block_on(async {
-            let client = self.builder.clone().deadline(PATIENCE.max(timeout)).connect().await?;
+            let client =
+                self.builder.clone().deadline(RETRY_TIMEOUT.max(timeout)).connect().await?;
             let written = write::write(&client, write::batches(changes, self.limits)).await;
             let _ = client.close().await;
             written

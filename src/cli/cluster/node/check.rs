@@ -21,9 +21,9 @@ pub(super) fn check(common: &Common, id: Option<u64>) -> Result<(), Failed> {
             (None, _) => this_machine::node(&config)?,
         };
         access::prepare(common)?;
-        let patience = Duration::from_millis(common.timeout_ms);
+        let timeout = Duration::from_millis(common.timeout_ms);
         let request =
-            http_get(&node.client_advertise, "/healthz").config().timeout_global(Some(patience));
+            http_get(&node.client_advertise, "/healthz").config().timeout_global(Some(timeout));
         request.build().call().map(drop).map_err(|error| {
             let text = format!("node {} at {}: {}", node.id, node.client_advertise, plain(&error));
             Failed::new(exit::NO, "unreachable", text)

@@ -14,7 +14,7 @@ const _: () = assert!(OLDER_VERSIONS.len() as u64 >= LEVEL);
 /// The `way_back` object of `status --json`.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "state", rename_all = "snake_case")]
-pub(super) enum WayBack {
+pub(super) enum Downgrade {
     /// Every member can run the version `to`, and later ones.
     Open {
         to: &'static str,
@@ -38,7 +38,7 @@ enum Member {
     Needs(u64),
 }
 
-impl WayBack {
+impl Downgrade {
     /// `None` while no member is known to be upgraded.
     pub(super) fn of(survey: &Survey) -> Option<Self> {
         let member = |id| match survey.report_of(id).map(|report| report.data_level) {
@@ -100,7 +100,7 @@ mod tests {
 
     #[test]
     fn the_way_back_is_open_only_to_a_version_that_every_member_can_run() {
-        let open = |to, is_held| Some(WayBack::Open { to, is_held });
+        let open = |to, is_held| Some(Downgrade::Open { to, is_held });
         let silent = Silent(NodeId(3));
         for (members, expected) in [
             ([Old(3), Old(3), silent], None),
@@ -109,15 +109,15 @@ mod tests {
             ([Needs(1), Needs(3), Needs(1)], open("0.4.0", false)),
             // The old node may have applied an entry of level 3 that the others still lack.
             ([Needs(1), Needs(1), Old(3)], open("0.4.0", true)),
-            ([Needs(3), Needs(3), silent], Some(WayBack::Unknown { silent: vec![NodeId(3)] })),
+            ([Needs(3), Needs(3), silent], Some(Downgrade::Unknown { silent: vec![NodeId(3)] })),
             ([Needs(3), Needs(4), Needs(4)], open("0.5.0", false)),
             ([Needs(3), Needs(4), Old(3)], open("0.5.0", false)),
-            ([Needs(4), Needs(5), silent], Some(WayBack::Closed)),
-            ([Needs(4), Needs(5), Old(3)], Some(WayBack::Closed)),
+            ([Needs(4), Needs(5), silent], Some(Downgrade::Closed)),
+            ([Needs(4), Needs(5), Old(3)], Some(Downgrade::Closed)),
         ] {
-            assert_eq!(WayBack::for_members(&members, true), expected);
+            assert_eq!(Downgrade::for_members(&members, true), expected);
         }
-        let leaderless = WayBack::for_members(&[Needs(3); 3], false);
-        assert_eq!(leaderless, Some(WayBack::Unknown { silent: vec![] }));
+        let leaderless = Downgrade::for_members(&[Needs(3); 3], false);
+        assert_eq!(leaderless, Some(Downgrade::Unknown { silent: vec![] }));
     }
 }

@@ -14,13 +14,13 @@ const REFUSALS: [&str; 4] =
     ["its certificate", "asks for a certificate", "encrypted connections only", "speaks no TLS"];
 
 /// A request that is sent only if the status is late or fails.
-pub(super) struct Lifesign {
+pub(super) struct LivenessProbe {
     /// Send on this to make the request at once. Drop it to cancel the request.
     hurry: oneshot::Sender<()>,
     task: JoinHandle<Option<Result<(), String>>>,
 }
 
-impl Lifesign {
+impl LivenessProbe {
     /// Prepares the request, so that it ends within `timeout`.
     pub(super) fn ask(address: &str, timeout: Duration) -> Self {
         let address = address.to_owned();

@@ -19,7 +19,7 @@ use crate::cli::args::Common;
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
 use crate::cli::shared::connect::{client, http_get};
 use crate::cli::shared::output::{Failed, exit, is_read, print_line};
-use downgrade::WayBack;
+use downgrade::Downgrade;
 use level::Level;
 use safe_to_stop::Stop;
 
@@ -153,7 +153,7 @@ async fn ask(address: String, timeout: Duration, closed: ClosedPort) -> Answer {
         }
         answer
     };
-    let sign = liveness::Lifesign::ask(&address, timeout);
+    let sign = liveness::LivenessProbe::ask(&address, timeout);
     let status = match tokio::time::timeout(timeout, asking).await {
         Ok(Ok(Success::Status(status))) => Ok(status),
         Ok(Ok(_)) => Err("sent an unexpected reply".to_owned()),
@@ -263,7 +263,7 @@ pub fn as_json(survey: &Survey) -> Value {
         "level": Level::of(survey),
         "nodes": nodes,
         "safe_to_stop": Stop::all(survey),
-        "way_back": WayBack::of(survey),
+        "way_back": Downgrade::of(survey),
     })
 }
 
@@ -303,8 +303,8 @@ fn print_table(survey: &Survey) -> Result<(), Failed> {
     print_line(Level::of(survey).line())?;
     let placement = placement::round_trips(survey).into_iter().chain(placement::priorities(survey));
     let last = safe_to_stop::lines(survey).into_iter().chain(space(survey)).chain(archives(survey));
-    let way_back = WayBack::of(survey).map(|it| it.line());
-    placement.chain(last).chain(way_back).try_for_each(print_line)
+    let downgrade = Downgrade::of(survey).map(|it| it.line());
+    placement.chain(last).chain(downgrade).try_for_each(print_line)
 }
 
 /// The lag of each archive, taken from the node that has the newest report of it.

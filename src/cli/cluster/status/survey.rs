@@ -63,8 +63,8 @@ impl Survey {
         loop {
             let waits_for_entries = first.as_ref().is_some_and(|it| survey.mark_laggards(it));
             survey.health = assess(&survey.reports().collect::<Vec<_>>());
-            let patience = if waits_for_entries { longest_lag(election) } else { election * 2 };
-            if survey.is_settled() || started.elapsed() > patience.min(most) {
+            let settle_time = if waits_for_entries { longest_lag(election) } else { election * 2 };
+            if survey.is_settled() || started.elapsed() > settle_time.min(most) {
                 survey.find_stuck().await;
                 survey.mark_running();
                 return Ok(survey);

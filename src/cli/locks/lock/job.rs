@@ -14,7 +14,7 @@ use tokio::signal::unix::{self, SignalKind};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::descendants::Descendants;
-use super::stop_signals::Endings;
+use super::stop_signals::StopSignals;
 use super::{detach, lost};
 use crate::cli::shared::output::{Failed, exit};
 use crate::cli::shared::stderr::say;
@@ -32,7 +32,7 @@ const POLL: Duration = Duration::from_millis(10);
 /// to the lease's expiry.
 pub(super) async fn run(
     held: &Held,
-    endings: &mut Endings,
+    endings: &mut StopSignals,
     program: &str,
     words: &[String],
 ) -> Result<(), Failed> {
@@ -77,7 +77,7 @@ impl Job {
 
     /// Forwards signals until the command exits. If it was interrupted, also terminates its
     /// descendants.
-    async fn finish(&mut self, endings: &mut Endings) -> WaitStatus {
+    async fn finish(&mut self, endings: &mut StopSignals) -> WaitStatus {
         let mut hung_up = false;
         let status = loop {
             if let Some(status) = self.reap() {

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use crate::cli::args::{Common, ElectArgs, LockArgs};
 use crate::cli::shared::connect::builder;
 use crate::cli::shared::output::{Failed, exit, insert_bytes, is_read, print_line, print_list};
-use stop_signals::Endings;
+use stop_signals::StopSignals;
 
 mod all;
 mod descendants;
@@ -30,7 +30,7 @@ const LEAVING: Duration = Duration::from_secs(3);
 /// The job's exit code, or 75 if the lock was not acquired in time or was lost.
 pub async fn lock(common: &Common, args: &LockArgs) -> Result<(), Failed> {
     let Some(name) = &args.name else { return all::list(common) };
-    let mut endings = Endings::listen();
+    let mut endings = StopSignals::listen();
     let client = unless_ended(&mut endings, builder(common)?.connect()).await?;
     let mut lock = client.lock(name).slots(args.slots);
     if let Some(ttl) = args.ttl {
@@ -66,7 +66,7 @@ pub async fn lock(common: &Common, args: &LockArgs) -> Result<(), Failed> {
 /// # Errors
 /// The same as [`lock`].
 pub async fn elect(common: &Common, args: &ElectArgs) -> Result<(), Failed> {
-    let mut endings = Endings::listen();
+    let mut endings = StopSignals::listen();
     let client = unless_ended(&mut endings, builder(common)?.connect()).await?;
     let mut election = client.election(&args.name);
     if let Some(ttl) = args.ttl {
@@ -104,7 +104,7 @@ pub async fn observe(common: &Common, name: &str) -> Result<(), Failed> {
 /// Waits for the lock or for leadership. Leaves the queue if a signal or an error comes first.
 async fn wait<T>(
     client: &Client,
-    endings: &mut Endings,
+    endings: &mut StopSignals,
     turn: impl Future<Output = Result<T, Error>>,
 ) -> Result<T, Failed> {
     let turn = unless_ended(endings, turn).await;
@@ -116,7 +116,7 @@ async fn wait<T>(
 
 /// Runs `work` until a signal cancels it. Signals have priority, so no job starts after one.
 async fn unless_ended<T, E: Into<Failed>>(
-    endings: &mut Endings,
+    endings: &mut StopSignals,
     work: impl Future<Output = Result<T, E>>,
 ) -> Result<T, Failed> {
     tokio::select! {
@@ -134,7 +134,7 @@ async fn leave(client: &Client) -> bool {
 }
 
 /// Runs the job, or waits for a signal if there is no job. Then releases the lock.
-async fn work(held: Held, endings: &mut Endings, command: &[String]) -> Result<(), Failed> {
+async fn work(held: Held, endings: &mut StopSignals, command: &[String]) -> Result<(), Failed> {
     let done = match command.split_first() {
         Some((program, words)) => job::run(&held, endings, program, words).await,
         None => hold(&held, endings).await,
@@ -166,7 +166,7 @@ fn in_words(Contender { value, fence, lease, holds, .. }: &Contender) -> String 
 }
 
 /// Prints the fencing number, and holds the lock until a signal arrives or the lock is lost.
-async fn hold(held: &Held, endings: &mut Endings) -> Result<(), Failed> {
+async fn hold(held: &Held, endings: &mut StopSignals) -> Result<(), Failed> {
     print_line(held.fence())?;
     tokio::select! {
         number = endings.next() => match number {

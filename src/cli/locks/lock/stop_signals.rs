@@ -18,9 +18,9 @@ const OTHERS: [i32; 9] =
     [SIGHUP, SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM, SIGPROF, SIGXCPU, SIGXFSZ, SIGABRT];
 
 /// Signal listeners that live from the first request until the release, so no signal is missed.
-pub(super) struct Endings(Vec<(i32, Signal)>);
+pub(super) struct StopSignals(Vec<(i32, Signal)>);
 
-impl Endings {
+impl StopSignals {
     pub(super) fn listen() -> Self {
         let ignored = crate::cli::shared::signal_cleanup::ignored();
         let others = OTHERS.into_iter().chain(of_this_system());

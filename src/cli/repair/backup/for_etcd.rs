@@ -50,7 +50,7 @@ async fn download(common: &Common, path: &Path, to: &mut impl Write) -> Result<(
     // This finds a node of the right cluster, and of a version that writes etcd's format.
     cluster.report().await?;
     let failed = |refused: Refused| cluster.failed(&refused);
-    let call = cluster.remote.open("/etcdserverpb.Maintenance/Snapshot", &Empty {}, true);
+    let call = cluster.client.open("/etcdserverpb.Maintenance/Snapshot", &Empty {}, true);
     let mut responses = call.await.map_err(failed)?;
     while let Some(SnapshotResponse { blob, .. }) = timeout(SILENCE, responses.next())
         .await

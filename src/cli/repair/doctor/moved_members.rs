@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use crate::config::{Config, Node};
 
 /// The timeout for connecting to an address.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Suggests a command for each member that has moved. The configuration itself may be out of date,
 /// so a member counts as moved only if its listed address is dead and its configured one answers.
@@ -39,5 +39,5 @@ async fn has_moved(listed: &str, configured: &str) -> bool {
 }
 
 async fn answers(address: &str) -> bool {
-    timeout(PATIENCE, TcpStream::connect(address)).await.is_ok_and(|connected| connected.is_ok())
+    timeout(TIMEOUT, TcpStream::connect(address)).await.is_ok_and(|connected| connected.is_ok())
 }

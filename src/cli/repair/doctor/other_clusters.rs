@@ -18,7 +18,7 @@ use crate::cli::shared::config_file::found_config;
 use crate::cli::shared::connect::{addresses, agent_with};
 use crate::config::Config;
 
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Describes the addresses that belong to other clusters. One that does not answer is not a problem,
 /// because these lists often name former members.
@@ -49,7 +49,7 @@ pub(super) async fn find(common: &Common, survey: &Survey) -> Option<String> {
 async fn at_clients(config: &Config, own: &Status) -> Vec<(String, u64)> {
     let mut named = addresses("cluster.join", &config.cluster.join).unwrap_or_default();
     named.retain(|address| own.members.iter().all(|member| member.client != *address));
-    let answers = ask_all(&named, PATIENCE).await.into_iter();
+    let answers = ask_all(&named, TIMEOUT).await.into_iter();
     answers.filter_map(|it| Some((it.address, it.status.ok()?.cluster_id))).collect()
 }
 

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use quorate_client::{Builder, Client, Security};
 use quorate_protocol::wire::client::REPAIR_PROGRAM;
 use quorate_tools::files::read_bounded;
-use quorate_tools::grpc::{Login, Remote};
+use quorate_tools::grpc::{GrpcClient, Login};
 use quorate_tools::http::agent_config;
 use quorate_tools::http::refusal::Refusal;
 use quorate_tools::migrate::Target;
@@ -43,7 +43,7 @@ const LONGEST_VALUE_BYTES: u64 = 64 << 20;
 static REPAIR_NAME: OnceLock<String> = OnceLock::new();
 
 /// Lets this process use the connections and sessions that nodes keep for repairs.
-pub(crate) fn use_spare_places() {
+pub(crate) fn use_reserved_slots() {
     REPAIR_NAME.get_or_init(|| format!("{REPAIR_PROGRAM}{}", env!("CARGO_PKG_VERSION")));
 }
 
@@ -279,14 +279,14 @@ pub(crate) fn grpc(
     name: &'static str,
     endpoints: (Vec<String>, Security),
     login: Login,
-) -> Remote {
+) -> GrpcClient {
     let timeout = Duration::from_millis(common.timeout_ms);
-    Remote::new(name, endpoints, login, timeout, Rc::new(common.clone()))
+    GrpcClient::new(name, endpoints, login, timeout, Rc::new(common.clone()))
 }
 
 /// The cluster from the command line, as the target of a copy of etcd.
 pub(crate) fn copy_target(common: &Common) -> Result<Target, Failed> {
     let (endpoints, name) = target(common)?;
     let login = Login::Token(access::token_for);
-    Ok(Target { remote: grpc(common, "Quorate", (endpoints, access::security()), login), name })
+    Ok(Target { client: grpc(common, "Quorate", (endpoints, access::security()), login), name })
 }

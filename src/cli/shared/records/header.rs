@@ -13,7 +13,7 @@ const VALUE_NAMES: [&str; 6] = ["value", "values", "content", "wert", "valeur", 
 const TITLE_ROWS: u64 = 5;
 
 /// An error, or perhaps a warning.
-pub(super) type Verdict = Result<Option<String>, String>;
+pub(super) type HeaderCheck = Result<Option<String>, String>;
 
 /// What the rows so far show about a table's header.
 #[derive(Default)]
@@ -26,7 +26,7 @@ pub(super) struct Header {
 
 impl Header {
     /// Checks the line that `--header` skips.
-    pub(super) fn skip(&mut self, line: &[u8]) -> Verdict {
+    pub(super) fn skip(&mut self, line: &[u8]) -> HeaderCheck {
         self.rows += 1;
         let cells: Vec<&[u8]> = line.trim_ascii_end().split(|byte| *byte == b'\t').collect();
         // The other cells are never shown: if the line is a record, its value may be a secret.
@@ -48,7 +48,7 @@ impl Header {
     }
 
     /// Checks a record that begins on this line.
-    pub(super) fn check(&mut self, Record { key, value }: &Record, line: u64) -> Verdict {
+    pub(super) fn check(&mut self, Record { key, value }: &Record, line: u64) -> HeaderCheck {
         self.rows += 1;
         let is_header = are_names(key, value) || are_names(value, key);
         if is_header && self.may_be_title && self.rows <= TITLE_ROWS + 1 {

@@ -235,8 +235,8 @@ impl Records {
         Ok(line)
     }
 
-    fn report(&mut self, verdict: Verdict) -> Result<(), Failed> {
-        if let Some(warning) = verdict.map_err(|what| self.wrong(&what))? {
+    fn report(&mut self, check: HeaderCheck) -> Result<(), Failed> {
+        if let Some(warning) = check.map_err(|what| self.wrong(&what))? {
             self.remark(&warning);
         }
         Ok(())
@@ -252,8 +252,8 @@ impl Records {
             // A stray quote must not make records a part of the header.
             cells::record(&row, self.cells).map_err(|what| self.wrong(&what))?;
         }
-        let verdict = self.header.skip(&row);
-        self.report(verdict)
+        let check = self.header.skip(&row);
+        self.report(check)
     }
 
     /// Parses the record that begins with this line.
@@ -265,8 +265,8 @@ impl Records {
         let row = self.row(line)?;
         let record = cells::record(&row, self.cells);
         let record = record.map_err(|what| self.wrong(&self.header.explain(&row, &what)))?;
-        let verdict = self.header.check(&record, first);
-        self.report(verdict)?;
+        let check = self.header.check(&record, first);
+        self.report(check)?;
         if self.cells == Cells::Undecided && !self.quiet {
             cells::doubts(&record).into_iter().for_each(|doubt| self.remark(doubt));
         }
@@ -378,7 +378,7 @@ impl Records {
 #[cfg(test)]
 mod tests;
 
-use header::{Header, Verdict};
+use header::{Header, HeaderCheck};
 use json::Lost;
 use objects::Objects;
 use origin::Origin;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use quorate_etcd::takeover::Caller;
 
-use super::Site;
+use super::Context;
 use super::peers::Peers;
 
 /// Several calls fit into the time for which a restored member listens.
@@ -15,11 +15,11 @@ const PAUSE: Duration = Duration::from_millis(200);
 const CALLING_TIME: Duration = Duration::from_secs(3_600);
 
 /// Each address has a thread, so that a silent host does not delay the calls to another.
-pub(super) fn begin(site: &Site<'_>, name: &str, addresses: Vec<String>) {
+pub(super) fn begin(context: &Context<'_>, name: &str, addresses: Vec<String>) {
     for address in addresses {
         // A call that claimed data would stop a node that has none and founds a cluster there.
-        let peers = Peers::new(site.config, &site.tls, true);
-        let own = Caller { name: name.to_owned(), address: site.node.peer_advertise.clone() };
+        let peers = Peers::new(context.config, &context.tls, true);
+        let own = Caller { name: name.to_owned(), address: context.node.peer_advertise.clone() };
         spawn(move || {
             let began = Instant::now();
             while began.elapsed() < CALLING_TIME {

@@ -15,8 +15,8 @@ use quorate_protocol::types::Moment;
 use quorate_store::replacing::Replacing;
 
 use super::new_store::NewStore;
-use super::server::Lobby;
-use super::{LINGER, PAUSE, Site, announce, not_changed};
+use super::server::TakeoverServer;
+use super::{Context, LINGER, PAUSE, announce, not_changed};
 use crate::Error;
 use crate::etcd_launcher::addresses::best_address;
 use crate::etcd_limits::check_fits;
@@ -26,38 +26,38 @@ use crate::offline::unusable;
 const LOG_TARGET: &str = "quorate::cli::cluster::etcd::takeover::driver";
 
 struct Driver<'a> {
-    site: &'a Site<'a>,
+    context: &'a Context<'a>,
     found: &'a EtcdDirectory,
     takeover: Takeover,
     replacing: Replacing,
-    lobby: Lobby,
+    server: TakeoverServer,
     /// The last reason to wait that was logged.
     logged: String,
 }
 
 /// Takes over etcd's directory together with the other members.
 pub(super) fn take_over(
-    site: &Site<'_>,
+    context: &Context<'_>,
     found: &EtcdDirectory,
     is_forced: bool,
 ) -> Result<(), Error> {
-    let history_bytes = site.config.storage.history_bytes;
+    let history_bytes = context.config.storage.history_bytes;
     let EtcdDirectory { keys_hash, hash, .. } = *found;
     let salt = if found.account.is_restored { draw() } else { 0 };
-    let replacing = Replacing::lock(&site.node.data_dir).map_err(|error| unusable(&error))?;
+    let replacing = Replacing::lock(&context.node.data_dir).map_err(|error| unusable(&error))?;
     let start = Start {
         own: Report { account: found.account.clone(), keys_hash, hash, history_bytes, salt },
         prepared: replacing.prepared().and_then(|note| serde_json::from_str(&note).ok()),
         is_forced,
-        address: site.node.peer_advertise.clone(),
-        listed: site.translation.named.clone(),
+        address: context.node.peer_advertise.clone(),
+        listed: context.translation.named.clone(),
         address_of: best_address,
     };
     let takeover = Takeover::new(start).map_err(|why| not_changed(&why))?;
-    let lobby = Lobby::open_to_clients(site, takeover.addresses(), takeover.stage())?;
-    let mut driver = Driver { site, found, takeover, replacing, lobby, logged: String::new() };
+    let server = TakeoverServer::open_to_clients(context, takeover.addresses(), takeover.stage())?;
+    let mut driver = Driver { context, found, takeover, replacing, server, logged: String::new() };
     let addresses = driver.run().inspect_err(|_| driver.linger())?;
-    announce::begin(site, &cluster_name(&found.account), addresses);
+    announce::begin(context, &cluster_name(&found.account), addresses);
     let kept = driver.replacing.switch().map_err(|error| unusable(&error))?;
     log::info!(target: LOG_TARGET, "takeover: done. etcd's files are kept in {}", kept.display());
     Ok(())
@@ -70,11 +70,11 @@ impl Driver<'_> {
         let mut input = Input::Ready;
         loop {
             let action = self.takeover.step(Moment(0) + began.elapsed(), input);
-            self.lobby.show(self.takeover.stage());
+            self.server.show(self.takeover.stage());
             input = match action {
                 Action::Ask(addresses) => {
-                    let stages = self.site.peers.stages(&addresses);
-                    Input::Answered { stages, caller: self.lobby.restored_caller() }
+                    let stages = self.context.peers.stages(&addresses);
+                    Input::Answered { stages, caller: self.server.restored_caller() }
                 }
                 Action::Prepare(conversion) => self.prepare(*conversion)?,
                 Action::Record(prepared) => {
@@ -103,8 +103,8 @@ impl Driver<'_> {
 
     /// Tells `quorate status` and `systemctl status` what this member is doing.
     fn report(&self, text: &str) {
-        if self.lobby.explain(text) {
-            self.site.frontend.set_service_status(text);
+        if self.server.explain(text) {
+            self.context.frontend.set_service_status(text);
         }
     }
 
@@ -115,14 +115,15 @@ impl Driver<'_> {
     }
 
     fn prepare(&self, conversion: Conversion) -> Result<Input, Error> {
-        let Site { frontend, config, node, peers, .. } = self.site;
+        let Context { frontend, config, node, peers, .. } = self.context;
         let Conversion { source, holder, members, id, salt, former } = conversion;
         let Report { account, history_bytes, hash, .. } = source;
         let text = format!("converting etcd's database at revision {}", account.revision);
         log::info!(target: LOG_TARGET, "takeover: {text}");
         self.report(&text);
         if self.found.account.is_restored && !account.is_restored {
-            log::warn!(target: LOG_TARGET,
+            log::warn!(
+                target: LOG_TARGET,
                 "takeover: only a minority was restored, so the other members' data is used"
             );
         }
@@ -152,7 +153,7 @@ impl Driver<'_> {
         };
         let limits = [config.limits.key_bytes, config.limits.value_bytes, quota_bytes(config)];
         check_fits(snapshot, &state, limits)?;
-        let members = if members.members.len() == 1 { self.site.alone(id) } else { members };
+        let members = if members.members.len() == 1 { self.context.alone(id) } else { members };
         let store = NewStore {
             name: cluster_name(&account),
             id,
@@ -162,6 +163,6 @@ impl Driver<'_> {
             salt,
             former,
         };
-        store.write(self.site, &self.replacing).map(Input::Written)
+        store.write(self.context, &self.replacing).map(Input::Written)
     }
 }

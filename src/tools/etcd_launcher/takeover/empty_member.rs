@@ -6,28 +6,29 @@ use std::time::Duration;
 use quorate_core::start::MemberWithData;
 use quorate_etcd::takeover::Stage;
 
-use super::Site;
-use super::server::Lobby;
+use super::Context;
+use super::server::TakeoverServer;
 use crate::Error;
 
 /// Members dial a missing one at least twice a second.
 const LISTENING_TIME: Duration = Duration::from_millis(800);
 
 /// Asks the listed members. A node that lists none waits for a call instead.
-pub(super) fn member_with_data(site: &Site<'_>) -> Result<MemberWithData, Error> {
-    let listed: Vec<_> = site.config.cluster.other_peers().map(|(_, it)| it.to_owned()).collect();
-    let found = if listed.is_empty() { caller(site)? } else { etcd_among(site, &listed) };
+pub(super) fn member_with_data(context: &Context<'_>) -> Result<MemberWithData, Error> {
+    let listed: Vec<_> =
+        context.config.cluster.other_peers().map(|(_, it)| it.to_owned()).collect();
+    let found = if listed.is_empty() { caller(context)? } else { etcd_among(context, &listed) };
     Ok(found.unwrap_or_default())
 }
 
-fn caller(site: &Site<'_>) -> Result<Option<MemberWithData>, Error> {
-    let lobby = Lobby::open(site, Vec::new(), Stage::Empty)?;
+fn caller(context: &Context<'_>) -> Result<Option<MemberWithData>, Error> {
+    let server = TakeoverServer::open(context, Vec::new(), Stage::Empty)?;
     sleep(LISTENING_TIME);
-    Ok(lobby.caller().map(|from| MemberWithData::Caller(from.to_string())))
+    Ok(server.caller().map(|from| MemberWithData::Caller(from.to_string())))
 }
 
-fn etcd_among(site: &Site<'_>, listed: &[String]) -> Option<MemberWithData> {
-    let mut stages = site.peers.stages(listed).into_iter();
+fn etcd_among(context: &Context<'_>, listed: &[String]) -> Option<MemberWithData> {
+    let mut stages = context.peers.stages(listed).into_iter();
     let (address, _) = stages.find(|(_, it)| matches!(it, Stage::Etcd | Stage::Waiting { .. }))?;
     Some(MemberWithData::Etcd(address))
 }

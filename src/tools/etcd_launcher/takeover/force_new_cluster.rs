@@ -19,8 +19,8 @@ use quorate_store::replacing::Replacing;
 use quorate_store::salvage::salvage;
 
 use super::new_store::NewStore;
-use super::server::Lobby;
-use super::{LINGER, Site, not_changed};
+use super::server::TakeoverServer;
+use super::{Context, LINGER, not_changed};
 use crate::Error;
 use crate::offline::{offline, unusable};
 use crate::recover::{missing, require_state};
@@ -38,13 +38,13 @@ pub(in crate::etcd_launcher) fn remember(dir: &Path, has_flag: bool) -> io::Resu
 }
 
 /// Makes a node with data the only member of a new cluster.
-pub(super) fn force(site: &Site<'_>) -> Result<(), Error> {
-    let dir = &site.node.data_dir;
+pub(super) fn force(context: &Context<'_>) -> Result<(), Error> {
+    let dir = &context.node.data_dir;
     let data = DataDir::look(dir).map_err(|error| unusable(&error))?;
-    let found = offline(site.frontend, &data, salvage)?;
+    let found = offline(context.frontend, &data, salvage)?;
     let old = found.best.state.membership().cloned().unwrap_or_default();
     let id = data.node();
-    if matches!(&old.members[..], [only] if only.id == id && only.peer == site.node.peer_advertise)
+    if matches!(&old.members[..], [only] if only.id == id && only.peer == context.node.peer_advertise)
     {
         return Ok(());
     }
@@ -58,19 +58,20 @@ pub(super) fn force(site: &Site<'_>) -> Result<(), Error> {
     }
     let former = data.cluster_id();
     let peers = old.members.iter().map(|it| it.peer.clone()).collect();
-    let _lobby = Lobby::open(site, peers, Stage::Leaving(former))?;
-    check(site, former, &old, id)?;
+    let _server = TakeoverServer::open(context, peers, Stage::Leaving(former))?;
+    check(context, former, &old, id)?;
     let name = data.cluster().to_owned();
     let state = found.best.state.nameless();
     let head = Head::of(&state, &name, former, env!("CARGO_PKG_VERSION"));
     let head = Head { archives: quorate_node::last_heard::known_archives(dir), ..head };
-    let (backup, state) = Verified::of_state(site.frontend, dir, head, state)?;
-    let state = state.restored(site.alone(id), Jump::ToClock);
+    let (backup, state) = Verified::of_state(context.frontend, dir, head, state)?;
+    let state = state.restored(context.alone(id), Jump::ToClock);
     let replacing = Replacing::of(data);
     NewStore { name, id, backup, state, history_bytes: None, salt: draw(), former: Some(former) }
-        .write(site, &replacing)?;
+        .write(context, &replacing)?;
     let kept = replacing.set_prepared("{}").and_then(|()| replacing.switch());
-    log::warn!(target: LOG_TARGET,
+    log::warn!(
+        target: LOG_TARGET,
         "node: this is now the only member of a new cluster, which lacks any writes that this node \
          had not received. The old files are kept in {}",
         kept.map_err(|error| unusable(&error))?.display()
@@ -79,8 +80,13 @@ pub(super) fn force(site: &Site<'_>) -> Result<(), Error> {
 }
 
 /// Refuses if the other members would go on as a second store.
-fn check(site: &Site<'_>, old: ClusterId, members: &Membership, own: NodeId) -> Result<(), Error> {
-    let stages = site.peers.stages(&forcing::others(members, own, &site.node.peer_advertise));
+fn check(
+    context: &Context<'_>,
+    old: ClusterId,
+    members: &Membership,
+    own: NodeId,
+) -> Result<(), Error> {
+    let stages = context.peers.stages(&forcing::others(members, own, &context.node.peer_advertise));
     forcing::check(old, members, &stages).map_err(|why| {
         if stages.iter().any(|(_, stage)| matches!(stage, Stage::Leaving(_))) {
             sleep(LINGER);

@@ -1,8 +1,8 @@
 //! Gives a node the store that etcd would start with, given the same flags and directory.
 //!
 //! [`decide`] says what is to be done. This module reads the files for it, and carries that out: a
-//! takeover in [`driver`], `--force-new-cluster` in [`force_new_cluster`], and the question of a node without
-//! data in [`empty_member`].
+//! takeover in [`driver`], `--force-new-cluster` in [`force_new_cluster`], and the question of a
+//! node without data in [`empty_member`].
 
 mod announce;
 mod driver;
@@ -30,8 +30,8 @@ use quorate_store::replacing::Replacing;
 
 use self::peers::Peers;
 use super::addresses::{best_address, urls};
-use super::bootstrap::Place;
-use super::flag_set::Given;
+use super::bootstrap::Bootstrap;
+use super::flag_set::FlagSet;
 use super::translation::{Translation, data_dir};
 use crate::offline::{refused_start, unusable};
 use crate::{Cause, Error, Frontend};
@@ -45,7 +45,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 const LINGER: Duration = Duration::from_secs(1);
 
 /// What must happen before the node starts.
-pub(super) enum Work {
+pub(super) enum Preparation {
     Nothing,
     CheckEmpty(Box<Files>, Flags),
     Force,
@@ -54,7 +54,7 @@ pub(super) enum Work {
 }
 
 /// The node that is about to start.
-struct Site<'a> {
+struct Context<'a> {
     frontend: &'a dyn Frontend,
     translation: &'a Translation,
     config: &'a Config,
@@ -63,7 +63,7 @@ struct Site<'a> {
     peers: Peers,
 }
 
-impl Site<'_> {
+impl Context<'_> {
     /// The membership with only this node, at the addresses in its flags.
     fn alone(&self, id: NodeId) -> Membership {
         Membership::of(vec![Member::voter(
@@ -74,17 +74,17 @@ impl Site<'_> {
     }
 }
 
-impl Work {
+impl Preparation {
     /// Reads the data directory. It changes it only to finish what was begun there.
-    pub(super) fn find(frontend: &dyn Frontend, given: &Given) -> Result<Self, Error> {
-        let dir = &data_dir(given)?;
-        let wal = given.text("wal-dir").map(PathBuf::from);
+    pub(super) fn find(frontend: &dyn Frontend, flag_set: &FlagSet) -> Result<Self, Error> {
+        let dir = &data_dir(flag_set)?;
+        let wal = flag_set.text("wal-dir").map(PathBuf::from);
         // No other member can know a port that the system chooses, or reach the default address.
-        let is_reachable = urls(given, "listen-peer-urls")?.iter().any(|url| !url.is_any_port());
-        let forces = given.is_on("force-new-cluster");
+        let is_reachable = urls(flag_set, "listen-peer-urls")?.iter().any(|url| !url.is_any_port());
+        let forces = flag_set.is_on("force-new-cluster");
         let flags = Flags {
             node: None,
-            joins: given.text("initial-cluster-state") == Some("existing"),
+            joins: flag_set.text("initial-cluster-state") == Some("existing"),
             etcd: Some(EtcdFlags { forces, has_wal_dir: wal.is_some(), is_reachable }),
         };
         loop {
@@ -106,13 +106,13 @@ impl Work {
         }
     }
 
-    /// The place that overrides the flags, until the members have agreed on their ids.
-    pub(super) fn place(&self) -> Option<Place> {
+    /// The bootstrap that overrides the flags, until the members have agreed on their ids.
+    pub(super) fn bootstrap(&self) -> Option<Bootstrap> {
         let Self::TakeOver { found, .. } = self else { return None };
         let account = &found.account;
         let own = account.members.iter().find(|it| it.id == account.member);
         let address = own.and_then(|own| best_address(own.peers()));
-        Some(Place { address, ..Place::new(cluster_name(account), NodeId(1)) })
+        Some(Bootstrap { address, ..Bootstrap::new(cluster_name(account), NodeId(1)) })
     }
 
     /// Returns whether the directory may now belong to another cluster.
@@ -122,35 +122,36 @@ impl Work {
         translation: &Translation,
         config: &Config,
     ) -> Result<bool, Error> {
-        let site = |is_empty| {
+        let context = |is_empty| {
             let node = &config.nodes[0];
 
             let tls = quorate_node::tls::keyrings(config, node)?;
             let peers = Peers::new(config, &tls, is_empty);
-            Ok::<_, Error>(Site { frontend, translation, config, node, tls, peers })
+            Ok::<_, Error>(Context { frontend, translation, config, node, tls, peers })
         };
         match self {
             Self::Nothing => Ok(false),
             Self::CheckEmpty(files, flags) => {
-                let site = site(true)?;
-                let member_with_data = Some(empty_member::member_with_data(&site)?);
+                let context = context(true)?;
+                let member_with_data = Some(empty_member::member_with_data(&context)?);
                 match decide(&files, &flags, &Answers { member_with_data, ..Answers::default() }) {
                     Decision::Prepare(step) => {
-                        prepare(frontend, &site.node.data_dir, &step).map(|()| false)
+                        prepare(frontend, &context.node.data_dir, &step).map(|()| false)
                     }
                     _ => Ok(false),
                 }
             }
             Self::IgnoreForce => {
-                log::warn!(target: LOG_TARGET,
+                log::warn!(
+                    target: LOG_TARGET,
                     "flags: --force-new-cluster is ignored, because the last start had it too. To \
                      use it again, start once without it"
                 );
                 Ok(false)
             }
-            Self::Force => force_new_cluster::force(&site(false)?).map(|()| true),
+            Self::Force => force_new_cluster::force(&context(false)?).map(|()| true),
             Self::TakeOver { found, is_forced } => {
-                driver::take_over(&site(false)?, &found, is_forced).map(|()| true)
+                driver::take_over(&context(false)?, &found, is_forced).map(|()| true)
             }
         }
     }

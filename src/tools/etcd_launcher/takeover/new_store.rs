@@ -9,8 +9,8 @@ use quorate_store::layout::FORCE_FLAG_SEEN;
 use quorate_store::replacing::Replacing;
 use quorate_store::restoring::Restoring;
 
-use super::Site;
-use crate::etcd_launcher::bootstrap::Place;
+use super::Context;
+use crate::etcd_launcher::bootstrap::Bootstrap;
 use crate::files::LOCAL_CONFIG;
 use crate::offline::unusable;
 use crate::restore::fill::{fill, new_cluster_id, nothing_restored};
@@ -36,24 +36,28 @@ pub(super) struct NewStore<'a> {
 
 impl NewStore<'_> {
     /// Returns the new cluster's id.
-    pub(super) fn write(self, site: &Site<'_>, replacing: &Replacing) -> Result<ClusterId, Error> {
+    pub(super) fn write(
+        self,
+        context: &Context<'_>,
+        replacing: &Replacing,
+    ) -> Result<ClusterId, Error> {
         let Self { name, id, backup, state, history_bytes, salt, former } = self;
         let cluster_id = salted(new_cluster_id(&name, &backup.head, &state, history_bytes), salt);
         let members = state.membership().cloned().unwrap_or_default();
-        let place = Place::new(name.clone(), id);
+        let bootstrap = Bootstrap::new(name.clone(), id);
         let saved =
-            site.translation.text_with(&place, cluster_id, state.position().index, &members);
+            context.translation.text_with(&bootstrap, cluster_id, state.position().index, &members);
         let wanted = Wanted { cluster_name: name, cluster_id, node: id, joins: false };
         let failed = |error| unusable(&error);
         let dir = replacing.begin().map_err(failed)?;
         let restoring = Restoring::begin(&[&dir]).map_err(failed)?;
         let mut data = DataDir::open_for(&restoring, &dir, &wanted).map_err(failed)?;
-        fill(site.config, &mut data, &backup, &state)?;
-        check_space(site)?;
+        fill(context.config, &mut data, &backup, &state)?;
+        check_space(context)?;
         if let Some(former) = former {
             data.set_former_cluster(former).map_err(failed)?;
         }
-        if former.is_some() || site.node.data_dir.join(FORCE_FLAG_SEEN).exists() {
+        if former.is_some() || context.node.data_dir.join(FORCE_FLAG_SEEN).exists() {
             write(&dir, FORCE_FLAG_SEEN, "").map_err(|error| nothing_restored(&error))?;
         }
         let finished = write(&dir, LOCAL_CONFIG, &saved).and_then(|()| restoring.finish());
@@ -62,10 +66,10 @@ impl NewStore<'_> {
 }
 
 /// The old store stays in use if the new one would refuse every write.
-fn check_space(site: &Site<'_>) -> Result<(), Error> {
-    let Ok(disk) = rustix::fs::statvfs(&site.node.data_dir) else { return Ok(()) };
+fn check_space(context: &Context<'_>) -> Result<(), Error> {
+    let Ok(disk) = rustix::fs::statvfs(&context.node.data_dir) else { return Ok(()) };
     let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-    let needed = site.config.storage.min_free_bytes.saturating_add(START_BYTES);
+    let needed = context.config.storage.min_free_bytes.saturating_add(START_BYTES);
     if free >= needed {
         return Ok(());
     }

@@ -30,7 +30,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{sleep, timeout};
 
-use super::Site;
+use super::Context;
 use super::peers::{
     CALLER_HEADER, DATABASE_PATH, PASS_HEADER, STAGE_PATH, has_auto_tls, is_of_etcd, pass,
 };
@@ -46,7 +46,7 @@ const MOST_CONNECTIONS: usize = 64;
 const CHUNK_BYTES: u64 = 1 << 20;
 
 /// Listens until it is dropped.
-pub(super) struct Lobby {
+pub(super) struct TakeoverServer {
     shared: Arc<Shared>,
     running: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
 }
@@ -71,28 +71,32 @@ struct Shared {
     pass: String,
 }
 
-impl Lobby {
+impl TakeoverServer {
     /// `members` has the known peer addresses. This also shows that the client address is free.
-    pub(super) fn open(site: &Site<'_>, members: Vec<String>, stage: Stage) -> Result<Self, Error> {
-        Self::listen(site, members, stage, false)
+    pub(super) fn open(
+        context: &Context<'_>,
+        members: Vec<String>,
+        stage: Stage,
+    ) -> Result<Self, Error> {
+        Self::listen(context, members, stage, false)
     }
 
     /// Like [`Self::open`], but also refuses each request at the client address, with the reason.
     pub(super) fn open_to_clients(
-        site: &Site<'_>,
+        context: &Context<'_>,
         members: Vec<String>,
         stage: Stage,
     ) -> Result<Self, Error> {
-        Self::listen(site, members, stage, true)
+        Self::listen(context, members, stage, true)
     }
 
     fn listen(
-        site: &Site<'_>,
+        context: &Context<'_>,
         members: Vec<String>,
         stage: Stage,
         answers_clients: bool,
     ) -> Result<Self, Error> {
-        let Site { config, node, .. } = site;
+        let Context { config, node, .. } = context;
         let main = Listeners::bind(&node.client, &node.peer).map_err(quorate_node::Error::from)?;
         let mut sockets = vec![(main.peers, Side::Peers)];
         sockets.extend(answers_clients.then_some((main.clients, Side::Clients)));
@@ -107,7 +111,7 @@ impl Lobby {
             caller: Published::new(None),
             restored_caller: Published::new(None),
             reason: Published::new("asking the other members".to_owned()),
-            tls: site.tls.clone(),
+            tls: context.tls.clone(),
             has_auto_tls: has_auto_tls(config),
             members,
             database: node.data_dir.join(DATABASE),
@@ -148,7 +152,7 @@ impl Lobby {
     }
 }
 
-impl Drop for Lobby {
+impl Drop for TakeoverServer {
     fn drop(&mut self) {
         if let Some((stop, thread)) = self.running.take() {
             drop(stop);
@@ -159,8 +163,8 @@ impl Drop for Lobby {
 
 async fn listen(socket: std::net::TcpListener, side: Side, shared: Arc<Shared>) -> io::Result<()> {
     let socket = TcpListener::from_std(socket)?;
-    let places = Arc::new(Semaphore::new(MOST_CONNECTIONS));
-    while let Ok(place) = Arc::clone(&places).acquire_owned().await {
+    let permits = Arc::new(Semaphore::new(MOST_CONNECTIONS));
+    while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
         let Ok((tcp, from)) = socket.accept().await else {
             sleep(PAUSE).await;
             continue;
@@ -168,7 +172,7 @@ async fn listen(socket: std::net::TcpListener, side: Side, shared: Arc<Shared>) 
         let serving = serve(tcp, from, side, Arc::clone(&shared));
         actix_rt::spawn(async move {
             serving.await;
-            drop(place);
+            drop(permit);
         });
     }
     Ok(())
