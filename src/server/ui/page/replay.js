@@ -57,7 +57,9 @@ function opener(view) {
     } catch {
       /* reported below */
     }
-    if (!isReplay(replay)) return notify("This file contains no saved replay of a failover.", "bad");
+    if (!isReplay(replay)) {
+      return notify("This file contains no saved replay of a failover.", "bad");
+    }
     play(view, replay);
   }
   return element("span", {}, element("button", { click: () => file.click() }, "Open a file"), file);
@@ -75,7 +77,8 @@ export async function showReplay(view, nodes) {
   document.body.classList.add("replaying");
   overrideHeader(["replay", "film", "nothing here touches the cluster"]);
   try {
-    const replay = await nodes.json(term ? `/ui/film?term=${encodeURIComponent(term)}` : "/ui/film");
+    const path = term ? `/ui/film?term=${encodeURIComponent(term)}` : "/ui/film";
+    const replay = await nodes.json(path);
     // The user may have gone to another view meanwhile.
     if (waiting.isConnected) play(view, replay);
   } catch (error) {
