@@ -4,7 +4,7 @@
 //! At most `window` requests may be unanswered, and at most `reply_bytes` of replies may wait for
 //! the socket. At either limit the actor stops decoding, and the socket is not read.
 //!
-//! A request passes through `socket`, `handlers` and `requests` (`hello` for `hello`). Its answer
+//! A request passes through `socket`, `handlers` and `requests` (or `hello`, for the first). Its answer
 //! returns to `handlers`, and leaves through `output` and `socket`, as do watch events.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

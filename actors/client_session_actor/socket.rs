@@ -152,23 +152,23 @@ fn oversized(limit: &FrameLimit) -> SocketClosed {
     SocketClosed::Refused(1009, format!("a message of {bytes} bytes; the limit is {most}"))
 }
 
-/// Writes until the session ends, or the client reads nothing for `patience`.
+/// Writes until the session ends, or the client reads nothing for `max_wait`.
 pub async fn write(
     mut socket: Session,
     mut outgoing: mpsc::UnboundedReceiver<Outgoing>,
     mut pongs: mpsc::Receiver<Bytes>,
     outbox: Outbox,
-    patience: Duration,
+    max_wait: Duration,
     session: Addr<ClientSessionActor>,
 ) {
     loop {
         let next = tokio::select! {
             next = outgoing.recv() => next,
             Some(bytes) = pongs.recv() => Some(Outgoing::Pong(bytes)),
-            () = outbox.stalled(patience) => break,
+            () = outbox.stalled(max_wait) => break,
         };
         let Some(next) = next else { return };
-        match timeout(patience, hand_over(&mut socket, next, &outbox)).await {
+        match timeout(max_wait, hand_over(&mut socket, next, &outbox)).await {
             Ok(Ok(bytes)) => session.do_send(Written(bytes)),
             Ok(Err(Closed)) | Err(_) => break,
         }

@@ -67,18 +67,18 @@ pub(crate) async fn keep_connected(
 ) {
     let mut random = Random::new(dial.seed);
     let mut pause = SHORTEST_PAUSE;
-    let mut patience = SHORTEST_HANDSHAKE;
+    let mut max_wait = SHORTEST_HANDSHAKE;
     let mut said = DialErrors::default();
     loop {
         let started = Instant::now();
-        let ended = match connect(&mut dial, patience).await {
+        let ended = match connect(&mut dial, max_wait).await {
             Ok(socket) => {
                 log::info!(
                     target: log_target::PEER_LINK,
                     "peer: connected to node {} at {}", dial.peer, dial.way.address
                 );
                 pause = SHORTEST_PAUSE;
-                patience = SHORTEST_HANDSHAKE;
+                max_wait = SHORTEST_HANDSHAKE;
                 said = DialErrors::default();
                 dial.report(Answer::Accepted, "");
                 dial.queued.store(0, Ordering::Relaxed);
@@ -103,7 +103,7 @@ pub(crate) async fn keep_connected(
                 dial.report(error.answer, &error.why);
                 said.say(&dial, &error.why);
                 if error.is_late {
-                    patience = (patience * 2).min(LONGEST_HANDSHAKE);
+                    max_wait = (max_wait * 2).min(LONGEST_HANDSHAKE);
                 }
                 error.why
             }
@@ -121,24 +121,24 @@ pub(crate) async fn keep_connected(
     }
 }
 
-/// Opens a websocket within `patience`, and then completes the handshake within another `patience`.
+/// Opens a websocket within `max_wait`, and then completes the handshake within another `max_wait`.
 /// On a slow link the two together take five round trips.
 ///
 /// # Errors
 /// If the peer cannot be reached in time, or refuses this node.
-pub async fn connect(dial: &mut Dial, patience: Duration) -> Result<Socket, NoConnection> {
+pub async fn connect(dial: &mut Dial, max_wait: Duration) -> Result<Socket, NoConnection> {
     dial.begin();
     let late = |_| {
-        let why = format!("no answer within {} s", patience.as_secs_f64());
+        let why = format!("no answer within {} s", max_wait.as_secs_f64());
         NoConnection { why, answer: Answer::Silent, is_late: true }
     };
-    let opened = timeout(patience, open(dial)).await.map_err(late).flatten();
+    let opened = timeout(max_wait, open(dial)).await.map_err(late).flatten();
     let is_down = opened.as_ref().is_err_and(|error| error.why == REFUSED);
     dial.node_status.peers.traffic.of(dial.peer).is_down.store(is_down, Ordering::Relaxed);
     let (mut socket, response) = opened?;
     let store = response.headers().get(STORE_HEADER).map(|it| store_in(it.as_bytes()));
     dial.told_store = store.and(dial.told_store);
-    timeout(patience, shake_hands(dial, &mut socket, store.unwrap_or_default()))
+    timeout(max_wait, shake_hands(dial, &mut socket, store.unwrap_or_default()))
         .await
         .map_err(late)??;
     dial.reached();

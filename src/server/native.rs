@@ -172,10 +172,10 @@ pub(super) async fn upgrade(
         session.do_send(Frame(hello));
     }
     let outbox = Outbox::default();
-    let patience = settings.queues.client_patience;
+    let max_wait = settings.queues.client_timeout;
     let response = outbox.watch(response);
     let reading = socket::read(stream, gate, limit, pongs, session.clone());
-    let writing = socket::write(socket, out, pong_queue, outbox, patience, session);
+    let writing = socket::write(socket, out, pong_queue, outbox, max_wait, session);
     let held = Rc::clone(&slot);
     tasks::spawn(async move { (reading.await, drop(held)) });
     tasks::spawn(async move { (writing.await, drop(slot)) });

@@ -58,8 +58,8 @@ pub async fn send(mut dial: Dial, state: Arc<StateMachine>, recipients: Recipien
     let mut said = String::new();
     while failed < ATTEMPTS {
         dial.follow_address();
-        let patience = ANSWER_TIME * (1 << failed.saturating_sub(1));
-        match attempt(&mut dial, &state, &recipients, patience).await {
+        let max_wait = ANSWER_TIME * (1 << failed.saturating_sub(1));
+        match attempt(&mut dial, &state, &recipients, max_wait).await {
             Ok(()) => {
                 // Notify SnapshotActor first, so that it is ready if Raft asks for another
                 // snapshot.
@@ -99,12 +99,12 @@ async fn attempt(
     dial: &mut Dial,
     state: &StateMachine,
     recipients: &Recipients,
-    patience: Duration,
+    max_wait: Duration,
 ) -> Result<(), Broken> {
     let broken = |why| Broken { why, progressed: false, is_final: false };
-    let socket = connect(dial, patience.min(LONGEST_HANDSHAKE)).await;
+    let socket = connect(dial, max_wait.min(LONGEST_HANDSHAKE)).await;
     let socket = socket.map_err(|error| broken(error.why))?;
-    let mut lane = Lane { socket, patience, progressed: false, is_damaged: false };
+    let mut lane = Lane { socket, max_wait, progressed: false, is_damaged: false };
     let sent = transfer(&mut lane, dial.peer, state, recipients).await;
     sent.map_err(|why| Broken { why, progressed: lane.progressed, is_final: lane.is_damaged })
 }
@@ -112,7 +112,7 @@ async fn attempt(
 /// A snapshot connection, and whether it has made progress.
 struct Lane {
     socket: Socket,
-    patience: Duration,
+    max_wait: Duration,
     progressed: bool,
     /// Whether the state has failed its check.
     is_damaged: bool,
@@ -178,7 +178,7 @@ impl Lane {
 
     async fn say(&mut self, message: &SnapshotMessage) -> Result<(), String> {
         let sent = self.socket.send(tungstenite::Message::Binary(encode_snapshot(message)));
-        match timeout(self.patience, sent).await {
+        match timeout(self.max_wait, sent).await {
             Ok(sent) => sent.map_err(|error| error.to_string()),
             Err(_) => Err("the connection accepts no more data".to_owned()),
         }
@@ -186,7 +186,7 @@ impl Lane {
 
     async fn hear(&mut self) -> Result<SnapshotMessage, String> {
         loop {
-            let heard = timeout(self.patience, self.socket.next()).await;
+            let heard = timeout(self.max_wait, self.socket.next()).await;
             match heard.map_err(|_| "no answer".to_owned())? {
                 Some(Ok(tungstenite::Message::Binary(bytes))) => return decode_snapshot(&bytes),
                 Some(Ok(tungstenite::Message::Close(frame))) => {

@@ -15,11 +15,11 @@ const UNACKNOWLEDGED: Duration = Duration::from_secs(5);
 const PROBES: u32 = 3;
 
 /// Makes the kernel close a dead connection, whether idle or busy. The kernel also closes it if the
-/// other end stops reading, which the tasks cannot detect. For a client's connection, `patience` is
+/// other end stops reading, which the tasks cannot detect. For a client's connection, `max_wait` is
 /// the timeout.
-pub fn watch(stream: &TcpStream, patience: Option<Duration>) {
+pub fn watch(stream: &TcpStream, max_wait: Option<Duration>) {
     let socket = SockRef::from(stream);
-    let time = patience.unwrap_or(UNACKNOWLEDGED);
+    let time = max_wait.unwrap_or(UNACKNOWLEDGED);
     let mut set = socket.set_tcp_keepalive(&probes(time));
     if cfg!(target_os = "linux") {
         set = set.and_then(|()| limit(&socket, time));
@@ -56,10 +56,10 @@ mod tests {
     use super::*;
 
     /// The times of the keepalive probes, and the time at which the connection is closed.
-    async fn watched(patience: Option<Duration>) -> (Vec<Duration>, Duration) {
+    async fn watched(max_wait: Option<Duration>) -> (Vec<Duration>, Duration) {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let dialled = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        watch(&dialled, patience);
+        watch(&dialled, max_wait);
         let socket = SockRef::from(&dialled);
         assert!(socket.keepalive().unwrap());
         let first = socket.tcp_keepalive_time().unwrap();
@@ -76,9 +76,9 @@ mod tests {
     async fn a_connection_whose_other_end_is_gone_is_ended_in_seconds_and_not_by_one_lost_look() {
         let seconds = |all: [u64; 3]| all.map(Duration::from_secs).to_vec();
         assert_eq!(watched(None).await, (seconds([2, 3, 4]), Duration::from_secs(5)));
-        for patience in [30, 7, 5].map(Duration::from_secs) {
-            let (probes, end) = watched(Some(patience)).await;
-            assert_eq!((probes.len(), end), (3, patience));
+        for max_wait in [30, 7, 5].map(Duration::from_secs) {
+            let (probes, end) = watched(Some(max_wait)).await;
+            assert_eq!((probes.len(), end), (3, max_wait));
             assert!(probes.iter().all(|probe| *probe < end), "{probes:?} of {end:?}");
         }
     }

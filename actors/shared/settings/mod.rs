@@ -183,7 +183,7 @@ pub struct Queues {
     /// Bytes of replies that wait for a client's socket before its requests are no longer read.
     pub reply_bytes: usize,
     /// How long a client may go without reading its replies.
-    pub client_patience: Duration,
+    pub client_timeout: Duration,
     /// Messages that a busy actor handles before it acts, even if its mailbox is not empty.
     pub batch: usize,
     /// Bytes that wait for a peer's socket before the connection is given up.
@@ -211,7 +211,7 @@ impl Default for Queues {
             arriving_bytes: 256 << 20,
             list_bytes: 1 << 30,
             reply_bytes: 8 << 20,
-            client_patience: Duration::from_secs(30),
+            client_timeout: Duration::from_secs(30),
             batch: 1_024,
             peer_queue_bytes: 64 << 20,
             http_requests: 1_024,

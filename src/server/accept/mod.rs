@@ -41,7 +41,7 @@ struct Bounds {
     clients: AtomicUsize,
     peers: AtomicUsize,
     most_clients: usize,
-    patience: Duration,
+    max_wait: Duration,
 }
 
 /// A connection's URL scheme: `http` or `https`.
@@ -107,7 +107,7 @@ impl Connections {
             clients: AtomicUsize::new(0),
             peers: AtomicUsize::new(0),
             most_clients: queues.connections,
-            patience: queues.client_patience,
+            max_wait: queues.client_timeout,
         }))
     }
 
@@ -143,7 +143,7 @@ impl Connections {
             log::debug!("node: closed connection {}: over the connection limit", counted.number);
             let _ = SockRef::from(stream).shutdown(Shutdown::Both);
         } else {
-            keepalive::watch(stream, (!counted.of_peer).then_some(self.0.patience));
+            keepalive::watch(stream, (!counted.of_peer).then_some(self.0.max_wait));
         }
         if !counted.of_peer {
             queues::limit_unsent(stream, UNSENT_BYTES);

@@ -23,8 +23,8 @@ impl Collector {
             let is_known = |id: NodeId| {
                 states.get(&id).is_some_and(|state| state.report.is_some() || state.away.is_some())
             };
-            let patience = if is_known(view.node()) { PEER_WAIT } else { OWN_WAIT };
-            if began.elapsed() >= patience
+            let max_wait = if is_known(view.node()) { PEER_WAIT } else { OWN_WAIT };
+            if began.elapsed() >= max_wait
                 || view.members().iter().all(|member| is_known(member.id))
             {
                 return;

@@ -134,8 +134,8 @@ async fn run(
     client: &Client,
 ) -> Result<(), String> {
     let pings = connection.ping_pong().expect("the pings are taken only here");
-    let patience = client.api.settings.queues.client_patience;
-    let mut liveness = Liveness::new(pings, client.surplus.is_none().then_some(patience));
+    let max_wait = client.api.settings.queues.client_timeout;
+    let mut liveness = Liveness::new(pings, client.surplus.is_none().then_some(max_wait));
     let shutdown_stage = &client.api.gateway.view.shutdown_stage;
     let mut stop = pin!(shutdown_stage.leaving().fuse());
     let mut unanswered = pin!(shutdown_stage.leaving().then(|()| sleep(GOAWAY_TIME)).fuse());

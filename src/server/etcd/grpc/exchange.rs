@@ -179,7 +179,7 @@ impl Exchange<'_> {
             self.executing = None;
             response
         };
-        self.responses.send(response?, Some(api.settings.queues.client_patience)).await
+        self.responses.send(response?, Some(api.settings.queues.client_timeout)).await
     }
 
     fn stop_timer(&mut self, error: Option<&Error>) {
@@ -205,12 +205,12 @@ impl Exchange<'_> {
         while let Some(message) = self.responses.unless_canceled(messages.try_next()).await? {
             // A client may stop reading for ever, but not while the message holds a turn that other
             // calls wait for.
-            let patience =
-                message.has_turn().then_some(self.client.api.settings.queues.client_patience);
+            let max_wait =
+                message.has_turn().then_some(self.client.api.settings.queues.client_timeout);
             if message.has_parts() {
-                self.responses.turn(patience).await?;
+                self.responses.turn(max_wait).await?;
             }
-            self.responses.send(message, patience).await?;
+            self.responses.send(message, max_wait).await?;
             self.responses.room().await?;
         }
         Ok(())

@@ -14,14 +14,14 @@ pub(super) struct Liveness {
     pings: PingPong,
     timer: Pin<Box<Sleep>>,
     /// The time between pings. With `None`, the connection ends after [`FIRST_TIMEOUT`].
-    patience: Option<Duration>,
+    max_wait: Option<Duration>,
     was_heard: bool,
 }
 
 impl Liveness {
-    pub(super) fn new(pings: PingPong, patience: Option<Duration>) -> Self {
+    pub(super) fn new(pings: PingPong, max_wait: Option<Duration>) -> Self {
         let timer = Box::pin(sleep(FIRST_TIMEOUT));
-        let mut liveness = Self { pings, timer, patience, was_heard: false };
+        let mut liveness = Self { pings, timer, max_wait, was_heard: false };
         liveness.ping();
         liveness
     }
@@ -35,7 +35,7 @@ impl Liveness {
     pub(super) fn poll_expired(&mut self, context: &mut Context<'_>) -> Poll<&'static str> {
         loop {
             ready!(self.timer.as_mut().poll(context));
-            let Some(patience) = self.patience else {
+            let Some(max_wait) = self.max_wait else {
                 return Poll::Ready("it is over the connection limit");
             };
             if self.pings.poll_pong(context).is_ready() {
@@ -44,7 +44,7 @@ impl Liveness {
                 return Poll::Ready("it does not answer pings");
             }
             self.was_heard = false;
-            self.timer.as_mut().reset(Instant::now() + patience);
+            self.timer.as_mut().reset(Instant::now() + max_wait);
         }
     }
 

@@ -61,12 +61,12 @@ impl<'a> Responses<'a> {
         Ok(self.stream.insert(stream))
     }
 
-    /// Sends a message. A long one goes in pieces. With `patience`, it fails if the client reads no
+    /// Sends a message. A long one goes in pieces. With `max_wait`, it fails if the client reads no
     /// piece of any message for that long.
     pub(super) async fn send(
         &mut self,
         mut message: Outgoing,
-        patience: Option<Duration>,
+        max_wait: Option<Duration>,
     ) -> Result<(), Error> {
         let too_long =
             |_| Error::new(Code::ResourceExhausted, "quorate: the response exceeds 4 GiB");
@@ -80,9 +80,9 @@ impl<'a> Responses<'a> {
         self.is_mid_message = true;
         while message.length() > 0 {
             self.queue(Piece::new(length.take(), piece, None))?;
-            match patience {
-                Some(patience) => {
-                    let room = Box::pin(backlog.progress.within(patience, self.room())).await;
+            match max_wait {
+                Some(max_wait) => {
+                    let room = Box::pin(backlog.progress.within(max_wait, self.room())).await;
                     room.ok_or(Error::DEADLINE_EXCEEDED)??;
                 }
                 None => self.room().await?,
@@ -97,8 +97,8 @@ impl<'a> Responses<'a> {
         self.queue(Piece::new(length, piece, Some(queued)))
     }
 
-    /// Waits until the stream may encode events. With `patience`, it fails as [`Self::send`] does.
-    pub(super) async fn turn(&mut self, patience: Option<Duration>) -> Result<(), Error> {
+    /// Waits until the stream may encode events. With `max_wait`, it fails as [`Self::send`] does.
+    pub(super) async fn turn(&mut self, max_wait: Option<Duration>) -> Result<(), Error> {
         let backlog = self.backlog;
         if backlog.has_room_for_events() && backlog.line.try_lock().is_ok() {
             return Ok(());
@@ -110,8 +110,8 @@ impl<'a> Responses<'a> {
             backlog.progress.made();
             Ok(())
         });
-        let Some(patience) = patience else { return turn.await };
-        backlog.progress.within(patience, turn).await.ok_or(Error::DEADLINE_EXCEEDED)?
+        let Some(max_wait) = max_wait else { return turn.await };
+        backlog.progress.within(max_wait, turn).await.ok_or(Error::DEADLINE_EXCEEDED)?
     }
 
     /// Returns whether it is the stream's turn. If not, it has left the queue for lack of a window.
@@ -181,16 +181,16 @@ impl<'a> Responses<'a> {
         }
     }
 
-    /// Sends a part of a body that is not gRPC. Fails if the client reads nothing for `patience`.
+    /// Sends a part of a body that is not gRPC. Fails if the client reads nothing for `max_wait`.
     pub(super) async fn send_plain(
         &mut self,
         bytes: Bytes,
-        patience: Duration,
+        max_wait: Duration,
     ) -> Result<(), Error> {
         let backlog = self.backlog;
         let queued = backlog.add(bytes.len());
         self.queue(Piece::new(None, bytes, Some(queued)))?;
-        backlog.progress.within(patience, self.room()).await.ok_or(Error::DEADLINE_EXCEEDED)??;
+        backlog.progress.within(max_wait, self.room()).await.ok_or(Error::DEADLINE_EXCEEDED)??;
         backlog.progress.made();
         Ok(())
     }

@@ -21,10 +21,10 @@ impl Progress {
         self.0.set(Instant::now());
     }
 
-    /// Waits for `step`. Returns `None` once there has been no progress for `patience`.
+    /// Waits for `step`. Returns `None` once there has been no progress for `max_wait`.
     pub(super) async fn within<T>(
         &self,
-        patience: Duration,
+        max_wait: Duration,
         step: impl Future<Output = T>,
     ) -> Option<T> {
         let mut step = pin!(step);
@@ -35,7 +35,7 @@ impl Progress {
         }
         let mut since = Instant::now();
         loop {
-            if let Ok(done) = Box::pin(timeout_at(since + patience, &mut step)).await {
+            if let Ok(done) = Box::pin(timeout_at(since + max_wait, &mut step)).await {
                 return Some(done);
             }
             since = Some(self.0.get()).filter(|last| *last > since)?;

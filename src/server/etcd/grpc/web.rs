@@ -132,12 +132,12 @@ async fn send(
     }
     let builder = builder.header(DATE, HttpDate::from(SystemTime::now()).to_string());
     out.start_with(builder.body(()).map_err(|_| Error::CANCELED)?)?;
-    let patience = client.api.settings.queues.client_patience;
+    let max_wait = client.api.settings.queues.client_timeout;
     let mut body = pin!(body);
     while let Some(piece) =
         out.unless_canceled(poll_fn(|context| body.as_mut().poll_next(context)).map(Ok)).await?
     {
-        out.send_plain(piece.map_err(|_| Error::CANCELED)?, patience).await?;
+        out.send_plain(piece.map_err(|_| Error::CANCELED)?, max_wait).await?;
     }
     out.end_plain()
 }
