@@ -2,9 +2,9 @@
 
 use bytes::{Bytes, BytesMut};
 use quorate_core::gateway::{ReadRoute, WriteRoute};
-use quorate_core::order::Place;
 use quorate_core::replica::Operation;
 use quorate_core::wire::forward::Request;
+use quorate_core::write_order::Place;
 use quorate_protocol::types::Moment;
 use quorate_protocol::wire::client::{Admin, Failure, LeaseOp, Op};
 use quorate_state::kv::copy::{Stage, takes_no_writes};

@@ -1,9 +1,10 @@
-//! Keeps a client within [its token's share](quorate_state::shares) of the connections and sessions.
+//! Keeps a client within [its token's share](quorate_state::fair_shares) of the connections and
+//! sessions.
 
 use quorate_core::gateway::Way;
 use quorate_protocol::wire::client::{Admin, ErrorCode, Failure, Op};
+use quorate_state::fair_shares::{self, ANYBODY};
 use quorate_state::kv::{Command, DEFAULT_CLOCK_INTERVAL, session_lifetime_ms};
-use quorate_state::shares::{self, ANYBODY};
 
 use super::Client;
 use crate::gateway::auth::caller::Caller;
@@ -78,7 +79,7 @@ impl Client {
         }
         let shares = self.gateway.view.state.read().session_shares().clone();
         if shares.total() < limit && !shares.allows(token, limit) {
-            let text = shares::refusal(shares.of(token), "sessions", "limits.sessions");
+            let text = fair_shares::refusal(shares.of(token), "sessions", "limits.sessions");
             return Err(Failure::new(ErrorCode::Overloaded, text));
         }
         Ok(shares.limit_for(token, limit))

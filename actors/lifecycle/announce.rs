@@ -1,5 +1,5 @@
-//! Gives the cluster this node's client address and [name](quorate_core::names), if the node was added
-//! without that address or has a name.
+//! Gives the cluster this node's client address and [name](quorate_core::member_names), if the node
+//! was added without that address or has a name.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use actix::{Addr, Recipient};
 use futures_util::future::join_all;
-use quorate_core::floor::FloorStore;
+use quorate_core::applied_watermark::FloorStore;
 use quorate_core::forward;
 use quorate_protocol::store::{FreeSpace, Incarnations};
 use quorate_protocol::wire::client::{Admin, Failure, MemberInfo};

@@ -4,9 +4,9 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 
 use actix::prelude::*;
-use quorate_core::floor::Floor;
+use quorate_core::applied_watermark::Floor;
+use quorate_core::feature_levels::Levels;
 use quorate_core::handshake::StoreNumber;
-use quorate_core::levels::Levels;
 use quorate_protocol::types::Index;
 use quorate_raft as raft;
 use quorate_raft::LogStore;

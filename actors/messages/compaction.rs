@@ -6,7 +6,7 @@ use std::time::Duration;
 use actix::{Message, Recipient};
 use bytes::Bytes;
 use quorate_core::log_feed::Found;
-use quorate_core::rebuild::Rebuild;
+use quorate_core::state_rebuild::Rebuild;
 use quorate_core::wire::peer::SnapshotMessage;
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{Index, Membership, NodeId, Position};

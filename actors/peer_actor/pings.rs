@@ -1,6 +1,6 @@
 //! Measures the round trip of one connection with websocket pings, which every version answers.
 //! Nothing in Raft depends on the result. After its number, a ping carries the node's [`Capacity`],
-//! and then its [report on its state](quorate_core::compare).
+//! and then its [report on its state](quorate_core::corruption_check).
 //! The answer repeats the ping and adds the peer's wall clock; versions before 0.5.0 add nothing.
 
 use std::collections::VecDeque;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use quorate_protocol::types::{Member, NodeId};
-use quorate_state::levels::V0_3;
+use quorate_state::feature_levels::V0_3;
 use tokio::time::{sleep, timeout};
 
 use super::dial::Dialler;

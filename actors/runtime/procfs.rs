@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use quorate_core::health::threads::{Activity, Samples};
+use quorate_core::health::stuck_threads::{Activity, Samples};
 
 /// The calling thread's id. `gettid` would give another if `/proc` is of an outer namespace.
 pub(super) fn own_id() -> Option<u64> {

@@ -1,5 +1,6 @@
 //! The thread that notices when another is stuck, by the rules of
-//! [`threads`](quorate_core::health::threads). Any thread of the node can ask for its finding.
+//! [`threads`](quorate_core::health::stuck_threads). Any thread of the node can ask for its
+//! finding.
 //!
 //! It restarts nothing, because a stuck thread may go on. That is left to the program that asks
 //! the liveness probe or runs the watchdog.
@@ -7,7 +8,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use quorate_core::health::threads::{Loss, ROUND, Stuck, Watch};
+use quorate_core::health::stuck_threads::{Loss, ROUND, Stuck, Watch};
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 use quorate_raft::Trouble;
 use tokio::time::{sleep, timeout};

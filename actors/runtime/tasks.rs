@@ -11,7 +11,7 @@ use actix::dev::ContextFut;
 use actix::dev::channel::channel;
 use actix::prelude::*;
 use actix_rt::ArbiterHandle;
-use quorate_core::health::threads::ROUND;
+use quorate_core::health::stuck_threads::ROUND;
 use tokio::task::JoinHandle;
 
 use super::fatal::{ShutdownHandle, attempt, exit, fatal, guard, has_halted, unwind_if_halted};

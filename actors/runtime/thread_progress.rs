@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 
-use quorate_core::health::threads::{ROUND, Sign, Stuck};
+use quorate_core::health::stuck_threads::{ROUND, Sign, Stuck};
 use quorate_protocol::types::Moment;
 use quorate_sync::Published;
 

@@ -1,7 +1,7 @@
 //! Changes the state so that its readers never wait long, and never see a state whose mark is not
 //! published yet.
 
-use quorate_core::compare::{self, WIDEST_STRIDE};
+use quorate_core::corruption_check::{self, WIDEST_STRIDE};
 use quorate_core::health::member_rows;
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{Entry, Index, Payload};
@@ -133,7 +133,7 @@ impl StateMachineActor {
 
 /// Splits entries into short parts. A part ends at each index whose hash is recorded.
 fn parts(entries: &[Entry]) -> impl Iterator<Item = &[Entry]> {
-    let stride = compare::stride(entries.len());
+    let stride = corruption_check::stride(entries.len());
     let mut count = 0;
     let mut bytes = 0;
     entries.split_inclusive(move |entry| {

@@ -1,11 +1,12 @@
-//! Keeps the node's answers above its [floor](quorate_core::floor). While the state is below it, the
-//! client threads send their questions to StateMachineActor, so this one gate serves all protocols.
+//! Keeps the node's answers above its [floor](quorate_core::applied_watermark). While the state is
+//! below it, the client threads send their questions to StateMachineActor, so this one gate serves
+//! all protocols.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
-use quorate_core::floor::{
+use quorate_core::applied_watermark::{
     Applied, Floor, FloorStore, PATIENCE, SYNC_INTERVAL, Source, below_floor,
 };
 use quorate_protocol::types::{Moment, Position};

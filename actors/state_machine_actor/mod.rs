@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 use actix::prelude::*;
-use quorate_core::floor::Source;
+use quorate_core::applied_watermark::Source;
 use quorate_core::replica::{self, Mark, Reads};
 use quorate_state::kv::{Spill, StateMachine, Summary};
 

@@ -1,9 +1,9 @@
 //! Replaces the whole state: with a snapshot, or with a rebuilt state in place of a damaged one.
 
 use actix::prelude::*;
-use quorate_core::compare::Comparison;
-use quorate_core::floor::Source;
-use quorate_core::rebuild::{Next, Rebuild};
+use quorate_core::applied_watermark::Source;
+use quorate_core::corruption_check::Comparison;
+use quorate_core::state_rebuild::{Next, Rebuild};
 use quorate_protocol::types::Index;
 use quorate_state::kv::{Counts, StateMachine};
 

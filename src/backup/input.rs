@@ -10,9 +10,9 @@ use quorate_etcd::file::is_etcds;
 use quorate_state::kv::backup::MAGIC;
 
 use crate::archive::Goal;
+use crate::compressed::packer;
 use crate::encryption::{self, Identities, Locked};
 use crate::error::{Cause, Error};
-use crate::packed::packer;
 
 /// A backup, a snapshot of etcd, or a moment of an archive.
 pub struct Source<'a> {

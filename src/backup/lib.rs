@@ -5,7 +5,7 @@
 //! | the format of a backup | `src/state/kv/snapshot/backup.rs`, since nodes and clients need it too |
 //! | the format of an archive, and its storage in a directory or S3 | [`archive`] |
 //! | the format of etcd's snapshots | `src/etcd/file/`, which [`etcd`] uses |
-//! | reading any of the three | [`verified`] |
+//! | reading any of the three | [`verified_source`] |
 //! | writing an archive | [`archive::follow`] |
 //!
 //! The command line (`src/cli/repair/backup/`) calls this crate. It has the arguments, the requests
@@ -14,16 +14,16 @@
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 pub mod archive;
-pub mod dated;
+pub mod compressed;
 pub mod encryption;
 mod error;
 pub mod etcd;
 pub mod etcd_directory;
 mod input;
 mod observer;
-pub mod packed;
+pub mod rotation;
 pub mod spool;
-pub mod verified;
+pub mod verified_source;
 
 pub use error::{Cause, Error};
 pub use input::{Source, damaged};

@@ -12,7 +12,7 @@ use quorate_protocol::wire::client::Hello;
 use quorate_state::kv::backup::Head;
 use tokio::sync::oneshot;
 
-use crate::admission::Question;
+use crate::cluster_check::Question;
 use crate::download::{NotCopied, NotSent, Request, copy_verified};
 use crate::error::stopped;
 use crate::link::Credentials;

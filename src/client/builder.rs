@@ -13,12 +13,12 @@ use quorate_protocol::wire::client::{ErrorCode, Op, Relay};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
-use crate::admission::Admission;
+use crate::cluster_check::Admission;
 use crate::driver::Driver;
 use crate::early_hello::EarlyHello;
 use crate::link::{Credentials, Link};
-use crate::secure::{TlsOptions, refuse_secret};
 use crate::stale::StaleReads;
+use crate::tls::{TlsOptions, refuse_secret};
 use crate::token_file::TokenFile;
 use crate::watching::Watches;
 use crate::{Client, Error, runtime};

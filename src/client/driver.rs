@@ -17,9 +17,9 @@ use crate::error::FORGOTTEN;
 use crate::link::{Link, reason_to_leave};
 use crate::outage::Outage;
 use crate::outcomes::Reply;
-use crate::rotation::Rotation;
 use crate::socket::Event;
 use crate::stale::StaleReads;
+use crate::token_rotation::Rotation;
 
 /// How often a client asks for the members, so that it hears of new ones without reconnecting.
 const MEMBERS_INTERVAL: Duration = Duration::from_secs(30);

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use futures_util::Stream;
 use futures_util::stream::{BoxStream, StreamExt, unfold};
 
-use crate::held::{Held, LockError};
-use crate::line::{Contender, Line, contenders, in_order};
+use crate::lock_guard::{Held, LockError};
+use crate::wait_queue::{Contender, Line, contenders, in_order};
 use crate::{Client, Error, View};
 
 /// A named election; see [`Client::election`].

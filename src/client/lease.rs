@@ -13,12 +13,12 @@ use tokio::time::Instant;
 
 use crate::clock::{self, sleep_until};
 use crate::error::stopped;
+use crate::lease_deadline::Validity;
 use crate::outage::GIVEN_UP;
 use crate::renewal::Renewer;
 use crate::runtime::{self, sleep};
 use crate::store::copied;
 use crate::task::Task;
-use crate::validity::Validity;
 use crate::waiting::is_temporary;
 use crate::{Client, Error, Expect, LeaseInfo, Txn, Written, answers};
 

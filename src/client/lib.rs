@@ -82,11 +82,11 @@
 //! adds the socket, the clock and the result types.
 
 mod access;
-mod admission;
 mod answers;
 mod backup;
 mod builder;
 mod clock;
+mod cluster_check;
 // Shared with the `quorate` command. It may change in any version.
 #[doc(hidden)]
 pub mod download;
@@ -94,27 +94,24 @@ mod driver;
 mod early_hello;
 mod election;
 mod error;
-mod expiring;
-mod following;
 mod handle;
-mod held;
+mod history;
 mod lease;
-mod line;
+mod lease_deadline;
 mod link;
 mod link_token;
+mod list_watch;
 mod lock;
+mod lock_guard;
 mod members;
-mod metered;
+mod metered_stream;
 mod outage;
 mod outcomes;
 mod pages;
-mod past;
-mod present;
 mod queue;
+mod range_mirror;
 mod renewal;
-mod rotation;
 mod runtime;
-mod secure;
 mod slow_dials;
 mod socket;
 mod stale;
@@ -122,33 +119,34 @@ mod store;
 mod task;
 #[cfg(test)]
 mod tests;
+mod tls;
 mod token_file;
+mod token_rotation;
+mod ttl_keys;
 mod txn;
-mod validity;
 mod view;
+mod wait_queue;
 mod waiting;
 mod watching;
 
 #[doc(hidden)]
 pub use access::new_token;
-pub use admission::OTHER_CLUSTER_LOG;
 pub use answers::{Appended, Deleted, DeletedRange, Found, Incremented, Read, Swapped, Written};
 pub use backup::{Backup, BackupError};
 pub use builder::Builder;
 pub use bytes::Bytes;
+pub use cluster_check::OTHER_CLUSTER_LOG;
 pub use driver::Connection;
 pub use election::{Election, Leaders};
 pub use error::Error;
-pub use following::Following;
 pub use handle::{Client, Pending};
-pub use held::{Held, LockError};
 pub use lease::{LEASE_TTL, Lease, Lost, expired};
-pub use line::Contender;
+pub use list_watch::Present;
 pub use lock::Lock;
+pub use lock_guard::{Held, LockError};
 pub use members::{Addresses, ReplaceError, Safety, Transferred};
 pub use outcomes::{Outcomes, Tagged};
 pub use pages::Pages;
-pub use present::Present;
 pub use queue::{Queue, Queued, Taken};
 pub use quorate_net::tls::Security;
 pub use quorate_protocol::client::Resume;
@@ -160,7 +158,9 @@ pub use quorate_protocol::wire::client::{
     OtherStore, PeerStatus, Put, Range, Relation, Resolved, Role, RoundTrip, StateHash, Status,
     Success, Successor, Target, Token, TokenHash, Tokens, Transaction, Watch, Watched, Welcome,
 };
+pub use range_mirror::Following;
 pub use store::{Scan, Store};
+pub use wait_queue::Contender;
 // Shared with the `quorate` command. They may change in any version.
 #[doc(hidden)]
 pub use token_file::{TOKEN_LOG, TokenFile};

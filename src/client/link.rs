@@ -13,7 +13,7 @@ use quorate_protocol::wire::client::{
 };
 use tokio_tungstenite::tungstenite::http::HeaderValue;
 
-use crate::admission::{Admission, Question};
+use crate::cluster_check::{Admission, Question};
 use crate::early_hello::EarlyHello;
 use crate::link_token::{LinkToken, hello_in};
 use crate::slow_dials::SlowDials;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::held::{Held, LockError};
-use crate::line::{Contender, Line};
+use crate::lock_guard::{Held, LockError};
+use crate::wait_queue::{Contender, Line};
 use crate::waiting::Limit;
 use crate::{Client, Error};
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_protocol::wire::client::{KeyRange, KeyValue, Range, Watch};
 
-use crate::held::{Held, LockError};
 use crate::lease::{is_gone, too_slow};
+use crate::lock_guard::{Held, LockError};
 use crate::pages::Pages;
 use crate::runtime::sleep;
 use crate::waiting::{LEASE_ATTEMPTS, Limit, PAUSE, is_temporary};

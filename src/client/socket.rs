@@ -21,7 +21,7 @@ use tokio_tungstenite::tungstenite::{Error, Message};
 use tokio_tungstenite::{WebSocketStream, client_async_with_config};
 
 use crate::early_hello::EarlyHello;
-use crate::metered::Metered;
+use crate::metered_stream::Metered;
 
 /// The largest message or frame accepted from a node. A transaction's reply can carry two values of
 /// the largest configurable size, plus some overhead.

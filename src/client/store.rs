@@ -13,8 +13,8 @@ use quorate_protocol::wire::client::{
     Delete, Expect, Get, KeyRange, KeyValue, Op, Put, Range, Transaction, Watch,
 };
 
-use crate::following::Following;
 use crate::pages::Pages;
+use crate::range_mirror::Following;
 use crate::watching::{Watching, watched};
 use crate::{Client, Committed, Error, Swapped, answers};
 

@@ -12,7 +12,7 @@ use quorate_net::tls::Security;
 use quorate_protocol::wire::client::{ErrorCode, Hello};
 use quorate_sync::Mutex;
 
-use crate::admission::Question;
+use crate::cluster_check::Question;
 use crate::{Error, runtime};
 
 /// The log target of the warnings about a token file.

@@ -9,7 +9,7 @@ use quorate_protocol::wire::client::{Events, KeyRange, KeyValue};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::following::{Entries, apply, load};
+use crate::range_mirror::{Entries, apply, load};
 use crate::runtime::sleep;
 use crate::task::Task;
 use crate::{Client, Error};

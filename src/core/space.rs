@@ -4,8 +4,8 @@
 //! always takes a write that cannot add anything. Beyond that it has a small [`Reserve`].
 
 use quorate_protocol::types::NodeId;
+use quorate_state::fair_shares::{Shares, may_take};
 use quorate_state::kv::{Account, Claim, LEASE_BYTES, in_words, reserve_bytes};
-use quorate_state::shares::{Shares, may_take};
 
 /// Extra bytes beyond the reserve for changes to tokens and users, so that no client can lock an
 /// operator out.

@@ -19,7 +19,8 @@ pub trait Store {
     /// Random bits, for the id of a new lease.
     fn random(&self) -> u64;
 
-    /// Whether all members are known to have this [level](quorate_core::levels). By default they do.
+    /// Whether all members are known to have this [level](quorate_core::feature_levels). By default
+    /// they do.
     fn has_level(&self, _level: u64) -> bool {
         true
     }

@@ -9,22 +9,22 @@ use quorate_actors::lifecycle::Start;
 use quorate_actors::runtime::fatal::disk_failed;
 use quorate_config::{Config, Node};
 use quorate_core::start::{Decision, Refusal};
-use quorate_core::verdict::LogDamage;
+use quorate_core::startup_check::LogDamage;
 use quorate_core::wal::{Keep, Recovered};
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{ClusterId, Index, Membership, NodeId};
 use quorate_raft::{Boot, LogStore};
 use quorate_state::kv::StateMachine;
-use quorate_store::aside;
+use quorate_store::applied_watermark::FloorFile;
 use quorate_store::checkpoint::{CheckpointError, Loaded, SledCheckpoints};
+use quorate_store::damaged_checkpoints;
 use quorate_store::data_dir::{DataDir, Wanted};
 use quorate_store::disk::Disk;
-use quorate_store::evidence::{Examined, Examiner};
-use quorate_store::floor::FloorFile;
-use quorate_store::logs::{self, Unopened};
-use quorate_store::presence::Presence;
+use quorate_store::log_engines::{self, Unopened};
+use quorate_store::removed_files::Presence;
+use quorate_store::scratch_copy::WithoutRoom;
 use quorate_store::space::FileSystem;
-use quorate_store::trial::WithoutRoom;
+use quorate_store::startup_check::{Examined, Examiner};
 
 use crate::file_checks::{Files, Reread};
 use crate::open_files::{self, Share};
@@ -97,7 +97,7 @@ fn load(
     let (log, checkpoint) = follow_decision(config, node, launcher, &examiner)?;
     let (checkpoints, state) = open_checkpoint(config, node, checkpoint)?;
     let keep = Keep { after: state.applied(), bytes: examiner.keep_bytes };
-    let log = logs::open_on(examiner.disk, &config.storage.log, examiner.options, keep, log);
+    let log = log_engines::open_on(examiner.disk, &config.storage.log, examiner.options, keep, log);
     let (mut log_store, recovered) = log.map_err(|error| damaged(node, &error))?;
     let boot = begin(node, &mut data, first, &mut *log_store, recovered, &state)?;
     report(&boot, started);
@@ -107,7 +107,7 @@ fn load(
     let mut settings = settings(config, node, &data);
     // The history omits times only to allow a downgrade to 0.3.0, which is impossible after a
     // restore.
-    settings.queues.history_times |= data.required_level() >= quorate_state::levels::V0_4;
+    settings.queues.history_times |= data.required_level() >= quorate_state::feature_levels::V0_4;
     let values = checkpoints.values();
     values.halt_with(disk_failed);
     let state_files = Box::new(OnDisk::of(&node.data_dir, &checkpoints));
@@ -159,11 +159,11 @@ fn follow_decision(
         let is_empty = found.checkpoint.as_ref().is_ok_and(|it| it.state.applied() == Index(0));
         drop(found);
         let path = node.data_dir.join("state");
-        if !(is_empty && aside::is_blank(&path)) {
+        if !(is_empty && damaged_checkpoints::is_blank(&path)) {
             set_aside(&path, &cause, needs_leader).map_err(failed)?;
         }
         if needs_leader && let Some(usable) = examiner.usable_aside() {
-            aside::take_back(&usable, &path).map_err(failed)?;
+            damaged_checkpoints::take_back(&usable, &path).map_err(failed)?;
             log::warn!("checkpoint: {} is intact, and is in use again", usable.display());
         }
         (decision, found) = examine()?;
@@ -171,7 +171,9 @@ fn follow_decision(
     let Examined { log, checkpoint, .. } = found;
     let checkpoint = match decision {
         Decision::Refuse(refusal) => return Err(refusal.into()),
-        Decision::Repair { cause, .. } if !aside::is_blank(&node.data_dir.join("state")) => {
+        Decision::Repair { cause, .. }
+            if !damaged_checkpoints::is_blank(&node.data_dir.join("state")) =>
+        {
             Err(cause)
         }
         Decision::Start | Decision::Repair { .. } => checkpoint,
@@ -194,7 +196,7 @@ fn follow_decision(
 /// Replaces the checkpoint's directory with a blank one, and keeps what it held.
 fn set_aside(path: &Path, cause: &str, needs_leader: bool) -> Result<(), StoreError> {
     if path.exists() {
-        let aside = aside::put(path)?;
+        let aside = damaged_checkpoints::put(path)?;
         let source = if needs_leader { "leader" } else { "log" };
         log::warn!(
             "checkpoint: {cause}. It was moved to {} and is kept there, and this node gets the \
@@ -202,7 +204,7 @@ fn set_aside(path: &Path, cause: &str, needs_leader: bool) -> Result<(), StoreEr
             aside.display()
         );
     }
-    aside::make_blank(path)
+    damaged_checkpoints::make_blank(path)
 }
 
 fn open_checkpoint(

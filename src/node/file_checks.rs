@@ -6,11 +6,11 @@ use quorate_actors::background::housekeeping::{NodeFiles, Notes, Reloaded};
 use quorate_actors::monitoring::events::timeline::{Earlier, Unsaved};
 use quorate_actors::shared::settings::Settings;
 use quorate_config::{Config, Node};
-use quorate_core::verdict::Verdict;
+use quorate_core::startup_check::Verdict;
 use quorate_protocol::store::TokenRequest;
 use quorate_protocol::types::Membership;
 use quorate_store::data_dir::{DataDir, Wanted};
-use quorate_store::presence::Presence;
+use quorate_store::removed_files::Presence;
 use quorate_store::token_request;
 
 use crate::start::{Launcher, decide_opened};

@@ -13,9 +13,9 @@ use quorate_core::founding::{FIRST_TERM, Founding, founders};
 use quorate_core::wal::Keep;
 use quorate_protocol::types::Index;
 use quorate_store::data_dir::DataDir;
-use quorate_store::evidence::Examiner;
 use quorate_store::first_start::FirstStartFile;
 use quorate_store::layout::{self, OUTLIVED, Property};
+use quorate_store::startup_check::Examiner;
 
 use crate::Error;
 use crate::settings::{cluster_id, membership};

@@ -16,7 +16,7 @@ pub(crate) fn load(dir: &Path) -> Notes {
 
 pub(crate) fn save(dir: &Path, notes: &Notes) -> io::Result<()> {
     let new = dir.join(NAME).with_extension("new");
-    quorate_store::private::write(&new, &serde_json::to_vec(notes)?)?;
+    quorate_store::permissions::write(&new, &serde_json::to_vec(notes)?)?;
     std::fs::rename(&new, dir.join(NAME))
 }
 

@@ -5,7 +5,7 @@ use quorate_config::{Config, Node};
 use quorate_core::start::{
     Answers, Configured, Decision, EtcdFlags, Files, Flags, Part, Step, decide,
 };
-use quorate_core::verdict::Verdict;
+use quorate_core::startup_check::Verdict;
 use quorate_store::data_dir::{DataDir, DataDirError, survey, survey_unlocked};
 use quorate_store::layout::OUTLIVED;
 use quorate_store::restoring;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use quorate_actors::background::scrub::StateFiles;
 use quorate_client::Bytes;
-use quorate_core::compare::Standing;
+use quorate_core::corruption_check::Standing;
 use quorate_protocol::store::Scrubbed;
 use quorate_protocol::types::Index;
 use quorate_store::checkpoint::SledCheckpoints;

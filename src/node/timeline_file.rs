@@ -39,7 +39,7 @@ pub(crate) fn save(dir: &Path, unsaved: &Unsaved) -> io::Result<bool> {
         }
         Unsaved::All(records) => {
             let new = dir.join("events.new");
-            quorate_store::private::write(&new, &lines(records)?)?;
+            quorate_store::permissions::write(&new, &lines(records)?)?;
             fs::rename(new, path).map(|()| false)
         }
     }

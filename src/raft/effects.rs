@@ -5,9 +5,9 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::election::priority::Surroundings;
-use super::leader::repeats::Proposal;
+use super::events::Note;
+use super::leader::duplicates::Proposal;
 use super::message::Message;
-use super::notes::Note;
 use crate::log::store::{Fetched, LogStore};
 use crate::store::StoreError;
 use crate::types::{

@@ -1,9 +1,9 @@
 //! Incoming messages: the term check that all of them pass, and a follower's replies to its leader
 //! (Raft §5.3).
 
+use super::events::Note;
 use super::message::{AppendOutcome, Message};
 use super::node::{Node, Role};
-use super::notes::Note;
 use crate::types::{Entry, Index, Moment, NodeId, Position, Term};
 
 impl Node {

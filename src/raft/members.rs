@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use super::config::Config;
 use super::effects::Refusal;
+use super::events::{Note, StepDownReason};
 use super::leader::progress::Progress;
 use super::node::{Node, Role};
-use super::notes::{Note, StepDownReason};
 use crate::types::{
     Change, ChangeRefusal, Index, MemberRole, Membership, Moment, NodeId, Payload, Ticket,
 };

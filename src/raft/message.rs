@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::election::priority::PriorityStep;
-use super::shortcut::Shortcut;
+use super::follower_commit::Shortcut;
 use crate::types::{Entry, Index, Position, Term};
 
 /// A message from one node to another. Variants are named as in the paper, with short wire names.

@@ -18,9 +18,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use super::effects::Refusal;
+use super::follower_commit::Replies;
 use super::message::Message;
 use super::node::{Node, Role};
-use super::shortcut::Replies;
 use crate::types::{Index, Moment, NodeId, Position, Term, Ticket};
 
 /// The origin of a read that the leader must confirm.

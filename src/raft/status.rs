@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::election::priority::Trouble;
 use super::leader::progress::ProgressState;
 use super::node::{Node, Role};
-use super::slowness::{HANGS, Inability, PAUSE};
+use super::shared_delay::{HANGS, Inability, PAUSE};
 use crate::types::{Index, Membership, Moment, NodeId, Term};
 
 /// A node's state, for people, metrics and tests.

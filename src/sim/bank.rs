@@ -17,8 +17,8 @@ use quorate_protocol::wire::client::{
     Target, Transaction,
 };
 
-use crate::chance::Chance;
 use crate::coverage::Sometimes;
+use crate::random::Chance;
 
 /// The prefix of all keys of the bank.
 pub const PREFIX: &[u8] = b"bank\xff";
@@ -69,7 +69,7 @@ pub fn ranges(success: &Success) -> Vec<(u64, &[KeyValue])> {
 #[must_use]
 pub fn looks_elsewhere(op: &Op) -> bool {
     matches!(op, Op::Range(range) if range.keys != KeyRange::prefix(PREFIX))
-        || crate::explorer::is_its_transaction(op)
+        || crate::random_workload::is_its_transaction(op)
 }
 
 /// The coverage situations that an answer shows.

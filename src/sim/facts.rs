@@ -1,14 +1,14 @@
 //! The events of a simulated cluster that the invariants check.
 //!
 //! The world reports each [`Fact`] to [`crate::invariants::Invariants`], in order of true time.
-//! That updates [`crate::known::Known`] and then runs every invariant. Facts describe what left a
-//! process or reached a disk, never what a process intends.
+//! That updates [`crate::global_state::Known`] and then runs every invariant. Facts describe what
+//! left a process or reached a disk, never what a process intends.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::capacity::{Capacity, Policy};
-use quorate_core::compare::Stage;
+use quorate_core::corruption_check::Stage;
 use quorate_protocol::client::Outcome;
 use quorate_protocol::types::{
     Change, Entry, HardState, Index, Membership, Moment, NodeId, Position, Term, Ticket,

@@ -11,12 +11,12 @@
 //!
 //! | Job | Modules |
 //! |---|---|
-//! | Turn a seed into settings and faults | [`plan`], [`chance`] |
+//! | Turn a seed into settings and faults | [`plan`], [`random`] |
 //! | Run nodes, network, disks and clients | [`world`] |
-//! | Choose each client's next call | [`habits`] |
-//! | Workloads: transactions, leases, tokens | [`bank`], [`tenant`], [`warden`] |
-//! | Workloads: random operations, lock queues | [`explorer`], `line` |
-//! | Record what happens | [`facts`], [`observer`], [`known`] |
+//! | Choose each client's next call | [`call_generator`] |
+//! | Workloads: transactions, leases, tokens | [`bank`], [`lease_workload`], [`token_workload`] |
+//! | Workloads: random operations, lock queues | [`random_workload`], `line` |
+//! | Record what happens | [`facts`], [`observer`], [`global_state`] |
 //! | Check the claims after every fact | [`invariants`] |
 //! | Reference models for the checks | [`oracle`], [`old_reader`] |
 //! | Check linearizability | [`history`] |
@@ -55,31 +55,31 @@
 //! ```
 
 pub mod bank;
+pub mod call_generator;
 pub mod canary;
-pub mod chance;
 pub mod copy;
 pub mod coverage;
-pub mod explorer;
 pub mod facts;
-pub mod habits;
+pub mod global_state;
 pub mod history;
 mod host;
 pub mod invariants;
-pub mod known;
+pub mod lease_workload;
 pub mod ledger;
 pub mod lifecycle;
-mod line;
+mod lock_workload;
 pub mod observer;
 pub mod old_reader;
 pub mod oracle;
 pub mod plan;
+pub mod random;
+pub mod random_workload;
 pub mod search;
 pub mod shrink;
-mod slices;
 pub mod story;
 pub mod streams;
 pub mod takeover;
-pub mod tenant;
+pub mod token_workload;
 pub mod users;
-pub mod warden;
+mod watch_slices;
 pub mod world;

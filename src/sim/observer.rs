@@ -8,11 +8,11 @@ use quorate_raft::{
     AppendOutcome, Message, Note, Persist, Refusal, RoleKind, StepDownReason, TransferCause,
 };
 
-use crate::coverage::meetings::Meetings;
+use crate::coverage::combinations::Meetings;
 use crate::coverage::{Coverage, Sometimes};
 use crate::facts::Fact;
+use crate::global_state::Known;
 use crate::invariants::{Invariants, Violation, is_checked};
-use crate::known::Known;
 use crate::story::Story;
 
 /// The counters of a run.
@@ -119,7 +119,7 @@ impl Observer {
 
     /// What the invariants know.
     #[must_use]
-    pub fn known(&self) -> &crate::known::Known {
+    pub fn known(&self) -> &crate::global_state::Known {
         self.invariants.known()
     }
 

@@ -342,7 +342,7 @@ pub fn op_words(op: &Op) -> String {
         Op::Hello(_) | Op::Ping | Op::Bye | Op::Get(_) | Op::Delete(_) | Op::Status => {
             String::new()
         }
-        Op::Access(_) => format!("{:?}", crate::warden::whose(op)),
+        Op::Access(_) => format!("{:?}", crate::token_workload::whose(op)),
         Op::Tokens | Op::Members | Op::Admin(_) | Op::Range(_) | Op::DeleteRange(_) => {
             String::new()
         }

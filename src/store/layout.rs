@@ -59,8 +59,8 @@ const NAMES: &[(&str, &[Property])] = &[
     ("restored", &[Store]),
     ("log.discarded", &[Store, FirstStart]),
     // A node with etcd's flags has these. Its `config.toml` may also be the operator's own.
-    (crate::marker::NAME, &[Store, FirstStart]),
-    (crate::marker::TWIN, &[Store, FirstStart]),
+    (crate::etcd_marker::NAME, &[Store, FirstStart]),
+    (crate::etcd_marker::TWIN, &[Store, FirstStart]),
     (FORCE_FLAG_SEEN, &[Store, FirstStart]),
     (OUTLIVED, &[Store]),
     ("origin.json", &[Store]),

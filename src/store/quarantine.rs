@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use quorate_core::compare::{FILE, Stage, Standing};
+use quorate_core::corruption_check::{FILE, Stage, Standing};
 use quorate_protocol::types::Index;
 
 /// Reads the standing, if it has a file. An unreadable file keeps the node in quarantine.
@@ -51,7 +51,7 @@ pub fn set_aside(
     let path = data_dir.join(format!("state.wrong-{applied}.backup"));
     drop(std::fs::remove_file(&new));
     let write = || {
-        let mut file = crate::private::create_new(&new)?;
+        let mut file = crate::permissions::create_new(&new)?;
         for piece in pieces {
             file.write_all(&piece?)?;
             // One large sync would delay those of the log.

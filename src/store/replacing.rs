@@ -21,9 +21,9 @@ use rustix::io::Errno;
 use crate::data_dir::files::write;
 use crate::data_dir::{DataDir, DataDirError};
 use crate::dir_error::failed;
+use crate::etcd_marker::{self, NAME, TWIN};
 use crate::layout::{self, Property};
 use crate::locks::{Lock, take};
-use crate::marker::{self, NAME, TWIN};
 
 const INCOMING: &str = "incoming";
 const REPLACING: &str = "replacing";
@@ -73,7 +73,7 @@ impl Replacing {
     /// Records that the new store is whole.
     pub fn set_prepared(&self, note: &str) -> Result<(), DataDirError> {
         let incoming = self.dir.join(INCOMING);
-        self.attempt(|| marker::put(&incoming).and_then(|()| write(&incoming, NOTE, note)))
+        self.attempt(|| etcd_marker::put(&incoming).and_then(|()| write(&incoming, NOTE, note)))
     }
 
     /// What [`Self::set_prepared`] has recorded, also in an earlier process.
@@ -108,7 +108,7 @@ impl Replacing {
     fn exchange_member(&self) -> io::Result<()> {
         let new = fs::read_to_string(self.dir.join(INCOMING).join(TWIN))?;
         let member = self.dir.join(NAME);
-        if marker::read(&member)?.as_ref() == Some(&new) {
+        if etcd_marker::read(&member)?.as_ref() == Some(&new) {
             return Ok(());
         }
         let replacing = self.make_replacing()?;
@@ -124,7 +124,7 @@ impl Replacing {
                 exchanged => exchanged?,
             }
             sync(&replacing)?;
-        } else if let Some(text) = marker::read(&member)? {
+        } else if let Some(text) = etcd_marker::read(&member)? {
             write(&replacing, NAME, &text)?;
         }
         write(&self.dir, NAME, &new)

@@ -7,16 +7,16 @@ use std::cmp::Reverse;
 use std::path::Path;
 
 use bytes::Bytes;
-use quorate_core::verdict::{LogDamage, Verdict};
+use quorate_core::startup_check::{LogDamage, Verdict};
 use quorate_core::wal::{self, Keep, Salvaged};
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{Entry, Index, Payload, Position};
 use quorate_state::kv::{Command, Flaw, StateMachine, WriteOp};
 
 use crate::checkpoint::{CheckpointError, Loaded};
-use crate::evidence::{Examined, Examiner};
 use crate::sled_db::catching;
-use crate::{aside, logs};
+use crate::startup_check::{Examined, Examiner};
+use crate::{damaged_checkpoints, log_engines};
 
 /// What a directory still gives.
 pub struct Salvage {
@@ -59,14 +59,14 @@ pub fn salvage(examiner: &Examiner<'_>) -> Result<Salvage, StoreError> {
             examiner.log(Keep::ALL)?.iter().flat_map(|log| &log.found().entries).cloned().collect()
         }
         Verdict::Repair { .. } | Verdict::Stop(_) => {
-            logs::salvage(dir, &examiner.options.identity)?
+            log_engines::salvage(dir, &examiner.options.identity)?
         }
     };
     let is_end_unknown = matches!(verdict, Verdict::Stop(_));
     let end = log.filter(|_| !is_end_unknown).map_or(entries.last(), |log| log.found().last());
     let newest = applied.map_or(end, |applied| applied.entry.max(end));
     let own = dir.join("state");
-    let others = aside::found(&own);
+    let others = damaged_checkpoints::found(&own);
     let mut best = Rebuilt::of(StateMachine::default(), Index(0), Vec::new());
     for path in [&own].into_iter().chain(&others).map(|it| Some(it.as_path())).chain([None]) {
         let found = rebuild(examiner, path, &entries)?;

@@ -3,7 +3,8 @@
 //!
 //! * Damage shows as a panic or as missing data. Panics are caught while opening. Callers must
 //!   detect missing data themselves.
-//! * Opening a damaged database overwrites what follows the damage. `trial.rs` opens a copy first.
+//! * Opening a damaged database overwrites what follows the damage. `scratch_copy.rs` opens a copy
+//!   first.
 //! * Once a database is open, sled uses its path only for the separate files that are described below
 //!   (`get_path` in `sled-0.34.7:src/config.rs`). So its file may be moved.
 //! * Files left by an interrupted start are reported as damage. `sled_files.rs` removes them.
@@ -90,11 +91,11 @@ impl Db {
             }
             NotOpened::of(path, error)
         })?;
-        crate::private::protect(path);
+        crate::permissions::protect(path);
         let not_opened = |error| NotOpened::Store(io_error("open", path, &error));
         let file = File::options().read(true).write(true).open(path.join("db"));
         let file = file.map_err(not_opened)?;
-        let inode = crate::presence::inode(&path.join("db")).map_err(not_opened)?;
+        let inode = crate::removed_files::inode(&path.join("db")).map_err(not_opened)?;
         // Make the names of sled's files and of its directory durable.
         for directory in [Some(path), path.parent()].into_iter().flatten() {
             let synced = File::open(directory).and_then(|directory| directory.sync_all());

@@ -78,7 +78,7 @@ pub(super) fn is_clean(path: &Path) -> io::Result<bool> {
 /// `snap.X`, which describes the pages of an earlier `db`, and would wreck another.
 pub(super) fn adopt(home: &Path, conf: &[u8]) -> io::Result<()> {
     if std::fs::read(home.join("conf")).ok().as_deref() != Some(conf) {
-        crate::private::write(&home.join("conf"), conf)?;
+        crate::permissions::write(&home.join("conf"), conf)?;
     }
     for entry in std::fs::read_dir(home)? {
         let entry = entry?;

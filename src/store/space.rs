@@ -14,7 +14,7 @@ use quorate_protocol::store::{FreeSpace, Inodes};
 use rustix::fs::FallocateFlags;
 
 use super::sled_db::SEGMENT_BYTES;
-use super::{aside, inodes};
+use super::{damaged_checkpoints, inodes};
 
 /// The size of the reserve: one segment for sled, and one for the log.
 const RESERVE_BYTES: u64 = 2 * SEGMENT_BYTES as u64;
@@ -101,7 +101,7 @@ impl FreeSpace for FileSystem {
     }
 
     fn damaged_checkpoints(&self) -> u64 {
-        aside::found(&self.path.join("state")).len() as u64
+        damaged_checkpoints::found(&self.path.join("state")).len() as u64
     }
 
     fn place(&self) -> String {

@@ -1,6 +1,6 @@
 //! Reads the keys of one prefix from a backup, an archive or a snapshot of etcd, without a cluster.
 
-use quorate_backup::verified::Verified;
+use quorate_backup::verified_source::Verified;
 use quorate_backup::{Source, damaged};
 use quorate_protocol::wire::client::KeyValue;
 use quorate_state::kv::Record;

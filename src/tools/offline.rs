@@ -3,8 +3,8 @@
 use quorate_core::start::Refusal;
 use quorate_protocol::store::StoreError;
 use quorate_store::data_dir::{DataDir, DataDirError};
-use quorate_store::evidence::Examiner;
-use quorate_store::trial;
+use quorate_store::scratch_copy;
+use quorate_store::startup_check::Examiner;
 
 use crate::{Cause, Error, Frontend};
 
@@ -17,7 +17,7 @@ pub fn offline<T>(
     data: &DataDir,
     read: impl FnOnce(&Examiner<'_>) -> Result<T, StoreError>,
 ) -> Result<T, Error> {
-    let _copies = trial::places(data.path())
+    let _copies = scratch_copy::places(data.path())
         .map(|place| frontend.remove_on_signal(&mut || Ok(place.clone())));
     read(&Examiner::offline(data)).map_err(|error| match error {
         StoreError::Io { .. } => {

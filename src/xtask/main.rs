@@ -1,7 +1,7 @@
 //! `cargo xtask`: the commands of Quorate's developers. [`steps`] lists what they run.
 
 mod mutants;
-mod needs;
+mod prerequisites;
 mod run;
 mod shell;
 mod steps;
@@ -100,6 +100,6 @@ fn run_steps(all: &[&'static Step], words: &[&str]) -> Result<(), String> {
     if names.is_empty() && !options.contains(&"--all") {
         turns::keep_due(&mut chosen);
     }
-    needs::provide(&chosen, options.contains(&"--install"))?;
+    prerequisites::provide(&chosen, options.contains(&"--install"))?;
     run::all(&chosen)
 }

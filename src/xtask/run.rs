@@ -7,7 +7,7 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use crate::steps::{Step, Work};
-use crate::{needs, shell};
+use crate::{prerequisites, shell};
 
 struct Finished {
     name: &'static str,
@@ -18,7 +18,7 @@ struct Finished {
 pub(crate) fn list(steps: &[&Step]) {
     for step in steps {
         println!("{:<12}{}", step.name, step.summary);
-        for need in needs::missing(&[step]) {
+        for need in prerequisites::missing(&[step]) {
             println!("{:<14}missing: {}", "", need.describe());
         }
     }

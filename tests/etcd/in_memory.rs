@@ -10,8 +10,8 @@ use quorate_etcd::{Error, Store, json, kv, lease};
 use quorate_protocol::types::{Entry, Index, Payload, Term};
 use quorate_protocol::wire::client::rights::Rights;
 use quorate_protocol::wire::client::{Grant, Limits, OpResult, Role};
+use quorate_state::feature_levels;
 use quorate_state::kv::{Command, ReadOp, StateMachine, WriteOp};
-use quorate_state::levels;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -118,7 +118,7 @@ impl Store for InMemory {
         let limits = &self.limits();
         Admission { way, name: "root", rights, limits, upgrade: None, has_space_alarm: false }
             .write(&op)?;
-        assert_eq!(self.level.replace(Some(levels::of_write(&op))), None, "a second write");
+        assert_eq!(self.level.replace(Some(feature_levels::of_write(&op))), None, "a second write");
         Ok(self.execute(op))
     }
 }

@@ -1,7 +1,7 @@
 //! Requests that need every member to run this version.
 
 use quorate_harness::wait_until;
-use quorate_state::levels::LEVEL;
+use quorate_state::feature_levels::LEVEL;
 use serde_json::json;
 
 use crate::etcd::{Gateway, b64, start};

@@ -7,7 +7,7 @@ use quorate_client::{Client, Watch, Watched};
 use quorate_harness::disk::Shim;
 use quorate_harness::proxy::{Rules, Way};
 use quorate_harness::{Cluster, Setup, TIMEOUT, wait_for, wait_until};
-use quorate_state::levels::{LEVEL, V0_4};
+use quorate_state::feature_levels::{LEVEL, V0_4};
 
 use crate::{STEADY, quorate};
 

@@ -29,7 +29,7 @@ use bytes::Bytes;
 use quorate_protocol::client::Outcome;
 use quorate_protocol::wire::client::{Expect, KeyValue, Op, Success};
 use quorate_sim::history::Operation;
-use quorate_sim::tenant::is_leased;
+use quorate_sim::lease_workload::is_leased;
 use serde_json::{Map, Value, json};
 
 /// Writes a history under the running test's name, if `QUORATE_HISTORY` is set.

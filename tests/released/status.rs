@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_harness::proxy::{Delay, Way};
 use quorate_harness::{Cluster, Setup, split, wait_until};
-use quorate_state::levels::LEVEL;
+use quorate_state::feature_levels::LEVEL;
 use serde_json::{Value, json};
 
 use crate::quorate;

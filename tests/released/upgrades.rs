@@ -7,7 +7,7 @@ use quorate_harness::disk::Shim;
 use quorate_harness::json::Gateway;
 use quorate_harness::load::Load;
 use quorate_harness::{Cluster, Setup, TIMEOUT, free_addresses, run, split, wait_for};
-use quorate_state::levels::LEVEL;
+use quorate_state::feature_levels::LEVEL;
 use serde_json::{Value, json};
 
 use super::etcd_load::{EtcdLoad, lock_and_unlock};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::compare::Copies;
+use quorate_core::corruption_check::Copies;
 use quorate_core::health::Archives;
 use quorate_protocol::store::TokenRequest;
 use quorate_protocol::types::{Membership, NodeId};

@@ -1,12 +1,13 @@
 //! The thread that looks after the state's integrity. It reads the state and its files again, slowly,
-//! does the disk's part of a [quarantine](quorate_core::compare), and rebuilds a damaged state.
+//! does the disk's part of a [quarantine](quorate_core::corruption_check), and rebuilds a damaged
+//! state.
 
 use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::compare::Standing;
+use quorate_core::corruption_check::Standing;
 use quorate_protocol::store::Scrubbed;
 use quorate_protocol::types::Index;
 

@@ -2,7 +2,7 @@
 
 use std::io::{self, ErrorKind};
 
-use quorate_core::compare::{FILE, Stage};
+use quorate_core::corruption_check::{FILE, Stage};
 use quorate_state::kv::backup::Writer;
 
 use super::{StateFiles, announce};

@@ -1,12 +1,12 @@
-//! Drives a [rebuild](quorate_core::rebuild) of a damaged state. The work is done on this thread, so
-//! that the node goes on voting and storing entries.
+//! Drives a [rebuild](quorate_core::state_rebuild) of a damaged state. The work is done on this
+//! thread, so that the node goes on voting and storing entries.
 
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use quorate_core::log_feed::Found;
-use quorate_core::rebuild::{Next, Rebuild};
+use quorate_core::state_rebuild::{Next, Rebuild};
 use quorate_protocol::types::{Entry, Index, Position};
 use quorate_state::kv::Spill;
 

@@ -9,9 +9,9 @@
 use hmac::{Hmac, Mac};
 use quorate_protocol::types::StoreId;
 use quorate_protocol::wire::client::TokenHash;
+use quorate_state::feature_levels::V0_4;
 use quorate_state::kv::Access;
 use quorate_state::kv::users::Password;
-use quorate_state::levels::V0_4;
 use sha2::{Digest, Sha256};
 
 use super::logins::Stamp;

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use quorate_protocol::types::{Membership, NodeId};
-use quorate_state::levels::V0_3;
+use quorate_state::feature_levels::V0_3;
 
 use crate::shared::node_status::NodeStatus;
 

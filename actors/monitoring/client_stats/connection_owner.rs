@@ -10,7 +10,7 @@ use std::time::Duration;
 use quorate_core::gateway::Way;
 use quorate_protocol::types::Moment;
 use quorate_protocol::wire::client::{Failure, Mode};
-use quorate_state::shares::is_greedy;
+use quorate_state::fair_shares::is_greedy;
 
 use super::{Meter, Register};
 use crate::runtime::tasks;

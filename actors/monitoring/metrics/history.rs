@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_core::compare::WIDEST_STRIDE;
+use quorate_core::corruption_check::WIDEST_STRIDE;
 use quorate_protocol::types::{Index, Moment};
 use quorate_raft::Status;
 

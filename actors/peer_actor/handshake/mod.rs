@@ -25,7 +25,7 @@ pub use disks::stop_if_outlived;
 /// The header in which a dialler sends [`Settings::restored_history`]. Older versions ignore it.
 pub const RESTORED_HEADER: &str = "x-quorate-restored-history";
 
-/// The header in which a dialler sends its [name](quorate_core::names).
+/// The header in which a dialler sends its [name](quorate_core::member_names).
 pub const NAME_HEADER: &str = "x-quorate-name";
 
 /// In a refusal, marks one that the dialler must remember. Other versions look for these words too, so

@@ -7,8 +7,8 @@
 //! [mark](quorate_core::replica::Mark).
 
 use quorate_protocol::wire::client::{ErrorCode, Failure};
+use quorate_state::fair_shares::Shares;
 use quorate_state::kv::{Counts, StateMachine};
-use quorate_state::shares::Shares;
 use quorate_sync::{Mutex, MutexGuard, Published, Rank, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use crate::runtime::log_target;

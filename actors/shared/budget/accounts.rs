@@ -3,12 +3,13 @@
 //! A connection gets more only while it holds less than is free. So one greedy connection can take
 //! at most half of the total, and two can take a third each, which leaves room for a newcomer (the
 //! dynamic thresholds of Choudhury and Hahne, 1998). A large amount is granted only if at least the
-//! same amount stays free. The connections of one token have [its share](quorate_state::shares).
-//! Waiting tokens take turns, and so do the connections of each token.
+//! same amount stays free. The connections of one token have [its
+//! share](quorate_state::fair_shares). Waiting tokens take turns, and so do the connections of each
+//! token.
 
 use std::collections::{HashMap, VecDeque};
 
-use quorate_state::shares::may_take;
+use quorate_state::fair_shares::may_take;
 use tokio::sync::oneshot;
 
 /// The token and the connection that a turn is charged to.

@@ -1,5 +1,5 @@
 //! Counts the connections and streams that each token keeps open. Nobody waits for these: beyond
-//! [its share](quorate_state::shares), a token is refused.
+//! [its share](quorate_state::fair_shares), a token is refused.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use quorate_protocol::wire::client::{ErrorCode, Failure};
-use quorate_state::shares::{self, Shares};
+use quorate_state::fair_shares::{self, Shares};
 use quorate_sync::Mutex;
 
 use super::Pool;
@@ -99,7 +99,7 @@ impl ConnectionSlots {
         self.change(Kind::Connection, |shares| {
             // The connection is open already, so its own slot is free, even on a full node.
             let free = self.limit(Kind::Connection).saturating_sub(shares.total()) + 1;
-            if !shares::may_take(to, shares.of(to), free) {
+            if !fair_shares::may_take(to, shares.of(to), free) {
                 return Err(self.refusal(Kind::Connection, shares, to));
             }
             shares.remove(from, 1);
@@ -141,7 +141,7 @@ impl ConnectionSlots {
         let text = if shares.total() >= limit {
             format!("this node has reached its limit of {limit} {what} ({setting})")
         } else {
-            shares::refusal(shares.of(holder), what, setting)
+            fair_shares::refusal(shares.of(holder), what, setting)
         };
         Failure::new(ErrorCode::Overloaded, text)
     }

@@ -1,5 +1,5 @@
-//! Exchanges the members' [levels](quorate_core::levels) and saves them on the disk. Also draws the
-//! random numbers of sessions, leases and stores, whose use depends on the levels.
+//! Exchanges the members' [levels](quorate_core::feature_levels) and saves them on the disk. Also
+//! draws the random numbers of sessions, leases and stores, whose use depends on the levels.
 //!
 //! Each side of a connection between nodes sends its level in a header of the websocket's upgrade.
 //! Version 0.1.0 neither sends nor reads it, so a node without the header is at level 0.
@@ -7,9 +7,9 @@
 use quorate_core::replica::Mark;
 use quorate_protocol::types::{Membership, NodeId, StoreId};
 use quorate_protocol::wire::client::MemberLevel;
+pub use quorate_state::feature_levels::LEVEL;
+use quorate_state::feature_levels::V0_1;
 use quorate_state::kv::drawn;
-pub use quorate_state::levels::LEVEL;
-use quorate_state::levels::V0_1;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::tungstenite::{self, http};
 

@@ -20,7 +20,7 @@ use std::thread::Thread;
 use std::time::Duration;
 
 use quorate_core::capacity::Capacities;
-use quorate_core::levels::Levels;
+use quorate_core::feature_levels::Levels;
 use quorate_core::replica::Shared;
 use quorate_protocol::types::{ClusterId, NodeId, StoreId};
 use quorate_protocol::wire::client::{Failure, Leader};

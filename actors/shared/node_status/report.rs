@@ -7,10 +7,10 @@ use quorate_core::health::{report, widest_difference};
 use quorate_core::replica::Mark;
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{self, CopyStatus, PeerStatus, StateHash};
+use quorate_state::feature_levels::V0_5;
 use quorate_state::kv::StateMachine;
 use quorate_state::kv::backup::Head;
 use quorate_state::kv::copy::{CopyState, Stage};
-use quorate_state::levels::V0_5;
 
 use super::NodeStatus;
 use crate::runtime::clock::{millis, unix_ms};

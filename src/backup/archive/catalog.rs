@@ -8,8 +8,8 @@ use std::fmt;
 
 use quorate_protocol::types::Index;
 
-use super::clocks;
-use super::names::{File, Kind, LOST, LineId, Moment};
+use super::file_names::{File, Kind, LOST, LineId, Moment};
+use super::time_lookup;
 
 /// The files of an archive.
 #[derive(Clone, Debug, Default)]
@@ -101,7 +101,7 @@ impl Catalog {
     /// The newest moment that any file of a line names.
     pub(super) fn latest(&self, line: LineId) -> Moment {
         let files = self.files.iter().filter(|file| file.line == line);
-        clocks::newest(files.map(|file| file.moment))
+        time_lookup::newest(files.map(|file| file.moment))
     }
 
     /// The oldest moment that a base or log of a line names.
@@ -131,7 +131,7 @@ impl Catalog {
         }
         for span in &mut spans {
             let moments = span.bases.iter().chain(&span.logs).map(|file| file.moment);
-            span.end = clocks::newest(moments).max(span.begin);
+            span.end = time_lookup::newest(moments).max(span.begin);
         }
         spans
     }

@@ -1,8 +1,8 @@
 //! Describes a whole archive.
 
 use super::catalog::{Break, Catalog, Span};
-use super::label::Label;
-use super::names::{File, Kind, Moment};
+use super::file_names::{File, Kind, Moment};
+use super::manifest::Label;
 use super::reader::Reader;
 use super::verify::verify;
 use crate::error::Error;

@@ -14,32 +14,32 @@
 //!
 //! | part | defined in |
 //! |---|---|
-//! | `archive.json` | `label.rs` |
-//! | the names of all other files | `names.rs` |
+//! | `archive.json` | `manifest.rs` |
+//! | the names of all other files | `file_names.rs` |
 //! | a `.base` | `src/state/kv/snapshot/backup.rs` |
 //! | a `.log` | `src/core/log_feed.rs` |
 //! | the ending `.age` | [`crate::encryption`] |
 
 mod catalog;
-mod choice;
-mod clocks;
+mod checksum;
+mod file_names;
 pub mod follow;
 pub mod inspect;
-mod label;
-mod names;
+mod manifest;
 mod pruning;
 mod reader;
 pub(crate) mod replay;
+mod restore_point;
 mod storage;
-mod summed;
 #[cfg(test)]
 mod tests;
+mod time_lookup;
 mod verify;
 
 use std::path::Path;
 
-pub use choice::Goal;
-pub use names::Moment;
+pub use file_names::Moment;
+pub use restore_point::Goal;
 
 /// Whether a command's argument names an archive, and not a single file.
 #[must_use]

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::catalog::{Catalog, continues};
-use super::names::{File, Kind, LineId};
+use super::file_names::{File, Kind, LineId};
 
 /// Measures ages in one line.
 #[derive(Clone, Copy, Debug)]

@@ -11,10 +11,10 @@ use quorate_state::kv::StateMachine;
 use quorate_state::kv::backup::{self, Head};
 
 use super::catalog::Catalog;
-use super::label::{self, Label};
-use super::names::{File, Kind};
+use super::checksum::Summed;
+use super::file_names::{File, Kind};
+use super::manifest::{self, Label};
 use super::storage::{self, Storage};
-use super::summed::Summed;
 use crate::encryption::{Identities, Locked};
 use crate::error::{Cause, Error};
 
@@ -65,7 +65,7 @@ impl Reader {
                 "{} is not a backup, and has no archived files: an archive has {} and folders \
                  named line-*",
                 reader.storage.place(),
-                label::NAME
+                manifest::NAME
             );
             return Err(Error::new(Cause::File, text));
         }

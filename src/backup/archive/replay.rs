@@ -6,11 +6,11 @@ use quorate_state::kv::backup::{Head, KnownArchive};
 use quorate_state::kv::{Command, StateMachine, TICK_MS};
 
 use super::catalog::{Catalog, Span};
-use super::choice::{Choice, Goal};
-use super::clocks::{Window, disagreement};
-use super::label::Label;
-use super::names::File;
+use super::file_names::File;
+use super::manifest::Label;
 use super::reader::{Reader, Unread, in_parallel};
+use super::restore_point::{Choice, Goal};
+use super::time_lookup::{Window, disagreement};
 use crate::error::{Cause, Error};
 use crate::input::Source;
 use crate::observer::Observer;

@@ -12,13 +12,13 @@ use quorate_state::kv::{Command, StateMachine, WriteOp};
 use tempfile::TempDir;
 
 use super::catalog::Catalog;
-use super::choice::Goal;
+use super::file_names::{File, Kind, LineId, Moment};
 use super::inspect::faults;
-use super::label::Label;
-use super::names::{File, Kind, LineId, Moment};
+use super::manifest::Label;
 use super::pruning::Ages;
 use super::reader::Reader;
 use super::replay::state_at;
+use super::restore_point::Goal;
 use super::storage::{self, write_whole};
 use super::verify::verify;
 use crate::encryption::Identities;

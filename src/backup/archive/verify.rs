@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use quorate_core::log_feed::{Excerpt, Mark};
 
 use super::catalog::Catalog;
-use super::choice::Goal;
-use super::names::{File, Kind, LineId};
+use super::file_names::{File, Kind, LineId};
 use super::reader::{Reader, Unread, in_parallel};
 use super::replay::Replay;
+use super::restore_point::Goal;
 use crate::error::Error;
 
 /// Discards the damaged files, and returns a sentence for each. Calls `done` for each file.

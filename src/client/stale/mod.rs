@@ -16,9 +16,9 @@ use quorate_protocol::wire::client::{Consistency, Get, Op, Range, Success};
 use crate::link::Credentials;
 use crate::outcomes::Reply;
 use crate::socket::Event;
-use side::Side;
+use connection::Side;
 
-mod side;
+mod connection;
 
 /// How often the waiting reads are routed again.
 const REVIEW_INTERVAL: Duration = Duration::from_millis(50);

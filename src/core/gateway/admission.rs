@@ -4,14 +4,14 @@
 
 use bytes::Bytes;
 
-use super::lines::require_leases;
 use super::routes::Way;
-use crate::levels::Levels;
+use super::wait_queue_keys::require_leases;
+use crate::feature_levels::Levels;
 use quorate_protocol::types::Membership;
 use quorate_protocol::wire::client::rights::{Rights, needs};
 use quorate_protocol::wire::client::{AccessOp, ErrorCode, Failure, Limits, Op};
+use quorate_state::feature_levels::{of_op, of_read, of_write};
 use quorate_state::kv::{Command, ReadOp, WriteOp};
-use quorate_state::levels::{of_op, of_read, of_write};
 
 /// The deepest nesting of transactions. The log's decoder has a depth limit, and an entry
 /// beyond it would stop every replica.

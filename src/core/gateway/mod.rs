@@ -18,15 +18,15 @@
 //! * the [forwarder](crate::forward) executes single calls, and repeats them after a failover.
 
 mod admission;
-mod doubts;
-mod lines;
+mod duplicate_checks;
 mod routes;
 #[cfg(test)]
 pub(crate) mod tests;
+mod wait_queue_keys;
 
 pub use admission::{
     Admission, MAX_NESTING, Rule, Upgrade, VALUE_MARGIN_BYTES, check_forwarded, check_proposal,
     check_size, is_lack_of_space_or_level,
 };
-pub use doubts::Doubts;
+pub use duplicate_checks::Doubts;
 pub use routes::{Freshness, ReadRoute, RenewalCheck, Way, WriteRoute, may_gain_rights};

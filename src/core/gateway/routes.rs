@@ -9,7 +9,7 @@ use quorate_protocol::types::Moment;
 use quorate_protocol::wire::client::rights::Rights;
 use quorate_protocol::wire::client::{Admin, Consistency};
 use quorate_raft::{RoleKind, Status};
-use quorate_state::levels::V0_3;
+use quorate_state::feature_levels::V0_3;
 
 /// How a request reaches a node. `tests/protocols/gateway` tests every rule with each of these
 /// ways.

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::findings::{Findings, SLOW_ALARM};
-use super::threads::{Loss, Stuck};
-use super::{differing_clocks, election_timeout, names, states, too_far};
-use crate::compare::Comparison;
+use super::self_checks::{Findings, SLOW_ALARM};
+use super::stuck_threads::{Loss, Stuck};
+use super::{corruption, differing_clocks, election_timeout, names, too_far};
+use crate::corruption_check::Comparison;
 use crate::space::way_out;
 use quorate_protocol::types::{Moment, NodeId};
 use quorate_protocol::wire::client::{
@@ -187,10 +187,10 @@ const TABLE: [Alarm; 22] = [
         cause: |it| it.stuck.as_ref().filter(|it| it.loss == Loss::Upkeep).map(Stuck::cause),
         ..Alarm::named(UPKEEP_STUCK)
     },
-    Alarm { disables: true, cause: states::wrong, ..Alarm::named(STATE_WRONG) },
-    Alarm { cause: states::replaced, ..Alarm::named(STATE_REPLACED) },
-    Alarm { cause: states::differ, ..Alarm::named(STATES_DIFFER) },
-    Alarm { cause: states::damaged, ..Alarm::named(DAMAGE_FOUND) },
+    Alarm { disables: true, cause: corruption::wrong, ..Alarm::named(STATE_WRONG) },
+    Alarm { cause: corruption::replaced, ..Alarm::named(STATE_REPLACED) },
+    Alarm { cause: corruption::differ, ..Alarm::named(STATES_DIFFER) },
+    Alarm { cause: corruption::damaged, ..Alarm::named(DAMAGE_FOUND) },
     Alarm { cause: |it| it.findings.greed.clone(), ..Alarm::named(GREEDY_CLIENT) },
 ];
 

@@ -18,28 +18,28 @@ use quorate_protocol::wire::client::{
 
 mod alarms;
 mod archives;
-mod clocks;
-mod distance;
-mod findings;
-mod greed;
+mod clock_skew;
+mod corruption;
+mod descriptions;
+mod greedy_clients;
 mod report;
-mod split;
-mod states;
-mod stopping;
+mod round_trips;
+mod safe_to_stop;
+mod self_checks;
+mod split_brain;
+pub mod stuck_threads;
 #[cfg(test)]
 mod tests;
-pub mod threads;
-mod words;
 
 pub use alarms::{Signs, alarms, disables_node, explained};
 pub use archives::{ArchiveReport, Archives};
-pub use clocks::{Offset, Offsets, TOLERANCE_MS, differing_clocks, widest_difference};
-pub use distance::too_far;
-pub use findings::Findings;
-pub use greed::Greed;
+pub use clock_skew::{Offset, Offsets, TOLERANCE_MS, differing_clocks, widest_difference};
+pub use descriptions::names;
+pub use greedy_clients::Greed;
 pub use report::{member_rows, report};
-pub use split::serving_verdict;
-pub use words::names;
+pub use round_trips::too_far;
+pub use self_checks::Findings;
+pub use split_brain::serving_verdict;
 
 /// The health of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -137,12 +137,12 @@ pub fn assess_with_stuck(reports: &[&Status], mut stuck: Vec<NodeId>) -> Health 
     // A node in quarantine applies nothing either, and still stores entries.
     let is_stuck = |it: &Status| it.has_alarm(THREAD_STUCK) || it.has_alarm(STATE_WRONG);
     stuck.extend(reports.iter().filter(|it| is_stuck(it)).map(|it| NodeId(it.node)));
-    let split = split::find(reports);
+    let split = split_brain::find(reports);
     let nobody = Status::default();
     let best = best_informed(reports).unwrap_or(&nobody);
     let leader = leads(best).then_some(best);
     let report_of = |id: NodeId| {
-        reports.iter().copied().find(|it| it.node == id.0 && split::same_cluster(it, best))
+        reports.iter().copied().find(|it| it.node == id.0 && split_brain::same_cluster(it, best))
     };
     let sides = Sides::of(best);
     let judged = best.members.iter().map(|member| {

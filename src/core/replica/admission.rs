@@ -5,15 +5,15 @@
 use bytes::Bytes;
 
 use super::consensus::Consensus;
-use super::entries::propose;
+use super::setup_entries::propose;
 use super::{Effects, Host, Lookup, Proposal};
 use crate::gateway::{Doubts, check_proposal};
 use crate::space::{LeaseRoom, Reserve};
 use quorate_protocol::types::{Ticket, WriteId};
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 use quorate_raft::Refusal;
+use quorate_state::feature_levels::V0_2;
 use quorate_state::kv::{Claim, Command};
-use quorate_state::levels::V0_2;
 
 /// The commands that a leader holds, and what it lets them add to a full store.
 pub(super) struct Admission<H: Host> {
@@ -217,7 +217,7 @@ fn keep_order<H: Host>(
     Ok(())
 }
 
-/// Refuses a command for which the [brake](super::brake) has no room.
+/// Refuses a command for which the [brake](super::write_throttle) has no room.
 pub(super) fn refuse_surplus<H: Host>(proposal: Proposal<H::Reply>, raft: &mut Consensus<H>) {
     let text = "writes are slowed, because a member is near its memory limit: try again";
     let failure = Failure::new(ErrorCode::Overloaded, text);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::tickets::{Tickets, Waiting};
+use super::pending_requests::{Tickets, Waiting};
 use super::{Apply, Effects, Host, Observation, Outcome, Proposal, Shared};
 use quorate_protocol::types::{Moment, Ticket};
 use quorate_protocol::wire::client::Failure;
@@ -124,7 +124,7 @@ impl<H: Host> Consensus<H> {
         self.host.observe(Observation::Published { old: &old, new: &self.shared.status() });
     }
 
-    /// Begins or ends a [quarantine](crate::compare).
+    /// Begins or ends a [quarantine](crate::corruption_check).
     pub(super) fn follow_trust(&mut self) {
         let trust = self.shared.comparison.trust();
         if trust != self.node.trust() {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::Host;
-use crate::order::Place;
+use crate::write_order::Place;
 use quorate_protocol::types::{
     Change, Entry, Index, Member, MemberRole, Membership, NodeId, Position,
 };

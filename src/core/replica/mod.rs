@@ -8,11 +8,11 @@
 //! | File | Job |
 //! |---|---|
 //! | `host.rs`, `effects.rs` | what goes in, and what comes out |
-//! | `consensus.rs`, `tickets.rs` | Raft with the requests that wait in it, and their order |
+//! | `consensus.rs`, `pending_requests.rs` | Raft with the requests that wait in it, and their order |
 //! | `admission.rs` | which commands a leader proposes, holds or refuses |
-//! | `brake.rs` | how a leader slows commands while memory is tight |
-//! | `entries.rs`, `advances.rs` | a leader's own entries: founding, limits and time; the clock |
-//! | `conditions.rs`, `replay.rs` | how a node reacts to its disk and its links; when a start would take too long |
+//! | `write_throttle.rs` | how a leader slows commands while memory is tight |
+//! | `setup_entries.rs`, `clock_advances.rs` | a leader's own entries: founding, limits and time; the clock |
+//! | `measurements.rs`, `replay_limit.rs` | how a node reacts to its disk and its links; when a start would take too long |
 //! | `reads.rs`, `shared.rs`, `refusals.rs` | the state's side; what is published; error messages |
 
 use std::sync::Arc;
@@ -24,34 +24,34 @@ use quorate_raft::{self as raft, Node};
 use quorate_state::kv::Claim;
 
 mod admission;
-mod advances;
-mod brake;
-mod conditions;
+mod clock_advances;
 mod consensus;
 mod effects;
-mod entries;
 mod host;
+mod measurements;
+mod pending_requests;
 mod reads;
 pub mod refusals;
-mod replay;
+mod replay_limit;
+mod setup_entries;
 mod shared;
 #[cfg(test)]
 mod tests;
-mod tickets;
+mod write_throttle;
 
 use admission::Admission;
-use advances::Advances;
-use brake::{Brake, Released};
-use conditions::Reported;
-pub use conditions::{Conditions, Yielding};
+use clock_advances::Advances;
 use consensus::Consensus;
 pub use effects::{Applied, Apply, Effects, Input, Lookup, Operation, Outcome, Proposal};
-use entries::OwnEntries;
 pub use host::{Host, Observation};
+use measurements::Reported;
+pub use measurements::{Conditions, Yielding};
+use pending_requests::Waiting;
 pub use reads::{Asked, Reads, look_up, recall};
-use replay::Replay;
+use replay_limit::Replay;
+use setup_entries::OwnEntries;
 pub use shared::{Mark, Shared};
-use tickets::Waiting;
+use write_throttle::{Brake, Released};
 
 /// The settings of a replica.
 #[derive(Clone, Copy, Debug)]

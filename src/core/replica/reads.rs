@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 
 use super::{Lookup, Outcome, Proposal, Shared};
-use crate::floor::PATIENCE;
+use crate::applied_watermark::PATIENCE;
 use quorate_protocol::types::{Index, Moment, Term};
 use quorate_state::kv::{ReadOp, StateMachine};
 
@@ -27,7 +27,7 @@ pub struct Reads<Q> {
     waiting: BTreeMap<Index, Vec<(Index, Q)>>,
     /// The term in which this node led, if questions wait for its [read index](Shared::index_for).
     led_in: Option<Term>,
-    /// Those that wait for the [floor](crate::floor), each with its deadline.
+    /// Those that wait for the [floor](crate::applied_watermark), each with its deadline.
     below_floor: VecDeque<(Moment, Q)>,
 }
 

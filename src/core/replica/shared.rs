@@ -7,20 +7,20 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use super::{Effects, Host, refusals};
+use crate::applied_watermark::Floor;
 use crate::capacity::Capacities;
-use crate::compare::Comparison;
-use crate::floor::Floor;
+use crate::corruption_check::Comparison;
+use crate::feature_levels::Levels;
 use crate::gateway::{Freshness, Upgrade};
 use crate::handshake::StoreNumber;
-use crate::levels::Levels;
-use crate::names::Names;
+use crate::member_names::Names;
 use crate::space::{Full, LeaseRoom};
 use quorate_protocol::types::{Index, Moment, NodeId, StoreId};
 use quorate_protocol::wire::client::{ErrorCode, Failure, Leader};
 use quorate_raft::{Refusal, RoleKind, Status, Trust};
+use quorate_state::feature_levels::V0_4;
 use quorate_state::kv::copy::CopyState;
 use quorate_state::kv::{Reach, ReadOp, Retention, StateMachine, Summary, WriteOp};
-use quorate_state::levels::V0_4;
 use quorate_sync::{Current, Published};
 
 /// How far the state has got. It changes before any reader sees the new state.

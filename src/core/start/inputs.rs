@@ -3,7 +3,7 @@
 
 use quorate_protocol::types::{ClusterId, NodeId};
 
-use crate::verdict::Verdict;
+use crate::startup_check::Verdict;
 
 /// What a data directory holds.
 #[derive(Clone, Debug, Default)]

@@ -14,19 +14,19 @@
 //!
 //! What comes after the decision is left out. A founder [waits for the other
 //! founders](crate::founding), the members of a takeover must agree, and a peer may refuse a node
-//! that has started. The [verdict](crate::verdict) on the log and the checkpoint is an input.
+//! that has started. The [verdict](crate::startup_check) on the log and the checkpoint is an input.
 
 use std::fmt;
 
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{ClusterId, NodeId};
-use quorate_state::levels::LEVEL;
+use quorate_state::feature_levels::LEVEL;
 
 pub use self::inputs::{
     Answers, Configured, EtcdFlags, EtcdLog, Files, FirstStart, Flags, Holder, Identity,
     InterruptedRestore, Member, MemberWithData, Owner, Part, Question, RunningCluster,
 };
-use crate::verdict::{LogDamage, Verdict};
+use crate::startup_check::{LogDamage, Verdict};
 
 mod inputs;
 #[cfg(test)]

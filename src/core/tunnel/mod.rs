@@ -2,7 +2,7 @@
 //!
 //! At `hello` the connection is bound to a *tunnel*: one ordered link to one leader. Its commands
 //! keep the client's session and id, and the leader treats them as it treats those of a direct
-//! connection, including their [order](crate::order). Unlike [`forward`](crate::forward), the
+//! connection, including their [order](crate::write_order). Unlike [`forward`](crate::forward), the
 //! follower never sends anything twice.
 //!
 //! When the leader or the link changes, the tunnel ends and its connections are closed. Their
@@ -21,12 +21,12 @@ use quorate_protocol::types::{Index, Moment, Position, Term};
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 
 mod admission;
-mod signs;
+mod signs_of_life;
 #[cfg(test)]
 mod tests;
 
 pub use admission::{Admission, Situation};
-pub use signs::SignsOfLife;
+pub use signs_of_life::SignsOfLife;
 
 /// A follower that applies an entry this much later than the leader only slows its clients down.
 const LONGEST_LAG: Duration = Duration::from_secs(1);

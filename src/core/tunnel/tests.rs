@@ -1,7 +1,7 @@
 use bytes::Bytes;
 
 use super::*;
-use crate::order::Place;
+use crate::write_order::Place;
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{Relay, Success};
 

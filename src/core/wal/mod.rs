@@ -53,11 +53,11 @@
 //! * Trimming removes only whole segments, and keeps a segment as long as a later one truncates
 //!   entries in it.
 //! * The log alone cannot show that its end is gone: the last segment, or the last records together
-//!   with their mark. The [verdict](crate::verdict) compares it with the node's other files.
+//!   with their mark. The [verdict](crate::startup_check) compares it with the node's other files.
 
 mod fetch;
 mod format;
-mod places;
+mod offset_index;
 mod reader;
 mod recover;
 mod replay;

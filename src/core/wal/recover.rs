@@ -5,7 +5,7 @@ use super::format::{
     self, BadHeader, HEADER, Header, Kind, LogRecord, RECORD, decode_entry, decode_hard_state,
     decode_index, decode_position, io,
 };
-use super::places::Places;
+use super::offset_index::Places;
 use super::reader::Reader;
 use super::{Keep, Options, Recovered, Replay, Replayed, Terms, TornTail};
 use crate::fs::Fs;

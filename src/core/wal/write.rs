@@ -7,7 +7,7 @@ use super::format::{
     self, HEADER, Header, Kind, encode_entry, encode_hard_state, encode_position, encode_record,
     io, record_size,
 };
-use super::places::Places;
+use super::offset_index::Places;
 use super::recover::{Extent, Scan, recover};
 use super::segment::{Segment, Spare};
 use super::{Keep, Options, Recovered, Terms};

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::peer::{only, seal_value};
-use crate::order::Place;
+use crate::write_order::Place;
 use quorate_protocol::types::{Index, NodeId, Term};
 use quorate_protocol::wire::client::{
     Admin, ErrorCode, Failure, MemberInfo, OpResult, Resolved, Success,

@@ -18,7 +18,7 @@ pub mod log;
 mod members;
 mod read;
 mod scan;
-mod stored;
+mod schema;
 #[cfg(test)]
 mod tests;
 mod users;
@@ -28,6 +28,6 @@ pub use bolt::{ReadAt, is_etcds};
 pub use members::StoredMember;
 pub use read::{EtcdFile, ttl_ms};
 pub use scan::Scan;
-pub use stored::{Own, version_of};
+pub use schema::{Own, version_of};
 pub use users::{locks_out_root, permissions_of};
 pub use write::snapshot;

@@ -10,7 +10,7 @@ use quorate_state::kv::users::Users;
 use sha2::{Digest, Sha256};
 
 use super::bolt::{Bolt, ReadAt};
-use super::stored::{COMPACTIONS, Lease, OWN_TRANSACTION, Own, parse_revision};
+use super::schema::{COMPACTIONS, Lease, OWN_TRANSACTION, Own, parse_revision};
 use super::users;
 use crate::lease::{MAX_TTL_SECONDS, MIN_TTL_SECONDS};
 

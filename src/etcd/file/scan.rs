@@ -12,7 +12,7 @@ use quorate_state::kv::{Assembler, Outline};
 
 use super::bolt::{Place, ReadAt, Row};
 use super::read::EtcdFile;
-use super::stored::{parse_revision, version_of};
+use super::schema::{parse_revision, version_of};
 use crate::messages::KeyValue;
 
 /// The bytes that the history counts for a change, in addition to its key and the value that it

@@ -7,7 +7,7 @@ use quorate_state::kv::users::{Keys, Password, Permission, Permissions, ROOT, Us
 use sha2::{Digest, Sha256};
 
 use super::bolt::{Bolt, ReadAt, Row};
-use super::stored::Own;
+use super::schema::Own;
 use crate::messages::{self, PermissionType, UserAddOptions};
 
 const PERMISSIONS: [(Permission, PermissionType); 3] = [

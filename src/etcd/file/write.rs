@@ -11,7 +11,7 @@ use quorate_state::kv::{Access, Lost, StateMachine, Value, Versions};
 use sha2::{Digest, Sha256};
 
 use super::bolt::{self, Rows};
-use super::stored::{COMPACTIONS, Lease, OWN_TRANSACTION, Own, entry_of, revision_key};
+use super::schema::{COMPACTIONS, Lease, OWN_TRANSACTION, Own, entry_of, revision_key};
 use super::users;
 
 /// The most history that a snapshot holds. Listing that history takes at most the same amount of

@@ -4,7 +4,7 @@ use prost::Message;
 use quorate_core::gateway::MAX_NESTING;
 use quorate_protocol::wire::client::Limits;
 
-use super::steps::Part;
+use super::txn_steps::Part;
 use crate::errors::{Code, Error};
 use crate::messages::{
     Compare, CompareResult, CompareTarget, DeleteRangeRequest, PutRequest, RangeRequest, SortOrder,

@@ -13,7 +13,7 @@ use prost::Message;
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 
 use super::ranges::{self, ReadBudget};
-use super::steps::{self, Keys};
+use super::txn_steps::{self, Keys};
 use super::write_txn;
 use crate::errors::{Code, Error};
 use crate::messages::{
@@ -78,8 +78,8 @@ struct Read {
     put_bytes: usize,
 }
 
-/// The writes of all branches, each with its number among the [leaves](steps::leaves). A write that
-/// does not run changes nothing, so it does no harm to count it.
+/// The writes of all branches, each with its number among the [leaves](txn_steps::leaves). A write
+/// that does not run changes nothing, so it does no harm to count it.
 #[derive(Default)]
 struct Writes<'a> {
     /// The writes of single keys, each with its size.
@@ -90,7 +90,7 @@ struct Writes<'a> {
 impl<'a> Writes<'a> {
     fn of(txn: &'a TxnRequest) -> Self {
         let mut writes = Self::default();
-        for (number, op) in steps::leaves(txn).into_iter().enumerate() {
+        for (number, op) in txn_steps::leaves(txn).into_iter().enumerate() {
             if let Some(put) = &op.request_put {
                 let bytes = put.encoded_len() + size_of::<KeyValue>();
                 writes.keys.entry(&put.key).or_default().push((number, bytes));

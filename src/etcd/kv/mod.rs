@@ -6,22 +6,22 @@
 //! | `ranges.rs` | reads, filters, order and limits |
 //! | `writes.rs` | puts and deletes |
 //! | `compare.rs` | the comparisons of a transaction |
-//! | `steps.rs` | converts a transaction to its form in the log |
+//! | `txn_steps.rs` | converts a transaction to its form in the log |
 //! | `write_txn.rs` | runs a transaction through the log |
 //! | `large_answers.rs` | reads a write's entries from the history if the log has no room for them |
 //! | `read_txn.rs` | runs a transaction without writes as reads at one revision |
 //!
-//! A request is translated to a command of [level](quorate_core::levels) 2 only if no older command
-//! has the same meaning, so most requests work during an upgrade.
+//! A request is translated to a command of [level](quorate_core::feature_levels) 2 only if no older
+//! command has the same meaning, so most requests work during an upgrade.
 
 mod checks;
 mod compare;
 mod duplicates;
 mod large_answers;
-mod margin;
 mod ranges;
 mod read_txn;
-mod steps;
+mod txn_steps;
+mod value_size_margin;
 mod write_txn;
 mod writes;
 
@@ -76,7 +76,7 @@ pub async fn delete_range(
 /// # Errors
 /// If either branch is invalid, an operation of the chosen branch fails, or the store fails.
 pub async fn txn(store: &impl Store, request: TxnRequest) -> Result<TxnResponse, Error> {
-    checks::txn(&request, &margin::limits_for(store, &request).await?)?;
+    checks::txn(&request, &value_size_margin::limits_for(store, &request).await?)?;
     duplicates::check(&request)?;
     if let Some(response) = read_txn::try_execute(store, &request).await? {
         return Ok(response);

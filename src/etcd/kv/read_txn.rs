@@ -5,7 +5,7 @@
 //! transaction is atomic while writes go on.
 
 use super::ranges::{self, ReadBudget};
-use super::{compare, steps};
+use super::{compare, txn_steps};
 use crate::errors::Error;
 use crate::messages::{
     Compare, CompareTarget, RangeRequest, RangeResponse, Response, ResponseHeader, ResponseOp,
@@ -20,10 +20,10 @@ pub(super) async fn try_execute(
     store: &impl Store,
     txn: &TxnRequest,
 ) -> Result<Option<TxnResponse>, Error> {
-    let leaves = steps::leaves(txn).into_iter();
+    let leaves = txn_steps::leaves(txn).into_iter();
     let ranges: Option<Vec<_>> = leaves.map(|op| op.request_range.as_ref()).collect();
     let Some(ranges) = ranges else { return Ok(None) };
-    store.permit(&steps::with_all_ranges(txn)?).await?;
+    store.permit(&txn_steps::with_all_ranges(txn)?).await?;
     let mut reader = Reader {
         store,
         serializable: !ranges.is_empty() && ranges.iter().all(|range| range.serializable),

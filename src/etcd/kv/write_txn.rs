@@ -5,11 +5,11 @@
 //! the range's place. As in etcd, the transaction fails only if it takes that branch.
 
 use quorate_protocol::wire::client::{ErrorCode, Failure, Success};
+use quorate_state::feature_levels::V0_4;
 use quorate_state::kv::{COMPACTED_REVISION, FUTURE_REVISION, Step};
-use quorate_state::levels::V0_4;
 
 use super::ranges::{self, ReadBudget};
-use super::steps::{self, Part};
+use super::txn_steps::{self, Part};
 use super::writes;
 use crate::errors::{Code, Error};
 use crate::messages::{
@@ -26,7 +26,7 @@ pub(super) async fn execute(
     let mut old = OldRanges::of(txn);
     old.read(store).await?;
     let can_require = old.ranges.is_empty() || store.has_level(V0_4);
-    let op = steps::convert(txn, &|range| old.step(range, can_require))?;
+    let op = txn_steps::convert(txn, &|range| old.step(range, can_require))?;
     let result = match writes::execute(store, op).await? {
         Err(failure) if failure.code == ErrorCode::TooLarge => return Ok(Err(failure)),
         result => result.map_err(abort_error)?,
@@ -64,7 +64,7 @@ struct OldRanges<'a> {
 
 impl<'a> OldRanges<'a> {
     fn of(txn: &'a TxnRequest) -> Self {
-        let all = steps::leaves(txn).into_iter().filter_map(|op| op.request_range.as_ref());
+        let all = txn_steps::leaves(txn).into_iter().filter_map(|op| op.request_range.as_ref());
         let old = all.filter(|range| range.revision > 0);
         let ranges = old.map(|range| (range, Err(FUTURE_REVISION))).collect();
         Self { ranges, budget: ReadBudget::default() }

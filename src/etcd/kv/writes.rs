@@ -1,8 +1,8 @@
 //! Puts and deletes, alone or within a transaction.
 
 use quorate_protocol::wire::client::{ErrorCode, OpResult, Success};
+use quorate_state::feature_levels::V0_4;
 use quorate_state::kv::{Step, Transaction, WriteOp};
-use quorate_state::levels::V0_4;
 
 use crate::errors::Error;
 use crate::keys::key_range;

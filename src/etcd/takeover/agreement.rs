@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use quorate_protocol::types::{ClusterId, Membership, Moment, Position};
 
-use super::choice::{Choice, choose, needed, newest};
+use super::database_choice::{Choice, choose, needed, newest};
+use super::members::{AddressOf, address, former_id, membership_of};
 use super::restored::{awaiting, refuse_twins, salted};
-use super::roster::{AddressOf, address, former_id, membership_of};
-use super::wait::describe;
-use super::{Action, Caller, Conversion, Input, Prepared, Report, Stage, Start, Wait, forcing};
+use super::wait_reasons::describe;
+use super::{
+    Action, Caller, Conversion, Input, Prepared, Report, Stage, Start, Wait, force_new_cluster,
+};
 use crate::file::StoredMember;
 
 /// How long a majority of restored members waits for the others.
@@ -54,7 +56,7 @@ impl Takeover {
         let mut leaves = None;
         if is_forced {
             let (members, id) = membership_of(&own.account, member, address_of)?;
-            others = forcing::others(&members, id, &address).into_iter().collect();
+            others = force_new_cluster::others(&members, id, &address).into_iter().collect();
             leaves = Some(members);
             own.account.members.retain(|it| it.id == member);
             own.account.members.iter_mut().for_each(|it| it.is_learner = false);
@@ -132,7 +134,7 @@ impl Takeover {
             refuse_twins(&self.own.account, stages, caller)?;
         }
         if let Some(members) = self.leaves.take() {
-            forcing::check(former_id(&self.own.account), &members, stages)?;
+            force_new_cluster::check(former_id(&self.own.account), &members, stages)?;
             self.others.clear();
         }
         // The hosts that a sole member asks are not its fellow members.
@@ -153,7 +155,7 @@ impl Takeover {
                     return Ok(self.switch());
                 }
                 Stage::Running { former, .. } if *former == Some(former_id(&own.account)) => {
-                    return Err(forcing::removed_by(address));
+                    return Err(force_new_cluster::removed_by(address));
                 }
                 Stage::Waiting { report, .. } if report.account.cluster == own.account.cluster => {
                     reports.push(report);

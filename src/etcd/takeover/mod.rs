@@ -21,23 +21,23 @@
 //! The drivers are `src/tools/etcd_launcher/takeover/driver.rs` and `src/sim/takeover/`.
 
 mod agreement;
-mod choice;
-pub mod forcing;
+mod database_choice;
+pub mod force_new_cluster;
+mod members;
 mod restored;
-mod roster;
 mod stage;
 #[cfg(test)]
 mod tests;
-mod wait;
+mod wait_reasons;
 
 use quorate_protocol::types::{ClusterId, Membership, NodeId, Position};
 use serde::{Deserialize, Serialize};
 
 pub use agreement::Takeover;
+pub use members::{AddressOf, cluster_name, former_id};
 pub use restored::{Caller, salted};
-pub use roster::{AddressOf, cluster_name, former_id};
 pub use stage::{Report, Stage};
-pub use wait::Wait;
+pub use wait_reasons::Wait;
 
 /// What a member knows when it starts.
 #[derive(Clone, Debug)]

@@ -12,7 +12,7 @@
 use quorate_protocol::types::ClusterId;
 
 use super::Stage;
-use super::roster::{cluster_name, former_id};
+use super::members::{cluster_name, former_id};
 use crate::file::log::Account;
 
 const SALT: u64 = (1 << 24) - 1;

@@ -12,19 +12,19 @@ use crate::{Stream, connect};
 
 pub mod certificate;
 pub mod chain;
+mod handshake_errors;
 mod keyring;
 pub mod pem;
-mod reason;
 mod rules;
-mod source;
+mod source_address;
 #[cfg(test)]
 mod tests;
 
+pub use handshake_errors::{plain, speaks_no_tls};
 pub use keyring::{End, Files, Keyring, Pair, Role, certificates, provider};
-pub use reason::{plain, speaks_no_tls};
 pub use rules::Rules;
 pub use rustls::pki_types::CertificateDer;
-pub use source::names_source;
+pub use source_address::names_source;
 
 /// How outgoing connections are protected.
 #[derive(Clone, Debug, Default)]

@@ -57,34 +57,34 @@ use bytes::Bytes;
 
 use crate::types::Moment;
 use crate::wire::client::{ErrorCode, Failure, Limits, Op, Success, Welcome};
-use book::Book;
 use link::Link;
+use pending_calls::Book;
 use route::Route;
 
+pub use cluster_check::{Home, Verdict};
 pub use config::{Config, Resume};
 pub use dialing::{Dial, Learning};
-pub use home::{Home, Verdict};
 pub use known_store::OTHER_STORE;
 pub use watching::{Watcher, WatcherAction};
 
 mod backoff;
-mod book;
+mod cluster_check;
 mod config;
 mod dialing;
-mod home;
 mod known_store;
 mod link;
-mod patience;
+mod pending_calls;
 mod probing;
 mod replies;
-mod room;
 mod route;
-mod stores;
-mod switching;
+mod session_switch;
+mod store_change;
 #[cfg(test)]
 mod tests;
-mod unfinished;
+mod timeouts;
+mod unknown_outcomes;
 mod watching;
+mod write_window;
 
 /// How long an earlier failure is still mentioned in a call's error.
 const CAUSE_AGE: Duration = Duration::from_secs(3);
@@ -145,14 +145,14 @@ pub struct Session {
     link: Link,
     route: Route,
     dialing: dialing::Dialing,
-    patience: patience::Patience,
+    patience: timeouts::Patience,
     probing: probing::Probing,
     /// The session's number once it is created, or 0 for a sessionless client.
     session: Option<u64>,
     /// The reply to the latest `hello`.
     welcome: Option<Welcome>,
-    store: stores::Store,
-    unfinished: unfinished::Unfinished,
+    store: store_change::Store,
+    unfinished: unknown_outcomes::Unfinished,
     /// Whether the session comes from another program and has not been taken over yet.
     inherits: bool,
     /// Nothing is sent before this time.
@@ -197,12 +197,12 @@ impl Session {
             link: Link::Idle { until: now },
             route: Route::new(&config),
             dialing: dialing::Dialing::default(),
-            patience: patience::Patience::default(),
+            patience: timeouts::Patience::default(),
             probing: probing::Probing::default(),
             session,
             welcome: None,
-            store: stores::Store::default(),
-            unfinished: unfinished::Unfinished::default(),
+            store: store_change::Store::default(),
+            unfinished: unknown_outcomes::Unfinished::default(),
             inherits: config.resume.is_some(),
             pause_until: now,
             heard: now,
@@ -342,7 +342,7 @@ impl Session {
 
     fn complete(&mut self, token: u64, outcome: Outcome) {
         // No caller waits for the session's internal write.
-        if token != book::FIRST {
+        if token != pending_calls::FIRST {
             self.actions.push_back(Action::Complete { token, outcome });
         }
     }

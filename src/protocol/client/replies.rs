@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
-use super::book::Owner;
 use super::link::Link;
+use super::pending_calls::Owner;
 use super::{Learning, Outcome, Session, Trouble};
 use crate::types::StoreId;
 use crate::wire::client::{

@@ -1,7 +1,7 @@
 //! Raft's basic types. Each kind of number has its own type, so that they cannot be mixed up.
 
 mod identities;
-mod unloaded;
+mod unloaded_entries;
 
 use std::fmt;
 use std::ops::{Add, Sub};
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 pub use self::identities::{ClusterId, StoreId};
-pub use self::unloaded::Unloaded;
+pub use self::unloaded_entries::Unloaded;
 pub use crate::membership::{Change, ChangeRefusal, Member, MemberRole, Membership};
 
 macro_rules! number {

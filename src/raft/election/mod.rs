@@ -1,19 +1,19 @@
 //! Elections: requesting and granting pre-votes and votes (Raft §5.2, §5.4.1). See dissertation
 //! §9.6 for pre-vote, and §6.2 and §4.2.3 for why a live leader is not voted out.
 
-mod failures;
+mod failed_leaders;
 pub(super) mod priority;
-pub(super) mod stuck;
+pub(super) mod quarantine;
+pub(super) mod stuck_apply;
 #[cfg(test)]
 mod tests;
 pub(super) mod transfer;
-pub(super) mod trust;
 
 use std::time::Duration;
 
+use super::events::{NoVote, Note, StepDownReason};
 use super::message::Message;
 use super::node::{Node, Role, Votes};
-use super::notes::{NoVote, Note, StepDownReason};
 use crate::types::{HardState, Index, Membership, Moment, NodeId, Position, Term};
 
 impl Node {

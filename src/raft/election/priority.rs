@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::failures::Failures;
+use super::failed_leaders::Failures;
 use super::transfer::Bidder;
 use crate::message::Message;
 use crate::node::Node;

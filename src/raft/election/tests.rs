@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::failures::Failures;
+use super::failed_leaders::Failures;
 use crate::tests::solo::Solo;
 use crate::types::{Moment, NodeId, Term, Ticket};
 use crate::{Bid, Input, Message, Node, PriorityStep, Surroundings, Trouble};

@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use crate::effects::Refusal;
 use crate::election::priority::{Bid, Priorities, PriorityStep, Rank, Trouble};
+use crate::events::{Note, StepDownReason, TransferCause};
 use crate::leader::progress::{Progress, ProgressState};
 use crate::message::Message;
 use crate::node::{Node, Role};
-use crate::notes::{Note, StepDownReason, TransferCause};
 use crate::types::{Moment, NodeId, Ticket};
 
 /// A transfer that is under way.

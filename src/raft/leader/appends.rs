@@ -12,10 +12,10 @@
 
 use std::time::Duration;
 
+use crate::events::Note;
 use crate::leader::progress::ProgressState;
 use crate::message::{AppendOutcome, Message};
 use crate::node::{Node, Role};
-use crate::notes::Note;
 use crate::types::{Entry, Index, Moment, NodeId, Position};
 
 impl Node {

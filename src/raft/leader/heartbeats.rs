@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
+use crate::events::Note;
 use crate::leader::progress::Progress;
 use crate::message::Message;
 use crate::node::{Node, Role};
-use crate::notes::Note;
 use crate::types::{Index, Moment, NodeId};
 
 /// The most rounds whose sending times a leader keeps. Times older than an election timeout are

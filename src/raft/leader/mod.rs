@@ -2,23 +2,23 @@
 //! §6.2).
 
 pub(crate) mod appends;
+pub(super) mod duplicates;
 pub(crate) mod heartbeats;
 pub(super) mod progress;
-pub(super) mod repeats;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use super::effects::Refusal;
 use super::election::transfer::Transfer;
+use super::events::{Note, StepDownReason};
 use super::node::{Node, Role};
-use super::notes::{Note, StepDownReason};
 use super::reads::Reads;
 use super::status::Follower;
 use crate::types::{Entry, Index, Moment, NodeId, Payload, Ticket};
+use duplicates::{Proposal, Repeats};
 use heartbeats::KeepingUp;
 use progress::Progress;
-use repeats::{Proposal, Repeats};
 
 /// The state of a leader, created afresh for each term.
 #[derive(Clone, Debug)]

@@ -37,12 +37,12 @@ use std::time::Duration;
 
 use crate::config::Config;
 use crate::effects::{Fetch, Install};
+use crate::events::Note;
 use crate::leader::progress::{Progress, ProgressState};
 use crate::log::disk::Applying;
 use crate::log::store::Fetched;
 use crate::message::{AppendOutcome, Message};
 use crate::node::{Node, Role};
-use crate::notes::Note;
 use crate::random::Random;
 use crate::types::{Entry, Index, Membership, Moment, NodeId, Position};
 

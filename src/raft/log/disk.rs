@@ -19,9 +19,9 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::effects::{Apply, Fetch, Persist};
+use crate::events::Note;
 use crate::log::store::Fetched;
 use crate::node::{Node, Role};
-use crate::notes::Note;
 use crate::types::{Entry, HardState, Index, Moment};
 
 /// Tracks the writes that were handed to the disk.

@@ -6,11 +6,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use quorate_state::feature_levels::{V0_4, of_write};
 use quorate_state::kv::copy::{CopyOp, Stage, is_copying};
 use quorate_state::kv::{Command, WriteOp};
-use quorate_state::levels::{V0_4, of_write};
 
-use crate::chance::Chance;
+use crate::random::Chance;
 use replicas::Replicas;
 use source::Source;
 

@@ -4,7 +4,7 @@ use quorate_state::kv::WriteOp;
 use quorate_state::kv::users::{Password, User, UserChange, UserOp, Users};
 
 use super::replicas::Replicas;
-use crate::chance::Chance;
+use crate::random::Chance;
 
 const NAME: &str = "ann";
 

@@ -14,8 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_protocol::wire::client::{EventKind, Events, Op, Success};
 
-use super::draft::{Changed, Draft, Past, has_written};
 use super::model::Entry;
+use super::multi_key_model::{Changed, Draft, Past, has_written};
 use super::order::{Floors, Order};
 use super::violation::{Rule, Violation};
 use super::{Fate, Operation};

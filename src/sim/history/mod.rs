@@ -5,9 +5,9 @@
 //! answer such that a sequential store would give the same answers.
 //!
 //! ```text
-//!           ┌── witness::check ─────────── verifies the order of the servers' log indexes
-//! history ──┼── witness::check_with_log ── the same, but exact: it knows all executed writes
-//!           ├── witness::check_with_changes  exact too, by the revisions that a watch delivered
+//!           ┌── reported_order::check ─────────── verifies the order of the servers' log indexes
+//! history ──┼── reported_order::check_with_log ── the same, but exact: it knows all executed writes
+//!           ├── reported_order::check_with_changes  exact too, by the revisions that a watch delivered
 //!           └── wgl::check ─────────────── searches for any valid order, ignoring indexes
 //! ```
 //!
@@ -23,22 +23,22 @@
 use quorate_protocol::client::Outcome;
 use quorate_protocol::wire::client::{Consistency, Op, Success};
 
-use crate::tenant::is_leased;
+use crate::lease_workload::is_leased;
 
 mod by_revision;
-mod draft;
-mod fit;
-mod guess;
+mod index_order_fallback;
 mod memo;
 mod model;
+mod multi_key_model;
 mod order;
 mod replay;
+pub mod reported_order;
 #[cfg(test)]
 mod tests;
 mod timeline;
+mod unanswered_writes;
 mod violation;
 pub mod wgl;
-pub mod witness;
 
 /// One call of a client.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -31,7 +31,7 @@ use quorate_protocol::wire::client::{Op, Success};
 
 use super::memo::Memo;
 use super::model::{self, Span, State};
-use super::{Fate, Operation, guess, timeline};
+use super::{Fate, Operation, index_order_fallback, timeline};
 
 /// How many unanswered writes may follow each other, for each pass of the search. Short chains
 /// explain most valid histories, but an unlimited search would try long ones first.
@@ -87,7 +87,7 @@ pub fn check(history: &[Operation], budget: u64) -> Verdict {
 /// That order is accepted if it respects real time and explains every answer.
 #[must_use]
 pub fn check_or_guess(history: &[Operation], budget: u64) -> Verdict {
-    check_keys(history, budget, guess::explains)
+    check_keys(history, budget, index_order_fallback::explains)
 }
 
 fn check_keys(

@@ -10,7 +10,7 @@ use quorate_raft::RoleKind;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 
 /// At most one leader in a term.
 #[derive(Debug, Default)]

@@ -10,7 +10,7 @@ use quorate_protocol::types::{Entry, NodeId, Term};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::{Digest, Known};
+use crate::global_state::{Digest, Known};
 
 /// An (index, term) identifies an entry and all entries before it.
 #[derive(Debug, Default)]

@@ -14,7 +14,7 @@ use quorate_raft::RoleKind;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 
 /// A new leader has everything that was committed.
 #[derive(Debug, Default)]

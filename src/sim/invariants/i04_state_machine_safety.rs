@@ -9,7 +9,7 @@ use quorate_protocol::types::{Index, NodeId};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::{Digest, Known};
+use crate::global_state::{Digest, Known};
 
 /// All nodes commit and apply the same entries.
 #[derive(Debug, Default)]

@@ -11,7 +11,7 @@ use quorate_raft::RoleKind;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::{Known, NodeImage};
+use crate::global_state::{Known, NodeImage};
 
 /// An entry is durable on a majority before it is committed.
 #[derive(Debug, Default)]

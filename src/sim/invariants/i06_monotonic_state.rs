@@ -9,7 +9,7 @@ use quorate_protocol::types::{HardState, Index, NodeId};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 
 /// The values that a node last reported.
 #[derive(Clone, Copy, Debug, Default)]

@@ -9,7 +9,7 @@ use quorate_raft::Status;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 
 /// The order of a node's indexes.
 #[derive(Debug, Default)]

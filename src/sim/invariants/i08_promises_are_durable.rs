@@ -10,7 +10,7 @@ use quorate_raft::{AppendOutcome, Message, RoleKind, Shortcut};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::{Known, NodeImage};
+use crate::global_state::{Known, NodeImage};
 use crate::story::message_words;
 
 /// Messages promise only durable state.

@@ -9,7 +9,7 @@ use quorate_raft::Message;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 
 /// One vote for each node and term.
 #[derive(Debug, Default)]

@@ -7,7 +7,7 @@ use quorate_protocol::types::NodeId;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 
 /// The state is a function of the log.
 #[derive(Debug, Default)]

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 use crate::oracle::same;
 
 /// Results match the oracle's, and no write is executed twice.

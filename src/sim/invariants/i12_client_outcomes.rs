@@ -11,7 +11,7 @@ use quorate_state::kv::WriteOp;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 use crate::oracle::{Execution, same};
 
 #[derive(Debug, Default)]

@@ -11,7 +11,7 @@ use quorate_raft::{Message, RoleKind, Shortcut};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 
 /// Reads are not stale.
 #[derive(Debug, Default)]

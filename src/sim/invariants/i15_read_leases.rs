@@ -13,7 +13,7 @@ use quorate_raft::{Message, RoleKind};
 use super::Invariant;
 use super::rounds::Rounds;
 use crate::facts::{Fact, Lease};
-use crate::known::Known;
+use crate::global_state::Known;
 
 /// A read that may use the read lease, and the state of that lease when the read arrived.
 #[derive(Debug)]

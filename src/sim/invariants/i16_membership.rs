@@ -19,7 +19,7 @@ use quorate_raft::{RoleKind, Status};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::{Known, NodeImage};
+use crate::global_state::{Known, NodeImage};
 
 /// A membership that was appended.
 #[derive(Debug)]

@@ -6,7 +6,7 @@ use quorate_raft::Persist;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::{Known, LogImage};
+use crate::global_state::{Known, LogImage};
 
 /// Recovery neither loses what was synced nor makes anything up.
 #[derive(Debug, Default)]

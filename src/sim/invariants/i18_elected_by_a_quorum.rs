@@ -10,7 +10,7 @@ use quorate_raft::{Message, RoleKind};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 
 /// A leader has the votes.
 #[derive(Debug, Default)]

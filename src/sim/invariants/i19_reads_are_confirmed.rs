@@ -14,7 +14,7 @@ use quorate_raft::{Message, RoleKind, Shortcut};
 use super::Invariant;
 use super::rounds::Rounds;
 use crate::facts::Fact;
-use crate::known::{Known, NodeImage};
+use crate::global_state::{Known, NodeImage};
 
 /// Leadership is confirmed for each read.
 #[derive(Debug, Default)]

@@ -8,7 +8,7 @@
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 
 /// A leader's match indexes are correct.
 #[derive(Debug, Default)]

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 
 /// The requests that a client has sent in a session.
 #[derive(Debug, Default)]

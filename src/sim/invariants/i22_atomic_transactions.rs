@@ -13,7 +13,7 @@ use quorate_protocol::wire::client::{KeyValue, Success};
 use super::Invariant;
 use crate::bank::{ACCOUNTS, NAME, TOTAL, balance, looks_elsewhere, ranges};
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 
 /// Every read of the bank adds up.
 #[derive(Debug, Default)]

@@ -12,7 +12,7 @@ use quorate_protocol::wire::client::{ErrorCode, Event, Events, Failure, Watch};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 
 /// A client and its id for a watch.
 type Name = (u64, u64);

@@ -2,8 +2,8 @@
 //! recreated at the same addresses, no request uses an old session, and every running watch ends.
 //!
 //! This catches reused session ids, which would give a client another client's replies, and watches
-//! that continue at a revision of the old store. `world/clients/strangers.rs` reports the same claim for
-//! the store of another cluster.
+//! that continue at a revision of the old store. `world/clients/other_clusters.rs` reports the same
+//! claim for the store of another cluster.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use quorate_protocol::types::NodeId;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 
 /// The clients' sessions and watches, of the current store and of earlier ones.
 #[derive(Debug, Default)]

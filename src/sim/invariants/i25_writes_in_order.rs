@@ -14,7 +14,7 @@ use quorate_protocol::wire::client::ErrorCode;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 
 /// A client and one of its calls. Later calls have higher numbers.
 type Call = (u64, u64);

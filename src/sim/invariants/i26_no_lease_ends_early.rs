@@ -12,7 +12,7 @@ use quorate_protocol::wire::client::{Lease, LeaseOp, Op, Success};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 
 /// The lowest generated lease id. Clients choose lower ids themselves and reuse them.
 const DRAWN: u64 = 1 << 52;

@@ -11,7 +11,7 @@ use quorate_protocol::wire::client::{ErrorCode, Op};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 
 /// Reads return the data as of their revision.
 #[derive(Debug, Default)]

@@ -11,7 +11,7 @@ use quorate_protocol::wire::client::{Op, Resolved, Success};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 
 /// A session's write.
 type Name = (u64, u64);

@@ -10,8 +10,8 @@ use quorate_protocol::client::Outcome;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
-use crate::warden::{WARDEN, whose};
+use crate::global_state::Known;
+use crate::token_workload::{WARDEN, whose};
 
 /// Revoked tokens give no access.
 #[derive(Debug, Default)]

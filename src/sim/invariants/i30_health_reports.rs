@@ -13,7 +13,7 @@ use quorate_raft::longest_lag;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 
 /// For the leader of each term, its clock and commit index at the last check, and the longest write
 /// delay that it has measured. A healthy member may lag by two writes with that delay, or wait for

@@ -11,8 +11,8 @@ use quorate_protocol::wire::client::{KeyValue, Op, Success};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
-use crate::line::PREFIX;
+use crate::global_state::Known;
+use crate::lock_workload::PREFIX;
 
 /// Places expire with their owners' leases.
 #[derive(Debug, Default)]

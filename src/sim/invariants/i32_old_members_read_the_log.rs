@@ -9,7 +9,7 @@ use quorate_protocol::types::{NodeId, Payload};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 use crate::old_reader;
 
 /// Every member can read every entry.

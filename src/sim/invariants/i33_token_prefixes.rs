@@ -11,9 +11,9 @@ use quorate_protocol::wire::client::{AccessOp, Grant, KeyValue, LeaseOp, Op, Suc
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 use crate::oracle::rights::{allows, owns};
-use crate::warden::{WARDEN, whose};
+use crate::token_workload::{WARDEN, whose};
 
 /// An open call of a client with a limited token.
 #[derive(Debug)]

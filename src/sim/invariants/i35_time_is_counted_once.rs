@@ -11,7 +11,7 @@ use quorate_state::kv::Command;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 
 /// The allowance for rounding errors.
 const ROUNDED_US: u64 = 1_000;

@@ -12,7 +12,7 @@ use quorate_state::watch::{Notice, StreamNotice};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 
 /// By connection and watch, the revision up to which the node has declared the watch complete.
 #[derive(Debug, Default)]

@@ -11,7 +11,7 @@ use quorate_raft::{Message, Offer, RoleKind, Shortcut};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 
 /// A follower's question, and the replies that were sent.
 #[derive(Debug, Default)]

@@ -12,7 +12,7 @@ use quorate_raft::{Message, PriorityStep, Rank, RoleKind, Status, Trouble};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::{Known, is_quorum};
+use crate::global_state::{Known, is_quorum};
 
 /// How long a state machine must have applied nothing to count as stuck.
 const STUCK: Duration = Duration::from_secs(3);

@@ -8,7 +8,7 @@ use quorate_raft::{AppendOutcome, Message};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 
 /// A slow link is not mistaken for a broken one.
 #[derive(Debug, Default)]

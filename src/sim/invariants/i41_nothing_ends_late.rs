@@ -11,7 +11,7 @@ use quorate_protocol::types::{Index, NodeId, Term};
 use super::Invariant;
 use super::renewals::{Expiring, renewed_by};
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 
 /// How many delays may add up: the grant's commit, plus two rounds of three delays (an advance in
 /// flight, a tick, and the commit of the next advance).

@@ -7,11 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_protocol::types::{Index, NodeId};
-use quorate_state::levels::V0_4;
+use quorate_state::feature_levels::V0_4;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 
 const SECOND_US: u64 = 1_000_000;
 /// The first entry has only the initial members, so the store is as empty after it as before.

@@ -12,7 +12,7 @@ use quorate_state::kv::Command;
 use super::Invariant;
 use super::renewals::{Expiring, command_of, renewed_by};
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 
 /// The allowance for rounding errors.
 const ROUNDED_US: u64 = 2_000;

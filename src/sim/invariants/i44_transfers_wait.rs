@@ -11,7 +11,7 @@ use quorate_raft::Message;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 
 /// The node that each leader has asked to campaign in its present drain.
 #[derive(Debug, Default)]

@@ -9,7 +9,7 @@ use quorate_protocol::wire::client::Success;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 
 /// The first integer that JavaScript cannot tell from the next one.
 const INEXACT: u64 = 1 << 53;

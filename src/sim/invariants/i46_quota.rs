@@ -22,7 +22,7 @@ use quorate_state::kv::{Account, Claim, Command, LEASE_BYTES, Retention};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 use crate::oracle::needs_space;
 
 /// How long a leader waits before it proposes a limit again: a second, by a clock that may be slow.

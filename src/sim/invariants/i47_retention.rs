@@ -6,7 +6,7 @@
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 
 /// The oldest revision of the history after the previous entry.
 #[derive(Debug, Default)]

@@ -8,7 +8,7 @@ use quorate_state::kv::Command;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 use crate::plan::Slowness;
 
 /// A delay that all nodes share is not mistaken for a failure.

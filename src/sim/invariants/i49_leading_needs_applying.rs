@@ -11,7 +11,7 @@ use quorate_raft::{RoleKind, Status};
 use super::Invariant;
 use super::i48_slow_is_not_dead::is_write;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 use crate::plan::Plan;
 
 /// The time before which no leader gives way: three seconds, by a clock that may be fast.

@@ -2,12 +2,12 @@
 //!
 //! The end of a run shows that it also heals, because all states must be equal there.
 
-use quorate_core::compare::Stage;
+use quorate_core::corruption_check::Stage;
 use quorate_protocol::types::NodeId;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 
 const FOUND_WITHIN_US: u64 = 10_000_000;
 

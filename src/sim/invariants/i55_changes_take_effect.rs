@@ -11,7 +11,7 @@ use quorate_protocol::types::{Change, Index, Member, MemberRole, Membership, Nod
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 
 /// An accepted membership change produces what was asked.
 #[derive(Debug, Default)]

@@ -4,7 +4,7 @@
 use quorate_protocol::types::NodeId;
 
 use crate::facts::Fact;
-use crate::known::Known;
+use crate::global_state::Known;
 
 mod i01_election_safety;
 mod i02_log_matching;

@@ -8,7 +8,7 @@ use quorate_protocol::types::{Moment, NodeId, Term};
 use quorate_raft::Message;
 
 use crate::facts::Fact;
-use crate::known::NodeImage;
+use crate::global_state::NodeImage;
 
 /// How many rounds are kept. An older round confirms nothing that a newer one does not.
 const KEPT: usize = 1_024;

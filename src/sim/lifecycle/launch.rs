@@ -7,7 +7,7 @@ use quorate_core::start::{
     self, Answers, Configured, Decision, EtcdFlags, Files, FirstStart, Flags, InterruptedRestore,
     Owner, RunningCluster, Step, decide,
 };
-use quorate_core::verdict::Verdict;
+use quorate_core::startup_check::Verdict;
 use quorate_protocol::types::{ClusterId, HardState, Index, NodeId, StoreId};
 use quorate_state::kv::{Jump, StateMachine};
 

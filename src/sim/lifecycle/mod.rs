@@ -20,8 +20,8 @@ use std::time::Duration;
 
 use quorate_protocol::types::{Member, Membership, Moment, NodeId};
 
-use crate::chance::Chance;
 use crate::invariants::Violation;
+use crate::random::Chance;
 use directory::{Checkpoint, Directory};
 use history::History;
 use links::Links;

@@ -6,21 +6,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::floor::Floor;
+use quorate_core::applied_watermark::Floor;
+use quorate_core::feature_levels::Levels;
 use quorate_core::founding::{self, FIRST_TERM, Founding, founders};
 use quorate_core::handshake::{Disk, Own, Peer, StoreNumber};
-use quorate_core::levels::Levels;
 use quorate_core::replica::{self, Applied, Apply, Effects, Mark, Proposal, Replica, Shared};
 use quorate_core::wire::peer::Refused;
 use quorate_protocol::types::{ClusterId, Index, Moment, NodeId, StoreId};
 use quorate_raft::{self as raft, Boot, Message, Note};
+use quorate_state::feature_levels::LEVEL;
 use quorate_state::kv::{Command, DEFAULT_CLOCK_INTERVAL, StateMachine, WriteOp};
-use quorate_state::levels::LEVEL;
 
 use super::directory::{Checkpoint, Directory, command_of};
 use super::{FOUNDERS, voters};
-use crate::chance::Chance;
 use crate::host::{Address, unlimited};
+use crate::random::Chance;
 
 type Host = crate::host::Host<Request, ()>;
 pub(super) type Input = replica::Input<Host>;

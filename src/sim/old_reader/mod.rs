@@ -1,8 +1,8 @@
 //! Checks whether a released version can read a command, by decoding it with that release's types.
 //! The types in this file are those of version 0.1.0.
 //!
-//! This module tests [`quorate_core::levels`], so it shares no code with it and must never change.
-//! As in that release, an unknown name or an extra array field is an error.
+//! This module tests [`quorate_core::feature_levels`], so it shares no code with it and must never
+//! change. As in that release, an unknown name or an extra array field is an error.
 
 #![expect(dead_code, reason = "fields are decoded to check their shape, and never used")]
 

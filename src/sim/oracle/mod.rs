@@ -11,8 +11,8 @@ use quorate_protocol::wire::client::{
 };
 use quorate_state::kv::{Command, WriteOp};
 
-use crate::history::witness::LoggedWrite;
-use crate::tenant::is_leased;
+use crate::history::reported_order::LoggedWrite;
+use crate::lease_workload::is_leased;
 
 mod etcd;
 mod events;

@@ -4,17 +4,17 @@
 
 use serde::{Deserialize, Serialize};
 
-mod bad_days;
 mod faults;
 mod freeze;
 mod generate;
 mod members;
+mod repeated_faults;
 mod slowness;
 mod storage;
 mod swarm;
 mod text;
 mod themes;
-mod wrong;
+mod wrong_apply;
 
 pub use faults::{Fault, Point, Power, Shape, Target, Timed};
 pub use freeze::{Freeze, Frozen};
@@ -25,7 +25,7 @@ pub use storage::Storage;
 pub use swarm::Swarm;
 pub use text::PlanError;
 pub use themes::Theme;
-pub use wrong::WrongState;
+pub use wrong_apply::WrongState;
 
 /// The full description of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

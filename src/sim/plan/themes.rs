@@ -1,9 +1,9 @@
 //! Themes: settings that belong together, for situations that independent draws almost never reach.
 
-use quorate_state::levels::{V0_1, V0_2, V0_3};
+use quorate_state::feature_levels::{V0_1, V0_2, V0_3};
 
 use super::{Fault, Plan, Shape, Target, Timed};
-use crate::chance::Chance;
+use crate::random::Chance;
 
 /// A group of related settings. About two seeds in five have a theme.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]

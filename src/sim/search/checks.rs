@@ -9,9 +9,9 @@ use std::rc::Rc;
 use quorate_protocol::types::{Entry, Index, Membership, NodeId, Payload, Term};
 use quorate_raft::{Message, RoleKind};
 
+use super::fingerprint::{Print, print};
 use super::machine::{Machine, Outcome};
-use super::print::{Print, print};
-use crate::known::is_quorum;
+use crate::global_state::is_quorum;
 
 /// An entry that some node has committed.
 #[derive(Clone, Debug, Hash)]

@@ -6,9 +6,9 @@ use std::rc::Rc;
 use quorate_protocol::types::Term;
 
 use super::checks::History;
-use super::print::Print;
-use super::reactions::Reactions;
+use super::fingerprint::Print;
 use super::state::{Choice, State, Used};
+use super::transitions::Reactions;
 use super::{Bounds, Explored, Start, Violation};
 
 /// Visits every state reachable from `start` within `bounds`. Stops at the first state that breaks

@@ -19,8 +19,8 @@ use std::time::Duration;
 use quorate_protocol::types::{Change, Entry, HardState, Index, Moment, NodeId, Term, Ticket};
 use quorate_raft::{Boot, Config, Effects, Input, Message, Node, Note, Persist, RoleKind, Status};
 
+use super::fingerprint::{Print, print, print_all, print_of};
 use super::packet::Packet;
-use super::print::{Print, print, print_all, print_of};
 
 /// Long enough that all other waits together never reach it.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(1_000);

@@ -46,13 +46,13 @@
 
 mod checks;
 mod explore;
+mod fingerprint;
 mod machine;
 mod packet;
-mod print;
-mod reactions;
 mod reduce;
 mod start;
 mod state;
+mod transitions;
 
 use std::fmt;
 

@@ -3,7 +3,7 @@
 use quorate_protocol::types::{Index, NodeId};
 use quorate_raft::Message;
 
-use super::print::{Print, print};
+use super::fingerprint::{Print, print};
 
 /// A message on its way.
 #[derive(Debug)]

@@ -7,9 +7,9 @@ use quorate_raft::RoleKind;
 
 use super::Bounds;
 use super::checks::History;
+use super::fingerprint::{Print, print_all};
 use super::machine::{Event, Machine};
 use super::packet::Packet;
-use super::print::{Print, print_all};
 
 /// How much of the bounds a path has used.
 #[derive(Clone, Copy, Debug, Default)]

@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::{Bytes, BytesMut};
 use quorate_protocol::types::{Entry, Index, Payload, Term};
 use quorate_protocol::wire::client::ErrorCode;
+use quorate_state::feature_levels::{V0_3, of_write};
 use quorate_state::kv::{Builder, Command, RecordError, StateMachine, WriteOp};
-use quorate_state::levels::{V0_3, of_write};
 
-use crate::chance::Chance;
+use crate::random::Chance;
 use model::Model;
 pub use model::Verdict;
 

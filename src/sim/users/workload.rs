@@ -5,7 +5,7 @@ use quorate_protocol::wire::client::KeyRange;
 use quorate_state::kv::users::{Keys, Password, Permission, RoleChange, UserChange, UserOp};
 use quorate_state::kv::{Step, Transaction, WriteOp};
 
-use crate::chance::Chance;
+use crate::random::Chance;
 
 pub(super) const KEYS: [&str; 5] = ["a", "aa", "b", "c", "d"];
 pub(super) const USERS: [&str; 3] = ["root", "ann", "bob"];
@@ -20,7 +20,7 @@ pub(super) fn change(chance: &mut Chance) -> WriteOp {
         memory_kib: 8,
         passes: 1,
         salt: [0; 16],
-        token_hash: crate::warden::hash(chance.draw()),
+        token_hash: crate::token_workload::hash(chance.draw()),
         bcrypt: None,
     };
     let (key, end) = range(chance);

@@ -2,7 +2,7 @@
 
 use super::clients::Clients;
 use super::operator::Operators;
-use quorate_core::floor::Source;
+use quorate_core::applied_watermark::Source;
 use quorate_core::fs::Fs;
 use quorate_core::fs::memory::Faults;
 use quorate_core::replica::{self, Operation};
@@ -10,9 +10,9 @@ use quorate_core::wal::inspect;
 use quorate_protocol::types::NodeId;
 use quorate_raft::Input;
 
-use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::plan::{Fault, Power, Shape, Target};
+use crate::random::Chance;
 use crate::world::cluster::Cluster;
 use crate::world::cluster::machine::Armed;
 use crate::world::cluster::process::Reply;

@@ -24,8 +24,8 @@
 //! | `state/` | applies entries; checks each command's token |
 //! | `sessions/` | the cluster clock and session expiry; at-most-once execution |
 //! | `data/` | keys and leases; executes writes, ranges and transactions |
-//! | `quotas.rs`, `account.rs` | the quotas of prefixes; what counts towards a quota |
-//! | `changes.rs` | tracks which records changed since the last checkpoint |
+//! | `quotas.rs`, `space_accounting.rs` | the quotas of prefixes; what counts towards a quota |
+//! | `dirty_records.rs` | tracks which records changed since the last checkpoint |
 //! | `history/` | recent changes to keys, for watches and old revisions; their times |
 //! | `item.rs`, `digest.rs` | one key's value and revisions; the state hash |
 //! | `value/` | a value, which is in memory or in a file |
@@ -33,8 +33,8 @@
 //! | `command/` | the commands in the log and their encoding; writes that must not enter the log |
 //! | `copy/` | the commands that copy another store with its revisions |
 //! | `access.rs`, `users/` | the table of tokens; etcd's users and roles |
-//! | `pacemaker.rs` | decides when the leader advances the cluster clock |
-//! | `allowance.rs`, `keyed/` | bounds the work of a read; a map that is cheap to clone |
+//! | `clock_proposer.rs` | decides when the leader advances the cluster clock |
+//! | `read_budget.rs`, `key_map/` | bounds the work of a read; a map that is cheap to clone |
 //!
 //! # What it promises
 //!
@@ -74,51 +74,50 @@
 //!   it proposes a write.
 
 mod access;
-mod account;
-mod allowance;
-mod changes;
+mod clock_proposer;
 mod command;
 pub mod copy;
 mod data;
 mod digest;
+mod dirty_records;
 mod history;
 mod item;
-mod keyed;
-mod overwrites;
-mod pacemaker;
+mod key_map;
+mod overwrite_budget;
 mod quotas;
 mod read;
+mod read_budget;
 mod record;
 mod repack;
 mod rights;
 mod scrub;
 mod sessions;
 mod snapshot;
+mod space_accounting;
 mod state;
 pub mod users;
 mod value;
 mod verify;
 
 pub use access::{Access, StoredToken};
-pub use account::{Account, Claim, Growth, SMALL_GROWTH_BYTES, in_words, reserve_bytes};
-pub use changes::Changes;
+pub use clock_proposer::{DEFAULT_CLOCK_INTERVAL, Pacemaker, Timed, session_lifetime_ms};
 pub use command::write::{
     COMPACTED_REVISION, FUTURE_REVISION, RangeCompare, Scan, Step, Transaction, WriteOp,
 };
 pub use command::{Command, CommandError, Retention, drawn};
 pub use data::leases::LEASE_BYTES;
 pub use data::ranges::Page;
+pub use dirty_records::Changes;
 pub use history::retention::Reach;
 pub use history::times::{RevisionAt, Stamp, TICK_MS, due_time};
 pub use history::{History, KeyChange};
-pub use pacemaker::{DEFAULT_CLOCK_INTERVAL, Pacemaker, Timed, session_lifetime_ms};
 pub use quotas::Quota;
 pub use read::Summary;
 pub use read::counts::{Counts, KnownCount};
-pub use read::found::Found;
 pub use read::locks::{Contender, Line, LineKind};
 pub use read::op::ReadOp;
 pub use read::overview::Holder;
+pub use read::result::Found;
 pub use read::selection::{Order, Selection};
 pub use read::usage::{Folder, Folders, Holding};
 pub use record::{Record, RecordError};
@@ -134,11 +133,12 @@ pub use snapshot::restored::{Jump, first_revision, longest_jump};
 pub use snapshot::salvage::{Flaw, Salvager};
 pub use snapshot::versions::Versions;
 pub use snapshot::{Chunk, backup};
+pub use space_accounting::{Account, Claim, Growth, SMALL_GROWTH_BYTES, in_words, reserve_bytes};
 pub use state::StateMachine;
 pub use state::authorize::newest_access;
 pub use value::files::{Damage, LargeValues, Place, Usage, ValueFile, ValueStore, Writer};
-pub use value::loan::Loan;
 pub use value::memory::MemoryFiles;
+pub use value::preload::Loan;
 pub use value::spill::{Replaced, Spill};
 pub use value::{Lost, Value};
 pub use verify::Mismatch;

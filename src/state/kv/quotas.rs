@@ -6,9 +6,9 @@ use imbl::OrdMap;
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::account::{in_words, key_bytes, may_use_reserve, reserve_bytes};
 use super::command::write::WriteOp;
 use super::record::{QuotaRecord, encode};
+use super::space_accounting::{in_words, key_bytes, may_use_reserve, reserve_bytes};
 
 /// The maximum number of quotas. Replicas must agree on this constant and the next, so they must
 /// never change.

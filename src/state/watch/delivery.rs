@@ -8,7 +8,7 @@ use bytes::Bytes;
 use quorate_protocol::wire::client::{EventKind, NO_RESUMING};
 
 use super::index::Index;
-use super::notices::{EventEncoder, LargeEvents, Selected};
+use super::notifications::{EventEncoder, LargeEvents, Selected};
 use super::queues::NOTICE_BYTES;
 use super::refusals::{compacted, too_long, wrong_state};
 use super::{

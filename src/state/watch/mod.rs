@@ -16,12 +16,12 @@
 //!   once. All events of one revision arrive in one reply. If that is impossible, the watch ends
 //!   with the revision from which a new watch can start.
 //! * A watch whose keys have not changed continues, even if the history no longer has its next
-//!   revision (`quiet.rs`).
+//!   revision (`skip_compacted.rs`).
 //! * A slow client does not delay others. A connection queues at most [`Bounds::lag_events`]
 //!   replies and [`Bounds::lag_bytes`] bytes, and less if many queues are long (`queues.rs`). Then
 //!   its watches pause, and later catch up from the history.
 //! * The cost of a write depends on the watches that it matches, not on all watches (`index.rs`).
-//!   An event is encoded once, however many watches receive it (`notices.rs`).
+//!   An event is encoded once, however many watches receive it (`notifications.rs`).
 //! * No call takes long. [`Watches::publish`] and [`Watches::catch_up`] ask their caller after each
 //!   revision whether there is time for another, and the watches of a closed connection are
 //!   removed in parts. The caller repeats both calls while [`Watches::has_work`].
@@ -38,10 +38,10 @@ use quorate_protocol::wire::client::{
     Begin, ErrorCode, EventKind, Failure, OpResult, Success, WatchOp,
 };
 
+use crate::fair_shares::{self, ANYBODY, Shares};
 use crate::kv::{History, KeyChange};
-use crate::shares::{self, ANYBODY, Shares};
 use index::{Index, Keys};
-use notices::LargeEvents;
+use notifications::LargeEvents;
 use progress::{Demand, LEAST_PROGRESS};
 use queues::Queue;
 use read_ahead::ReadAhead;
@@ -49,20 +49,20 @@ use refusals::{compacted, no_watch};
 
 mod delivery;
 mod index;
-mod listed;
-mod notices;
+mod listing;
+mod notifications;
 mod progress;
 mod publisher;
 mod queues;
-mod quiet;
 mod ranges;
 mod read_ahead;
 mod refusals;
+mod skip_compacted;
 mod streams;
 #[cfg(test)]
 mod tests;
 
-pub use notices::{Notice, Notices};
+pub use notifications::{Notice, Notices};
 pub use publisher::Publisher;
 pub use streams::{SharedEvents, StreamNotice, StreamOp};
 
@@ -329,7 +329,8 @@ impl Watches {
         }
         let token = self.connections.get(&name.0).map_or(ANYBODY, |connection| connection.token);
         if !self.shares.allows(token, watches as u64) {
-            let text = shares::refusal(self.shares.of(token), "watches here", "limits.watches");
+            let text =
+                fair_shares::refusal(self.shares.of(token), "watches here", "limits.watches");
             return Some(Failure::new(ErrorCode::Overloaded, text));
         }
         (next < history.oldest()).then(|| compacted(next, history.oldest()))

@@ -4,10 +4,10 @@ use quorate_protocol::types::Moment;
 use quorate_protocol::wire::client::{Begin, Watch, WatchOp};
 
 use super::index::Keys;
-use super::quiet::Quiet;
+use super::skip_compacted::Quiet;
 use super::{Bounds, Notices, StreamOp, Watches};
+use crate::fair_shares::Shares;
 use crate::kv::{LargeValues, Loan, StateMachine};
-use crate::shares::Shares;
 
 /// The history is closed after this many calls of [`Publisher::rest`] without a watch.
 const IDLE: u32 = 600;

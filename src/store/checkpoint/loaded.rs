@@ -8,11 +8,11 @@ use quorate_protocol::store::StoreError;
 use quorate_state::kv::{CheckpointStore, Flaw, StateMachine, ValueStore};
 
 use super::database::{Current, Database};
-use super::{CheckpointError, SledCheckpoints, damaged, fresh, has_places, opening};
+use super::{CheckpointError, SledCheckpoints, damaged, full, has_places, opening};
+use crate::scratch_copy::{Trial, WithoutRoom};
 use crate::sled_db::{catching, io_error};
 use crate::sled_files;
 use crate::sled_mend::mend;
-use crate::trial::{Trial, WithoutRoom};
 use crate::values::ValueFiles;
 use crate::values::loading::load;
 
@@ -33,8 +33,8 @@ pub struct Loaded {
 }
 
 impl Loaded {
-    /// Reads the records from a [trial](crate::trial) of the database in `path`, a folder of a data
-    /// directory. Only a starting node may open the original.
+    /// Reads the records from a [trial](crate::scratch_copy) of the database in `path`, a folder of
+    /// a data directory. Only a starting node may open the original.
     pub(crate) fn records(
         path: &Path,
         cache_bytes: u64,
@@ -164,12 +164,12 @@ impl Loaded {
         let Self { mut state, is_ahead, whole, changed, values, path, .. } = self;
         let database = Database { whole, changed, ..database };
         let mut store = SledCheckpoints::new(database, values, cache_bytes);
-        fresh::remove_leftover(&path)?;
+        full::remove_leftover(&path)?;
         if store.database.current.generation > 0 {
             store.bytes = store.database.db.bytes()?;
             store.has_places = has_places(&state);
             store.values.allow_waste_for(state.summary().state_bytes);
-            crate::aside::mark_as_used(&path)?;
+            crate::damaged_checkpoints::mark_as_used(&path)?;
         }
         if is_ahead {
             log::warn!(

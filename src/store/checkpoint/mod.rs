@@ -13,7 +13,7 @@
 //!   state-7.2.*    ...
 //! ```
 //!
-//! A full checkpoint replaces the database (`fresh.rs`). That happens if the database is damaged, if
+//! A full checkpoint replaces the database (`full.rs`). That happens if the database is damaged, if
 //! there are too many runs, or if the changes would reach three quarters of the state's size. Their
 //! size is estimated from the mean record size. The data on disk is therefore at most about twice the
 //! size of the state, or three times if the changing records are unusually large. One more copy exists
@@ -33,7 +33,7 @@
 
 mod database;
 mod eviction;
-mod fresh;
+mod full;
 mod loaded;
 mod loading;
 mod pieces;

@@ -31,7 +31,7 @@ use super::restoring::{self, Restoring};
 const FIRST_FORMAT: u64 = 1;
 /// The newest format that this version reads. Above `FIRST_FORMAT`, a directory's format is the
 /// highest level that its log has used.
-const FORMAT: u64 = quorate_state::levels::LEVEL;
+const FORMAT: u64 = quorate_state::feature_levels::LEVEL;
 /// Ids stay below 2^53, so that every client can represent them exactly.
 const MOST: u64 = (1 << 53) - 1;
 const UNKNOWN_OWNER: wal::Identity =
@@ -97,7 +97,7 @@ impl DataDir {
         check(survey(path)?, wanted)?;
         restoring::settle(path).map_err(|error| failed("write", path, error))?;
         let founded = UNIX_EPOCH.elapsed().ok().filter(|_| !wanted.joins).map(|it| it.as_secs());
-        Self::of(path, wanted, founded, lock).inspect(|_| super::private::protect_all(path))
+        Self::of(path, wanted, founded, lock).inspect(|_| super::permissions::protect_all(path))
     }
 
     /// Opens one of the directories of a restore as a new data directory.
@@ -240,8 +240,8 @@ impl DataDir {
         UNIX_EPOCH.checked_add(Duration::from_secs(self.identity.founded?))
     }
 
-    /// The members' [common level](quorate_core::levels::Levels::common). If it cannot be read it
-    /// is 0, which is always safe.
+    /// The members' [common level](quorate_core::feature_levels::Levels::common). If it cannot be
+    /// read it is 0, which is always safe.
     #[must_use]
     pub fn level(&self) -> u64 {
         let text = std::fs::read_to_string(self.path.join("level")).unwrap_or_default();
@@ -305,7 +305,7 @@ impl DataDir {
     /// # Errors
     /// If the directory is in use.
     pub fn look_without_identity(path: &Path) -> Result<Option<Self>, DataDirError> {
-        if super::logs::kept_in(path).is_none() && !path.join("state/db").exists() {
+        if super::log_engines::kept_in(path).is_none() && !path.join("state/db").exists() {
             return Ok(None);
         }
         let owner = wal::owner(&super::disk::Disk::read_only(path)).unwrap_or(UNKNOWN_OWNER);

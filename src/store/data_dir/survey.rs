@@ -10,7 +10,7 @@ use super::peers::read_peers;
 use crate::dir_error::{DataDirError, failed};
 use crate::first_start::FirstStartFile;
 use crate::layout::{FORCE_FLAG_SEEN, OUTLIVED};
-use crate::{floor, locks, logs, marker, replacing, restoring};
+use crate::{applied_watermark, etcd_marker, locks, log_engines, replacing, restoring};
 
 /// Like [`survey`], for a process that has not locked the directory: it looks for one that has.
 ///
@@ -32,13 +32,13 @@ pub fn survey(dir: &Path) -> Result<Files, DataDirError> {
         identity: or_damage(identity(dir))?.unwrap_or_else(Identity::Damaged),
         peers_damage: or_damage(read_peers(dir))?.err(),
         has_log: dir.join("log").exists(),
-        engine: logs::kept_in(dir).map(str::to_owned),
+        engine: log_engines::kept_in(dir).map(str::to_owned),
         first_start: first_start.exists().then(|| FirstStart {
             was_refused: first_start.read().is_ok_and(|refused_by| !refused_by.is_empty()),
         }),
         outlived: std::fs::read_to_string(dir.join(OUTLIVED)).ok(),
         restore,
-        member: match marker::find(dir) {
+        member: match etcd_marker::find(dir) {
             Err(error) if error.is_shortage() => return Err(error),
             found => found.unwrap_or_else(|error| Member::Unreadable(error.to_string())),
         },
@@ -50,8 +50,9 @@ pub fn survey(dir: &Path) -> Result<Files, DataDirError> {
 
 fn identity(dir: &Path) -> Result<Identity, DataDirError> {
     let Some(text) = read(&dir.join("identity.toml"))? else {
-        let is_used =
-            dir.join("log").exists() || dir.join("peers.toml").exists() || floor::is_used(dir);
+        let is_used = dir.join("log").exists()
+            || dir.join("peers.toml").exists()
+            || applied_watermark::is_used(dir);
         return Ok(if is_used { Identity::Lost } else { Identity::New });
     };
     let super::Identity { cluster, cluster_id, node, incarnation, format, .. } =

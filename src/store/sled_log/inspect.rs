@@ -10,9 +10,9 @@ use quorate_protocol::store::StoreError;
 use super::format::{Item, RECORD, next_item, parse_key, parse_record};
 use super::read::{DATABASE, WATERMARK, check, refused, without_panic};
 use super::{CACHE_BYTES, SledLog};
+use crate::scratch_copy::{Trial, WithoutRoom};
 use crate::sled_db::{Db, Space};
-use crate::trial::{Trial, WithoutRoom};
-use crate::watermark::Watermark;
+use crate::sled_watermark::Watermark;
 
 impl SledLog {
     /// Checks a data directory's log as [`open`](Self::open) does; `None` if it was never begun.

@@ -35,7 +35,7 @@ use quorate_raft::{Fetched, LogStore};
 
 use self::format::{Extent, META, Meta, Staged};
 use super::sled_db::Db;
-use super::watermark::{Mark, Watermark};
+use super::sled_watermark::{Mark, Watermark};
 
 /// The size of sled's cache. It is small, because the log is rarely read after startup.
 const CACHE_BYTES: u64 = 16 << 20;

@@ -14,7 +14,7 @@ use super::format::{
 };
 use crate::disk::make_dir;
 use crate::sled_db::{Db, NotOpened, Space, catching, io_error};
-use crate::watermark::{Mark, Watermark};
+use crate::sled_watermark::{Mark, Watermark};
 
 /// The name of sled's directory inside the log's directory.
 pub(super) const DATABASE: &str = "sled";

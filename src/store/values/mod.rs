@@ -123,7 +123,7 @@ impl ValueFiles {
         }
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
         let path = self.folder.file(number);
-        let file = Arc::new(with_reserve(&path, || crate::private::create_new(&path))?);
+        let file = Arc::new(with_reserve(&path, || crate::permissions::create_new(&path))?);
         self.has_new_names.store(true, Ordering::Release);
         let stored = Arc::new(StoredFile::new(&self.folder, number, 0));
         stored.is_head.store(true, Ordering::Release);

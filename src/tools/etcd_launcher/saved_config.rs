@@ -11,7 +11,7 @@ use std::time::Duration;
 use quorate_node::founding::{FROM_FLAGS, is_from_flags};
 use quorate_protocol::types::{ClusterId, Index, Member, MemberRole, Membership, NodeId};
 use quorate_server::run::Probe;
-use quorate_store::marker;
+use quorate_store::etcd_marker;
 
 use super::takeover::force_new_cluster;
 use super::translation::Translation;
@@ -149,7 +149,7 @@ impl FromFlags {
     /// A failure is not fatal, because a node on a full disk must still run.
     fn mark(&self) {
         let dir = &self.translation.data_dir;
-        match marker::put(dir) {
+        match etcd_marker::put(dir) {
             Ok(()) => self.is_marked.set(true),
             Err(error) => log::warn!(
                 target: LOG_TARGET,

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_actors::lifecycle::Start;
 use quorate_protocol::types::NodeId;
-use quorate_store::troubled::{Trouble, TroubledLog, TroubledSpace};
+use quorate_store::fault_injection::{Trouble, TroubledLog, TroubledSpace};
 
 use crate::Error;
 

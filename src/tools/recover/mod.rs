@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use bytes::Bytes;
-use quorate_core::verdict::Verdict;
+use quorate_core::startup_check::Verdict;
 use quorate_node::last_heard::known_archives;
 use quorate_protocol::types::Index;
 use quorate_state::kv::backup::Head;

@@ -1,18 +1,18 @@
 //! Writes the first state of a new cluster into a data directory.
 
-use quorate_backup::verified::Verified;
+use quorate_backup::verified_source::Verified;
 use quorate_config::Config;
 use quorate_core::wal::Keep;
 use quorate_node::last_heard::expect_archives;
 use quorate_node::settings::cluster_id;
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{ClusterId, HardState};
+use quorate_state::feature_levels::{V0_4, V0_5};
 use quorate_state::kv::backup::Head;
 use quorate_state::kv::{Outline, Record};
-use quorate_state::levels::{V0_4, V0_5};
 use quorate_store::checkpoint::SledCheckpoints;
 use quorate_store::data_dir::DataDir;
-use quorate_store::{logs, marker};
+use quorate_store::{etcd_marker, log_engines};
 
 use crate::offline::unusable;
 use crate::{Cause, Error};
@@ -58,7 +58,7 @@ pub(crate) fn fill(
     })?;
     let options = config.storage.log_options(data.log_owner());
     let begin = || {
-        let (mut log, _) = logs::open(dir, &config.storage.log, options, Keep::ALL)?;
+        let (mut log, _) = log_engines::open(dir, &config.storage.log, options, Keep::ALL)?;
         log.reset(state.position())?;
         log.save_hard_state(HardState { term: state.position().term, vote: None })?;
         log.sync()
@@ -66,7 +66,7 @@ pub(crate) fn fill(
     begin().map_err(disk)?;
     expect_archives(dir, &backup.head.archives).map_err(|error| nothing_restored(&error))?;
     if !config.etcd.name.is_empty() {
-        marker::put(dir).map_err(|error| nothing_restored(&error))?;
+        etcd_marker::put(dir).map_err(|error| nothing_restored(&error))?;
     }
     // Older versions could see this checkpoint as damaged. The level also turns on recording of times.
     let level = if state.has_quotas() { V0_5 } else { V0_4 };

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use quorate_backup::Source;
 use quorate_backup::etcd::Snapshot;
-use quorate_backup::verified::Verified;
+use quorate_backup::verified_source::Verified;
 use quorate_config::{Config, Node};
 use quorate_node::founding::lock_if_unused;
 use quorate_node::settings::{membership, quota_bytes};

@@ -4,15 +4,15 @@
 //! verdict at once, so the same command resumes it. A complete round is added to [`PUBLISHED`].
 
 mod results;
+mod run_one;
 mod sample;
-mod trial;
 
 use results::{Row, Verdict};
+use run_one::Bench;
 use sample::Mutant;
-use trial::Bench;
 
 use crate::steps::{Step, Work};
-use crate::{USAGE, needs, shell};
+use crate::{USAGE, prerequisites, shell};
 
 /// All complete rounds. `sim --page` takes its figure from the last one.
 const PUBLISHED: &str = "docs/mutants.tsv";
@@ -20,7 +20,12 @@ const PUBLISHED: &str = "docs/mutants.tsv";
 static TOOLS: Step = Step {
     name: "mutants",
     summary: "the tools that list and try mutants",
-    needs: &[needs::C, needs::NEXTEST, needs::PATCH, needs::CARGO_MUTANTS],
+    needs: &[
+        prerequisites::C,
+        prerequisites::NEXTEST,
+        prerequisites::PATCH,
+        prerequisites::CARGO_MUTANTS,
+    ],
     work: Work::Function(|| Ok(())),
 };
 
@@ -38,7 +43,7 @@ pub(crate) fn run(words: &[&str]) -> Result<(), String> {
             other => return Err(format!("{other:?} is not an option\n\n{USAGE}")),
         }
     }
-    needs::provide(&[&TOOLS], words.contains(&"--install"))?;
+    prerequisites::provide(&[&TOOLS], words.contains(&"--install"))?;
     let published = results::read(PUBLISHED)?;
     if words.contains(&"--again") {
         let seed = seed.or(published.last().map(|row| row.seed));

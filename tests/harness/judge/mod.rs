@@ -14,9 +14,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_protocol::client::Outcome;
 use quorate_protocol::wire::client::{Op, Success};
+use quorate_sim::history::reported_order::{Rule, Violation};
 use quorate_sim::history::wgl::Verdict;
-use quorate_sim::history::witness::{Rule, Violation};
-use quorate_sim::history::{Operation, wgl, witness};
+use quorate_sim::history::{Operation, reported_order, wgl};
 
 use crate::recorder::Record;
 use crate::workload::{TOKENS, is_lock_key};
@@ -85,7 +85,7 @@ impl Judgement {
 #[must_use]
 pub fn judge(history: &[Operation], needed: &[&str]) -> Judgement {
     let mut judgement = count(history, needed);
-    match witness::check(history) {
+    match reported_order::check(history) {
         Ok(_) => {}
         Err(violation) if violation.rule == Rule::Decidable => {
             search(history, SEARCH_STEPS, &mut judgement);
@@ -101,7 +101,8 @@ pub fn judge(history: &[Operation], needed: &[&str]) -> Judgement {
 #[must_use]
 pub fn judge_run(record: &Record, needed: &[&str]) -> Judgement {
     let mut judgement = count(&record.operations, needed);
-    let checked = witness::check_with_changes(&record.operations, &record.changes, is_lock_key);
+    let checked =
+        reported_order::check_with_changes(&record.operations, &record.changes, is_lock_key);
     if let Err(violation) = checked {
         judgement.add(&violation);
     }

@@ -9,9 +9,9 @@ use quorate_protocol::wire::client::{
     Append, Compare, Delete, DeleteRange, KeyRange, LeaseOp, Op, Put, Range, Relation, Target,
     Transaction,
 };
-use quorate_sim::chance::Chance;
-use quorate_sim::habits::Habits;
+use quorate_sim::call_generator::Habits;
 use quorate_sim::plan::Workload;
+use quorate_sim::random::Chance;
 
 /// The prefix of the keys that hold tokens.
 pub const TOKENS: &str = "t";

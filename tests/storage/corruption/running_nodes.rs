@@ -9,7 +9,7 @@ use quorate_protocol::wire::client::{Admin, Status};
 use quorate_state::kv::{CheckpointStore, StateMachine};
 use quorate_store::checkpoint::SledCheckpoints;
 use quorate_store::data_dir::DataDir;
-use quorate_store::evidence::Examiner;
+use quorate_store::startup_check::Examiner;
 use rustix::process::Signal;
 
 use super::*;

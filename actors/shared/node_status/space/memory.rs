@@ -10,7 +10,7 @@ use std::thread::Thread;
 use std::time::Duration;
 
 use quorate_core::capacity::Capacity;
-use quorate_core::waste::Reading;
+use quorate_core::fragmentation::Reading;
 use quorate_protocol::types::Moment;
 use quorate_state::kv::in_words;
 

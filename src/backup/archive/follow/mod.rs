@@ -13,17 +13,17 @@
 //! The follower keeps no state of its own. After a stop or a crash, it finds its position from the
 //! names of the archive's files.
 
-mod guarded;
 mod host;
-mod job;
-mod keeper;
-mod line;
-mod proofs;
-mod reports;
-mod review;
+mod maintenance;
+mod ownership_guard;
+mod progress_reports;
+mod read_back;
+mod restore_check;
+mod shared_state;
 #[cfg(test)]
 mod simulation;
 mod tail;
+mod timeline;
 
 use std::fmt::Display;
 use std::path::Path;
@@ -31,11 +31,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use self::job::Job;
-use self::keeper::Keeper;
-use self::line::{Earlier, Start};
-use self::review::Review;
+use self::maintenance::Keeper;
+use self::restore_check::Review;
+use self::shared_state::Job;
 use self::tail::{Ended, Tail};
+use self::timeline::{Earlier, Start};
 use super::storage::{self, Storage};
 use crate::encryption::Recipients;
 use crate::error::Error;
@@ -116,7 +116,7 @@ impl Follower {
         let place = self.storage.place();
         self.host.note(&format!("following into {place}, line {}", start.line.number));
         let shared = Arc::clone(&job);
-        std::thread::spawn(move || reports::keep_reporting(&shared));
+        std::thread::spawn(move || progress_reports::keep_reporting(&shared));
         repeat(&job, Review::new(&job, start), Review::step);
         repeat(&job, Keeper::new(&job), Keeper::step);
         let mut tail = Tail::new(&job, start);

@@ -9,12 +9,12 @@ use quorate_core::log_feed::{Excerpt, FORMAT, Head, Mark, fingerprint};
 use quorate_protocol::types::{Entry, Index, Payload};
 use quorate_state::kv::Command;
 
-use super::super::names::{File, Kind, Moment};
+use super::super::checksum::Summed;
+use super::super::file_names::{File, Kind, Moment};
 use super::super::storage::{Storage, write_whole};
-use super::super::summed::Summed;
 use super::host::{Complaints, Nodes};
-use super::job::Job;
-use super::line::Start;
+use super::shared_state::Job;
+use super::timeline::Start;
 use crate::error::Error;
 
 /// Pending entries are written to a log file as soon as they reach this size.

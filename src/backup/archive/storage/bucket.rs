@@ -9,10 +9,10 @@ use roxmltree::Node;
 use rusty_s3::Method;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::super::names::File;
-use super::answer::{children, text_of, xml};
+use super::super::file_names::File;
 use super::aws::Environment;
 use super::s3::{Call, Server};
+use super::s3_response::{children, text_of, xml};
 use super::upload::Parts;
 use super::{Listed, Storage, Upload};
 use crate::error::{Cause, Error};

@@ -10,7 +10,7 @@ use rusty_s3::Credentials;
 
 use super::aws::{Section, Settings, invalid};
 use super::sts::{Proof, Role};
-use super::{endpoint, missing};
+use super::{endpoint, missing_credentials};
 
 pub(super) const KEYS: [&str; 3] =
     ["aws_access_key_id", "aws_secret_access_key", "aws_session_token"];
@@ -42,14 +42,15 @@ impl Source {
         if variable(KEYS[0]).is_some() {
             return credentials_of(KEYS.map(variable))
                 .map(Self::Fixed)
-                .ok_or_else(|| missing::error(settings));
+                .ok_or_else(|| missing_credentials::error(settings));
         }
         if let Some(source) = Self::in_profile(settings, settings.profile, 1)? {
             return Ok(source);
         }
         let file = settings.get(&["AWS_WEB_IDENTITY_TOKEN_FILE"], &["web_identity_token_file"]);
-        let (arn, file) =
-            variable("AWS_ROLE_ARN").zip(file).ok_or_else(|| missing::error(settings))?;
+        let (arn, file) = variable("AWS_ROLE_ARN")
+            .zip(file)
+            .ok_or_else(|| missing_credentials::error(settings))?;
         Self::role(settings, &Section::default(), arn, Proof::TokenFile(file.into()))
     }
 
@@ -65,7 +66,7 @@ impl Source {
             None => file.map(|file| Proof::TokenFile(file.into())),
         };
         let proof = proof.filter(|_| profile.word("mfa_serial").is_none()).ok_or_else(|| {
-            let cause = missing::of_role(settings, profile);
+            let cause = missing_credentials::of_role(settings, profile);
             invalid(format!("role_arn in the profile {name} cannot be used: {cause}"))
         })?;
         Self::role(settings, profile, arn, proof).map(Some)

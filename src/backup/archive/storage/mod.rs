@@ -1,14 +1,14 @@
 //! Where an archive's files are: in a directory, or in a bucket of S3.
 
-mod answer;
 mod aws;
 mod bucket;
 mod credentials;
 mod directory;
 mod endpoint;
-mod link;
-mod missing;
+mod http_connection;
+mod missing_credentials;
 mod s3;
+mod s3_response;
 mod sts;
 #[cfg(test)]
 mod tests;
@@ -21,7 +21,7 @@ use std::sync::Arc;
 use quorate_protocol::types::Index;
 
 use super::catalog::Catalog;
-use super::names::{File, LineId};
+use super::file_names::{File, LineId};
 use crate::error::Error;
 
 /// A file in a listing.

@@ -12,10 +12,10 @@ use rusty_s3::{Credentials, Method, signing};
 use ureq::Agent;
 use ureq::http::Request;
 
-use super::answer::{self, Answer};
 use super::aws::{Environment, invalid};
 use super::credentials::{Cache, Source};
-use super::{endpoint, link};
+use super::s3_response::{self, Answer};
+use super::{endpoint, http_connection};
 
 const ATTEMPTS: u32 = 10;
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
@@ -59,7 +59,7 @@ impl Server {
         let settings = environment.settings()?;
         Source::of(&settings)?;
         let bucket = endpoint::bucket(&settings, bucket)?;
-        let agent = link::agent(&settings, bucket.base_url().scheme() == "https")?;
+        let agent = http_connection::agent(&settings, bucket.base_url().scheme() == "https")?;
         Ok(Self { environment, credentials: Cache::new(), agent, bucket })
     }
 
@@ -96,18 +96,18 @@ impl Server {
         // Read the files each time, because another program may renew the credentials there.
         let credentials = self.credentials.get(&self.environment.settings()?, Timestamp::now())?;
         let request = self.signed(call, &credentials)?;
-        let error = match link::exchange(&self.agent, request, call.patience, attempt) {
-            Ok(answer) if answer::is_success(call.method, &answer) => return Ok(answer),
-            Ok(answer) if answer::blames_credentials(&answer) => {
+        let error = match http_connection::exchange(&self.agent, request, call.patience, attempt) {
+            Ok(answer) if s3_response::is_success(call.method, &answer) => return Ok(answer),
+            Ok(answer) if s3_response::blames_credentials(&answer) => {
                 self.credentials.forget(&credentials);
-                let error = answer::refusal("S3", &answer);
+                let error = s3_response::refusal("S3", &answer);
                 // New credentials get at least one attempt.
                 if attempt == 1 { io::Error::other(error) } else { error }
             }
-            Ok(answer) => answer::refusal("S3", &answer),
+            Ok(answer) => s3_response::refusal("S3", &answer),
             Err(error) => error,
         };
-        Err(answer::scrubbed(&error, &answer::secrets(&credentials)))
+        Err(s3_response::scrubbed(&error, &s3_response::secrets(&credentials)))
     }
 
     fn signed<'a>(

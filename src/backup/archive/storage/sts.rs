@@ -11,10 +11,10 @@ use rusty_s3::Credentials;
 use sha2::{Digest, Sha256};
 use ureq::http::{Request, Uri};
 
-use super::answer::{self, text_of};
 use super::aws::{Settings, invalid};
 use super::credentials::{Grant, Source, credentials_of};
-use super::{endpoint, link};
+use super::s3_response::{self, text_of};
+use super::{endpoint, http_connection};
 
 const PATIENCE: Duration = Duration::from_secs(10);
 
@@ -47,7 +47,7 @@ impl Role {
                 let sent = encoded(token.trim());
                 let form = self.form("AssumeRoleWithWebIdentity") + "&WebIdentityToken=" + &sent;
                 let grant = self.post(settings, &form, Vec::new());
-                grant.map_err(|error| answer::scrubbed(&error, &[token.trim(), &sent]))
+                grant.map_err(|error| s3_response::scrubbed(&error, &[token.trim(), &sent]))
             }
             Proof::Signature(source) => {
                 let signer = source.fetch(settings)?.credentials;
@@ -55,7 +55,7 @@ impl Role {
                 let region = endpoint::region(settings)?;
                 let headers = signed(&self.server, &form, &signer, &region, Timestamp::now());
                 let grant = self.post(settings, &form, headers);
-                grant.map_err(|error| answer::scrubbed(&error, &answer::secrets(&signer)))
+                grant.map_err(|error| s3_response::scrubbed(&error, &s3_response::secrets(&signer)))
             }
         }
     }
@@ -70,12 +70,12 @@ impl Role {
         let request = Request::post(&self.server);
         let request = headers.iter().fold(request, |it, (name, value)| it.header(*name, value));
         let request = request.body(form.as_bytes()).map_err(|it| invalid(format!("STS: {it}")))?;
-        let agent = link::agent(settings, self.server.scheme_str() == Some("https"))?;
-        let answer = link::exchange(&agent, request, PATIENCE, 1)?;
+        let agent = http_connection::agent(settings, self.server.scheme_str() == Some("https"))?;
+        let answer = http_connection::exchange(&agent, request, PATIENCE, 1)?;
         if !answer.status().is_success() {
-            return Err(answer::refusal("STS", &answer));
+            return Err(s3_response::refusal("STS", &answer));
         }
-        let grant = answer::xml(answer.body(), "Credentials", |it| {
+        let grant = s3_response::xml(answer.body(), "Credentials", |it| {
             let parts =
                 ["AccessKeyId", "SecretAccessKey", "SessionToken"].map(|name| text_of(it, name));
             let credentials = credentials_of(parts.each_ref().map(|part| Some(part.trim())))?;

@@ -16,9 +16,9 @@ use std::time::Duration;
 
 use rusty_s3::Method;
 
-use super::answer::{Answer, text_of, xml};
 use super::bucket::{Bucket, PART_BYTES};
 use super::s3::{Call, Server};
+use super::s3_response::{Answer, text_of, xml};
 use super::{Storage, Upload};
 
 /// How long the writer waits for the previous part.

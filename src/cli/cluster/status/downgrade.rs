@@ -1,7 +1,7 @@
 //! Whether the nodes can go back to an older version.
 
 use quorate_protocol::types::NodeId;
-use quorate_state::levels::{LEVEL, V0_2};
+use quorate_state::feature_levels::{LEVEL, V0_2};
 use serde::Serialize;
 
 use super::level::level_of;

@@ -2,7 +2,7 @@
 
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::Status;
-use quorate_state::levels::{LEVEL, V0_1, V0_2};
+use quorate_state::feature_levels::{LEVEL, V0_1, V0_2};
 use serde::Serialize;
 
 use super::{Survey, nodes};

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use quorate_protocol::wire::client::{Status, Successor};
-use quorate_state::levels::V0_3;
+use quorate_state::feature_levels::V0_3;
 
 use super::Survey;
 

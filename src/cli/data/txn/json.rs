@@ -4,7 +4,7 @@
 use std::fmt;
 
 use quorate_protocol::wire::client::Op;
-use quorate_protocol::wire::client::names::{COMPARE, arguments_of};
+use quorate_protocol::wire::client::argument_names::{COMPARE, arguments_of};
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value};
 

@@ -17,8 +17,8 @@ use std::time::Duration;
 use quorate_backup::archive::{Goal, is_archive};
 use quorate_backup::encryption::Recipients;
 use quorate_backup::spool::Spool;
-use quorate_backup::verified::{copy_verified, read_head};
-use quorate_backup::{Source, dated};
+use quorate_backup::verified_source::{copy_verified, read_head};
+use quorate_backup::{Source, rotation};
 use quorate_client::Consistency;
 use quorate_client::download::{NotCopied, NotSent, Request};
 use quorate_state::kv::StateMachine;
@@ -48,7 +48,7 @@ pub fn backup(common: &Common, command: &BackupCommand) -> Result<(), Failed> {
                 BackupFormat::Quorate => save(common, file, *stale, &recipients),
                 BackupFormat::Etcd => for_etcd::save(common, file, &recipients),
             };
-            keep.map_or_else(|| save(file), |keep_ms| dated::save_in(file, keep_ms, save))
+            keep.map_or_else(|| save(file), |keep_ms| rotation::save_in(file, keep_ms, save))
         }
         BackupCommand::Follow(args) => {
             access::prepare_backup(common).and_then(|()| follow::follow(common, args))

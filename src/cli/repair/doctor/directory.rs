@@ -4,7 +4,7 @@ use std::path::Path;
 
 use quorate_backup::etcd_directory::EtcdDirectory;
 use quorate_core::start::{Answers, Decision, EtcdFlags, Files, Flags, Member, decide};
-use quorate_core::verdict::Verdict;
+use quorate_core::startup_check::Verdict;
 use quorate_protocol::types::Index;
 use quorate_tools::etcd_launcher::read_and_decide;
 use quorate_tools::offline::{offline, refused_start, unusable};
@@ -14,8 +14,8 @@ use super::findings::Findings;
 use crate::cli::args::Common;
 use crate::cli::shared::output::{Failed, exit};
 use crate::store::data_dir::{DataDir, survey, survey_unlocked};
-use crate::store::evidence::Examined;
-use crate::store::{private, quarantine};
+use crate::store::startup_check::Examined;
+use crate::store::{permissions, quarantine};
 
 /// Runs `quorate doctor DIRECTORY`.
 ///
@@ -83,7 +83,7 @@ fn own_data(common: &Common, path: &Path, flags: &Flags) -> Result<(), Failed> {
     let decision = decide(&files, flags, &Answers::default());
     findings.problems.extend(problem(common, &data, &found, &decision, &files)?);
     findings.problems.extend(quarantine::objection(path));
-    let exposed = private::exposed(path);
+    let exposed = permissions::exposed(path);
     for path in &exposed {
         findings.note(format_args!("access      other users can read {}", path.display()))?;
     }

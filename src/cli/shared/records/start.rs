@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead};
 
-use quorate_backup::packed::{ZIP, packer};
+use quorate_backup::compressed::{ZIP, packer};
 use quorate_tools::text::is_utf16;
 
 /// The most bytes to read for detection. Reading also stops at a newline, since a pipe may be slow.

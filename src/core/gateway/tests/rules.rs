@@ -2,12 +2,12 @@
 
 use quorate_protocol::wire::client::{Admin, Expect, LeaseOp, Op};
 use quorate_raft::{Inability, RoleKind};
+use quorate_state::feature_levels::{V0_1, V0_2, V0_3};
 use quorate_state::kv::ReadOp;
 use quorate_state::kv::copy::{CopyOp, CopyStep, Version};
-use quorate_state::levels::{V0_1, V0_2, V0_3};
 
 use super::*;
-use crate::levels::Levels;
+use crate::feature_levels::Levels;
 
 fn code(checked: Result<(), Failure>) -> Option<ErrorCode> {
     checked.err().map(|failure| failure.code)

@@ -8,7 +8,7 @@ use quorate_protocol::wire::client::{
 use quorate_raft::{self as raft, Trouble};
 
 use super::*;
-use crate::health::threads::Stuck;
+use crate::health::stuck_threads::Stuck;
 
 fn following() -> raft::Status {
     let node =

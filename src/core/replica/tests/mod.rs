@@ -1,12 +1,12 @@
 //! The decisions that no simulated run reaches. The simulator checks the others.
 
-mod braking;
 mod published;
+mod throttling;
 
 use super::*;
+use crate::applied_watermark::{Floor, PATIENCE};
 use crate::capacity::{Capacities, Capacity, Policy};
-use crate::floor::{Floor, PATIENCE};
-use crate::levels::Levels;
+use crate::feature_levels::Levels;
 use quorate_protocol::types::{Entry, Member, Membership, NodeId, Payload, Position, Term};
 use quorate_raft::Boot;
 use quorate_state::kv::{Command, DEFAULT_CLOCK_INTERVAL, ReadOp, StateMachine, WriteOp};
@@ -162,7 +162,7 @@ impl Solo {
     /// Sends a write of session 9 over a connection that acknowledges nothing, and waits for its answer.
     fn send(&mut self, id: u64, op: WriteOp) -> Result<(), Failure> {
         let command = Command::Write { session: 9, id, acked: 0, value_bytes: 10, op }.encode();
-        let place = Some(crate::order::Place { id, acked: 0, in_session: true });
+        let place = Some(crate::write_order::Place { id, acked: 0, in_session: true });
         self.run(Input::Propose(vec![Proposal { command, reply: id, place }]));
         self.tick(5);
         self.answers.pop().filter(|(to, _)| *to == id).unwrap().1.result.map(drop)
@@ -271,11 +271,11 @@ fn a_read_below_the_floor_waits_for_it_but_not_for_ever() {
 #[test]
 fn only_a_write_that_will_be_resent_holds_up_later_ones() {
     let write = |id| {
-        let place = Some(crate::order::Place { id, acked: 0, in_session: true });
+        let place = Some(crate::write_order::Place { id, acked: 0, in_session: true });
         Proposal { command: put(), reply: id, place }
     };
     for (code, holds_up) in [(ErrorCode::Overloaded, true), (ErrorCode::Unsupported, false)] {
-        let mut tickets = tickets::Tickets::<Plain>::after(0);
+        let mut tickets = pending_requests::Tickets::<Plain>::after(0);
         tickets.check_order(&write(1), NOW, Err(Failure::new(code, ""))).unwrap_err();
         assert_eq!(tickets.check_order(&write(2), NOW, Ok(())).is_err(), holds_up, "{code:?}");
     }

@@ -2,7 +2,7 @@
 
 use quorate_protocol::types::{Change, MemberRole, StoreId};
 use quorate_protocol::wire::client::{Admin, Get};
-use quorate_state::levels::V0_4;
+use quorate_state::feature_levels::V0_4;
 
 use super::*;
 

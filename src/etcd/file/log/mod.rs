@@ -3,12 +3,12 @@
 //! etcd acknowledges a write once it is in the log, and commits its database up to 100 ms later. The
 //! log is never executed here.
 
-mod effects;
 mod entries;
-mod old_store;
+mod no_ops;
 mod records;
 #[cfg(test)]
 mod tests;
+mod v2_store;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
@@ -17,10 +17,10 @@ use prost::Message;
 use quorate_protocol::types::{Index, Position, Term};
 use serde::{Deserialize, Serialize};
 
-use self::effects::Database;
 use self::entries::{Change, Entry, HardState, Metadata, SnapshotMark};
-pub use self::old_store::OldStore;
+use self::no_ops::Database;
 use self::records::Record;
+pub use self::v2_store::OldStore;
 use super::{EtcdFile, ReadAt, Scan, StoredMember};
 use crate::messages::{AlarmMember, AlarmType};
 

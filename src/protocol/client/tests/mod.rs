@@ -11,11 +11,11 @@ use crate::wire::client::{
     encode_result,
 };
 
+mod cluster_check;
 mod deadlines;
 mod distance;
 mod failover;
 mod given_up;
-mod home;
 mod operators;
 mod promises;
 mod renewals;

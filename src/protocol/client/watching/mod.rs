@@ -28,10 +28,10 @@ use crate::wire::client::{
     Begin, ErrorCode, Events, Failure, Hello, NO_RESUMING, Op, RawReply, Replies, Success, WatchOp,
     decode_event, decode_success, encode_request, store_of_reply,
 };
-use followed::{Followed, Refusals, is_final};
+use watch_state::{Followed, Refusals, is_final};
 
-mod followed;
-mod stores;
+mod store_change;
+mod watch_state;
 
 /// How long a node may be out of touch with the cluster before the client leaves it.
 const BLIND: Duration = Duration::from_secs(3);
@@ -119,7 +119,7 @@ pub struct Watcher {
     /// Whether this node has refused a watch that another may serve. The client leaves once all its
     /// watches are answered, so that the watches try each node together, not one watch at a time.
     is_leaving: bool,
-    store: stores::Store,
+    store: store_change::Store,
     actions: VecDeque<WatcherAction>,
 }
 
@@ -144,7 +144,7 @@ impl Watcher {
             probed: None,
             blind: None,
             is_leaving: false,
-            store: stores::Store::default(),
+            store: store_change::Store::default(),
             actions: VecDeque::new(),
         }
     }

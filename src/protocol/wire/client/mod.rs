@@ -11,12 +11,11 @@ use crate::types::NodeId;
 
 mod access;
 mod admin;
+pub mod argument_names;
 mod decode;
 mod encode;
 mod failure;
 mod lease;
-mod lines;
-pub mod names;
 mod op;
 mod range;
 mod replies;
@@ -24,6 +23,7 @@ pub mod rights;
 mod status;
 mod transaction;
 mod values;
+mod wait_queue_keys;
 mod watch;
 
 pub use access::{AccessOp, Grant, Mode, Role, Token, TokenHash, Tokens};
@@ -35,7 +35,6 @@ pub use encode::{
 };
 pub use failure::{ErrorCode, Failure, OpResult};
 pub use lease::{Lease, LeaseOp, Resolved};
-pub use lines::is_line_key;
 pub use range::{DeleteRange, KeyRange, Range};
 pub use replies::{Introduction, RawReply, Replies, decode_event, decode_success, store_of_reply};
 pub use status::{
@@ -47,6 +46,7 @@ pub use status::{
     VALUES_DAMAGED,
 };
 pub use transaction::{Compare, Relation, Target, Transaction};
+pub use wait_queue_keys::is_line_key;
 pub use watch::{Begin, Event, EventKind, Events, Watch, WatchOp, Watched};
 
 /// The `revision` of a `compacted` after which a watch must not be resumed on another node.

@@ -9,16 +9,16 @@
 //! 1. **Protocol.** Add variants to `Op` and `Success` in `wire/client/mod.rs`. In `wire/client/`,
 //!    extend this file, `encode/`, `decode/arguments/` and `replies/`. A new result of a
 //!    write also needs a case in `any_success` (`replies/resolve.rs`), which `resolve` uses.
-//!    To allow the operation in transactions, extend `names.rs` and `decode/multi_key.rs`.
+//!    To allow the operation in transactions, extend `argument_names.rs` and `decode/multi_key.rs`.
 //! 2. **State machine.** In `src/state/kv/`, define a write in `command/` and execute it in `data/`.
 //!    Store its reply in `src/state/kv/record/replies.rs`, and hash that in
 //!    `src/state/kv/digest.rs`. If the reply contains keys or values, count them in `reply_bytes`
 //!    (`src/state/kv/sessions/`). A read goes in `read/` instead.
 //! 3. **Admission.** Extend `wire/client/rights/` and `src/state/kv/rights.rs`, and for leases
 //!    `src/state/kv/state/authorize.rs`. Say in `src/core/gateway/admission.rs` what a write stores,
-//!    and in `src/core/gateway/lines.rs` if it can create a key.
-//! 4. **Upgrades.** A new write raises `LEVEL` in `src/state/levels.rs`, and gets that level there.
-//!    Otherwise older nodes would stop at its log entry.
+//!    and in `src/core/gateway/wait_queue_keys.rs` if it can create a key.
+//! 4. **Upgrades.** A new write raises `LEVEL` in `src/state/feature_levels.rs`, and gets that
+//!    level there. Otherwise older nodes would stop at its log entry.
 //! 5. **Node.** Route the request in `actors/client_session_actor/requests.rs`, and decide in
 //!    `actors/gateway/auth/audit.rs` whether it belongs in the audit log. Unless it waits by design, add
 //!    it to `QUICK` in `actors/monitoring/metrics/requests.rs`.
@@ -28,8 +28,9 @@
 //!    `quorate/sync/client.py`, `txn.py`, `store.js` and `txn.js`. Add a read to `READS` in
 //!    `calls.py` and `call.js`. Add cases to `clients/scenarios.json` and to
 //!    `tests/core/vectors.rs`, which generates `clients/vectors.json`.
-//! 8. **Simulator.** Send the operation in `src/sim/habits.rs`, and model it in `src/sim/oracle/mod.rs`
-//!    (from the documentation, not from the code) and in `src/sim/history/`.
+//! 8. **Simulator.** Send the operation in `src/sim/call_generator.rs`, and model it in
+//!    `src/sim/oracle/mod.rs` (from the documentation, not from the code) and in
+//!    `src/sim/history/`.
 //! 9. **Cluster tests.** Extend `tests/harness/history.rs` and `tests/second_opinion`.
 //! 10. **Documentation.** Describe the operation in `docs/protocol.md`; a test checks for it.
 //!

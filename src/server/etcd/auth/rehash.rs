@@ -5,9 +5,9 @@ use quorate_actors::gateway::auth::caller::Caller;
 use quorate_actors::gateway::{Client, WriteId};
 use quorate_etcd::Error;
 use quorate_protocol::wire::client::ErrorCode;
+use quorate_state::feature_levels::V0_5;
 use quorate_state::kv::WriteOp;
 use quorate_state::kv::users::{Password, UserChange, UserOp};
-use quorate_state::levels::V0_5;
 
 use super::{Call, newest, passwords};
 

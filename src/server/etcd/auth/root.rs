@@ -9,8 +9,8 @@ use quorate_actors::gateway::auth::enable_logins;
 use quorate_actors::runtime::tasks;
 use quorate_actors::shared::settings::RootPassword;
 use quorate_protocol::wire::client::Mode;
+use quorate_state::feature_levels::V0_5;
 use quorate_state::kv::users::{ROOT, UserChange, UserOp};
-use quorate_state::levels::V0_5;
 use tokio::time::sleep;
 
 use super::passwords;

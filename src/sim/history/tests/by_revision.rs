@@ -8,7 +8,7 @@ use quorate_protocol::wire::client::{
 };
 
 use crate::history::Operation;
-use crate::history::witness::{Rule, check_with_changes};
+use crate::history::reported_order::{Rule, check_with_changes};
 
 /// A key that was created with lease 7.
 fn entry(key: &'static str, revision: u64) -> KeyValue {

@@ -9,8 +9,8 @@ use quorate_protocol::wire::client::{
 };
 use quorate_state::kv::{Command, StateMachine, WriteOp};
 
+use super::reported_order::{self, LoggedWrite, Rule};
 use super::wgl::{self, Verdict};
-use super::witness::{self, LoggedWrite, Rule};
 use super::{Fate, Operation};
 
 mod bad;
@@ -139,16 +139,16 @@ impl Run {
     /// from the log, and the lower bound from the answers.
     #[track_caller]
     fn passes(&self) -> (u64, u64) {
-        let exact = witness::check_with_log(&self.history, &self.log).unwrap();
-        let found = witness::check(&self.history).unwrap();
+        let exact = reported_order::check_with_log(&self.history, &self.log).unwrap();
+        let found = reported_order::check(&self.history).unwrap();
         assert_eq!(self.wgl(), Verdict::Linearizable);
         (exact.unknown_applied, found.unknown_applied)
     }
 
     /// Which rules the two witness checks see broken, and whether the search finds no order.
     fn broken(&self) -> (Option<Rule>, Option<Rule>, bool) {
-        let found = witness::check(&self.history).err().map(|violation| violation.rule);
-        let exact = witness::check_with_log(&self.history, &self.log);
+        let found = reported_order::check(&self.history).err().map(|violation| violation.rule);
+        let exact = reported_order::check_with_log(&self.history, &self.log);
         let exact = exact.err().map(|violation| violation.rule);
         (found, exact, matches!(self.wgl(), Verdict::Violation(_)))
     }

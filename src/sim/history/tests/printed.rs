@@ -43,7 +43,7 @@ fn a_violation_names_the_rule_and_what_should_have_been() {
     run.done(1, (1_000, 2_100), put("a"));
     let read = run.done(2, (3_000, 4_000), get());
     run.shown(read).value = bytes("a value that is far too long to be shown as a whole");
-    let violation = witness::check(&run.history).unwrap_err();
+    let violation = reported_order::check(&run.history).unwrap_err();
     assert_text(
         &violation.to_string(),
         r#"
@@ -126,17 +126,17 @@ fn too_many_unknown_writes_are_undecided_and_a_failure() {
         run.takes_effect(operation);
     }
     let read = run.done(1, (20, 30), get());
-    assert!(witness::check_with_log(&run.history, &run.log).is_ok());
+    assert!(reported_order::check_with_log(&run.history, &run.log).is_ok());
     run.shown(read).value = bytes("never");
     run.fails_undecided();
 }
 
 impl Run {
     fn fails_undecided(&self) {
-        let rule = witness::check(&self.history).unwrap_err().rule;
+        let rule = reported_order::check(&self.history).unwrap_err().rule;
         assert_eq!(rule, Rule::Decidable);
         assert!(matches!(self.wgl(), Verdict::Unknown { .. }));
-        let exact = witness::check_with_log(&self.history, &self.log).unwrap_err();
+        let exact = reported_order::check_with_log(&self.history, &self.log).unwrap_err();
         assert_eq!(exact.rule, Rule::Answer);
     }
 }

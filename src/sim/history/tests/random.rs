@@ -134,8 +134,8 @@ fn falsify(run: &mut Run, operation: usize, lie: u8) -> Option<()> {
 
 /// Which checks reject the history. If one does, the more exact checks must too.
 fn sees(run: &Run) -> (bool, bool, bool) {
-    let exact = witness::check_with_log(&run.history, &run.log).is_err();
-    let found = witness::check(&run.history).is_err();
+    let exact = reported_order::check_with_log(&run.history, &run.log).is_err();
+    let found = reported_order::check(&run.history).is_err();
     (matches!(run.wgl(), Verdict::Violation(_)), found, exact)
 }
 
@@ -145,8 +145,8 @@ proptest! {
     #[test]
     fn what_a_sequential_store_does_passes(steps in prop::collection::vec(step(), 0..60)) {
         let run = run(&steps);
-        let exact = witness::check_with_log(&run.history, &run.log);
-        let found = witness::check(&run.history);
+        let exact = reported_order::check_with_log(&run.history, &run.log);
+        let found = reported_order::check(&run.history);
         prop_assert!(exact.is_ok(), "with the log: {}", exact.unwrap_err());
         prop_assert!(found.is_ok(), "by the indexes: {}", found.unwrap_err());
         match run.wgl() {
@@ -212,7 +212,7 @@ proptest! {
             operation.fate() == Fate::Maybe && Some(&operation.op) == op.as_ref()
         });
         let is_refused = matches!(op, Some(Op::Increment(_)));
-        let exact = witness::check_with_log(&run.history, &run.log).is_err();
+        let exact = reported_order::check_with_log(&run.history, &run.log).is_err();
         prop_assert!(exact || is_excused || is_refused);
     }
 }

@@ -5,7 +5,7 @@ use quorate_protocol::types::StoreId;
 use quorate_protocol::wire::client::{AccessOp, Get, Op, Put, Success, Token, Transaction};
 
 use super::*;
-use quorate_sim::warden::{WARDEN, grant_of, hash};
+use quorate_sim::token_workload::{WARDEN, grant_of, hash};
 
 fn on_failure(op: Op) -> Op {
     Op::Transaction(Transaction { failure: vec![op], ..Transaction::default() })

@@ -9,8 +9,8 @@ use quorate_raft::{Boot, Message, Persist, RoleKind, Status};
 use quorate_state::kv::{Command, WriteOp};
 
 use quorate_sim::facts::Fact;
+use quorate_sim::global_state::Known;
 use quorate_sim::invariants::{Invariant, all};
-use quorate_sim::known::Known;
 
 mod bank;
 mod clients;

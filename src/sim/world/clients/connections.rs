@@ -8,8 +8,8 @@ use quorate_protocol::client::{Dial, Session};
 use quorate_protocol::types::{Moment, NodeId};
 
 use super::Clients;
-use crate::chance::Chance;
-use crate::world::clients::strangers::Strangers;
+use crate::random::Chance;
+use crate::world::clients::other_clusters::Strangers;
 use crate::world::cluster::Cluster;
 use crate::world::queue::Event;
 use crate::world::server::{Conn, Standing};

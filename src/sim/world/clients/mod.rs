@@ -13,12 +13,12 @@ use quorate_protocol::wire::client::{
 };
 
 use crate::bank;
-use crate::chance::Chance;
+use crate::call_generator::Habits;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
-use crate::habits::Habits;
 use crate::history::Operation;
-use crate::warden::{WARDEN, whose};
+use crate::random::Chance;
+use crate::token_workload::{WARDEN, whose};
 use crate::world::cluster::Cluster;
 use crate::world::ending::PROBE;
 use crate::world::queue::Event;
@@ -26,7 +26,7 @@ use connections::{End, Noticed};
 use watchers::Watching;
 
 mod connections;
-pub(crate) mod strangers;
+pub(crate) mod other_clusters;
 mod watchers;
 mod workload;
 

@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_core::log_feed::{self, Found};
-use quorate_core::rebuild::{Next, Rebuild};
+use quorate_core::state_rebuild::{Next, Rebuild};
 use quorate_protocol::types::NodeId;
 use quorate_raft::Trust;
 use quorate_state::kv::{Mismatch, Record, Scrub, Spill, StateMachine};
 
 use super::Cluster;
 use super::machine::{Machine, fingerprint};
-use crate::chance::Chance;
 use crate::coverage::Sometimes;
+use crate::random::Chance;
 
 /// The pause after a rebuild has failed.
 const RETRY_US: u64 = 3_000_000;

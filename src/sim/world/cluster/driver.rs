@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use quorate_core::compare;
-use quorate_core::floor::Source;
+use quorate_core::applied_watermark::Source;
+use quorate_core::corruption_check;
 use quorate_core::replica::{Applied, Apply, Effects, Outcome, Proposal, look_up, recall};
 use quorate_protocol::types::{ChangeRefusal, Index, Moment, NodeId, Ticket};
 use quorate_protocol::wire::client::{ErrorCode, Failure};
@@ -350,7 +350,7 @@ impl Cluster {
             self.go_wrong_if_due(id, entry);
             let Some(process) = &mut self.machine_mut(id).process else { return };
             let result = process.state.apply(entry);
-            if entry.index.0.is_multiple_of(compare::stride(entries.len())) {
+            if entry.index.0.is_multiple_of(corruption_check::stride(entries.len())) {
                 process.shared.comparison.record(entry.index, process.hash());
             }
             process.relays.applied(now, entry, result.as_ref());

@@ -7,13 +7,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use quorate_core::feature_levels::Levels;
 use quorate_core::handshake::{Disk, Own, StoreNumber};
-use quorate_core::levels::Levels;
 use quorate_core::wire::peer::RefusedWhy;
 use quorate_protocol::types::{Index, Membership, NodeId};
 use quorate_protocol::wire::client::{ErrorCode, Failure, LeaseOp, Op};
+use quorate_state::feature_levels::{LEVEL, V0_1, V0_3, V0_4};
 use quorate_state::kv::{Command, WriteOp};
-use quorate_state::levels::{LEVEL, V0_1, V0_3, V0_4};
 
 use super::Cluster;
 use super::machine::Machine;

@@ -5,23 +5,23 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use quorate_core::gateway::check_proposal;
-use quorate_core::order::Place;
 use quorate_core::replica::refusals::held_up;
 use quorate_core::replica::{Conditions, Proposal, Yielding};
+use quorate_core::write_order::Place;
 use quorate_protocol::types::{Index, Moment, NodeId};
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 use quorate_raft as raft;
 use quorate_raft::Trouble;
+use quorate_state::feature_levels::V0_2;
 use quorate_state::kv::{Command, WriteOp};
-use quorate_state::levels::V0_2;
 
 use super::Cluster;
 use super::process::{Input, Process, Reply};
-use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::facts::{Fact, Lease};
 use crate::host::{EPOCH_US, Seen};
 use crate::old_reader;
+use crate::random::Chance;
 use crate::world::ending::FOR_GOOD;
 use crate::world::queue::Event;
 

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_core::floor::Floor;
+use quorate_core::applied_watermark::Floor;
+use quorate_core::feature_levels::Levels;
 use quorate_core::fs::memory::{Crash, Faults, MemoryFs};
-use quorate_core::levels::Levels;
 use quorate_core::replica::{self, Reads, Replica, Shared};
-use quorate_core::verdict::{self, Evidence, Verdict};
+use quorate_core::startup_check::{self, Evidence, Verdict};
 use quorate_core::wal::{Identity, Keep, Options, Recovered, Wal, inspect, scan};
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{
@@ -21,15 +21,15 @@ use quorate_state::watch::{Bounds, Publisher};
 use super::audit::schedule::Schedule;
 use super::audit::waits::Waits;
 use super::checkpoint::Checkpoint;
-use super::comparing::Compared;
+use super::corruption_check::Compared;
 use super::damage::Damage;
 use super::files::Files;
-use super::lives::FloorFile;
 use super::process::{Host, Mailbox, Process};
+use super::restarts::FloorFile;
 use super::timers::{Deadlines, Timers};
-use crate::chance::Chance;
 use crate::host::unlimited;
 use crate::plan::{Knobs, Plan, Point, Power};
+use crate::random::Chance;
 use crate::world::server::tunnels::Relays;
 
 /// A clock that runs at its own rate.
@@ -396,10 +396,10 @@ impl Machine {
             is_initialized: !self.fresh,
             has_joined: self.joins,
             log: Ok(Some(log)),
-            checkpoint: state.map(|it| verdict::Checkpoint::of(it, self.id)).ok_or("damaged"),
+            checkpoint: state.map(|it| startup_check::Checkpoint::of(it, self.id)).ok_or("damaged"),
             applied: self.floor_file.found(),
         };
-        let what = match verdict::judge(&evidence) {
+        let what = match startup_check::judge(&evidence) {
             Verdict::Start if state.is_some() => return Ok(()),
             Verdict::Start => "a damaged checkpoint is accepted".to_owned(),
             Verdict::Repair { .. } if self.checkpoint.is_none() => return Ok(()),

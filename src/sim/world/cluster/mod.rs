@@ -3,11 +3,11 @@
 //!
 //! | File | Job |
 //! |---|---|
-//! | `machine.rs`, `process.rs`, `lives.rs` | a node's disk, clock and process; starts and crashes |
+//! | `machine.rs`, `process.rs`, `restarts.rs` | a node's disk, clock and process; starts and crashes |
 //! | `inputs.rs`, `driver.rs` | feed the replica, and carry out its effects, with crash points |
 //! | `storage.rs`, `checkpoint.rs`, `files.rs` | checkpoints, the quota, values in files |
 //! | `network.rs`, `handshake.rs`, `snapshots.rs` | links, versions and transfers between nodes |
-//! | `comparing.rs`, `damage.rs`, `freeze.rs` | wrong states; flipped bits and damaged checkpoints; frozen threads |
+//! | `corruption_check.rs`, `damage.rs`, `freeze.rs` | wrong states; flipped bits and damaged checkpoints; frozen threads |
 //! | `swarm.rs` | shortages, orderly stops and aimed requests |
 //! | `timers.rs`, `audit/` | Raft's part of T1; I51 to I54 |
 
@@ -20,12 +20,12 @@ use quorate_protocol::wire::client::{Leader, Limits, Welcome};
 use super::queue::{Event, Queue};
 use super::server::tunnels::Lanes;
 use super::server::{CLUSTER, Conn, Server};
-use crate::chance::Chance;
 use crate::facts::Fact;
-use crate::known::is_quorum;
+use crate::global_state::is_quorum;
 use crate::observer::Observer;
 use crate::plan::{Plan, Target};
-use audit::well::Wellness;
+use crate::random::Chance;
+use audit::steady_state::Wellness;
 use handshake::Versions;
 use machine::Machine;
 use network::Network;
@@ -34,17 +34,17 @@ use swarm::Aim;
 
 pub(crate) mod audit;
 pub(crate) mod checkpoint;
-pub(crate) mod comparing;
+pub(crate) mod corruption_check;
 pub(crate) mod damage;
 mod driver;
 mod files;
 mod freeze;
 mod handshake;
 mod inputs;
-mod lives;
 pub(crate) mod machine;
 pub(crate) mod network;
 pub(crate) mod process;
+mod restarts;
 mod snapshots;
 mod storage;
 pub(crate) mod swarm;

@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use quorate_core::wire::peer;
 use quorate_protocol::types::{Entry, NodeId};
 use quorate_raft::{AppendOutcome, Input, Message};
-use quorate_state::levels::V0_3;
+use quorate_state::feature_levels::V0_3;
 
 use super::Cluster;
-use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
+use crate::random::Chance;
 use crate::world::queue::{Event, Lift, Packet};
 
 /// The most messages that a cut stream buffers. One more breaks the connection.

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_core::floor::Floor;
+use quorate_core::applied_watermark::Floor;
 use quorate_core::replica::{self, Apply, Asked, Outcome, Proposal, Reads, Replica, Shared};
 use quorate_core::wal::Wal;
 use quorate_protocol::types::{Entry, Index, Moment, NodeId, Position, Term, Ticket};
@@ -33,7 +33,7 @@ pub(crate) struct Process {
     pub(crate) shared: Arc<Shared>,
     pub(crate) wal: Wal,
     pub(crate) state: StateMachine,
-    /// What is [wrong](super::comparing) with the hash of the state; 0 if it is right.
+    /// What is [wrong](super::corruption_check) with the hash of the state; 0 if it is right.
     pub(crate) error: u64,
     pub(crate) damage: Damage,
     pub(crate) repack: Repack,

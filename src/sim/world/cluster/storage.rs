@@ -4,23 +4,23 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_core::applied_watermark::Source;
 use quorate_core::capacity::{Capacities, Capacity, Policy};
-use quorate_core::floor::Source;
 use quorate_core::replica;
 use quorate_protocol::types::{Index, NodeId};
 use quorate_protocol::wire::client::Failure;
 use quorate_raft::{Fetch, Input, Install, LogStore};
+use quorate_state::feature_levels::V0_4;
 use quorate_state::kv::{Changes, Claim, Command, Repack, StateMachine};
-use quorate_state::levels::V0_4;
 
 use super::Cluster;
 use super::checkpoint::Checkpoint;
 use super::machine::{Machine, fingerprint};
 use super::process::{Storing, Work};
-use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
 use crate::plan::{Point, Power};
+use crate::random::Chance;
 use crate::world::queue::Event;
 
 /// How many bytes of trimmed segments are freed in one step.

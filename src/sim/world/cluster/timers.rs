@@ -24,7 +24,7 @@ use quorate_raft::{
 };
 
 use super::process::Host;
-use crate::known::is_quorum;
+use crate::global_state::is_quorum;
 
 /// How often a node checks its deadlines in the runs that have this check.
 const STEP: Duration = Duration::from_millis(10);

@@ -11,20 +11,20 @@ use quorate_protocol::wire::client::{ErrorCode, Get, Op, Put};
 use quorate_raft::Status;
 
 use crate::bank;
-use crate::chance::Chance;
 use crate::coverage::Sometimes;
-use crate::known::is_quorum;
+use crate::global_state::is_quorum;
 use crate::plan::{Ending, Power};
+use crate::random::Chance;
 use crate::world::World;
 use crate::world::cluster::machine::Machine;
 
-mod bad_day;
 mod failover;
+mod final_checks;
 mod health;
 mod idle;
 mod priorities;
 mod recreate;
-mod verdicts;
+mod self_repair;
 
 /// The id of the client that probes the cluster at the end.
 pub(crate) const PROBE: u64 = 1_000_000;

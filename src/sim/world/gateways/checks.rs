@@ -10,7 +10,7 @@ use quorate_protocol::types::{Index, Moment, NodeId};
 use quorate_protocol::wire::client::{Consistency, ErrorCode, Get, OpResult, Success};
 use quorate_state::kv::{ReadOp, StateMachine};
 
-use super::saboteur::Faults;
+use super::faults::Faults;
 use super::{Checked, STEP, Scene, violated};
 use crate::coverage::Sometimes;
 use crate::world::cluster::Cluster;

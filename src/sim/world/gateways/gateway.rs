@@ -12,10 +12,10 @@ use quorate_raft as raft;
 use quorate_state::kv::{WriteOp, drawn};
 
 use super::etcd::Api;
+use super::faults::Faults;
 use super::links::Packet;
-use super::saboteur::Faults;
 use super::{CALLS_END, Checked, Scene, Waiter, checks, violated};
-use crate::chance::Chance;
+use crate::random::Chance;
 use crate::world::cluster::Cluster;
 use crate::world::cluster::process::{GATEWAY, Input, Process, Question, Reply, Sender};
 

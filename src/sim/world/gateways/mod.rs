@@ -8,7 +8,7 @@
 //! |---|---|
 //! | `gateway.rs` | one process's forwarder and clients |
 //! | `links.rs` | forwarded requests and their answers |
-//! | `saboteur.rs` | the faults |
+//! | `faults.rs` | the faults |
 //! | `checks.rs` | F1, F2 |
 //! | `etcd/` | the clients of etcd's API, E1 and E2 |
 
@@ -19,21 +19,21 @@ use quorate_protocol::types::{Moment, NodeId};
 use super::World;
 use super::cluster::Cluster;
 use super::cluster::timers::Deadlines;
-use crate::chance::Chance;
 use crate::coverage::Coverage;
 use crate::invariants::Violation;
 use crate::plan::Plan;
+use crate::random::Chance;
 use checks::Checks;
 use etcd::Timeline;
+use faults::{Faults, Saboteur};
 use gateway::Gateway;
 use links::Links;
-use saboteur::{Faults, Saboteur};
 
 mod checks;
 mod etcd;
+mod faults;
 mod gateway;
 mod links;
-mod saboteur;
 
 /// The id and the sentence of each claim that only [`run_gateways`](super::run_gateways) checks.
 pub const CLAIMS: [(&str, &str); 5] = [

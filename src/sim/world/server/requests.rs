@@ -3,8 +3,8 @@
 
 use bytes::{Bytes, BytesMut};
 use quorate_core::gateway::{Admission, RenewalCheck, Way};
-use quorate_core::order::Place;
 use quorate_core::wire::forward;
+use quorate_core::write_order::Place;
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::rights::Rights;
 use quorate_protocol::wire::client::{
@@ -14,11 +14,11 @@ use quorate_protocol::wire::client::{
 use quorate_state::kv::{Command, Page, ReadOp, WriteOp, drawn};
 
 use super::Server;
-use crate::chance::Chance;
 use crate::coverage::Sometimes;
-use crate::explorer::etcd::translate;
 use crate::facts::Fact;
-use crate::warden::hash;
+use crate::random::Chance;
+use crate::random_workload::etcd::translate;
+use crate::token_workload::hash;
 use crate::world::cluster::process::{Input, Process, Question};
 use crate::world::queue::Event;
 use crate::world::server::{Conn, Standing};

@@ -13,12 +13,12 @@ use quorate_core::wire::forward::{Answer, Decoder, Encoder, Request};
 use quorate_protocol::types::{Entry, Index, Moment, NodeId, Term};
 use quorate_protocol::wire::client::{OpResult, Relay};
 use quorate_raft::Input;
+use quorate_state::feature_levels::V0_3;
 use quorate_state::kv::ReadOp;
-use quorate_state::levels::V0_3;
 
 use super::Server;
-use crate::chance::Chance;
 use crate::coverage::Sometimes;
+use crate::random::Chance;
 use crate::world::cluster::audit::waits::Request::Relayed;
 use crate::world::cluster::process::Question;
 use crate::world::queue::{Event, Hop};

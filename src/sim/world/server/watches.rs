@@ -2,7 +2,7 @@
 //! simulated delivery in place of the actors and the socket.
 
 use bytes::BytesMut;
-use quorate_core::floor::below_floor;
+use quorate_core::applied_watermark::below_floor;
 use quorate_core::replica::Shared;
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{
@@ -13,7 +13,7 @@ use quorate_state::watch::{Notice, Notices};
 use super::Server;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
-use crate::slices::{catch_up, has_time};
+use crate::watch_slices::{catch_up, has_time};
 use crate::world::queue::Event;
 
 impl Server<'_> {

@@ -3,12 +3,12 @@
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 
 use super::Data;
-use crate::kv::changes::Changes;
 use crate::kv::copy::{
     Begin, CopyOp, CopyState, CopyStep, HIGHEST_REVISION, Removal, Stage, Version, keys_digest,
     leases_digest, takes_no_writes,
 };
-use crate::kv::keyed::small_bytes::SmallBytes;
+use crate::kv::dirty_records::Changes;
+use crate::kv::key_map::small_bytes::SmallBytes;
 use crate::kv::users::Users;
 
 impl Data {

@@ -10,7 +10,7 @@
 //!
 //! # How a lease expires
 //!
-//! 1. The leader proposes a `Clock` command (`pacemaker.rs`).
+//! 1. The leader proposes a `Clock` command (`clock_proposer.rs`).
 //! 2. Every replica applies the command in `StateMachine::advance` (`state/mod.rs`).
 //! 3. [`Leases::advance`] returns the expired leases.
 //! 4. `Data::end_lease` (`data/mod.rs`) removes each of them and deletes its keys.
@@ -21,11 +21,11 @@ use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 use quorate_protocol::wire::client::{ErrorCode, Failure, Grant, Lease};
 
-use crate::kv::changes::Changes;
+use crate::fair_shares::Shares;
 use crate::kv::digest::{self, Tally};
-use crate::kv::keyed::small_bytes::SmallBytes;
+use crate::kv::dirty_records::Changes;
+use crate::kv::key_map::small_bytes::SmallBytes;
 use crate::kv::record::{self, LeaseRecord, Record};
-use crate::shares::Shares;
 
 /// The estimated memory of a lease, including its share of the maps.
 pub const LEASE_BYTES: u64 = 192;

@@ -7,13 +7,13 @@ use bytes::Bytes;
 use quorate_protocol::types::Index;
 use quorate_protocol::wire::client::{ErrorCode, Expect, Failure, KeyValue, OpResult, Success};
 
-use super::changes::Changes;
 use super::command::write::WriteOp;
 use super::copy::CopyState;
 use super::digest::Tally;
+use super::dirty_records::Changes;
 use super::item::{FIRST_REVISION, Item};
-use super::keyed::small_bytes::SmallBytes;
-use super::keyed::{Keyed, Slot};
+use super::key_map::small_bytes::SmallBytes;
+use super::key_map::{Keyed, Slot};
 use super::quotas::Quotas;
 use super::record;
 use super::value::Value;
@@ -22,18 +22,18 @@ use super::verify::Mismatch;
 use leases::{Leases, no_lease};
 use sums::Sums;
 
-mod checks;
 mod conditions;
 mod copying;
-mod effort;
-mod growth;
-mod lease_trees;
+mod cost_estimate;
+mod growth_estimate;
+mod hash_checks;
+mod lease_repack;
 pub(super) mod leases;
 pub(super) mod ranges;
 pub(super) mod reply_size;
+mod scan_limit;
 mod sums;
 mod transaction;
-mod visits;
 
 /// The most keys to reserve memory for in advance, because a header's key count may be wrong.
 const ROOM_AT_MOST: u64 = 1 << 20;

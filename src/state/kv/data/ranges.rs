@@ -8,10 +8,10 @@ use quorate_protocol::wire::client::{ErrorCode, Failure, KeyRange, KeyValue, OpR
 
 use super::Data;
 use super::reply_size::{ENTRY_BYTES, answer_too_large, entry_bytes};
-use crate::kv::changes::Changes;
 use crate::kv::command::write::Scan;
+use crate::kv::dirty_records::Changes;
 use crate::kv::item::Item;
-use crate::kv::keyed::small_bytes::SmallBytes;
+use crate::kv::key_map::small_bytes::SmallBytes;
 
 /// The most keys that are counted beyond the returned entries. This bounds the work for a page, and
 /// for a range within a transaction. Replicas must agree on it, so it must never change.

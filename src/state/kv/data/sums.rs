@@ -3,10 +3,10 @@
 use quorate_protocol::wire::client::Failure;
 
 use super::Data;
-use crate::kv::account::key_bytes;
 use crate::kv::digest::Tally;
 use crate::kv::item::Item;
 use crate::kv::quotas::Quotas;
+use crate::kv::space_accounting::key_bytes;
 
 /// Every item that enters or leaves the map passes through here. A clone is cheap.
 #[derive(Clone, Debug, Default)]

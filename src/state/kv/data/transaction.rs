@@ -22,11 +22,11 @@ use super::conditions::Verdicts;
 use super::ranges::{COUNTED, Page, REMOVED, Scanned};
 use super::reply_size::{answer_bytes, answer_too_large, success_bytes};
 use super::sums::Sums;
-use crate::kv::changes::Changes;
 use crate::kv::command::write::{COMPACTED_REVISION, FUTURE_REVISION, Step, Transaction, WriteOp};
+use crate::kv::dirty_records::Changes;
 use crate::kv::item::Item;
-use crate::kv::keyed::PREFETCH_MIN_KEYS;
-use crate::kv::keyed::small_bytes::SmallBytes;
+use crate::kv::key_map::PREFETCH_MIN_KEYS;
+use crate::kv::key_map::small_bytes::SmallBytes;
 
 /// Replaces [`REMOVED`] in a transaction with [`Transaction::upfront`], because etcd's clients do
 /// not delete in parts. It must never change.

@@ -5,7 +5,7 @@ use quorate_protocol::wire::client::{Event, EventKind, KeyValue};
 
 use super::retention::Weight;
 use crate::kv::item::Item;
-use crate::kv::keyed::small_bytes::SmallBytes;
+use crate::kv::key_map::small_bytes::SmallBytes;
 use crate::kv::value::{Lost, Value};
 
 /// The estimated size of a change, apart from its key and the replaced value. Replicas must agree on

@@ -4,7 +4,7 @@
 //! item. So the items of a key form a chain, from the newest to the oldest. The index holds entry
 //! points into these chains. It has every removal, because the chain breaks there. It also has a
 //! sample of the other changes, so that a look-up of an often written key takes only a few steps.
-//! Most of a large removal is indexed as a [run](super::runs).
+//! Most of a large removal is indexed as a [run](super::range_deletes).
 //!
 //! The index is in memory only, and is rebuilt when a history is loaded.
 
@@ -13,11 +13,11 @@ use std::ops::Bound;
 use imbl::OrdMap;
 use quorate_protocol::wire::client::EventKind;
 
-use super::runs::Runs;
+use super::range_deletes::Runs;
 use super::{Chunk, History, KeyChange};
-use crate::kv::allowance::Allowance;
 use crate::kv::item::Item;
-use crate::kv::keyed::small_bytes::SmallBytes;
+use crate::kv::key_map::small_bytes::SmallBytes;
+use crate::kv::read_budget::Allowance;
 use crate::kv::repack::mover::Mover;
 use crate::kv::repack::trees;
 

@@ -20,7 +20,7 @@
 //!
 //! Changes are grouped in chunks, and the oldest chunk is **evicted** when the history exceeds its
 //! limits (`retention.rs`). An evicted chunk stays in memory until its events are published to the
-//! watches. After that, only a summary of its removals remains (`forgotten.rs`).
+//! watches. After that, only a summary of its removals remains (`evicted_deletes.rs`).
 //!
 //! ```text
 //!   revision 1 ───── begun_after ──── here_after ─────────────────── complete_after ──── now
@@ -41,22 +41,22 @@ use std::sync::atomic::AtomicU64;
 use quorate_protocol::wire::client::{ErrorCode, EventKind, Failure};
 
 use super::item::{FIRST_REVISION, Item};
-use super::keyed::small_bytes::SmallBytes;
+use super::key_map::small_bytes::SmallBytes;
 use super::value::spill::Replaced;
 
 mod change;
-pub(super) mod forgotten;
+pub(super) mod evicted_deletes;
 mod index;
-mod losses;
-mod opening;
+mod lost_values;
+mod range_deletes;
 mod repack;
 pub(super) mod retention;
-mod runs;
 pub(super) mod stored;
 pub(super) mod times;
+mod watch_access;
 
 pub use change::KeyChange;
-use forgotten::Forgotten;
+use evicted_deletes::Forgotten;
 use index::{ChangeIndex, Place};
 use retention::{Removal, Rule, Weight};
 use times::{Stamp, Timeline};
@@ -129,7 +129,7 @@ pub struct History {
     begun_after: u64,
     /// See [`History::compacted`].
     compacted: Option<u64>,
-    /// The newest change whose replaced value is lost; see `losses.rs`. Clones share it.
+    /// The newest change whose replaced value is lost; see `lost_values.rs`. Clones share it.
     lost: Arc<AtomicU64>,
     /// Whether new changes also hold their new item.
     is_open: bool,

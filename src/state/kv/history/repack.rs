@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{History, KeyChange};
 use crate::kv::item::Item;
-use crate::kv::keyed::Keyed;
+use crate::kv::key_map::Keyed;
 use crate::kv::repack::mover::Mover;
 
 impl History {

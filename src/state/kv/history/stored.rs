@@ -7,14 +7,14 @@ use bytes::Bytes;
 use quorate_protocol::wire::client::EventKind;
 use serde::{Deserialize, Serialize};
 
-use super::forgotten::Forgotten;
+use super::evicted_deletes::Forgotten;
 use super::retention::{Rule, second_of};
 use super::times::Stamp;
 use super::{Chunk, History, KeyChange};
 use crate::kv::Mismatch;
 use crate::kv::digest;
 use crate::kv::item::Item;
-use crate::kv::keyed::small_bytes::SmallBytes;
+use crate::kv::key_map::small_bytes::SmallBytes;
 use crate::kv::record::{self, HistoryHead, KeyRecord, RawBytes, RecordError};
 use crate::kv::value::Value;
 use crate::kv::value::stored::{Decoded, Form, Loader};

@@ -9,8 +9,8 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use quorate_protocol::wire::client::{EventKind, Range, Success};
 
-use super::past::Past;
-use crate::kv::allowance::Allowance;
+use super::old_revisions::Past;
+use crate::kv::read_budget::Allowance;
 
 /// The most counts that are remembered.
 const MOST: usize = 128;

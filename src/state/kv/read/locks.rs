@@ -8,7 +8,7 @@ use quorate_protocol::wire::client::{EventKind, KeyValue, is_line_key};
 
 use crate::kv::StateMachine;
 use crate::kv::item::Item;
-use crate::kv::keyed::small_bytes::SmallBytes;
+use crate::kv::key_map::small_bytes::SmallBytes;
 
 /// The most waiters that are listed for one line.
 const WAITERS: usize = 20;

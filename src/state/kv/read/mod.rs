@@ -6,29 +6,29 @@ use bytes::Bytes;
 use quorate_protocol::types::Index;
 use quorate_protocol::wire::client::{ErrorCode, Failure, Get, OpResult, Range, Success};
 
-use super::account::Account;
+use super::clock_proposer::Timed;
 use super::command::write::Scan;
 use super::copy::{Stage, lacks_keys};
 use super::data::ranges::{COUNTED, Page, Scanned};
-use super::keyed::PREFETCH_MIN_KEYS;
-use super::pacemaker::Timed;
+use super::key_map::PREFETCH_MIN_KEYS;
+use super::space_accounting::Account;
 use super::state::StateMachine;
 use super::value::Lost;
 
 pub(super) mod counts;
-pub(super) mod found;
 pub(super) mod locks;
+mod old_revisions;
 pub(super) mod op;
 pub(super) mod overview;
-mod past;
-mod quiet;
+pub(super) mod result;
 pub(super) mod selection;
+mod unchanged_keys;
 pub(super) mod usage;
 
 use counts::KnownCount;
-use found::{Entries, Found};
+use old_revisions::Past;
 use op::ReadOp;
-use past::Past;
+use result::{Entries, Found};
 use selection::Selection;
 
 /// Statistics about the state.

@@ -7,10 +7,10 @@ use bytes::Bytes;
 use quorate_protocol::wire::client::{KeyValue, Range};
 
 use super::counts::KnownCount;
-use super::past::{Entry, Past};
-use crate::kv::allowance::Allowance;
+use super::old_revisions::{Entry, Past};
 use crate::kv::data::ranges::Scanned;
 use crate::kv::item::Item;
+use crate::kv::read_budget::Allowance;
 use crate::kv::value::{Lost, Value};
 
 /// Sorting by value costs one extra step per this many bytes of a value.

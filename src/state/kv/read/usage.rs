@@ -8,8 +8,8 @@ use std::ops::Bound;
 use bytes::Bytes;
 use quorate_protocol::wire::client::rights::Rights;
 
-use crate::kv::account::key_bytes;
 use crate::kv::data::leases::LEASE_BYTES;
+use crate::kv::space_accounting::key_bytes;
 use crate::kv::{Quota, StateMachine};
 
 /// The size of the keys with one prefix.

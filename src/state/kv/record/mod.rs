@@ -161,7 +161,7 @@ pub(super) struct Header {
     /// Fields that version 0.1.0 cannot read. They are omitted if all have their default.
     #[serde(default, skip_serializing_if = "HeaderExtension::is_nothing")]
     pub(super) later: HeaderExtension,
-    /// The [overwrites](super::overwrites) of each token.
+    /// The [overwrites](super::overwrite_budget) of each token.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) overwrites: Vec<(u64, u64)>,
 }

@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::keyed::small_bytes::SmallBytes;
+use super::key_map::small_bytes::SmallBytes;
 use super::state::StateMachine;
 use super::value::spill::Spill;
 

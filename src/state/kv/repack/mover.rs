@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::regions::{Block, Regions};
-use crate::kv::keyed::small_bytes::Inline;
+use crate::kv::key_map::small_bytes::Inline;
 
 /// What a pass knows of the memory.
 #[derive(Default)]

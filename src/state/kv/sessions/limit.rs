@@ -8,7 +8,7 @@ use std::collections::BinaryHeap;
 
 use super::Sessions;
 use super::session::SESSION_OVERHEAD_BYTES;
-use crate::kv::changes::Changes;
+use crate::kv::dirty_records::Changes;
 
 impl Sessions {
     /// How many bytes the sessions count towards the quota, without their replies.

@@ -11,10 +11,10 @@ use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 use quorate_protocol::wire::client::{ErrorCode, Failure, OpResult, Resolved, Success};
 
-use super::changes::Changes;
 use super::digest::Tally;
+use super::dirty_records::Changes;
 use super::record::{self, Record, RecordError, SessionRecord};
-use crate::shares::Shares;
+use crate::fair_shares::Shares;
 use replies::Reply;
 use request_hash::RequestHash;
 use session::{BARRED, Request, Session, reply_tally};

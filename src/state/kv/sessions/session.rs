@@ -19,9 +19,9 @@ use quorate_protocol::wire::client::{ErrorCode, Failure, KeyValue, OpResult, Suc
 
 use super::replies::{Replies, Reply};
 use super::request_hash::{RequestHash, reused_id};
-use crate::kv::changes::Changes;
 use crate::kv::data::reply_size::success_bytes;
 use crate::kv::digest::{self, Tally};
+use crate::kv::dirty_records::Changes;
 use crate::kv::record::{self, SessionRecord};
 
 /// The estimated memory of a session, including its share of the maps.

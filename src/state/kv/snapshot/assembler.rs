@@ -7,7 +7,7 @@ use quorate_protocol::types::{Index, Position, Term};
 use super::outline::Outline;
 use crate::kv::access::Access;
 use crate::kv::copy::Version;
-use crate::kv::keyed::small_bytes::SmallBytes;
+use crate::kv::key_map::small_bytes::SmallBytes;
 use crate::kv::record::LeaseRecord;
 use crate::kv::state::StateMachine;
 

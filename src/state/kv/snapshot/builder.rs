@@ -6,12 +6,12 @@ use std::sync::Arc;
 use quorate_protocol::types::Position;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::kv::changes::Changes;
 use crate::kv::data::Data;
+use crate::kv::dirty_records::Changes;
 use crate::kv::history::History;
 use crate::kv::item::Item;
-use crate::kv::keyed::small_bytes::SmallBytes;
-use crate::kv::overwrites::Overwrites;
+use crate::kv::key_map::small_bytes::SmallBytes;
+use crate::kv::overwrite_budget::Overwrites;
 use crate::kv::quotas::Quotas;
 use crate::kv::record::{
     self, FORMAT, Header, HeaderExtension, LeaseRecord, Name, RecordError, SessionRecord,

@@ -11,12 +11,12 @@ use bytes::Bytes;
 use quorate_protocol::store::StoreError;
 
 use crate::kv::Mismatch;
-use crate::kv::changes::Changes;
+use crate::kv::dirty_records::Changes;
 use crate::kv::history::History;
 use crate::kv::history::stored::StoredChunk;
 use crate::kv::item::Item;
-use crate::kv::keyed::Slot;
-use crate::kv::keyed::small_bytes::SmallBytes;
+use crate::kv::key_map::Slot;
+use crate::kv::key_map::small_bytes::SmallBytes;
 use crate::kv::record::{self, Record};
 use crate::kv::sessions::replies::Reply;
 use crate::kv::state::StateMachine;

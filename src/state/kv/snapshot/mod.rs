@@ -21,7 +21,7 @@ use quorate_protocol::types::{Membership, Position, StoreId};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::access::Access;
-use super::changes::Changes;
+use super::dirty_records::Changes;
 use super::history::History;
 use super::record::{self, FORMAT, Header, HeaderExtension, LimitsRecord, Name, Record};
 use super::state::StateMachine;

@@ -5,8 +5,8 @@ use quorate_protocol::types::{Membership, Position};
 use super::builder::Builder;
 use super::restored::Jump;
 use crate::kv::access::Access;
-use crate::kv::account::{Account, REMOVAL_BYTES};
 use crate::kv::record::{self, Record, RecordError};
+use crate::kv::space_accounting::{Account, REMOVAL_BYTES};
 use crate::kv::state::StateMachine;
 
 /// A state without its keys. Only their count, size and hash are kept.

@@ -13,9 +13,9 @@
 use quorate_protocol::types::{Index, Membership, StoreId};
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 
-use crate::kv::changes::Changes;
 use crate::kv::command::Command;
-use crate::kv::overwrites::Overwrites;
+use crate::kv::dirty_records::Changes;
+use crate::kv::overwrite_budget::Overwrites;
 use crate::kv::sessions::Sessions;
 use crate::kv::state::StateMachine;
 

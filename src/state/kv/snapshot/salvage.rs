@@ -11,8 +11,8 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::builder::{Builder, Built};
-use crate::kv::changes::Changes;
 use crate::kv::digest;
+use crate::kv::dirty_records::Changes;
 use crate::kv::item::Item;
 use crate::kv::record::{self, Name, RecordError};
 use crate::kv::state::StateMachine;

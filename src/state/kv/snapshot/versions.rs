@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::kv::copy::Version;
 use crate::kv::item::Item;
-use crate::kv::keyed::Slot;
+use crate::kv::key_map::Slot;
 use crate::kv::state::StateMachine;
 use crate::kv::value::Value;
 

@@ -8,10 +8,10 @@ use quorate_protocol::wire::client::rights::{Need, Rights};
 use quorate_protocol::wire::client::{ErrorCode, Failure, Grant, Mode, OpResult, Role};
 
 use super::StateMachine;
+use crate::feature_levels::{V0_3, of_write};
 use crate::kv::command::Command;
 use crate::kv::command::write::WriteOp;
-use crate::kv::keyed::small_bytes::SmallBytes;
-use crate::levels::{V0_3, of_write};
+use crate::kv::key_map::small_bytes::SmallBytes;
 
 impl StateMachine {
     /// Checks that the token still exists, and may use the command's session and leases.

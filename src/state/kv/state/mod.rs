@@ -6,24 +6,24 @@ use quorate_protocol::types::{Entry, Index, Membership, Payload, Position, Store
 use quorate_protocol::wire::client::{ErrorCode, Failure, OpResult, Success};
 
 use super::access::Access;
-use super::account::{Account, REMOVAL_BYTES};
-use super::changes::Changes;
 use super::command::write::WriteOp;
 use super::command::{Command, CommandError};
 use super::copy::CopyState;
 use super::data::Data;
 use super::digest::{self, Tally};
-use super::keyed::PREFETCH_MIN_KEYS_FOR_WRITES;
-use super::overwrites::Overwrites;
+use super::dirty_records::Changes;
+use super::key_map::PREFETCH_MIN_KEYS_FOR_WRITES;
+use super::overwrite_budget::Overwrites;
 use super::sessions::Sessions;
 use super::sessions::request_hash::RequestHash;
 use super::sessions::session::Request;
+use super::space_accounting::{Account, REMOVAL_BYTES};
 use super::value::spill::Replaced;
-use crate::levels::{V0_2, V0_3, V0_4, V0_5, of_command};
+use crate::feature_levels::{V0_2, V0_3, V0_4, V0_5, of_command};
 
 pub(super) mod authorize;
-mod holders;
-mod recall;
+mod dry_run;
+mod token_usage;
 
 /// How many entries are decoded and prefetched together. It is small enough that their keys stay in
 /// the processor's first-level cache until they are applied.

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use super::hash::any_command;
 use super::*;
 use crate::kv::Change;
-use crate::kv::keyed::PREFETCH_MIN_KEYS;
+use crate::kv::key_map::PREFETCH_MIN_KEYS;
 use crate::kv::state::AHEAD;
 
 /// A state with sessions 1 to 4, and enough keys to enable prefetching.
@@ -99,9 +99,9 @@ fn entries_before_an_unreadable_command_are_applied_and_answered() {
 
 #[test]
 fn prefetching_finds_existing_keys() {
-    let mut keyed = crate::kv::keyed::Keyed::default();
+    let mut keyed = crate::kv::key_map::Keyed::default();
     for key in 0..1_000_u64 {
-        keyed.insert(crate::kv::keyed::small_bytes::SmallBytes::copied(&key.to_be_bytes()), key);
+        keyed.insert(crate::kv::key_map::small_bytes::SmallBytes::copied(&key.to_be_bytes()), key);
     }
     let read = std::cell::RefCell::new(vec![]);
     let keys: Vec<_> = (0..2_000_u64).map(u64::to_be_bytes).collect();

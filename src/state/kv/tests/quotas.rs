@@ -1,8 +1,8 @@
 //! The quotas of prefixes.
 
 use super::*;
+use crate::feature_levels::{V0_5, of_command, of_write};
 use crate::kv::Jump;
-use crate::levels::{V0_5, of_command, of_write};
 
 fn quota(prefix: &str, limit: u64) -> WriteOp {
     WriteOp::SetQuota { prefix: bytes(prefix), bytes: limit }

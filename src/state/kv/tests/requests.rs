@@ -5,9 +5,9 @@ use quorate_protocol::wire::client::{
 };
 
 use super::*;
+use crate::feature_levels::{V0_1, V0_2, V0_3, V0_4, of_command};
 use crate::kv::copy::{CopyOp, CopyStep, Version};
 use crate::kv::{RangeCompare, ReadOp, Scan, Selection, Step, Transaction};
-use crate::levels::{V0_1, V0_2, V0_3, V0_4, of_command};
 
 fn steps(success: Vec<Step>) -> WriteOp {
     WriteOp::Transaction(Box::new(Transaction { success, ..Transaction::default() }))

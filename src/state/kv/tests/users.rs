@@ -4,11 +4,11 @@ use quorate_protocol::wire::client::rights::Need;
 use quorate_protocol::wire::client::{AccessOp, Grant, Mode, Token};
 
 use super::*;
+use crate::feature_levels::{V0_2, V0_3, V0_4};
 use crate::kv::users::{
     Keys, Password, Permission, Refusal, RoleChange, UserChange, UserOp, Users,
 };
 use crate::kv::{Access, newest_access};
-use crate::levels::{V0_2, V0_3, V0_4};
 
 fn user(name: &str, change: UserChange) -> UserOp {
     UserOp::User(name.into(), change)
@@ -166,8 +166,11 @@ fn a_state_needs_the_version_of_the_newest_thing_that_it_stores() {
         (add(Some(password(1, 1, true))), V0_4),
         (Command::Time { unix_ms: 1_000 }, V0_4),
         (Command::Retain(Default::default()), V0_4),
-        (Command::LimitReplies { bytes: 1 }, crate::levels::V0_5),
-        (sessionless(WriteOp::SetQuota { prefix: bytes("a"), bytes: 1 }), crate::levels::V0_5),
+        (Command::LimitReplies { bytes: 1 }, crate::feature_levels::V0_5),
+        (
+            sessionless(WriteOp::SetQuota { prefix: bytes("a"), bytes: 1 }),
+            crate::feature_levels::V0_5,
+        ),
     ] {
         let mut replica = Replica::after([]);
         replica.apply(&command).unwrap();

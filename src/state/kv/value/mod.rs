@@ -12,7 +12,7 @@
 //!
 //! A value that is only in a file may be [`Lost`]. No write reads a replaced value, so such a loss
 //! changes no result either. Readers of the history, or of a copy of the state, must use
-//! [`Value::read`]. A thread that must not wait for the disk takes a [`loan`] first.
+//! [`Value::read`]. A thread that must not wait for the disk takes a [`preload`] first.
 
 use std::sync::{Arc, Weak};
 
@@ -21,17 +21,17 @@ use quorate_protocol::store::StoreError;
 use quorate_sync::{Mutex, MutexGuard};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::keyed::small_bytes::Inline;
+use super::key_map::small_bytes::Inline;
 
 pub(super) mod files;
-pub(super) mod loan;
 pub(super) mod memory;
+pub(super) mod preload;
 mod repack;
 pub(super) mod spill;
 pub(super) mod stored;
 
 use files::Place;
-use loan::Lent;
+use preload::Lent;
 use stored::Form;
 
 /// Longer values are large. Replicas must agree on it, because the history's limits depend on it.

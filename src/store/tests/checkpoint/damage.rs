@@ -5,7 +5,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::*;
 use crate::checkpoint::Loaded;
-use crate::trial::{Trial, WithoutRoom};
+use crate::scratch_copy::{Trial, WithoutRoom};
 
 /// A data directory with a closed checkpoint of 3,000 keys, and then of one change.
 fn saved() -> (TempDir, PathBuf, StateMachine) {

@@ -4,7 +4,7 @@ use quorate_state::kv::{Retention, Spill, ValueStore, Writer};
 
 use super::*;
 use crate::checkpoint::Loaded;
-use crate::trial::WithoutRoom;
+use crate::scratch_copy::WithoutRoom;
 
 const MIB: u64 = 1 << 20;
 

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use quorate_actors::shared::node_status::levels::draw;
 use quorate_backup::etcd_directory::{DATABASE, EtcdDirectory};
-use quorate_backup::verified::Verified;
+use quorate_backup::verified_source::Verified;
 use quorate_etcd::takeover::{Action, Conversion, Input, Report, Start, Takeover, cluster_name};
 use quorate_node::settings::quota_bytes;
 use quorate_protocol::types::Moment;

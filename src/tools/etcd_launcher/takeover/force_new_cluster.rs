@@ -8,8 +8,8 @@ use std::path::Path;
 use std::thread::sleep;
 
 use quorate_actors::shared::node_status::levels::draw;
-use quorate_backup::verified::Verified;
-use quorate_etcd::takeover::{Stage, forcing};
+use quorate_backup::verified_source::Verified;
+use quorate_etcd::takeover::{Stage, force_new_cluster};
 use quorate_protocol::types::{ClusterId, Membership, NodeId};
 use quorate_state::kv::Jump;
 use quorate_state::kv::backup::Head;
@@ -86,8 +86,12 @@ fn check(
     members: &Membership,
     own: NodeId,
 ) -> Result<(), Error> {
-    let stages = context.peers.stages(&forcing::others(members, own, &context.node.peer_advertise));
-    forcing::check(old, members, &stages).map_err(|why| {
+    let stages = context.peers.stages(&force_new_cluster::others(
+        members,
+        own,
+        &context.node.peer_advertise,
+    ));
+    force_new_cluster::check(old, members, &stages).map_err(|why| {
         if stages.iter().any(|(_, stage)| matches!(stage, Stage::Leaving(_))) {
             sleep(LINGER);
         }

@@ -1,6 +1,6 @@
 //! Restores a state beside the store that it will replace.
 
-use quorate_backup::verified::Verified;
+use quorate_backup::verified_source::Verified;
 use quorate_etcd::takeover::salted;
 use quorate_protocol::types::{ClusterId, NodeId};
 use quorate_state::kv::{Outline, in_words};

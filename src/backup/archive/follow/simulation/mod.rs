@@ -76,7 +76,7 @@ impl Process {
             keeper.step();
         }
         review.step();
-        link.report("", &reports::report_of(job));
+        link.report("", &progress_reports::report_of(job));
         // A tail that is behind makes no pause.
         let last =
             (0..chance.below(5) * 3).map(|_| tail.step(false)).find(|it| !matches!(it, Ok(true)));

@@ -6,14 +6,14 @@ use super::arguments::{Arguments, Raw, echo, given, known, mistyped, uint};
 use super::{bad, operation, scan};
 use crate::wire::client::{
     Compare, Consistency, DeleteRange, ErrorCode, Failure, KeyRange, MAX_DEPTH, Op, Range,
-    Relation, Target, Transaction, names,
+    Relation, Target, Transaction, argument_names,
 };
 use crate::wire::scan::{Reader, Token};
 
 impl<'a> Arguments<'a, '_> {
     pub(super) fn range(&mut self) -> Result<Op, Failure> {
         let [start, end, prefix, limit, reverse, keys_only, count_only, rest @ ..] =
-            self.pick(names::RANGE)?;
+            self.pick(argument_names::RANGE)?;
         let [consistency, revision, min_revision, max_age_ms] = rest;
         let keys = self.keys(start, end, prefix)?;
         let revision = uint(self.op, "revision", revision)?;
@@ -33,7 +33,7 @@ impl<'a> Arguments<'a, '_> {
     }
 
     pub(super) fn delete_range(&mut self) -> Result<Op, Failure> {
-        let [start, end, prefix, previous] = self.pick(names::DELETE_RANGE)?;
+        let [start, end, prefix, previous] = self.pick(argument_names::DELETE_RANGE)?;
         let keys = self.keys(start, end, prefix)?;
         let return_previous = self.flag("return_previous", previous)?;
         Ok(Op::DeleteRange(DeleteRange { keys, return_previous }))
@@ -64,7 +64,7 @@ impl<'a> Arguments<'a, '_> {
     }
 
     pub(super) fn transaction(&mut self) -> Result<Op, Failure> {
-        let [compare, success, failure] = self.pick(names::TRANSACTION)?;
+        let [compare, success, failure] = self.pick(argument_names::TRANSACTION)?;
         let compare = self.list("compare", compare, Self::compare)?;
         let success = self.list("success", success, Self::nested)?;
         let failure = self.list("failure", failure, Self::nested)?;
@@ -161,7 +161,7 @@ impl<'a> Arguments<'a, '_> {
             return Err(bad(format!("a comparison must be a map, not {}", token.kind())));
         };
         let [key, op, name, given @ ..] =
-            known("a comparison", &mut reader, pairs, names::COMPARE)?;
+            known("a comparison", &mut reader, pairs, argument_names::COMPARE)?;
         let key = self.key(key)?;
         let relation = self.word("op", op, Relation::ALL, Relation::as_str)?;
         let place = self.word("target", name, [0, 1, 2, 3, 4], |place| {

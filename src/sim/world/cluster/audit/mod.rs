@@ -3,7 +3,7 @@
 //!
 //! | File | Claim |
 //! |---|---|
-//! | `waits.rs`, `well.rs` | I51 |
+//! | `waits.rs`, `steady_state.rs` | I51 |
 //! | `sizes.rs` | I52 |
 //! | `schedule.rs` | I53 |
 //! | `read_back.rs` | I54 |
@@ -12,8 +12,8 @@
 mod read_back;
 pub(super) mod schedule;
 mod sizes;
+pub(super) mod steady_state;
 pub(crate) mod waits;
-pub(super) mod well;
 
 /// The id and the sentence of each claim that is checked inside the processes.
 pub const AUDITS: [(&str, &str); 5] = [

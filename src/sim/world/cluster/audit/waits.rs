@@ -2,8 +2,8 @@
 //!
 //! The bound on a wait is the delays that the run has drawn meanwhile, plus the pauses that the
 //! product documents. So the check adds up the time in which a request waits although the cluster
-//! is [well and at rest](super::well). That is equally strict for fast and slow plans. Each attempt
-//! counts by itself, so a client's retry hides nothing.
+//! is [well and at rest](super::steady_state). That is equally strict for fast and slow plans. Each
+//! attempt counts by itself, so a client's retry hides nothing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

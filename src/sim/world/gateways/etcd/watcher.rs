@@ -13,7 +13,7 @@ use quorate_etcd::messages::{
 };
 use quorate_protocol::types::Moment;
 
-use super::super::saboteur::Faults;
+use super::super::faults::Faults;
 use super::super::{Checked, STEP, Scene, violated};
 use super::Timeline;
 use super::model::is_in;

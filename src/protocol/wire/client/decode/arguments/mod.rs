@@ -6,7 +6,7 @@ use super::{bad, scan};
 use crate::types::NodeId;
 use crate::wire::client::{
     Admin, Append, CompareAndSwap, Consistency, Delete, ErrorCode, Expect, Failure, Get, Hello,
-    Increment, LeaseOp, Limits, MAX_DEPTH, Op, Put, Relay, WatchOp, names,
+    Increment, LeaseOp, Limits, MAX_DEPTH, Op, Put, Relay, WatchOp, argument_names,
 };
 use crate::wire::scan::{Reader, Token};
 
@@ -168,7 +168,7 @@ impl<'a> Arguments<'a, '_> {
     }
 
     fn put(&mut self) -> Result<Op, Failure> {
-        let [key, value, lease, previous] = self.pick(names::PUT)?;
+        let [key, value, lease, previous] = self.pick(argument_names::PUT)?;
         let key = self.key(key)?;
         let value = self.value("value", value)?;
         let lease = uint(self.op, "lease", lease)?;
@@ -177,12 +177,13 @@ impl<'a> Arguments<'a, '_> {
     }
 
     fn append(&mut self) -> Result<Op, Failure> {
-        let [key, value] = self.pick(names::APPEND)?;
+        let [key, value] = self.pick(argument_names::APPEND)?;
         Ok(Op::Append(Append { key: self.key(key)?, value: self.value("value", value)? }))
     }
 
     fn get(&mut self) -> Result<Op, Failure> {
-        let [key, consistency, revision, min_revision, max_age_ms] = self.pick(names::GET)?;
+        let [key, consistency, revision, min_revision, max_age_ms] =
+            self.pick(argument_names::GET)?;
         let key = self.key(key)?;
         let revision = uint(self.op, "revision", revision)?;
         let (consistency, min_revision, max_age_ms) =
@@ -217,14 +218,14 @@ impl<'a> Arguments<'a, '_> {
     }
 
     fn delete(&mut self) -> Result<Op, Failure> {
-        let [key, previous] = self.pick(names::DELETE)?;
+        let [key, previous] = self.pick(argument_names::DELETE)?;
         let return_previous = self.flag("return_previous", previous)?;
         Ok(Op::Delete(Delete { key: self.key(key)?, return_previous }))
     }
 
     /// `expect` and `value` are both required, because nil has a meaning for each of them.
     fn compare_and_swap(&mut self) -> Result<Op, Failure> {
-        let [key, expect, value] = self.pick(names::COMPARE_AND_SWAP)?;
+        let [key, expect, value] = self.pick(argument_names::COMPARE_AND_SWAP)?;
         let key = self.key(key)?;
         let expect = self.expect(self.present("expect", expect)?)?;
         let raw = self.present("value", value)?;
@@ -260,7 +261,7 @@ impl<'a> Arguments<'a, '_> {
     }
 
     fn increment(&mut self) -> Result<Op, Failure> {
-        let [key, by] = self.pick(names::INCREMENT)?;
+        let [key, by] = self.pick(argument_names::INCREMENT)?;
         let key = self.key(key)?;
         let by = match given(by) {
             None => 1,

@@ -1,0 +1,86 @@
+//! Sends one HTTP request on a kept connection. Only silence has a time limit, so a transfer may
+//! take as long as it makes progress.
+
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use quorate_net::tls::pem::{self, Content};
+use ureq::Agent;
+use ureq::http::Request;
+use ureq::tls::{PemItem, RootCerts, TlsConfig, parse_pem};
+
+use super::aws::{Settings, invalid};
+use super::s3_response::Answer;
+
+/// More than the threads that read an archive at once.
+const KEPT_CONNECTIONS: usize = 64;
+const ANSWER_BYTES: u64 = 64 << 20;
+/// Sent bytes wait in the buffers of the kernel and of proxies, where their progress cannot be
+/// seen. A first attempt gives them time to leave at this rate, and later attempts give them more.
+const SLOW_BYTES_PER_SECOND: u64 = 32_000;
+/// The most bytes that must leave a full socket before the kernel wakes the writer.
+const WAKING_BYTES: u64 = 2 << 20;
+/// Where distributions keep the authorities that they trust.
+const BUNDLES: [&str; 4] = [
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/ssl/ca-bundle.pem",
+    "/etc/ssl/cert.pem",
+];
+
+/// It follows no redirect, so data goes only to the configured server.
+pub(super) fn agent(settings: &Settings<'_>, has_tls: bool) -> io::Result<Agent> {
+    let config = Agent::config_builder()
+        .http_status_as_error(false)
+        .max_redirects(0)
+        .max_idle_connections(KEPT_CONNECTIONS)
+        .max_idle_connections_per_host(KEPT_CONNECTIONS)
+        .proxy(settings.environment.proxy.clone());
+    let config = if has_tls { config.tls_config(trust(settings)?) } else { config };
+    Ok(config.build().into())
+}
+
+/// `patience` is how long the server may be silent in the first attempt.
+pub(super) fn exchange(
+    agent: &Agent,
+    request: Request<&[u8]>,
+    patience: Duration,
+    attempt: u32,
+) -> io::Result<Answer> {
+    let host = request.uri().host().unwrap_or_default().to_owned();
+    let failed = |error| io::Error::other(format!("{host}: {error}"));
+    let bytes = request.body().len() as u64;
+    let limit = |unseen: u64| {
+        Some((patience + Duration::from_secs(unseen / SLOW_BYTES_PER_SECOND)) * attempt)
+    };
+    let request = agent
+        .configure_request(request)
+        .timeout_resolve(limit(0))
+        .timeout_connect(limit(0))
+        .timeout_per_write(limit(bytes.min(WAKING_BYTES)))
+        .timeout_per_read(limit(bytes));
+    let (head, mut body) = agent.run(request.build()).map_err(failed)?.into_parts();
+    let body = body.with_config().limit(ANSWER_BYTES).read_to_vec().map_err(failed)?;
+    Ok(Answer::from_parts(head, body))
+}
+
+fn trust(settings: &Settings<'_>) -> io::Result<TlsConfig> {
+    let named = settings.get(&["AWS_CA_BUNDLE", "SSL_CERT_FILE"], &["ca_bundle"]).map(Path::new);
+    let bundle = named.or_else(|| BUNDLES.iter().map(Path::new).find(|path| path.exists()));
+    let bundle = bundle.ok_or_else(|| {
+        invalid("this machine trusts no authority: install ca-certificates, or set AWS_CA_BUNDLE")
+    })?;
+    let text = pem::read(bundle, Content::Certificates).unwrap_or_default();
+    let certificate = |item| match item {
+        Ok(PemItem::Certificate(certificate)) => Some(certificate),
+        _ => None,
+    };
+    let roots: Vec<_> = parse_pem(text.as_bytes()).filter_map(certificate).collect();
+    if roots.is_empty() {
+        return Err(invalid(format!("{} has no certificates to trust", bundle.display())));
+    }
+    // ureq uses the process's default crypto provider (`ureq:tls/rustls.rs`).
+    let _ = (*quorate_net::tls::provider()).clone().install_default();
+    Ok(TlsConfig::builder().root_certs(RootCerts::new_with_certs(&roots)).build())
+}

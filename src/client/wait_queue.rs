@@ -1,0 +1,277 @@
+//! The first-come, first-served waiting line that locks and elections are built on.
+//!
+//! Each contender writes a key under a common prefix, attached to its own lease. The keys with the
+//! lowest `create_revision` hold the lock. No coordinator is needed, and the key of a dead
+//! contender expires with its lease.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_protocol::wire::client::is_line_key;
+use quorate_protocol::wire::client::{Events, KeyRange, KeyValue, Range, Watch, Watched};
+
+use crate::lease::{is_gone, too_slow};
+use crate::lock_guard::Held;
+use crate::runtime::sleep;
+use crate::waiting::{LEASE_ATTEMPTS, Limit, PAUSE, is_temporary};
+use crate::{Client, Error, EventKind, Txn};
+
+/// Users filter by this name, so it does not follow the module's path.
+const LOG_TARGET: &str = "quorate_client::line";
+
+/// A waiter polls if it cannot start a watch, as when the connection has too many watches. Each
+/// waiter ahead of it adds this much to its polling interval, so that a long line does not keep the
+/// cluster busy.
+const PAUSE_PER_PLACE: Duration = Duration::from_millis(5);
+
+/// The number of hex digits of the lease number at the end of a key.
+const NUMBER: usize = 16;
+
+/// A client that holds or waits for a lock or a leadership.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Contender {
+    /// The name of a lock's holder, or the value of a candidate.
+    pub value: Bytes,
+    /// The contender's fencing number. Earlier contenders have lower numbers.
+    pub fence: u64,
+    /// The contender's lease. Revoking it removes the contender.
+    pub lease: u64,
+    /// Whether the contender holds the lock or leadership now.
+    pub holds: bool,
+}
+
+/// The waiting line of one lock or election.
+#[derive(Clone, Debug)]
+pub(crate) struct Line {
+    client: Client,
+    prefix: String,
+    /// How many contenders may hold the lock at once.
+    pub(crate) slots: usize,
+    /// The time to live of each contender's lease.
+    pub(crate) ttl: Duration,
+}
+
+impl Line {
+    pub(crate) fn new(client: Client, prefix: String) -> Self {
+        Self { client, prefix, slots: 1, ttl: crate::LEASE_TTL }
+    }
+
+    /// Waits for the lock without a time limit. Dropping the future leaves the line.
+    pub(crate) async fn acquire(&self, value: &Bytes) -> Result<Held, Error> {
+        let mut held = self.join(value).await?;
+        self.wait_and_rejoin(&mut held, value).await?;
+        Ok(held.with_key_watch())
+    }
+
+    /// Waits for the lock until `limit`, then gives up and leaves the line.
+    pub(crate) async fn acquire_until(
+        &self,
+        value: &Bytes,
+        limit: Limit,
+    ) -> Result<Option<Held>, Error> {
+        let first = limit.for_first_attempt();
+        let Some(mut held) = first.run(self.join(value)).await.transpose()? else {
+            return Ok(None);
+        };
+        let is_free = first.run(self.has_turn(&held)).await == Some(Ok(true));
+        if is_free || limit.run(self.wait_and_rejoin(&mut held, value)).await.transpose()?.is_some()
+        {
+            return Ok(Some(held.with_key_watch()));
+        }
+        held.leave().await;
+        Ok(None)
+    }
+
+    /// Takes the lock only if it is free now.
+    pub(crate) async fn try_acquire(&self, value: &Bytes) -> Result<Option<Held>, Error> {
+        let (line, _) = self.read().await?;
+        if line.len() >= self.slots {
+            return Ok(None);
+        }
+        for _ in 0..LEASE_ATTEMPTS {
+            let held = self.join(value).await?;
+            if self.has_turn(&held).await? {
+                return Ok(Some(held.with_key_watch()));
+            }
+            if !held.is_lost() {
+                held.leave().await;
+                return Ok(None);
+            }
+        }
+        Err(too_slow())
+    }
+
+    pub(crate) async fn contenders(&self) -> Result<Vec<Contender>, Error> {
+        let (entries, _) = self.entries().await?;
+        Ok(contenders(in_order(&self.prefix, entries), self.slots))
+    }
+
+    async fn has_turn(&self, held: &Held) -> Result<bool, Error> {
+        let (line, _) = self.read().await?;
+        Ok(self.ahead(&line, held).is_some_and(|ahead| ahead.is_empty()) && !held.is_lost())
+    }
+
+    /// Waits for the lock, and rejoins the line whenever the place is lost, as in an outage.
+    async fn wait_and_rejoin(&self, held: &mut Held, value: &Bytes) -> Result<(), Error> {
+        while !self.wait(held).await {
+            match self.join(value).await {
+                Ok(place) => *held = place,
+                Err(error) if is_temporary(&error) => {
+                    log::info!(target: LOG_TARGET, "{}: still waiting: {error}", self.prefix);
+                    sleep(PAUSE).await;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Joins the end of the line.
+    async fn join(&self, value: &Bytes) -> Result<Held, Error> {
+        for _ in 0..LEASE_ATTEMPTS {
+            let lease = self.client.lease_of(self.ttl).await?;
+            let key = Bytes::from(format!("{}{:0NUMBER$x}", self.prefix, lease.number()));
+            match lease.put(key.clone(), value.clone()).await {
+                Err(error) if is_gone(&error) => {}
+                written => {
+                    return Ok(Held::new(self.client.clone(), lease, key, written?.revision));
+                }
+            }
+        }
+        Err(too_slow())
+    }
+
+    /// Waits for the lock. Returns false if the place in the line is lost.
+    async fn wait(&self, held: &Held) -> bool {
+        let turn = async {
+            loop {
+                match self.step(held).await {
+                    Ok(Some(has_turn)) => return has_turn,
+                    Ok(None) => {}
+                    Err(error) => {
+                        log::info!(target: LOG_TARGET, "{}: still waiting: {error}", self.prefix);
+                        sleep(PAUSE).await;
+                    }
+                }
+            }
+        };
+        held.lease().during(turn).await.unwrap_or(false)
+    }
+
+    /// Reads the line. Returns `Some(true)` if the lock is held and `Some(false)` if the place is
+    /// lost. Otherwise waits until enough contenders ahead have left, and returns `None`.
+    async fn step(&self, held: &Held) -> Result<Option<bool>, Error> {
+        let (line, revision) = self.read().await?;
+        let Some(mut ahead) = self.ahead(&line, held) else { return Ok(Some(false)) };
+        // With one slot, each waiter watches only its predecessor, so a release wakes one waiter.
+        let keys = match (self.slots, ahead.last()) {
+            (_, None) => return Ok(Some(true)),
+            (1, Some(last)) => Watched::Key(last.clone()),
+            (_, Some(_)) => Watched::Prefix(self.prefix.clone().into()),
+        };
+        let filters = vec![EventKind::Delete];
+        let watch = Watch { from_revision: revision + 1, filters, ..Watch::of(keys) };
+        let mut watching = match self.client.watch(watch).await {
+            Ok(watching) => watching,
+            Err(error) => {
+                let place = line.partition_point(|entry| entry.create_revision < held.fence());
+                sleep(PAUSE_PER_PLACE * u32::try_from(place).unwrap_or(u32::MAX)).await;
+                return Err(error);
+            }
+        };
+        while ahead.len() >= self.slots {
+            let Events { events, .. } = watching.next().await?;
+            ahead.retain(|key| events.iter().all(|event| event.entry.key != key));
+        }
+        Ok(None)
+    }
+
+    /// The keys that `held` must wait for: empty if it has the lock, `None` if it has lost its
+    /// place.
+    fn ahead(&self, line: &[KeyValue], held: &Held) -> Option<Vec<Bytes>> {
+        let place = line.iter().position(|entry| entry.key == held.key())?;
+        let first = if self.slots == 1 { place.saturating_sub(1) } else { 0 };
+        let ahead = if place < self.slots { &[] } else { line.get(first..place)? };
+        Some(ahead.iter().map(|entry| entry.key.clone()).collect())
+    }
+
+    /// Returns the line in order, and the revision at which it was read.
+    async fn read(&self) -> Result<(Vec<KeyValue>, u64), Error> {
+        loop {
+            let (entries, revision) = self.entries().await?;
+            let lacks_lease = |entry: &&KeyValue| {
+                entry.lease == 0
+                    && entry.key.len() == self.prefix.len() + NUMBER
+                    && is_line_key(&entry.key)
+            };
+            match entries.iter().find(lacks_lease) {
+                Some(place) => self.repair(place).await?,
+                None => return Ok((in_order(&self.prefix, entries), revision)),
+            }
+        }
+    }
+
+    async fn entries(&self) -> Result<(Vec<KeyValue>, u64), Error> {
+        self.client.read_whole_range(Range::of(KeyRange::prefix(self.prefix.clone()))).await
+    }
+
+    /// Repairs a key without a lease, which older nodes accepted. Its owner may still hold the
+    /// lock, so the key is attached to the lease in its name, and deleted only if that lease is
+    /// gone.
+    async fn repair(&self, place: &KeyValue) -> Result<(), Error> {
+        let unchanged = Txn::new().if_mod_revision(place.key.clone(), place.mod_revision);
+        let digits = String::from_utf8_lossy(&place.key[self.prefix.len()..]);
+        if let Ok(lease @ 1..) = u64::from_str_radix(&digits, 16) {
+            let attach = unchanged.clone().put_on(lease, place.key.clone(), place.value.clone());
+            match self.client.transaction(attach).await {
+                Err(error) if is_gone(&error) => {}
+                attached => return attached.map(drop),
+            }
+        }
+        self.client.transaction(unchanged.delete(place.key.clone())).await.map(drop)
+    }
+}
+
+/// Selects and sorts the line's entries. Longer keys belong to a nested name, such as `a/b` under
+/// `a`, and are skipped.
+pub(crate) fn in_order(prefix: &str, entries: impl IntoIterator<Item = KeyValue>) -> Vec<KeyValue> {
+    let is_place = |entry: &KeyValue| entry.lease != 0 && entry.key.len() == prefix.len() + NUMBER;
+    let mut line: Vec<KeyValue> = entries.into_iter().filter(is_place).collect();
+    line.sort_by_key(|entry| entry.create_revision);
+    line
+}
+
+pub(crate) fn contenders(line: Vec<KeyValue>, slots: usize) -> Vec<Contender> {
+    let contender = |(place, entry): (usize, KeyValue)| Contender {
+        value: entry.value,
+        fence: entry.create_revision,
+        lease: entry.lease,
+        holds: place < slots,
+    };
+    line.into_iter().enumerate().map(contender).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn entry(key: &str, create_revision: u64) -> KeyValue {
+        let key = Bytes::copy_from_slice(key.as_bytes());
+        let value = "me".into();
+        KeyValue { key, value, create_revision, mod_revision: 9, version: 1, lease: 7 }
+    }
+
+    #[test]
+    fn the_line_is_in_order_of_arrival_and_skips_nested_names() {
+        let keys = [
+            entry("lock/a/00000000000000aa", 5),
+            entry("lock/a/00000000000000bb", 3),
+            entry("lock/a/b/00000000000000cc", 2),
+            entry("lock/a/c", 1),
+        ];
+        let line = contenders(in_order("lock/a/", keys), 1);
+        let found: Vec<_> = line.iter().map(|one| (one.fence, one.holds)).collect();
+        assert_eq!(found, [(3, true), (5, false)]);
+    }
+}

@@ -1,0 +1,145 @@
+//! The entries by which a leader sets the store up: its number, the limits of its history and its
+//! replies, and the time of day, with which the history shows when changes were made.
+
+use std::time::Duration;
+
+use super::consensus::Consensus;
+use super::pending_requests::Waiting;
+use super::{Config, Host, Mark, Observation};
+use crate::capacity;
+use quorate_protocol::types::{Index, Moment, StoreId};
+use quorate_state::feature_levels::{V0_4, of_command};
+use quorate_state::kv::{Command, Pacemaker, due_time, first_revision};
+
+/// How long a proposed limit may take to be applied before it is proposed again.
+const LIMIT_PATIENCE: Duration = Duration::from_secs(1);
+
+/// The time is proposed only if Raft has this many bytes free, so that the change itself still fits.
+const ROOM_FOR_TIME: usize = 256;
+
+/// Tracks which of these entries this node has proposed, and which it should propose.
+pub(super) struct OwnEntries {
+    config: Config,
+    /// Whether this node started without a log. If so, an empty state means a new store, and not
+    /// that old entries are still unapplied.
+    started_empty: bool,
+    /// Whether the operator wants times in the history, or this node has already proposed a time.
+    wants_times: bool,
+    last_time_ms: Option<u64>,
+    retention_proposed: Option<Moment>,
+    reply_limit_proposed: Option<Moment>,
+}
+
+impl OwnEntries {
+    pub(super) fn new(config: Config, last_index: Index) -> Self {
+        Self {
+            config,
+            started_empty: last_index <= Index(1),
+            wants_times: config.starts_times,
+            last_time_ms: None,
+            retention_proposed: None,
+            reply_limit_proposed: None,
+        }
+    }
+
+    /// Proposes the store's number and history size, once all members support them.
+    pub(super) fn found_store<H: Host>(&self, raft: &mut Consensus<H>, pacemaker: &mut Pacemaker) {
+        let mark = raft.shared.mark();
+        let plain = Command::NameStore { number: StoreId::UNKNOWN, revision: 0 };
+        // If the state awaits its first revision, no member runs an older version: such a version
+        // could not load that state.
+        let lacks_number =
+            !mark.store.is_known() && (mark.awaits_revision || all_read(&plain, raft));
+        let bytes = self.config.history_bytes;
+        let keep = Command::KeepHistory { bytes };
+        let lacks_history = mark.history.bound != Some(bytes) && all_read(&keep, raft);
+        if !(lacks_number || lacks_history)
+            || !pacemaker.founds_store(raft.now, raft.shared.leads(), true)
+        {
+            return;
+        }
+        let name = lacks_number.then(|| naming(&mark, &mut raft.host));
+        if !name.into_iter().chain(lacks_history.then_some(keep)).all(|it| propose(&it, raft)) {
+            pacemaker.founding_refused();
+        }
+    }
+
+    /// Proposes the limits that follow from the members' capacities, if the store needs them.
+    pub(super) fn propose_retention<H: Host>(&mut self, raft: &mut Consensus<H>) {
+        let is_awaited =
+            self.retention_proposed.is_some_and(|at| raft.now.since(at) < LIMIT_PATIENCE);
+        // Until earlier terms are applied, the log may have a newer retention than the state.
+        let is_current = raft.node.has_applied_earlier_terms();
+        if !self.config.retains || is_awaited || !is_current {
+            return;
+        }
+        let Mark { summary, history, .. } = raft.shared.mark();
+        let wanted = raft.shared.wanted_retention(&history);
+        let command = Command::Retain(wanted);
+        if capacity::is_due(&wanted, summary.size_bytes, &history) && all_read(&command, raft) {
+            self.retention_proposed = propose(&command, raft).then_some(raft.now);
+        }
+    }
+
+    /// Proposes the limit on replies. A store gets its first limit only when the replies exceed it,
+    /// because version 0.4.0 cannot read a store that has one.
+    pub(super) fn propose_reply_limit<H: Host>(&mut self, raft: &mut Consensus<H>) {
+        let is_awaited =
+            self.reply_limit_proposed.is_some_and(|at| raft.now.since(at) < LIMIT_PATIENCE);
+        if is_awaited || !raft.node.has_applied_earlier_terms() {
+            return;
+        }
+        let summary = raft.shared.mark().summary;
+        let quota_bytes = raft.shared.quota_bytes();
+        let bytes = raft.shared.capacities().reply_bytes(quota_bytes);
+        let is_needed = summary.reply_limit_bytes > 0 || summary.account.replies > bytes;
+        let command = Command::LimitReplies { bytes };
+        if is_needed && bytes != summary.reply_limit_bytes && all_read(&command, raft) {
+            self.reply_limit_proposed = propose(&command, raft).then_some(raft.now);
+        }
+    }
+
+    /// Proposes the wall-clock time, unless that time was just proposed. Call this before proposing
+    /// changes.
+    pub(super) fn propose_time<H: Host>(&mut self, raft: &mut Consensus<H>) {
+        if raft.node.room_bytes() < ROOM_FOR_TIME {
+            return;
+        }
+        let due = due_time(raft.host.unix_us() / 1_000, self.last_time_ms);
+        let Some(unix_ms) = due.filter(|_| self.records_times(raft)) else { return };
+        self.wants_times = true;
+        if propose(&Command::Time { unix_ms }, raft) {
+            self.last_time_ms = Some(unix_ms);
+        }
+    }
+
+    /// Version 0.3.0 cannot read times. While a store's nodes could still go back to that version,
+    /// times are recorded only if the operator asks for them.
+    fn records_times<H: Host>(&self, raft: &Consensus<H>) -> bool {
+        let mark = raft.shared.mark();
+        let is_new = mark.summary.revision == 1
+            && (self.started_empty || raft.node.has_applied_earlier_terms());
+        (self.wants_times || is_new || mark.needs_0_4()) && raft.shared.members_reach(V0_4)
+    }
+}
+
+fn all_read<H: Host>(command: &Command, raft: &Consensus<H>) -> bool {
+    raft.shared.members_reach(of_command(command))
+}
+
+/// Returns whether Raft has accepted the command.
+pub(super) fn propose<H: Host>(command: &Command, raft: &mut Consensus<H>) -> bool {
+    let ticket = raft.tickets.add(Waiting::Nobody);
+    raft.propose_own(ticket, command)
+}
+
+/// Draws the store's number. A restored store also gets its first revision, from the time of day.
+fn naming(mark: &Mark, host: &mut impl Host) -> Command {
+    let revision = mark.backup_revision().map_or(0, |from| {
+        let now_us = host.unix_us();
+        let to = first_revision(from, now_us);
+        host.observe(Observation::RaisesRevision { from, to, is_by_clock: to == now_us });
+        to
+    });
+    Command::NameStore { number: StoreId(host.draw()), revision }
+}

@@ -1,0 +1,149 @@
+//! The last checks of a run: the replicas' states and logs, and the clients' history.
+
+use std::collections::BTreeMap;
+
+use quorate_protocol::client::Outcome;
+use quorate_protocol::types::{Entry, NodeId};
+use quorate_raft::{Follower, ProgressState};
+
+use crate::coverage::Sometimes;
+use crate::history::{Operation, reported_order, wgl};
+use crate::oracle::Execution;
+use crate::world::World;
+use crate::world::clients::Client;
+
+/// The step budget of the linearizability search for one key. Running out counts as a failure.
+const SEARCH_STEPS: u64 = 2_000_000;
+
+impl World {
+    /// The final checks: recomputes the state hashes and runs both history checkers.
+    pub(crate) fn finish(&mut self, core: &[NodeId]) {
+        if self.cluster.observer.violation.is_some() {
+            return;
+        }
+        for id in core {
+            let Some(process) = &self.cluster.machine(*id).process else { continue };
+            if process.state.hash() != process.state.recompute_hash() {
+                let text = format!("node {id}: the kept hash is not that of its state");
+                self.cluster.observer.violated("I10", text);
+            }
+        }
+        self.check_pasts(core);
+        self.check_logs(core);
+        self.cluster.observer.tally.committed =
+            self.cluster.observer.known().committed.last().index.0;
+        self.cluster.observer.end(core);
+        if !self.cluster.is_restored {
+            self.check_history();
+        }
+    }
+
+    /// Checks that nodes at the same applied index have identical histories.
+    fn check_pasts(&mut self, core: &[NodeId]) {
+        let mut pasts = BTreeMap::new();
+        let mut differ = None;
+        for id in core {
+            let machine = self.cluster.machines.get_mut(id);
+            let Some(process) = machine.and_then(|it| it.process.as_mut()) else { continue };
+            // Until an upgrade is complete each node keeps a history of its own.
+            if !self.cluster.plan.upgrade_ms.is_empty()
+                && process.state.history().shared_bound().is_none()
+            {
+                continue;
+            }
+            let oldest = process.state.history().oldest();
+            process.state.open_history(oldest);
+            let events = process.state.history().from(oldest);
+            let past = (oldest, events.map(|change| change.event(true)).collect::<Vec<_>>());
+            let first = pasts.entry(process.state.applied()).or_insert_with(|| past.clone());
+            if *first != past {
+                differ = Some(*id);
+            }
+        }
+        if let Some(id) = differ {
+            self.cluster.observer.violated("I10", format!("node {id} has another history"));
+        }
+    }
+
+    /// Checks that logs stay bounded. Each holds roughly the entries since the second-to-last
+    /// checkpoint, plus the trailing entries. After a slow checkpoint, the next checkpoint may wait
+    /// for five times the usual number of entries. All nodes also keep entries that a member lacks,
+    /// for example after it lost its disk. A removed node keeps what it had, because it gets no
+    /// further updates.
+    fn check_logs(&mut self, core: &[NodeId]) {
+        let upkeep = self.cluster.plan.upkeep.clone();
+        let statuses = core.iter().filter_map(|id| self.cluster.machine(*id).status());
+        let somebody_lags = statuses.into_iter().any(|status| {
+            let has_all = |follower: &Follower| {
+                follower.state != ProgressState::Snapshot && follower.match_index >= status.commit
+            };
+            !status.followers.iter().all(has_all)
+        });
+        let lightest = Entry::OVERHEAD as u64;
+        let for_it = if somebody_lags { upkeep.catch_up_bytes as u64 / lightest } else { 0 };
+        let members = self.common_leader(core).map_or_else(Vec::new, |(_, members)| members);
+        for id in &members {
+            let Some(status) = self.cluster.machine(*id).status() else { continue };
+            let kept = status.last_index.0 + 1 - status.first_index.0;
+            let most = 6 * upkeep.snapshot_entries + upkeep.trailing_entries + 300 + for_it;
+            if kept > most {
+                let text = format!("node {id} keeps {kept} entries; {most} would do");
+                self.cluster.observer.violated("L3", text);
+            }
+        }
+    }
+
+    fn check_history(&mut self) {
+        let log = self.cluster.observer.known().oracle.logged_writes();
+        match reported_order::check_with_log(&self.clients.history, &log) {
+            Err(violation) => self.cluster.observer.violated("H1", violation.to_string()),
+            Ok(witnessed) => self.cover_unknown(&witnessed),
+        }
+        if self.cluster.observer.violation.is_some() {
+            return;
+        }
+        match wgl::check_or_guess(&self.with_what_the_log_knows(), SEARCH_STEPS) {
+            wgl::Verdict::Linearizable => {}
+            wgl::Verdict::Violation(example) => {
+                self.cluster.observer.violated("H2", example.to_string());
+            }
+            verdict @ wgl::Verdict::Unknown { .. } => {
+                self.cluster.observer.violated("H2", format!("undecided: {verdict:?}"));
+            }
+        }
+    }
+
+    /// The history for the linearizability search, with unknown outcomes filled in from the log,
+    /// because each unknown write would double the search. Such a write is dropped if it was never
+    /// executed. Otherwise it ends with its real result, at the time when it was first applied.
+    fn with_what_the_log_knows(&self) -> Vec<Operation> {
+        let known = self.cluster.observer.known();
+        let fresh = known.oracle.executions().iter().filter(|done| done.fresh);
+        let call_of = |done: &&Execution| {
+            let posted = |client: &Client| client.posted.get(&(done.session, done.id)).copied();
+            self.clients.calling.values().find_map(posted)
+        };
+        let executed: BTreeMap<u64, &Execution> =
+            fresh.filter_map(|done| Some((call_of(&done)?, done))).collect();
+        let resolve = |(call, operation): (u64, &Operation)| {
+            if !matches!(operation.outcome, None | Some(Outcome::Unknown { .. })) {
+                return Some(operation.clone());
+            }
+            let done = executed.get(&call)?;
+            let place = usize::try_from(done.index - 1).ok()?;
+            let outcome = done.result.clone()?.ok().map(Outcome::Done)?;
+            let ended = self.cluster.executed_at.get(place).copied();
+            Some(Operation { outcome: Some(outcome), ended, ..operation.clone() })
+        };
+        (0..).zip(&self.clients.history).filter_map(resolve).collect()
+    }
+
+    fn cover_unknown(&mut self, witnessed: &reported_order::Witnessed) {
+        if witnessed.unknown_applied > 0 {
+            self.cluster.observer.sometimes(Sometimes::UnknownHappened);
+        }
+        if witnessed.unknown > witnessed.unknown_applied {
+            self.cluster.observer.sometimes(Sometimes::UnknownDidNotHappen);
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! Predicts how long a command takes, so that a node can serve reads from a copy meanwhile, and
+//! share its time among clients. The answer changes no result, so replicas and versions need not
+//! agree on it.
+
+use quorate_protocol::wire::client::KeyRange;
+
+use super::Data;
+use crate::kv::command::Command;
+use crate::kv::command::write::{Step, WriteOp};
+use crate::kv::copy::{CopyOp, CopyStep};
+use crate::kv::read_budget::Allowance;
+use crate::kv::state::StateMachine;
+
+/// A command counts as long if it may visit this many keys, which takes about a millisecond.
+const BRIEF_KEYS: u64 = 1_024;
+
+impl StateMachine {
+    /// How many keys `op` may visit if it is executed now, up to `most`. A brief write counts as 0.
+    #[must_use]
+    pub fn work_of(&self, op: &WriteOp, most: u64) -> u64 {
+        let allowance = Allowance::of(most);
+        self.data.visit(op, &allowance);
+        Some(most - allowance.left()).filter(|keys| *keys >= BRIEF_KEYS).unwrap_or(0)
+    }
+}
+
+impl WriteOp {
+    /// Whether a client's write may visit keys that it does not name. This needs no state.
+    #[must_use]
+    pub fn has_ranges(&self) -> bool {
+        let Self::Transaction(transaction) = self else {
+            return matches!(self, Self::DeleteRange { .. } | Self::SetQuota { .. });
+        };
+        let has_ranges = |step: &Step| match step {
+            Step::Write(op) => op.has_ranges(),
+            Step::Scan(scan) | Step::WholeScan(scan) => !is_one_key(&scan.keys),
+            Step::Get(_) | Step::Abort(_) | Step::Require(_) | Step::LiftLimits => false,
+        };
+        transaction.upfront.iter().flatten().any(|compare| !is_one_key(&compare.keys))
+            || transaction.success.iter().chain(&transaction.failure).any(has_ranges)
+    }
+}
+
+fn is_one_key(keys: &KeyRange) -> bool {
+    matches!(keys, KeyRange::Between { start, end } if end.strip_suffix(&[0]) == Some(&start[..]))
+}
+
+impl Data {
+    /// Whether `command` may take long if it is executed now, at `clock_ms` of the cluster's clock.
+    pub(in crate::kv) fn takes_long(&self, command: &Command, clock_ms: u64) -> bool {
+        match command {
+            Command::By { command, .. } => self.takes_long(command, clock_ms),
+            Command::Clock { advance_ms, .. } => {
+                self.leases.may_end_by(clock_ms.saturating_add(*advance_ms))
+            }
+            Command::Write { op, .. } => {
+                let allowance = Allowance::of(BRIEF_KEYS);
+                self.visit(op, &allowance);
+                allowance.is_spent()
+            }
+            Command::Retain(_) | Command::LimitReplies { .. } => true,
+            Command::OpenSession { .. }
+            | Command::KeepAlive { .. }
+            | Command::CloseSession { .. }
+            | Command::NameStore { .. }
+            | Command::KeepHistory { .. }
+            | Command::Time { .. }
+            | Command::Resolve { .. } => false,
+        }
+    }
+
+    fn visit(&self, op: &WriteOp, allowance: &Allowance) {
+        allowance.spend(1);
+        if let WriteOp::DeleteRange { keys, .. } = op {
+            self.visit_range(keys, allowance);
+        } else if let WriteOp::SetQuota { prefix, .. } = op {
+            self.visit_range(&KeyRange::Prefix(prefix.clone()), allowance);
+        } else if let WriteOp::RevokeLease { lease } = op {
+            allowance.spend(self.leases.key_count(*lease));
+        } else if let WriteOp::Copy(op) = op {
+            let is_brief =
+                matches!(**op, CopyOp::Step(_, CopyStep::Changes { .. } | CopyStep::Seen { .. }));
+            allowance.spend(if is_brief { op.versions().len() as u64 } else { BRIEF_KEYS });
+        } else if let WriteOp::Transaction(transaction) = op {
+            for compare in transaction.upfront.iter().flatten() {
+                self.visit_range(&compare.keys, allowance);
+            }
+            for step in transaction.success.iter().chain(&transaction.failure) {
+                match step {
+                    Step::Write(op) => self.visit(op, allowance),
+                    Step::Scan(scan) | Step::WholeScan(scan) => {
+                        self.visit_range(&scan.keys, allowance);
+                    }
+                    Step::Get(_) | Step::Abort(_) | Step::Require(_) | Step::LiftLimits => {
+                        allowance.spend(1);
+                    }
+                }
+            }
+        }
+    }
+
+    fn visit_range(&self, keys: &KeyRange, allowance: &Allowance) {
+        if is_one_key(keys) {
+            return allowance.spend(1);
+        }
+        allowance.limit(self.map.slots_between(keys.start(), keys.end().as_deref())).for_each(drop);
+    }
+}

@@ -1,0 +1,150 @@
+//! Predicts how many bytes a write would add, without executing it. A leader asks this on a full
+//! store. The answer is not part of the log, so replicas and versions need not agree on it.
+
+use std::collections::BTreeMap;
+
+use quorate_protocol::wire::client::KeyRange;
+
+use super::conditions::Verdicts;
+use super::leases::LEASE_BYTES;
+use super::ranges::REMOVED;
+use super::{Data, is_expected, parse_number};
+use crate::kv::access::memory_of;
+use crate::kv::command::write::{Step, Transaction, WriteOp};
+use crate::kv::space_accounting::{Growth, key_bytes, may_use_reserve};
+
+/// The length of the longest number that an increment writes.
+const LONGEST_NUMBER: usize = 20;
+
+/// The keys that a write names, each with the greatest length that its value may have afterwards.
+struct Forecast<'a> {
+    data: &'a Data,
+    /// `None` for a key that is certainly gone.
+    lengths: BTreeMap<&'a [u8], Option<usize>>,
+    /// The bytes that the write adds apart from keys.
+    other_bytes: u64,
+    /// Whether the write appends, grants a lease or copies.
+    stores_more: bool,
+    /// How many more keys the write's ranges may visit. Ranges may overlap, and a refusal must be
+    /// cheap.
+    visits: usize,
+}
+
+impl Data {
+    /// What `op` would add now.
+    pub(in crate::kv) fn growth(&self, op: &WriteOp) -> Growth {
+        let forecast = |is_certain| {
+            let mut forecast = Forecast {
+                data: self,
+                lengths: BTreeMap::new(),
+                other_bytes: 0,
+                stores_more: false,
+                visits: REMOVED,
+            };
+            forecast.add(op, is_certain);
+            forecast.sum()
+        };
+        let (most_bytes, _) = forecast(false);
+        let is_small = most_bytes == 0 || {
+            let (added_bytes, is_overwrite) = forecast(true);
+            may_use_reserve(added_bytes, is_overwrite)
+        };
+        Growth { most_bytes, is_small, changes_access: op.changes_access() }
+    }
+}
+
+impl<'a> Forecast<'a> {
+    /// The bytes added minus the bytes freed, and whether only existing keys are rewritten.
+    fn sum(&self) -> (u64, bool) {
+        let (mut added, mut freed) = (self.other_bytes, 0);
+        let mut is_overwrite = !self.stores_more;
+        for (key, after) in &self.lengths {
+            let before = self.data.value_length(key);
+            added += after.map_or(0, |length| key_bytes(key, length));
+            freed += before.map_or(0, |length| key_bytes(key, length));
+            is_overwrite &= before.is_some() || after.is_none();
+        }
+        (added.saturating_sub(freed), is_overwrite)
+    }
+
+    fn length(&self, key: &[u8]) -> Option<usize> {
+        self.lengths.get(key).copied().unwrap_or_else(|| self.data.value_length(key))
+    }
+
+    /// Records a key's new length. A write that might not be executed counts as freeing nothing.
+    fn set(&mut self, key: &'a [u8], length: Option<usize>, is_certain: bool) {
+        let length = if is_certain { length } else { length.max(self.length(key)) };
+        self.lengths.insert(key, length);
+    }
+
+    fn add(&mut self, op: &'a WriteOp, is_certain: bool) {
+        match op {
+            WriteOp::Put { key, value, .. } | WriteOp::Update { key, value: Some(value), .. } => {
+                self.set(key, Some(value.len()), is_certain);
+            }
+            WriteOp::Append { key, value } => {
+                self.stores_more = true;
+                self.set(key, Some(self.length(key).unwrap_or(0) + value.len()), is_certain);
+            }
+            WriteOp::Delete { key, .. } => self.set(key, None, is_certain),
+            WriteOp::CompareAndSwap { key, expect, value } => {
+                let is_known = is_certain && !self.lengths.contains_key(&key[..]);
+                if !is_known || is_expected(expect, self.data.map.get(key)) {
+                    self.set(key, value.as_ref().map(|value| value.len()), is_known);
+                }
+            }
+            WriteOp::Increment { key, by } => {
+                let length = self.incremented(key, *by).unwrap_or(LONGEST_NUMBER);
+                self.set(key, Some(length), is_certain);
+            }
+            WriteOp::DeleteRange { keys, .. } if is_certain => self.remove_range(keys),
+            WriteOp::Transaction(transaction) => self.add_transaction(transaction, is_certain),
+            WriteOp::GrantLease { .. } => self.add_data(LEASE_BYTES),
+            WriteOp::Copy(copy) => copy.versions().iter().for_each(|version| {
+                self.add_data(key_bytes(&version.key, version.value.len()));
+            }),
+            WriteOp::Access(op) => self.other_bytes += memory_of(op),
+            WriteOp::Users(op) => self.other_bytes += memory_of(op),
+            WriteOp::Update { value: None, .. }
+            | WriteOp::DeleteRange { .. }
+            | WriteOp::RevokeLease { .. }
+            | WriteOp::EndLeaseWhenEmpty { .. }
+            | WriteOp::SetQuota { .. }
+            | WriteOp::Compact { .. } => {}
+        }
+    }
+
+    fn add_data(&mut self, bytes: u64) {
+        self.other_bytes += bytes;
+        self.stores_more = true;
+    }
+
+    /// The length of the key's number after an increment. `None` if an earlier step has written the
+    /// key.
+    fn incremented(&self, key: &[u8], by: i64) -> Option<usize> {
+        let item = self.data.map.get(key).filter(|_| !self.lengths.contains_key(key))?;
+        Some(item.value.with(parse_number)?.checked_add(by)?.to_string().len())
+    }
+
+    fn remove_range(&mut self, keys: &KeyRange) {
+        let end = keys.end();
+        for key in self.data.map.keys_between(keys.start(), end.as_deref()).take(self.visits) {
+            self.visits -= 1;
+            self.lengths.insert(&key[..], None);
+        }
+    }
+
+    /// Evaluates the conditions only if no write came before, because they would see that write's
+    /// effects.
+    fn add_transaction(&mut self, transaction: &'a Transaction, is_certain: bool) {
+        if !is_certain || !self.lengths.is_empty() || self.data.check_visits(transaction).is_err() {
+            return transaction.writes().for_each(|op| self.add(op, false));
+        }
+        let succeeds = Verdicts::default().judge(transaction, self.data);
+        for step in if succeeds { &transaction.success } else { &transaction.failure } {
+            if let Step::Write(op) = step {
+                self.add(op, true);
+            }
+        }
+    }
+}
