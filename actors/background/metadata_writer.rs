@@ -89,8 +89,8 @@ impl StreamHandler<Write> for MetadataActor {
             Write::RefusedBy(nodes) => self.record_first_start(|record| record.refused(&nodes)),
             Write::Begun => self.record_first_start(|record| record.begun()),
             Write::Halt(why) => fatal(exit::WRONG_DATA_DIRECTORY, why),
-            Write::Outlived(why) => {
-                fatal(exit::WRONG_DATA_DIRECTORY, self.files.record_outlived(&why));
+            Write::Fenced(why) => {
+                fatal(exit::WRONG_DATA_DIRECTORY, self.files.record_fenced(&why));
             }
         }
     }

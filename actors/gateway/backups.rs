@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use quorate_core::health::{ArchiveReport, Archives};
-use quorate_core::log_feed::{Excerpt, FORMAT, Found, Head, Mark};
+use quorate_core::log_feed::{Excerpt, FORMAT, Found, Head, StateStamp};
 use quorate_core::replica::refusals::leaving;
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{Index, StoreId};
@@ -66,7 +66,7 @@ impl Client {
             let state = view.state.read();
             state.require_keys()?;
             let (index, revision) = (state.applied(), state.revision());
-            let marks = vec![Mark { index, revision, hash: state.hash(), time_ms }];
+            let marks = vec![StateStamp { index, revision, hash: state.hash(), time_ms }];
             let store = state.store();
             (
                 state.position(),

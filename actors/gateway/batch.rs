@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 use quorate_core::gateway::{ReadRoute, WriteRoute};
 use quorate_core::replica::Operation;
 use quorate_core::wire::forward::Request;
-use quorate_core::write_order::Place;
+use quorate_core::write_order::WritePosition;
 use quorate_protocol::types::Moment;
 use quorate_protocol::wire::client::{Admin, Failure, LeaseOp, Op};
 use quorate_state::kv::copy::{Stage, takes_no_writes};
@@ -27,7 +27,7 @@ pub(crate) struct Batch<'a> {
     /// The encoded commands, concatenated.
     encoded: BytesMut,
     /// For each command: its reply handle, its place in the order of writes, and its end offset.
-    commands: Vec<(Reply, Option<Place>, usize)>,
+    commands: Vec<(Reply, Option<WritePosition>, usize)>,
     /// The other requests for the leader, which take the same route as the commands.
     requests: Vec<(Request, Reply)>,
     calls: Vec<(Call, Reply)>,
@@ -100,7 +100,8 @@ impl<'a> Batch<'a> {
         if session == 0 && client.way().write_route() == WriteRoute::Forwarder {
             self.calls.push((Call::Write { token: client.token(), op }, reply));
         } else {
-            let place = reply.connection().map(|_| Place { id, acked, in_session: session != 0 });
+            let place =
+                reply.connection().map(|_| WritePosition { id, acked, in_session: session != 0 });
             let value_bytes = client.gateway.limits.value_bytes;
             self.add(Command::Write { session, id, acked, value_bytes, op }, place, reply);
         }
@@ -112,7 +113,7 @@ impl<'a> Batch<'a> {
         self.add(command, None, reply);
     }
 
-    fn add(&mut self, command: Command, place: Option<Place>, reply: Reply) {
+    fn add(&mut self, command: Command, place: Option<WritePosition>, reply: Reply) {
         let token = self.client.token();
         if self.client.way().write_route() == WriteRoute::Forwarder {
             return self.calls.push((Call::Command { token, command }, reply));
@@ -168,7 +169,8 @@ impl<'a> Batch<'a> {
         }
         self.client.meter().inspect(|meter| meter.holds(lease));
         // While this cluster copies an etcd, only that etcd can extend a lease.
-        if self.client.gateway.view.shared.mark().copy.is_some_and(|it| it.stage != Stage::Done) {
+        let copy = self.client.gateway.view.shared.applied_summary().copy;
+        if copy.is_some_and(|it| it.stage != Stage::Done) {
             return reply.fail(takes_no_writes());
         }
         match self.client.way().write_route() {
@@ -257,7 +259,7 @@ impl<'a> Batch<'a> {
 fn ordered(
     connection: u64,
     encoded: &[u8],
-    commands: Vec<(Reply, Option<Place>, usize)>,
+    commands: Vec<(Reply, Option<WritePosition>, usize)>,
 ) -> impl Iterator<Item = (Request, Reply)> {
     let all = Bytes::copy_from_slice(encoded);
     let mut start = 0;

@@ -199,8 +199,8 @@ impl Gateway {
 
     /// This node's revision. Waits until the state has reached its floor, but needs no leader.
     pub async fn revision(&self) -> Result<u64, Failure> {
-        let mark = self.view.shared.mark();
-        if mark.is_above_floor {
+        let mark = self.view.shared.applied_summary();
+        if mark.is_above_watermark {
             return Ok(mark.summary.revision);
         }
         self.view.shared.require_trust()?;
@@ -209,12 +209,12 @@ impl Gateway {
 
     /// The revision on this node, for a client that has just had an answer from its state.
     pub fn applied_revision(&self) -> u64 {
-        self.view.shared.mark().summary.revision
+        self.view.shared.applied_summary().summary.revision
     }
 
     /// How far back the history reaches, and its limits.
     pub fn history(&self) -> quorate_state::kv::Reach {
-        self.view.shared.mark().history
+        self.view.shared.applied_summary().history
     }
 
     /// This node's status for metrics, health checks and pages. It waits for nothing.

@@ -117,7 +117,7 @@ impl Client {
         let entries = self.most_entries(&selection.range).await?;
         if entries > FEW_ENTRIES {
             // A few long keys may be all that the sample has, but no list is larger than the data.
-            let data_bytes = self.gateway.view.shared.mark().summary.state_bytes;
+            let data_bytes = self.gateway.view.shared.applied_summary().summary.state_bytes;
             let bytes = entries * (ENTRY_BYTES + self.mean_key_bytes(&selection.range));
             let bytes = bytes.min(usize::try_from(data_bytes).unwrap_or(usize::MAX));
             self.take_list(bytes.max(entries * ENTRY_BYTES)).await?;

@@ -1,6 +1,6 @@
 //! Handles a retried write that this node would refuse before it reaches the leader, by finding the
 //! reply to its first attempt. The leader does the same for its own refusals
-//! ([`quorate_core::gateway::Doubts`]).
+//! ([`quorate_core::gateway::DuplicateChecks`]).
 
 use std::sync::atomic::Ordering;
 

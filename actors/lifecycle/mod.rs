@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use actix::{Addr, Recipient};
 use futures_util::future::join_all;
-use quorate_core::applied_watermark::FloorStore;
+use quorate_core::applied_watermark::WatermarkStore;
 use quorate_core::forward;
 use quorate_protocol::store::{FreeSpace, Incarnations};
 use quorate_protocol::wire::client::{Admin, Failure, MemberInfo};
@@ -59,7 +59,7 @@ pub struct Start {
     /// The files of the state's large values.
     pub values: Arc<dyn ValueStore>,
     /// The store for the last applied entry.
-    pub floor: Arc<dyn FloorStore>,
+    pub floor: Arc<dyn WatermarkStore>,
     /// The recorded identities of the other members' disks.
     pub incarnations: Box<dyn Incarnations>,
     /// Measures the free disk space.

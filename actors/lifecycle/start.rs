@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 
 use actix::prelude::*;
-use quorate_core::applied_watermark::Floor;
+use quorate_core::applied_watermark::AppliedWatermark;
 use quorate_core::feature_levels::Levels;
 use quorate_core::handshake::StoreNumber;
 use quorate_protocol::types::Index;
@@ -58,7 +58,7 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
     let now = clock.now();
     let awaited = newest_access(&start.boot.entries, start.state.applied())
         .or(start.boot.unloaded.newest_access());
-    let floor = Floor::at_start(start.floor.found(), &start.boot);
+    let floor = AppliedWatermark::at_start(start.floor.found(), &start.boot);
     let recorded = start.incarnations.store();
     let store = StoreNumber::at_start(recorded, start.state.store(), &start.boot);
     let mut node = raft::Node::new(settings.raft.clone(), start.boot, now);
@@ -70,7 +70,7 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
     let node_status =
         Arc::new(NodeStatus::new(clock, &settings, status, space, observer, directory));
     fill_node_status(&node_status, start.log_store.bytes(), start.incarnations.level(), store);
-    node_status.shared.comparison.resume(start.state_files.standing().unwrap_or_default());
+    node_status.shared.comparison.resume(start.state_files.quarantine_state().unwrap_or_default());
     let state = Arc::new(SharedState::default());
     state.access.wait_for(awaited);
     let metrics = Metrics::default();

@@ -74,7 +74,7 @@ fn turned_away(dial: &Dial, answer: Handshake, store: StoreId) -> NoConnection {
         dial.node_status.peers.conflicts.refused(dial.peer, refused.why, &dial.way.address, store);
     }
     // Otherwise the old members could elect a leader once the node that has left them is down.
-    if let Some(file) = &dial.settings.outlived_file
+    if let Some(file) = &dial.settings.fenced_file
         && refused.reason.contains(FORCED)
         && !dial.hears_leader()
     {
@@ -86,7 +86,7 @@ fn turned_away(dial: &Dial, answer: Handshake, store: StoreId) -> NoConnection {
             file.parent().unwrap_or(file).display(),
             file.display()
         );
-        dial.node_status.directory.write(Write::Outlived(why));
+        dial.node_status.directory.write(Write::Fenced(why));
         return NoConnection::unverified(refused.reason);
     }
     let code = match refused.why {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use quorate_core::applied_watermark::{
-    Applied, Floor, FloorStore, PATIENCE, SYNC_INTERVAL, Source, below_floor,
+    Applied, AppliedWatermark, SYNC_INTERVAL, Source, WAIT_TIMEOUT, WatermarkStore, below_watermark,
 };
 use quorate_protocol::types::{Moment, Position};
 use quorate_state::watch::Notice;
@@ -21,8 +21,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Records each new state, and holds watches back until the state has reached the floor.
 pub struct Gate {
-    pub(super) floor: Floor,
-    store: Arc<dyn FloorStore>,
+    pub(super) floor: AppliedWatermark,
+    store: Arc<dyn WatermarkStore>,
     /// The waiting requests, each with its deadline.
     watches: Vec<(Moment, Watching)>,
     /// Whether a timer is running that checks their deadlines.
@@ -32,7 +32,7 @@ pub struct Gate {
 impl Gate {
     /// Creates the gate, and starts the thread that syncs its record.
     #[must_use]
-    pub fn new(floor: Floor, store: Arc<dyn FloorStore>) -> Self {
+    pub fn new(floor: AppliedWatermark, store: Arc<dyn WatermarkStore>) -> Self {
         let synced = Arc::clone(&store);
         tasks::spawn_thread("floor", move || {
             let mut goes_on = true;
@@ -67,7 +67,7 @@ impl StateMachineActor {
             // Handle it anyway: the connection may have watches from before the gate closed.
             return Some(message);
         }
-        self.gate.watches.push((self.node_status.clock.now() + PATIENCE, message));
+        self.gate.watches.push((self.node_status.clock.now() + WAIT_TIMEOUT, message));
         self.check_deadlines(ctx);
         None
     }
@@ -101,7 +101,7 @@ impl StateMachineActor {
             .shared
             .require_state()
             .err()
-            .unwrap_or_else(|| below_floor(self.node_status.node()));
+            .unwrap_or_else(|| below_watermark(self.node_status.node()));
         Question::refuse_all(self.reads.overdue(now), &failure);
         self.gate.watches.retain(|(deadline, message)| match &message.what {
             Attention::Asked(id, _, to) if *deadline <= now => {

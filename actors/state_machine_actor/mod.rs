@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use actix::prelude::*;
 use quorate_core::applied_watermark::Source;
-use quorate_core::replica::{self, Mark, Reads};
+use quorate_core::replica::{self, AppliedSummary, Reads};
 use quorate_state::kv::{Spill, StateMachine, Summary};
 
 use crate::background::checkpoint::CheckpointActor;
@@ -119,7 +119,7 @@ impl StateMachineActor {
     /// Publishes a new state's tokens and mark.
     fn show(&self, state: &StateMachine) {
         self.state.access.show(state.access(), state.position());
-        self.node_status.shared.set_mark(Mark::of(state, self.gate.floor));
+        self.node_status.shared.set_applied_summary(AppliedSummary::of(state, self.gate.floor));
     }
 
     /// After the state has advanced, sends these answers, then the waiting reads and watch events.
@@ -160,7 +160,7 @@ impl Handler<Apply> for StateMachineActor {
     type Result = ();
     fn handle(&mut self, Apply { entries, waiting }: Apply, ctx: &mut Self::Context) {
         let started = self.node_status.clock.now();
-        let Summary { clock_ms, revision, .. } = self.node_status.shared.mark().summary;
+        let Summary { clock_ms, revision, .. } = self.node_status.shared.applied_summary().summary;
         entries.last().inspect(|last| self.gate.record(last.position(), Source::Log));
         let mut answers = Answers::default();
         let (replaced, copy) = self.apply(&entries, waiting, &mut answers);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_core::replica::{Mark, Shared};
+use quorate_core::replica::{AppliedSummary, Shared};
 use quorate_protocol::types::Index;
 use quorate_protocol::wire::client::{Consistency, ErrorCode, Failure, Success};
 use quorate_state::kv::{Found, Lost, ReadOp, StateMachine};
@@ -58,7 +58,7 @@ pub(crate) fn answer_from_mark(
     shared: &Shared,
     all: Vec<(Index, Question)>,
 ) -> Vec<(Index, Question)> {
-    let Mark { summary, answerable, .. } = shared.mark();
+    let AppliedSummary { summary, answerable, .. } = shared.applied_summary();
     let mut answers = Answers::default();
     let others = all.into_iter().filter_map(|(index, question)| match question {
         Question::Read { op, asked, reply }
@@ -132,7 +132,7 @@ pub(crate) fn answer_probes(
         Question::NextId { .. } => false,
     };
     for question in questions.extract_if(.., is_probe) {
-        let summary = node_status.shared.mark().summary;
+        let summary = node_status.shared.applied_summary().summary;
         let index = summary.applied;
         let (reply, found) = match question {
             Question::Status { reply } => (reply, Success::Status(Box::new(node_status.status()))),

@@ -39,7 +39,7 @@ impl StateMachineActor {
 impl Handler<Replace> for StateMachineActor {
     type Result = ();
     fn handle(&mut self, Replace { state, rest }: Replace, ctx: &mut Self::Context) {
-        let old = self.node_status.shared.mark().summary.applied;
+        let old = self.node_status.shared.applied_summary().summary.applied;
         let position = state.position();
         assert!(position.index >= old, "a snapshot at {position} would move {old} back");
         self.gate.record(position, Source::Snapshot);

@@ -52,7 +52,7 @@ pub enum Cause {
     NotCovered,
     /// The requested moment could be in several lines of the archive.
     SeveralLines,
-    /// The archive is encrypted, and the follower has no key.
+    /// The archive is encrypted, and the archiver has no key.
     WouldBeClear,
     /// The leaders' clocks disagree about the requested time.
     ClocksDiffer,

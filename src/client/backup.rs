@@ -91,11 +91,14 @@ impl Client {
         let limit = (config.silence / 2).max(6 * began.elapsed());
         let (report, found) = oneshot::channel();
         runtime::spawn(async move {
-            let Credentials { admission, security, .. } = &credentials;
+            let Credentials { cluster_check, security, .. } = &credentials;
             let asking = members.into_iter().map(|member| {
                 let question = Question::like(hello.clone(), security.clone());
                 async move {
-                    admission.is_at(&member.client, question, limit).await.then_some(member.client)
+                    cluster_check
+                        .is_at(&member.client, question, limit)
+                        .await
+                        .then_some(member.client)
                 }
             });
             drop(report.send(join_all(asking).await));

@@ -7,13 +7,13 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorate_net::tls::{Pair, Security};
-use quorate_protocol::client::{Config, Home, Learning, Resume, Session};
+use quorate_protocol::client::{ClusterCheck, Config, Learning, Resume, Session};
 use quorate_protocol::types::Moment;
 use quorate_protocol::wire::client::{ErrorCode, Op, Relay};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
-use crate::cluster_check::Admission;
+use crate::cluster_check::SharedClusterCheck;
 use crate::driver::Driver;
 use crate::early_hello::EarlyHello;
 use crate::link::{Credentials, Link};
@@ -323,11 +323,12 @@ impl Builder {
             let text = "a cluster's name must have 1 to 64 characters from a-z, 0-9 and -";
             return Err(Error::refused(ErrorCode::BadRequest, text));
         }
-        let home = Home::new(self.cluster, &endpoints);
-        let admission = Admission::new(home, self.deadline.min(self.config.silence) / 2);
+        let check = ClusterCheck::new(self.cluster, &endpoints);
+        let cluster_check =
+            SharedClusterCheck::new(check, self.deadline.min(self.config.silence) / 2);
         let name = self.config.client_name.as_ref().filter(|name| name.is_ascii());
         let program = name.and_then(|name| name.parse().ok());
-        let credentials = Credentials { security, program, token_file, admission };
+        let credentials = Credentials { security, program, token_file, cluster_check };
         self.config.endpoints = endpoints;
         self.config.wall_clock = wall_clock();
         if self.is_short_lived {

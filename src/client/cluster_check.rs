@@ -1,5 +1,5 @@
-//! Makes the requests that [`Home`] needs to decide whether a node belongs to the client's cluster
-//! and store.
+//! Makes the requests that [`ClusterCheck`] needs to decide whether a node belongs to the client's
+//! cluster and store.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use bytes::BytesMut;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use quorate_net::tls::Security;
-use quorate_protocol::client::{Dial, Home, Verdict};
+use quorate_protocol::client::{ClusterCheck, Dial, HelloDecision};
 use quorate_protocol::wire::client::{Hello, Introduction, Op, encode_request};
 use quorate_sync::{Mutex, MutexGuard};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -18,26 +18,26 @@ use crate::socket::{Event, Socket};
 /// The log target of the warning about a node of another cluster.
 pub const OTHER_CLUSTER_LOG: &str = "quorate_client::other_cluster";
 
-/// The [`Home`] that all connections of a client share.
+/// The [`ClusterCheck`] that all connections of a client share.
 #[derive(Clone, Debug)]
-pub(crate) struct Admission {
-    home: Arc<Mutex<Home>>,
+pub(crate) struct SharedClusterCheck {
+    check: Arc<Mutex<ClusterCheck>>,
     /// The longest wait for other nodes. It leaves the connection and its calls time to finish.
-    most_patience: Duration,
+    most_time_limit: Duration,
 }
 
-impl Admission {
-    pub(crate) fn new(home: Home, most_patience: Duration) -> Self {
-        Self { home: Arc::new(Mutex::new(home)), most_patience }
+impl SharedClusterCheck {
+    pub(crate) fn new(check: ClusterCheck, most_time_limit: Duration) -> Self {
+        Self { check: Arc::new(Mutex::new(check)), most_time_limit }
     }
 
-    fn home(&self) -> MutexGuard<'_, Home> {
-        self.home.lock()
+    fn check(&self) -> MutexGuard<'_, ClusterCheck> {
+        self.check.lock()
     }
 
-    /// See [`Home::thin_out`].
+    /// See [`ClusterCheck::thin_out`].
     pub(crate) fn thin_out(&self, dial: &mut Dial) {
-        self.home().thin_out(dial);
+        self.check().thin_out(dial);
     }
 
     /// Decides on the `reply` that `address` gave to `hello`, after asking other nodes if needed.
@@ -48,25 +48,28 @@ impl Admission {
         reply: Introduction,
         question: Question,
         opening: Duration,
-    ) -> BoxFuture<'static, Verdict> {
-        let admission = self.clone();
+    ) -> BoxFuture<'static, HelloDecision> {
+        let cluster_check = self.clone();
         Box::pin(async move {
-            let mut verdict = admission.home().judge(&address, &reply);
-            if let Verdict::Ask(addresses) = verdict {
-                let answers = admission.ask_all(addresses, &question).await;
-                verdict = admission.home().conclude(&address, &reply, &answers);
+            let mut decision = cluster_check.check().judge(&address, &reply);
+            if let HelloDecision::Ask(addresses) = decision {
+                let answers = cluster_check.ask_all(addresses, &question).await;
+                decision = cluster_check.check().conclude(&address, &reply, &answers);
             }
-            if verdict == Verdict::Believe {
-                let patience = admission.most_patience.max(opening * 5 / 2);
-                let _ =
-                    timeout(patience, admission.ask_witnesses(&address, &reply, &question)).await;
-                verdict = admission.home().judge_store(&address, &reply);
+            if decision == HelloDecision::Believe {
+                let time_limit = cluster_check.most_time_limit.max(opening * 5 / 2);
+                let _ = timeout(
+                    time_limit,
+                    cluster_check.ask_nodes_to_ask(&address, &reply, &question),
+                )
+                .await;
+                decision = cluster_check.check().judge_store(&address, &reply);
             }
-            let warnings = admission.home().take_warnings();
+            let warnings = cluster_check.check().take_warnings();
             for warning in warnings {
                 log::warn!(target: OTHER_CLUSTER_LOG, "{warning}");
             }
-            verdict
+            decision
         })
     }
 
@@ -76,19 +79,20 @@ impl Admission {
         let Ok((_, Some(reply))) = timeout(limit, question.ask(address.to_owned())).await else {
             return false;
         };
-        self.judge(address.to_owned(), reply, question, began.elapsed()).await == Verdict::Believe
+        self.judge(address.to_owned(), reply, question, began.elapsed()).await
+            == HelloDecision::Believe
     }
 
     /// Asks other nodes, until one confirms that this node has the client's store, or all have
     /// answered.
-    async fn ask_witnesses(&self, address: &str, reply: &Introduction, question: &Question) {
-        let witnesses = self.home().witnesses(address, reply);
+    async fn ask_nodes_to_ask(&self, address: &str, reply: &Introduction, question: &Question) {
+        let nodes_to_ask = self.check().nodes_to_ask(address, reply);
         let mut pending: FuturesUnordered<_> =
-            witnesses.into_iter().map(|witness| question.ask(witness)).collect();
+            nodes_to_ask.into_iter().map(|witness| question.ask(witness)).collect();
         while let Some((witness, answer)) = pending.next().await {
-            let mut home = self.home();
-            answer.inspect(|answer| home.hear(&witness, answer));
-            if home.has_own_store(address, reply) {
+            let mut check = self.check();
+            answer.inspect(|answer| check.hear(&witness, answer));
+            if check.has_own_store(address, reply) {
                 return;
             }
         }
@@ -99,13 +103,13 @@ impl Admission {
         let asking = |address: String| question.ask(address);
         let mut pending: FuturesUnordered<_> = addresses.iter().cloned().map(asking).collect();
         let mut answers = Vec::new();
-        while self.home().awaits(&addresses, &answers) {
-            let until = began + self.home().patience().min(self.most_patience);
+        while self.check().awaits(&addresses, &answers) {
+            let until = began + self.check().time_limit().min(self.most_time_limit);
             let Ok(Some((address, answer))) = timeout_at(until, pending.next()).await else {
                 break;
             };
             if let Some(answer) = answer {
-                self.home().hear(&address, &answer);
+                self.check().hear(&address, &answer);
                 answers.push(answer);
             }
             addresses.retain(|other| *other != address);

@@ -9,7 +9,7 @@ use futures_util::Stream;
 use futures_util::stream::{BoxStream, StreamExt, unfold};
 
 use crate::lock_guard::{Held, LockError};
-use crate::wait_queue::{Contender, Line, contenders, in_order};
+use crate::wait_queue::{Contender, WaitQueue, contenders, in_order};
 use crate::{Client, Error, View};
 
 /// A named election; see [`Client::election`].
@@ -36,15 +36,15 @@ use crate::{Client, Error, View};
 pub struct Election {
     client: Client,
     prefix: String,
-    line: Line,
+    queue: WaitQueue,
 }
 
 impl Client {
     /// Returns the election with this name, shared by all clients that use the name.
     pub fn election(&self, name: impl AsRef<str>) -> Election {
         let prefix = format!("election/{}/", name.as_ref());
-        let line = Line::new(self.clone(), prefix.clone());
-        Election { client: self.clone(), prefix, line }
+        let queue = WaitQueue::new(self.clone(), prefix.clone());
+        Election { client: self.clone(), prefix, queue }
     }
 }
 
@@ -52,7 +52,7 @@ impl Election {
     /// Sets how long the other candidates wait for a dead leader. Default: 10 s,
     /// [`LEASE_TTL`](crate::LEASE_TTL).
     pub fn ttl(mut self, ttl: Duration) -> Self {
-        self.line.ttl = ttl;
+        self.queue.ttl = ttl;
         self
     }
 
@@ -63,7 +63,7 @@ impl Election {
     /// # Errors
     /// If the candidate could not be registered. See [`Client::call`].
     pub async fn campaign(&self, value: impl Into<Bytes>) -> Result<Held, Error> {
-        self.line.acquire(&value.into()).await
+        self.queue.acquire(&value.into()).await
     }
 
     /// Waits until this program is the leader, runs `work`, and resigns. If the leadership is lost
@@ -105,7 +105,7 @@ impl Election {
     /// # Errors
     /// See [`Client::call`].
     pub async fn candidates(&self) -> Result<Vec<Contender>, Error> {
-        self.line.contenders().await
+        self.queue.contenders().await
     }
 
     /// Returns a stream of the current leader and its successors.
@@ -125,8 +125,8 @@ impl Election {
 }
 
 fn first(view: &View, prefix: &str) -> Option<Contender> {
-    let line = in_order(prefix, view.entries().values().cloned());
-    contenders(line, 1).into_iter().next()
+    let queue = in_order(prefix, view.entries().values().cloned());
+    contenders(queue, 1).into_iter().next()
 }
 
 /// An endless stream that yields the current leader, then each change of the leader or its value.

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::clock::{self, sleep_until};
 use crate::error::stopped;
-use crate::lease_deadline::Validity;
+use crate::lease_deadline::LeaseDeadline;
 use crate::outage::GIVEN_UP;
 use crate::renewal::Renewer;
 use crate::runtime::{self, sleep};
@@ -73,7 +73,7 @@ pub struct Lease {
     client: Client,
     number: u64,
     ttl: Duration,
-    validity: Validity,
+    validity: LeaseDeadline,
     renewing: Task,
     released: bool,
     /// A lease may be dropped outside of any runtime.
@@ -84,7 +84,7 @@ impl Lease {
     pub(crate) async fn begin(client: &Client, ttl: Duration) -> Result<Self, Error> {
         let (renewer, sent) = grant(client, ttl).await?;
         let Renewer { number, ttl, .. } = renewer;
-        let validity = Validity::new(sent + safe_ttl(ttl));
+        let validity = LeaseDeadline::new(sent + safe_ttl(ttl));
         let renewing = Task::spawn(keep_alive(renewer, validity.clone(), sent));
         Ok(Self {
             client: client.clone(),
@@ -145,7 +145,7 @@ impl Lease {
     }
 
     /// The lease's local deadline. A caller that finds its lock's key deleted ends it early.
-    pub(crate) fn validity(&self) -> &Validity {
+    pub(crate) fn validity(&self) -> &LeaseDeadline {
         &self.validity
     }
 
@@ -389,7 +389,7 @@ pub(crate) fn too_slow() -> Error {
 }
 
 /// Renews a lease until it is lost.
-async fn keep_alive(mut renewer: Renewer, validity: Validity, granted: Duration) {
+async fn keep_alive(mut renewer: Renewer, validity: LeaseDeadline, granted: Duration) {
     let ttl = renewer.ttl;
     let mut renewed = granted;
     loop {

@@ -9,9 +9,9 @@ use crate::clock::{self, sleep_until};
 
 /// The [`clock`] time until which a lease is certainly held. It cannot be extended once it has passed.
 #[derive(Clone, Debug)]
-pub(crate) struct Validity(Arc<watch::Sender<Duration>>);
+pub(crate) struct LeaseDeadline(Arc<watch::Sender<Duration>>);
 
-impl Validity {
+impl LeaseDeadline {
     pub(crate) fn new(until: Duration) -> Self {
         Self(Arc::new(watch::Sender::new(until)))
     }
@@ -58,10 +58,10 @@ mod tests {
 
     #[test]
     fn an_expired_lease_cannot_be_extended() {
-        let validity = Validity::new(clock::now() + LONG);
+        let validity = LeaseDeadline::new(clock::now() + LONG);
         validity.extend(clock::now() + 2 * LONG);
         assert!(!validity.is_over());
-        let validity = Validity::new(clock::now());
+        let validity = LeaseDeadline::new(clock::now());
         assert!(validity.is_over());
         validity.extend(clock::now() + LONG);
         assert!(validity.is_over(), "a late renewal does not bring it back");
@@ -69,7 +69,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_early_end_wakes_waiters() {
-        let validity = Validity::new(clock::now() + LONG);
+        let validity = LeaseDeadline::new(clock::now() + LONG);
         let over = tokio::spawn(validity.clone().over());
         tokio::task::yield_now().await;
         assert!(!over.is_finished());

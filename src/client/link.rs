@@ -7,13 +7,13 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
 use quorate_net::tls::Security;
-use quorate_protocol::client::{Dial, Verdict};
+use quorate_protocol::client::{Dial, HelloDecision};
 use quorate_protocol::wire::client::{
     Hello, Introduction, Op, Replies, Success, decode_success, encode_answer, encode_request,
 };
 use tokio_tungstenite::tungstenite::http::HeaderValue;
 
-use crate::cluster_check::{Admission, Question};
+use crate::cluster_check::{Question, SharedClusterCheck};
 use crate::early_hello::EarlyHello;
 use crate::link_token::{LinkToken, hello_in};
 use crate::slow_dials::SlowDials;
@@ -28,7 +28,7 @@ pub(crate) struct Credentials {
     /// The program's name. A full node reads it before it accepts the websocket.
     pub(crate) program: Option<HeaderValue>,
     pub(crate) token_file: Option<TokenFile>,
-    pub(crate) admission: Admission,
+    pub(crate) cluster_check: SharedClusterCheck,
 }
 
 /// How far a connection is with its `hello`.
@@ -39,7 +39,7 @@ enum Greeting {
     Held {
         frame: Bytes,
         has_opened_session: bool,
-        verdict: BoxFuture<'static, Verdict>,
+        decision: BoxFuture<'static, HelloDecision>,
     },
     Over,
 }
@@ -118,7 +118,7 @@ impl Link {
     }
 
     pub(crate) fn race(&mut self, mut dial: Dial) {
-        self.credentials.admission.thin_out(&mut dial);
+        self.credentials.cluster_check.thin_out(&mut dial);
         log::debug!("opening a {} to {}", self.name, dial.address);
         self.socket.leave();
         self.address.clone_from(&dial.address);
@@ -165,12 +165,12 @@ impl Link {
     /// The socket's next event. A node of another cluster appears as a lost connection.
     async fn admitted_event(&mut self) -> Event {
         loop {
-            if let Greeting::Held { frame, has_opened_session, verdict } = &mut self.greeting {
-                let verdict = verdict.await;
+            if let Greeting::Held { frame, has_opened_session, decision } = &mut self.greeting {
+                let decision = decision.await;
                 let frame = std::mem::take(frame);
                 let has_opened_session = *has_opened_session;
                 self.greeting = Greeting::Over;
-                return self.follow(verdict, frame, has_opened_session);
+                return self.follow(decision, frame, has_opened_session);
             }
             let event = self.slow_dials.event_of(&mut self.socket).await;
             let (Event::Frame(frame), Greeting::Sent(hello)) = (&event, &self.greeting) else {
@@ -178,19 +178,20 @@ impl Link {
             };
             let Some(reply) = Introduction::in_frame(frame) else { return event };
             let has_opened_session = hello.session.is_none() && reply.session != 0;
-            let Credentials { admission, security, .. } = &self.credentials;
+            let Credentials { cluster_check, security, .. } = &self.credentials;
             let question = Question::like(hello.clone(), security.clone());
-            let verdict = admission.judge(self.address.clone(), reply, question, self.opening());
-            self.greeting = Greeting::Held { frame: frame.clone(), has_opened_session, verdict };
+            let decision =
+                cluster_check.judge(self.address.clone(), reply, question, self.opening());
+            self.greeting = Greeting::Held { frame: frame.clone(), has_opened_session, decision };
         }
     }
 
-    fn follow(&mut self, verdict: Verdict, frame: Bytes, has_opened_session: bool) -> Event {
-        let event = match verdict {
-            Verdict::Believe => return Event::Frame(frame),
-            Verdict::PassOver(reason) => Event::Lost(reason),
-            Verdict::Ask(_) => unreachable!("the questions have been asked"),
-            Verdict::Refuse(failure) => {
+    fn follow(&mut self, decision: HelloDecision, frame: Bytes, has_opened_session: bool) -> Event {
+        let event = match decision {
+            HelloDecision::Believe => return Event::Frame(frame),
+            HelloDecision::PassOver(reason) => Event::Lost(reason),
+            HelloDecision::Ask(_) => unreachable!("the questions have been asked"),
+            HelloDecision::Refuse(failure) => {
                 let mut refusal = BytesMut::new();
                 encode_answer(&mut refusal, 0, &Err(failure));
                 Event::Frame(refusal.freeze())

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::lock_guard::{Held, LockError};
-use crate::wait_queue::{Contender, Line};
+use crate::wait_queue::{Contender, WaitQueue};
 use crate::waiting::Limit;
 use crate::{Client, Error};
 
@@ -29,22 +29,22 @@ use crate::{Client, Error};
 /// [`try_acquire`](Self::try_acquire) does not wait.
 ///
 /// The lock is fair: waiters get it in order of arrival, and a release wakes only one. A waiter
-/// that is disconnected for longer than its time to live moves to the end of the line. See [`Held`]
-/// for the guarantees and their limits.
+/// that is disconnected for longer than its time to live moves to the end of the queue. See
+/// [`Held`] for the guarantees and their limits.
 ///
 /// The lock `nightly` is stored under `lock/nightly/…`, one key per holder or waiter.
 #[derive(Clone, Debug)]
 #[must_use = "nothing is locked before it is acquired"]
 pub struct Lock {
-    line: Line,
+    queue: WaitQueue,
     holder: Bytes,
 }
 
 impl Client {
     /// Returns the lock with this name, shared by all clients that use the name.
     pub fn lock(&self, name: impl AsRef<str>) -> Lock {
-        let line = Line::new(self.clone(), format!("lock/{}/", name.as_ref()));
-        Lock { line, holder: format!("process {}", std::process::id()).into() }
+        let queue = WaitQueue::new(self.clone(), format!("lock/{}/", name.as_ref()));
+        Lock { queue, holder: format!("process {}", std::process::id()).into() }
     }
 
     /// Acquires several locks and returns them sorted by name. They are always acquired in that
@@ -93,14 +93,14 @@ impl Lock {
     /// Makes the lock a semaphore with `count` holders at once. All clients that use the name must
     /// give the same number. Default: 1.
     pub fn slots(mut self, count: usize) -> Self {
-        self.line.slots = count.max(1);
+        self.queue.slots = count.max(1);
         self
     }
 
     /// Sets how long other clients wait for a dead holder. Default: 10 s,
     /// [`LEASE_TTL`](crate::LEASE_TTL).
     pub fn ttl(mut self, ttl: Duration) -> Self {
-        self.line.ttl = ttl;
+        self.queue.ttl = ttl;
         self
     }
 
@@ -125,17 +125,17 @@ impl Lock {
         self.run(work).await?
     }
 
-    /// Waits for the lock without a time limit. Dropping the future leaves the line.
+    /// Waits for the lock without a time limit. Dropping the future leaves the queue.
     ///
     /// # Errors
-    /// If joining the line fails; see [`Client::call`]. After joining, the call waits through
+    /// If joining the queue fails; see [`Client::call`]. After joining, the call waits through
     /// outages.
     pub async fn acquire(&self) -> Result<Held, Error> {
-        self.line.acquire(&self.holder).await
+        self.queue.acquire(&self.holder).await
     }
 
     /// Waits up to `time` for the lock, and returns `None` on timeout. A free lock is acquired
-    /// however short `time` is, so joining and leaving the line may each take up to a second. Zero
+    /// however short `time` is, so joining and leaving the queue may each take up to a second. Zero
     /// is the same as [`try_acquire`](Self::try_acquire).
     ///
     /// # Errors
@@ -144,7 +144,7 @@ impl Lock {
         if time.is_zero() {
             return self.try_acquire().await;
         }
-        self.line.acquire_until(&self.holder, Limit::after(time)).await
+        self.queue.acquire_until(&self.holder, Limit::after(time)).await
     }
 
     /// Takes the lock if it is free and has no waiters. Returns `None` otherwise.
@@ -152,7 +152,7 @@ impl Lock {
     /// # Errors
     /// See [`acquire`](Self::acquire).
     pub async fn try_acquire(&self) -> Result<Option<Held>, Error> {
-        self.line.try_acquire(&self.holder).await
+        self.queue.try_acquire(&self.holder).await
     }
 
     /// Lists the holders and waiters, in the order in which they get the lock.
@@ -160,6 +160,6 @@ impl Lock {
     /// # Errors
     /// See [`Client::call`].
     pub async fn contenders(&self) -> Result<Vec<Contender>, Error> {
-        self.line.contenders().await
+        self.queue.contenders().await
     }
 }

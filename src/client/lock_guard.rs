@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_protocol::wire::client::{EventKind, Watch, Watched};
 
 use crate::lease::{Lease, Lost};
-use crate::lease_deadline::Validity;
+use crate::lease_deadline::LeaseDeadline;
 use crate::runtime::{sleep, timeout};
 use crate::task::Task;
 use crate::waiting::{PAUSE, RELEASE_WAIT, is_temporary};
@@ -69,7 +69,7 @@ impl Held {
     }
 
     /// The fencing number, which is higher than that of every earlier holder. It is the revision at
-    /// which the holder joined the line.
+    /// which the holder joined the queue.
     #[must_use]
     pub fn fence(&self) -> u64 {
         self.fence
@@ -185,7 +185,7 @@ impl Held {
 
 /// Marks the lease as lost when the key is deleted. If no watch is possible, renewals still notice
 /// a revoked lease.
-async fn watch_key(client: Client, key: Bytes, fence: u64, validity: Validity) {
+async fn watch_key(client: Client, key: Bytes, fence: u64, validity: LeaseDeadline) {
     let mut seen = fence;
     while let Err(error) = removal(&client, &key, seen).await {
         if !is_temporary(&error) {

@@ -1,4 +1,4 @@
-//! The first-come, first-served waiting line that locks and elections are built on.
+//! The first-come, first-served wait queue that locks and elections are built on.
 //!
 //! Each contender writes a key under a common prefix, attached to its own lease. The keys with the
 //! lowest `create_revision` hold the lock. No coordinator is needed, and the key of a dead
@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_protocol::wire::client::is_line_key;
+use quorate_protocol::wire::client::is_wait_queue_key;
 use quorate_protocol::wire::client::{Events, KeyRange, KeyValue, Range, Watch, Watched};
 
 use crate::lease::{is_gone, too_slow};
@@ -20,8 +20,8 @@ use crate::{Client, Error, EventKind, Txn};
 const LOG_TARGET: &str = "quorate_client::line";
 
 /// A waiter polls if it cannot start a watch, as when the connection has too many watches. Each
-/// waiter ahead of it adds this much to its polling interval, so that a long line does not keep the
-/// cluster busy.
+/// waiter ahead of it adds this much to its polling interval, so that a long queue does not keep
+/// the cluster busy.
 const PAUSE_PER_PLACE: Duration = Duration::from_millis(5);
 
 /// The number of hex digits of the lease number at the end of a key.
@@ -41,9 +41,9 @@ pub struct Contender {
     pub holds: bool,
 }
 
-/// The waiting line of one lock or election.
+/// The wait queue of one lock or election.
 #[derive(Clone, Debug)]
-pub(crate) struct Line {
+pub(crate) struct WaitQueue {
     client: Client,
     prefix: String,
     /// How many contenders may hold the lock at once.
@@ -52,19 +52,19 @@ pub(crate) struct Line {
     pub(crate) ttl: Duration,
 }
 
-impl Line {
+impl WaitQueue {
     pub(crate) fn new(client: Client, prefix: String) -> Self {
         Self { client, prefix, slots: 1, ttl: crate::LEASE_TTL }
     }
 
-    /// Waits for the lock without a time limit. Dropping the future leaves the line.
+    /// Waits for the lock without a time limit. Dropping the future leaves the queue.
     pub(crate) async fn acquire(&self, value: &Bytes) -> Result<Held, Error> {
         let mut held = self.join(value).await?;
         self.wait_and_rejoin(&mut held, value).await?;
         Ok(held.with_key_watch())
     }
 
-    /// Waits for the lock until `limit`, then gives up and leaves the line.
+    /// Waits for the lock until `limit`, then gives up and leaves the queue.
     pub(crate) async fn acquire_until(
         &self,
         value: &Bytes,
@@ -85,8 +85,8 @@ impl Line {
 
     /// Takes the lock only if it is free now.
     pub(crate) async fn try_acquire(&self, value: &Bytes) -> Result<Option<Held>, Error> {
-        let (line, _) = self.read().await?;
-        if line.len() >= self.slots {
+        let (queue, _) = self.read().await?;
+        if queue.len() >= self.slots {
             return Ok(None);
         }
         for _ in 0..LEASE_ATTEMPTS {
@@ -108,11 +108,11 @@ impl Line {
     }
 
     async fn has_turn(&self, held: &Held) -> Result<bool, Error> {
-        let (line, _) = self.read().await?;
-        Ok(self.ahead(&line, held).is_some_and(|ahead| ahead.is_empty()) && !held.is_lost())
+        let (queue, _) = self.read().await?;
+        Ok(self.ahead(&queue, held).is_some_and(|ahead| ahead.is_empty()) && !held.is_lost())
     }
 
-    /// Waits for the lock, and rejoins the line whenever the place is lost, as in an outage.
+    /// Waits for the lock, and rejoins the queue whenever the place is lost, as in an outage.
     async fn wait_and_rejoin(&self, held: &mut Held, value: &Bytes) -> Result<(), Error> {
         while !self.wait(held).await {
             match self.join(value).await {
@@ -127,7 +127,7 @@ impl Line {
         Ok(())
     }
 
-    /// Joins the end of the line.
+    /// Joins the end of the queue.
     async fn join(&self, value: &Bytes) -> Result<Held, Error> {
         for _ in 0..LEASE_ATTEMPTS {
             let lease = self.client.lease_of(self.ttl).await?;
@@ -142,7 +142,7 @@ impl Line {
         Err(too_slow())
     }
 
-    /// Waits for the lock. Returns false if the place in the line is lost.
+    /// Waits for the lock. Returns false if the place in the queue is lost.
     async fn wait(&self, held: &Held) -> bool {
         let turn = async {
             loop {
@@ -159,11 +159,11 @@ impl Line {
         held.lease().during(turn).await.unwrap_or(false)
     }
 
-    /// Reads the line. Returns `Some(true)` if the lock is held and `Some(false)` if the place is
+    /// Reads the queue. Returns `Some(true)` if the lock is held and `Some(false)` if the place is
     /// lost. Otherwise waits until enough contenders ahead have left, and returns `None`.
     async fn step(&self, held: &Held) -> Result<Option<bool>, Error> {
-        let (line, revision) = self.read().await?;
-        let Some(mut ahead) = self.ahead(&line, held) else { return Ok(Some(false)) };
+        let (queue, revision) = self.read().await?;
+        let Some(mut ahead) = self.ahead(&queue, held) else { return Ok(Some(false)) };
         // With one slot, each waiter watches only its predecessor, so a release wakes one waiter.
         let keys = match (self.slots, ahead.last()) {
             (_, None) => return Ok(Some(true)),
@@ -175,7 +175,7 @@ impl Line {
         let mut watching = match self.client.watch(watch).await {
             Ok(watching) => watching,
             Err(error) => {
-                let place = line.partition_point(|entry| entry.create_revision < held.fence());
+                let place = queue.partition_point(|entry| entry.create_revision < held.fence());
                 sleep(PAUSE_PER_PLACE * u32::try_from(place).unwrap_or(u32::MAX)).await;
                 return Err(error);
             }
@@ -189,21 +189,21 @@ impl Line {
 
     /// The keys that `held` must wait for: empty if it has the lock, `None` if it has lost its
     /// place.
-    fn ahead(&self, line: &[KeyValue], held: &Held) -> Option<Vec<Bytes>> {
-        let place = line.iter().position(|entry| entry.key == held.key())?;
+    fn ahead(&self, queue: &[KeyValue], held: &Held) -> Option<Vec<Bytes>> {
+        let place = queue.iter().position(|entry| entry.key == held.key())?;
         let first = if self.slots == 1 { place.saturating_sub(1) } else { 0 };
-        let ahead = if place < self.slots { &[] } else { line.get(first..place)? };
+        let ahead = if place < self.slots { &[] } else { queue.get(first..place)? };
         Some(ahead.iter().map(|entry| entry.key.clone()).collect())
     }
 
-    /// Returns the line in order, and the revision at which it was read.
+    /// Returns the queue in order, and the revision at which it was read.
     async fn read(&self) -> Result<(Vec<KeyValue>, u64), Error> {
         loop {
             let (entries, revision) = self.entries().await?;
             let lacks_lease = |entry: &&KeyValue| {
                 entry.lease == 0
                     && entry.key.len() == self.prefix.len() + NUMBER
-                    && is_line_key(&entry.key)
+                    && is_wait_queue_key(&entry.key)
             };
             match entries.iter().find(lacks_lease) {
                 Some(place) => self.repair(place).await?,
@@ -233,23 +233,23 @@ impl Line {
     }
 }
 
-/// Selects and sorts the line's entries. Longer keys belong to a nested name, such as `a/b` under
+/// Selects and sorts the queue's entries. Longer keys belong to a nested name, such as `a/b` under
 /// `a`, and are skipped.
 pub(crate) fn in_order(prefix: &str, entries: impl IntoIterator<Item = KeyValue>) -> Vec<KeyValue> {
     let is_place = |entry: &KeyValue| entry.lease != 0 && entry.key.len() == prefix.len() + NUMBER;
-    let mut line: Vec<KeyValue> = entries.into_iter().filter(is_place).collect();
-    line.sort_by_key(|entry| entry.create_revision);
-    line
+    let mut queue: Vec<KeyValue> = entries.into_iter().filter(is_place).collect();
+    queue.sort_by_key(|entry| entry.create_revision);
+    queue
 }
 
-pub(crate) fn contenders(line: Vec<KeyValue>, slots: usize) -> Vec<Contender> {
+pub(crate) fn contenders(queue: Vec<KeyValue>, slots: usize) -> Vec<Contender> {
     let contender = |(place, entry): (usize, KeyValue)| Contender {
         value: entry.value,
         fence: entry.create_revision,
         lease: entry.lease,
         holds: place < slots,
     };
-    line.into_iter().enumerate().map(contender).collect()
+    queue.into_iter().enumerate().map(contender).collect()
 }
 
 #[cfg(test)]
@@ -263,15 +263,15 @@ mod tests {
     }
 
     #[test]
-    fn the_line_is_in_order_of_arrival_and_skips_nested_names() {
+    fn the_queue_is_in_order_of_arrival_and_skips_nested_names() {
         let keys = [
             entry("lock/a/00000000000000aa", 5),
             entry("lock/a/00000000000000bb", 3),
             entry("lock/a/b/00000000000000cc", 2),
             entry("lock/a/c", 1),
         ];
-        let line = contenders(in_order("lock/a/", keys), 1);
-        let found: Vec<_> = line.iter().map(|one| (one.fence, one.holds)).collect();
+        let queue = contenders(in_order("lock/a/", keys), 1);
+        let found: Vec<_> = queue.iter().map(|one| (one.fence, one.holds)).collect();
         assert_eq!(found, [(3, true), (5, false)]);
     }
 }

@@ -1,9 +1,10 @@
 //! Keeps a node from answering from an older state than one that it has served.
 //!
 //! A node starts from its checkpoint, and Raft does not store the commit index. So the node records
-//! the last applied entry before it answers anything from that state. That entry is its *floor* at
-//! the next start. It is committed and on the node's own disk, so the node applies its log up to
-//! there without a leader. Until then it answers no stale read or status, and starts no watch.
+//! the last applied entry before it answers anything from that state. That entry is its *applied
+//! watermark* at the next start. It is committed and on the node's own disk, so the node applies
+//! its log up to there without a leader. Until then it answers no stale read or status, and starts
+//! no watch.
 //!
 //! The record is written without a sync, which is enough to survive a crash of the process. It is
 //! synced twice a second, so a power failure takes a node back by less than a second.
@@ -18,15 +19,15 @@ use quorate_raft::{Boot, Input};
 /// How often the record is synced.
 pub const SYNC_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long a request waits for the floor before its client is sent elsewhere.
-pub const PATIENCE: Duration = Duration::from_secs(2);
+/// How long a request waits for the applied watermark before its client is sent elsewhere.
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The record of the last applied entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Applied {
     /// The entry.
     pub entry: Position,
-    /// Where it was durable. The [verdict](crate::startup_check) expects to find it there.
+    /// Where it was durable. The [startup check](crate::startup_check) expects to find it there.
     pub source: Source,
 }
 
@@ -42,7 +43,7 @@ pub enum Source {
 }
 
 /// Stores the last applied entry of a node.
-pub trait FloorStore: Send + Sync {
+pub trait WatermarkStore: Send + Sync {
     /// The entry that was stored when the node started, if the record could be read.
     fn found(&self) -> Option<Position>;
 
@@ -61,14 +62,15 @@ pub trait FloorStore: Send + Sync {
 
 /// The entry that a node must apply before it answers from its own state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Floor {
+pub struct AppliedWatermark {
     entry: Position,
     is_committed: bool,
 }
 
-impl Floor {
-    /// The floor of a starting node. Without a record, as after an upgrade, the node may have served
-    /// any entry in its log, and only a leader knows whether the last one is committed.
+impl AppliedWatermark {
+    /// The applied watermark of a starting node. Without a record, as after an upgrade, the node
+    /// may have served any entry in its log, and only a leader knows whether the last one is
+    /// committed.
     #[must_use]
     pub fn at_start(recorded: Option<Position>, boot: &Boot) -> Self {
         if let Some(entry) = recorded {
@@ -79,23 +81,24 @@ impl Floor {
         Self { entry, is_committed: false }
     }
 
-    /// The input that makes Raft apply the log up to the floor without a leader.
+    /// The input that makes Raft apply the log up to the applied watermark without a leader.
     #[must_use]
     pub fn replay(self) -> Option<Input> {
         self.is_committed.then_some(Input::Committed(self.entry))
     }
 
     /// Whether a state is at least as new as all that the node has served. An entry of a later term
-    /// follows all that was committed in the floor's term, even if it replaced the floor's entry.
+    /// follows all that was committed in the watermark's term, even if it replaced the watermark's
+    /// entry.
     #[must_use]
     pub fn is_reached_by(self, applied: Position) -> bool {
         applied >= self.entry
     }
 }
 
-/// The refusal of a request that a node cannot answer before it has reached its floor.
+/// The refusal of a request that a node cannot answer before it has reached its applied watermark.
 #[must_use]
-pub fn below_floor(node: NodeId) -> Failure {
+pub fn below_watermark(node: NodeId) -> Failure {
     let text = format!(
         "node {node} has restarted, and has not caught up with the data that it served before the \
          restart: ask another node, or retry after a pause"
@@ -123,24 +126,24 @@ mod tests {
 
     #[test]
     fn a_new_node_has_served_nothing() {
-        let floor = Floor::at_start(None, &Boot::first(Membership::default()));
-        assert!(floor.is_reached_by(Position::default()));
+        let watermark = AppliedWatermark::at_start(None, &Boot::first(Membership::default()));
+        assert!(watermark.is_reached_by(Position::default()));
     }
 
     #[test]
     fn a_recorded_entry_is_applied_without_a_leader() {
-        let floor = Floor::at_start(Some(at(2, 2)), &boot());
-        assert!(matches!(floor.replay(), Some(Input::Committed(entry)) if entry == at(2, 2)));
-        assert!(!floor.is_reached_by(at(1, 1)));
-        assert!(floor.is_reached_by(at(2, 2)));
+        let watermark = AppliedWatermark::at_start(Some(at(2, 2)), &boot());
+        assert!(matches!(watermark.replay(), Some(Input::Committed(entry)) if entry == at(2, 2)));
+        assert!(!watermark.is_reached_by(at(1, 1)));
+        assert!(watermark.is_reached_by(at(2, 2)));
     }
 
     #[test]
     fn without_a_record_the_last_entry_must_be_applied_or_replaced() {
-        let floor = Floor::at_start(None, &boot());
-        assert!(floor.replay().is_none(), "the entry may not be committed");
-        assert!(!floor.is_reached_by(at(2, 2)), "the status shows the applied index too");
-        assert!(floor.is_reached_by(at(2, 3)));
-        assert!(floor.is_reached_by(at(3, 2)));
+        let watermark = AppliedWatermark::at_start(None, &boot());
+        assert!(watermark.replay().is_none(), "the entry may not be committed");
+        assert!(!watermark.is_reached_by(at(2, 2)), "the status shows the applied index too");
+        assert!(watermark.is_reached_by(at(2, 3)));
+        assert!(watermark.is_reached_by(at(3, 2)));
     }
 }

@@ -27,7 +27,7 @@ const READ_ENTRIES: usize = 8_192;
 
 /// Describes a node's state at a moment when it had applied every acknowledged write.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Mark {
+pub struct StateStamp {
     /// The applied index.
     pub index: Index,
     /// The store's revision.
@@ -51,7 +51,7 @@ pub struct Head {
     pub after_fingerprint: u32,
     /// In a node's answer, the node's present state. In a file, the states that result from
     /// applying the file's entries.
-    pub marks: Vec<Mark>,
+    pub marks: Vec<StateStamp>,
 }
 
 /// A run of consecutive log entries.

@@ -15,7 +15,7 @@ use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{ClusterId, Index, Membership, NodeId};
 use quorate_raft::{Boot, LogStore};
 use quorate_state::kv::StateMachine;
-use quorate_store::applied_watermark::FloorFile;
+use quorate_store::applied_watermark::WatermarkFile;
 use quorate_store::checkpoint::{CheckpointError, Loaded, SledCheckpoints};
 use quorate_store::damaged_checkpoints;
 use quorate_store::data_dir::{DataDir, Wanted};
@@ -113,7 +113,7 @@ fn load(
     let state_files = Box::new(OnDisk::of(&node.data_dir, &checkpoints));
     let presence = Presence::of(log_files, &checkpoints);
     let checkpoints = Box::new(checkpoints.beside_other_work());
-    let floor = FloorFile::open(&node.data_dir, data.incarnation());
+    let floor = WatermarkFile::open(&node.data_dir, data.incarnation());
     let floor = Arc::new(floor.map_err(|error| damaged(node, &error))?);
     let node_files = Some(Box::new(Files {
         config: config.clone(),
@@ -151,7 +151,7 @@ fn follow_decision(
     let failed = |error| damaged(node, &error);
     let examine = || {
         let found = examiner.examine().map_err(failed)?;
-        let (decision, _) = decide_opened(config, node, launcher, found.verdict.clone())?;
+        let (decision, _) = decide_opened(config, node, launcher, found.startup_check.clone())?;
         Ok::<_, Error>((decision, found))
     };
     let (mut decision, mut found) = examine()?;
@@ -351,7 +351,7 @@ impl quorate_protocol::store::Incarnations for StoredIncarnations {
         self.0.remember_level(level)
     }
 
-    fn record_outlived(&mut self, why: &str) -> String {
-        crate::founding::record_outlived(self.0.path(), why)
+    fn record_fenced(&mut self, why: &str) -> String {
+        crate::founding::record_fenced(self.0.path(), why)
     }
 }

@@ -128,7 +128,7 @@ impl From<Refusal> for Error {
         let (kind, code) = match cause {
             Cause::InUse => (ErrorKind::DataInUse, "data_directory"),
             Cause::InterruptedRestore
-            | Cause::Outlived
+            | Cause::Fenced
             | Cause::EtcdsFiles
             | Cause::Foreign
             | Cause::Newer => (ErrorKind::WrongData, "data_directory"),

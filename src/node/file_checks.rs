@@ -6,7 +6,7 @@ use quorate_actors::background::housekeeping::{NodeFiles, Notes, Reloaded};
 use quorate_actors::monitoring::events::timeline::{Earlier, Unsaved};
 use quorate_actors::shared::settings::Settings;
 use quorate_config::{Config, Node};
-use quorate_core::startup_check::Verdict;
+use quorate_core::startup_check::StartupCheck;
 use quorate_protocol::store::TokenRequest;
 use quorate_protocol::types::Membership;
 use quorate_store::data_dir::{DataDir, Wanted};
@@ -134,7 +134,7 @@ impl Files {
     /// Checks that the next start would go on with the node's store. [`NodeFiles::directory`]
     /// reports a directory that the node cannot use even now.
     fn check_next_start(&self, next: &Config, node: &Node) -> Result<(), String> {
-        let decided = decide_opened(next, node, self.launcher, Verdict::Start);
+        let decided = decide_opened(next, node, self.launcher, StartupCheck::Start);
         match decided.ok().and_then(|(decision, files)| decision.obstacle(&files)) {
             Some(why) if self.is_own_directory(&self.node, &self.wanted).is_ok() => Err(why),
             _ => Ok(()),

@@ -14,7 +14,7 @@ use quorate_core::wal::Keep;
 use quorate_protocol::types::Index;
 use quorate_store::data_dir::DataDir;
 use quorate_store::first_start::FirstStartFile;
-use quorate_store::layout::{self, OUTLIVED, Property};
+use quorate_store::layout::{self, FENCED, Property};
 use quorate_store::startup_check::Examiner;
 
 use crate::Error;
@@ -34,18 +34,18 @@ pub fn is_from_flags(file: &Path) -> bool {
 /// whose first member only ever lists itself: after losing its disk, that member founds a second
 /// cluster.
 #[must_use]
-pub fn outlived_file(dir: &Path) -> PathBuf {
-    dir.join(OUTLIVED)
+pub fn fenced_file(dir: &Path) -> PathBuf {
+    dir.join(FENCED)
 }
 
-/// Durably writes [`outlived_file`], and returns the message with which the node stops.
+/// Durably writes [`fenced_file`], and returns the message with which the node stops.
 #[must_use]
-pub fn record_outlived(dir: &Path, why: &str) -> String {
-    match quorate_store::data_dir::write(dir, OUTLIVED, why) {
+pub fn record_fenced(dir: &Path, why: &str) -> String {
+    match quorate_store::data_dir::write(dir, FENCED, why) {
         Ok(()) => why.to_owned(),
         Err(error) => format!(
             "{why}. Do not restart this node as it is: it cannot record this in {}: {error}",
-            outlived_file(dir).display()
+            fenced_file(dir).display()
         ),
     }
 }

@@ -93,8 +93,8 @@ pub fn settings(config: &Config, node: &Node, data: &DataDir) -> Settings {
         slow_sync: Duration::from_millis(config.log.slow_sync_ms),
         close_wait: Duration::from_secs(1),
         playground: None,
-        outlived_file: (!config.etcd.name.is_empty())
-            .then(|| crate::founding::outlived_file(&node.data_dir)),
+        fenced_file: (!config.etcd.name.is_empty())
+            .then(|| crate::founding::fenced_file(&node.data_dir)),
         founded: crate::founding::founded(config, data),
         process: crate::process::used,
     }

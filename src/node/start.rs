@@ -5,9 +5,9 @@ use quorate_config::{Config, Node};
 use quorate_core::start::{
     Answers, Configured, Decision, EtcdFlags, Files, Flags, Part, Step, decide,
 };
-use quorate_core::startup_check::Verdict;
+use quorate_core::startup_check::StartupCheck;
 use quorate_store::data_dir::{DataDir, DataDirError, survey, survey_unlocked};
-use quorate_store::layout::OUTLIVED;
+use quorate_store::layout::FENCED;
 use quorate_store::restoring;
 
 use crate::Error;
@@ -67,8 +67,8 @@ pub fn advance(
             }
         }
         match decision {
-            Decision::Prepare(Step::ForgetOutlived) => {
-                std::fs::remove_file(dir.join(OUTLIVED)).map_err(failed)?;
+            Decision::Prepare(Step::ForgetFenced) => {
+                std::fs::remove_file(dir.join(FENCED)).map_err(failed)?;
             }
             Decision::Refuse(refusal) => return Err(refusal.into()),
             Decision::Join(_) => {
@@ -82,15 +82,15 @@ pub fn advance(
     }
 }
 
-/// Reads the directory that this process has opened, and decides with that verdict on its data.
+/// Reads the directory that this process has opened, and decides with that check of its data.
 pub(crate) fn decide_opened(
     config: &Config,
     node: &Node,
     launcher: Launcher,
-    verdict: Verdict,
+    startup_check: StartupCheck,
 ) -> Result<(Decision, Files), DataDirError> {
     let files = survey(&node.data_dir)?;
     // Whether the node founds or joins has been settled.
-    let files = Files { first_start: None, verdict: Some(verdict), ..files };
+    let files = Files { first_start: None, startup_check: Some(startup_check), ..files };
     Ok((decide(&files, &flags(config, node, launcher), &Answers::default()), files))
 }

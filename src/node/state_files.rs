@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use quorate_actors::background::scrub::StateFiles;
 use quorate_client::Bytes;
-use quorate_core::corruption_check::Standing;
+use quorate_core::corruption_check::QuarantineState;
 use quorate_protocol::store::Scrubbed;
 use quorate_protocol::types::Index;
 use quorate_store::checkpoint::SledCheckpoints;
@@ -27,12 +27,12 @@ impl OnDisk {
 }
 
 impl StateFiles for OnDisk {
-    fn standing(&self) -> Option<Standing> {
+    fn quarantine_state(&self) -> Option<QuarantineState> {
         quarantine::load(&self.data_dir)
     }
 
-    fn save_standing(&self, standing: &Standing) -> io::Result<()> {
-        quarantine::save(&self.data_dir, standing)
+    fn save_quarantine_state(&self, quarantine_state: &QuarantineState) -> io::Result<()> {
+        quarantine::save(&self.data_dir, quarantine_state)
     }
 
     fn set_aside(

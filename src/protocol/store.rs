@@ -141,7 +141,7 @@ pub trait Incarnations: Send {
     fn remember_level(&mut self, level: u64) -> io::Result<()>;
 
     /// Durably records why this disk must never serve again. Returns the message for the operator.
-    fn record_outlived(&mut self, why: &str) -> String;
+    fn record_fenced(&mut self, why: &str) -> String;
 }
 
 /// Each member's incarnation on first contact, by its id and the index of the entry that added it. A

@@ -6,7 +6,7 @@
 //!              ◄─────────────────── frames 2→1  rules of the way 2→1
 //! ```
 //!
-//! A [`Way`] is a direction between two [`Place`]s, across all their connections. Cutting the way
+//! A [`Way`] is a direction between two [`Party`]s, across all their connections. Cutting the way
 //! from 2 to 1 also drops node 2's replies on a connection that node 1 opened. Faults apply to
 //! whole websocket frames ([`frame`]), so a peer loses messages, never part of one. On encrypted
 //! connections they apply to TLS records.
@@ -32,7 +32,7 @@ pub use rules::{Counts, Delay, Rules};
 
 /// A sender or receiver of frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Place {
+pub enum Party {
     /// All clients together.
     Clients,
     /// A node.
@@ -43,22 +43,22 @@ pub enum Place {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Way {
     /// The sender.
-    pub from: Place,
+    pub from: Party,
     /// The receiver.
-    pub to: Place,
+    pub to: Party,
 }
 
 impl Way {
     /// The way from one place to another.
     #[must_use]
-    pub fn new(from: Place, to: Place) -> Self {
+    pub fn new(from: Party, to: Party) -> Self {
         Self { from, to }
     }
 
     /// The way from one node to another.
     #[must_use]
     pub fn nodes(from: u64, to: u64) -> Self {
-        Self::new(Place::Node(from), Place::Node(to))
+        Self::new(Party::Node(from), Party::Node(to))
     }
 
     /// The other direction.
@@ -150,7 +150,7 @@ impl Net {
     /// # Panics
     /// If no port is free.
     #[must_use]
-    pub fn link(&self, from: Place, to: Place, target: &str) -> String {
+    pub fn link(&self, from: Party, to: Party, target: &str) -> String {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
         listener.set_nonblocking(true).expect("a listener can be asynchronous");
         let address = listener.local_addr().expect("an address").to_string();
@@ -262,7 +262,7 @@ impl Net {
         let between = state
             .counts
             .iter()
-            .filter(|(way, _)| matches!((way.from, way.to), (Place::Node(_), Place::Node(_))));
+            .filter(|(way, _)| matches!((way.from, way.to), (Party::Node(_), Party::Node(_))));
         let mut total = Counts::default();
         for (_, counts) in between {
             total.add(counts);

@@ -181,8 +181,8 @@ impl Pump {
     }
 
     fn take_frame(&mut self, rules: &Rules, frame: &Frame) -> Result<(), Broken> {
-        let between_nodes = matches!(self.way.from, super::Place::Node(_))
-            && matches!(self.way.to, super::Place::Node(_));
+        let between_nodes = matches!(self.way.from, super::Party::Node(_))
+            && matches!(self.way.to, super::Party::Node(_));
         let messages = if between_nodes { frame.messages() } else { None };
         let Some(messages) = messages else {
             return self.decide(rules, frame, Treatment::Plain);

@@ -14,8 +14,8 @@ use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, accept_async, connect_a
 use super::*;
 
 /// Only ends a test that hangs.
-const PATIENCE: Duration = Duration::from_secs(60);
-const THERE: Way = Way { from: Place::Node(1), to: Place::Node(2) };
+const TIMEOUT: Duration = Duration::from_secs(60);
+const THERE: Way = Way { from: Party::Node(1), to: Party::Node(2) };
 
 /// A client and an echo server that records what it receives, with a proxy in between.
 struct Pair {
@@ -46,7 +46,7 @@ impl Pair {
     }
 
     async fn hear(&mut self) -> Option<Vec<u8>> {
-        tokio::time::timeout(PATIENCE, self.heard.recv()).await.ok()?
+        tokio::time::timeout(TIMEOUT, self.heard.recv()).await.ok()?
     }
 
     async fn hears_nothing(&mut self) -> bool {
@@ -57,13 +57,13 @@ impl Pair {
     async fn until(&self, way: Way, is_done: impl Fn(Counts) -> bool) {
         let started = Instant::now();
         while !is_done(self.net.counts(way)) {
-            assert!(started.elapsed() < PATIENCE, "{:?}", self.net.counts(way));
+            assert!(started.elapsed() < TIMEOUT, "{:?}", self.net.counts(way));
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }
 
     async fn answer(&mut self) -> Option<Vec<u8>> {
-        let next = tokio::time::timeout(PATIENCE, self.socket.next());
+        let next = tokio::time::timeout(TIMEOUT, self.socket.next());
         Some(next.await.ok()??.ok()?.into_data().to_vec())
     }
 }
@@ -270,7 +270,7 @@ async fn plain_http_passes() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let net = Net::start(1);
     let target = listener.local_addr().unwrap().to_string();
-    let address = net.link(Place::Clients, Place::Node(1), &target);
+    let address = net.link(Party::Clients, Party::Node(1), &target);
     let serve = async {
         let (mut tcp, _) = listener.accept().await.unwrap();
         let mut asked = [0; 27];

@@ -168,7 +168,7 @@ impl Node {
         }
         self.leader_contact = Some(now);
         self.reset_election_deadline(now);
-        self.election_deadline = self.election_deadline + self.extra_patience(now);
+        self.election_deadline = self.election_deadline + self.extra_time_limit(now);
     }
 
     /// Appends the entries if the log contains `prev`. Otherwise replies with a hint for finding

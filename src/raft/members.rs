@@ -263,7 +263,7 @@ impl Node {
         }
         let enough = self.caught_up_from();
         let timeout = self.config.election_timeout;
-        let patience = self.config.promote_after;
+        let time_limit = self.config.promote_after;
         let Role::Leader(leader) = &mut self.role else { return };
         let mut ready = Vec::new();
         for id in learners {
@@ -272,7 +272,7 @@ impl Node {
             // Any lag restarts the learner's waiting time.
             if !there || !caught_up(progress, enough) {
                 progress.caught_up = None;
-            } else if now.since(*progress.caught_up.get_or_insert(now)) >= patience {
+            } else if now.since(*progress.caught_up.get_or_insert(now)) >= time_limit {
                 ready.push(Change::Promote(id));
             }
         }

@@ -154,7 +154,7 @@ impl Node {
     pub(super) fn confirm_reads(&mut self, now: Moment) {
         let own = self.config.id;
         let term = self.term();
-        let patience = self.patience() + self.config.election_timeout * (COMMIT_TIMEOUTS - 1);
+        let time_limit = self.time_limit() + self.config.election_timeout * (COMMIT_TIMEOUTS - 1);
         let Role::Leader(leader) = &mut self.role else { return };
         let confirmed = self.membership.reached(|id| match leader.progress.get(&id) {
             _ if id == own => leader.round,
@@ -162,7 +162,7 @@ impl Node {
             None => 0,
         });
         while leader.reads.rounds.front().is_some_and(|round| round.number <= confirmed) {
-            let waits = |it: &Round| it.index > self.commit && now.since(it.began) < patience;
+            let waits = |it: &Round| it.index > self.commit && now.since(it.began) < time_limit;
             if leader.reads.rounds.front().is_some_and(waits) {
                 break;
             }
@@ -260,7 +260,9 @@ impl Node {
         // The request or its reply was lost, or the recipient is no longer the leader.
         let late = self.asking.sent.iter().filter(|(_, question)| {
             let timeouts = if question.replies.index.is_some() { COMMIT_TIMEOUTS } else { 1 };
-            now >= question.asked + self.patience() + self.config.election_timeout * (timeouts - 1)
+            now >= question.asked
+                + self.time_limit()
+                + self.config.election_timeout * (timeouts - 1)
         });
         let late: Vec<u64> = late.map(|(id, _)| *id).collect();
         for id in late {

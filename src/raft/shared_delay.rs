@@ -203,7 +203,7 @@ impl Node {
 
     /// How long to wait for a step that needs a disk, or a round trip. That is one election timeout,
     /// unless writes are slow.
-    pub(super) fn patience(&self) -> Duration {
+    pub(super) fn time_limit(&self) -> Duration {
         self.config.election_timeout + self.slowness.write_delay * 3
     }
 
@@ -239,7 +239,7 @@ impl Node {
                 || self.membership.voters().filter_map(heard).all(waits)
         };
         let read_waits = self.fetches_wait(now).min(now.since(self.disk.answered));
-        let read_hangs = read_waits >= self.patience() && cannot_compare();
+        let read_hangs = read_waits >= self.time_limit() && cannot_compare();
         (read_hangs || self.is_outrun(now, timeout))
             && self.membership.reached(|id| heard(id).is_some())
     }

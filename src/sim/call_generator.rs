@@ -9,15 +9,15 @@ use quorate_protocol::wire::client::{
 };
 
 use crate::bank::{Teller, looks_elsewhere};
-use crate::lease_workload::Tenant;
+use crate::lease_workload::LeaseWorkload;
 use crate::plan::Workload;
 use crate::random::Chance;
 use crate::random_workload::Explorer;
-use crate::token_workload::Warden;
+use crate::token_workload::TokenWorkload;
 
 /// One client's call generator, which mixes all workloads.
 #[derive(Debug)]
-pub struct Habits {
+pub struct CallGenerator {
     client: u64,
     chance: Chance,
     /// How many calls the client has made.
@@ -25,19 +25,19 @@ pub struct Habits {
     /// The last entry that the client saw for each key, for compare-and-swap.
     seen: BTreeMap<Bytes, Option<KeyValue>>,
     teller: Teller,
-    tenant: Tenant,
+    tenant: LeaseWorkload,
     explorer: Explorer,
     /// Set for the client that only creates and revokes tokens.
-    warden: Option<Warden>,
+    warden: Option<TokenWorkload>,
 }
 
-impl Habits {
+impl CallGenerator {
     /// The habits of one client. The seed decides every choice.
     #[must_use]
     pub fn new(seed: u64, client: u64) -> Self {
         let chance = Chance::stream(seed, "habits", client, 0);
         let teller = Teller::new(seed, client);
-        let tenant = Tenant::new(seed, client);
+        let tenant = LeaseWorkload::new(seed, client);
         let seen = BTreeMap::new();
         let warden = None;
         Self {
@@ -55,7 +55,7 @@ impl Habits {
     /// The generator for the warden, which manages the tokens of `clients` clients.
     #[must_use]
     pub fn of_warden(seed: u64, client: u64, clients: u64) -> Self {
-        Self { warden: Some(Warden::new(seed, clients)), ..Self::new(seed, client) }
+        Self { warden: Some(TokenWorkload::new(seed, clients)), ..Self::new(seed, client) }
     }
 
     /// Remembers what a call's outcome shows about its key.

@@ -31,7 +31,7 @@ pub fn is_leased(key: &[u8]) -> bool {
 
 /// Generates one client's calls on leases and old revisions.
 #[derive(Debug)]
-pub struct Tenant {
+pub struct LeaseWorkload {
     chance: Chance,
     client: u64,
     calls: u64,
@@ -40,7 +40,7 @@ pub struct Tenant {
     revision: u64,
 }
 
-impl Tenant {
+impl LeaseWorkload {
     /// A tenant without a lease.
     #[must_use]
     pub fn new(seed: u64, client: u64) -> Self {

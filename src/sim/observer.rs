@@ -8,7 +8,7 @@ use quorate_raft::{
     AppendOutcome, Message, Note, Persist, Refusal, RoleKind, StepDownReason, TransferCause,
 };
 
-use crate::coverage::combinations::Meetings;
+use crate::coverage::combinations::Combinations;
 use crate::coverage::{Coverage, Sometimes};
 use crate::facts::Fact;
 use crate::global_state::Known;
@@ -70,7 +70,7 @@ impl Tally {
 /// The observer of one run.
 pub struct Observer {
     invariants: Invariants,
-    meetings: Meetings,
+    meetings: Combinations,
     /// How often each coverage situation occurred.
     pub coverage: Coverage,
     /// The counters of a run.
@@ -91,7 +91,7 @@ impl Observer {
     pub fn new(story: bool) -> Self {
         Self {
             invariants: Invariants::new(),
-            meetings: Meetings::default(),
+            meetings: Combinations::default(),
             coverage: Coverage::default(),
             tally: Tally::default(),
             trace: 0,

@@ -18,7 +18,7 @@ pub(crate) const AREAS: [&str; 3] = ["lease/a", "lease/b", "lease/c"];
 
 /// What one warden knows of the tokens.
 #[derive(Debug)]
-pub struct Warden {
+pub struct TokenWorkload {
     chance: Chance,
     /// For each client, whether the warden believes that its token exists.
     given: Vec<bool>,
@@ -64,7 +64,7 @@ pub fn whose(op: &Op) -> Option<(u64, bool)> {
     Some((name.strip_prefix('t')?.parse().ok()?, takes))
 }
 
-impl Warden {
+impl TokenWorkload {
     /// A warden that has created no tokens yet.
     #[must_use]
     pub fn new(seed: u64, clients: u64) -> Self {

@@ -1,4 +1,4 @@
-//! The file `applied`, which holds a node's [floor](quorate_core::applied_watermark).
+//! The file `applied`, which holds a node's [applied watermark](quorate_core::applied_watermark).
 //!
 //! Two slots are written in turn, so a write that a power failure tears leaves one intact. Their
 //! checksum covers the directory's incarnation, so a file that was copied from elsewhere counts as
@@ -10,7 +10,7 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use quorate_core::applied_watermark::{Applied, FloorStore, Source};
+use quorate_core::applied_watermark::{Applied, Source, WatermarkStore};
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{Index, Position, Term};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -26,7 +26,7 @@ const LENGTH: usize = SLOT + size_of::<Slot>();
 type Slot = [[u8; 8]; 4];
 
 /// The open file.
-pub struct FloorFile {
+pub struct WatermarkFile {
     path: PathBuf,
     file: File,
     incarnation: u64,
@@ -37,7 +37,7 @@ pub struct FloorFile {
     synced: AtomicU64,
 }
 
-impl FloorFile {
+impl WatermarkFile {
     /// Opens the file in a data directory, or creates it without a record.
     ///
     /// # Errors
@@ -64,7 +64,7 @@ impl FloorFile {
     }
 }
 
-impl FloorStore for FloorFile {
+impl WatermarkStore for WatermarkFile {
     fn found(&self) -> Option<Position> {
         self.found
     }
@@ -145,17 +145,17 @@ mod tests {
     #[test]
     fn a_record_of_an_older_version_is_kept_and_has_no_source() {
         let dir = tempfile::tempdir().unwrap();
-        let floor = FloorFile::open(dir.path(), 7).unwrap();
+        let watermark = WatermarkFile::open(dir.path(), 7).unwrap();
         for source in [Source::Snapshot, Source::Log] {
-            floor.record(Applied { entry: at(4), source }).unwrap();
+            watermark.record(Applied { entry: at(4), source }).unwrap();
             assert_eq!(read(dir.path(), 7), Ok(Some(Applied { entry: at(4), source })));
         }
-        floor.file.write_all_at(encode(logged(5), 7)[..3].as_flattened(), 512).unwrap();
+        watermark.file.write_all_at(encode(logged(5), 7)[..3].as_flattened(), 512).unwrap();
         for length in [544, 536] {
-            floor.file.set_len(length).unwrap();
+            watermark.file.set_len(length).unwrap();
             let expected = Applied { entry: at(5), source: Source::Unknown };
             assert_eq!(read(dir.path(), 7), Ok(Some(expected)));
-            assert_eq!(FloorFile::open(dir.path(), 7).unwrap().found(), Some(at(5)));
+            assert_eq!(WatermarkFile::open(dir.path(), 7).unwrap().found(), Some(at(5)));
         }
     }
 
@@ -163,7 +163,7 @@ mod tests {
     fn a_torn_write_leaves_the_record_before_it_however_often_the_node_restarts() {
         for writes in 2..6 {
             let dir = tempfile::tempdir().unwrap();
-            let open = || FloorFile::open(dir.path(), 7).unwrap();
+            let open = || WatermarkFile::open(dir.path(), 7).unwrap();
             assert_eq!(open().found(), None);
             (1..=writes).for_each(|index| open().record(logged(index)).unwrap());
             assert_eq!(open().found(), Some(at(writes)));
@@ -175,7 +175,7 @@ mod tests {
     #[test]
     fn the_file_of_another_directory_counts_as_missing() {
         let dir = tempfile::tempdir().unwrap();
-        FloorFile::open(dir.path(), 7).unwrap().record(logged(5)).unwrap();
-        assert_eq!(FloorFile::open(dir.path(), 8).unwrap().found(), None);
+        WatermarkFile::open(dir.path(), 7).unwrap().record(logged(5)).unwrap();
+        assert_eq!(WatermarkFile::open(dir.path(), 8).unwrap().found(), None);
     }
 }

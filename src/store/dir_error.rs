@@ -66,7 +66,7 @@ impl DataDirError {
             DataDirError::Refused(refusal) => match refusal.cause {
                 Cause::InUse => 73,
                 Cause::InterruptedRestore
-                | Cause::Outlived
+                | Cause::Fenced
                 | Cause::EtcdsFiles
                 | Cause::Foreign
                 | Cause::Newer => 65,

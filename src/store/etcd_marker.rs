@@ -2,7 +2,7 @@
 //!
 //! etcd needs a folder of that name, so it fails to start instead of serving an empty store. etcd's
 //! runbooks remove, replace or copy that folder, and mean the whole store. So the marker has a random
-//! number, and a twin that shows what has happened to it.
+//! number, and a copy that shows what has happened to it.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -14,7 +14,7 @@ use crate::dir_error::{DataDirError, failed};
 use crate::locks::is_new;
 
 pub(crate) const NAME: &str = "member";
-pub(crate) const TWIN: &str = "in-place-of-etcd";
+pub(crate) const MARKER_COPY: &str = "in-place-of-etcd";
 
 const TEXT: &str = "This directory belongs to Quorate, and this file keeps etcd from starting here.\n\
     The data is in the other files. If you remove this one, the node starts without its data.\n";
@@ -32,10 +32,10 @@ fn look(dir: &Path) -> io::Result<Member> {
     if dir.join(NAME).is_dir() && has_files(&dir.join(NAME))? {
         return Ok(Member::Etcd);
     }
-    Ok(match (read(&dir.join(NAME))?, read(&dir.join(TWIN))?) {
+    Ok(match (read(&dir.join(NAME))?, read(&dir.join(MARKER_COPY))?) {
         (None, Some(_)) => Member::Removed,
         (Some(_), None) if is_new(dir) => Member::Foreign,
-        (Some(marker), Some(twin)) if marker != twin => Member::Foreign,
+        (Some(marker), Some(marker_copy)) if marker != marker_copy => Member::Foreign,
         _ => Member::Usual,
     })
 }
@@ -45,7 +45,7 @@ fn look(dir: &Path) -> io::Result<Member> {
 /// # Errors
 /// Any I/O error.
 pub fn put(dir: &Path) -> io::Result<()> {
-    if dir.join(TWIN).try_exists()? {
+    if dir.join(MARKER_COPY).try_exists()? {
         return Ok(());
     }
     if dir.join(NAME).is_dir() && !has_files(&dir.join(NAME))? {
@@ -54,7 +54,7 @@ pub fn put(dir: &Path) -> io::Result<()> {
     let number = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
     let text = format!("{TEXT}{number:016x}\n");
     write(dir, NAME, &text)?;
-    write(dir, TWIN, &text)
+    write(dir, MARKER_COPY, &text)
 }
 
 /// A file's text; `None` if there is no such file.

@@ -23,14 +23,14 @@ impl Trouble {
 }
 
 /// A log whose syncs can be made slow or made to fail.
-pub struct TroubledLog {
+pub struct FaultyLog {
     /// The real log.
     pub log: Box<dyn LogStore>,
     /// The file that controls the fault.
     pub trouble: Trouble,
 }
 
-impl LogStore for TroubledLog {
+impl LogStore for FaultyLog {
     fn append(&mut self, entries: &[Entry]) -> Result<(), StoreError> {
         self.log.append(entries)
     }
@@ -97,14 +97,14 @@ impl LogStore for TroubledLog {
 
 /// A disk that can be made to report no free space.
 #[derive(Debug)]
-pub struct TroubledSpace {
+pub struct FaultySpace {
     /// The real free space.
     pub space: Box<dyn FreeSpace>,
     /// The file that controls the fault.
     pub trouble: Trouble,
 }
 
-impl FreeSpace for TroubledSpace {
+impl FreeSpace for FaultySpace {
     fn free_bytes(&self) -> io::Result<u64> {
         if self.trouble.is("full") { Ok(0) } else { self.space.free_bytes() }
     }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use self::Property::{Empty, FirstStart, Lasting, Locked, Private, Reopened, Store};
 
 /// The file that says why a node must never serve its data again.
-pub const OUTLIVED: &str = "outlived";
+pub const FENCED: &str = "outlived";
 /// Exists while every start has etcd's `--force-new-cluster`.
 pub const FORCE_FLAG_SEEN: &str = "force-new-cluster-seen";
 
@@ -60,9 +60,9 @@ const NAMES: &[(&str, &[Property])] = &[
     ("log.discarded", &[Store, FirstStart]),
     // A node with etcd's flags has these. Its `config.toml` may also be the operator's own.
     (crate::etcd_marker::NAME, &[Store, FirstStart]),
-    (crate::etcd_marker::TWIN, &[Store, FirstStart]),
+    (crate::etcd_marker::MARKER_COPY, &[Store, FirstStart]),
     (FORCE_FLAG_SEEN, &[Store, FirstStart]),
-    (OUTLIVED, &[Store]),
+    (FENCED, &[Store]),
     ("origin.json", &[Store]),
     ("fixtures", &[FirstStart]),
     ("config.toml", &[]),

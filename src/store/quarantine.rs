@@ -1,40 +1,41 @@
-//! The files of a node that has found its state wrong: its [`Standing`], and a copy of that state.
+//! The files of a node that has found its state wrong: its [`QuarantineState`], and a copy of that
+//! state.
 
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use quorate_core::corruption_check::{FILE, Stage, Standing};
+use quorate_core::corruption_check::{FILE, QuarantineState, Stage};
 use quorate_protocol::types::Index;
 
-/// Reads the standing, if it has a file. An unreadable file keeps the node in quarantine.
+/// Reads the quarantine state, if it has a file. An unreadable file keeps the node in quarantine.
 #[must_use]
-pub fn load(data_dir: &Path) -> Option<Standing> {
+pub fn load(data_dir: &Path) -> Option<QuarantineState> {
     let parsed = match std::fs::read_to_string(data_dir.join(FILE)) {
         Err(error) if error.kind() == ErrorKind::NotFound => return None,
         read => read.ok().and_then(|text| toml::from_str(&text).ok()),
     };
     parsed.or_else(|| {
-        Some(Standing { stage: Stage::Repeated, cause: format!("{FILE} is unreadable") })
+        Some(QuarantineState { stage: Stage::Repeated, cause: format!("{FILE} is unreadable") })
     })
 }
 
 /// Why a stopped node's state must not be used, if it was in quarantine.
 #[must_use]
 pub fn objection(data_dir: &Path) -> Option<String> {
-    let standing = load(data_dir).filter(|it| it.stage.is_quarantine())?;
-    Some(format!("the node has found that its state is wrong ({})", standing.cause))
+    let quarantine_state = load(data_dir).filter(|it| it.stage.is_quarantine())?;
+    Some(format!("the node has found that its state is wrong ({})", quarantine_state.cause))
 }
 
-/// Stores the standing durably.
+/// Stores the quarantine state durably.
 ///
 /// # Errors
 /// Any I/O error.
-pub fn save(data_dir: &Path, standing: &Standing) -> io::Result<()> {
+pub fn save(data_dir: &Path, quarantine_state: &QuarantineState) -> io::Result<()> {
     crate::data_dir::files::write(
         data_dir,
         FILE,
-        &toml::to_string(standing).map_err(io::Error::other)?,
+        &toml::to_string(quarantine_state).map_err(io::Error::other)?,
     )
 }
 
@@ -68,12 +69,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_standing_is_kept_and_a_damaged_one_needs_an_operator() {
+    fn a_quarantine_state_is_kept_and_a_damaged_one_needs_an_operator() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(load(dir.path()), None);
-        let standing = Standing { stage: Stage::Healed, cause: "it \"differed\"".to_owned() };
-        save(dir.path(), &standing).unwrap();
-        assert_eq!(load(dir.path()), Some(standing));
+        let quarantine_state =
+            QuarantineState { stage: Stage::Healed, cause: "it \"differed\"".to_owned() };
+        save(dir.path(), &quarantine_state).unwrap();
+        assert_eq!(load(dir.path()), Some(quarantine_state));
         std::fs::write(dir.path().join(FILE), [0xff]).unwrap();
         assert_eq!(load(dir.path()).unwrap().stage, Stage::Repeated);
     }

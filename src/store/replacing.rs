@@ -21,7 +21,7 @@ use rustix::io::Errno;
 use crate::data_dir::files::write;
 use crate::data_dir::{DataDir, DataDirError};
 use crate::dir_error::failed;
-use crate::etcd_marker::{self, NAME, TWIN};
+use crate::etcd_marker::{self, MARKER_COPY, NAME};
 use crate::layout::{self, Property};
 use crate::locks::{Lock, take};
 
@@ -39,7 +39,7 @@ pub struct Replacing {
 
 /// Whether a switch has happened, but has not moved all files.
 pub(crate) fn is_unfinished(dir: &Path) -> bool {
-    let [new, current] = [dir.join(INCOMING).join(TWIN), dir.join(NAME)].map(fs::read);
+    let [new, current] = [dir.join(INCOMING).join(MARKER_COPY), dir.join(NAME)].map(fs::read);
     let is_moved = || dir.join(REPLACING).join(NAME).is_dir();
     new.is_ok_and(|new| current.is_ok_and(|current| current == new) || is_moved())
 }
@@ -98,15 +98,15 @@ impl Replacing {
     pub fn reset(self) -> Result<PathBuf, DataDirError> {
         self.attempt(|| {
             self.refuse_mount_points()?;
-            let twin = fs::read_to_string(self.dir.join(TWIN))?;
-            write(&self.make_replacing()?, NAME, &twin)?;
+            let marker_copy = fs::read_to_string(self.dir.join(MARKER_COPY))?;
+            write(&self.make_replacing()?, NAME, &marker_copy)?;
             self.move_old_files()?;
             Ok(self.replaced(self.last_number()?))
         })
     }
 
     fn exchange_member(&self) -> io::Result<()> {
-        let new = fs::read_to_string(self.dir.join(INCOMING).join(TWIN))?;
+        let new = fs::read_to_string(self.dir.join(INCOMING).join(MARKER_COPY))?;
         let member = self.dir.join(NAME);
         if etcd_marker::read(&member)?.as_ref() == Some(&new) {
             return Ok(());
@@ -130,7 +130,7 @@ impl Replacing {
         write(&self.dir, NAME, &new)
     }
 
-    /// The twin is renamed last, so that an interrupted reset is repeated.
+    /// The marker copy is renamed last, so that an interrupted reset is repeated.
     fn move_old_files(&self) -> io::Result<()> {
         let replacing = self.dir.join(REPLACING);
         let is_old = |name: &String| {
@@ -147,10 +147,11 @@ impl Replacing {
         fs::remove_dir_all(incoming)
     }
 
-    /// A folder with a twin is complete: a reset was interrupted just before it renamed that folder.
+    /// A folder with a marker copy is complete: a reset was interrupted just before it renamed that
+    /// folder.
     fn make_replacing(&self) -> io::Result<PathBuf> {
         let replacing = self.dir.join(REPLACING);
-        if replacing.join(TWIN).try_exists()? {
+        if replacing.join(MARKER_COPY).try_exists()? {
             fs::rename(&replacing, self.replaced(self.last_number()? + 1))?;
         }
         DirBuilder::new().recursive(true).mode(0o700).create(&replacing)?;
@@ -184,14 +185,14 @@ impl Replacing {
     }
 }
 
-/// Moves the files, and then the twin. Each folder keeps its lock and its `member`.
+/// Moves the files, and then the marker copy. Each folder keeps its lock and its `member`.
 fn move_all(from: &Path, to: &Path, names: impl Iterator<Item = String>) -> io::Result<()> {
-    for name in names.filter(|name| !["LOCK", NAME, TWIN].contains(&name.as_str())) {
+    for name in names.filter(|name| !["LOCK", NAME, MARKER_COPY].contains(&name.as_str())) {
         fs::rename(from.join(&name), to.join(&name))?;
     }
     sync(to)?;
     sync(from)?;
-    match fs::rename(from.join(TWIN), to.join(TWIN)) {
+    match fs::rename(from.join(MARKER_COPY), to.join(MARKER_COPY)) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         moved => moved.and_then(|()| sync(to)),
     }

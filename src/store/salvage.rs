@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::path::Path;
 
 use bytes::Bytes;
-use quorate_core::startup_check::{LogDamage, Verdict};
+use quorate_core::startup_check::{LogDamage, StartupCheck};
 use quorate_core::wal::{self, Keep, Salvaged};
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{Entry, Index, Payload, Position};
@@ -20,8 +20,8 @@ use crate::{damaged_checkpoints, log_engines};
 
 /// What a directory still gives.
 pub struct Salvage {
-    /// The verdict on the directory.
-    pub verdict: Verdict,
+    /// The result of the directory's startup check.
+    pub startup_check: StartupCheck,
     /// The last entry that the node is known to have had.
     pub known: Index,
     /// Whether it may have had later entries, of which nothing is left.
@@ -50,19 +50,19 @@ pub struct Rebuilt {
 /// # Errors
 /// If the log is another node's, or the disk fails.
 pub fn salvage(examiner: &Examiner<'_>) -> Result<Salvage, StoreError> {
-    let Examined { verdict, log, checkpoint, applied } = examiner.examine()?;
+    let Examined { startup_check, log, checkpoint, applied } = examiner.examine()?;
     drop(checkpoint);
-    require_own_log(examiner, &verdict)?;
+    require_own_log(examiner, &startup_check)?;
     let dir = examiner.data.path();
-    let entries = match &verdict {
-        Verdict::Start => {
+    let entries = match &startup_check {
+        StartupCheck::Start => {
             examiner.log(Keep::ALL)?.iter().flat_map(|log| &log.found().entries).cloned().collect()
         }
-        Verdict::Repair { .. } | Verdict::Stop(_) => {
+        StartupCheck::Repair { .. } | StartupCheck::Stop(_) => {
             log_engines::salvage(dir, &examiner.options.identity)?
         }
     };
-    let is_end_unknown = matches!(verdict, Verdict::Stop(_));
+    let is_end_unknown = matches!(startup_check, StartupCheck::Stop(_));
     let end = log.filter(|_| !is_end_unknown).map_or(entries.last(), |log| log.found().last());
     let newest = applied.map_or(end, |applied| applied.entry.max(end));
     let own = dir.join("state");
@@ -71,21 +71,24 @@ pub fn salvage(examiner: &Examiner<'_>) -> Result<Salvage, StoreError> {
     for path in [&own].into_iter().chain(&others).map(|it| Some(it.as_path())).chain([None]) {
         let found = rebuild(examiner, path, &entries)?;
         best = found.filter(|found| found.rank() > best.rank()).unwrap_or(best);
-        if verdict == Verdict::Start || best.to >= newest && best.losses() == 0 {
+        if startup_check == StartupCheck::Start || best.to >= newest && best.losses() == 0 {
             break;
         }
     }
     // A log that predates a snapshot may be longer than the state, but is of no use.
-    let is_obsolete = verdict == Verdict::Start && best.from == best.to.index;
+    let is_obsolete = startup_check == StartupCheck::Start && best.from == best.to.index;
     let known = if is_obsolete { best.to } else { newest.max(best.to) }.index;
-    Ok(Salvage { verdict, known, is_end_unknown, best })
+    Ok(Salvage { startup_check, known, is_end_unknown, best })
 }
 
 /// Another node's entries may not belong to this checkpoint.
-fn require_own_log(examiner: &Examiner<'_>, verdict: &Verdict) -> Result<(), StoreError> {
+fn require_own_log(
+    examiner: &Examiner<'_>,
+    startup_check: &StartupCheck,
+) -> Result<(), StoreError> {
     let own = examiner.options.identity;
-    let what = match (verdict, wal::owner(&*examiner.disk)) {
-        (Verdict::Stop(LogDamage::Unreadable(StoreError::Foreign { what, .. })), _)
+    let what = match (startup_check, wal::owner(&*examiner.disk)) {
+        (StartupCheck::Stop(LogDamage::Unreadable(StoreError::Foreign { what, .. })), _)
             if examiner.data.has_known_owner() =>
         {
             what.clone()
@@ -105,11 +108,11 @@ fn require_own_log(examiner: &Examiner<'_>, verdict: &Verdict) -> Result<(), Sto
 /// # Errors
 /// The same as for [`salvage`].
 pub fn reach(examiner: &Examiner<'_>) -> Result<Position, StoreError> {
-    let Examined { verdict, log, checkpoint, .. } = examiner.examine()?;
+    let Examined { startup_check, log, checkpoint, .. } = examiner.examine()?;
     let state = checkpoint.map(|loaded| loaded.state.position()).unwrap_or_default();
-    match verdict {
-        Verdict::Stop(_) => Ok(salvage(examiner)?.best.to),
-        Verdict::Start | Verdict::Repair { .. } => {
+    match startup_check {
+        StartupCheck::Stop(_) => Ok(salvage(examiner)?.best.to),
+        StartupCheck::Start | StartupCheck::Repair { .. } => {
             Ok(log.map_or(state, |log| log.found().last().max(state)))
         }
     }

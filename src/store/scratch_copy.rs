@@ -2,7 +2,7 @@
 //!
 //! sled cannot only read. When it opens a database, it overwrites everything after the first record
 //! that it cannot read (`advance_snapshot` in `sled-0.34.7:src/pagecache/snapshot.rs`). So it gets
-//! the original only after the [verdict](quorate_core::startup_check).
+//! the original only after the [startup check](quorate_core::startup_check).
 //!
 //! A clean file has no such record, so a starting node gives sled a link to it instead of a copy.
 //! sled then writes its other files beside the link, and only zeros over the zeros at the file's end.
@@ -36,9 +36,10 @@ pub enum WithoutRoom {
     OpenOriginal,
 }
 
-/// A database that sled may open. Close it before this is dropped, unless it is [kept](Trial::keep).
+/// A database that sled may open. Close it before this is dropped, unless it is
+/// [kept](ScratchCopy::keep).
 #[derive(Debug)]
-pub(crate) struct Trial {
+pub(crate) struct ScratchCopy {
     pub(crate) path: PathBuf,
     kind: Kind,
 }
@@ -50,7 +51,7 @@ enum Kind {
     /// A folder with a link to the original file.
     Link,
     Original,
-    /// The trial has ended, and the database stays open.
+    /// The check has ended, and the database stays open.
     Kept,
 }
 
@@ -62,7 +63,7 @@ pub fn places(data_dir: &Path) -> [PathBuf; 2] {
     [data_dir.join("trial"), std::env::temp_dir().join(format!("quorate-trial-{device}-{number}"))]
 }
 
-impl Trial {
+impl ScratchCopy {
     /// Copies a database of a locked data directory. There can be only one copy at a time.
     pub(crate) fn of(
         data_dir: &Path,
@@ -76,10 +77,10 @@ impl Trial {
         places.iter().for_each(|place| drop(std::fs::remove_dir_all(place)));
         let attempts =
             SPARE_BYTES.iter().flat_map(|spare| places.clone().map(|it| (it, bytes + spare)));
-        for trial in attempts.filter_map(|(place, bytes)| Self::begin(place, bytes)) {
-            match files.iter().try_for_each(|(name, _)| trial.copy(original, name)) {
+        for scratch in attempts.filter_map(|(place, bytes)| Self::begin(place, bytes)) {
+            match files.iter().try_for_each(|(name, _)| scratch.copy(original, name)) {
                 Err(error) if is_full(&error) => {}
-                copied => return copied.map(|()| trial).map_err(failed),
+                copied => return copied.map(|()| scratch).map_err(failed),
             }
         }
         let text = format!(
@@ -103,15 +104,15 @@ impl Trial {
         let places = places(data_dir);
         places.iter().for_each(|place| drop(std::fs::remove_dir_all(place)));
         Ok(places.into_iter().find_map(|place| {
-            let mut trial = Self::begin(place, SPARE_BYTES[1])?;
-            std::os::unix::fs::symlink(&db, trial.path.join("db")).ok()?;
-            trial.kind = Kind::Link;
-            Some(trial)
+            let mut scratch = Self::begin(place, SPARE_BYTES[1])?;
+            std::os::unix::fs::symlink(&db, scratch.path.join("db")).ok()?;
+            scratch.kind = Kind::Link;
+            Some(scratch)
         }))
     }
 
     /// Call it once sled has opened the database. Unless that is a copy, it may stay open, and this
-    /// returns its trial. A link is removed, to make room for the next trial.
+    /// returns its scratch copy. A link is removed, to make room for the next one.
     pub(crate) fn of_original(&mut self, original: &Path) -> io::Result<Option<Self>> {
         if self.kind == Kind::Copy {
             return Ok(None);
@@ -123,7 +124,7 @@ impl Trial {
         Ok(Some(Self { path: original.to_owned(), kind: Kind::Original }))
     }
 
-    /// Ends the trial without waiting for the database to close.
+    /// Ends the check without waiting for the database to close.
     pub(crate) fn keep(mut self) {
         self.kind = Kind::Kept;
     }
@@ -131,11 +132,11 @@ impl Trial {
     fn begin(path: PathBuf, bytes: u64) -> Option<Self> {
         let make = |path: &Path| DirBuilder::new().mode(0o700).create(path).ok();
         make(&path)?;
-        let trial = Self { path, kind: Kind::Copy };
-        make(&trial.path.join("blobs"))?;
-        let disk = rustix::fs::statvfs(&trial.path).ok()?;
-        let has_inodes = inodes::count(&trial.path).is_none_or(|it| it.free >= SPARE_INODES);
-        (has_inodes && disk.f_bavail.saturating_mul(disk.f_frsize) >= bytes).then_some(trial)
+        let scratch = Self { path, kind: Kind::Copy };
+        make(&scratch.path.join("blobs"))?;
+        let disk = rustix::fs::statvfs(&scratch.path).ok()?;
+        let has_inodes = inodes::count(&scratch.path).is_none_or(|it| it.free >= SPARE_INODES);
+        (has_inodes && disk.f_bavail.saturating_mul(disk.f_frsize) >= bytes).then_some(scratch)
     }
 
     fn copy(&self, original: &Path, name: &Path) -> io::Result<()> {
@@ -150,7 +151,7 @@ impl Trial {
     }
 }
 
-impl Drop for Trial {
+impl Drop for ScratchCopy {
     fn drop(&mut self) {
         let db = self.path.join("db");
         match self.kind {
@@ -203,9 +204,10 @@ mod tests {
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, name).unwrap();
         }
-        let trial = Trial::of(dir.path(), &dir.path().join("state"), WithoutRoom::Fail).unwrap();
-        assert_eq!(files(&trial.path).unwrap(), [("db".into(), 8), ("blobs/7".into(), 13)]);
-        drop(trial);
+        let scratch =
+            ScratchCopy::of(dir.path(), &dir.path().join("state"), WithoutRoom::Fail).unwrap();
+        assert_eq!(files(&scratch.path).unwrap(), [("db".into(), 8), ("blobs/7".into(), 13)]);
+        drop(scratch);
         assert!(places(dir.path()).iter().all(|place| !place.exists()));
     }
 }

@@ -27,7 +27,7 @@ const SYNC_EVERY: u64 = 64;
 
 /// The durable end of the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Mark {
+pub(super) struct DurableEnd {
     /// The number of the last batch; 0 before the first.
     pub(super) batch: u64,
     /// Its checksum.
@@ -39,13 +39,13 @@ pub(super) struct Mark {
 }
 
 /// An open watermark file.
-pub(super) struct Watermark {
+pub(super) struct SledWatermark {
     path: PathBuf,
     file: File,
-    newest: Mark,
+    newest: DurableEnd,
 }
 
-impl Watermark {
+impl SledWatermark {
     /// Creates the watermark of an empty log, atomically and durably.
     pub(super) fn create(path: &Path) -> Result<Self, StoreError> {
         let failed = |error: io::Error| io_error("create", path, &error);
@@ -53,7 +53,7 @@ impl Watermark {
         options.read(true).write(true).create(true).truncate(true).mode(0o600);
         let new = path.with_extension("new");
         let file = options.open(&new).map_err(failed)?;
-        let newest = Mark::default();
+        let newest = DurableEnd::default();
         for slot in 0..2 {
             file.write_all_at(&encode(newest), slot * SLOT).map_err(failed)?;
         }
@@ -71,7 +71,7 @@ impl Watermark {
     }
 
     /// The newest mark in the file, which may be read-only.
-    pub(super) fn read(path: &Path) -> Result<Option<Mark>, StoreError> {
+    pub(super) fn read(path: &Path) -> Result<Option<DurableEnd>, StoreError> {
         Ok(Self::open_with(path, OpenOptions::new().read(true))?.map(|file| file.newest))
     }
 
@@ -85,7 +85,7 @@ impl Watermark {
         if file.metadata().map_err(failed)?.len() < SLOT + 8 * (WORDS as u64 + 1) {
             return Ok(None);
         }
-        let mut newest = None::<Mark>;
+        let mut newest = None::<DurableEnd>;
         for slot in 0..2 {
             let mut bytes = [0; 8 * (WORDS + 1)];
             file.read_exact_at(&mut bytes, slot * SLOT).map_err(failed)?;
@@ -105,12 +105,12 @@ impl Watermark {
         Ok(Some(Self { path: path.to_owned(), file, newest }))
     }
 
-    pub(super) fn newest(&self) -> Mark {
+    pub(super) fn newest(&self) -> DurableEnd {
         self.newest
     }
 
     /// Records the log's new durable end.
-    pub(super) fn save(&mut self, mark: Mark) -> Result<(), StoreError> {
+    pub(super) fn save(&mut self, mark: DurableEnd) -> Result<(), StoreError> {
         let written = self.file.write_all_at(&encode(mark), mark.batch % 2 * SLOT);
         written.map_err(|error| io_error("write", &self.path, &error))?;
         let votes = mark.hard_state != self.newest.hard_state;
@@ -123,15 +123,15 @@ impl Watermark {
     }
 }
 
-fn encode(mark: Mark) -> Vec<u8> {
-    let Mark { batch, checksum, last, hard_state: HardState { term, vote } } = mark;
+fn encode(mark: DurableEnd) -> Vec<u8> {
+    let DurableEnd { batch, checksum, last, hard_state: HardState { term, vote } } = mark;
     let vote = vote.map_or(0, |vote| vote.0);
     let words: [u64; WORDS] = [1, batch, checksum, last.0, term.0, vote];
     let body = words.map(u64::to_le_bytes).concat();
     [xxh3_64(&body).to_le_bytes().as_slice(), &body].concat()
 }
 
-fn decode(bytes: &[u8]) -> Option<Mark> {
+fn decode(bytes: &[u8]) -> Option<DurableEnd> {
     let (checksum, body) = bytes.split_at_checked(8)?;
     if xxh3_64(body).to_le_bytes() != checksum {
         return None;
@@ -147,5 +147,5 @@ fn decode(bytes: &[u8]) -> Option<Mark> {
     let term = Term(word()?);
     let vote = word()?;
     let vote = (vote != 0).then_some(NodeId(vote));
-    Some(Mark { batch, checksum, last, hard_state: HardState { term, vote } })
+    Some(DurableEnd { batch, checksum, last, hard_state: HardState { term, vote } })
 }

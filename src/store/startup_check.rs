@@ -1,10 +1,10 @@
-//! Reads all files of a data directory for the [verdict], and changes none.
+//! Reads all files of a data directory for the [`startup_check`], and changes none.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_core::applied_watermark::Applied;
-use quorate_core::startup_check::{self, Evidence, Verdict};
+use quorate_core::startup_check::{self, Evidence, StartupCheck};
 use quorate_core::wal::{Keep, Options, Salvaged};
 use quorate_protocol::store::StoreError;
 use quorate_state::kv::StateMachine;
@@ -37,7 +37,7 @@ pub struct Examiner<'a> {
 /// What a data directory holds.
 pub struct Examined {
     /// What follows from the other fields.
-    pub verdict: Verdict,
+    pub startup_check: StartupCheck,
     /// The log, unless it is missing or unreadable.
     pub log: Option<Unopened>,
     /// The checkpoint, or what is wrong with it.
@@ -77,8 +77,9 @@ impl<'a> Examiner<'a> {
     /// The newest checkpoint that was set aside, and with which the node could start.
     #[must_use]
     pub fn usable_aside(&self) -> Option<PathBuf> {
-        let is_usable =
-            |path: &PathBuf| self.examine_with(path).is_ok_and(|it| it.verdict == Verdict::Start);
+        let is_usable = |path: &PathBuf| {
+            self.examine_with(path).is_ok_and(|it| it.startup_check == StartupCheck::Start)
+        };
         damaged_checkpoints::found(&self.data.path().join("state")).into_iter().find(is_usable)
     }
 
@@ -105,14 +106,14 @@ impl<'a> Examiner<'a> {
             Err(error @ StoreError::Io { .. }) => return Err(error),
             log => log,
         };
-        let verdict = startup_check::judge(&Evidence {
+        let startup_check = startup_check::judge(&Evidence {
             is_initialized: self.data.initialized(),
             has_joined: self.data.joined(),
             log: log.as_ref().map(|log| log.as_ref().map(Unopened::found)),
             checkpoint: described,
             applied,
         });
-        Ok(Examined { verdict, log: log.ok().flatten(), checkpoint, applied })
+        Ok(Examined { startup_check, log: log.ok().flatten(), checkpoint, applied })
     }
 
     fn checkpoint(&self, path: &Path, applied: Option<Applied>) -> Result<Loaded, CheckpointError> {

@@ -140,12 +140,12 @@ async fn the_release_reports_a_loss_that_the_work_did_not_notice() {
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_lease_is_renewed_while_its_connection_is_clogged() {
-    use quorate_harness::proxy::{Place, Way};
+    use quorate_harness::proxy::{Party, Way};
     let cluster = quorate_harness::Setup::new(quorate(), 1).proxies(0).start();
     cluster.leader().await;
     let builder = Client::builder().endpoints(cluster.endpoints()).deadline(TIMEOUT);
     let client = builder.silence(TIMEOUT).connect().await.unwrap();
     let lease = client.lease_of(Duration::from_secs(15)).await.unwrap();
-    assert!(cluster.net().silence_one(Way::new(Place::Clients, Place::Node(1)), 0, true, false));
+    assert!(cluster.net().silence_one(Way::new(Party::Clients, Party::Node(1)), 0, true, false));
     lease.during(tokio::time::sleep(lease.ttl())).await.unwrap();
 }

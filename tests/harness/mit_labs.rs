@@ -14,7 +14,7 @@ use quorate_raft::Random;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::{Cluster, Setup};
-use crate::proxy::{Place, Rules, Way};
+use crate::proxy::{Party, Rules, Way};
 use crate::{TIMEOUT, wait_for};
 
 /// The election timeout of [`Lab::steady`].
@@ -93,7 +93,7 @@ impl Lab {
     /// Applies rules to the links between clients and nodes.
     pub fn client_network(&self, rules: &Rules) {
         for id in self.cluster.ids() {
-            let way = Way::new(Place::Clients, Place::Node(id));
+            let way = Way::new(Party::Clients, Party::Node(id));
             self.cluster.net().set(way, rules.clone());
             self.cluster.net().set(way.back(), rules.clone());
         }

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::corruption_check::Standing;
+use quorate_core::corruption_check::QuarantineState;
 use quorate_protocol::store::Scrubbed;
 use quorate_protocol::types::Index;
 
@@ -24,14 +24,14 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 /// The files that this thread uses. Every call may block.
 pub trait StateFiles: Send {
-    /// The stored standing; `None` if its file is missing.
-    fn standing(&self) -> Option<Standing>;
+    /// The stored quarantine state; `None` if its file is missing.
+    fn quarantine_state(&self) -> Option<QuarantineState>;
 
-    /// Stores the standing durably.
+    /// Stores the quarantine state durably.
     ///
     /// # Errors
     /// Any I/O error.
-    fn save_standing(&self, standing: &Standing) -> io::Result<()>;
+    fn save_quarantine_state(&self, quarantine_state: &QuarantineState) -> io::Result<()>;
 
     /// Keeps the backup of a wrong state, and returns its path.
     ///

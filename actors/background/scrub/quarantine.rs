@@ -1,4 +1,4 @@
-//! Stores a node's standing, and sets a wrong state aside before a snapshot replaces it.
+//! Stores a node's quarantine state, and sets a wrong state aside before a snapshot replaces it.
 
 use std::io::{self, ErrorKind};
 
@@ -21,7 +21,7 @@ pub(super) struct QuarantineWriter {
 
 impl QuarantineWriter {
     pub(super) fn new(files: &dyn StateFiles) -> Self {
-        let saved = files.standing().unwrap_or_default().stage;
+        let saved = files.quarantine_state().unwrap_or_default().stage;
         Self { saved, seen: saved, warnings: Repeated::default() }
     }
 
@@ -29,20 +29,21 @@ impl QuarantineWriter {
         let node_status = &local.node_status;
         let comparison = &node_status.shared.comparison;
         let has_file = self.saved != Stage::Trusted && !node_status.shared.is_directory_lost();
-        if has_file && files.standing().is_none() {
+        if has_file && files.quarantine_state().is_none() {
             comparison.acknowledge(std::mem::take(&mut self.saved));
         }
-        let standing = comparison.standing();
-        let is_news = std::mem::replace(&mut self.seen, standing.stage) != standing.stage;
-        if is_news && matches!(standing.stage, Stage::Found | Stage::Repeated) {
+        let quarantine_state = comparison.quarantine_state();
+        let is_news =
+            std::mem::replace(&mut self.seen, quarantine_state.stage) != quarantine_state.stage;
+        if is_news && matches!(quarantine_state.stage, Stage::Found | Stage::Repeated) {
             local.state_machine.do_send(EndWatches);
             announce(
                 node_status,
-                &format!("has a wrong state, and stops serving: {}", standing.cause),
+                &format!("has a wrong state, and stops serving: {}", quarantine_state.cause),
             );
         }
         self.save(files, node_status);
-        if standing.stage == Stage::Found {
+        if quarantine_state.stage == Stage::Found {
             match set_aside(files, local) {
                 Ok(path) => announce(node_status, &format!("has kept its wrong state as {path}")),
                 Err(error) if error.kind() == ErrorKind::Interrupted => return,
@@ -57,12 +58,12 @@ impl QuarantineWriter {
 
     /// A failure does not hold up the healing, and the next call tries again.
     pub(super) fn save(&mut self, files: &dyn StateFiles, node_status: &NodeStatus) {
-        let standing = node_status.shared.comparison.standing();
-        if standing.stage == self.saved || node_status.shared.is_directory_lost() {
+        let quarantine_state = node_status.shared.comparison.quarantine_state();
+        if quarantine_state.stage == self.saved || node_status.shared.is_directory_lost() {
             return;
         }
-        match files.save_standing(&standing) {
-            Ok(()) => self.saved = standing.stage,
+        match files.save_quarantine_state(&quarantine_state) {
+            Ok(()) => self.saved = quarantine_state.stage,
             Err(error) if self.warnings.is_due(FILE) => {
                 log::warn!(
                     target: log_target::SCRUB_QUARANTINE,

@@ -152,10 +152,10 @@ impl DispatchActor {
     /// machine.
     fn answer_if_applied(&mut self, mut questions: Vec<Question>, ctx: &mut Context<Self>) {
         let shared = &self.local.node_status.shared;
-        let mark = shared.mark();
+        let mark = shared.applied_summary();
         let must_wait = |question: &mut Question| {
             let index = question.read().map(|op| shared.index_for(op, mark.summary.revision));
-            !mark.is_above_floor || index > Some(mark.answerable)
+            !mark.is_above_watermark || index > Some(mark.answerable)
         };
         let waiting: Vec<Question> = questions.extract_if(.., must_wait).collect();
         if !waiting.is_empty() {

@@ -20,7 +20,7 @@ pub(super) fn row<'a>(
 impl MemoryRow {
     /// The figures that name no client.
     pub(crate) fn of(node_status: &NodeStatus) -> Self {
-        let (mark, pool) = (node_status.shared.mark(), node_status.pool());
+        let (mark, pool) = (node_status.shared.applied_summary(), node_status.pool());
         Self {
             node: node_status.node().0,
             limit_bytes: node_status.memory_bytes(),

@@ -231,7 +231,7 @@ impl Metrics {
         process: ProcessUse,
         mut now: Registry,
     ) -> String {
-        self.leases.set(node_status.shared.mark().summary.leases.cast_signed());
+        self.leases.set(node_status.shared.applied_summary().summary.leases.cast_signed());
         let mut out = String::new();
         encode(&mut out, &self.registry).expect("writes into memory cannot fail");
         let end = out.rfind("# EOF").unwrap_or(out.len());

@@ -122,7 +122,7 @@ impl Scrape<'_> {
     }
 
     fn reach(&mut self) {
-        let history = self.node_status.shared.mark().history;
+        let history = self.node_status.shared.applied_summary().history;
         let help = "The history reaches back at least this long";
         self.one("history_reach_seconds", help, history.seconds);
         self.one("history_size_bytes", "The size of the history", history.bytes);
@@ -158,7 +158,7 @@ impl Scrape<'_> {
 
     fn hashes(&mut self) {
         let (mut hashes, summary) =
-            (self.metrics.hashes.copy(), self.node_status.shared.mark().summary);
+            (self.metrics.hashes.copy(), self.node_status.shared.applied_summary().summary);
         hashes.record(summary.applied, summary.hash);
         let marks = hashes.0;
         let indexes = marks.iter().map(|(stride, (index, _))| (stride, index.0 as f64));

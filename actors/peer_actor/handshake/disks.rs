@@ -16,12 +16,12 @@ const YOUNG: Duration = Duration::from_secs(3_600);
 /// Stops this node if it believes that it has always been its cluster's only member, but a peer with
 /// data takes it for a fellow member. This node has then lost its disk, and would serve an empty
 /// store next to the real one. A peer that still has etcd's files sends no hello.
-pub async fn stop_if_outlived(
+pub async fn stop_if_fenced(
     settings: &Settings,
     node_status: &NodeStatus,
     hello: Option<&PeerHello>,
 ) {
-    if settings.outlived_file.is_none() {
+    if settings.fenced_file.is_none() {
         return;
     }
     let (_, membership) = node_status.membership();
@@ -36,7 +36,7 @@ pub async fn stop_if_outlived(
         let why = quorate_core::start::founded_again(
             &hello.map_or("a member of etcd".to_owned(), |it| format!("node {}", it.from)),
         );
-        node_status.directory.write(Write::Outlived(why));
+        node_status.directory.write(Write::Fenced(why));
         std::future::pending::<()>().await;
     }
 }

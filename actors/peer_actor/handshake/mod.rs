@@ -20,7 +20,7 @@ mod disks;
 
 pub(super) use admission::store_ping;
 pub use admission::{STORE_HEADER, admit, store_in, store_in_ping};
-pub use disks::stop_if_outlived;
+pub use disks::stop_if_fenced;
 
 /// The header in which a dialler sends [`Settings::restored_history`]. Older versions ignore it.
 pub const RESTORED_HEADER: &str = "x-quorate-restored-history";

@@ -127,7 +127,7 @@ impl EventRecorder {
     }
 
     fn log_quota(&mut self) {
-        let account = self.node_status.shared.mark().summary.account;
+        let account = self.node_status.shared.applied_summary().summary.account;
         let size = account.total();
         let quota = self.node_status.shared.quota_bytes();
         let (logged_quota, is_full) = &mut self.quota;

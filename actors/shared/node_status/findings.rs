@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use quorate_core::health::{Findings, Signs};
+use quorate_core::health::{AlarmInputs, Findings};
 use quorate_protocol::store::StoreError;
 use quorate_state::kv::Mismatch;
 use quorate_sync::{Current, Published};
@@ -60,17 +60,17 @@ impl NodeStatus {
     }
 
     /// Asks a question about the node's alarms.
-    pub(crate) fn with_signs<T>(&self, ask: impl FnOnce(&Signs<'_>) -> T) -> T {
+    pub(crate) fn with_signs<T>(&self, ask: impl FnOnce(&AlarmInputs<'_>) -> T) -> T {
         let (now, raft) = (self.clock.now(), self.raft());
         let log_bytes = self.space.log_bytes.load(Ordering::Relaxed);
-        ask(&Signs {
+        ask(&AlarmInputs {
             now,
             unix_ms: unix_ms(),
             raft: &raft,
             comparison: &self.shared.comparison,
             lacks_bytes: self.space.lacks_bytes(log_bytes),
             inode_shortage: self.space.inode_shortage(log_bytes),
-            is_full: self.shared.mark().summary.size_bytes >= self.shared.quota_bytes(),
+            is_full: self.shared.applied_summary().summary.size_bytes >= self.shared.quota_bytes(),
             certificate_ends: ends_soon(&self.tls),
             stuck: supervisor::stuck(),
             duplicate: self.peers.duplicates.find(now),

@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use quorate_core::founding::{Answer, Founding, Obstacle, Record, Verdict};
+use quorate_core::founding::{Answer, Founding, FoundingDecision, Obstacle, Record};
 use quorate_protocol::types::{Moment, NodeId};
 use quorate_raft::Message;
 use quorate_sync::Published;
@@ -44,14 +44,14 @@ struct Progress {
     founding: Founding,
     directory: Directory,
     since: Moment,
-    verdict: Verdict,
+    decision: FoundingDecision,
 }
 
 impl Gate {
     /// Closes the gate; called before any connection is made.
     pub(crate) fn close(&self, now: Moment, founding: Founding, directory: Directory) {
-        let verdict = founding.verdict(now);
-        self.state.set(Some(Progress { founding, directory, since: now, verdict }));
+        let decision = founding.decision(now);
+        self.state.set(Some(Progress { founding, directory, since: now, decision }));
         self.closed.store(true, Ordering::SeqCst);
     }
 
@@ -82,9 +82,11 @@ impl Gate {
         if !is_known && founding.refused_by().contains(&peer) {
             state.directory.write(Write::RefusedBy(founding.refused_by().clone()));
         }
-        let verdict = founding.verdict(now);
-        if matches!(verdict, Verdict::End(_)) && !matches!(state.verdict, Verdict::End(_)) {
-            state.verdict = verdict;
+        let decision = founding.decision(now);
+        if matches!(decision, FoundingDecision::End(_))
+            && !matches!(state.decision, FoundingDecision::End(_))
+        {
+            state.decision = decision;
             self.closed.store(true, Ordering::SeqCst);
             let why = format!("node {peer} refuses this node: {why}");
             tasks::spawn(end(state.directory.clone(), why));
@@ -103,12 +105,12 @@ impl Gate {
     }
 
     fn reconsider(&self, now: Moment, state: &mut Progress) {
-        if !matches!(state.verdict, Verdict::Wait(_)) {
+        if !matches!(state.decision, FoundingDecision::Wait(_)) {
             return;
         }
-        state.verdict = state.founding.verdict(now);
+        state.decision = state.founding.decision(now);
         let sentence = state.sentence();
-        if let Verdict::Begin { without } = &state.verdict {
+        if let FoundingDecision::Begin { without } = &state.decision {
             state.directory.write(Write::Begun);
             self.closed.store(false, Ordering::SeqCst);
             let level = if without.is_empty() { log::Level::Info } else { log::Level::Warn };
@@ -121,26 +123,32 @@ impl Gate {
 
 impl Progress {
     fn sentence(&self) -> String {
-        let what = match &self.verdict {
-            Verdict::Begin { without } if without.is_empty() => "all listed nodes agree".to_owned(),
-            Verdict::Begin { without } => format!(
+        let what = match &self.decision {
+            FoundingDecision::Begin { without } if without.is_empty() => {
+                "all listed nodes agree".to_owned()
+            }
+            FoundingDecision::Begin { without } => format!(
                 "beginning without {}. Data that a missing node may have is not part of this \
                  cluster: run quorate doctor when all nodes are up",
                 named(without)
             ),
-            Verdict::End(node) => format!("node {node} refuses this node, so this node stops"),
-            Verdict::Wait(Obstacle::RefusedEarlier(node)) => format!(
+            FoundingDecision::End(node) => {
+                format!("node {node} refuses this node, so this node stops")
+            }
+            FoundingDecision::Wait(Obstacle::RefusedEarlier(node)) => format!(
                 "waiting for node {node}, which refused an earlier start and may have the data. \
                  Start it; if it is gone for good, take it out of the [[node]] list"
             ),
-            Verdict::Wait(Obstacle::Unverified(node)) => format!(
+            FoundingDecision::Wait(Obstacle::Unverified(node)) => format!(
                 "waiting for node {node}, which runs and may have data, but fails the handshake. \
                  Correct its TLS, secret or address (the log says which), or stop it"
             ),
-            Verdict::Wait(Obstacle::Silent(nodes)) if self.founding.wait() == Duration::MAX => {
+            FoundingDecision::Wait(Obstacle::Silent(nodes))
+                if self.founding.wait() == Duration::MAX =>
+            {
                 format!("waiting for {}, which may have data (cluster.first_start)", named(nodes))
             }
-            Verdict::Wait(Obstacle::Silent(nodes)) => format!(
+            FoundingDecision::Wait(Obstacle::Silent(nodes)) => format!(
                 "waiting for {}, which may have data. A majority begins without the others after \
                  {}s (cluster.first_start_wait_ms)",
                 named(nodes),

@@ -4,7 +4,7 @@
 //! Each side of a connection between nodes sends its level in a header of the websocket's upgrade.
 //! Version 0.1.0 neither sends nor reads it, so a node without the header is at level 0.
 
-use quorate_core::replica::Mark;
+use quorate_core::replica::AppliedSummary;
 use quorate_protocol::types::{Membership, NodeId, StoreId};
 use quorate_protocol::wire::client::MemberLevel;
 pub use quorate_state::feature_levels::LEVEL;
@@ -65,7 +65,7 @@ impl SavedLevels {
     /// message. Safety does not depend on it: otherwise they stop at the first entry that they
     /// cannot read.
     pub(crate) fn follow(&mut self, node_status: &NodeStatus) {
-        let Mark { used_level: used, store, .. } = node_status.shared.mark();
+        let AppliedSummary { used_level: used, store, .. } = node_status.shared.applied_summary();
         if store.is_known() && std::mem::replace(&mut self.store, store) != store {
             node_status.directory.write(Write::Store { number: store, done: None });
         }

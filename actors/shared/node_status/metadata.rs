@@ -35,7 +35,7 @@ pub(crate) enum Write {
     /// Halts the node, because this directory must not take part.
     Halt(String),
     /// Halts the node, and keeps it from starting again.
-    Outlived(String),
+    Fenced(String),
 }
 
 /// A handle to MetadataActor.

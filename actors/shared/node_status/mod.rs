@@ -251,7 +251,7 @@ impl NodeStatus {
 
     /// The store's number, as applied here.
     pub fn store(&self) -> StoreId {
-        self.shared.mark().store
+        self.shared.applied_summary().store
     }
 
     /// The store's number for entity tags and etcd's headers, which always need one. The cluster's

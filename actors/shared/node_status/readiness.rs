@@ -105,7 +105,7 @@ impl NodeStatus {
             }
             Check::HasLeader => without_leader(raft),
             Check::HasRevision => when(
-                self.shared.mark().backup_revision().is_some(),
+                self.shared.applied_summary().backup_revision().is_some(),
                 "the restored store has no revision of its own yet",
             ),
             Check::HasLogins => when(self.awaits_logins(), LOGINS_AWAITED),

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorate_core::health::{report, widest_difference};
-use quorate_core::replica::Mark;
+use quorate_core::replica::AppliedSummary;
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{self, CopyStatus, PeerStatus, StateHash};
 use quorate_state::feature_levels::V0_5;
@@ -57,7 +57,7 @@ impl NodeStatus {
     }
 
     /// See [`client::Status::data_level`].
-    fn data_level(&self, mark: &Mark) -> u64 {
+    fn data_level(&self, mark: &AppliedSummary) -> u64 {
         let for_lost_values = if self.findings.get().stores_lost_value { V0_5 } else { 0 };
         let for_entries = self.directory_level().max(mark.used_level);
         for_entries.max(mark.stored_level).max(for_lost_values)
@@ -65,7 +65,7 @@ impl NodeStatus {
 
     /// The complete answer to `status`.
     pub fn status(&self) -> client::Status {
-        let mark @ Mark { summary, history, copy, .. } = self.shared.mark();
+        let mark @ AppliedSummary { summary, history, copy, .. } = self.shared.applied_summary();
         let mut raft = report(&self.raft(), self.clock.now());
         self.show_snapshots(&mut raft.peers);
         raft.disconnected.extend(self.peers.round_trips.silent());

@@ -38,7 +38,7 @@ pub(crate) fn settings(id: u64, secret: Option<&[u8]>) -> Settings {
         slow_sync: std::time::Duration::from_millis(100),
         close_wait: std::time::Duration::from_secs(1),
         playground: None,
-        outlived_file: None,
+        fenced_file: None,
         founded: None,
         former_cluster: None,
         process: Default::default,

@@ -83,7 +83,7 @@ pub struct Settings {
     pub playground: Option<PathBuf>,
     /// The file in which the node records that its cluster runs without it. Only a node with an
     /// etcd name has this file.
-    pub outlived_file: Option<PathBuf>,
+    pub fenced_file: Option<PathBuf>,
     /// When this node founded its cluster without data, if that is known.
     pub founded: Option<std::time::SystemTime>,
     /// The cluster that this node has left by etcd's `--force-new-cluster`.

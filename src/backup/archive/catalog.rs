@@ -8,7 +8,7 @@ use std::fmt;
 
 use quorate_protocol::types::Index;
 
-use super::file_names::{File, Kind, LOST, LineId, Moment};
+use super::file_names::{File, Kind, LOST, Moment, TimelineId};
 use super::time_lookup;
 
 /// The files of an archive.
@@ -16,7 +16,7 @@ use super::time_lookup;
 pub(super) struct Catalog {
     /// The bases, logs and gaps.
     pub(super) files: BTreeSet<File>,
-    /// The sums and rivals.
+    /// The sums and fork markers.
     pub(super) notes: BTreeSet<File>,
     /// The files that were found unreadable.
     pub(super) damaged: Vec<File>,
@@ -27,20 +27,20 @@ pub(super) struct Catalog {
 pub(super) struct Span {
     /// The states to start from, in order. The first one begins the span.
     pub(super) bases: Vec<File>,
-    /// The log files after the first base. They may overlap if two followers have written them.
+    /// The log files after the first base. They may overlap if two archivers have written them.
     pub(super) logs: Vec<File>,
     pub(super) begin: Moment,
     pub(super) end: Moment,
     pub(super) last: Index,
-    pub(super) line: LineId,
+    pub(super) timeline: TimelineId,
 }
 
-/// Why a span ends although its line goes on.
+/// Why a span ends although its timeline goes on.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Break {
-    /// The follower has recorded a gap.
+    /// The archiver has recorded a gap.
     Gap,
-    /// The follower has recorded that files were lost.
+    /// The archiver has recorded that files were lost.
     Lost,
     Damaged(String),
     /// No file has the entries after the file of this name, up to this index.
@@ -77,7 +77,7 @@ pub(super) fn continues(file: &File, base: &File) -> bool {
 impl FromIterator<File> for Catalog {
     fn from_iter<I: IntoIterator<Item = File>>(all: I) -> Self {
         let (notes, files) =
-            all.into_iter().partition(|it| matches!(it.kind, Kind::Sum | Kind::Rival));
+            all.into_iter().partition(|it| matches!(it.kind, Kind::Sum | Kind::ForkMarker));
         Self { files, notes, damaged: Vec::new() }
     }
 }
@@ -88,39 +88,41 @@ impl Catalog {
         self.damaged.push(file);
     }
 
-    /// The lines, oldest first.
-    pub(super) fn lines(&self) -> Vec<LineId> {
-        let lines = self.files.iter().chain(&self.damaged).map(|file| file.line);
-        lines.collect::<BTreeSet<_>>().into_iter().collect()
+    /// The timelines, oldest first.
+    pub(super) fn timelines(&self) -> Vec<TimelineId> {
+        let timelines = self.files.iter().chain(&self.damaged).map(|file| file.timeline);
+        timelines.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
-    pub(super) fn of(&self, line: LineId, kind: Kind) -> impl Iterator<Item = &File> {
-        self.files.iter().filter(move |file| file.line == line && file.kind == kind)
+    pub(super) fn of(&self, timeline: TimelineId, kind: Kind) -> impl Iterator<Item = &File> {
+        self.files.iter().filter(move |file| file.timeline == timeline && file.kind == kind)
     }
 
-    /// The newest moment that any file of a line names.
-    pub(super) fn latest(&self, line: LineId) -> Moment {
-        let files = self.files.iter().filter(|file| file.line == line);
+    /// The newest moment that any file of a timeline names.
+    pub(super) fn latest(&self, timeline: TimelineId) -> Moment {
+        let files = self.files.iter().filter(|file| file.timeline == timeline);
         time_lookup::newest(files.map(|file| file.moment))
     }
 
-    /// The oldest moment that a base or log of a line names.
-    pub(super) fn earliest(&self, line: LineId) -> Moment {
-        let files = self.files.iter().filter(|file| file.line == line && file.kind != Kind::Gap);
+    /// The oldest moment that a base or log of a timeline names.
+    pub(super) fn earliest(&self, timeline: TimelineId) -> Moment {
+        let files =
+            self.files.iter().filter(|file| file.timeline == timeline && file.kind != Kind::Gap);
         files.map(|file| file.moment).min().unwrap_or_default()
     }
 
-    /// A line's spans, in order.
-    pub(super) fn spans(&self, line: LineId) -> Vec<Span> {
+    /// A timeline's spans, in order.
+    pub(super) fn spans(&self, timeline: TimelineId) -> Vec<Span> {
         let mut spans: Vec<Span> = Vec::new();
-        let mut logs = self.of(line, Kind::Log).peekable();
-        for base in self.of(line, Kind::Base) {
+        let mut logs = self.of(timeline, Kind::Log).peekable();
+        for base in self.of(timeline, Kind::Base) {
             if let Some(span) = spans.last_mut().filter(|span| base.last <= span.last) {
                 span.bases.push(*base);
                 continue;
             }
             let (begin, last) = (base.moment, base.last);
-            let mut span = Span { bases: vec![*base], logs: vec![], begin, end: begin, last, line };
+            let mut span =
+                Span { bases: vec![*base], logs: vec![], begin, end: begin, last, timeline };
             while let Some(log) = logs.next_if(|log| log.after <= span.last) {
                 if log.last >= base.last {
                     span.last = log.last.max(span.last);
@@ -136,32 +138,32 @@ impl Catalog {
         spans
     }
 
-    /// The spans of all lines, in order.
+    /// The spans of all timelines, in order.
     pub(super) fn all_spans(&self) -> Vec<Span> {
-        self.lines().into_iter().flat_map(|line| self.spans(line)).collect()
+        self.timelines().into_iter().flat_map(|timeline| self.spans(timeline)).collect()
     }
 
     pub(super) fn break_after(&self, span: &Span) -> Option<Break> {
         let has_next = |file: &&File| {
-            file.line == span.line && file.after <= span.last && span.last < file.last
+            file.timeline == span.timeline && file.after <= span.last && span.last < file.last
         };
         if let Some(file) = self.damaged.iter().find(has_next) {
             return Some(Break::Damaged(file.name()));
         }
-        let others = self.of(span.line, Kind::Log).chain(self.of(span.line, Kind::Gap));
+        let others = self.of(span.timeline, Kind::Log).chain(self.of(span.timeline, Kind::Gap));
         let next = others.filter(|file| file.last > span.last).min()?;
         let before = span.logs.last().or(span.bases.last())?;
         let gap = if next.fingerprint == LOST { Break::Lost } else { Break::Gap };
         Some(if has_next(&next) { gap } else { Break::Missing(before.name(), next.after) })
     }
 
-    /// Whether a line ends with this span: none of its files has a later entry.
+    /// Whether a timeline ends with this span: none of its files has a later entry.
     pub(super) fn ends_with(&self, span: &Span) -> bool {
         let mut files = self.files.iter().chain(&self.damaged);
-        files.all(|file| file.line != span.line || file.last <= span.last)
+        files.all(|file| file.timeline != span.timeline || file.last <= span.last)
     }
 
-    /// The checksums that are recorded for a base. Two followers may each have tried to write it.
+    /// The checksums that are recorded for a base. Two archivers may each have tried to write it.
     pub(super) fn sums_of(&self, base: File) -> Vec<u32> {
         self.notes.range(base.sum(0)..=base.sum(u32::MAX)).map(|sum| sum.fingerprint).collect()
     }

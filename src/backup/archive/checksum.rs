@@ -5,12 +5,12 @@ use std::io::{self, Write};
 use xxhash_rust::xxh3::Xxh3;
 
 /// A writer that computes the checksum of what passes through it.
-pub(super) struct Summed<W> {
+pub(super) struct Checksummed<W> {
     pub(super) to: W,
     hash: Xxh3,
 }
 
-impl<W> Summed<W> {
+impl<W> Checksummed<W> {
     pub(super) fn new(to: W) -> Self {
         Self { to, hash: Xxh3::new() }
     }
@@ -20,7 +20,7 @@ impl<W> Summed<W> {
     }
 }
 
-impl<W: Write> Write for Summed<W> {
+impl<W: Write> Write for Checksummed<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.to.write(bytes)?;
         self.hash.update(&bytes[..written]);

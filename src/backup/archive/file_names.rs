@@ -8,20 +8,20 @@ use std::fmt;
 
 use jiff::Timestamp;
 use jiff::fmt::strtime;
-use quorate_core::log_feed::Mark;
+use quorate_core::log_feed::StateStamp;
 use quorate_protocol::types::{Index, StoreId};
 
 const TIME: &str = "%Y%m%dT%H%M%S%.3fZ";
 
-/// Identifies a line: the part of an archive that has one store's files. A later store's line has a
-/// higher number.
+/// Identifies a timeline: the part of an archive that has one store's files. A later store's
+/// timeline has a higher number. Flags, messages and folder names call it a "line".
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct LineId {
+pub(super) struct TimelineId {
     pub(super) number: u64,
     store: u64,
 }
 
-impl LineId {
+impl TimelineId {
     pub(super) fn new(number: u64, store: StoreId) -> Self {
         Self { number, store: store.0 }
     }
@@ -31,7 +31,7 @@ impl LineId {
     }
 }
 
-impl fmt::Display for LineId {
+impl fmt::Display for TimelineId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "line-{:04}-{:016x}", self.number, self.store)
     }
@@ -46,8 +46,8 @@ pub struct Moment {
     pub time_ms: u64,
 }
 
-impl From<Mark> for Moment {
-    fn from(Mark { revision, time_ms, .. }: Mark) -> Self {
+impl From<StateStamp> for Moment {
+    fn from(StateStamp { revision, time_ms, .. }: StateStamp) -> Self {
         Self { revision, time_ms }
     }
 }
@@ -71,8 +71,8 @@ pub(super) enum Kind {
     Gap,
     /// An empty file with the checksum of the base of that name.
     Sum,
-    /// An empty file: this line was still written when a higher one existed.
-    Rival,
+    /// An empty file: this timeline was still written when a higher one existed.
+    ForkMarker,
 }
 
 const KINDS: [(Kind, &str); 5] = [
@@ -80,24 +80,24 @@ const KINDS: [(Kind, &str); 5] = [
     (Kind::Log, "log"),
     (Kind::Gap, "gap"),
     (Kind::Sum, "sum"),
-    (Kind::Rival, "rival"),
+    (Kind::ForkMarker, "rival"),
 ];
 
 /// The fingerprint of a gap whose files were lost. In any other gap, the cluster lacked the entries.
 pub(super) const LOST: u32 = 1;
 
-/// A file of an archive. Files are ordered by line, and then by their position in the log.
+/// A file of an archive. Files are ordered by timeline, and then by their position in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct File {
-    pub(super) line: LineId,
+    pub(super) timeline: TimelineId,
     pub(super) after: Index,
     pub(super) last: Index,
     /// The newest moment that the file is known to reach.
     pub(super) moment: Moment,
     pub(super) kind: Kind,
     /// For a log, the fingerprint of the entry at `last`; for a base, the fingerprint of the public
-    /// keys that it is encrypted to; for a sum, the checksum; for a rival, the higher line's number.
-    /// 0 for none.
+    /// keys that it is encrypted to; for a sum, the checksum; for a fork marker, the higher
+    /// timeline's number. 0 for none.
     pub(super) fingerprint: u32,
     pub(super) is_encrypted: bool,
     /// Its size, which is not part of the name.
@@ -108,9 +108,15 @@ pub(super) struct File {
 
 impl File {
     /// An empty file that is not encrypted, and has no fingerprint.
-    pub(super) fn new(line: LineId, kind: Kind, after: Index, last: Index, moment: Moment) -> Self {
+    pub(super) fn new(
+        timeline: TimelineId,
+        kind: Kind,
+        after: Index,
+        last: Index,
+        moment: Moment,
+    ) -> Self {
         Self {
-            line,
+            timeline,
             after,
             last,
             moment,
@@ -126,7 +132,7 @@ impl File {
     pub(super) fn sum(&self, checksum: u32) -> Self {
         Self {
             fingerprint: checksum,
-            ..Self::new(self.line, Kind::Sum, self.after, self.last, self.moment)
+            ..Self::new(self.timeline, Kind::Sum, self.after, self.last, self.moment)
         }
     }
 
@@ -136,12 +142,13 @@ impl File {
     }
 
     pub(super) fn name(&self) -> String {
-        let Self { line, after, last, fingerprint, moment: Moment { revision, time_ms }, .. } =
-            self;
+        let Self {
+            timeline, after, last, fingerprint, moment: Moment { revision, time_ms }, ..
+        } = self;
         let time = Timestamp::from_millisecond(time_ms.cast_signed()).unwrap_or_default();
         let kind = KINDS.iter().find(|(kind, _)| *kind == self.kind).map_or("", |(_, word)| word);
         format!(
-            "{line}/{:012}-{}-{fingerprint:08x}-r{revision}-{}.{kind}{}",
+            "{timeline}/{:012}-{}-{fingerprint:08x}-r{revision}-{}.{kind}{}",
             last.0,
             after.0,
             time.strftime(TIME),
@@ -160,7 +167,7 @@ impl File {
         let time = strtime::parse("%Y%m%dT%H%M%S%.fZ", time).ok()?.to_datetime().ok()?;
         let time = jiff::tz::Offset::UTC.to_timestamp(time).ok()?;
         let file = Self {
-            line: LineId {
+            timeline: TimelineId {
                 number: number.parse().ok()?,
                 store: u64::from_str_radix(store, 16).ok()?,
             },

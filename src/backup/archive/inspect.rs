@@ -2,7 +2,7 @@
 
 use super::catalog::{Break, Catalog, Span};
 use super::file_names::{File, Kind, Moment};
-use super::manifest::Label;
+use super::manifest::Manifest;
 use super::reader::Reader;
 use super::verify::verify;
 use crate::error::Error;
@@ -31,8 +31,8 @@ pub struct Summary {
 /// A period without a gap.
 #[derive(Debug)]
 pub struct Covered {
-    /// The number of its line.
-    pub line: u64,
+    /// The number of its timeline.
+    pub timeline: u64,
     /// Its first moment.
     pub begin: Moment,
     /// Its last moment.
@@ -41,7 +41,7 @@ pub struct Covered {
     pub bases: usize,
     /// The number of its logs.
     pub logs: usize,
-    /// Why it ends, if its line goes on.
+    /// Why it ends, if its timeline goes on.
     pub gap: Option<String>,
 }
 
@@ -61,12 +61,12 @@ pub fn inspect(
         drop(progress);
         damaged.iter().for_each(|text| observer.warn(text));
     }
-    if let lines @ [_, _, ..] = &catalog.newest_lines()[..] {
-        observer.warn(&format!("for the newest moment, {}", catalog.question(lines)));
+    if let timelines @ [_, _, ..] = &catalog.newest_timelines()[..] {
+        observer.warn(&format!("for the newest moment, {}", catalog.question(timelines)));
     }
     let spans = catalog.all_spans();
     let mut faults = faults(&catalog, &spans);
-    faults.extend(Label::read(&*reader.storage).err().map(|error| error.to_string()));
+    faults.extend(Manifest::read(&*reader.storage).err().map(|error| error.to_string()));
     without_base(&catalog, &spans).iter().for_each(|text| observer.warn(text));
     let count = |kind| catalog.files.iter().filter(|file| file.kind == kind).count();
     Ok(Summary {
@@ -82,7 +82,7 @@ pub fn inspect(
 
 fn covered(catalog: &Catalog, span: &Span) -> Covered {
     Covered {
-        line: span.line.number,
+        timeline: span.timeline.number,
         begin: span.begin,
         end: span.end,
         bases: span.bases.len(),
@@ -96,8 +96,9 @@ pub(super) fn faults(catalog: &Catalog, spans: &[Span]) -> Vec<String> {
     let breaks = spans.iter().filter_map(|span| catalog.break_after(span));
     let missing = breaks.filter(|it| matches!(it, Break::Missing(..)));
     let mut faults: Vec<String> = damaged.chain(missing).map(|it| it.to_string()).collect();
-    let is_whole = |line| spans.iter().any(|span| span.line == line && catalog.ends_with(span));
-    if faults.is_empty() && !catalog.newest_lines().into_iter().all(is_whole) {
+    let is_whole =
+        |timeline| spans.iter().any(|span| span.timeline == timeline && catalog.ends_with(span));
+    if faults.is_empty() && !catalog.newest_timelines().into_iter().all(is_whole) {
         faults.push(
             "its newest files have no base, unless a follower is still writing one".to_owned(),
         );
@@ -105,15 +106,16 @@ pub(super) fn faults(catalog: &Catalog, spans: &[Span]) -> Vec<String> {
     faults
 }
 
-/// Reports logs that come before a line's first base. Up to ten minutes of them are normal: the
-/// line has just begun, or old files are being removed.
+/// Reports logs that come before a timeline's first base. Up to ten minutes of them are normal: the
+/// timeline has just begun, or old files are being removed.
 fn without_base(catalog: &Catalog, spans: &[Span]) -> Vec<String> {
-    let of_line = |line| {
-        let (earliest, first) = (catalog.earliest(line), spans.iter().find(|it| it.line == line)?);
+    let of_timeline = |timeline| {
+        let (earliest, first) =
+            (catalog.earliest(timeline), spans.iter().find(|it| it.timeline == timeline)?);
         let is_long = earliest.time_ms + 600_000 < first.begin.time_ms;
         (is_long && earliest.revision < first.begin.revision).then(|| {
             format!("the logs from {earliest} to {} have no base: was one removed?", first.begin)
         })
     };
-    catalog.lines().into_iter().filter_map(of_line).collect()
+    catalog.timelines().into_iter().filter_map(of_timeline).collect()
 }

@@ -11,15 +11,16 @@ pub(super) const NAME: &str = "archive.json";
 const FORMAT: u64 = 1;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Label {
+pub(super) struct Manifest {
     format: u64,
     pub(super) cluster: String,
     /// The archive's identity: a random number, which stays when its cluster is restored or renamed.
     pub(super) id: u64,
 }
 
-impl Label {
-    /// Fails with `InvalidData` if the label is damaged, and with `Unsupported` for another format.
+impl Manifest {
+    /// Fails with `InvalidData` if the manifest is damaged, and with `Unsupported` for another
+    /// format.
     pub(super) fn read(storage: &dyn Storage) -> io::Result<Option<Self>> {
         let Some(Listed { bytes, .. }) = storage.list(NAME)?.into_iter().find(|it| it.name == NAME)
         else {
@@ -29,16 +30,16 @@ impl Label {
             let text = format!("{NAME} is damaged: remove it, and start the follower again");
             io::Error::new(ErrorKind::InvalidData, text)
         };
-        let label: serde_json::Value =
+        let manifest: serde_json::Value =
             serde_json::from_slice(&read_whole(storage, NAME, bytes)?).map_err(damaged)?;
-        if let Some(format) = label["format"].as_u64().filter(|format| *format != FORMAT) {
+        if let Some(format) = manifest["format"].as_u64().filter(|format| *format != FORMAT) {
             let text = format!("it has format {format}, but this version reads {FORMAT}");
             return Err(io::Error::new(ErrorKind::Unsupported, text));
         }
-        serde_json::from_value(label).map(Some).map_err(damaged)
+        serde_json::from_value(manifest).map(Some).map_err(damaged)
     }
 
-    /// Creates the label, with a known number or a new one. Of two followers, the first wins.
+    /// Creates the manifest, with a known number or a new one. Of two archivers, the first wins.
     pub(super) fn create(
         storage: &dyn Storage,
         cluster: &str,
@@ -46,13 +47,14 @@ impl Label {
     ) -> io::Result<Self> {
         // Keep 53 bits, so that JavaScript holds the number exactly.
         let id = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))? >> 11;
-        let label = Self { format: FORMAT, cluster: cluster.to_owned(), id: known.unwrap_or(id) };
-        write_whole(storage, NAME, &serde_json::to_vec(&label)?)?;
+        let manifest =
+            Self { format: FORMAT, cluster: cluster.to_owned(), id: known.unwrap_or(id) };
+        write_whole(storage, NAME, &serde_json::to_vec(&manifest)?)?;
         let found = Self::read(storage)?.ok_or_else(gone)?;
         known.map_or(Ok(()), |id| found.require(id)).map(|()| found)
     }
 
-    /// Fails unless the destination still holds this label's archive.
+    /// Fails unless the destination still holds this manifest's archive.
     pub(super) fn confirm(&self, storage: &dyn Storage) -> io::Result<()> {
         // This spares the listing, which costs far more than a download in S3.
         let own = serde_json::to_vec(self)?;
@@ -67,12 +69,12 @@ impl Label {
     }
 }
 
-/// Why a follower refuses a destination whose label has changed its number.
+/// Why an archiver refuses a destination whose manifest has changed its number.
 pub(super) const FOREIGN: &str = "another archive has taken the place of this cluster's: mount the \
     right disk again. To use that archive instead, stop the follower, run `quorate backup forget`, \
     and start it with --new-line";
 
-/// The error of a follower whose label has disappeared.
+/// The error of an archiver whose manifest has disappeared.
 pub(super) fn gone() -> io::Error {
     io::Error::other(format!(
         "{NAME} is gone: mount its disk again, or restart the follower with --new-line"

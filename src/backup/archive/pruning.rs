@@ -1,17 +1,17 @@
 //! Decides which files `--keep` no longer needs.
 //!
 //! A file's age is the sum of the short steps between the logs after it. So a clock that jumps ages
-//! nothing, and neither does a time without a follower.
+//! nothing, and neither does a time without an archiver.
 
 use std::time::Duration;
 
 use super::catalog::{Catalog, continues};
-use super::file_names::{File, Kind, LineId};
+use super::file_names::{File, Kind, TimelineId};
 
-/// Measures ages in one line.
+/// Measures ages in one timeline.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ages {
-    /// The age of the last log, by the follower's monotonic clock.
+    /// The age of the last log, by the archiver's monotonic clock.
     pub(super) of_last: Duration,
     /// A longer step between two logs does not count.
     pub(super) longest_step: Duration,
@@ -33,9 +33,14 @@ impl Horizon {
 }
 
 impl Catalog {
-    /// `None` if the line is younger than `age`.
-    pub(super) fn horizon(&self, line: LineId, ages: Ages, age: Duration) -> Option<Horizon> {
-        let mut logs: Vec<&File> = self.of(line, Kind::Log).collect();
+    /// `None` if the timeline is younger than `age`.
+    pub(super) fn horizon(
+        &self,
+        timeline: TimelineId,
+        ages: Ages,
+        age: Duration,
+    ) -> Option<Horizon> {
+        let mut logs: Vec<&File> = self.of(timeline, Kind::Log).collect();
         logs.sort_by_key(|log| log.moment);
         let mut rest_ms = age.saturating_sub(ages.of_last).as_millis().cast_signed();
         let mut horizon =
@@ -51,17 +56,19 @@ impl Catalog {
         Some(horizon)
     }
 
-    /// The files that are not needed beside the base `kept`, in a safe order for removal. Another line
-    /// goes as a whole, once all its files are older than the horizon.
+    /// The files that are not needed beside the base `kept`, in a safe order for removal. Another
+    /// timeline goes as a whole, once all its files are older than the horizon.
     pub(super) fn obsolete(&self, kept: File, horizon: Horizon) -> Vec<File> {
         let recent = self.files.iter().filter(|file| file.moment.time_ms >= horizon.time_ms);
-        let mut lasting: Vec<LineId> = recent.map(|file| file.line).collect();
+        let mut lasting: Vec<TimelineId> = recent.map(|file| file.timeline).collect();
         lasting.dedup();
-        // Keep the last log, because a follower resumes after it.
-        let last_log = self.of(kept.line, Kind::Log).last();
+        // Keep the last log, because an archiver resumes after it.
+        let last_log = self.of(kept.timeline, Kind::Log).last();
         let is_obsolete = |file: &&File| match file.kind {
-            _ if file.line != kept.line => !lasting.contains(&file.line),
-            Kind::Rival => lasting.iter().all(|line| line.number != u64::from(file.fingerprint)),
+            _ if file.timeline != kept.timeline => !lasting.contains(&file.timeline),
+            Kind::ForkMarker => {
+                lasting.iter().all(|timeline| timeline.number != u64::from(file.fingerprint))
+            }
             Kind::Base | Kind::Sum => continues(&kept, file),
             Kind::Log | Kind::Gap => !continues(file, &kept) && last_log != Some(file),
         };

@@ -11,9 +11,9 @@ use quorate_state::kv::StateMachine;
 use quorate_state::kv::backup::{self, Head};
 
 use super::catalog::Catalog;
-use super::checksum::Summed;
+use super::checksum::Checksummed;
 use super::file_names::{File, Kind};
-use super::manifest::{self, Label};
+use super::manifest::{self, Manifest};
 use super::storage::{self, Storage};
 use crate::encryption::{Identities, Locked};
 use crate::error::{Cause, Error};
@@ -53,8 +53,8 @@ impl Reader {
     /// Opens an archive, and lists its files.
     pub(super) fn open(path: &Path, identities: Identities) -> Result<(Self, Catalog), Error> {
         let reader = Self { storage: storage::open(path)?, identities };
-        // Ignore a missing or damaged label: reading needs it only to detect an unknown format.
-        if let Err(error) = Label::read(&*reader.storage)
+        // Ignore a missing or damaged manifest: reading needs it only to detect an unknown format.
+        if let Err(error) = Manifest::read(&*reader.storage)
             && error.kind() != ErrorKind::InvalidData
         {
             return Err(failed(&*reader.storage, &error));
@@ -113,7 +113,7 @@ impl Reader {
             let reader = backup::Reader::new(exact_reader(from))?;
             let (head, state) = (reader.head.clone(), reader.state(|_| {})?);
             let found = (state.store(), state.applied(), state.revision());
-            let is_named = found == (file.line.store(), file.last, file.moment.revision);
+            let is_named = found == (file.timeline.store(), file.last, file.moment.revision);
             is_named.then_some((head, state)).ok_or_else(misnamed)
         })
     }
@@ -124,7 +124,7 @@ impl Reader {
             from.read_to_end(&mut bytes).map_err(|error| error.to_string())?;
             let excerpt = Excerpt::decode(&bytes.into())?;
             let found = (excerpt.head.store, excerpt.head.after, excerpt.last());
-            let is_named = found == (file.line.store(), file.after, file.last);
+            let is_named = found == (file.timeline.store(), file.after, file.last);
             is_named.then_some(excerpt).ok_or_else(misnamed)
         })
     }
@@ -137,7 +137,7 @@ impl Reader {
         }
         self.read(file, false, |from| {
             if file.is_encrypted || !sums.is_empty() {
-                let mut summed = Summed::new(io::sink());
+                let mut summed = Checksummed::new(io::sink());
                 io::copy(from, &mut summed).map_err(|error| error.to_string())?;
                 return sums
                     .contains(&summed.sum())

@@ -1,13 +1,13 @@
 //! Computes the state of a moment: it loads a base, and applies the log as a node would.
 
-use quorate_core::log_feed::{Excerpt, Mark};
+use quorate_core::log_feed::{Excerpt, StateStamp};
 use quorate_protocol::types::{Entry, Index, Payload};
 use quorate_state::kv::backup::{Head, KnownArchive};
 use quorate_state::kv::{Command, StateMachine, TICK_MS};
 
 use super::catalog::{Catalog, Span};
 use super::file_names::File;
-use super::manifest::Label;
+use super::manifest::Manifest;
 use super::reader::{Reader, Unread, in_parallel};
 use super::restore_point::{Choice, Goal};
 use super::time_lookup::{Window, disagreement};
@@ -16,7 +16,7 @@ use crate::input::Source;
 use crate::observer::Observer;
 
 /// The lag that raises the alarm with the default of `--within`.
-const USUAL_PATIENCE_MS: u64 = 60_000;
+const USUAL_ALARM_LAG_MS: u64 = 60_000;
 
 /// The state that an archive has for the moment that `source` names, as a backup would hold it.
 pub(crate) fn read(
@@ -41,9 +41,11 @@ pub(crate) fn read(
                 _ => failed,
             },
         )?;
-    let (revision, line) = (state.revision(), span.line.number);
-    observer
-        .note(&format!("taking revision {revision} from line {line}, which reaches {}", span.end));
+    let (revision, timeline) = (state.revision(), span.timeline.number);
+    observer.note(&format!(
+        "taking revision {revision} from line {timeline}, which reaches {}",
+        span.end
+    ));
     let state = state.nameless();
     let head = Head::of(&state, &base.cluster, base.cluster_id, &base.version);
     Ok((Head { archives: with_own(base.archives, &reader), ..head }, state))
@@ -52,10 +54,10 @@ pub(crate) fn read(
 /// Adds the archive itself to those that a base lists: its first base may be older than its first
 /// report to the nodes.
 fn with_own(mut listed: Vec<KnownArchive>, reader: &Reader) -> Vec<KnownArchive> {
-    let own = Label::read(&*reader.storage).ok().flatten().map(|label| label.id);
+    let own = Manifest::read(&*reader.storage).ok().flatten().map(|manifest| manifest.id);
     if let Some(id) = own.filter(|id| listed.iter().all(|it| it.id != *id)) {
         let name = reader.storage.place().to_owned();
-        listed.push(KnownArchive { id, name, patience_ms: USUAL_PATIENCE_MS });
+        listed.push(KnownArchive { id, name, patience_ms: USUAL_ALARM_LAG_MS });
     }
     listed
 }
@@ -64,14 +66,14 @@ fn with_own(mut listed: Vec<KnownArchive>, reader: &Reader) -> Vec<KnownArchive>
 pub(super) fn state_at(
     reader: &Reader,
     mut catalog: Catalog,
-    (goal, line): (Goal, Option<&str>),
+    (goal, timeline): (Goal, Option<&str>),
     warn: impl Fn(&str),
 ) -> Result<(Head, StateMachine, Span), Error> {
-    let line = catalog.line_for(goal, line)?;
+    let timeline = catalog.timeline_for(goal, timeline)?;
     let mut locked = None;
     loop {
         let choice =
-            catalog.choose(line, goal).map_err(|failed| locked.take().unwrap_or(failed))?;
+            catalog.choose(timeline, goal).map_err(|failed| locked.take().unwrap_or(failed))?;
         let skip = |unread| {
             let file = match unread {
                 Unread::Failed(failed) => return Err(failed),
@@ -120,7 +122,7 @@ fn replay(
             Ok(Ok(true)) => {}
             Ok(Ok(false)) => return Ok(Some((head, replay))),
             Ok(Err(what)) => return skip(Unread::Damaged(file, what)).map(|()| None),
-            // A second follower may have written the same entries.
+            // A second archiver may have written the same entries.
             Err(unread) => skip(unread)?,
         }
     }
@@ -179,9 +181,9 @@ impl Replay {
         &mut self,
         excerpt: &Excerpt,
         goal: Goal,
-        more: &[Mark],
+        more: &[StateStamp],
     ) -> Result<bool, String> {
-        let mut marks: Vec<&Mark> = excerpt.head.marks.iter().chain(more).collect();
+        let mut marks: Vec<&StateStamp> = excerpt.head.marks.iter().chain(more).collect();
         marks.sort_by_key(|mark| mark.index);
         let applied = self.state.applied();
         let mut marks = marks.into_iter().filter(|mark| mark.index >= applied).peekable();
@@ -257,7 +259,7 @@ impl Replay {
     }
 }
 
-/// For a store that records no times: the last index that the follower saw before the goal's time.
+/// For a store that records no times: the last index that the archiver saw before the goal's time.
 /// `None` unless the excerpt reaches beyond that time.
 fn end_without_times(excerpt: &Excerpt, goal: Goal) -> Option<Index> {
     let Goal::Time(time_ms) = goal else { return None };

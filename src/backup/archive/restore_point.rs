@@ -1,7 +1,8 @@
-//! Chooses the line, the span and the base for a moment. Where two histories could be meant, it refuses.
+//! Chooses the timeline, the span and the base for a moment. Where two histories could be meant, it
+//! refuses.
 
 use super::catalog::{Catalog, Span};
-use super::file_names::{File, Kind, LineId, Moment};
+use super::file_names::{File, Kind, Moment, TimelineId};
 use super::time_lookup::{self, Located, Window};
 use crate::error::{Cause, Error};
 
@@ -36,74 +37,85 @@ pub(super) struct Choice {
 }
 
 impl Catalog {
-    /// The lines that could have the newest moment: the highest, and those that were still written
-    /// after it began.
-    pub(super) fn newest_lines(&self) -> Vec<LineId> {
-        let mut lines = self.lines();
-        let Some(highest) = lines.last().copied() else { return lines };
+    /// The timelines that could have the newest moment: the highest, and those that were still
+    /// written after it began.
+    pub(super) fn newest_timelines(&self) -> Vec<TimelineId> {
+        let mut timelines = self.timelines();
+        let Some(highest) = timelines.last().copied() else { return timelines };
         let began = self.earliest(highest);
-        let is_noted = |line| {
-            let mut rivals =
-                self.notes.iter().filter(|it| (it.line, it.kind) == (line, Kind::Rival));
-            rivals.any(|rival| u64::from(rival.fingerprint) == highest.number)
+        let is_noted = |timeline| {
+            let mut fork_markers = self
+                .notes
+                .iter()
+                .filter(|it| (it.timeline, it.kind) == (timeline, Kind::ForkMarker));
+            fork_markers.any(|fork_marker| u64::from(fork_marker.fingerprint) == highest.number)
         };
-        lines.retain(|line| {
-            line.number == highest.number
-                || is_noted(*line)
-                || self.latest(*line).time_ms > began.time_ms
+        timelines.retain(|timeline| {
+            timeline.number == highest.number
+                || is_noted(*timeline)
+                || self.latest(*timeline).time_ms > began.time_ms
         });
-        lines
+        timelines
     }
 
-    /// The line to read. `named` is a line's number, or the name of its folder.
-    pub(super) fn line_for(&self, goal: Goal, named: Option<&str>) -> Result<LineId, Error> {
-        let mut lines = self.lines();
+    /// The timeline to read. `named` is a timeline's number, or the name of its folder.
+    pub(super) fn timeline_for(
+        &self,
+        goal: Goal,
+        named: Option<&str>,
+    ) -> Result<TimelineId, Error> {
+        let mut timelines = self.timelines();
         match (named, goal) {
             (Some(name), _) => {
-                lines.retain(|it| name.parse() == Ok(it.number) || name == it.to_string());
+                timelines.retain(|it| name.parse() == Ok(it.number) || name == it.to_string());
             }
-            (None, Goal::Newest) => lines = self.newest_lines(),
-            (None, _) => lines.retain(|line| self.reaches(*line, goal)),
+            (None, Goal::Newest) => timelines = self.newest_timelines(),
+            (None, _) => timelines.retain(|timeline| self.reaches(*timeline, goal)),
         }
-        match lines[..] {
-            [line] => Ok(line),
+        match timelines[..] {
+            [timeline] => Ok(timeline),
             [] if named.is_none() => Err(self.not_covered(&self.all_spans(), goal)),
             [] => {
-                let text = format!("it has no such line, only {}", self.list(&self.lines()));
+                let text = format!("it has no such line, only {}", self.list(&self.timelines()));
                 Err(Error::new(Cause::NotCovered, text))
             }
-            _ => Err(Error::new(Cause::SeveralLines, self.question(&lines))),
+            _ => Err(Error::new(Cause::SeveralLines, self.question(&timelines))),
         }
     }
 
-    /// Asks for one of several lines.
-    pub(super) fn question(&self, lines: &[LineId]) -> String {
-        format!("several histories could be meant, so choose one with --line: {}", self.list(lines))
+    /// Asks for one of several timelines.
+    pub(super) fn question(&self, timelines: &[TimelineId]) -> String {
+        format!(
+            "several histories could be meant, so choose one with --line: {}",
+            self.list(timelines)
+        )
     }
 
-    fn list(&self, lines: &[LineId]) -> String {
-        let describe = |line: &LineId| {
+    fn list(&self, timelines: &[TimelineId]) -> String {
+        let describe = |timeline: &TimelineId| {
             // Two stores that begin at once get the same number.
-            let is_unique = lines.iter().filter(|it| it.number == line.number).count() == 1;
-            let name = if is_unique { format!("line {}", line.number) } else { line.to_string() };
-            format!("{name}, from {} to {}", self.earliest(*line), self.latest(*line))
+            let is_unique = timelines.iter().filter(|it| it.number == timeline.number).count() == 1;
+            let name =
+                if is_unique { format!("line {}", timeline.number) } else { timeline.to_string() };
+            format!("{name}, from {} to {}", self.earliest(*timeline), self.latest(*timeline))
         };
-        lines.iter().map(describe).collect::<Vec<_>>().join("; ")
+        timelines.iter().map(describe).collect::<Vec<_>>().join("; ")
     }
 
-    /// Whether a line's store went through the goal, even if the line has a gap there.
-    fn reaches(&self, line: LineId, goal: Goal) -> bool {
-        let is_located = |time_ms| match time_lookup::locate(&self.spans(line), time_ms) {
+    /// Whether a timeline's store went through the goal, even if the timeline has a gap there.
+    fn reaches(&self, timeline: TimelineId, goal: Goal) -> bool {
+        let is_located = |time_ms| match time_lookup::locate(&self.spans(timeline), time_ms) {
             Located::At(..) | Located::Doubtful(..) => true,
             Located::Nowhere => false,
         };
-        (goal.compare(self.earliest(line)).is_ge() && goal.compare(self.latest(line)).is_le())
+        (goal.compare(self.earliest(timeline)).is_ge()
+            && goal.compare(self.latest(timeline)).is_le())
             || matches!(goal, Goal::Time(time_ms) if is_located(time_ms))
     }
 
     /// The files for a goal. The error says which moments are covered instead.
-    pub(super) fn choose(&self, line: LineId, goal: Goal) -> Result<Choice, Error> {
-        let mut spans = self.spans(line);
+    pub(super) fn choose(&self, timeline: TimelineId, goal: Goal) -> Result<Choice, Error> {
+        let mut spans = self.spans(timeline);
         let has_goal = |it: &Span| goal.compare(it.begin).is_ge() && goal.compare(it.end).is_le();
         let (place, window) = match goal {
             Goal::Newest => (spans.iter().rposition(|span| self.ends_with(span)), None),
@@ -139,7 +151,9 @@ impl Catalog {
             [] if self.all_spans().is_empty() => {
                 "it has no base, so nothing can be restored".to_owned()
             }
-            [] => format!("that line has no base. --line can name {}", self.list(&self.lines())),
+            [] => {
+                format!("that line has no base. --line can name {}", self.list(&self.timelines()))
+            }
             [one] => format!("{why}The nearest moment that --to can name is {one}"),
             both => {
                 format!("{why}The nearest moments that --to can name are {}", both.join(" and "))

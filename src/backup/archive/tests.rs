@@ -1,10 +1,10 @@
-//! Archives of random histories, written by two followers, damaged and pruned.
+//! Archives of random histories, written by two archivers, damaged and pruned.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::log_feed::{Excerpt, FORMAT, Head, Mark};
+use quorate_core::log_feed::{Excerpt, FORMAT, Head, StateStamp};
 use quorate_protocol::random::Random;
 use quorate_protocol::types::{ClusterId, Entry, Index, Payload, StoreId, Term};
 use quorate_state::kv::backup::Writer;
@@ -12,9 +12,9 @@ use quorate_state::kv::{Command, StateMachine, WriteOp};
 use tempfile::TempDir;
 
 use super::catalog::Catalog;
-use super::file_names::{File, Kind, LineId, Moment};
+use super::file_names::{File, Kind, Moment, TimelineId};
 use super::inspect::faults;
-use super::manifest::Label;
+use super::manifest::Manifest;
 use super::pruning::Ages;
 use super::reader::Reader;
 use super::replay::state_at;
@@ -38,10 +38,10 @@ struct Sample {
 }
 
 impl Sample {
-    fn new(seed: u64, followers: u64) -> Self {
+    fn new(seed: u64, archivers: u64) -> Self {
         let dir = TempDir::new().unwrap();
         let storage = storage::open(dir.path()).unwrap();
-        Label::create(&*storage, "test", None).unwrap();
+        Manifest::create(&*storage, "test", None).unwrap();
         let reader = Reader { storage, identities: Identities::default() };
         let states = vec![(StateMachine::new(), 0)];
         let mut sample = Self { dir, reader, chance: Random::new(seed), entries: vec![], states };
@@ -58,7 +58,7 @@ impl Sample {
         for index in [3, 10 + sample.chance.below(20), 30 + sample.chance.below(20)] {
             sample.write_base(index);
         }
-        (0..followers).for_each(|_| sample.write_logs());
+        (0..archivers).for_each(|_| sample.write_logs());
         sample
     }
 
@@ -81,9 +81,9 @@ impl Sample {
         self.states.push((state, time_ms));
     }
 
-    fn mark(&self, index: u64) -> Mark {
+    fn mark(&self, index: u64) -> StateStamp {
         let (state, time_ms) = &self.states[usize::try_from(index).unwrap()];
-        Mark {
+        StateStamp {
             index: Index(index),
             revision: state.revision(),
             hash: state.hash(),
@@ -92,9 +92,9 @@ impl Sample {
     }
 
     fn write(&self, kind: Kind, after: u64, last: u64, bytes: &[u8]) {
-        let (line, moment) = (LineId::new(1, STORE), Moment::from(self.mark(last)));
+        let (timeline, moment) = (TimelineId::new(1, STORE), Moment::from(self.mark(last)));
         let (after, last) = (Index(after), Index(last));
-        let file = File::new(line, kind, after, last, moment);
+        let file = File::new(timeline, kind, after, last, moment);
         write_whole(&*self.reader.storage, &file.name(), bytes).unwrap();
     }
 
@@ -126,9 +126,10 @@ impl Sample {
     }
 
     /// Each moment from the first base on, with the state that it must give.
-    fn goals(&self) -> Vec<(Goal, Mark)> {
-        let marks: Vec<Mark> = (3..=ENTRIES).map(|index| self.mark(index)).collect();
-        let by_revision: BTreeMap<u64, Mark> = marks.iter().map(|it| (it.revision, *it)).collect();
+    fn goals(&self) -> Vec<(Goal, StateStamp)> {
+        let marks: Vec<StateStamp> = (3..=ENTRIES).map(|index| self.mark(index)).collect();
+        let by_revision: BTreeMap<u64, StateStamp> =
+            marks.iter().map(|it| (it.revision, *it)).collect();
         let revisions = by_revision.into_iter().map(|(at, mark)| (Goal::Revision(at), mark));
         let before_a_time = marks.iter().filter(|mark| mark.index.0 % 3 == 2);
         let times = before_a_time.map(|mark| (Goal::Time(mark.time_ms + 500), *mark));
@@ -136,7 +137,7 @@ impl Sample {
     }
 
     /// Restores `goal`, and panics if the state is wrong. The error is the message of a refusal.
-    fn restore(&self, goal: Goal, wanted: Mark) -> Result<(), String> {
+    fn restore(&self, goal: Goal, wanted: StateStamp) -> Result<(), String> {
         let found = state_at(&self.reader, self.catalog(), (goal, None), |_| {});
         let (_, state, _) = found.map_err(|failed| failed.message)?;
         assert_eq!(state.hash(), self.mark(state.applied().0).hash, "{goal:?}");
@@ -186,7 +187,9 @@ fn every_moment_is_restored_exactly_however_the_log_is_cut() {
             assert_eq!(sample.restore(goal, wanted), Ok(()), "seed {seed}, {goal:?}");
         }
         for goal in [Goal::Time(1), Goal::Time(u64::MAX), Goal::Revision(999)] {
-            assert!(sample.restore(goal, Mark::default()).unwrap_err().contains("nearest moment"));
+            assert!(
+                sample.restore(goal, StateStamp::default()).unwrap_err().contains("nearest moment")
+            );
         }
     }
 }
@@ -249,11 +252,12 @@ fn a_log_that_leads_to_another_state_than_the_clusters_is_damaged() {
 fn pruning_keeps_every_moment_from_the_horizon_on_wherever_it_is_interrupted() {
     for seed in 0..SEEDS {
         let mut sample = Sample::new(seed, 1 + seed % 2);
-        let (catalog, line) = (sample.catalog(), LineId::new(1, STORE));
+        let (catalog, timeline) = (sample.catalog(), TimelineId::new(1, STORE));
         let keep_ms = sample.chance.below(6_000);
         let ages = Ages { of_last: Duration::ZERO, longest_step: Duration::from_secs(70) };
-        let horizon = catalog.horizon(line, ages, Duration::from_millis(keep_ms)).unwrap();
-        let kept = catalog.of(line, Kind::Base).filter(|it| horizon.has_passed(it)).last().unwrap();
+        let horizon = catalog.horizon(timeline, ages, Duration::from_millis(keep_ms)).unwrap();
+        let kept =
+            catalog.of(timeline, Kind::Base).filter(|it| horizon.has_passed(it)).last().unwrap();
         let obsolete = catalog.obsolete(*kept, horizon);
         let horizon_ms = sample.mark(ENTRIES).time_ms - keep_ms;
         assert_eq!(obsolete[0].last, Index(3), "the first base goes first");
@@ -287,6 +291,8 @@ fn a_wrong_time_in_the_log_harms_only_the_times_near_it() {
     for (after, last) in [(2, ENTRIES + 4), (ENTRIES + 4, ENTRIES + 5)] {
         sample.write(Kind::Log, after, last, &sample.excerpt(after, last).encode());
     }
-    assert!(sample.restore(Goal::Time(25_000), Mark::default()).unwrap_err().contains("clocks"));
+    assert!(
+        sample.restore(Goal::Time(25_000), StateStamp::default()).unwrap_err().contains("clocks")
+    );
     assert_eq!(sample.restore(Goal::Time(50_000), sample.mark(ENTRIES + 4)), Ok(()));
 }

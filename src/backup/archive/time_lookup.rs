@@ -1,4 +1,4 @@
-//! Finds a time in a line, although a leader's clock may have been wrong.
+//! Finds a time in a timeline, although a leader's clock may have been wrong.
 //!
 //! In the order of their revisions, the files' times normally cross a given time once. A clock that
 //! jumps and comes back adds a step forward and an equal step back. Such a pair is left out, so it harms
@@ -18,7 +18,7 @@ const SLACK_MS: u64 = 180_000;
 /// A short jump casts doubt on the equally long steps within this many files.
 const NEAR_FILES: usize = 32;
 
-/// Where a time is in a line.
+/// Where a time is in a timeline.
 #[derive(Debug)]
 pub(super) enum Located {
     /// In the span at this position.
@@ -162,15 +162,16 @@ mod tests {
     use quorate_protocol::types::{Index, StoreId};
 
     use super::super::catalog::Catalog;
-    use super::super::file_names::{File, Kind, LineId};
+    use super::super::file_names::{File, Kind, TimelineId};
     use super::*;
 
-    /// Locates a second in a line that has a base at second 1,000, and logs as (revision, second).
+    /// Locates a second in a timeline that has a base at second 1,000, and logs as (revision,
+    /// second).
     fn locate_in(logs: &[(u64, u64)], second: u64) -> Located {
-        let line = LineId::new(1, StoreId(1));
+        let timeline = TimelineId::new(1, StoreId(1));
         let file = |kind, (revision, second): (u64, u64)| {
             File::new(
-                line,
+                timeline,
                 kind,
                 Index(1),
                 Index(revision),
@@ -179,7 +180,7 @@ mod tests {
         };
         let logs = logs.iter().map(|log| file(Kind::Log, *log));
         let catalog: Catalog = logs.chain([file(Kind::Base, (1, 1_000))]).collect();
-        locate(&catalog.spans(line), second * 1_000)
+        locate(&catalog.spans(timeline), second * 1_000)
     }
 
     #[test]

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use quorate_core::log_feed::{Excerpt, Mark};
+use quorate_core::log_feed::{Excerpt, StateStamp};
 
 use super::catalog::Catalog;
-use super::file_names::{File, Kind, LineId};
+use super::file_names::{File, Kind, TimelineId};
 use super::reader::{Reader, Unread, in_parallel};
 use super::replay::Replay;
 use super::restore_point::Goal;
@@ -18,8 +18,8 @@ pub(super) fn verify(
     done: impl Fn(File),
 ) -> Result<Vec<String>, Error> {
     let mut pass = Pass { reader, done: &done, replay: None, damaged: Vec::new() };
-    catalog.lines().into_iter().try_for_each(|line| pass.line(catalog, line))?;
-    // A follower may have removed old files meanwhile.
+    catalog.timelines().into_iter().try_for_each(|timeline| pass.timeline(catalog, timeline))?;
+    // An archiver may have removed old files meanwhile.
     if !pass.damaged.is_empty() {
         let present: BTreeSet<_> = reader.catalog()?.files.iter().map(File::name).collect();
         catalog.files.retain(|file| present.contains(&file.name()));
@@ -41,10 +41,10 @@ struct Pass<'a> {
 }
 
 impl Pass<'_> {
-    fn line(&mut self, catalog: &Catalog, line: LineId) -> Result<(), Error> {
+    fn timeline(&mut self, catalog: &Catalog, timeline: TimelineId) -> Result<(), Error> {
         let reader = self.reader;
-        let logs: Vec<File> = catalog.of(line, Kind::Log).copied().collect();
-        let mut bases = catalog.of(line, Kind::Base).copied().peekable();
+        let logs: Vec<File> = catalog.of(timeline, Kind::Log).copied().collect();
+        let mut bases = catalog.of(timeline, Kind::Base).copied().peekable();
         for (log, read) in in_parallel(&logs, |file| reader.log(file)) {
             if let Some(excerpt) = self.sound(log, read)? {
                 self.log(
@@ -69,7 +69,7 @@ impl Pass<'_> {
         let (mut marks, mut spare) = (Vec::new(), None);
         for base in bases {
             let Some((head, state)) = self.sound(base, self.reader.base(base))? else { continue };
-            marks.push(Mark { index: base.last, hash: head.hash, ..Mark::default() });
+            marks.push(StateStamp { index: base.last, hash: head.hash, ..StateStamp::default() });
             spare = Some(Replay::new(state)).filter(|_| base.last >= log.after);
             self.replay = self.replay.take().or_else(|| spare.take());
         }

@@ -36,7 +36,7 @@ use hashes::{Hashes, Report};
 pub use hashes::{WIDEST_STRIDE, stride};
 use peers::Peers;
 
-/// The file in the data directory that keeps a node's [`Standing`].
+/// The file in the data directory that keeps a node's [`QuarantineState`].
 pub const FILE: &str = "quarantine.toml";
 
 /// What has been found about a node's state, and what was done about it.
@@ -82,7 +82,7 @@ impl Stage {
 /// What a node keeps across a restart. An overwrite can erase a difference, so it may not be found
 /// again.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Standing {
+pub struct QuarantineState {
     /// The stage.
     pub stage: Stage,
     /// What showed that the state was wrong.
@@ -301,12 +301,12 @@ impl Comparison {
     }
 
     /// What to store, whenever it has changed.
-    pub fn standing(&self) -> Standing {
-        Standing { stage: self.stage(), cause: self.cause.copy() }
+    pub fn quarantine_state(&self) -> QuarantineState {
+        QuarantineState { stage: self.stage(), cause: self.cause.copy() }
     }
 
     /// Goes on from what was stored. Call it before the node serves.
-    pub fn resume(&self, stored: Standing) {
+    pub fn resume(&self, stored: QuarantineState) {
         self.cause.set(stored.cause);
         self.advance(Stage::Trusted, stored.stage);
     }

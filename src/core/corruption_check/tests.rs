@@ -6,7 +6,7 @@ use quorate_raft::{Boot, Config, Node};
 use super::Stage::{Contested, Found, Healed, Healing, Repeated, Trusted};
 use super::*;
 use crate::capacity::Capacity;
-use crate::health::{Findings, Signs};
+use crate::health::{AlarmInputs, Findings};
 
 /// Nodes whose ids begin at 1.
 struct Group {
@@ -55,7 +55,7 @@ impl Group {
     /// Checks the only alarm of node 1.
     #[track_caller]
     fn assert_alarm(&self, name: &str, words: &str) {
-        let signs = Signs {
+        let inputs = AlarmInputs {
             now: self.now,
             unix_ms: 0,
             raft: &self.status,
@@ -68,7 +68,7 @@ impl Group {
             stuck: None,
             duplicate: None,
         };
-        let causes = signs.causes();
+        let causes = inputs.causes();
         assert!(causes.keys().eq([name]) && causes[name].contains(words), "{causes:?}");
     }
 }
@@ -122,10 +122,10 @@ fn a_node_heals_once_and_then_needs_an_operator() {
 #[test]
 fn every_stage_survives_a_restart() {
     for stage in Stage::ALL {
-        let standing = Standing { stage, cause: "why".to_owned() };
+        let quarantine_state = QuarantineState { stage, cause: "why".to_owned() };
         let node = Comparison::default();
-        node.resume(standing.clone());
-        assert_eq!(node.standing(), standing);
+        node.resume(quarantine_state.clone());
+        assert_eq!(node.quarantine_state(), quarantine_state);
         assert_eq!(stage.is_quarantine(), [Found, Healing, Repeated].contains(&stage));
     }
 }
@@ -160,7 +160,7 @@ fn a_peer_is_no_witness_if_it_is_absent_or_in_quarantine() {
     group.send(2, 1);
     group.now = Moment(10_000_000);
     assert!(!group.send(3, 1));
-    group.node(2).resume(Standing { stage: Repeated, cause: String::new() });
+    group.node(2).resume(QuarantineState { stage: Repeated, cause: String::new() });
     assert!(!group.send(2, 1));
 }
 
@@ -226,7 +226,8 @@ fn an_outvoted_node_does_not_trust_its_own_files() {
 
 #[test]
 fn if_all_voters_stop_at_once_they_serve_again() {
-    let stop = |node: &Comparison| node.resume(Standing { stage: Healing, cause: String::new() });
+    let stop =
+        |node: &Comparison| node.resume(QuarantineState { stage: Healing, cause: String::new() });
     let group = Group::of(&[1, 1, 1]);
     group.nodes[..2].iter().for_each(stop);
     assert_eq!(group.exchange(), [Healing, Healing, Trusted]);

@@ -1,6 +1,6 @@
 //! Decides what follows from an answer: a result, another attempt, or another session.
 
-use super::call::Verdict;
+use super::call::AttemptOutcome;
 use super::{Call, Close, Finished, Forwarder, Opening, PAUSE};
 use crate::wire::forward::Answer;
 use quorate_protocol::types::{Index, Moment, Position, Term};
@@ -16,8 +16,8 @@ impl<W> Forwarder<W> {
             return self.opened(now, &opening, answer);
         }
         if let Some(close) = self.unconfirmed.remove(&tag) {
-            if let Err(Verdict::Refused | Verdict::Unknown) =
-                answer.result.as_ref().map_err(Verdict::of)
+            if let Err(AttemptOutcome::Refused | AttemptOutcome::Unknown) =
+                answer.result.as_ref().map_err(AttemptOutcome::of)
             {
                 self.unconfirmed.insert(tag, Close { due: now + PAUSE, ..close });
             }
@@ -29,28 +29,28 @@ impl<W> Forwarder<W> {
             matches!(pending.call, Call::Command { command: Command::OpenSession { .. }, .. });
         let is_forgotten =
             failure.code == ErrorCode::StaleRequest && matches!(pending.call, Call::Write { .. });
-        match Verdict::of(failure) {
+        match AttemptOutcome::of(failure) {
             // The cluster dropped the reply from this node's session. The client does not know that
             // session, so report an unknown outcome.
-            Verdict::Final if is_forgotten => {
+            AttemptOutcome::Final if is_forgotten => {
                 let text =
                     "the write may have taken effect, but the cluster no longer has its reply";
                 self.fail(now, tag, Failure::new(ErrorCode::UnknownOutcome, text));
             }
-            Verdict::Final => self.finish(now, answer, remote),
-            Verdict::Unknown if pending.may_send() => pending.due = now + PAUSE,
-            Verdict::Unknown => self.fail(now, tag, failure.clone()),
+            AttemptOutcome::Final => self.finish(now, answer, remote),
+            AttemptOutcome::Unknown if pending.may_send() => pending.due = now + PAUSE,
+            AttemptOutcome::Unknown => self.fail(now, tag, failure.clone()),
             // The state has no room for the client's session, and each attempt would cost an entry.
-            Verdict::Refused if answer.index > Index(0) && is_opening => {
+            AttemptOutcome::Refused if answer.index > Index(0) && is_opening => {
                 self.finish(now, answer, remote);
             }
-            Verdict::Refused => {
+            AttemptOutcome::Refused => {
                 pending.unsettled = pending.unsettled.saturating_sub(1);
                 pending.due = now + PAUSE;
                 let is_overload = failure.code == ErrorCode::Overloaded;
                 pending.overload = is_overload.then(|| Box::new(failure.clone()));
             }
-            Verdict::Denied => self.denied(now, tag, failure.clone()),
+            AttemptOutcome::Denied => self.denied(now, tag, failure.clone()),
         }
     }
 
@@ -108,11 +108,13 @@ impl<W> Forwarder<W> {
             self.next_check = now;
             return;
         };
-        match Verdict::of(&failure) {
-            Verdict::Refused if answer.index > Index(0) => self.go_without_session(now, token),
-            Verdict::Refused => {}
-            Verdict::Unknown => self.closing.push(number),
-            Verdict::Denied | Verdict::Final => {
+        match AttemptOutcome::of(&failure) {
+            AttemptOutcome::Refused if answer.index > Index(0) => {
+                self.go_without_session(now, token)
+            }
+            AttemptOutcome::Refused => {}
+            AttemptOutcome::Unknown => self.closing.push(number),
+            AttemptOutcome::Denied | AttemptOutcome::Final => {
                 for tag in self.waiting_for_session(token) {
                     self.fail(now, tag, failure.clone());
                 }

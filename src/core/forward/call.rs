@@ -133,7 +133,7 @@ impl<W> Pending<W> {
 
 /// What a failure says about the attempt that it answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum AttemptOutcome {
     /// Not executed, and another attempt may succeed.
     Refused,
     /// Not executed, for a lasting reason. The session's cached replies were not consulted, so
@@ -145,7 +145,7 @@ pub(super) enum Verdict {
     Final,
 }
 
-impl Verdict {
+impl AttemptOutcome {
     pub(super) fn of(failure: &Failure) -> Self {
         match failure.code {
             ErrorCode::Overloaded if failure.is_out_of_space() => Self::Denied,

@@ -2,7 +2,7 @@
 //!
 //! Raft keeps one cluster safe, but cannot stop a majority of empty nodes from founding a second
 //! one beside a node that has the data. So an empty node first contacts every node on its list, and
-//! stays out of Raft until [`Founding::verdict`] lets it begin.
+//! stays out of Raft until [`Founding::decision`] lets it begin.
 //!
 //! **A node begins without a listed peer only if that peer has never refused it. In addition, the
 //! peer must have been silent for the whole wait, or the cluster must already be running.** This
@@ -43,7 +43,7 @@ pub enum Answer {
 
 /// The decision on whether an empty node may start.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum FoundingDecision {
     /// Take part in Raft.
     Begin {
         /// The listed peers that have not accepted this node.
@@ -135,21 +135,21 @@ impl Founding {
 
     /// Decides whether the node begins, waits or exits.
     #[must_use]
-    pub fn verdict(&self, now: Moment) -> Verdict {
+    pub fn decision(&self, now: Moment) -> FoundingDecision {
         if let Some(node) = self.first_with(Some(Answer::Refused)) {
-            return Verdict::End(node);
+            return FoundingDecision::End(node);
         }
         if let Some(node) = self.refused_by.first() {
-            return Verdict::Wait(Obstacle::RefusedEarlier(*node));
+            return FoundingDecision::Wait(Obstacle::RefusedEarlier(*node));
         }
         let without = self.missing();
         let all_asked = self.first_with(None).is_none();
         let has_waited = self.ready_since.is_some_and(|since| now.since(since) >= self.wait);
         if without.is_empty() || all_asked && (self.cluster_runs || has_waited) {
-            return Verdict::Begin { without };
+            return FoundingDecision::Begin { without };
         }
         let unverified = self.first_with(Some(Answer::Unverified));
-        Verdict::Wait(unverified.map_or(Obstacle::Silent(without), Obstacle::Unverified))
+        FoundingDecision::Wait(unverified.map_or(Obstacle::Silent(without), Obstacle::Unverified))
     }
 
     fn first_with(&self, answer: Option<Answer>) -> Option<NodeId> {

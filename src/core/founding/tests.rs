@@ -14,7 +14,7 @@ fn at(seconds: u64) -> Moment {
 }
 
 fn begins(founding: &Founding, seconds: u64) -> bool {
-    matches!(founding.verdict(at(seconds)), Verdict::Begin { .. })
+    matches!(founding.decision(at(seconds)), FoundingDecision::Begin { .. })
 }
 
 /// Node 3 of three, with the answers of nodes 1 and 2.
@@ -38,7 +38,7 @@ fn the_wait_counts_from_when_a_majority_is_up() {
     assert!(!begins(&founding, 1_000));
     founding.answered(at(1_000), NodeId(2), Answer::Accepted);
     assert!(!begins(&founding, 1_059));
-    assert_eq!(founding.verdict(at(1_060)), Verdict::Begin { without: vec![NodeId(1)] });
+    assert_eq!(founding.decision(at(1_060)), FoundingDecision::Begin { without: vec![NodeId(1)] });
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn step(all: &mut BTreeMap<NodeId, Machine>, id: NodeId, second: u64) -> bool {
     }
     machine.on_disk.clone_from(founding.refused_by());
     machine.has_begun = begins(founding, second);
-    matches!(founding.verdict(at(second)), Verdict::End(_))
+    matches!(founding.decision(at(second)), FoundingDecision::End(_))
 }
 
 /// Runs the model, in which machines start, crash and restart. A machine is down for at most

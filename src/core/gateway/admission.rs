@@ -151,7 +151,7 @@ fn check_sizes(op: &WriteOp, limits: &Limits, depth: usize) -> Result<(), Failur
 
 /// Checks an encoded command just before the leader proposes it, whichever way it came. `shortage`
 /// describes a quota or a disk that has no room for what the command adds. A write in a session is
-/// refused only after [`Doubts`](super::Doubts) has shown that it is not a retry.
+/// refused only after [`DuplicateChecks`](super::DuplicateChecks) has shown that it is not a retry.
 pub fn check_proposal(
     command: &Bytes,
     shortage: Option<&str>,

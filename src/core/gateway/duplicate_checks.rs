@@ -27,7 +27,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 
 /// The writes that a leader holds, in the order of their arrival.
 #[derive(Debug)]
-pub struct Doubts<W> {
+pub struct DuplicateChecks<W> {
     held: Vec<W>,
     bytes: usize,
     most_bytes: usize,
@@ -40,7 +40,7 @@ pub struct Doubts<W> {
     next_round: Moment,
 }
 
-impl<W> Doubts<W> {
+impl<W> DuplicateChecks<W> {
     /// Creates an empty list, which is full once its commands have `most_bytes`.
     #[must_use]
     pub fn new(most_bytes: usize) -> Self {
@@ -135,11 +135,11 @@ mod tests {
 
     #[test]
     fn a_client_that_repeats_a_refused_write_causes_few_rounds() {
-        let mut doubts = Doubts::new(10);
+        let mut checks = DuplicateChecks::new(10);
         let starts_round = |ms: &u64| {
-            doubts.hold((), 1, None);
-            let starts = doubts.asks_for_round(Moment(ms * 1_000));
-            doubts.release();
+            checks.hold((), 1, None);
+            let starts = checks.asks_for_round(Moment(ms * 1_000));
+            checks.release();
             starts
         };
         assert_eq!((0..1_000).filter(starts_round).count(), 50);
@@ -147,21 +147,21 @@ mod tests {
 
     #[test]
     fn a_write_is_looked_up_only_after_an_advance_that_was_proposed_after_it() {
-        let mut doubts = Doubts::new(10);
-        doubts.advance_proposed(Ticket(1));
-        doubts.hold("first", 5, Some(7));
-        assert_eq!(doubts.covered_by(Ticket(1)), None);
-        doubts.advance_proposed(Ticket(2));
-        doubts.advance_failed(Ticket(2));
-        doubts.advance_proposed(Ticket(3));
-        assert!(doubts.blocks(7) && !doubts.blocks(8) && !doubts.is_full());
-        doubts.hold("second", 5, None);
-        doubts.advance_proposed(Ticket(4));
-        doubts.advance_failed(Ticket(1));
-        assert_eq!(doubts.covered_by(Ticket(3)), Some(&["first"][..]));
-        assert_eq!(doubts.covered_by(Ticket(4)), None);
-        assert!(doubts.is_full());
-        assert_eq!(doubts.release(), ["first", "second"]);
-        assert!(!doubts.blocks(7) && !doubts.needs_round());
+        let mut checks = DuplicateChecks::new(10);
+        checks.advance_proposed(Ticket(1));
+        checks.hold("first", 5, Some(7));
+        assert_eq!(checks.covered_by(Ticket(1)), None);
+        checks.advance_proposed(Ticket(2));
+        checks.advance_failed(Ticket(2));
+        checks.advance_proposed(Ticket(3));
+        assert!(checks.blocks(7) && !checks.blocks(8) && !checks.is_full());
+        checks.hold("second", 5, None);
+        checks.advance_proposed(Ticket(4));
+        checks.advance_failed(Ticket(1));
+        assert_eq!(checks.covered_by(Ticket(3)), Some(&["first"][..]));
+        assert_eq!(checks.covered_by(Ticket(4)), None);
+        assert!(checks.is_full());
+        assert_eq!(checks.release(), ["first", "second"]);
+        assert!(!checks.blocks(7) && !checks.needs_round());
     }
 }

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | May it be executed? | [`Admission`], at the node that the client asked |
 //! | May it enter the log now? | [`check_proposal`], at the leader |
-//! | Is a write that may not enter it a retry? | its session, when [`Doubts`] says so |
+//! | Is a write that may not enter it a retry? | its session, when [`DuplicateChecks`] says so |
 //! | How current must the rights be? | [`may_gain_rights`], [`Way::renewal_check`], [`Way::admin_route`] |
 //! | Where is a read answered? | [`Way::read_route`] |
 //! | How does a write reach the leader? | [`Way::write_route`] |
@@ -28,5 +28,5 @@ pub use admission::{
     Admission, MAX_NESTING, Rule, Upgrade, VALUE_MARGIN_BYTES, check_forwarded, check_proposal,
     check_size, is_lack_of_space_or_level,
 };
-pub use duplicate_checks::Doubts;
+pub use duplicate_checks::DuplicateChecks;
 pub use routes::{Freshness, ReadRoute, RenewalCheck, Way, WriteRoute, may_gain_rights};

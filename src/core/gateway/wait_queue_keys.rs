@@ -1,13 +1,13 @@
-//! Refuses a key of a waiting line that has no lease.
+//! Refuses a key of a wait queue that has no lease.
 //!
-//! Places in locks and elections, and claims on queue items, form waiting lines. Without a lease,
-//! such a key would block its line forever. The rule is not checked when an entry is applied: old
+//! Places in locks and elections, and claims on queue items, form wait queues. Without a lease,
+//! such a key would block its queue forever. The rule is not checked when an entry is applied: old
 //! entries must replay with their old result, and replicas of different versions must agree.
 
-use quorate_protocol::wire::client::{ErrorCode, Expect, Failure, is_line_key};
+use quorate_protocol::wire::client::{ErrorCode, Expect, Failure, is_wait_queue_key};
 use quorate_state::kv::{Step, WriteOp};
 
-/// Refuses a write that could leave a key of a line without a lease, in any branch at any depth.
+/// Refuses a write that could leave a key of a queue without a lease, in any branch at any depth.
 pub(super) fn require_leases(op: &WriteOp) -> Result<(), Failure> {
     match op {
         WriteOp::Put { key, lease: 0, .. }
@@ -49,7 +49,7 @@ pub(super) fn require_leases(op: &WriteOp) -> Result<(), Failure> {
 }
 
 fn require_ordinary(key: &[u8]) -> Result<(), Failure> {
-    if !is_line_key(key) {
+    if !is_wait_queue_key(key) {
         return Ok(());
     }
     let message = format!(

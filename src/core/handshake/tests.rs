@@ -8,12 +8,15 @@ use super::*;
 
 /// How far node 1 can rely on its membership.
 #[derive(Clone, Copy)]
-struct Standing {
+struct MembershipTrust {
     committed: bool,
     leads: bool,
 }
 
-fn status(Standing { committed, leads }: Standing, membership: &Membership) -> Status {
+fn status(
+    MembershipTrust { committed, leads }: MembershipTrust,
+    membership: &Membership,
+) -> Status {
     let node = Node::new(Config::new(NodeId(1), 1), Boot::first(membership.clone()), Moment(0));
     let role = if leads { RoleKind::Leader } else { RoleKind::Follower };
     Status { role, membership_committed: committed, ..node.status() }
@@ -22,11 +25,11 @@ fn status(Standing { committed, leads }: Standing, membership: &Membership) -> S
 /// Judges a disk, and records it if it is new.
 fn meet(
     known: &mut KnownDisks,
-    standing: Standing,
+    trust: MembershipTrust,
     membership: &Membership,
     disk: Disk,
 ) -> Result<(), Refused> {
-    let status = status(standing, membership);
+    let status = status(trust, membership);
     let new =
         Own { status: &status, disks: known, store: &StoreNumber::default() }.judge_disk(disk)?;
     known.extend(new.map(|added| ((disk.node, added), disk.incarnation)));
@@ -38,9 +41,9 @@ fn a_disk_is_known_from_the_first_meeting_on_and_another_is_refused() {
     let mut memory = KnownDisks::new();
     let member = Member::voter(NodeId(2), "p", "c");
     let membership = Membership::of(vec![member]);
-    assert_eq!(meet(&mut memory, standing(true), &membership, disk(2, 5, 0)), Ok(()));
-    assert_eq!(meet(&mut memory, standing(true), &membership, disk(2, 5, 0)), Ok(()));
-    let wiped = meet(&mut memory, standing(true), &membership, disk(2, 6, 0));
+    assert_eq!(meet(&mut memory, trust(true), &membership, disk(2, 5, 0)), Ok(()));
+    assert_eq!(meet(&mut memory, trust(true), &membership, disk(2, 5, 0)), Ok(()));
+    let wiped = meet(&mut memory, trust(true), &membership, disk(2, 6, 0));
     assert_eq!(wiped.map_err(|refused| refused.why), Err(RefusedWhy::Incarnation));
 }
 
@@ -53,13 +56,13 @@ fn a_removed_node_is_refused_and_an_unknown_node_is_accepted() {
         ..Membership::of(vec![member, Member::voter(NodeId(1), "q", "d")])
     };
     let mut why = |committed, node| {
-        let judged = meet(&mut memory, standing(committed), &membership, disk(node, 5, 0));
+        let judged = meet(&mut memory, trust(committed), &membership, disk(node, 5, 0));
         judged.err().map(|refused| refused.why)
     };
     assert_eq!(why(true, 3), None, "with a disk that was never met it may have been added again");
     memory.insert((NodeId(3), Index(0)), 5);
     let mut why = |committed, node| {
-        let judged = meet(&mut memory, standing(committed), &membership, disk(node, 5, 0));
+        let judged = meet(&mut memory, trust(committed), &membership, disk(node, 5, 0));
         judged.err().map(|refused| refused.why)
     };
     assert_eq!(why(true, 3), Some(RefusedWhy::Removed));
@@ -68,9 +71,9 @@ fn a_removed_node_is_refused_and_an_unknown_node_is_accepted() {
     assert_eq!(why(true, 2), None);
 }
 
-/// The standing of a follower.
-fn standing(committed: bool) -> Standing {
-    Standing { committed, leads: false }
+/// How far a follower relies on it.
+fn trust(committed: bool) -> MembershipTrust {
+    MembershipTrust { committed, leads: false }
 }
 
 /// A disk that already holds a membership.
@@ -86,7 +89,7 @@ fn the_disk_from_before_a_member_was_added_again_does_not_pass_for_its_new_one()
     member.added = Index(57);
     let membership = Membership::of(vec![member]);
     let mut why = |disk| {
-        let judged = meet(&mut memory, standing(true), &membership, disk);
+        let judged = meet(&mut memory, trust(true), &membership, disk);
         judged.err().map(|refused| refused.why)
     };
     let empty = |incarnation| Disk { added: None, ..disk(2, incarnation, 0) };
@@ -105,7 +108,7 @@ fn only_the_leader_refuses_a_disk_because_of_an_uncommitted_entry() {
     member.added = Index(57);
     let membership = Membership::of(vec![member]);
     let mut why = |committed, leads, disk| {
-        let judged = meet(&mut memory, Standing { committed, leads }, &membership, disk);
+        let judged = meet(&mut memory, MembershipTrust { committed, leads }, &membership, disk);
         judged.err().map(|refused| refused.why)
     };
     assert_eq!(why(false, false, disk(2, 5, 46)), None);
@@ -120,7 +123,7 @@ fn a_lagging_node_accepts_a_replaced_member_but_not_a_wiped_disk() {
     let member = Member::voter(NodeId(2), "p", "c");
     let membership = Membership::of(vec![member]);
     let mut why = |disk| {
-        let judged = meet(&mut memory, standing(true), &membership, disk);
+        let judged = meet(&mut memory, trust(true), &membership, disk);
         judged.err().map(|refused| refused.why)
     };
     assert_eq!(why(disk(2, 5, 0)), None);
@@ -146,7 +149,7 @@ fn log_with(numbers: &[u64]) -> Boot {
 
 /// Why node 1, which knows node 2 by disk 5, refuses it with that disk and store.
 fn refusal(store: &StoreNumber, incarnation: u64, theirs: u64) -> Option<RefusedWhy> {
-    let status = status(standing(true), &two_voters());
+    let status = status(trust(true), &two_voters());
     let disks = KnownDisks::from([((NodeId(2), Index(0)), 5)]);
     let peer = Peer { disk: disk(2, incarnation, 0), store: StoreId(theirs) };
     Own { status: &status, disks: &disks, store }.judge(peer).err().map(|refused| refused.why)

@@ -25,7 +25,7 @@ const SILENT_SECONDS: u64 = 10;
 
 /// What a node knows of itself when it decides on its alarms.
 #[derive(Debug)]
-pub struct Signs<'a> {
+pub struct AlarmInputs<'a> {
     /// The node's clock.
     pub now: Moment,
     /// Its time of day, in milliseconds since 1970.
@@ -56,10 +56,10 @@ struct Alarm {
     /// Whether the node serves nobody meanwhile.
     disables: bool,
     /// Raises the alarm without a text. The reader of the status gets the text from `explain`.
-    is_raised: fn(&Signs<'_>) -> bool,
+    is_raised: fn(&AlarmInputs<'_>) -> bool,
     explain: fn(&Status) -> Option<String>,
     /// Raises the alarm with a cause that only the node knows. It is printed after the node's name.
-    cause: fn(&Signs<'_>) -> Option<String>,
+    cause: fn(&AlarmInputs<'_>) -> Option<String>,
 }
 
 impl Alarm {
@@ -194,7 +194,7 @@ const TABLE: [Alarm; 22] = [
     Alarm { cause: |it| it.findings.greed.clone(), ..Alarm::named(GREEDY_CLIENT) },
 ];
 
-impl Signs<'_> {
+impl AlarmInputs<'_> {
     /// The raised alarms that the node explains itself, each with its cause.
     #[must_use]
     pub fn causes(&self) -> BTreeMap<String, String> {
@@ -272,10 +272,10 @@ fn disk_hangs(status: &Status) -> Option<String> {
 
 /// The alarm's cause if the configuration lists nodes that are not members. Only a member that
 /// knows a leader checks this, because other nodes may not know the current members.
-fn not_members(signs: &Signs<'_>) -> Option<String> {
-    let raft::Status { id, leader, membership, .. } = signs.raft;
+fn not_members(inputs: &AlarmInputs<'_>) -> Option<String> {
+    let raft::Status { id, leader, membership, .. } = inputs.raft;
     membership.member(*id).and(membership.member((*leader)?))?;
-    let listed = signs.findings.listed.iter().copied();
+    let listed = inputs.findings.listed.iter().copied();
     let names = names(listed.filter(|id| membership.member(*id).is_none()));
     (!names.is_empty()).then(|| {
         format!(

@@ -1,7 +1,7 @@
 //! What a node has heard from `quorate backup follow`: how far each archive has got, and so which
 //! entries the node's disk should keep. Times are milliseconds since 1970, by the node's clock.
 //!
-//! A backup lists its cluster's archives, and a restored node expects them to go on. So a follower
+//! A backup lists its cluster's archives, and a restored node expects them to go on. So an archiver
 //! that is not started again, or cannot log in any more, raises the alarm like one that has stopped.
 
 use serde::{Deserialize, Serialize};
@@ -19,14 +19,14 @@ const SILENT: &str = "its follower is silent: start quorate backup follow, or en
 const NOT_RESUMED: &str = "its follower has been silent since the restore: start quorate backup \
                            follow, or end this alarm with quorate backup forget";
 
-/// A follower's report.
+/// An archiver's report.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ArchiveReport {
     /// The number in the archive's label.
     pub id: u64,
-    /// The destination, as the follower names it.
+    /// The destination, as the archiver names it.
     pub name: String,
-    /// The follower needs the entries after this index; 0 if it has not begun to follow this store.
+    /// The archiver needs the entries after this index; 0 if it has not begun to follow this store.
     pub index: Index,
     /// The newest revision that can be restored.
     pub revision: u64,
@@ -34,7 +34,7 @@ pub struct ArchiveReport {
     pub lag_ms: Option<u64>,
     /// A longer lag raises the alarm.
     pub patience_ms: u64,
-    /// The problem that delays the follower, if any.
+    /// The problem that delays the archiver, if any.
     pub trouble: Option<String>,
 }
 
@@ -60,7 +60,7 @@ struct Known {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Archives {
     known: Vec<Known>,
-    /// No follower could report to the node before this time.
+    /// No archiver could report to the node before this time.
     #[serde(skip)]
     started_ms: u64,
 }
@@ -93,7 +93,7 @@ impl Archives {
         Self { started_ms: now_ms, ..self }
     }
 
-    /// Notes a report. Of two followers of one archive, the one that is ahead counts. A copy of an
+    /// Notes a report. Of two archivers of one archive, the one that is ahead counts. A copy of an
     /// archive has the same number, so the destination must match too.
     pub fn hear(&mut self, mut report: ArchiveReport, now_ms: u64) {
         if report.has_begun() {
@@ -129,7 +129,7 @@ impl Archives {
     pub fn may_trim(&self, through: Index, trimmed: Index) -> Index {
         let begun = self.known.iter().filter(|it| it.report.has_begun());
         let needed = begun.map(|it| it.report.index).filter(|index| *index >= trimmed);
-        // Keep the follower's last entry too, because the follower compares it with the node's.
+        // Keep the archiver's last entry too, because the archiver compares it with the node's.
         needed.map(|index| Index(index.0.saturating_sub(1))).fold(through, Index::min)
     }
 
@@ -153,7 +153,7 @@ impl Archives {
         let is_late = |it: &Known, since: u64| {
             now_ms.saturating_sub(since.max(self.started_ms)) > it.report.patience_ms
         };
-        // No wait helps a follower that was refused, and nothing of this store is in its archive.
+        // No wait helps an archiver that was refused, and nothing of this store is in its archive.
         let is_refused = |it: &Known| !it.report.has_begun() && it.report.trouble.is_some();
         let late = self.known.iter().find(|it| is_refused(it) || is_late(it, it.complete_ms))?;
         let why = match &late.report.trouble {
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_that_restarts_again_and_again_without_a_base_raises_the_alarm() {
+    fn an_archiver_that_restarts_again_and_again_without_a_base_raises_the_alarm() {
         let mut archives = Archives::default();
         for now in [1_000, 1_030, 1_060] {
             archives.hear(report(5, None), now);
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stuck_second_follower_raises_no_alarm_and_holds_no_entries() {
+    fn a_stuck_second_archiver_raises_no_alarm_and_holds_no_entries() {
         let mut archives = Archives::default();
         archives.hear(report(90, Some(1)), 1_000);
         archives.hear(report(5, Some(500)), 1_001);
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_raises_the_alarm_at_once_unless_another_follower_has_begun() {
+    fn a_refusal_raises_the_alarm_at_once_unless_another_archiver_has_begun() {
         let refused = |id| ArchiveReport { id, trouble: Some("refused".into()), ..report(0, None) };
         let mut archives = Archives::default();
         archives.hear(refused(0), 1_000);

@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use quorate_raft::Trust;
 
-use super::{Signs, names};
-use crate::corruption_check::{FILE, Stage, Standing};
+use super::{AlarmInputs, names};
+use crate::corruption_check::{FILE, QuarantineState, Stage};
 
 /// A difference is reported after this time. Usually the wrong node has stopped by then.
 const SETTLING: Duration = Duration::from_secs(5);
 
-pub(super) fn wrong(signs: &Signs<'_>) -> Option<String> {
-    let Standing { stage, cause } = signs.comparison.standing();
-    let id = signs.raft.id;
+pub(super) fn wrong(inputs: &AlarmInputs<'_>) -> Option<String> {
+    let QuarantineState { stage, cause } = inputs.comparison.quarantine_state();
+    let id = inputs.raft.id;
     match stage {
         Stage::Found | Stage::Healing => Some(format!(
             "has a wrong state ({cause}), and serves nobody until it has a snapshot from its leader"
@@ -26,8 +26,8 @@ pub(super) fn wrong(signs: &Signs<'_>) -> Option<String> {
     }
 }
 
-pub(super) fn replaced(signs: &Signs<'_>) -> Option<String> {
-    let Standing { stage, cause } = signs.comparison.standing();
+pub(super) fn replaced(inputs: &AlarmInputs<'_>) -> Option<String> {
+    let QuarantineState { stage, cause } = inputs.comparison.quarantine_state();
     (stage == Stage::Healed).then(|| {
         format!(
             "had a wrong state ({cause}), and has replaced it. Its clients may have got wrong \
@@ -37,17 +37,17 @@ pub(super) fn replaced(signs: &Signs<'_>) -> Option<String> {
     })
 }
 
-pub(super) fn differ(signs: &Signs<'_>) -> Option<String> {
-    let Standing { stage, cause } = signs.comparison.standing();
+pub(super) fn differ(inputs: &AlarmInputs<'_>) -> Option<String> {
+    let QuarantineState { stage, cause } = inputs.comparison.quarantine_state();
     if stage == Stage::Contested {
         return Some(format!(
             "may have a wrong state ({cause}), but serves, because all voters found theirs wrong. \
              Report this, then delete {FILE} in its data directory"
         ));
     }
-    let mut all = signs.comparison.differences(SETTLING);
-    let serves = signs.comparison.trust() == Trust::Full;
-    all.retain(|(id, _)| signs.raft.membership.member(*id).is_some() && serves);
+    let mut all = inputs.comparison.differences(SETTLING);
+    let serves = inputs.comparison.trust() == Trust::Full;
+    all.retain(|(id, _)| inputs.raft.membership.member(*id).is_some() && serves);
     let index = all.iter().map(|(_, index)| index).min()?;
     Some(format!(
         "has had another state than {} since index {index}. A node heals by itself only if a majority \
@@ -56,8 +56,8 @@ pub(super) fn differ(signs: &Signs<'_>) -> Option<String> {
     ))
 }
 
-pub(super) fn damaged(signs: &Signs<'_>) -> Option<String> {
-    let comparison = signs.comparison;
+pub(super) fn damaged(inputs: &AlarmInputs<'_>) -> Option<String> {
+    let comparison = inputs.comparison;
     if let Some(cause) = comparison.damage().filter(|_| comparison.wants_rebuild()) {
         return Some(match comparison.trust() {
             Trust::AfterSnapshot => format!(
@@ -71,7 +71,7 @@ pub(super) fn damaged(signs: &Signs<'_>) -> Option<String> {
             ),
         });
     }
-    let cause = signs.findings.checkpoint.as_ref()?;
+    let cause = inputs.findings.checkpoint.as_ref()?;
     Some(format!(
         "has found damage in its checkpoint ({cause}), and writes a new one from memory. Check its \
          disk, and keep it running until this alarm ends. If the alarm lasts, the disk may be full: \

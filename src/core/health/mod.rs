@@ -31,7 +31,7 @@ pub mod stuck_threads;
 #[cfg(test)]
 mod tests;
 
-pub use alarms::{Signs, alarms, disables_node, explained};
+pub use alarms::{AlarmInputs, alarms, disables_node, explained};
 pub use archives::{ArchiveReport, Archives};
 pub use clock_skew::{Offset, Offsets, TOLERANCE_MS, differing_clocks, widest_difference};
 pub use descriptions::names;

@@ -1,13 +1,13 @@
 //! Lets clients' commands into the log, unless space, the members' levels or a connection's order
 //! forbids that. A write that may be a retry, or that a full store may still take, is
-//! [looked up](Doubts) before it is refused.
+//! [looked up](DuplicateChecks) before it is refused.
 
 use bytes::Bytes;
 
 use super::consensus::Consensus;
 use super::setup_entries::propose;
 use super::{Effects, Host, Lookup, Proposal};
-use crate::gateway::{Doubts, check_proposal};
+use crate::gateway::{DuplicateChecks, check_proposal};
 use crate::space::{LeaseRoom, Reserve};
 use quorate_protocol::types::{Ticket, WriteId};
 use quorate_protocol::wire::client::{ErrorCode, Failure};
@@ -17,7 +17,7 @@ use quorate_state::kv::{Claim, Command};
 
 /// The commands that a leader holds, and what it lets them add to a full store.
 pub(super) struct Admission<H: Host> {
-    pub(super) doubts: Doubts<Proposal<H::Reply>>,
+    pub(super) duplicate_checks: DuplicateChecks<Proposal<H::Reply>>,
     reserve: Reserve,
 }
 
@@ -45,7 +45,7 @@ impl Shortage {
 
 impl<H: Host> Admission<H> {
     pub(super) fn new(held_bytes: usize) -> Self {
-        Self { doubts: Doubts::new(held_bytes), reserve: Reserve::default() }
+        Self { duplicate_checks: DuplicateChecks::new(held_bytes), reserve: Reserve::default() }
     }
 
     /// Resets the reserve if this node no longer leads. Call it at each tick.
@@ -68,7 +68,7 @@ impl<H: Host> Admission<H> {
             return proposals;
         }
         let mut shortage = self.shortage(looked_up, raft);
-        let is_orderly = !raft.tickets.awaits_writes() && self.doubts.is_empty();
+        let is_orderly = !raft.tickets.awaits_writes() && self.duplicate_checks.is_empty();
         if shortage.is_none() && is_orderly && raft.shared.allows_everything() {
             return proposals;
         }
@@ -129,11 +129,12 @@ impl<H: Host> Admission<H> {
         }
         let connection = H::connection_of(&proposal.reply).map(|it| H::number_and_window(it).0);
         let may_be_retry = claim.is_none() && Command::write_id(command).is_some();
-        let is_blocked = connection.is_some_and(|connection| self.doubts.blocks(connection));
+        let is_blocked =
+            connection.is_some_and(|connection| self.duplicate_checks.blocks(connection));
         if is_blocked || (checked.is_err() && may_be_retry) || (may_fit && claim.is_none()) {
-            if !self.doubts.is_full() {
+            if !self.duplicate_checks.is_full() {
                 let (bytes, ordered) = (command.len(), proposal.place.and(connection));
-                self.doubts.hold(proposal, bytes, ordered);
+                self.duplicate_checks.hold(proposal, bytes, ordered);
                 return None;
             }
             checked = Err(raft.failure(Refusal::Overloaded));
@@ -150,9 +151,11 @@ impl<H: Host> Admission<H> {
         is_committed: bool,
     ) -> Option<Vec<Bytes>> {
         if !is_committed {
-            self.doubts.advance_failed(ticket);
+            self.duplicate_checks.advance_failed(ticket);
         }
-        Some(self.doubts.covered_by(ticket)?.iter().map(|it| it.command.clone()).collect())
+        Some(
+            self.duplicate_checks.covered_by(ticket)?.iter().map(|it| it.command.clone()).collect(),
+        )
     }
 
     /// Ends a round, and answers the retries. Returns the other commands, and the claims of those
@@ -163,7 +166,7 @@ impl<H: Host> Admission<H> {
         raft: &mut Consensus<H>,
         out: &mut Effects<H>,
     ) -> (Vec<Proposal<H::Reply>>, Vec<Claim>) {
-        let mut held = self.doubts.release().into_iter();
+        let mut held = self.duplicate_checks.release().into_iter();
         let (mut proposals, mut looked_up) = (Vec::new(), Vec::new());
         for (found, proposal) in found.into_iter().zip(&mut held) {
             match found {
@@ -217,7 +220,7 @@ fn keep_order<H: Host>(
     Ok(())
 }
 
-/// Refuses a command for which the [brake](super::write_throttle) has no room.
+/// Refuses a command for which the [throttle](super::write_throttle) has no room.
 pub(super) fn refuse_surplus<H: Host>(proposal: Proposal<H::Reply>, raft: &mut Consensus<H>) {
     let text = "writes are slowed, because a member is near its memory limit: try again";
     let failure = Failure::new(ErrorCode::Overloaded, text);

@@ -1,5 +1,5 @@
-//! Proposes the advances of the cluster's clock, when the [`Pacemaker`] says so. Each carries the
-//! pending renewals of leases.
+//! Proposes the advances of the cluster's clock, when the [`ClockProposer`] says so. Each carries
+//! the pending renewals of leases.
 
 use std::time::Duration;
 
@@ -7,18 +7,18 @@ use super::consensus::Consensus;
 use super::pending_requests::Waiting;
 use super::setup_entries::OwnEntries;
 use super::{Applied, Host, Proposal};
-use crate::gateway::Doubts;
+use crate::gateway::DuplicateChecks;
 use quorate_protocol::types::Moment;
-use quorate_state::kv::{Command, Pacemaker, Timed};
+use quorate_state::kv::{ClockProposer, Command, Timed};
 
 /// The most leases that one advance renews. Others wait for the next one.
 const MOST_RENEWED: usize = 20_000;
 
-type Held<H> = Doubts<Proposal<<H as Host>::Reply>>;
+type Held<H> = DuplicateChecks<Proposal<<H as Host>::Reply>>;
 
 /// What the next advance depends on.
 pub(super) struct Advances<H: Host> {
-    pub(super) pacemaker: Pacemaker,
+    pub(super) proposer: ClockProposer,
     interval: Duration,
     timed: Timed,
     /// The leases to renew, each with its waiting request.
@@ -27,19 +27,19 @@ pub(super) struct Advances<H: Host> {
 
 impl<H: Host> Advances<H> {
     pub(super) fn new(interval: Duration) -> Self {
-        let pacemaker = Pacemaker::new(interval);
-        Self { pacemaker, interval, timed: Timed::default(), renewals: Vec::new() }
+        let proposer = ClockProposer::new(interval);
+        Self { proposer, interval, timed: Timed::default(), renewals: Vec::new() }
     }
 
     pub(super) fn applied(&mut self, now: Moment, applied: Applied) {
         self.timed = applied.timed;
         if applied.moved_clock {
-            self.pacemaker.applied_clock(now, applied.position.term);
+            self.proposer.applied_clock(now, applied.position.term);
         }
     }
 
     pub(super) fn settled(&mut self) {
-        self.pacemaker.settled();
+        self.proposer.settled();
     }
 
     pub(super) fn gather(&mut self, renewals: Vec<(u64, H::Question)>) {
@@ -59,13 +59,13 @@ impl<H: Host> Advances<H> {
         &mut self,
         raft: &mut Consensus<H>,
         entries: &mut OwnEntries,
-        doubts: &mut Held<H>,
+        duplicate_checks: &mut Held<H>,
     ) {
-        self.pacemaker.follow(raft.now, raft.node.serving_term(), self.timed);
+        self.proposer.follow(raft.now, raft.node.serving_term(), self.timed);
         let count = self.renewals.len().min(MOST_RENEWED);
-        let doubted = usize::from(doubts.asks_for_round(raft.now));
-        if let Some(advance_ms) = self.pacemaker.due(raft.now, count + doubted) {
-            self.propose(advance_ms, count, raft, entries, doubts);
+        let doubted = usize::from(duplicate_checks.asks_for_round(raft.now));
+        if let Some(advance_ms) = self.proposer.due(raft.now, count + doubted) {
+            self.propose(advance_ms, count, raft, entries, duplicate_checks);
         }
     }
 
@@ -74,11 +74,11 @@ impl<H: Host> Advances<H> {
         &mut self,
         raft: &mut Consensus<H>,
         entries: &mut OwnEntries,
-        doubts: &mut Held<H>,
+        duplicate_checks: &mut Held<H>,
     ) {
-        self.pacemaker.follow(raft.now, raft.node.serving_term(), self.timed);
-        if let Some(advance_ms) = self.pacemaker.before_commands(raft.now) {
-            self.propose(advance_ms, 0, raft, entries, doubts);
+        self.proposer.follow(raft.now, raft.node.serving_term(), self.timed);
+        if let Some(advance_ms) = self.proposer.before_commands(raft.now) {
+            self.propose(advance_ms, 0, raft, entries, duplicate_checks);
         }
     }
 
@@ -89,7 +89,7 @@ impl<H: Host> Advances<H> {
         count: usize,
         raft: &mut Consensus<H>,
         entries: &mut OwnEntries,
-        doubts: &mut Held<H>,
+        duplicate_checks: &mut Held<H>,
     ) {
         // The advance may end leases, which removes keys, so propose the time first. Allow for
         // earlier advances that are still in flight.
@@ -101,9 +101,9 @@ impl<H: Host> Advances<H> {
         renewed.sort_unstable();
         renewed.dedup();
         let ticket = raft.tickets.add(Waiting::Advance(questions));
-        doubts.advance_proposed(ticket);
+        duplicate_checks.advance_proposed(ticket);
         if !raft.propose_own(ticket, &Command::Clock { advance_ms, renewed }) {
-            self.pacemaker.advance_refused();
+            self.proposer.advance_refused();
         }
     }
 }

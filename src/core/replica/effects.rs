@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::Host;
-use crate::write_order::Place;
+use crate::write_order::WritePosition;
 use quorate_protocol::types::{
     Change, Entry, Index, Member, MemberRole, Membership, NodeId, Position,
 };
@@ -20,7 +20,7 @@ pub struct Proposal<R> {
     /// Receives the result.
     pub reply: R,
     /// For a write from a websocket client, its place in that connection's order.
-    pub place: Option<Place>,
+    pub place: Option<WritePosition>,
 }
 
 /// An operation that an operator can request.

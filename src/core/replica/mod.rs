@@ -50,8 +50,8 @@ use pending_requests::Waiting;
 pub use reads::{Asked, Reads, look_up, recall};
 use replay_limit::Replay;
 use setup_entries::OwnEntries;
-pub use shared::{Mark, Shared};
-use write_throttle::{Brake, Released};
+pub use shared::{AppliedSummary, Shared};
+use write_throttle::{Released, WriteThrottle};
 
 /// The settings of a replica.
 #[derive(Clone, Copy, Debug)]
@@ -77,7 +77,7 @@ pub struct Config {
 /// [`drain`](Self::drain), and carry out all effects.
 pub struct Replica<H: Host> {
     raft: Consensus<H>,
-    brake: Brake<H::Reply>,
+    throttle: WriteThrottle<H::Reply>,
     admission: Admission<H>,
     advances: Advances<H>,
     entries: OwnEntries,
@@ -99,7 +99,7 @@ impl<H: Host> Replica<H> {
         Self {
             entries: OwnEntries::new(config, node.status().last_index),
             raft: Consensus::new(node, shared, host, config.tickets_after),
-            brake: Brake::new(config.held_bytes),
+            throttle: WriteThrottle::new(config.held_bytes),
             admission: Admission::new(config.held_bytes),
             advances: Advances::new(config.clock_interval),
             reported: Reported::default(),
@@ -123,7 +123,7 @@ impl<H: Host> Replica<H> {
 
     /// How many requests wait for Raft or for a look-up.
     pub fn waiting(&self) -> usize {
-        self.raft.tickets.len() + self.admission.doubts.len() + self.brake.len()
+        self.raft.tickets.len() + self.admission.duplicate_checks.len() + self.throttle.len()
     }
 
     /// Until when the node needs no tick, unless an input comes first.
@@ -139,7 +139,9 @@ impl<H: Host> Replica<H> {
     }
 
     fn holds_nothing(&self) -> bool {
-        !self.advances.has_renewals() && self.admission.doubts.is_empty() && self.brake.is_empty()
+        !self.advances.has_renewals()
+            && self.admission.duplicate_checks.is_empty()
+            && self.throttle.is_empty()
     }
 
     /// Takes one input.
@@ -150,9 +152,9 @@ impl<H: Host> Replica<H> {
         self.raft.begin(now);
         match input {
             Input::Tick => self.tick(),
-            Input::Propose(proposals) if self.brake.is_on() => {
-                self.brake.hold(now, proposals);
-                self.release_braked();
+            Input::Propose(proposals) if self.throttle.is_on() => {
+                self.throttle.hold(now, proposals);
+                self.release_throttled();
             }
             Input::Propose(proposals) => self.propose(proposals, &[]),
             Input::ProposeAgain(repeats) => {
@@ -207,8 +209,8 @@ impl<H: Host> Replica<H> {
     /// In the same cases as [`Node::drain`].
     pub fn drain(&mut self, now: Moment) -> Effects<H> {
         self.raft.begin(now);
-        self.release_braked();
-        if self.advances.has_renewals() || self.admission.doubts.needs_round() {
+        self.release_throttled();
+        if self.advances.has_renewals() || self.admission.duplicate_checks.needs_round() {
             self.advance_clock();
         }
         let mut out = std::mem::take(&mut self.out);
@@ -230,10 +232,10 @@ impl<H: Host> Replica<H> {
         self.raft.follow_trust();
         self.raft.publish_status();
         self.raft.follow_directory(&mut self.out);
-        self.entries.found_store(&mut self.raft, &mut self.advances.pacemaker);
+        self.entries.found_store(&mut self.raft, &mut self.advances.proposer);
         self.advance_clock();
         let conditions = self.raft.host.conditions();
-        self.brake.set(conditions.is_memory_tight.then(|| self.raft.shared.quota_bytes()));
+        self.throttle.set(conditions.is_memory_tight.then(|| self.raft.shared.quota_bytes()));
         self.reported.follow_conditions(conditions, &mut self.raft);
         self.entries.propose_retention(&mut self.raft);
         self.entries.propose_reply_limit(&mut self.raft);
@@ -245,7 +247,7 @@ impl<H: Host> Replica<H> {
         }
         self.raft.step(raft::Input::Tick);
         // The waiting commands of a connection that has ended must still keep their order.
-        if self.brake.is_empty() {
+        if self.throttle.is_empty() {
             self.raft.tickets.forget_connections();
         }
         self.raft.shared.follow_members();
@@ -267,11 +269,11 @@ impl<H: Host> Replica<H> {
         self.raft.step(input);
     }
 
-    fn release_braked(&mut self) {
+    fn release_throttled(&mut self) {
         if self.is_stopping || !self.raft.node.leads() {
-            self.brake.set(None);
+            self.throttle.set(None);
         }
-        while let Some(released) = self.brake.release(self.raft.now) {
+        while let Some(released) = self.throttle.release(self.raft.now) {
             match released {
                 Released::Due(proposal) => self.propose(vec![proposal], &[]),
                 Released::Surplus(proposal) => admission::refuse_surplus(proposal, &mut self.raft),
@@ -286,7 +288,7 @@ impl<H: Host> Replica<H> {
             let refuse = |it: Proposal<_>| self.raft.refuse(it, refusals::leaving());
             return proposals.into_iter().for_each(refuse);
         }
-        self.entries.found_store(&mut self.raft, &mut self.advances.pacemaker);
+        self.entries.found_store(&mut self.raft, &mut self.advances.proposer);
         self.entries.propose_time(&mut self.raft);
         self.advance_before_commands();
         let admitted = self.admission.admit(proposals, looked_up, &mut self.raft);
@@ -353,18 +355,18 @@ impl<H: Host> Replica<H> {
     /// not lead refuses the requests that were waiting for an advance.
     fn advance_clock(&mut self) {
         let Self { raft, admission, advances, entries, out, .. } = self;
-        advances.propose_if_due(raft, entries, &mut admission.doubts);
+        advances.propose_if_due(raft, entries, &mut admission.duplicate_checks);
         if advances.has_renewals() && !raft.shared.leads() {
             out.refuse(advances.take_renewals(), &raft.not_leader());
         }
-        if admission.doubts.needs_round() && !raft.node.leads() {
-            let held = admission.doubts.release();
+        if admission.duplicate_checks.needs_round() && !raft.node.leads() {
+            let held = admission.duplicate_checks.release();
             self.propose(held, &[]);
         }
     }
 
     fn advance_before_commands(&mut self) {
         let Self { raft, admission, advances, entries, .. } = self;
-        advances.propose_before_commands(raft, entries, &mut admission.doubts);
+        advances.propose_before_commands(raft, entries, &mut admission.duplicate_checks);
     }
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use hashbrown::HashTable;
 
 use super::{Host, Proposal, refusals};
-use crate::write_order::{Committed, Order, Place};
+use crate::write_order::{Committed, Order, WritePosition};
 use quorate_protocol::types::{Moment, Ticket, WriteId};
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 use quorate_raft::Refusal;
@@ -17,7 +17,7 @@ use quorate_raft::Refusal;
 /// What waits under a ticket.
 pub(super) enum Waiting<H: Host> {
     /// A command. It has a place if it came from a websocket, whose client resends refused writes.
-    Write(H::Reply, Option<Place>),
+    Write(H::Reply, Option<WritePosition>),
     /// The reads that arrived in one input.
     Reads(Vec<H::Question>),
     /// An advance of the cluster's clock, and the renewals that it carries.
@@ -138,7 +138,12 @@ impl<H: Host> Tickets<H> {
     }
 
     /// Records that a write is committed, so that a refused copy of it holds up nothing.
-    pub(super) fn note_commit(&mut self, reply: &H::Reply, place: Option<Place>, now: Moment) {
+    pub(super) fn note_commit(
+        &mut self,
+        reply: &H::Reply,
+        place: Option<WritePosition>,
+        now: Moment,
+    ) {
         let Some((place, connection)) = place.zip(H::connection_of(reply)) else { return };
         let (number, _) = H::number_and_window(connection);
         self.committed.note(number, place, now);

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 
 use super::{Lookup, Outcome, Proposal, Shared};
-use crate::applied_watermark::PATIENCE;
+use crate::applied_watermark::WAIT_TIMEOUT;
 use quorate_protocol::types::{Index, Moment, Term};
 use quorate_state::kv::{ReadOp, StateMachine};
 
@@ -27,13 +27,14 @@ pub struct Reads<Q> {
     waiting: BTreeMap<Index, Vec<(Index, Q)>>,
     /// The term in which this node led, if questions wait for its [read index](Shared::index_for).
     led_in: Option<Term>,
-    /// Those that wait for the [floor](crate::applied_watermark), each with its deadline.
-    below_floor: VecDeque<(Moment, Q)>,
+    /// Those that wait for the [applied watermark](crate::applied_watermark), each with its
+    /// deadline.
+    below_watermark: VecDeque<(Moment, Q)>,
 }
 
 impl<Q> Default for Reads<Q> {
     fn default() -> Self {
-        Self { waiting: BTreeMap::new(), led_in: None, below_floor: VecDeque::new() }
+        Self { waiting: BTreeMap::new(), led_in: None, below_watermark: VecDeque::new() }
     }
 }
 
@@ -41,24 +42,27 @@ impl<Q: Asked> Reads<Q> {
     /// Returns the questions that may be answered now, and keeps the others. Each comes with the
     /// index that must be applied first, or with 0 if any state will do.
     pub fn ask(&mut self, shared: &Shared, now: Moment, questions: Vec<(Index, Q)>) -> Vec<Q> {
-        let mark = shared.mark();
+        let applied = shared.applied_summary();
         // The status is how a node reports that its state is lost or wrong.
-        let is_lost = !mark.is_above_floor
+        let is_lost = !applied.is_above_watermark
             && (shared.status().lacks_state || shared.require_trust().is_err());
         let term = shared.status().term;
         let mut ready = Vec::with_capacity(questions.len());
         for (index, question) in questions {
-            // A question with an index waits for a commit that is newer than the floor.
-            if !mark.is_above_floor && index == Index(0) && !(is_lost && question.is_status()) {
-                self.below_floor.push_back((now + PATIENCE, question));
+            // A question with an index waits for a commit that is newer than the applied watermark.
+            if !applied.is_above_watermark
+                && index == Index(0)
+                && !(is_lost && question.is_status())
+            {
+                self.below_watermark.push_back((now + WAIT_TIMEOUT, question));
                 continue;
             }
-            let needed = question.read().map(|op| shared.index_for(op, mark.summary.revision));
-            if needed > Some(index.max(mark.answerable)) {
+            let needed = question.read().map(|op| shared.index_for(op, applied.summary.revision));
+            if needed > Some(index.max(applied.answerable)) {
                 self.led_in.get_or_insert(term);
             }
             match index.max(needed.unwrap_or_default()) {
-                index if index <= mark.answerable => ready.push(question),
+                index if index <= applied.answerable => ready.push(question),
                 awaited => self.waiting.entry(awaited).or_default().push((index, question)),
             }
         }
@@ -67,8 +71,8 @@ impl<Q: Asked> Reads<Q> {
 
     /// Returns the questions that may be answered after the state has advanced.
     pub fn ready(&mut self, shared: &Shared, now: Moment) -> Vec<Q> {
-        let mark = shared.mark();
-        let later = self.waiting.split_off(&mark.answerable.next());
+        let applied = shared.applied_summary();
+        let later = self.waiting.split_off(&applied.answerable.next());
         let due = std::mem::replace(&mut self.waiting, later);
         let mut ready: Vec<Q> = due.into_values().flatten().map(|(_, question)| question).collect();
         // The next leader may have replaced those entries, and its log may never get that long.
@@ -76,18 +80,18 @@ impl<Q: Asked> Reads<Q> {
             let all = std::mem::take(&mut self.waiting).into_values().flatten().collect();
             ready.extend(self.ask(shared, now, all));
         }
-        if mark.is_above_floor && !self.below_floor.is_empty() {
-            let held = self.below_floor.drain(..).map(|(_, question)| (Index(0), question));
+        if applied.is_above_watermark && !self.below_watermark.is_empty() {
+            let held = self.below_watermark.drain(..).map(|(_, question)| (Index(0), question));
             let held = held.collect();
             ready.extend(self.ask(shared, now, held));
         }
         ready
     }
 
-    /// Returns the questions that have waited too long for the floor.
+    /// Returns the questions that have waited too long for the applied watermark.
     pub fn overdue(&mut self, now: Moment) -> impl Iterator<Item = Q> {
-        let count = self.below_floor.partition_point(|(deadline, _)| *deadline <= now);
-        self.below_floor.drain(..count).map(|(_, question)| question)
+        let count = self.below_watermark.partition_point(|(deadline, _)| *deadline <= now);
+        self.below_watermark.drain(..count).map(|(_, question)| question)
     }
 }
 

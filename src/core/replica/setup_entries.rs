@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use super::consensus::Consensus;
 use super::pending_requests::Waiting;
-use super::{Config, Host, Mark, Observation};
+use super::{AppliedSummary, Config, Host, Observation};
 use crate::capacity;
 use quorate_protocol::types::{Index, Moment, StoreId};
 use quorate_state::feature_levels::{V0_4, of_command};
-use quorate_state::kv::{Command, Pacemaker, due_time, first_revision};
+use quorate_state::kv::{ClockProposer, Command, due_time, first_revision};
 
 /// How long a proposed limit may take to be applied before it is proposed again.
-const LIMIT_PATIENCE: Duration = Duration::from_secs(1);
+const LIMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The time is proposed only if Raft has this many bytes free, so that the change itself still fits.
 const ROOM_FOR_TIME: usize = 256;
@@ -43,37 +43,41 @@ impl OwnEntries {
     }
 
     /// Proposes the store's number and history size, once all members support them.
-    pub(super) fn found_store<H: Host>(&self, raft: &mut Consensus<H>, pacemaker: &mut Pacemaker) {
-        let mark = raft.shared.mark();
+    pub(super) fn found_store<H: Host>(
+        &self,
+        raft: &mut Consensus<H>,
+        proposer: &mut ClockProposer,
+    ) {
+        let applied = raft.shared.applied_summary();
         let plain = Command::NameStore { number: StoreId::UNKNOWN, revision: 0 };
         // If the state awaits its first revision, no member runs an older version: such a version
         // could not load that state.
         let lacks_number =
-            !mark.store.is_known() && (mark.awaits_revision || all_read(&plain, raft));
+            !applied.store.is_known() && (applied.awaits_revision || all_read(&plain, raft));
         let bytes = self.config.history_bytes;
         let keep = Command::KeepHistory { bytes };
-        let lacks_history = mark.history.bound != Some(bytes) && all_read(&keep, raft);
+        let lacks_history = applied.history.bound != Some(bytes) && all_read(&keep, raft);
         if !(lacks_number || lacks_history)
-            || !pacemaker.founds_store(raft.now, raft.shared.leads(), true)
+            || !proposer.founds_store(raft.now, raft.shared.leads(), true)
         {
             return;
         }
-        let name = lacks_number.then(|| naming(&mark, &mut raft.host));
+        let name = lacks_number.then(|| naming(&applied, &mut raft.host));
         if !name.into_iter().chain(lacks_history.then_some(keep)).all(|it| propose(&it, raft)) {
-            pacemaker.founding_refused();
+            proposer.founding_refused();
         }
     }
 
     /// Proposes the limits that follow from the members' capacities, if the store needs them.
     pub(super) fn propose_retention<H: Host>(&mut self, raft: &mut Consensus<H>) {
         let is_awaited =
-            self.retention_proposed.is_some_and(|at| raft.now.since(at) < LIMIT_PATIENCE);
+            self.retention_proposed.is_some_and(|at| raft.now.since(at) < LIMIT_TIMEOUT);
         // Until earlier terms are applied, the log may have a newer retention than the state.
         let is_current = raft.node.has_applied_earlier_terms();
         if !self.config.retains || is_awaited || !is_current {
             return;
         }
-        let Mark { summary, history, .. } = raft.shared.mark();
+        let AppliedSummary { summary, history, .. } = raft.shared.applied_summary();
         let wanted = raft.shared.wanted_retention(&history);
         let command = Command::Retain(wanted);
         if capacity::is_due(&wanted, summary.size_bytes, &history) && all_read(&command, raft) {
@@ -85,11 +89,11 @@ impl OwnEntries {
     /// because version 0.4.0 cannot read a store that has one.
     pub(super) fn propose_reply_limit<H: Host>(&mut self, raft: &mut Consensus<H>) {
         let is_awaited =
-            self.reply_limit_proposed.is_some_and(|at| raft.now.since(at) < LIMIT_PATIENCE);
+            self.reply_limit_proposed.is_some_and(|at| raft.now.since(at) < LIMIT_TIMEOUT);
         if is_awaited || !raft.node.has_applied_earlier_terms() {
             return;
         }
-        let summary = raft.shared.mark().summary;
+        let summary = raft.shared.applied_summary().summary;
         let quota_bytes = raft.shared.quota_bytes();
         let bytes = raft.shared.capacities().reply_bytes(quota_bytes);
         let is_needed = summary.reply_limit_bytes > 0 || summary.account.replies > bytes;
@@ -116,10 +120,10 @@ impl OwnEntries {
     /// Version 0.3.0 cannot read times. While a store's nodes could still go back to that version,
     /// times are recorded only if the operator asks for them.
     fn records_times<H: Host>(&self, raft: &Consensus<H>) -> bool {
-        let mark = raft.shared.mark();
-        let is_new = mark.summary.revision == 1
+        let applied = raft.shared.applied_summary();
+        let is_new = applied.summary.revision == 1
             && (self.started_empty || raft.node.has_applied_earlier_terms());
-        (self.wants_times || is_new || mark.needs_0_4()) && raft.shared.members_reach(V0_4)
+        (self.wants_times || is_new || applied.needs_0_4()) && raft.shared.members_reach(V0_4)
     }
 }
 
@@ -134,8 +138,8 @@ pub(super) fn propose<H: Host>(command: &Command, raft: &mut Consensus<H>) -> bo
 }
 
 /// Draws the store's number. A restored store also gets its first revision, from the time of day.
-fn naming(mark: &Mark, host: &mut impl Host) -> Command {
-    let revision = mark.backup_revision().map_or(0, |from| {
+fn naming(applied: &AppliedSummary, host: &mut impl Host) -> Command {
+    let revision = applied.backup_revision().map_or(0, |from| {
         let now_us = host.unix_us();
         let to = first_revision(from, now_us);
         host.observe(Observation::RaisesRevision { from, to, is_by_clock: to == now_us });

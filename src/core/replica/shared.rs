@@ -1,13 +1,13 @@
 //! What a replica's threads publish, and the decisions that any thread may make from it.
 //!
 //! Raft's status is as old as the last tick here, so use it only for decisions that the replica
-//! checks again. The mark and the read index are exact: each is published before anything is answered
-//! that depends on it. Nothing here waits for another thread.
+//! checks again. The applied summary and the read index are exact: each is published before
+//! anything is answered that depends on it. Nothing here waits for another thread.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use super::{Effects, Host, refusals};
-use crate::applied_watermark::Floor;
+use crate::applied_watermark::AppliedWatermark;
 use crate::capacity::Capacities;
 use crate::corruption_check::Comparison;
 use crate::feature_levels::Levels;
@@ -25,7 +25,7 @@ use quorate_sync::{Current, Published};
 
 /// How far the state has got. It changes before any reader sees the new state.
 #[derive(Clone, Copy, Debug)]
-pub struct Mark {
+pub struct AppliedSummary {
     /// The state's figures.
     pub summary: Summary,
     /// The history's figures.
@@ -42,14 +42,14 @@ pub struct Mark {
     pub used_level: u64,
     /// See [`StateMachine::stored_level`].
     pub stored_level: u64,
-    /// Whether the state has reached the node's floor.
-    pub is_above_floor: bool,
+    /// Whether the state has reached the node's applied watermark.
+    pub is_above_watermark: bool,
 }
 
-impl Mark {
-    /// The mark of a state on a node with this floor.
+impl AppliedSummary {
+    /// The applied summary of a state on a node with this applied watermark.
     #[must_use]
-    pub fn of(state: &StateMachine, floor: Floor) -> Self {
+    pub fn of(state: &StateMachine, watermark: AppliedWatermark) -> Self {
         Self {
             summary: state.summary(),
             history: state.history().reach(),
@@ -59,7 +59,7 @@ impl Mark {
             awaits_revision: state.awaits_revision(),
             used_level: state.used_level(),
             stored_level: state.stored_level(),
-            is_above_floor: floor.is_reached_by(state.position()),
+            is_above_watermark: watermark.is_reached_by(state.position()),
         }
     }
 
@@ -83,7 +83,7 @@ pub struct Shared {
     /// What the members call themselves.
     pub names: Names,
     status: Published<Status>,
-    mark: Published<Mark>,
+    applied: Published<AppliedSummary>,
     store: Published<StoreNumber>,
     levels: Published<Levels>,
     capacities: Published<Capacities>,
@@ -96,15 +96,15 @@ pub struct Shared {
 
 impl Shared {
     /// For a starting node. It answers nothing from its state before the first
-    /// [mark](Self::set_mark).
+    /// [applied summary](Self::set_applied_summary).
     #[must_use]
     pub fn new(status: Status, levels: Levels, capacities: Capacities) -> Self {
-        let empty = Mark::of(&StateMachine::new(), Floor::default());
+        let empty = AppliedSummary::of(&StateMachine::new(), AppliedWatermark::default());
         Self {
             comparison: Comparison::default(),
             names: Names::default(),
             status: Published::new(status),
-            mark: Published::new(Mark { is_above_floor: false, ..empty }),
+            applied: Published::new(AppliedSummary { is_above_watermark: false, ..empty }),
             store: Published::new(StoreNumber::default()),
             levels: Published::new(levels),
             capacities: Published::new(capacities),
@@ -190,7 +190,7 @@ impl Shared {
 
     /// Keeps a drain's effects within the node's store. Returns whether the number is committed.
     pub(super) fn keep_to_store<H: Host>(&self, effects: &mut Effects<H>) -> bool {
-        let applied = self.mark.get().store;
+        let applied = self.applied.get().store;
         let (followed, store) = self.store.update(|it| (it.follow(applied, effects), *it));
         store.hold_back(effects);
         if let Err(other) = followed {
@@ -203,20 +203,27 @@ impl Shared {
     // ---- reads ----
 
     /// How far the state has got. A wrong state is new enough for no question.
-    pub fn mark(&self) -> Mark {
+    pub fn applied_summary(&self) -> AppliedSummary {
         if self.comparison.trust() != Trust::Full {
-            return Mark { is_above_floor: false, answerable: Index(0), ..self.mark.copy() };
+            return AppliedSummary {
+                is_above_watermark: false,
+                answerable: Index(0),
+                ..self.applied.copy()
+            };
         }
-        self.mark.copy()
+        self.applied.copy()
     }
 
     /// Call it before anything is answered from a new state.
-    pub fn set_mark(&self, mark: Mark) {
-        self.comparison.record(mark.summary.applied, mark.summary.hash);
-        let known = self.mark.get();
+    pub fn set_applied_summary(&self, applied: AppliedSummary) {
+        self.comparison.record(applied.summary.applied, applied.summary.hash);
+        let known = self.applied.get();
         // Keep the highest level seen, because a snapshot does not record which level its entries
         // needed.
-        self.mark.set(Mark { used_level: mark.used_level.max(known.used_level), ..mark });
+        self.applied.set(AppliedSummary {
+            used_level: applied.used_level.max(known.used_level),
+            ..applied
+        });
     }
 
     pub(super) fn set_read_index(&self, index: Index) {
@@ -251,8 +258,8 @@ impl Shared {
     /// skip revisions, which would look like a gap. Without its data directory, a node cannot read
     /// the history.
     pub fn admits_watches(&self) -> bool {
-        let mark = self.mark();
-        mark.is_above_floor && mark.answerable > Index(0) && !self.is_directory_lost()
+        let applied = self.applied_summary();
+        applied.is_above_watermark && applied.answerable > Index(0) && !self.is_directory_lost()
     }
 
     /// Refuses any use of a wrong state.
@@ -318,7 +325,7 @@ impl Shared {
     /// # Errors
     /// If version 0.3.0 could not read the store after this write.
     pub fn keep_way_back(&self, op: &WriteOp) -> Result<(), Failure> {
-        if !matches!(op, WriteOp::EndLeaseWhenEmpty { .. }) || self.mark().needs_0_4() {
+        if !matches!(op, WriteOp::EndLeaseWhenEmpty { .. }) || self.applied_summary().needs_0_4() {
             return Ok(());
         }
         let text = "after this request, version 0.3.0 could no longer read the store: set \
@@ -328,7 +335,7 @@ impl Shared {
 
     /// See [`Levels::follow`]. Returns whether the store has its number.
     pub(super) fn follow_state(&self, is_current: bool) -> bool {
-        let store = self.mark().store;
+        let store = self.applied_summary().store;
         self.change_levels(|levels| levels.follow(store, is_current));
         store.is_known()
     }
@@ -359,7 +366,7 @@ impl Shared {
 
     /// The cluster's quota.
     pub fn quota_bytes(&self) -> u64 {
-        self.wanted_retention(&self.mark().history).quota_bytes
+        self.wanted_retention(&self.applied_summary().history).quota_bytes
     }
 
     /// Why the store is full, if it is.
@@ -369,7 +376,7 @@ impl Shared {
 
     /// The room for leases, if it is scarce. Fails if the store is full.
     pub(super) fn room(&self) -> Result<Option<LeaseRoom>, Full> {
-        let Mark { summary, history, .. } = self.mark();
+        let AppliedSummary { summary, history, .. } = self.applied_summary();
         let status = self.status();
         let capacities = self.capacities();
         let quota_bytes = capacities.wanted(&status.membership, &history).quota_bytes;

@@ -18,13 +18,13 @@ const LEAST_RATE: usize = 1 << 20;
 /// Unused time counts for this long, which is more than the time between two ticks.
 const BURST: Duration = Duration::from_millis(50);
 /// No command waits longer. A resent write must pass well within the [order's
-/// patience](crate::write_order::PATIENCE), and a keep-alive before its session ends.
+/// time limit](crate::write_order::HOLD_TIMEOUT), and a keep-alive before its session ends.
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
 /// A command of this length is never refused here. It may be the delete that makes room.
 const SHORT_BYTES: usize = 512;
 
 /// The commands that wait.
-pub(super) struct Brake<R> {
+pub(super) struct WriteThrottle<R> {
     waiting: VecDeque<(Moment, Proposal<R>)>,
     bytes: usize,
     most_bytes: usize,
@@ -34,14 +34,14 @@ pub(super) struct Brake<R> {
     paid_at: Moment,
 }
 
-/// A command that leaves the brake.
+/// A command that leaves the throttle.
 pub(super) enum Released<R> {
     Due(Proposal<R>),
     /// Too many wait, so it must be refused.
     Surplus(Proposal<R>),
 }
 
-impl<R> Brake<R> {
+impl<R> WriteThrottle<R> {
     pub(super) fn new(most_bytes: usize) -> Self {
         Self { waiting: VecDeque::new(), bytes: 0, most_bytes, rate: None, paid_at: Moment(0) }
     }

@@ -3,7 +3,7 @@
 
 use quorate_protocol::types::{ClusterId, NodeId};
 
-use crate::startup_check::Verdict;
+use crate::startup_check::StartupCheck;
 
 /// What a data directory holds.
 #[derive(Clone, Debug, Default)]
@@ -23,7 +23,7 @@ pub struct Files {
     /// `first-start`, which exists until the node has taken part in a cluster.
     pub first_start: Option<FirstStart>,
     /// The text of `outlived`: why the node must not serve this data again.
-    pub outlived: Option<String>,
+    pub fenced: Option<String>,
     /// An interrupted restore into this directory.
     pub restore: Option<InterruptedRestore>,
     /// An interrupted restore into the directory of another configured node.
@@ -36,8 +36,8 @@ pub struct Files {
     pub had_force_flag: bool,
     /// Whether the node has never taken part in a cluster. `None` until [`Part::Term`] is read.
     pub is_unused: Option<bool>,
-    /// The verdict on the log and the checkpoint. `None` until [`Part::Data`] is read.
-    pub verdict: Option<Verdict>,
+    /// The result of checking the log and the checkpoint. `None` until [`Part::Data`] is read.
+    pub startup_check: Option<StartupCheck>,
     /// `None` until [`Part::EtcdLog`] is read.
     pub etcd_log: Option<EtcdLog>,
     /// Whether etcd has not run since its restore. `None` until [`Part::EtcdDatabase`] is read.
@@ -57,7 +57,7 @@ impl Files {
 pub enum Part {
     /// The log's term, for [`Files::is_unused`].
     Term,
-    /// The log and the checkpoint, for [`Files::verdict`].
+    /// The log and the checkpoint, for [`Files::startup_check`].
     Data,
     /// The folder of etcd's log, for [`Files::etcd_log`].
     EtcdLog,

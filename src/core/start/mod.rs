@@ -14,7 +14,8 @@
 //!
 //! What comes after the decision is left out. A founder [waits for the other
 //! founders](crate::founding), the members of a takeover must agree, and a peer may refuse a node
-//! that has started. The [verdict](crate::startup_check) on the log and the checkpoint is an input.
+//! that has started. The [startup check](crate::startup_check) of the log and the checkpoint is an
+//! input.
 
 use std::fmt;
 
@@ -26,7 +27,7 @@ pub use self::inputs::{
     Answers, Configured, EtcdFlags, EtcdLog, Files, FirstStart, Flags, Holder, Identity,
     InterruptedRestore, Member, MemberWithData, Owner, Part, Question, RunningCluster,
 };
-use crate::startup_check::{LogDamage, Verdict};
+use crate::startup_check::{LogDamage, StartupCheck};
 
 mod inputs;
 #[cfg(test)]
@@ -74,9 +75,9 @@ pub enum Step {
     SetDataAside,
     /// Write this text into `outlived`. A supervisor restarts the node, and one day the member with
     /// the data will be down.
-    RecordOutlived(String),
+    RecordFenced(String),
     /// Remove `outlived`: the node has no data, and now joins its cluster.
-    ForgetOutlived,
+    ForgetFenced,
     /// Remove the identity and the log of a first start that has stored nothing.
     Discard,
 }
@@ -98,7 +99,7 @@ pub enum Cause {
     /// A restore was interrupted.
     InterruptedRestore,
     /// The node's cluster has gone on without this data.
-    Outlived,
+    Fenced,
     /// The directory has etcd's files, and this start cannot take them over.
     EtcdsFiles,
     /// The files belong to another node, cluster or directory.
@@ -130,7 +131,7 @@ pub fn decide(files: &Files, flags: &Flags, answers: &Answers) -> Decision {
         }
         check_restore(files.restore.as_ref())?;
         check_lock(files)?;
-        check_outlived(files, flags)?;
+        check_fenced(files, flags)?;
         let owner = owner(files)?;
         if let Some(etcd) = flags.etcd {
             check_etcd_flags(files, etcd, flags.joins, answers)?;
@@ -217,13 +218,13 @@ fn check_lock(files: &Files) -> Rules {
     files.holder.as_ref().map_or(Ok(()), |holder| Err(Refusal::in_use(&files.path, holder).into()))
 }
 
-fn check_outlived(files: &Files, flags: &Flags) -> Rules {
-    match &files.outlived {
+fn check_fenced(files: &Files, flags: &Flags) -> Rules {
+    match &files.fenced {
         None => Ok(()),
         Some(_) if flags.joins && matches!(files.identity, Identity::New) => {
-            Err(Decision::Prepare(Step::ForgetOutlived))
+            Err(Decision::Prepare(Step::ForgetFenced))
         }
-        Some(why) => refuse(Cause::Outlived, why.clone()),
+        Some(why) => refuse(Cause::Fenced, why.clone()),
     }
 }
 
@@ -284,7 +285,7 @@ fn check_etcd_flags(files: &Files, etcd: EtcdFlags, joins: bool, answers: &Answe
              Quorate on all members. To begin without any data, empty all data directories"
         ),
     };
-    Err(Decision::Prepare(Step::RecordOutlived(why)))
+    Err(Decision::Prepare(Step::RecordFenced(why)))
 }
 
 /// The error for a node without data that `peer` takes for a member of its cluster.
@@ -372,10 +373,10 @@ fn with_data(files: &Files, owner: &Owner) -> Rules<Decision> {
     if let Some(what) = &files.peers_damage {
         return Err(Refusal::damaged(&files.path, what).into());
     }
-    Ok(match files.verdict.clone().ok_or(Decision::Read(Part::Data))? {
-        Verdict::Start => Decision::Start,
-        Verdict::Repair { cause, needs_leader } => Decision::Repair { cause, needs_leader },
-        Verdict::Stop(damage) => Refusal::of_log(&files.path, owner.node, &damage).into(),
+    Ok(match files.startup_check.clone().ok_or(Decision::Read(Part::Data))? {
+        StartupCheck::Start => Decision::Start,
+        StartupCheck::Repair { cause, needs_leader } => Decision::Repair { cause, needs_leader },
+        StartupCheck::Stop(damage) => Refusal::of_log(&files.path, owner.node, &damage).into(),
     })
 }
 
@@ -494,7 +495,7 @@ impl Decision {
             | Self::Force
             | Self::Read(Part::Term | Part::Data)
             | Self::Wait(_)
-            | Self::Prepare(Step::RecordOutlived(_) | Step::ForgetOutlived | Step::Discard) => None,
+            | Self::Prepare(Step::RecordFenced(_) | Step::ForgetFenced | Step::Discard) => None,
         }
     }
 }

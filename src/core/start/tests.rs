@@ -61,15 +61,16 @@ impl Case {
 
 const DATA: Change = |it| it.own(1);
 const NEWER: Change = |it| it.own(LEVEL + 1);
-const WHOLE: Change = |it| it.files.verdict = Some(Verdict::Start);
-const NO_LOG: Change = |it| it.files.verdict = Some(Verdict::Stop(LogDamage::Lost));
-const BAD_CHECKPOINT: Change =
-    |it| it.files.verdict = Some(Verdict::Repair { cause: String::new(), needs_leader: true });
+const WHOLE: Change = |it| it.files.startup_check = Some(StartupCheck::Start);
+const NO_LOG: Change = |it| it.files.startup_check = Some(StartupCheck::Stop(LogDamage::Lost));
+const BAD_CHECKPOINT: Change = |it| {
+    it.files.startup_check = Some(StartupCheck::Repair { cause: String::new(), needs_leader: true })
+};
 const NO_IDENTITY: Change = |it| it.files.identity = Identity::Lost;
 const BAD_IDENTITY: Change = |it| it.files.identity = Identity::Damaged(String::new());
 const BAD_PEERS: Change = |it| it.files.peers_damage = Some(String::new());
 const LOCKED: Change = |it| it.files.holder = Some(Holder::default());
-const OUTLIVED: Change = |it| it.files.outlived = Some(String::new());
+const FENCED: Change = |it| it.files.fenced = Some(String::new());
 const RESTORING: Change = |it| it.files.restore = Some(InterruptedRestore::default());
 const BESIDE: Change = |it| it.files.restore_beside = Some(InterruptedRestore::default());
 const WAITED: Change = |it| it.files.first_start = Some(FirstStart { was_refused: false });
@@ -108,7 +109,7 @@ const NOT_CALLED: Change = |it| it.answers.member_with_data = Some(MemberWithDat
 #[test]
 fn each_start_that_goes_on_gets_its_decision() {
     use Decision::{Force, Found, Join, Prepare, Read, Repair, Start, TakeOver, Wait};
-    let outlived = Step::RecordOutlived(founded_again("a member at A"));
+    let fenced = Step::RecordFenced(founded_again("a member at A"));
     let table: &[(&[Change], Decision)] = &[
         (&[], Found),
         (&[DATA], Read(Part::Data)),
@@ -116,7 +117,7 @@ fn each_start_that_goes_on_gets_its_decision() {
         (&[DATA, BAD_CHECKPOINT], Repair { cause: String::new(), needs_leader: true }),
         (&[JOINS], Wait(Question::ClusterToJoin)),
         (&[JOINS, ANSWERED, BESIDE], Join(RUNNING)),
-        (&[JOINS, OUTLIVED], Prepare(Step::ForgetOutlived)),
+        (&[JOINS, FENCED], Prepare(Step::ForgetFenced)),
         (&[SEEKS], Wait(Question::ListedNodes)),
         (&[SEEKS, NONE_RUNS], Found),
         (&[SEEKS, RUNS, ANSWERED], Join(RUNNING)),
@@ -138,7 +139,7 @@ fn each_start_that_goes_on_gets_its_decision() {
         (&[DATA, WHOLE, FORCE, FORCED_BEFORE, WAL_DIR, WAL, REACHABLE], Start),
         (&[REACHABLE], Wait(Question::MembersWithData)),
         (&[REACHABLE, NOT_CALLED, WAL_DIR, NO_WAL, FORCE], Found),
-        (&[REACHABLE, CALLED], Prepare(outlived)),
+        (&[REACHABLE, CALLED], Prepare(fenced)),
         (&[REACHABLE, JOINS, ANSWERED], Join(RUNNING)),
     ];
     for (row, (changes, wanted)) in table.iter().enumerate() {
@@ -153,8 +154,8 @@ fn each_refusal_has_its_cause() {
         (&[DATA, LOCKED, REMOVED, FLAGS], Cause::InUse),
         (&[DATA, RESTORING, LOCKED], Cause::InterruptedRestore),
         (&[BESIDE], Cause::InterruptedRestore),
-        (&[OUTLIVED], Cause::Outlived),
-        (&[DATA, OUTLIVED, JOINS, FORCE], Cause::Outlived),
+        (&[FENCED], Cause::Fenced),
+        (&[DATA, FENCED, JOINS, FORCE], Cause::Fenced),
         (&[ETCDS], Cause::EtcdsFiles),
         (&[DATA, SWITCHING], Cause::EtcdsFiles),
         (&[ETCDS, FLAGS, NO_WAL], Cause::EtcdsFiles),
@@ -211,7 +212,7 @@ fn drawn(seed: u64) -> Case {
         BAD_IDENTITY,
         BAD_PEERS,
         LOCKED,
-        OUTLIVED,
+        FENCED,
         RESTORING,
         BESIDE,
         SWITCHING,
@@ -235,13 +236,15 @@ fn no_combination_gives_up_data_or_asks_for_what_it_has() {
     for case in (0..20_000).map(drawn) {
         let Case { files, flags, answers } = &case;
         let is_free = files.holder.is_none() && files.restore.is_none() && !files.is_switching;
-        let is_clear = is_free && files.outlived.is_none();
+        let is_clear = is_free && files.fenced.is_none();
         let is_new = matches!(files.identity, Identity::New);
         let is_right = match case.decide() {
             Decision::Found | Decision::Join(_) => {
                 is_clear && is_new && files.member != Member::Etcd
             }
-            Decision::Start => is_clear && !is_new && files.verdict == Some(Verdict::Start),
+            Decision::Start => {
+                is_clear && !is_new && files.startup_check == Some(StartupCheck::Start)
+            }
             Decision::Repair { .. } => is_clear && !is_new,
             Decision::Force => is_clear && files.has_store() && !files.had_force_flag,
             Decision::TakeOver { .. } => {
@@ -250,10 +253,10 @@ fn no_combination_gives_up_data_or_asks_for_what_it_has() {
             Decision::Prepare(Step::Discard) => is_clear && files.is_unused == Some(true),
             Decision::Prepare(Step::SetDataAside) => files.holder.is_none() && flags.etcd.is_some(),
             Decision::Prepare(Step::FinishSwitch) => files.holder.is_none() && files.is_switching,
-            Decision::Prepare(Step::ForgetOutlived) => is_free && is_new && flags.joins,
-            Decision::Prepare(Step::RecordOutlived(_)) => is_clear && !files.has_store(),
+            Decision::Prepare(Step::ForgetFenced) => is_free && is_new && flags.joins,
+            Decision::Prepare(Step::RecordFenced(_)) => is_clear && !files.has_store(),
             Decision::Read(Part::Term) => files.is_unused.is_none(),
-            Decision::Read(Part::Data) => files.verdict.is_none(),
+            Decision::Read(Part::Data) => files.startup_check.is_none(),
             Decision::Read(Part::EtcdLog) => files.etcd_log.is_none(),
             Decision::Read(Part::EtcdDatabase) => files.is_restored_by_etcd.is_none(),
             Decision::Wait(Question::ListedNodes) => answers.is_cluster_running.is_none(),
@@ -272,7 +275,7 @@ fn a_store_that_passes_without_flags_passes_with_either_launcher() {
     let mut passed = 0;
     for mut case in (0..20_000).map(drawn).filter(|case| case.files.has_store()) {
         let predicted = decide(&case.files, &doctor, &Answers::default());
-        if case.files.verdict.is_none() || predicted.obstacle(&case.files).is_some() {
+        if case.files.startup_check.is_none() || predicted.obstacle(&case.files).is_some() {
             continue;
         }
         case.flags.node = Case::of(&[]).flags.node;

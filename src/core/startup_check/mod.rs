@@ -53,7 +53,7 @@ impl Checkpoint {
 
 /// What a node does with its directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum StartupCheck {
     /// The files agree. A torn tail may be cut, and unused files may be removed.
     Start,
     /// The log is whole, so the node may vote. It sets its checkpoint aside.
@@ -96,23 +96,23 @@ impl fmt::Display for LogDamage {
     }
 }
 
-/// Compares the evidence. No crash or power failure leads to a verdict other than `Start`.
+/// Compares the evidence. No crash or power failure leads to a result other than `Start`.
 #[must_use]
-pub fn judge(evidence: &Evidence<'_>) -> Verdict {
+pub fn judge(evidence: &Evidence<'_>) -> StartupCheck {
     let empty = Recovered::default();
     let log = match evidence.log {
         Ok(log) => log.unwrap_or(&empty),
-        Err(error) => return Verdict::Stop(LogDamage::Unreadable(error.clone())),
+        Err(error) => return StartupCheck::Stop(LogDamage::Unreadable(error.clone())),
     };
     if evidence.has_lost_log() {
-        return Verdict::Stop(LogDamage::Lost);
+        return StartupCheck::Stop(LogDamage::Lost);
     }
     if let Some(synced) = evidence.synced().filter(|synced| !covers(log, *synced)) {
-        return Verdict::Stop(LogDamage::Shortened { last: log.last(), synced });
+        return StartupCheck::Stop(LogDamage::Shortened { last: log.last(), synced });
     }
     match evidence.checkpoint_fault(log) {
-        Some(cause) => Verdict::Repair { cause, needs_leader: log.trimmed() > Index(0) },
-        None => Verdict::Start,
+        Some(cause) => StartupCheck::Repair { cause, needs_leader: log.trimmed() > Index(0) },
+        None => StartupCheck::Start,
     }
 }
 

@@ -24,15 +24,15 @@ fn evidence(log: &Recovered, position: Position, entry: Position, source: Source
     }
 }
 
-fn shortened(last: Position, synced: Position) -> Verdict {
-    Verdict::Stop(LogDamage::Shortened { last, synced })
+fn shortened(last: Position, synced: Position) -> StartupCheck {
+    StartupCheck::Stop(LogDamage::Shortened { last, synced })
 }
 
 #[test]
 fn a_record_that_lags_after_a_power_failure_is_not_damage() {
     for applied in 1..=9 {
-        let verdict = judge(&evidence(&log(4, 9), at(6, 2), at(applied, 2), Source::Log));
-        assert_eq!(verdict, Verdict::Start);
+        let startup_check = judge(&evidence(&log(4, 9), at(6, 2), at(applied, 2), Source::Log));
+        assert_eq!(startup_check, StartupCheck::Start);
     }
 }
 
@@ -40,8 +40,8 @@ fn a_record_that_lags_after_a_power_failure_is_not_damage() {
 fn a_log_that_lacks_an_applied_entry_is_damaged_even_if_it_is_longer() {
     for source in [Source::Log, Source::Unknown] {
         for applied in [at(10, 2), at(8, 3)] {
-            let verdict = judge(&evidence(&log(4, 9), at(6, 2), applied, source));
-            assert_eq!(verdict, shortened(at(9, 2), applied));
+            let startup_check = judge(&evidence(&log(4, 9), at(6, 2), applied, source));
+            assert_eq!(startup_check, shortened(at(9, 2), applied));
         }
     }
 }
@@ -51,9 +51,9 @@ fn only_a_snapshot_may_be_ahead_of_the_log() {
     let log = log(0, 9);
     let ahead = at(20, 3);
     let of = |source| evidence(&log, ahead, ahead, source);
-    assert_eq!(judge(&of(Source::Snapshot)), Verdict::Start);
-    assert_eq!(judge(&of(Source::Unknown)), Verdict::Start);
-    assert_eq!(judge(&evidence(&log, ahead, at(9, 2), Source::Log)), Verdict::Start);
+    assert_eq!(judge(&of(Source::Snapshot)), StartupCheck::Start);
+    assert_eq!(judge(&of(Source::Unknown)), StartupCheck::Start);
+    assert_eq!(judge(&evidence(&log, ahead, at(9, 2), Source::Log)), StartupCheck::Start);
     assert_eq!(judge(&of(Source::Log)), shortened(at(9, 2), ahead));
     let checkpoint = Ok(Checkpoint { position: ahead, is_alone: true });
     let alone = Evidence { checkpoint, applied: None, ..of(Source::Log) };
@@ -66,17 +66,17 @@ fn only_a_new_node_has_no_log_and_only_a_joining_one_an_empty_log() {
     let founder = evidence(&empty, at(0, 0), at(0, 0), Source::Log);
     let joiner = Evidence { has_joined: true, ..founder };
     let new = Evidence { is_initialized: false, log: Ok(None), ..founder };
-    assert_eq!([judge(&joiner), judge(&new)], [Verdict::Start, Verdict::Start]);
+    assert_eq!([judge(&joiner), judge(&new)], [StartupCheck::Start, StartupCheck::Start]);
     let checkpoint = Ok(Checkpoint { position: at(5, 2), is_alone: false });
     for lost in [founder, Evidence { log: Ok(None), ..joiner }, Evidence { checkpoint, ..new }] {
-        assert_eq!(judge(&lost), Verdict::Stop(LogDamage::Lost));
+        assert_eq!(judge(&lost), StartupCheck::Stop(LogDamage::Lost));
     }
 }
 
 #[test]
 fn an_unreadable_outdated_or_conflicting_checkpoint_is_repaired() {
     let needs_leader = |evidence: Evidence<'_>| match judge(&evidence) {
-        Verdict::Repair { needs_leader, .. } => needs_leader,
+        StartupCheck::Repair { needs_leader, .. } => needs_leader,
         other => panic!("{other:?}"),
     };
     for (log, is_trimmed) in [(log(0, 9), false), (log(4, 9), true)] {

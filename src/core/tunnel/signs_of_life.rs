@@ -7,12 +7,12 @@ use super::transfer_time;
 
 /// For how long a client gets signs of life without any progress. This is long, because another
 /// node would be no faster.
-const DIRECT_PATIENCE: Duration = Duration::from_secs(30);
+const DIRECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The same on a relayed connection, where the follower may be at fault.
-const RELAYED_PATIENCE: Duration = Duration::from_secs(2);
+const RELAYED_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a node whose state machine hangs waits for the answers that do not need it.
-const HUNG_PATIENCE: Duration = Duration::from_millis(500);
+const HUNG_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Decides when a connection gets an empty message.
 #[derive(Debug, Default)]
@@ -41,15 +41,14 @@ impl SignsOfLife {
     /// Nothing else can end the requests that a hanging state machine holds.
     #[must_use]
     pub fn waits_in_vain(&self, state_hangs: bool) -> bool {
-        state_hangs && self.stalled >= HUNG_PATIENCE
+        state_hangs && self.stalled >= HUNG_TIMEOUT
     }
 
     /// Whether to send a sign now. On a relayed connection, `relayed_bytes` are in the tunnel.
     pub fn is_due(&mut self, relayed_bytes: Option<usize>, write_delay: Duration) -> bool {
-        let relayed = |bytes| RELAYED_PATIENCE + transfer_time(bytes) + write_delay * 2;
+        let relayed = |bytes| RELAYED_TIMEOUT + transfer_time(bytes) + write_delay * 2;
         self.stalled += Self::CHECK_EVERY;
-        let is_due =
-            self.is_quiet && self.stalled <= relayed_bytes.map_or(DIRECT_PATIENCE, relayed);
+        let is_due = self.is_quiet && self.stalled <= relayed_bytes.map_or(DIRECT_TIMEOUT, relayed);
         self.is_quiet = !is_due;
         is_due
     }

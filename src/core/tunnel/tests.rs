@@ -1,13 +1,13 @@
 use bytes::Bytes;
 
 use super::*;
-use crate::write_order::Place;
+use crate::write_order::WritePosition;
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{Relay, Success};
 
 const NOW: Moment = Moment(0);
 const ROUTE: Route = Route { leader: NodeId(1), term: Term(2), connection: 1 };
-const WRITE: Option<Place> = Some(Place { id: 1, acked: 0, in_session: true });
+const WRITE: Option<WritePosition> = Some(WritePosition { id: 1, acked: 0, in_session: true });
 
 fn opened() -> Tunnels<()> {
     let mut tunnels = Tunnels::default();
@@ -15,12 +15,12 @@ fn opened() -> Tunnels<()> {
     tunnels
 }
 
-fn send(tunnels: &mut Tunnels<()>, place: Option<Place>, bytes: usize) -> Option<u64> {
+fn send(tunnels: &mut Tunnels<()>, place: Option<WritePosition>, bytes: usize) -> Option<u64> {
     let command = Bytes::from(vec![0; bytes]);
     tunnels.send(NOW, 1, &Request::Ordered { connection: 1, place, command }, ())
 }
 
-fn commit(tunnels: &mut Tunnels<()>, place: Option<Place>) {
+fn commit(tunnels: &mut Tunnels<()>, place: Option<WritePosition>) {
     let tag = send(tunnels, place, 1).unwrap();
     let answer = Answer { tag, index: Index(7), result: Ok(Success::Empty) };
     assert!(tunnels.answered(NOW, answer, Some(ROUTE.term)).is_some());
@@ -104,7 +104,7 @@ fn signs_of_life_end_without_progress() {
 }
 
 #[test]
-fn patience_grows_by_the_time_of_the_transfer_and_of_two_syncs() {
+fn time_limit_grows_by_the_time_of_the_transfer_and_of_two_syncs() {
     let ms = Duration::from_millis;
     let mut tunnels = opened();
     commit(&mut tunnels, WRITE);

@@ -28,14 +28,14 @@ impl Wal {
             return Ok(None);
         }
         let until = to.min(Index(after.0.saturating_add(entries as u64)));
-        let Some((sequence, from, end)) = self.places.around(after.next(), until) else {
+        let Some((sequence, from, end)) = self.offsets.around(after.next(), until) else {
             return Ok(None);
         };
         let path = format::path(sequence);
         let file = self.fs.open(&path, false).map_err(|error| io("open", &path, &error))?;
         let length = file.len().map_err(|error| io("read", &path, &error))?;
         // Usually enough for the wanted entries and the records before them.
-        let most = bytes as u64 + 2 * self.places.step + 2 * RECORD as u64;
+        let most = bytes as u64 + 2 * self.offsets.step + 2 * RECORD as u64;
         let mut window = end.map_or(most, |end| most.min(end - from));
         loop {
             let whole = from + window >= length;

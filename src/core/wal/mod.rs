@@ -53,7 +53,8 @@
 //! * Trimming removes only whole segments, and keeps a segment as long as a later one truncates
 //!   entries in it.
 //! * The log alone cannot show that its end is gone: the last segment, or the last records together
-//!   with their mark. The [verdict](crate::startup_check) compares it with the node's other files.
+//!   with their mark. The [startup check](crate::startup_check) compares it with the node's other
+//!   files.
 
 mod fetch;
 mod format;
@@ -165,7 +166,7 @@ pub fn inspect(
     recover::recover(fs, options, Keep::ALL).map(|found| found.recovered)
 }
 
-/// An incomplete write from when the node stopped, unless the verdict shows otherwise.
+/// An incomplete write from when the node stopped, unless the startup check shows otherwise.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TornTail {
     /// The file.

@@ -5,7 +5,7 @@ use super::format::{
     self, BadHeader, HEADER, Header, Kind, LogRecord, RECORD, decode_entry, decode_hard_state,
     decode_index, decode_position, io,
 };
-use super::offset_index::Places;
+use super::offset_index::OffsetIndex;
 use super::reader::Reader;
 use super::{Keep, Options, Recovered, Replay, Replayed, Terms, TornTail};
 use crate::fs::Fs;
@@ -23,7 +23,7 @@ pub struct Scan {
     /// All segments, the last one included, oldest first.
     pub(super) segments: Vec<Extent>,
     /// The offsets of entries in the segments.
-    pub(super) places: Places,
+    pub(super) offsets: OffsetIndex,
     /// The terms of all entries.
     pub(super) terms: Terms,
     /// Obsolete files: spares, and segments that a trim had not removed yet.
@@ -77,7 +77,7 @@ pub fn recover(fs: &dyn Fs, options: &Options, keep: Keep) -> Result<Scan, Store
         next_sequence: sequences.last().map_or(first, |last| last + 1),
         leftovers: leftovers.into_iter().map(format::path).chain(spares(fs)?).collect(),
         segments: vec![],
-        places: Places::new(options.segment_bytes),
+        offsets: OffsetIndex::new(options.segment_bytes),
         terms: Terms::default(),
     };
     for (place, sequence) in sequences.iter().enumerate() {
@@ -289,7 +289,7 @@ impl Segment {
         {
             state.take(&record).map_err(|what| self.damaged(offset, what))?;
             if let Some(index) = format::entry_index(record.kind, &record.payload) {
-                found.places.pass(self.sequence, offset as u64, index);
+                found.offsets.pass(self.sequence, offset as u64, index);
             }
             offset += record.size;
             chain = record.checksum;

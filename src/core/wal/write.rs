@@ -7,7 +7,7 @@ use super::format::{
     self, HEADER, Header, Kind, encode_entry, encode_hard_state, encode_position, encode_record,
     io, record_size,
 };
-use super::offset_index::Places;
+use super::offset_index::OffsetIndex;
 use super::recover::{Extent, Scan, recover};
 use super::segment::{Segment, Spare};
 use super::{Keep, Options, Recovered, Terms};
@@ -29,7 +29,7 @@ pub struct Wal {
     /// The sealed segments, oldest first.
     sealed: VecDeque<Extent>,
     /// The offsets of entries, for fetches.
-    pub(super) places: Places,
+    pub(super) offsets: OffsetIndex,
     syncs: u64,
     /// The log's positions, including staged changes.
     pub(super) terms: Terms,
@@ -91,7 +91,7 @@ impl Wal {
         scan: Scan,
     ) -> Result<(Self, Recovered), StoreError> {
         fs.create_dir(format::DIR).map_err(|error| io("create", format::DIR, &error))?;
-        let Scan { recovered, tail, next_sequence, mut segments, places, terms, leftovers } = scan;
+        let Scan { recovered, tail, next_sequence, mut segments, offsets, terms, leftovers } = scan;
         let reopened = match (&tail, segments.last()) {
             (Some(tail), Some(extent)) => Segment::reopen(&*fs, &options, tail, extent)?,
             (_, _) => None,
@@ -112,7 +112,7 @@ impl Wal {
             segment,
             next_sequence,
             sealed: segments.into(),
-            places,
+            offsets,
             syncs: 0,
             terms,
             hard_state: recovered.hard_state,
@@ -160,7 +160,7 @@ impl Wal {
             rest = after;
             if let Some(index) = format::entry_index(kind, payload) {
                 let offset = self.segment.end + out.len() as u64;
-                self.places.pass(self.segment.sequence, offset, index);
+                self.offsets.pass(self.segment.sequence, offset, index);
             }
             chain = encode_record(out, kind, payload, chain, synced, seed);
         }
@@ -216,7 +216,7 @@ impl Wal {
         let gone: Vec<Extent> = self.sealed.drain(..keep).collect();
         let first = self.sealed.front().copied().unwrap_or(current);
         self.name_first(first.sequence)?;
-        self.places.forget_before(first.sequence);
+        self.offsets.forget_before(first.sequence);
         self.retire(&gone)?;
         if first.base.index > self.terms.begin().index {
             // Do not use the header's term: a snapshot may have replaced that entry since.

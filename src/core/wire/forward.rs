@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::peer::{only, seal_value};
-use crate::write_order::Place;
+use crate::write_order::WritePosition;
 use quorate_protocol::types::{Index, NodeId, Term};
 use quorate_protocol::wire::client::{
     Admin, ErrorCode, Failure, MemberInfo, OpResult, Resolved, Success,
@@ -52,7 +52,7 @@ pub enum Request {
         /// The connection's number on the sending node.
         connection: u64,
         /// For a write, its position among the connection's writes.
-        place: Option<Place>,
+        place: Option<WritePosition>,
         /// The encoded command.
         command: Bytes,
     },

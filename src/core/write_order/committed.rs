@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use super::{PATIENCE, Place};
+use super::{HOLD_TIMEOUT, WritePosition};
 use quorate_protocol::types::Moment;
 
-/// The latest committed id of each connection. It is kept for at least [`PATIENCE`].
+/// The latest committed id of each connection. It is kept for at least [`HOLD_TIMEOUT`].
 #[derive(Debug, Default)]
 pub(crate) struct Committed {
     recent: BTreeMap<u64, u64>,
@@ -17,8 +17,8 @@ pub(crate) struct Committed {
 }
 
 impl Committed {
-    pub(crate) fn note(&mut self, connection: u64, place: Place, now: Moment) {
-        if now.since(self.recent_since) >= PATIENCE {
+    pub(crate) fn note(&mut self, connection: u64, place: WritePosition, now: Moment) {
+        if now.since(self.recent_since) >= HOLD_TIMEOUT {
             self.older = std::mem::take(&mut self.recent);
             self.recent_since = now;
         }
@@ -30,7 +30,7 @@ impl Committed {
     }
 
     /// Whether this write, or a later one of its connection, is committed.
-    pub(crate) fn covers(&self, connection: u64, place: Place) -> bool {
+    pub(crate) fn covers(&self, connection: u64, place: WritePosition) -> bool {
         self.recent.get(&connection).max(self.older.get(&connection)) >= Some(&place.id)
     }
 }
@@ -41,13 +41,13 @@ mod tests {
 
     #[test]
     fn a_commit_in_a_session_is_remembered_for_a_while() {
-        let place = |id| Place { id, acked: 0, in_session: true };
+        let place = |id| WritePosition { id, acked: 0, in_session: true };
         let mut committed = Committed::default();
         committed.note(1, place(5), Moment(0));
-        committed.note(1, Place { in_session: false, ..place(9) }, Moment(0));
-        committed.note(2, place(9), Moment(0) + PATIENCE);
+        committed.note(1, WritePosition { in_session: false, ..place(9) }, Moment(0));
+        committed.note(2, place(9), Moment(0) + HOLD_TIMEOUT);
         assert_eq!([4, 5, 6].map(|id| committed.covers(1, place(id))), [true, true, false]);
-        committed.note(2, place(10), Moment(0) + PATIENCE * 2);
+        committed.note(2, place(10), Moment(0) + HOLD_TIMEOUT * 2);
         assert!(!committed.covers(1, place(5)));
     }
 }

@@ -16,8 +16,8 @@
 //! `Order` only after a refusal, so the normal case costs nothing.
 //!
 //! A client may give up on an awaited write, and reports that through `acked`. If it does not, the
-//! write blocks later ones for [`PATIENCE`]. Writes on different connections are not ordered. They
-//! need not be, because a client that reconnects resends all its unanswered writes.
+//! write blocks later ones for [`HOLD_TIMEOUT`]. Writes on different connections are not ordered.
+//! They need not be, because a client that reconnects resends all its unanswered writes.
 
 mod committed;
 
@@ -31,7 +31,7 @@ use quorate_raft::Refusal;
 
 /// How long a write that is not resent blocks later ones. This exceeds both a client's pause
 /// between retries and the time that it waits for a silent node.
-pub const PATIENCE: Duration = Duration::from_secs(3);
+pub const HOLD_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A gap of this length between two writes may mean that the node was stalled.
 const STALL: Duration = Duration::from_secs(1);
@@ -51,13 +51,13 @@ impl Hold {
         Self { since: now, latest: now, may_have_stalled: false, restarted: false }
     }
 
-    /// Notes a blocked write, and returns whether [`PATIENCE`] has run out. A node that was stalled
-    /// reads old writes late. So after a gap the wait restarts once, unless the client has resent a
-    /// write (`repeats`).
+    /// Notes a blocked write, and returns whether [`HOLD_TIMEOUT`] has run out. A node that was
+    /// stalled reads old writes late. So after a gap the wait restarts once, unless the client has
+    /// resent a write (`repeats`).
     fn is_over(&mut self, repeats: bool, now: Moment) -> bool {
         self.may_have_stalled |= now.since(self.latest) >= STALL;
         self.latest = now;
-        let over = now.since(self.since) >= PATIENCE;
+        let over = now.since(self.since) >= HOLD_TIMEOUT;
         if over && !repeats && self.may_have_stalled && !self.restarted {
             self.since = now;
             self.restarted = true;
@@ -69,7 +69,7 @@ impl Hold {
 
 /// A write's position among the writes of its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub struct Place {
+pub struct WritePosition {
     /// The write's request id.
     pub id: u64,
     /// The client expects no more answers for ids up to this one.
@@ -109,8 +109,8 @@ impl Order {
 
     /// Whether a write may be proposed: it may not while a lower id is awaited. Call
     /// [`Order::refused`] if this returns false or if Raft then refuses the write.
-    pub fn admits(&mut self, place: Place, now: Moment) -> bool {
-        let Place { id, acked, .. } = place;
+    pub fn admits(&mut self, place: WritePosition, now: Moment) -> bool {
+        let WritePosition { id, acked, .. } = place;
         if self.lowest().is_some_and(|(lowest, _)| lowest <= acked) {
             self.awaited = self.awaited.split_off(&acked.saturating_add(1));
             self.holds_up = None;
@@ -131,7 +131,7 @@ impl Order {
     }
 
     /// Records a refusal. The write is awaited if clients resend after this kind of refusal.
-    pub fn refused(&mut self, place: Place, why: Refusal) {
+    pub fn refused(&mut self, place: WritePosition, why: Refusal) {
         let comes_again = match why {
             Refusal::NotLeader(_)
             | Refusal::NoLeader
@@ -151,7 +151,7 @@ impl Order {
     }
 
     /// Records that a write has its final answer, so it will not come again.
-    pub fn answered(&mut self, place: Place) {
+    pub fn answered(&mut self, place: WritePosition) {
         if self.awaited.remove(&place.id).is_some() {
             self.holds_up = None;
         }

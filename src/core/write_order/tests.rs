@@ -7,8 +7,8 @@ use quorate_protocol::types::NodeId;
 
 const FULL: Refusal = Refusal::Overloaded;
 
-fn place(id: u64) -> Place {
-    Place { id, acked: 0, in_session: true }
+fn place(id: u64) -> WritePosition {
+    WritePosition { id, acked: 0, in_session: true }
 }
 
 fn at(ms: u64) -> Moment {
@@ -24,7 +24,7 @@ fn refusing(ids: &[u64]) -> Order {
 
 impl Order {
     /// Offers a write to a node that has room for it.
-    fn takes(&mut self, place: Place, now: Moment) -> bool {
+    fn takes(&mut self, place: WritePosition, now: Moment) -> bool {
         let taken = self.admits(place, now);
         if !taken {
             self.refused(place, FULL);
@@ -62,9 +62,9 @@ fn a_write_that_is_refused_again_is_awaited_again() {
 #[test]
 fn what_a_client_acknowledges_is_not_awaited() {
     let mut order = refusing(&[5, 6, 7]);
-    assert!(!order.takes(Place { acked: 4, ..place(7) }, at(0)));
-    assert!(!order.takes(Place { acked: 5, ..place(7) }, at(0)), "6 is awaited");
-    assert!(order.takes(Place { acked: 6, ..place(7) }, at(0)));
+    assert!(!order.takes(WritePosition { acked: 4, ..place(7) }, at(0)));
+    assert!(!order.takes(WritePosition { acked: 5, ..place(7) }, at(0)), "6 is awaited");
+    assert!(order.takes(WritePosition { acked: 6, ..place(7) }, at(0)));
     assert!(order.awaits_nothing());
 }
 
@@ -72,7 +72,7 @@ fn what_a_client_acknowledges_is_not_awaited() {
 fn an_unknown_outcome_is_awaited_where_it_can_be_asked_for_again() {
     for in_session in [true, false] {
         let mut order = Order::new(1_024);
-        order.refused(Place { in_session, ..place(5) }, Refusal::Unknown);
+        order.refused(WritePosition { in_session, ..place(5) }, Refusal::Unknown);
         assert_eq!(order.takes(place(6), at(0)), !in_session);
     }
     let mut order = Order::new(1_024);
@@ -124,7 +124,8 @@ fn writes_that_are_given_up_one_after_the_other_do_not_hold_up_a_client_for_ever
     assert_eq!(taken, Some(3_000));
 }
 
-/// Writes that are in flight when `PATIENCE` runs out were sent before the client saw the refusal.
+/// Writes that are in flight when `HOLD_TIMEOUT` runs out were sent before the client saw the
+/// refusal.
 #[test]
 fn no_write_passes_one_of_its_own_message_when_the_time_is_up() {
     let mut order = refusing(&[5]);

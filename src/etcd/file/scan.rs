@@ -10,7 +10,7 @@ use prost::Message;
 use quorate_state::kv::copy::Version;
 use quorate_state::kv::{Assembler, Outline};
 
-use super::bolt::{Place, ReadAt, Row};
+use super::bolt::{FileRange, ReadAt, Row};
 use super::read::EtcdFile;
 use super::schema::{parse_revision, version_of};
 use crate::messages::KeyValue;
@@ -24,7 +24,7 @@ const CHANGE_BYTES: u64 = 160;
 pub struct Scan {
     /// The file's newest revision.
     pub revision: u64,
-    keys: BTreeMap<Box<[u8]>, Place>,
+    keys: BTreeMap<Box<[u8]>, FileRange>,
     /// The newest changes that fit in the history. They are complete after `history_after`.
     recent: VecDeque<Change>,
     history_after: u64,
@@ -34,8 +34,8 @@ pub struct Scan {
 #[derive(Debug)]
 struct Change {
     revision: u64,
-    place: Place,
-    before: Option<Place>,
+    place: FileRange,
+    before: Option<FileRange>,
     bytes: u64,
 }
 
@@ -145,7 +145,7 @@ impl<R: ReadAt> EtcdFile<R> {
         Ok(outline)
     }
 
-    fn version_at(&self, place: Place) -> Result<Version, String> {
+    fn version_at(&self, place: FileRange) -> Result<Version, String> {
         entry(self.bolt.value(place)?)
             .ok_or_else(|| "it changed while it was being read".to_owned())
     }

@@ -7,7 +7,7 @@ use quorate_protocol::types::{ClusterId, Membership, Moment, Position};
 
 use super::database_choice::{Choice, choose, needed, newest};
 use super::members::{AddressOf, address, former_id, membership_of};
-use super::restored::{awaiting, refuse_twins, salted};
+use super::restored::{awaiting, refuse_sibling_clusters, salted};
 use super::wait_reasons::describe;
 use super::{
     Action, Caller, Conversion, Input, Prepared, Report, Stage, Start, Wait, force_new_cluster,
@@ -131,7 +131,7 @@ impl Takeover {
     ) -> Result<Action, String> {
         let first_answer = *self.first_answer.get_or_insert(now);
         if self.listed.is_some() {
-            refuse_twins(&self.own.account, stages, caller)?;
+            refuse_sibling_clusters(&self.own.account, stages, caller)?;
         }
         if let Some(members) = self.leaves.take() {
             force_new_cluster::check(former_id(&self.own.account), &members, stages)?;

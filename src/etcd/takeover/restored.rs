@@ -50,12 +50,12 @@ pub(super) fn awaiting(
 }
 
 /// Refuses if another host was restored as the same cluster of one as `own`.
-pub(super) fn refuse_twins(
+pub(super) fn refuse_sibling_clusters(
     own: &Account,
     stages: &[(String, Stage)],
     caller: Option<&Caller>,
 ) -> Result<(), String> {
-    let is_twin = |stage: &Stage| match stage {
+    let is_sibling_cluster = |stage: &Stage| match stage {
         Stage::Waiting { report, .. } => {
             report.account.is_restored && report.account.member == own.member
         }
@@ -63,7 +63,8 @@ pub(super) fn refuse_twins(
         Stage::Running { name, .. } => *name == cluster_name(own),
         Stage::Empty | Stage::Etcd | Stage::Silent(_) => false,
     };
-    let asked = stages.iter().find(|(_, stage)| is_twin(stage)).map(|(address, _)| address);
+    let asked =
+        stages.iter().find(|(_, stage)| is_sibling_cluster(stage)).map(|(address, _)| address);
     let calling = caller.filter(|it| it.name == cluster_name(own)).map(|it| &it.address);
     let Some(address) = asked.or(calling) else { return Ok(()) };
     Err(format!(

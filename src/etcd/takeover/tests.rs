@@ -65,7 +65,7 @@ fn a_restored_majority_waits_five_seconds_for_each_store_that_it_prepares() {
 }
 
 #[test]
-fn a_member_that_was_restored_alone_refuses_a_twin_whichever_lists_the_other() {
+fn a_member_that_was_restored_alone_refuses_a_sibling_cluster_whichever_lists_the_other() {
     let caller = |name: &str| Caller { name: name.to_owned(), address: "m2".to_owned() };
     let mut first = start(restored(1, 1), &["m1", "m2"]);
     for ms in [0, 999] {
@@ -74,8 +74,8 @@ fn a_member_that_was_restored_alone_refuses_a_twin_whichever_lists_the_other() {
     let action = run(&mut first, 1_000, &[], Some(&caller("etcd-8")));
     assert!(matches!(&action, Action::Switch { calls } if calls == &["m2"]), "{action:?}");
 
-    let twin = [("m2", first.stage())];
-    for (stages, caller) in [(&twin[..], None), (&[], Some(caller("etcd-7")))] {
+    let sibling_cluster = [("m2", first.stage())];
+    for (stages, caller) in [(&sibling_cluster[..], None), (&[], Some(caller("etcd-7")))] {
         let mut late = start(restored(1, 1), &["m2"]);
         run(&mut late, 0, &[], None);
         let action = run(&mut late, 999, stages, caller.as_ref());

@@ -1,8 +1,8 @@
 //! Keeps a client with its cluster. An address can lead to a node of another cluster, by a mistake
 //! in the list or because the address was reused, and that node answers like any other.
 //!
-//! All connections of a client share one [`Home`]. The driver shows it each reply to `hello`
-//! ([`Home::judge`]) before the session, probe or watcher sees that reply.
+//! All connections of a client share one [`ClusterCheck`]. The driver shows it each reply to
+//! `hello` ([`ClusterCheck::judge`]) before the session, probe or watcher sees that reply.
 //!
 //! * The user gives the cluster's name, or else it is the name on which the listed nodes agree. It
 //!   never changes. A restored store has the same name, so the session and the watcher detect it.
@@ -12,7 +12,7 @@
 //!   counts once the address is known to belong to the cluster. Their refusal of a token also
 //!   counts if the other listed nodes confirm it.
 //! * At an address that is not listed, the node must also have the client's store:
-//!   see [`Home::judge_store`].
+//!   see [`ClusterCheck::judge_store`].
 //!
 //! Two kinds of wrong node are detected only if the user gives the name: the only node that answers
 //! at the start, and a node whose outdated member list contains all listed addresses.
@@ -25,21 +25,22 @@ use super::known_store::KnownStores;
 use crate::wire::client::{ErrorCode, Failure, Introduction};
 
 /// The longest wait for the names of other nodes.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// The longest wait once most listed nodes agree. A minority with another name would not be the
 /// cluster that the user intended.
-const SHORT_PATIENCE: Duration = Duration::from_millis(250);
+const SHORT_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// What to do with a reply to `hello`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum HelloDecision {
     /// Pass the reply on.
     Believe,
     /// Drop the reply and treat the connection as lost, for this reason.
     PassOver(String),
     /// Send these addresses a sessionless `hello` with the same token. Pass their answers to
-    /// [`Home::hear`] until [`Home::awaits`] is false or [`Home::patience`] is over. Then pass all
-    /// the answers to [`Home::conclude`].
+    /// [`ClusterCheck::hear`] until [`ClusterCheck::awaits`] is false or
+    /// [`ClusterCheck::time_limit`] is over. Then pass all the answers to
+    /// [`ClusterCheck::conclude`].
     Ask(Vec<String>),
     /// Replace the reply with this refusal.
     Refuse(Failure),
@@ -47,7 +48,7 @@ pub enum Verdict {
 
 /// A client's cluster, and what the client knows about each address.
 #[derive(Clone, Debug)]
-pub struct Home {
+pub struct ClusterCheck {
     name: Option<String>,
     /// The addresses that the user gave.
     pub(super) listed: BTreeSet<String>,
@@ -64,7 +65,7 @@ pub struct Home {
     warnings: Vec<String>,
 }
 
-impl Home {
+impl ClusterCheck {
     /// A client of the cluster `name`, or else of the cluster at `endpoints`.
     #[must_use]
     pub fn new(name: Option<String>, endpoints: &[String]) -> Self {
@@ -87,11 +88,11 @@ impl Home {
     }
 
     /// Decides on the reply to `hello` from `address`.
-    pub fn judge(&mut self, address: &str, reply: &Introduction) -> Verdict {
+    pub fn judge(&mut self, address: &str, reply: &Introduction) -> HelloDecision {
         self.hear(address, reply);
         let is_comparable = self.name.is_some() && reply.cluster.is_some();
         if !is_comparable && !has_consequences(reply) {
-            return Verdict::Believe;
+            return HelloDecision::Believe;
         }
         let mut unknown: BTreeSet<&str> = self.unaccounted().map(String::as_str).collect();
         let is_expiry = reply.refusal == Some(ErrorCode::SessionExpired);
@@ -107,7 +108,7 @@ impl Home {
         if unknown.is_empty() || self.disagreement.is_some() {
             return self.conclude(address, reply, &[]);
         }
-        Verdict::Ask(unknown.into_iter().map(str::to_owned).collect())
+        HelloDecision::Ask(unknown.into_iter().map(str::to_owned).collect())
     }
 
     /// Records what the node at `address` says about its cluster and its store.
@@ -135,45 +136,47 @@ impl Home {
 
     /// How long to wait for the answers, counted from when the questions were sent.
     #[must_use]
-    pub fn patience(&self) -> Duration {
+    pub fn time_limit(&self) -> Duration {
         let has_majority = 2 * self.unaccounted().count() < self.listed.len();
-        if self.name.is_none() && has_majority { SHORT_PATIENCE } else { PATIENCE }
+        if self.name.is_none() && has_majority { SHORT_TIMEOUT } else { TIMEOUT }
     }
 
-    /// Decides on a reply without further questions. Never returns [`Verdict::Ask`].
+    /// Decides on a reply without further questions. Never returns [`HelloDecision::Ask`].
     pub fn conclude(
         &mut self,
         address: &str,
         reply: &Introduction,
         answers: &[Introduction],
-    ) -> Verdict {
+    ) -> HelloDecision {
         if self.name.is_none() && self.disagreement.is_none() {
             self.settle(reply);
         }
         if let Some(text) = &self.disagreement {
-            return Verdict::Refuse(Failure::new(ErrorCode::BadRequest, text));
+            return HelloDecision::Refuse(Failure::new(ErrorCode::BadRequest, text));
         }
-        let Some(own) = &self.name else { return Verdict::Believe };
+        let Some(own) = &self.name else { return HelloDecision::Believe };
         match reply.cluster.as_ref().or(self.named.get(address)) {
-            Some(cluster) if cluster == own => Verdict::Believe,
+            Some(cluster) if cluster == own => HelloDecision::Believe,
             Some(other) => {
                 let reason = format!("the node belongs to cluster {other:?}, not to {own:?}");
                 self.pass_over(address, reason)
             }
-            None if self.is_confirmed(reply, answers) => Verdict::Believe,
+            None if self.is_confirmed(reply, answers) => HelloDecision::Believe,
             None => {
                 let code = reply.refusal.unwrap_or(ErrorCode::Internal);
-                Verdict::PassOver(format!("{code}, from a node that may not belong to {own:?}"))
+                HelloDecision::PassOver(format!(
+                    "{code}, from a node that may not belong to {own:?}"
+                ))
             }
         }
     }
 
     /// Passes over a node of another cluster, and warns of it once.
-    pub(super) fn pass_over(&mut self, address: &str, reason: String) -> Verdict {
+    pub(super) fn pass_over(&mut self, address: &str, reason: String) -> HelloDecision {
         if self.reported.insert(address.to_owned()) {
             self.warnings.push(format!("{address} is not used: {reason}"));
         }
-        Verdict::PassOver(reason)
+        HelloDecision::PassOver(reason)
     }
 
     /// The warnings for the user since the last call. Each address causes at most one.

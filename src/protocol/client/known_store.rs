@@ -2,13 +2,13 @@
 //! another cluster of the same name, for example if the client uses a port forward. So the client
 //! accepts a new store only from a node at a listed address, even after a restore.
 //!
-//! The driver applies this to each reply that [`Home::judge`] has believed: it asks the
-//! [witnesses](Home::witnesses), passes their answers to [`Home::hear`] until
-//! [`Home::has_own_store`], and follows [`Home::judge_store`].
+//! The driver applies this to each reply that [`ClusterCheck::judge`] has believed: it asks the
+//! [other nodes](ClusterCheck::nodes_to_ask), passes their answers to [`ClusterCheck::hear`] until
+//! [`ClusterCheck::has_own_store`], and follows [`ClusterCheck::judge_store`].
 
 use std::collections::BTreeMap;
 
-use super::{Home, Verdict};
+use super::{ClusterCheck, HelloDecision};
 use crate::wire::client::Introduction;
 
 /// The reason for not using an advertised address at which another store answers.
@@ -41,19 +41,19 @@ impl KnownStores {
     }
 }
 
-impl Home {
+impl ClusterCheck {
     /// The addresses that must get a sessionless `hello` before the store of `reply` is judged.
     #[must_use]
-    pub fn witnesses(&self, address: &str, reply: &Introduction) -> Vec<String> {
-        let mut witnesses = Vec::new();
+    pub fn nodes_to_ask(&self, address: &str, reply: &Introduction) -> Vec<String> {
+        let mut nodes_to_ask = Vec::new();
         if !self.has_own_store(address, reply) {
-            witnesses.extend(self.listed.iter().cloned());
+            nodes_to_ask.extend(self.listed.iter().cloned());
         }
         // Nodes up to 0.4.0 name their store only in a welcome.
         if !self.is_listed(address) && told(reply).is_none() && self.stores.own != Some(0) {
-            witnesses.push(address.to_owned());
+            nodes_to_ask.push(address.to_owned());
         }
-        witnesses
+        nodes_to_ask
     }
 
     /// Whether the node is known to have the client's store, or is listed and so trusted with any.
@@ -69,12 +69,12 @@ impl Home {
         both.is_some_and(|(own, theirs)| own != 0 && theirs != 0 && own != theirs)
     }
 
-    /// Accepts or ignores a reply. Call this after the witnesses have been asked.
-    pub fn judge_store(&mut self, address: &str, reply: &Introduction) -> Verdict {
+    /// Accepts or ignores a reply. Call this after the other nodes have been asked.
+    pub fn judge_store(&mut self, address: &str, reply: &Introduction) -> HelloDecision {
         match (self.stores.own.unwrap_or(0), self.stores.of(address, reply)) {
             // Both numbers may be 0: the store has no number while a member runs version 0.1.0.
-            (own, theirs) if own == theirs || self.is_listed(address) => Verdict::Believe,
-            (0, _) | (_, 0) => Verdict::PassOver(UNCONFIRMED.to_owned()),
+            (own, theirs) if own == theirs || self.is_listed(address) => HelloDecision::Believe,
+            (0, _) | (_, 0) => HelloDecision::PassOver(UNCONFIRMED.to_owned()),
             _ => self.pass_over(address, OTHER_STORE.to_owned()),
         }
     }

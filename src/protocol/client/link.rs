@@ -55,7 +55,7 @@ impl Link {
 
 impl Session {
     pub(super) fn is_wanted(&self) -> bool {
-        !self.ended || !self.book.is_empty()
+        !self.ended || !self.pending.is_empty()
     }
 
     /// Opens a connection if one is needed and the pause is over.
@@ -76,10 +76,11 @@ impl Session {
         self.link = Link::Greeting { address: address.to_owned() };
         self.dialing.opened(self.now, address);
         self.dialing.opening = opening.unwrap_or(self.dialing.opening);
-        self.patience.has_signs = false;
-        self.patience.round_trip = self.dialing.opening;
+        self.time_limit.has_signs = false;
+        self.time_limit.round_trip = self.dialing.opening;
         self.heard = self.now;
-        self.resumed_idle = self.session.is_some_and(|number| number != 0) && self.book.is_empty();
+        self.resumed_idle =
+            self.session.is_some_and(|number| number != 0) && self.pending.is_empty();
         let relay = self.wish().unwrap_or(Relay::Never);
         self.actions.push_back(Action::Send(self.hello(self.session, Some(relay))));
     }
@@ -99,25 +100,29 @@ impl Session {
             return;
         }
         let is_paused = leaving.is_some() || self.pause_until > self.now;
-        if self.book.is_blocked() && !is_paused && !self.book.owes() && self.book.has_unsent() {
+        if self.pending.is_blocked()
+            && !is_paused
+            && !self.pending.owes()
+            && self.pending.has_unsent()
+        {
             // A node keeps the order of writes for each connection, so a new one is not blocked.
             return self.depart(Some(self.here()));
         }
         let limits = self.limits();
         let largest = usize::try_from(self.largest(&limits)).unwrap_or(usize::MAX);
-        let mut acked = self.book.acked();
+        let mut acked = self.pending.acked();
         let mut out = BytesMut::new();
-        let owed = self.book.owes();
+        let owed = self.pending.owes();
         while let Some((id, token)) = self.next_request(limits.window.max(1), is_paused) {
-            if let Some(failure) = self.book.too_late(token, self.now) {
+            if let Some(failure) = self.pending.too_late(token, self.now) {
                 let message = format!("too little time is left to try again; {failure}");
                 let failure = Failure { message, ..failure.clone() };
                 self.finish(token, Outcome::NotExecuted(failure));
                 // Acknowledge the id now, so that the node stops waiting for this write.
-                acked = self.book.acked();
+                acked = self.pending.acked();
                 continue;
             }
-            let Some(call) = self.book.call(token) else { continue };
+            let Some(call) = self.pending.call(token) else { continue };
             let before = out.len();
             encode_request(&mut out, id, &call.op, acked);
             if call.op.is_write() {
@@ -140,21 +145,21 @@ impl Session {
     /// The id and token of the next call to send. A node reads nothing more while `window` requests
     /// are unanswered, so only renewals may go beyond that.
     fn next_request(&mut self, window: u64, is_paused: bool) -> Option<(u64, u64)> {
-        let in_flight = self.book.in_flight();
+        let in_flight = self.pending.in_flight();
         if in_flight / 2 < window
-            && let Some(renewal) = self.book.next_renewal(is_paused)
+            && let Some(renewal) = self.pending.next_renewal(is_paused)
         {
             return Some(renewal);
         }
         if is_paused || in_flight >= window {
             return None;
         }
-        self.book.next(self.config.window.min(window))
+        self.pending.next(self.config.window.min(window))
     }
 
     fn send(&mut self, message: Bytes, owed: bool) {
         if !owed {
-            self.patience.progress = self.now;
+            self.time_limit.progress = self.now;
             self.heard = self.now;
         }
         self.actions.push_back(Action::Send(message));
@@ -175,7 +180,7 @@ impl Session {
             return Some(Failure::new(ErrorCode::BadRequest, message));
         }
         let queue = self.config.queue;
-        if self.book.queued_before(op) >= queue {
+        if self.pending.queued_before(op) >= queue {
             let message = format!("{queue} requests are waiting to be sent, the limit is {queue}");
             return Some(Failure::new(ErrorCode::Overloaded, message));
         }
@@ -230,7 +235,7 @@ impl Session {
         }
         self.route.hint = next;
         self.link = Link::Idle { until: self.pause_until.max(self.now) };
-        for token in self.book.lose() {
+        for token in self.pending.lose() {
             if self.session == Some(0) {
                 self.give_up(token, "the connection was lost before the answer");
             }
@@ -297,19 +302,19 @@ impl Session {
                 }
             }
             Link::Open { leaving: plan @ Some(Leaving { is_optional: true, .. }), .. }
-                if self.book.is_waiting() =>
+                if self.pending.is_waiting() =>
             {
                 plan.take_if(|plan| plan.until <= self.now);
             }
             Link::Open { leaving: Some(leaving), .. } => {
-                if leaving.until <= self.now || !self.book.is_waiting() {
+                if leaving.until <= self.now || !self.pending.is_waiting() {
                     let next = leaving.next.take();
                     let expired = leaving.expired;
                     self.part(next, expired);
                 }
             }
             Link::Open { leaving: None, .. } => {
-                if silent && self.book.owes() {
+                if silent && self.pending.owes() {
                     self.abandon();
                 }
             }
@@ -321,22 +326,22 @@ impl Session {
         let silence = self.silence().as_millis();
         self.trouble = Some(Trouble::Lost(format!("{address}: no answer for {silence} ms")));
         self.dialing.missed(address);
-        self.extend_patience();
+        self.extend_time_limit();
         self.depart(None);
     }
 
     /// Forgets a session that has ended. Writes that may have been executed in it stay unknown.
     pub(super) fn renew(&mut self, reason: &str) {
-        for token in self.book.tokens() {
-            if self.book.in_doubt(token) {
+        for token in self.pending.tokens() {
+            if self.pending.in_doubt(token) {
                 self.give_up(token, reason);
-            } else if self.book.call(token).is_some_and(|call| call.op == Op::Bye) {
+            } else if self.pending.call(token).is_some_and(|call| call.op == Op::Bye) {
                 self.ended = true;
                 let outcome = Outcome::Done(Success::Empty);
                 self.finish(token, outcome);
             }
         }
-        self.book.renew();
+        self.pending.renew();
         self.unfinished.clear();
         if !self.config.sessionless {
             self.session = None;
@@ -345,7 +350,7 @@ impl Session {
 
     /// When the next ping is due.
     pub(super) fn ping_at(&self) -> Option<Moment> {
-        let pings = self.session.is_some_and(|session| session != 0) && !self.book.is_pinging();
+        let pings = self.session.is_some_and(|session| session != 0) && !self.pending.is_pinging();
         let third = Duration::from_millis(self.limits().session_ttl_ms / 3).max(MIN_PING_INTERVAL);
         pings.then(|| (self.alive + third).max(self.pause_until))
     }
@@ -355,9 +360,9 @@ impl Session {
         if !self.is_open() || due.is_none_or(|at| at > self.now) {
             return;
         }
-        let owed = self.book.owes();
-        let acked = self.book.acked();
-        if let Some(id) = self.book.ping() {
+        let owed = self.pending.owes();
+        let acked = self.pending.acked();
+        if let Some(id) = self.pending.ping() {
             let mut out = BytesMut::new();
             encode_request(&mut out, id, &Op::Ping, acked);
             self.alive = self.now;

@@ -25,7 +25,7 @@
 //! * A lost command of an operator is resent, since it names the state to reach. From then on it
 //!   can only succeed or be unknown: a refusal may be due to the lost attempt.
 //! * A session's requests go only to the store in which the session was created. The driver keeps
-//!   nodes of other clusters away with [`Home`].
+//!   nodes of other clusters away with [`ClusterCheck`].
 //! * Writes take effect in order of submission. The exception is a write that
 //!   ends as [`Outcome::Unknown`], which may still be executed after newer ones. It is resent only
 //!   by [`Session::resolve`].
@@ -58,10 +58,10 @@ use bytes::Bytes;
 use crate::types::Moment;
 use crate::wire::client::{ErrorCode, Failure, Limits, Op, Success, Welcome};
 use link::Link;
-use pending_calls::Book;
+use pending_calls::PendingCalls;
 use route::Route;
 
-pub use cluster_check::{Home, Verdict};
+pub use cluster_check::{ClusterCheck, HelloDecision};
 pub use config::{Config, Resume};
 pub use dialing::{Dial, Learning};
 pub use known_store::OTHER_STORE;
@@ -141,11 +141,11 @@ pub enum Action {
 pub struct Session {
     config: Config,
     now: Moment,
-    book: Book,
+    pending: PendingCalls,
     link: Link,
     route: Route,
     dialing: dialing::Dialing,
-    patience: timeouts::Patience,
+    time_limit: timeouts::Timeouts,
     probing: probing::Probing,
     /// The session's number once it is created, or 0 for a sessionless client.
     session: Option<u64>,
@@ -193,11 +193,11 @@ impl Session {
             if config.sessionless { Some(0) } else { config.resume.map(|old| old.session) };
         let next_id = config.resume.map_or(1, |old| old.next_id.max(1));
         Self {
-            book: Book::new(next_id),
+            pending: PendingCalls::new(next_id),
             link: Link::Idle { until: now },
             route: Route::new(&config),
             dialing: dialing::Dialing::default(),
-            patience: timeouts::Patience::default(),
+            time_limit: timeouts::Timeouts::default(),
             probing: probing::Probing::default(),
             session,
             welcome: None,
@@ -223,7 +223,7 @@ impl Session {
         self.advance(now);
         self.ended = false;
         let refusal = self.refusal(&op);
-        let token = self.book.add(op, self.now, deadline);
+        let token = self.pending.add(op, self.now, deadline);
         if let Some(failure) = refusal {
             self.finish(token, Outcome::NotExecuted(failure));
         }
@@ -258,7 +258,7 @@ impl Session {
     pub fn frame(&mut self, now: Moment, frame: &Bytes) {
         self.now = self.now.max(now);
         self.hear();
-        self.patience.has_signs |= frame.is_empty();
+        self.time_limit.has_signs |= frame.is_empty();
         self.receive(frame);
         self.advance(now);
     }
@@ -292,14 +292,14 @@ impl Session {
             Link::Connecting { .. } | Link::Greeting { .. } => Some(self.heard + self.silence()),
             Link::Open { leaving: Some(leaving), .. } => Some(leaving.until),
             Link::Open { leaving: None, .. } => {
-                let paused = self.book.has_unsent() && self.pause_until > self.now;
+                let paused = self.pending.has_unsent() && self.pause_until > self.now;
                 let resume = paused.then_some(self.pause_until);
-                let silent = self.book.owes().then(|| self.heard + self.silence());
+                let silent = self.pending.owes().then(|| self.heard + self.silence());
                 let ping = self.ping_at();
                 [resume, silent, ping, self.question_at()].into_iter().flatten().min()
             }
         };
-        [by_link, self.probe_at(), self.book.first_deadline()].into_iter().flatten().min()
+        [by_link, self.probe_at(), self.pending.first_deadline()].into_iter().flatten().min()
     }
 
     /// The session's number once it is created, or 0 for a sessionless client.
@@ -311,7 +311,7 @@ impl Session {
     /// An id above all ids used so far, for [`Resume`].
     #[must_use]
     pub fn next_id(&self) -> u64 {
-        self.book.next_id()
+        self.pending.next_id()
     }
 
     /// The reply to the latest `hello`.
@@ -336,7 +336,7 @@ impl Session {
     }
 
     fn finish(&mut self, token: u64, outcome: Outcome) {
-        self.book.remove(token);
+        self.pending.remove(token);
         self.complete(token, outcome);
     }
 
@@ -349,14 +349,14 @@ impl Session {
 
     /// Ends a call as unknown; a write's id is held back from `acked`.
     fn give_up(&mut self, token: u64, reason: &str) {
-        if self.book.is_admin(token) {
+        if self.pending.is_admin(token) {
             // It names no session, because `resolve` would find no record and say "not executed".
             let reason = reason.to_owned();
             return self.finish(token, Outcome::Unknown { session: 0, id: 0, reason });
         }
-        let Some(id) = self.book.call(token).and_then(|call| call.id()) else { return };
+        let Some(id) = self.pending.call(token).and_then(|call| call.id()) else { return };
         self.keep_unfinished(token, id);
-        self.book.give_up(token);
+        self.pending.give_up(token);
         let session = self.session.unwrap_or(0);
         let outcome = Outcome::Unknown { session, id, reason: reason.to_owned() };
         self.complete(token, outcome);
@@ -365,8 +365,8 @@ impl Session {
     /// Handles the deadlines, silence checks and pings that are due by `now`.
     fn advance(&mut self, now: Moment) {
         self.now = self.now.max(now);
-        while let Some(token) = self.book.due(self.now) {
-            self.book.abandon(token);
+        while let Some(token) = self.pending.due(self.now) {
+            self.pending.abandon(token);
             self.expire_call(token);
         }
         self.check_link();
@@ -396,14 +396,14 @@ impl Session {
         {
             reason = format!("{reason}; before that: {cause}");
         }
-        if self.book.in_doubt(token) {
+        if self.pending.in_doubt(token) {
             return self.give_up(token, &reason);
         }
         let outcome = match &self.trouble {
             Some(Trouble::Refused(failure)) if failure.code.is_refusal() => {
                 Outcome::NotExecuted(Failure { message: reason, ..failure.clone() })
             }
-            _ if self.book.awaits(token) => {
+            _ if self.pending.awaits(token) => {
                 Outcome::NotExecuted(Failure::new(ErrorCode::Timeout, reason))
             }
             _ => Outcome::Unreachable { reason },

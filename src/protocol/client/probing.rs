@@ -117,7 +117,7 @@ impl Session {
         // A search ends early if the node is overdue, because looking for a new leader is more
         // urgent.
         let overdue = self.overdue_at().filter(|_| probe.purpose != Purpose::NewLeader);
-        let limit = self.config.silence.max(6 * self.patience.round_trip);
+        let limit = self.config.silence.max(6 * self.time_limit.round_trip);
         overdue.into_iter().chain([probe.began + limit]).min()
     }
 

@@ -33,10 +33,10 @@ impl Session {
         match &self.link {
             Link::Idle { .. } | Link::Connecting { .. } => {}
             Link::Greeting { .. } => self.greeted(reply),
-            Link::Open { .. } => match self.book.owner(reply.id) {
+            Link::Open { .. } => match self.pending.owner(reply.id) {
                 None | Some(Owner::GivenUp) => self.answered_late(reply),
                 Some(Owner::Ping) => {
-                    self.book.settle(reply.id);
+                    self.pending.settle(reply.id);
                     match reply.result {
                         Ok(_) => self.route.succeeded(),
                         Err(failure) => self.back_off(failure),
@@ -52,21 +52,21 @@ impl Session {
 
     /// Handles the reply to a call that has ended. It says as much about the node as any other.
     fn answered_late(&mut self, RawReply { id, result, .. }: RawReply) {
-        let is_write = self.book.owner(id).is_some();
-        let was_owed = self.book.end_abandoned(id, result.is_ok());
+        let is_write = self.pending.owner(id).is_some();
+        let was_owed = self.pending.end_abandoned(id, result.is_ok());
         match &result {
             Ok(_) if was_owed => {
                 self.note_progress(is_write);
                 self.search();
             }
             Err(failure) if was_owed && self.is_retried(failure) => {
-                self.book.refuse_given_up(id);
+                self.pending.refuse_given_up(id);
                 self.back_off(failure.clone());
             }
             Ok(_) | Err(_) => {}
         }
         if is_write && self.unfinished.answered(id, result) {
-            self.book.settle(id);
+            self.pending.settle(id);
         }
     }
 
@@ -110,7 +110,8 @@ impl Session {
         self.session = Some(welcome.session);
         // A follower up to version 0.2.0 welcomes a sessionless client without serving it. A
         // follower that does relay sends a sign of life before its welcome.
-        let may_relay = self.wish().is_some() && (welcome.session != 0 || self.patience.has_signs);
+        let may_relay =
+            self.wish().is_some() && (welcome.session != 0 || self.time_limit.has_signs);
         let address = self.here();
         let welcome = self.welcome.insert(welcome);
         self.alive = self.now;
@@ -129,7 +130,7 @@ impl Session {
         match failure.code {
             ErrorCode::SessionExpired => self.part(None, true),
             // The refusal may be older than these calls, and tokens may have changed in between.
-            ErrorCode::Unauthenticated if self.resumed_idle && !self.book.is_empty() => {
+            ErrorCode::Unauthenticated if self.resumed_idle && !self.pending.is_empty() => {
                 self.depart(None);
             }
             ErrorCode::Unauthenticated
@@ -162,7 +163,7 @@ impl Session {
 
     /// Fails all calls because retrying cannot help, and stays disconnected until the next call.
     fn turned_away(&mut self, failure: &Failure) {
-        for token in self.book.tokens() {
+        for token in self.pending.tokens() {
             self.not_executed(token, failure.clone());
         }
         self.ended = true;
@@ -175,7 +176,7 @@ impl Session {
     }
 
     fn succeeded(&mut self, token: u64, id: u64, ok: &[u8]) {
-        let Some(call) = self.book.call(token) else { return };
+        let Some(call) = self.pending.call(token) else { return };
         let is_write = call.op.is_write();
         let is_bye = call.op == Op::Bye;
         match decode_success(&call.op, ok) {
@@ -207,9 +208,9 @@ impl Session {
     fn note_progress(&mut self, is_write: bool) {
         self.route.succeeded();
         self.trouble = None;
-        self.patience.progress = self.now;
+        self.time_limit.progress = self.now;
         if is_write {
-            self.patience.doublings = 0;
+            self.time_limit.doublings = 0;
         }
     }
 
@@ -220,22 +221,22 @@ impl Session {
     }
 
     fn refused(&mut self, token: u64, failure: Failure) {
-        let is_write = self.book.call(token).is_some_and(|call| call.op.is_write());
-        let is_admin = self.book.is_admin(token);
+        let is_write = self.pending.call(token).is_some_and(|call| call.op.is_write());
+        let is_admin = self.pending.is_admin(token);
         match failure.code {
             ErrorCode::NotLeader if self.config.pinned => self.not_executed(token, failure),
             _ if failure.is_out_of_space() => {
                 self.not_executed(token, Failure { code: ErrorCode::Overloaded, ..failure });
             }
             ErrorCode::NotLeader | ErrorCode::NoLeader | ErrorCode::Overloaded => {
-                self.book.refuse(token, &failure);
+                self.pending.refuse(token, &failure);
                 self.back_off(failure);
             }
             ErrorCode::UnknownOutcome | ErrorCode::Timeout => {
                 if is_write && self.config.sessionless {
                     self.give_up(token, &failure.to_string());
                 } else {
-                    self.book.retry(token, true);
+                    self.pending.retry(token, true);
                     self.back_off(failure);
                 }
             }
@@ -243,7 +244,7 @@ impl Session {
                 self.not_executed(token, failure);
             }
             ErrorCode::SessionExpired => {
-                self.book.retry(token, false);
+                self.pending.retry(token, false);
                 self.back_off(failure);
             }
             ErrorCode::StaleRequest | ErrorCode::Internal if is_write || is_admin => {
@@ -270,7 +271,7 @@ impl Session {
     /// Ends a call whose latest attempt was not executed. The outcome is unknown if an earlier
     /// attempt may have been.
     pub(super) fn not_executed(&mut self, token: u64, failure: Failure) {
-        if self.book.was_in_doubt(token) {
+        if self.pending.was_in_doubt(token) {
             self.give_up(token, &failure.to_string());
         } else {
             self.finish(token, Outcome::NotExecuted(failure));

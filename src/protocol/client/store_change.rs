@@ -32,7 +32,7 @@ impl Session {
         if number.is_known() {
             self.store.number = number;
         }
-        self.store.floor = (self.book.next_id(), self.store.revision);
+        self.store.floor = (self.pending.next_id(), self.store.revision);
         let resumed = self.session.is_some_and(|session| session != 0);
         resumed && before.is_known() && before != self.store.number
     }
@@ -47,10 +47,10 @@ impl Session {
         if !inherits || next_id == 0 {
             return;
         }
-        let used = next_id.max(self.book.next_id());
+        let used = next_id.max(self.pending.next_id());
         let by_clock = self.config.wall_clock.filter(|now| *now > used);
-        self.book.go_on_from(by_clock.unwrap_or(used.saturating_add(ID_GAP)));
-        self.book.add_first(Op::Transaction(Transaction::default()));
+        self.pending.go_on_from(by_clock.unwrap_or(used.saturating_add(ID_GAP)));
+        self.pending.add_first(Op::Transaction(Transaction::default()));
     }
 
     /// Returns an error if the reply's revision shows that it comes from a different store.

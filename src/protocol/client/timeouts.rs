@@ -18,7 +18,7 @@ const MOST_DOUBLINGS: u32 = 3;
 
 /// What the client knows about the current wait for answers.
 #[derive(Debug, Default)]
-pub(super) struct Patience {
+pub(super) struct Timeouts {
     /// When a call last succeeded, or the wait began.
     pub(super) progress: Moment,
     /// Whether this connection has carried a sign of life. Nodes up to 0.2.0 send none.
@@ -41,7 +41,7 @@ impl Session {
         let owes = match self.link {
             Link::Idle { .. } | Link::Connecting { .. } => false,
             Link::Greeting { .. } => true,
-            Link::Open { .. } => self.book.owes(),
+            Link::Open { .. } => self.pending.owes(),
         };
         let is_watched = owes && self.wish().is_some();
         is_watched.then(|| self.heard + OVERDUE.max(2 * self.dialing.opening))
@@ -51,40 +51,40 @@ impl Session {
     /// longest request to the node and on to a quorum, and for the round trips of a slow link.
     pub(super) fn silence(&self) -> Duration {
         let usual = self.config.silence.max(2 * self.limits().longest_transfer());
-        let doublings = if self.may_be_congested() { self.patience.doublings } else { 0 };
+        let doublings = if self.may_be_congested() { self.time_limit.doublings } else { 0 };
         let round_trips = match self.link {
             // Opening takes three round trips, and the driver may ask other nodes first.
             Link::Idle { .. } | Link::Connecting { .. } | Link::Greeting { .. } => 5,
             Link::Open { .. } => 3,
         };
-        usual.saturating_mul(1 << doublings).max(round_trips * self.patience.round_trip)
+        usual.saturating_mul(1 << doublings).max(round_trips * self.time_limit.round_trip)
     }
 
     /// Notes that a message arrives now. The first one on a connection shows its round trip.
     pub(super) fn hear(&mut self) {
-        if matches!(self.link, Link::Greeting { .. }) && !self.patience.has_signs {
-            self.patience.round_trip = self.patience.round_trip.min(self.now.since(self.heard));
+        if matches!(self.link, Link::Greeting { .. }) && !self.time_limit.has_signs {
+            self.time_limit.round_trip = self.time_limit.round_trip.min(self.now.since(self.heard));
         }
         self.heard = self.now;
     }
 
     /// When to ask a node that sends no signs of life whether it is still there.
     pub(super) fn question_at(&self) -> Option<Moment> {
-        if self.patience.has_signs || self.book.is_pinging() {
+        if self.time_limit.has_signs || self.pending.is_pinging() {
             return None;
         }
         let longest = self.config.silence.saturating_mul(PINGED_SILENCES);
-        self.overdue_at().filter(|at| at.since(self.patience.progress) < longest)
+        self.overdue_at().filter(|at| at.since(self.time_limit.progress) < longest)
     }
 
     /// Allows more time on the next connection, if this one may only have lacked bandwidth.
-    pub(super) fn extend_patience(&mut self) {
+    pub(super) fn extend_time_limit(&mut self) {
         if self.may_be_congested() && self.wish().is_some() {
-            self.patience.doublings = (self.patience.doublings + 1).min(MOST_DOUBLINGS);
+            self.time_limit.doublings = (self.time_limit.doublings + 1).min(MOST_DOUBLINGS);
         }
     }
 
     fn may_be_congested(&self) -> bool {
-        self.book.bytes_in_flight() >= LARGE_BYTES
+        self.pending.bytes_in_flight() >= LARGE_BYTES
     }
 }

@@ -71,9 +71,11 @@ impl Session {
     /// Saves a write before the client gives up on it, so that [`Session::resolve`] can settle it
     /// later.
     pub(super) fn keep_unfinished(&mut self, token: u64, id: u64) {
-        let Some(call) = self.book.call(token).filter(|_| self.session != Some(0)) else { return };
+        let Some(call) = self.pending.call(token).filter(|_| self.session != Some(0)) else {
+            return;
+        };
         let op = call.op.clone();
-        let doubt = self.book.was_in_doubt(token);
+        let doubt = self.pending.was_in_doubt(token);
         self.unfinished.keep(id, Write { session: self.session, op, doubt, answer: None });
     }
 
@@ -87,7 +89,7 @@ impl Session {
         }
         let Write { op, answer, .. } = self.unfinished.take(id)?;
         let Some(answer) = answer else {
-            let token = self.book.take_up(id, op, self.now, deadline)?;
+            let token = self.pending.take_up(id, op, self.now, deadline)?;
             self.ended = false;
             return Some(token);
         };
@@ -102,7 +104,7 @@ impl Session {
             Err(failure) if failure.code.is_refusal() => Outcome::NotExecuted(failure),
             Err(_) => return None,
         };
-        let token = self.book.add(op, self.now, deadline);
+        let token = self.pending.add(op, self.now, deadline);
         self.finish(token, outcome);
         Some(token)
     }

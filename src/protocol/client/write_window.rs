@@ -7,12 +7,12 @@ const LEAST_BYTES: u64 = 1 << 20;
 
 /// The bytes in flight, and their limit.
 #[derive(Debug, Default)]
-pub(super) struct Room {
+pub(super) struct WriteWindow {
     under_way: u64,
     most: Option<u64>,
 }
 
-impl Room {
+impl WriteWindow {
     /// Whether a write of this size may be sent. One write is always allowed.
     pub(super) fn has(&self, bytes: u64) -> bool {
         self.most.is_none_or(|most| self.under_way == 0 || self.under_way + bytes <= most)

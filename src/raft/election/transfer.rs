@@ -63,7 +63,7 @@ impl Node {
         cause: TransferCause,
     ) {
         self.note(Note::Transfers { to, cause });
-        let deadline = now + self.patience() + self.travel_time(to);
+        let deadline = now + self.time_limit() + self.travel_time(to);
         let Role::Leader(leader) = &mut self.role else { return };
         leader.transfer = Some(Transfer { to, ticket, deadline, sent_at: None });
     }
@@ -135,7 +135,7 @@ impl Node {
     /// from any other node, so the result is open until the new leader is known.
     pub(crate) fn await_successor(&mut self, transfer: Transfer, why: StepDownReason) {
         if why == StepDownReason::HigherTerm {
-            let deadline = transfer.deadline + self.patience();
+            let deadline = transfer.deadline + self.time_limit();
             self.handed_over = Some(Transfer { deadline, ..transfer });
         } else {
             self.out.refused.extend(transfer.refusal());

@@ -180,7 +180,7 @@ pub(crate) struct Congestion {
 
 impl Node {
     /// How much longer than usual a follower waits for its leader.
-    pub(crate) fn extra_patience(&self, now: Moment) -> Duration {
+    pub(crate) fn extra_time_limit(&self, now: Moment) -> Duration {
         if now >= self.congestion.until {
             return Duration::ZERO;
         }

@@ -23,7 +23,7 @@ pub type Proposal = (Ticket, Bytes, Option<WriteId>);
 
 /// The writes of one term.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Repeats {
+pub(crate) struct Duplicates {
     /// The id and index of the writes of each session and token, ordered by id.
     appended: BTreeMap<(u64, u64), VecDeque<(u64, Index)>>,
     /// The repeats, by the index of their first copy.
@@ -39,7 +39,7 @@ struct Sweep {
     sessions: usize,
 }
 
-impl Repeats {
+impl Duplicates {
     /// Returns the index of the write's first copy. If there is none, records `next` as that index.
     pub(super) fn find_or_add(
         &mut self,
@@ -124,7 +124,7 @@ mod tests {
             WriteId { id: 4, ..WRITE },
             WriteId { id: 6, acked: 5, ..WRITE },
         ];
-        let mut repeats = Repeats::default();
+        let mut repeats = Duplicates::default();
         for (index, write) in (1..).zip(writes) {
             assert_eq!(repeats.find_or_add(write, Index(index), Index(0)), None);
         }
@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn memory_is_bounded_for_clients_that_acknowledge_nothing_or_vanish() {
-        let mut repeats = Repeats::default();
+        let mut repeats = Duplicates::default();
         for id in 1..=5_000 {
             repeats.find_or_add(WriteId { id, ..WRITE }, Index(id), Index(id - 1));
         }
@@ -147,7 +147,7 @@ mod tests {
 
     #[test]
     fn a_flood_of_sessions_is_swept_before_the_time() {
-        let mut repeats = Repeats::default();
+        let mut repeats = Duplicates::default();
         let swept = (1..20_000).find(|session| {
             repeats.find_or_add(WriteId { session: *session, ..WRITE }, Index(0), Index(0));
             repeats.sweep_when_due(Moment(0), Index(0));

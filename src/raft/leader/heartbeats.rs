@@ -94,7 +94,7 @@ impl Node {
         round: u64,
         last: Option<Index>,
     ) {
-        let timeout = self.patience();
+        let timeout = self.time_limit();
         let Role::Leader(leader) = &self.role else { return };
         let newest = leader.round;
         // A round that is too old to be found gives no read lease.

@@ -16,7 +16,7 @@ use super::node::{Node, Role};
 use super::reads::Reads;
 use super::status::Follower;
 use crate::types::{Entry, Index, Moment, NodeId, Payload, Ticket};
-use duplicates::{Proposal, Repeats};
+use duplicates::{Duplicates, Proposal};
 use heartbeats::KeepingUp;
 use progress::Progress;
 
@@ -38,7 +38,7 @@ pub(super) struct Leader {
     /// Bytes of entries of this term that are committed, and not handed to the state machine.
     unapplied_bytes: usize,
     pub(super) reads: Reads,
-    pub(super) repeats: Repeats,
+    pub(super) repeats: Duplicates,
     /// The number of the newest round of heartbeats.
     pub(super) round: u64,
     pub(super) heartbeat_due: Moment,
@@ -85,7 +85,7 @@ impl Node {
         self.set_write_delay(now.since(self.slowness.campaigned));
         self.slowness.extra_spread = Duration::ZERO;
         // Allow extra time after a slow election: the first replies will be as slow as the votes.
-        let grace = now + (self.patience() - self.config.election_timeout);
+        let grace = now + (self.time_limit() - self.config.election_timeout);
         let others = self.others();
         let progress = others.iter().map(|id| {
             // Assume that a peer is connected unless the caller has reported otherwise.
@@ -101,7 +101,7 @@ impl Node {
             uncommitted_bytes: 0,
             unapplied_bytes: 0,
             reads: Reads::default(),
-            repeats: Repeats::default(),
+            repeats: Duplicates::default(),
             round: 0,
             heartbeat_due: now,
             ends: [Index(u64::MAX); 2],

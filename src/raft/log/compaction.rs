@@ -399,9 +399,9 @@ impl Node {
         };
         // A member that has been away for long is better served by a snapshot than by a long log.
         let less = most.min(2 * self.config.snapshot_bytes as u64);
-        let patience = self.config.election_timeout * AWAY;
+        let time_limit = self.config.election_timeout * AWAY;
         let kept = leader.progress.iter().map(|(id, progress)| {
-            let heard = now.since(progress.last_contact) < patience;
+            let heard = now.since(progress.last_contact) < time_limit;
             // A member never gets the entries from before it was added.
             let added = self.membership.member(*id).map_or(Index(0), |member| member.added);
             within(progress.holds().max(added), if heard { most } else { less })

@@ -71,7 +71,7 @@ fn a_node_without_a_leader_is_cut_off_later_if_timeouts_or_syncs_are_long() {
         node.set_write_delay(Duration::from_millis(delay_ms));
         let found = [after_ms - 1, after_ms].map(|ms| node.inability(Moment(ms * 1_000)));
         assert_eq!(found, [None, Some(Inability::CutOff)]);
-        assert_eq!(node.patience(), Duration::from_millis(timeout_ms + 3 * delay_ms));
+        assert_eq!(node.time_limit(), Duration::from_millis(timeout_ms + 3 * delay_ms));
     }
 }
 

@@ -7,7 +7,7 @@ use actix_web::{HttpRequest, HttpResponse, Resource, web};
 use quorate_protocol::wire::client::rights::{Need, Rights};
 use quorate_protocol::wire::client::{ErrorCode, Failure, KeyRange};
 use quorate_state::kv::{
-    Contender, Folder, Holding, KeyChange, Line, LineKind, Stamp, StateMachine, due_time,
+    Contender, Folder, Holding, KeyChange, Stamp, StateMachine, WaitQueue, WaitQueueKind, due_time,
 };
 use serde_json::{Map, Value, json};
 
@@ -108,12 +108,12 @@ fn leases(state: &StateMachine, rights: &Rights, params: &Params) -> Result<Valu
 
 fn locks(state: &StateMachine, rights: &Rights, params: &Params) -> Result<Value, Failure> {
     let prefix = params.bytes("prefix").unwrap_or_default();
-    let (lines, omitted) = state.lines(&prefix, count(params, "limit", 200)?, rights);
-    let row = |Line { kind, name, holder, waiters, waiting }: &Line| {
+    let (lines, omitted) = state.wait_queues(&prefix, count(params, "limit", 200)?, rights);
+    let row = |WaitQueue { kind, name, holder, waiters, waiting }: &WaitQueue| {
         let kind = match kind {
-            LineKind::Lock => "lock",
-            LineKind::Election => "election",
-            LineKind::Etcd => "etcd",
+            WaitQueueKind::Lock => "lock",
+            WaitQueueKind::Election => "election",
+            WaitQueueKind::Etcd => "etcd",
         };
         let waiters: Value = waiters.iter().map(|waiter| contender(state, waiter)).collect();
         let holder = contender(state, holder);

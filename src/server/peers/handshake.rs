@@ -5,7 +5,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use quorate_actors::peer_actor::handshake::{
     KNOWN_BY_OTHER_DISK, admit, judge_certificate, judge_hello, judge_restore, nonce, proof_holds,
-    prove, refused, stop_if_outlived,
+    prove, refused, stop_if_fenced,
 };
 use quorate_core::handshake::{Disk, Peer, judge_founder};
 use quorate_core::wire::peer::{
@@ -36,7 +36,7 @@ impl Acceptor {
         // This check runs only without a secret. It cannot wait for the proof, because a peer of
         // the real cluster would refuse this node's disk before sending one.
         if self.settings.secrets.own().is_none() && !upgrade.is_empty {
-            stop_if_outlived(&self.settings, &self.node_status, Some(&hello)).await;
+            stop_if_fenced(&self.settings, &self.node_status, Some(&hello)).await;
         }
         let peer = Peer { disk: Disk::of(&hello), store: upgrade.store };
         judge_hello(&self.settings, &hello)

@@ -1,7 +1,7 @@
 //! Answers members that still have etcd's files: see `src/etcd/takeover/`.
 
 use actix_web::{HttpRequest, HttpResponse, web};
-use quorate_actors::peer_actor::handshake::stop_if_outlived;
+use quorate_actors::peer_actor::handshake::stop_if_fenced;
 use quorate_actors::shared::node_status::first_start;
 use quorate_protocol::types::Index;
 use serde_json::json;
@@ -41,7 +41,7 @@ async fn admit(request: &HttpRequest, acceptor: &Acceptor) -> bool {
     let has = |name: &str| request.headers().contains_key(name);
     let has_data = MEMBERS_HEADERS.into_iter().any(has) && !has(first_start::HEADER);
     if has_data && settings.secrets.own().is_none() {
-        stop_if_outlived(settings, node_status, None).await;
+        stop_if_fenced(settings, node_status, None).await;
     }
     true
 }

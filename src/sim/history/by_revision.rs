@@ -16,9 +16,9 @@ use quorate_protocol::wire::client::{EventKind, Events, Op, Success};
 
 use super::model::Entry;
 use super::multi_key_model::{Changed, Draft, Past, has_written};
-use super::order::{Floors, Order};
+use super::order::{LowerBounds, Order};
 use super::violation::{Rule, Violation};
-use super::{Fate, Operation};
+use super::{Execution, Operation};
 
 /// Checks a history exactly, given the events of every revision from 2 on. Answers with an index
 /// other than 0 must also obey the rules for indexes. Keys for which `is_foreign` holds may be
@@ -34,13 +34,15 @@ pub fn check_with_changes(
     check_indexes(history)?;
     let on_keys = || history.iter().filter(|operation| is_on_keys(&operation.op));
     let answers: Vec<Answer<'_>> = on_keys().filter_map(Answer::of).collect::<Result<_, _>>()?;
-    let floors = Floors::of(answers.iter().map(|answer| (answer.operation, answer.revision)));
+    let lower_bounds =
+        LowerBounds::of(answers.iter().map(|answer| (answer.operation, answer.revision)));
     let mut store = Store::of(changes)?;
     for answer in &answers {
-        answer.check_real_time(&floors)?;
+        answer.check_real_time(&lower_bounds)?;
         store.check(answer)?;
     }
-    let maybes: Vec<_> = on_keys().filter(|operation| operation.fate() == Fate::Maybe).collect();
+    let maybes: Vec<_> =
+        on_keys().filter(|operation| operation.execution() == Execution::Maybe).collect();
     let mut causes = Causes::default();
     for change in changes {
         let is_exempt = change.events.iter().all(|event| is_foreign(&event.entry.key));
@@ -49,7 +51,7 @@ pub fn check_with_changes(
         }
         let fits = |number: &usize| {
             let Operation { op, invoked, .. } = maybes[*number];
-            floors.at(*invoked).is_none_or(|floor| floor.index < change.revision)
+            lower_bounds.at(*invoked).is_none_or(|lower_bound| lower_bound.index < change.revision)
                 && store.causes(change.revision, |draft| draft.execute(op, None))
         };
         if !causes.add(change.revision, (0..maybes.len()).filter(fits).collect()) {
@@ -67,7 +69,7 @@ fn is_on_keys(op: &Op) -> bool {
 
 /// Checks that the indexes respect real time, and give the same order as the revisions.
 fn check_indexes(history: &[Operation]) -> Result<(), Violation> {
-    let has_index = |operation: &&Operation| matches!(operation.fate(), Fate::Done(told) if told.place().is_some_and(|(_, index)| index > 0));
+    let has_index = |operation: &&Operation| matches!(operation.execution(), Execution::Done(told) if told.place().is_some_and(|(_, index)| index > 0));
     let indexed: Vec<Operation> = history.iter().filter(has_index).cloned().collect();
     let order = Order::of(&indexed)?;
     match order.answers.windows(2).find(|pair| pair[0].revision > pair[1].revision) {
@@ -91,7 +93,7 @@ struct Answer<'a> {
 
 impl<'a> Answer<'a> {
     fn of(operation: &'a Operation) -> Option<Result<Self, Violation>> {
-        let Fate::Done(told) = operation.fate() else { return None };
+        let Execution::Done(told) = operation.execution() else { return None };
         let Some((revision, _)) = told.place() else {
             let message = "the answer belongs to another kind of operation";
             return Some(Err(Violation::new(Rule::Index, [operation], message)));
@@ -100,14 +102,20 @@ impl<'a> Answer<'a> {
         Some(Ok(Self { operation, told, revision, sees }))
     }
 
-    fn check_real_time(&self, floors: &Floors<'_>) -> Result<(), Violation> {
-        match floors.at(self.operation.invoked) {
-            Some(floor) if floor.index > self.sees && !self.operation.is_stale_read() => {
+    fn check_real_time(&self, lower_bounds: &LowerBounds<'_>) -> Result<(), Violation> {
+        match lower_bounds.at(self.operation.invoked) {
+            Some(lower_bound)
+                if lower_bound.index > self.sees && !self.operation.is_stale_read() =>
+            {
                 let message = format!(
                     "the second was called after the end of the first, and found revision {} after {}",
-                    self.sees, floor.index
+                    self.sees, lower_bound.index
                 );
-                Err(Violation::new(Rule::RealTime, [floor.operation, self.operation], message))
+                Err(Violation::new(
+                    Rule::RealTime,
+                    [lower_bound.operation, self.operation],
+                    message,
+                ))
             }
             Some(_) | None => Ok(()),
         }

@@ -4,14 +4,14 @@
 //! the search's own model.
 
 use super::model::{self, Span, State};
-use super::{Fate, Operation};
+use super::{Execution, Operation};
 
 /// Whether one key's operations, sorted by index, respect real time and explain all answers. A
 /// write sorts before the reads at its index. Unanswered operations are left out.
 pub(super) fn explains(operations: &[&Operation]) -> bool {
     let mut order = Vec::new();
     for operation in operations {
-        let Fate::Done(told) = operation.fate() else { continue };
+        let Execution::Done(told) = operation.execution() else { continue };
         let Some((_, index)) = told.place() else { return false };
         let is_read = !model::has_written(&operation.op, told);
         order.push((index, is_read, operation.invoked, operation, told));

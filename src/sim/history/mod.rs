@@ -57,7 +57,7 @@ pub struct Operation {
 
 /// Whether an operation took effect, as far as the history shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate<'a> {
+enum Execution<'a> {
     /// The operation took effect exactly once, before this answer.
     Done(&'a Success),
     /// The operation never takes effect, or it is a read without a result.
@@ -68,12 +68,12 @@ enum Fate<'a> {
 
 impl Operation {
     /// Classifies the outcome that the client reported.
-    fn fate(&self) -> Fate<'_> {
+    fn execution(&self) -> Execution<'_> {
         match &self.outcome {
-            Some(Outcome::Done(success)) => Fate::Done(success),
-            Some(Outcome::NotExecuted(_) | Outcome::Unreachable { .. }) => Fate::Not,
-            Some(Outcome::Unknown { .. }) | None if self.op.is_write() => Fate::Maybe,
-            Some(Outcome::Unknown { .. }) | None => Fate::Not,
+            Some(Outcome::Done(success)) => Execution::Done(success),
+            Some(Outcome::NotExecuted(_) | Outcome::Unreachable { .. }) => Execution::Not,
+            Some(Outcome::Unknown { .. }) | None if self.op.is_write() => Execution::Maybe,
+            Some(Outcome::Unknown { .. }) | None => Execution::Not,
         }
     }
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use quorate_protocol::wire::client::Success;
 
 use super::violation::{Rule, Violation};
-use super::{Fate, Operation, model};
+use super::{Execution, Operation, model};
 
 /// An operation that was answered.
 #[derive(Clone, Copy, Debug)]
@@ -40,8 +40,8 @@ impl Answer<'_> {
 pub(super) struct Maybe<'a> {
     pub(super) operation: &'a Operation,
     /// The highest index of an operation that ended before this call. The write's index is higher.
-    pub(super) floor: u64,
-    /// How many unanswered writes took effect up to `floor`.
+    pub(super) lower_bound: u64,
+    /// How many unanswered writes took effect up to `lower_bound`.
     pub(super) unanswered: u64,
 }
 
@@ -70,10 +70,11 @@ impl<'a> Order<'a> {
         }
         order.answers.sort_by_key(|answer| (answer.index, answer.is_read()));
         order.check_indexes()?;
-        let floors = Floors::of(order.answers.iter().map(|it| (it.operation, it.index)));
-        order.check_real_time(&floors)?;
+        let lower_bounds = LowerBounds::of(order.answers.iter().map(|it| (it.operation, it.index)));
+        order.check_real_time(&lower_bounds)?;
         for maybe in &mut order.maybes {
-            maybe.floor = floors.at(maybe.operation.invoked).map_or(0, |floor| floor.index);
+            maybe.lower_bound =
+                lower_bounds.at(maybe.operation.invoked).map_or(0, |lower_bound| lower_bound.index);
         }
         Ok(order)
     }
@@ -82,11 +83,13 @@ impl<'a> Order<'a> {
         if !operation.is_judged() {
             return Ok(());
         }
-        match operation.fate() {
-            Fate::Maybe => self.maybes.push(Maybe { operation, floor: 0, unanswered: 0 }),
-            Fate::Not if operation.op.is_write() => self.refused.push(operation),
-            Fate::Not => {}
-            Fate::Done(told) => {
+        match operation.execution() {
+            Execution::Maybe => {
+                self.maybes.push(Maybe { operation, lower_bound: 0, unanswered: 0 })
+            }
+            Execution::Not if operation.op.is_write() => self.refused.push(operation),
+            Execution::Not => {}
+            Execution::Done(told) => {
                 let Some((revision, index)) = told.place() else {
                     let message = "the answer belongs to another kind of operation";
                     return Err(Violation::new(Rule::Index, [operation], message));
@@ -110,18 +113,18 @@ impl<'a> Order<'a> {
         Ok(())
     }
 
-    fn check_real_time(&self, floors: &Floors<'_>) -> Result<(), Violation> {
+    fn check_real_time(&self, lower_bounds: &LowerBounds<'_>) -> Result<(), Violation> {
         for answer in &self.answers {
-            let Some(floor) = floors.at(answer.operation.invoked) else { continue };
-            let is_late_enough = floor.index <= answer.sees();
+            let Some(lower_bound) = lower_bounds.at(answer.operation.invoked) else { continue };
+            let is_late_enough = lower_bound.index <= answer.sees();
             if is_late_enough || answer.operation.is_stale_read() {
                 continue;
             }
             let message = format!(
                 "the second was called after the end of the first, and has index {} after {}",
-                answer.index, floor.index
+                answer.index, lower_bound.index
             );
-            let both = [floor.operation, answer.operation];
+            let both = [lower_bound.operation, answer.operation];
             return Err(Violation::new(Rule::RealTime, both, message));
         }
         Ok(())
@@ -154,9 +157,9 @@ impl<'a> Order<'a> {
 
     /// Checks that enough unanswered writes exist to account for the revision of each answer.
     fn check_supply(&mut self) -> Result<(), Violation> {
-        self.maybes.sort_by_key(|maybe| maybe.floor);
+        self.maybes.sort_by_key(|maybe| maybe.lower_bound);
         for answer in &self.answers {
-            let supply = self.maybes.partition_point(|maybe| maybe.floor < answer.sees());
+            let supply = self.maybes.partition_point(|maybe| maybe.lower_bound < answer.sees());
             if answer.unanswered > supply as u64 {
                 let message = format!(
                     "revision {} shows {} writes without an answer, there are {supply}",
@@ -170,7 +173,7 @@ impl<'a> Order<'a> {
 
     fn place_maybes(&mut self) {
         for maybe in &mut self.maybes {
-            let above = self.answers.partition_point(|answer| answer.index <= maybe.floor);
+            let above = self.answers.partition_point(|answer| answer.index <= maybe.lower_bound);
             let last = above.checked_sub(1).and_then(|last| self.answers.get(last));
             maybe.unanswered = last.map_or(0, |answer| answer.unanswered);
         }
@@ -189,39 +192,39 @@ fn wrong_revision(before: Option<&Answer<'_>>, answer: &Answer<'_>, least: u64) 
 
 /// For each moment, the operation with the largest index among those that have ended. Callers may
 /// pass revisions instead of indexes.
-pub(super) struct Floors<'a> {
-    by_end: Vec<Floor<'a>>,
+pub(super) struct LowerBounds<'a> {
+    by_end: Vec<LowerBound<'a>>,
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Floor<'a> {
+pub(super) struct LowerBound<'a> {
     ended: u64,
     pub(super) index: u64,
     pub(super) operation: &'a Operation,
 }
 
-impl<'a> Floors<'a> {
+impl<'a> LowerBounds<'a> {
     pub(super) fn of(answers: impl Iterator<Item = (&'a Operation, u64)>) -> Self {
-        let floor = |(operation, index): (&'a Operation, u64)| {
-            operation.ended.map(|ended| Floor { ended, index, operation })
+        let lower_bound = |(operation, index): (&'a Operation, u64)| {
+            operation.ended.map(|ended| LowerBound { ended, index, operation })
         };
-        let mut by_end: Vec<Floor<'a>> = answers.filter_map(floor).collect();
-        by_end.sort_by_key(|floor| floor.ended);
-        let mut highest: Option<Floor<'a>> = None;
-        for floor in &mut by_end {
-            if let Some(highest) = highest.filter(|highest| highest.index > floor.index) {
-                floor.index = highest.index;
-                floor.operation = highest.operation;
+        let mut by_end: Vec<LowerBound<'a>> = answers.filter_map(lower_bound).collect();
+        by_end.sort_by_key(|lower_bound| lower_bound.ended);
+        let mut highest: Option<LowerBound<'a>> = None;
+        for lower_bound in &mut by_end {
+            if let Some(highest) = highest.filter(|highest| highest.index > lower_bound.index) {
+                lower_bound.index = highest.index;
+                lower_bound.operation = highest.operation;
             }
-            highest = Some(*floor);
+            highest = Some(*lower_bound);
         }
         Self { by_end }
     }
 
     /// The highest-indexed operation that ended before `moment`. An end and a call in the same
     /// microsecond count as concurrent, because their order is unknown.
-    pub(super) fn at(&self, moment: u64) -> Option<&Floor<'a>> {
-        let ended = self.by_end.partition_point(|floor| floor.ended < moment);
+    pub(super) fn at(&self, moment: u64) -> Option<&LowerBound<'a>> {
+        let ended = self.by_end.partition_point(|lower_bound| lower_bound.ended < moment);
         ended.checked_sub(1).and_then(|last| self.by_end.get(last))
     }
 }

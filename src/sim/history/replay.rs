@@ -135,9 +135,10 @@ fn assign(order: &Order<'_>, unclaimed: &[&LoggedWrite]) -> Result<(), Violation
     for write in unclaimed {
         let maybes = free.entry(identity(&write.op)).or_default();
         let equal = maybes.iter().enumerate().filter(|(_, maybe)| maybe.operation.op == write.op);
-        // Among identical operations take the lowest floor. Indexes increase, so this is safe.
-        match equal.min_by_key(|(_, maybe)| maybe.floor) {
-            Some((at, maybe)) if maybe.floor < write.index => {
+        // Among identical operations take the lowest lower bound. Indexes increase, so this is
+        // safe.
+        match equal.min_by_key(|(_, maybe)| maybe.lower_bound) {
+            Some((at, maybe)) if maybe.lower_bound < write.index => {
                 maybes.swap_remove(at);
             }
             Some((_, maybe)) => {

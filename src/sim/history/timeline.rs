@@ -7,7 +7,7 @@ use quorate_protocol::client::Outcome;
 use quorate_protocol::wire::client::{Expect, KeyValue, Op, Success};
 
 use super::model::State;
-use super::{Fate, Operation};
+use super::{Execution, Operation};
 
 /// The widest bar, in characters.
 const WIDTH: usize = 48;
@@ -96,7 +96,7 @@ impl Columns {
 
 /// The latest time at which the operation can take effect, if there is one.
 fn end(operation: &Operation) -> Option<u64> {
-    if operation.fate() == Fate::Maybe { None } else { operation.ended }
+    if operation.execution() == Execution::Maybe { None } else { operation.ended }
 }
 
 /// `client 1  put "a"`, `client 2  get -> nil`.

@@ -31,7 +31,7 @@ use quorate_protocol::wire::client::{Op, Success};
 
 use super::memo::Memo;
 use super::model::{self, Span, State};
-use super::{Fate, Operation, index_order_fallback, timeline};
+use super::{Execution, Operation, index_order_fallback, timeline};
 
 /// How many unanswered writes may follow each other, for each pass of the search. Short chains
 /// explain most valid histories, but an unlimited search would try long ones first.
@@ -42,7 +42,7 @@ const SHRINK_FACTOR: u64 = 4;
 
 /// What the search found.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum Linearizability {
     /// Every key has a valid order.
     Linearizable,
     /// This key has no valid order.
@@ -79,14 +79,14 @@ impl fmt::Display for Counterexample {
 
 /// Searches for a valid order of each key's operations, with at most `budget` steps per key.
 #[must_use]
-pub fn check(history: &[Operation], budget: u64) -> Verdict {
+pub fn check(history: &[Operation], budget: u64) -> Linearizability {
     check_keys(history, budget, |_| false)
 }
 
 /// Like [`check`], but if a key's budget runs out, also tries the order of the answers' indexes.
 /// That order is accepted if it respects real time and explains every answer.
 #[must_use]
-pub fn check_or_guess(history: &[Operation], budget: u64) -> Verdict {
+pub fn check_or_guess(history: &[Operation], budget: u64) -> Linearizability {
     check_keys(history, budget, index_order_fallback::explains)
 }
 
@@ -94,28 +94,28 @@ fn check_keys(
     history: &[Operation],
     budget: u64,
     guess: impl Fn(&[&Operation]) -> bool,
-) -> Verdict {
+) -> Linearizability {
     let mut keys: BTreeMap<&Bytes, Vec<&Operation>> = BTreeMap::new();
     for operation in history {
         if let Some(key) = operation.op.key().filter(|_| operation.is_judged())
-            && operation.fate() != Fate::Not
+            && operation.execution() != Execution::Not
             && !operation.is_stale_read()
         {
             keys.entry(key).or_default().push(operation);
         }
     }
-    let mut verdict = Verdict::Linearizable;
+    let mut verdict = Linearizability::Linearizable;
     for (key, operations) in keys {
         let mut left = budget;
         match search(&operations, u64::MAX, &mut left) {
             SearchResult::Order => {}
             SearchResult::OutOfBudget if guess(&operations) => {}
             SearchResult::OutOfBudget => {
-                verdict = Verdict::Unknown { key: key.clone(), steps: budget };
+                verdict = Linearizability::Unknown { key: key.clone(), steps: budget };
             }
             SearchResult::NoOrder => {
                 let operations = shrink(operations, budget.saturating_mul(SHRINK_FACTOR));
-                return Verdict::Violation(Counterexample { key: key.clone(), operations });
+                return Linearizability::Violation(Counterexample { key: key.clone(), operations });
             }
         }
     }
@@ -198,16 +198,16 @@ impl<'a> Search<'a> {
         for operation in operations.iter().filter(|operation| operation.invoked <= until) {
             let Operation { op, invoked, ended, .. } = *operation;
             let known = ended.is_some_and(|ended| ended <= until);
-            match operation.fate() {
-                Fate::Done(told) if known || until == u64::MAX => {
+            match operation.execution() {
+                Execution::Done(told) if known || until == u64::MAX => {
                     let version = model::version_before(told).filter(|_| rises);
                     calls.push(Call { op, told, version: version.unwrap_or(u64::MAX) });
                     times.push((*invoked, ended.unwrap_or(u64::MAX)));
                 }
-                Fate::Done(_) | Fate::Maybe if op.is_write() => {
+                Execution::Done(_) | Execution::Maybe if op.is_write() => {
                     maybes.push(Maybe { op, invoked: *invoked, twin: None });
                 }
-                Fate::Done(_) | Fate::Maybe | Fate::Not => {}
+                Execution::Done(_) | Execution::Maybe | Execution::Not => {}
             }
         }
         pair(&mut maybes);

@@ -26,7 +26,7 @@ use crate::global_state::Known;
 use crate::oracle::needs_space;
 
 /// How long a leader waits before it proposes a limit again: a second, by a clock that may be slow.
-const PATIENCE_US: u64 = 2_000_000;
+const TIMEOUT_US: u64 = 2_000_000;
 /// What changes to tokens may add beyond the reserve.
 const ACCESS_BYTES: u64 = 64 << 10;
 /// No run's history reaches this size, so larger limits count as equal.
@@ -154,12 +154,12 @@ impl Heard {
         let wanted = self.wanted(known, status);
         let is_right = match command {
             Command::Retain(retention) => {
-                self.awaits_retention = known.now + PATIENCE_US;
+                self.awaits_retention = known.now + TIMEOUT_US;
                 capped(retention) == wanted
                     && known.oracle.retention_at(applied(known, status).0) != Some(retention)
             }
             Command::LimitReplies { bytes } => {
-                self.awaits_reply_limit = known.now + PATIENCE_US;
+                self.awaits_reply_limit = known.now + TIMEOUT_US;
                 self.due_reply_limit(known, status) == Some(bytes)
             }
             _ if self.is_disk_full => is_refused == needs_space(bytes),

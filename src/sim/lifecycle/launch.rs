@@ -7,7 +7,7 @@ use quorate_core::start::{
     self, Answers, Configured, Decision, EtcdFlags, Files, FirstStart, Flags, InterruptedRestore,
     Owner, RunningCluster, Step, decide,
 };
-use quorate_core::startup_check::Verdict;
+use quorate_core::startup_check::StartupCheck;
 use quorate_protocol::types::{ClusterId, HardState, Index, NodeId, StoreId};
 use quorate_state::kv::{Jump, StateMachine};
 
@@ -131,7 +131,7 @@ fn files(node: NodeId, directory: &Directory) -> Files {
         is_unused: Some(
             directory.hard_state.term <= FIRST_TERM && directory.base.index == Index(0),
         ),
-        verdict: Some(Verdict::Start),
+        startup_check: Some(StartupCheck::Start),
         ..Files::default()
     }
 }

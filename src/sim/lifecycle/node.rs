@@ -6,11 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::applied_watermark::Floor;
+use quorate_core::applied_watermark::AppliedWatermark;
 use quorate_core::feature_levels::Levels;
 use quorate_core::founding::{self, FIRST_TERM, Founding, founders};
 use quorate_core::handshake::{Disk, Own, Peer, StoreNumber};
-use quorate_core::replica::{self, Applied, Apply, Effects, Mark, Proposal, Replica, Shared};
+use quorate_core::replica::{
+    self, Applied, AppliedSummary, Apply, Effects, Proposal, Replica, Shared,
+};
 use quorate_core::wire::peer::Refused;
 use quorate_protocol::types::{ClusterId, Index, Moment, NodeId, StoreId};
 use quorate_raft::{self as raft, Boot, Message, Note};
@@ -131,7 +133,7 @@ impl Node {
         levels.restore_common(LEVEL);
         let shared = Arc::new(Shared::new(node.status(), levels, unlimited(id)));
         shared.start_store(store);
-        shared.set_mark(Mark::of(&state, Floor::default()));
+        shared.set_applied_summary(AppliedSummary::of(&state, AppliedWatermark::default()));
         let config = replica::Config {
             history_bytes: 4_096,
             starts_times: false,
@@ -218,9 +220,9 @@ impl Node {
 
     /// Lets time pass. A leader also gets the write with this number.
     pub(super) fn tick(&mut self, now: Moment, write: Option<u64>) -> Result<(), Ended> {
-        match self.founding.as_ref().map(|founding| founding.verdict(now)) {
-            Some(founding::Verdict::End(_)) => return Err(Ended::Refused),
-            Some(founding::Verdict::Begin { .. }) if self.is_waiting => {
+        match self.founding.as_ref().map(|founding| founding.decision(now)) {
+            Some(founding::FoundingDecision::End(_)) => return Err(Ended::Refused),
+            Some(founding::FoundingDecision::Begin { .. }) if self.is_waiting => {
                 self.is_waiting = false;
                 self.directory.write(|it| it.first_start = None)?;
             }
@@ -312,7 +314,8 @@ impl Node {
             self.directory.save(snapshot.clone())?;
             self.state = snapshot.state.point_in_time();
             self.writes = snapshot.writes;
-            self.shared.set_mark(Mark::of(&self.state, Floor::default()));
+            self.shared
+                .set_applied_summary(AppliedSummary::of(&self.state, AppliedWatermark::default()));
             next.push(Input::Installed {
                 position: self.state.position(),
                 timed: self.state.timed(),
@@ -337,7 +340,8 @@ impl Node {
                 None => {}
             }
         }
-        self.shared.set_mark(Mark::of(&self.state, Floor::default()));
+        self.shared
+            .set_applied_summary(AppliedSummary::of(&self.state, AppliedWatermark::default()));
         Input::Applied(Applied::of(&self.state, clock_ms, Duration::ZERO))
     }
 }

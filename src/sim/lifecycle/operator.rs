@@ -10,9 +10,9 @@ use super::node::{Input, Request};
 use super::{FOUNDERS, HOSTS, Site};
 
 /// How many rounds a healthy cluster may need to elect a leader, or to complete a change.
-const PATIENCE: u64 = 750;
+const TIMEOUT_ROUNDS: u64 = 750;
 /// How many rounds the operator waits for an answer, while faults go on.
-const IMPATIENCE: u64 = 60;
+const ANSWER_TIMEOUT_ROUNDS: u64 = 60;
 /// How many choices [`Site::take_step`] has.
 const STEPS: u64 = 22;
 
@@ -72,12 +72,12 @@ impl Site {
             14 | 15 => self
                 .some_leader()
                 .into_iter()
-                .for_each(|at| drop(self.replace(at, host, IMPATIENCE))),
+                .for_each(|at| drop(self.replace(at, host, ANSWER_TIMEOUT_ROUNDS))),
             16 => {
                 let remove = Admin::RemoveMember { id: host, force: false };
                 self.some_leader()
                     .into_iter()
-                    .for_each(|at| drop(self.change(at, &remove, IMPATIENCE)));
+                    .for_each(|at| drop(self.change(at, &remove, ANSWER_TIMEOUT_ROUNDS)));
             }
             17 => {
                 self.links.apart = HOSTS.into_iter().filter(|_| self.chance.percent(30)).collect();
@@ -204,7 +204,7 @@ impl Site {
         let strays: Vec<NodeId> = HOSTS.into_iter().filter(|id| !follows(id)).collect();
         strays.iter().for_each(|id| self.stop(*id));
         for id in strays {
-            leader = self.replace(leader, id, PATIENCE)?;
+            leader = self.replace(leader, id, TIMEOUT_ROUNDS)?;
         }
         self.await_service(&HOSTS)
     }
@@ -233,7 +233,7 @@ impl Site {
             let mut new = site.history.acknowledged.keys().filter(|it| !earlier.contains_key(*it));
             site.round.is_multiple_of(10) && new.any(|write| hosts.iter().all(|id| has(id, write)))
         };
-        if self.pass_until(PATIENCE, serves) {
+        if self.pass_until(TIMEOUT_ROUNDS, serves) {
             return Ok(());
         }
         let state = |id| {

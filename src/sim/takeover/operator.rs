@@ -8,7 +8,7 @@ use super::{ALL, Broken, Procedure, Set, each, one_of, some_of, those};
 use crate::random::Chance;
 
 /// How long the members may take after the last step of a procedure.
-const PATIENCE_MS: u64 = 30_000;
+const TIMEOUT_MS: u64 = 30_000;
 
 /// Sets of hosts are printed as numbers, with one bit for each host.
 #[derive(Clone, Copy, Debug)]
@@ -119,7 +119,7 @@ impl Operator {
                 self.start_in_any_order(members, false)?;
             }
         }
-        self.take(Step::Pause(PATIENCE_MS))?;
+        self.take(Step::Pause(TIMEOUT_MS))?;
         self.world.check_all_switched(members).map(|()| procedure)
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use quorate_protocol::client::Outcome;
 use quorate_protocol::wire::client::{KeyValue, Lease, LeaseOp, Op, Success};
-use quorate_sim::call_generator::Habits;
+use quorate_sim::call_generator::CallGenerator;
 use quorate_sim::coverage::combinations::MEETINGS;
 use quorate_sim::ledger::{Campaign, Ledger};
 use quorate_sim::plan::{Fault, Plan, Timed, Wish};
@@ -94,7 +94,7 @@ fn every_operation_on_keys_is_called() {
     let mut workload = Plan::plain(1, Wish { nodes: None, run_ms: None }).workload;
     workload.bank_percent = 50;
     workload.lease_percent = 50;
-    let mut habits = Habits::new(1, 1);
+    let mut habits = CallGenerator::new(1, 1);
     habits.learn(&bank::read_all(), &books());
     let grant = Op::Lease(LeaseOp::Grant { lease: 7, ttl_ms: 1_000 });
     habits.learn(&grant, &Outcome::Done(Success::Lease(Lease { lease: 7, ..Lease::default() })));

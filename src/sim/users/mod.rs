@@ -13,8 +13,8 @@ use quorate_state::feature_levels::{V0_3, of_write};
 use quorate_state::kv::{Builder, Command, RecordError, StateMachine, WriteOp};
 
 use crate::random::Chance;
+pub use model::CommandOutcome;
 use model::Model;
-pub use model::Verdict;
 
 mod model;
 mod workload;
@@ -34,7 +34,7 @@ const DELAY: u64 = 8;
 ///
 /// # Errors
 /// A description of how [`CLAIM`] was violated.
-pub fn run(seed: u64) -> Result<BTreeSet<Verdict>, String> {
+pub fn run(seed: u64) -> Result<BTreeSet<CommandOutcome>, String> {
     let mut chance = Chance::stream(seed, "users", 0, 0);
     let mut replicas = Replicas::default();
     let mut under_way = BTreeMap::new();
@@ -67,7 +67,7 @@ struct Replicas {
 }
 
 impl Replicas {
-    fn apply(&mut self, login: u64, op: &WriteOp) -> Result<Verdict, String> {
+    fn apply(&mut self, login: u64, op: &WriteOp) -> Result<CommandOutcome, String> {
         if matches!(op, WriteOp::Users(_)) && of_write(op) < V0_3 {
             return Err("it would be sent to members that cannot read it".to_owned());
         }
@@ -78,10 +78,10 @@ impl Replicas {
             return Err(format!("the replicas differ at index {index}"));
         }
         let verdict = match result.and_then(Result::err).map(|failure| failure.code) {
-            None => Verdict::Done,
-            Some(ErrorCode::Unauthenticated) => Verdict::Stranger,
-            Some(ErrorCode::PermissionDenied) => Verdict::Denied,
-            Some(_) => Verdict::Refused,
+            None => CommandOutcome::Done,
+            Some(ErrorCode::Unauthenticated) => CommandOutcome::Stranger,
+            Some(ErrorCode::PermissionDenied) => CommandOutcome::Denied,
+            Some(_) => CommandOutcome::Refused,
         };
         let wanted = self.model.apply(index.0, login, op);
         if verdict != wanted {

@@ -11,7 +11,7 @@ use super::workload::KEYS;
 
 /// How a command ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Verdict {
+pub enum CommandOutcome {
     /// It was executed.
     Done,
     /// The caller was anonymous, or its login had ended.
@@ -36,20 +36,22 @@ pub(super) struct Model {
 }
 
 impl Model {
-    pub(super) fn apply(&mut self, index: u64, login: u64, op: &WriteOp) -> Verdict {
+    pub(super) fn apply(&mut self, index: u64, login: u64, op: &WriteOp) -> CommandOutcome {
         match self.logins.iter().find(|(_, number)| **number == login) {
-            None if login != 0 || self.is_enabled => return Verdict::Stranger,
-            Some((user, _)) if self.is_enabled && !self.allows(user, op) => return Verdict::Denied,
+            None if login != 0 || self.is_enabled => return CommandOutcome::Stranger,
+            Some((user, _)) if self.is_enabled && !self.allows(user, op) => {
+                return CommandOutcome::Denied;
+            }
             _ => {}
         }
         match op {
-            WriteOp::Users(op) if !self.change(index, op) => return Verdict::Refused,
+            WriteOp::Users(op) if !self.change(index, op) => return CommandOutcome::Refused,
             WriteOp::Put { key, lease: 0, .. } => _ = self.leased.remove(key),
             WriteOp::Put { key, .. } => _ = self.leased.insert(key.clone()),
             WriteOp::DeleteRange { keys, .. } => self.leased.retain(|key| !contains(keys, key)),
             _ => {}
         }
-        Verdict::Done
+        CommandOutcome::Done
     }
 
     fn has(&self, user: &str, role: &str) -> bool {

@@ -341,7 +341,7 @@ fn shorten_log(cluster: &mut Cluster, id: NodeId) -> bool {
     let names = machine.fs.list("log").unwrap_or_default();
     let newest = names.iter().rfind(|name| name.ends_with(".wal"));
     // Another power failure could take the record back.
-    let applied = machine.floor_file.found().filter(|_| machine.power_goes.is_none());
+    let applied = machine.watermark_file.found().filter(|_| machine.power_goes.is_none());
     let Some((name, applied)) = newest.zip(applied).filter(|_| chance.percent(60)) else {
         return false;
     };

@@ -16,7 +16,7 @@ use crate::world::cluster::process::{Input, Reply};
 use crate::world::queue::Event;
 
 /// How long an operator tries before giving up.
-const PATIENCE_US: u64 = 4_000_000;
+const TIMEOUT_US: u64 = 4_000_000;
 
 /// One step of an operator's task.
 #[derive(Clone, Debug)]
@@ -156,7 +156,7 @@ impl Operators {
             steps.push(change(Wish::Named(2 * number + 1), false));
         }
         self.next_errand += 1;
-        let until = cluster.now + PATIENCE_US;
+        let until = cluster.now + TIMEOUT_US;
         self.errands.insert(number, Errand { node, steps: steps.into(), until, chance });
         cluster.queue.push(cluster.now, Event::Errand { number });
     }

@@ -35,7 +35,7 @@ pub const DEFAULT_CLOCK_INTERVAL: Duration = Duration::from_millis(1_000);
 const MAX_ADVANCE_INTERVALS: u32 = 2;
 
 /// How many intervals to wait for the commands that initialize a store to be applied.
-const PATIENCE_INTERVALS: u32 = 8;
+const TIMEOUT_INTERVALS: u32 = 8;
 
 /// If an expiry is pending, the clock may advance after `1 / SOONEST` of an interval.
 const SOONEST: u32 = 10;
@@ -66,7 +66,7 @@ pub struct Timed {
 /// Call [`follow`](Self::follow) at every tick and before any other method that returns an advance.
 /// Propose each advance at once, and call [`settled`](Self::settled) when its request is answered.
 #[derive(Clone, Debug)]
-pub struct Pacemaker {
+pub struct ClockProposer {
     interval: Duration,
     timed: Timed,
     /// The term in which this node leads and has applied all earlier entries.
@@ -91,14 +91,15 @@ struct Advance {
     has_renewals: bool,
 }
 
-impl Default for Pacemaker {
+impl Default for ClockProposer {
     fn default() -> Self {
         Self::new(DEFAULT_CLOCK_INTERVAL)
     }
 }
 
-impl Pacemaker {
-    /// Creates a pacemaker that advances the clock every `interval` (at least one millisecond).
+impl ClockProposer {
+    /// Creates a clock proposer that advances the clock every `interval` (at least one
+    /// millisecond).
     #[must_use]
     pub fn new(interval: Duration) -> Self {
         Self {
@@ -231,8 +232,8 @@ impl Pacemaker {
 
     /// Whether a proposal made at `proposed` still counts as in flight.
     fn awaits(&self, proposed: Option<Moment>, now: Moment) -> bool {
-        let patience = self.interval * PATIENCE_INTERVALS;
-        proposed.is_some_and(|proposed| now.since(proposed) < patience)
+        let time_limit = self.interval * TIMEOUT_INTERVALS;
+        proposed.is_some_and(|proposed| now.since(proposed) < time_limit)
     }
 }
 

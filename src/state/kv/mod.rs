@@ -47,7 +47,7 @@
 //!   depend on the data (`bad_request` for an increment, `too_large` for an append) are cached and
 //!   repeated like any other reply. A different write under a used id gets `bad_request`.
 //! * **One cluster clock.** Sessions and leases expire through `Clock` entries in the log, never by
-//!   a node's own clock; see [`Pacemaker`].
+//!   a node's own clock; see [`ClockProposer`].
 //! * **Cheap clones.** A clone is a point-in-time copy that costs one reference count per thousand
 //!   keys. Entries applied later do not affect it. While the clone exists, shared memory is copied
 //!   on write.
@@ -100,7 +100,7 @@ mod value;
 mod verify;
 
 pub use access::{Access, StoredToken};
-pub use clock_proposer::{DEFAULT_CLOCK_INTERVAL, Pacemaker, Timed, session_lifetime_ms};
+pub use clock_proposer::{ClockProposer, DEFAULT_CLOCK_INTERVAL, Timed, session_lifetime_ms};
 pub use command::write::{
     COMPACTED_REVISION, FUTURE_REVISION, RangeCompare, Scan, Step, Transaction, WriteOp,
 };
@@ -114,7 +114,7 @@ pub use history::{History, KeyChange};
 pub use quotas::Quota;
 pub use read::Summary;
 pub use read::counts::{Counts, KnownCount};
-pub use read::locks::{Contender, Line, LineKind};
+pub use read::locks::{Contender, WaitQueue, WaitQueueKind};
 pub use read::op::ReadOp;
 pub use read::overview::Holder;
 pub use read::result::Found;
@@ -136,7 +136,7 @@ pub use snapshot::{Chunk, backup};
 pub use space_accounting::{Account, Claim, Growth, SMALL_GROWTH_BYTES, in_words, reserve_bytes};
 pub use state::StateMachine;
 pub use state::authorize::newest_access;
-pub use value::files::{Damage, LargeValues, Place, Usage, ValueFile, ValueStore, Writer};
+pub use value::files::{Damage, LargeValues, Usage, ValueFile, ValueLocation, ValueStore, Writer};
 pub use value::memory::MemoryFiles;
 pub use value::preload::Loan;
 pub use value::spill::{Replaced, Spill};

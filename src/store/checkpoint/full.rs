@@ -29,7 +29,7 @@ const LOG_TARGET: &str = "quorate_store::checkpoint::fresh";
 const NEXT: &str = "next";
 
 /// A database that is not the checkpoint yet. Its folder is removed when this is dropped.
-pub(super) struct Fresh {
+pub(super) struct FullCheckpoint {
     database: Database,
     _folder: Folder,
 }
@@ -64,7 +64,7 @@ impl SledCheckpoints {
         &self,
         mut records: impl Iterator<Item = Record>,
         bytes: u64,
-    ) -> Result<Fresh, StoreError> {
+    ) -> Result<FullCheckpoint, StoreError> {
         let home = &self.database.db.path;
         remove_leftover(home)?;
         let path = home.join(NEXT);
@@ -74,7 +74,7 @@ impl SledCheckpoints {
         let folder = Folder(path);
         let database =
             Database::open(&folder.0, self.cache_bytes).map_err(|it| failure(home, it))?;
-        let mut fresh = Fresh { database, _folder: folder };
+        let mut fresh = FullCheckpoint { database, _folder: folder };
         let database = &mut fresh.database;
         let next = Current { generation: self.database.current.generation + 1, runs: 0 };
         let limited = if bytes > self.cache_bytes { database.limit_cache() } else { Ok(()) };
@@ -87,7 +87,7 @@ impl SledCheckpoints {
     }
 
     /// Verifies a fresh database, and makes it the checkpoint. The values that it names must be durable.
-    pub(super) fn replace_with(&mut self, mut fresh: Fresh) -> Result<(), NotSaved> {
+    pub(super) fn replace_with(&mut self, mut fresh: FullCheckpoint) -> Result<(), NotSaved> {
         fresh.verify()?;
         let home = self.database.db.path.clone();
         crate::damaged_checkpoints::mark_as_used(&home)?;
@@ -110,7 +110,7 @@ impl SledCheckpoints {
     }
 }
 
-impl Fresh {
+impl FullCheckpoint {
     /// Reads the file from the disk, and then the records as a start would.
     fn verify(&mut self) -> Result<(), NotSaved> {
         let path = self.database.db.path.clone();

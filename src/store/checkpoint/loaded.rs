@@ -9,7 +9,7 @@ use quorate_state::kv::{CheckpointStore, Flaw, StateMachine, ValueStore};
 
 use super::database::{Current, Database};
 use super::{CheckpointError, SledCheckpoints, damaged, full, has_places, opening};
-use crate::scratch_copy::{Trial, WithoutRoom};
+use crate::scratch_copy::{ScratchCopy, WithoutRoom};
 use crate::sled_db::{catching, io_error};
 use crate::sled_files;
 use crate::sled_mend::mend;
@@ -28,13 +28,13 @@ pub struct Loaded {
     /// The bytes of the whole state, and of the changes since.
     whole: u64,
     changed: u64,
-    /// The database, unless it was a copy. It is closed before its trial ends.
-    opened: Option<(Database, Trial)>,
+    /// The database, unless it was a copy. It is closed before its scratch copy is dropped.
+    opened: Option<(Database, ScratchCopy)>,
 }
 
 impl Loaded {
-    /// Reads the records from a [trial](crate::scratch_copy) of the database in `path`, a folder of
-    /// a data directory. Only a starting node may open the original.
+    /// Reads the records from a [scratch copy](crate::scratch_copy) of the database in `path`, a
+    /// folder of a data directory. Only a starting node may open the original.
     pub(crate) fn records(
         path: &Path,
         cache_bytes: u64,
@@ -46,20 +46,20 @@ impl Loaded {
         }
         let data_dir = path.parent().unwrap_or(path);
         let link = match without_room {
-            WithoutRoom::OpenOriginal => Trial::link(data_dir, path)?,
+            WithoutRoom::OpenOriginal => ScratchCopy::link(data_dir, path)?,
             WithoutRoom::Fail => None,
         };
         let is_clean = link.is_some();
-        let mut trial = link.map_or_else(|| Trial::of(data_dir, path, without_room), Ok)?;
+        let mut scratch = link.map_or_else(|| ScratchCopy::of(data_dir, path, without_room), Ok)?;
         let (loaded, mut database) = opening(path, || {
-            let mut database = Database::open(&trial.path, cache_bytes)?;
+            let mut database = Database::open(&scratch.path, cache_bytes)?;
             Ok((empty.filled_from(&mut database)?, database))
         })?;
         // Otherwise each later start would need a copy too.
         database.takes_runs &= is_clean;
         let original =
-            trial.of_original(path).map_err(|it| io_error("remove", &trial.path, &it))?;
-        Ok(Self { opened: original.map(|trial| (database, trial)), ..loaded })
+            scratch.of_original(path).map_err(|it| io_error("remove", &scratch.path, &it))?;
+        Ok(Self { opened: original.map(|scratch| (database, scratch)), ..loaded })
     }
 
     /// Like [`records`](Self::records), for a checkpoint that may be damaged. Returns all that can
@@ -72,11 +72,11 @@ impl Loaded {
             return Ok(Default::default());
         }
         let values: Arc<dyn ValueStore> = Arc::new(ValueFiles::open(path)?);
-        let trial = Trial::of(path.parent().unwrap_or(path), path, WithoutRoom::Fail)?;
-        let db = trial.path.join("db");
+        let scratch = ScratchCopy::of(path.parent().unwrap_or(path), path, WithoutRoom::Fail)?;
+        let db = scratch.path.join("db");
         mend(&db).map_err(|error| io_error("write", &db, &error))?;
         opening(path, || {
-            let mut database = Database::open(&trial.path, cache_bytes)?;
+            let mut database = Database::open(&scratch.path, cache_bytes)?;
             // This needs less memory than salvaging.
             if let Ok(Ok(state)) = catching(|| database.load(Arc::clone(&values))) {
                 return Ok((state.unwrap_or_default(), Vec::new()));
@@ -139,8 +139,8 @@ impl Loaded {
         let path = self.path.clone();
         opening(&path, || {
             let database = match self.opened.take() {
-                Some((mut database, trial)) => {
-                    trial.keep();
+                Some((mut database, scratch)) => {
+                    scratch.keep();
                     let adopted = sled_files::adopt(&path, &database.db.conf);
                     adopted.map_err(|error| io_error("write", &path, &error))?;
                     database.db.path.clone_from(&path);

@@ -29,7 +29,8 @@
 //! `sled_db.rs` lists the behaviour of sled that this code works around. sled does not report lost
 //! data, so every piece has a checksum, and the hash of the loaded state is verified.
 //!
-//! A node reads its checkpoint as [`Loaded`], which changes no file, and opens it after the verdict.
+//! A node reads its checkpoint as [`Loaded`], which changes no file, and opens it after the startup
+//! check.
 
 mod database;
 mod eviction;

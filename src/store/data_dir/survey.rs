@@ -9,7 +9,7 @@ use super::files::{parse, read};
 use super::peers::read_peers;
 use crate::dir_error::{DataDirError, failed};
 use crate::first_start::FirstStartFile;
-use crate::layout::{FORCE_FLAG_SEEN, OUTLIVED};
+use crate::layout::{FENCED, FORCE_FLAG_SEEN};
 use crate::{applied_watermark, etcd_marker, locks, log_engines, replacing, restoring};
 
 /// Like [`survey`], for a process that has not locked the directory: it looks for one that has.
@@ -36,7 +36,7 @@ pub fn survey(dir: &Path) -> Result<Files, DataDirError> {
         first_start: first_start.exists().then(|| FirstStart {
             was_refused: first_start.read().is_ok_and(|refused_by| !refused_by.is_empty()),
         }),
-        outlived: std::fs::read_to_string(dir.join(OUTLIVED)).ok(),
+        fenced: std::fs::read_to_string(dir.join(FENCED)).ok(),
         restore,
         member: match etcd_marker::find(dir) {
             Err(error) if error.is_shortage() => return Err(error),

@@ -10,9 +10,9 @@ use quorate_protocol::store::StoreError;
 use super::format::{Item, RECORD, next_item, parse_key, parse_record};
 use super::read::{DATABASE, WATERMARK, check, refused, without_panic};
 use super::{CACHE_BYTES, SledLog};
-use crate::scratch_copy::{Trial, WithoutRoom};
+use crate::scratch_copy::{ScratchCopy, WithoutRoom};
 use crate::sled_db::{Db, Space};
-use crate::sled_watermark::Watermark;
+use crate::sled_watermark::SledWatermark;
 
 impl SledLog {
     /// Checks a data directory's log as [`open`](Self::open) does; `None` if it was never begun.
@@ -23,7 +23,7 @@ impl SledLog {
         without_room: WithoutRoom,
     ) -> Result<Option<Recovered>, StoreError> {
         let path = data_dir.join("log");
-        let mark = Watermark::read(&path.join(WATERMARK))?;
+        let mark = SledWatermark::read(&path.join(WATERMARK))?;
         with_copy(data_dir, without_room, |db| {
             Ok(check(&path, db, mark, identity, keep)?.map(|scan| scan.finish().0))
         })
@@ -68,10 +68,10 @@ fn with_copy<T>(
     read: impl FnOnce(&Db) -> Result<T, StoreError>,
 ) -> Result<T, StoreError> {
     let path = data_dir.join("log");
-    let trial = Trial::of(data_dir, &path.join(DATABASE), without_room)?;
+    let scratch = ScratchCopy::of(data_dir, &path.join(DATABASE), without_room)?;
     without_panic(&path, || {
         read(
-            &Db::open(&trial.path, CACHE_BYTES, Space::Reclaimed)
+            &Db::open(&scratch.path, CACHE_BYTES, Space::Reclaimed)
                 .map_err(|error| refused(&path, error))?,
         )
     })

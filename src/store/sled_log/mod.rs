@@ -35,7 +35,7 @@ use quorate_raft::{Fetched, LogStore};
 
 use self::format::{Extent, META, Meta, Staged};
 use super::sled_db::Db;
-use super::sled_watermark::{Mark, Watermark};
+use super::sled_watermark::{DurableEnd, SledWatermark};
 
 /// The size of sled's cache. It is small, because the log is rarely read after startup.
 const CACHE_BYTES: u64 = 16 << 20;
@@ -45,7 +45,7 @@ const REMOVALS: usize = 1_000;
 /// A log in sled.
 pub struct SledLog {
     db: Db,
-    watermark: Watermark,
+    watermark: SledWatermark,
     /// The durable metadata.
     meta: Meta,
     /// The durable records, oldest first.
@@ -102,7 +102,7 @@ impl SledLog {
         self.meta = meta;
         let last = self.terms.last().index;
         let hard_state = meta.hard_state;
-        self.watermark.save(Mark { batch: number, checksum, last, hard_state })?;
+        self.watermark.save(DurableEnd { batch: number, checksum, last, hard_state })?;
         if staged.restarts {
             let gone = std::mem::take(&mut self.extents);
             self.remove(gone.into_iter().flat_map(Extent::keys))?;

@@ -14,7 +14,7 @@ use super::format::{
 };
 use crate::disk::make_dir;
 use crate::sled_db::{Db, NotOpened, Space, catching, io_error};
-use crate::sled_watermark::{Mark, Watermark};
+use crate::sled_watermark::{DurableEnd, SledWatermark};
 
 /// The name of sled's directory inside the log's directory.
 pub(super) const DATABASE: &str = "sled";
@@ -33,10 +33,10 @@ pub(super) fn open(
     keep: Keep,
 ) -> Result<(SledLog, Recovered), StoreError> {
     make_dir(path).map_err(|error| io_error("create", path, &error))?;
-    let watermark = Watermark::open(&path.join(WATERMARK))?;
+    let watermark = SledWatermark::open(&path.join(WATERMARK))?;
     let db = Db::open(&path.join(DATABASE), cache_bytes, Space::Reclaimed)
         .map_err(|error| refused(path, error))?;
-    let mark = watermark.as_ref().map(Watermark::newest);
+    let mark = watermark.as_ref().map(SledWatermark::newest);
     match check(path, &db, mark, identity, keep)?.zip(watermark) {
         Some((scan, watermark)) => scan.into_log(db, watermark),
         None => begin(path, db, identity),
@@ -55,13 +55,13 @@ pub(super) fn without_panic<T>(
 pub(super) fn check(
     path: &Path,
     db: &Db,
-    mark: Option<Mark>,
+    mark: Option<DurableEnd>,
     identity: &Identity,
     keep: Keep,
 ) -> Result<Option<SledScan>, StoreError> {
     let get = |key| db.db.get(key).map_err(|error| refused(path, NotOpened::of(path, error)));
     let Some(whose) = get(IDENTITY)? else {
-        if mark.is_some_and(|mark| mark != Mark::default()) || !db.db.is_empty() {
+        if mark.is_some_and(|mark| mark != DurableEnd::default()) || !db.db.is_empty() {
             return Err(damaged(path, "sled has lost everything that it held"));
         }
         return Ok(None);
@@ -86,7 +86,7 @@ pub(super) fn refused(path: &Path, error: NotOpened) -> StoreError {
 
 fn begin(path: &Path, db: Db, identity: &Identity) -> Result<(SledLog, Recovered), StoreError> {
     // Create the watermark first: a non-empty log without one counts as damaged.
-    let watermark = Watermark::create(&path.join(WATERMARK))?;
+    let watermark = SledWatermark::create(&path.join(WATERMARK))?;
     let meta = Meta { first: 1, ..Meta::default() };
     let mut batch = sled::Batch::default();
     batch.insert(IDENTITY, encode_identity(identity));
@@ -110,7 +110,7 @@ fn check_identity(path: &Path, whose: &[u8], ours: &Identity) -> Result<(), Stor
 }
 
 /// Checks that the log contains everything that the watermark records as durable.
-fn check_mark(path: &Path, meta: &Meta, mark: &Mark) -> Result<(), StoreError> {
+fn check_mark(path: &Path, meta: &Meta, mark: &DurableEnd) -> Result<(), StoreError> {
     let ours = meta.hard_state;
     let theirs = mark.hard_state;
     let same = meta.last == mark.batch;
@@ -131,7 +131,13 @@ fn check_mark(path: &Path, meta: &Meta, mark: &Mark) -> Result<(), StoreError> {
     ))
 }
 
-fn read(path: &Path, db: &Db, mark: Mark, meta: Meta, keep: Keep) -> Result<SledScan, StoreError> {
+fn read(
+    path: &Path,
+    db: &Db,
+    mark: DurableEnd,
+    meta: Meta,
+    keep: Keep,
+) -> Result<SledScan, StoreError> {
     let mut found = SledScan::new(meta, keep);
     for item in db.db.scan_prefix([RECORD]) {
         let (key, piece) = item.map_err(|error| refused(path, NotOpened::of(path, error)))?;
@@ -172,7 +178,7 @@ impl SledScan {
     }
 
     /// Adds the next piece, or returns what is wrong with it.
-    fn piece(&mut self, key: &[u8], piece: &sled::IVec, mark: &Mark) -> Result<(), String> {
+    fn piece(&mut self, key: &[u8], piece: &sled::IVec, mark: &DurableEnd) -> Result<(), String> {
         let parsed = parse_key(key).ok_or_else(|| "a key does not belong to the log".to_owned());
         let (number, place) = parsed?;
         if number < self.meta.first {
@@ -191,7 +197,7 @@ impl SledScan {
     }
 
     /// Verifies and applies the record whose pieces have been collected.
-    fn end_of_record(&mut self, mark: &Mark) -> Result<(), String> {
+    fn end_of_record(&mut self, mark: &DurableEnd) -> Result<(), String> {
         let Some((number, pieces)) = self.current.take() else { return Ok(()) };
         let whole = Bytes::from(pieces.concat());
         let pieces = u32::try_from(pieces.len()).unwrap_or(u32::MAX);
@@ -241,7 +247,7 @@ impl SledScan {
     fn into_log(
         mut self,
         db: Db,
-        watermark: Watermark,
+        watermark: SledWatermark,
     ) -> Result<(SledLog, Recovered), StoreError> {
         let bytes = db.bytes()?;
         let meta = self.meta;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use quorate_protocol::store::StoreError;
-use quorate_state::kv::{Damage, Place, ValueFile, ValueStore, Writer};
+use quorate_state::kv::{Damage, ValueFile, ValueLocation, ValueStore, Writer};
 use quorate_sync::{Mutex, Published, Rank, RwLock};
 
 use self::file::{Folder, StoredFile};
@@ -131,7 +131,7 @@ impl ValueFiles {
         Ok(Head { stored, file })
     }
 
-    fn append_to(&self, head: &Head, values: &[Arc<[u8]>]) -> io::Result<Vec<Place>> {
+    fn append_to(&self, head: &Head, values: &[Arc<[u8]>]) -> io::Result<Vec<ValueLocation>> {
         let start = head.stored.length();
         write_all(&mut &*head.file, values)?;
         // Otherwise one large sync would delay the log's syncs, and the unwritten pages would count
@@ -142,7 +142,7 @@ impl ValueFiles {
         let places = values.iter().map(|value| {
             let length = value.len() as u64;
             end += length;
-            Place::new(Arc::clone(&head.stored) as _, end - length, length)
+            ValueLocation::new(Arc::clone(&head.stored) as _, end - length, length)
         });
         let places = places.collect::<Option<_>>().ok_or(ErrorKind::FileTooLarge)?;
         head.stored.length.store(end, Ordering::Release);
@@ -157,7 +157,11 @@ impl Drop for Head {
 }
 
 impl ValueStore for ValueFiles {
-    fn append(&self, writer: Writer, values: &[Arc<[u8]>]) -> Result<Vec<Place>, StoreError> {
+    fn append(
+        &self,
+        writer: Writer,
+        values: &[Arc<[u8]>],
+    ) -> Result<Vec<ValueLocation>, StoreError> {
         let failed = |error| io_error("write", &self.folder.path, &error);
         let slot = &self.heads[writer as usize];
         // After a failure the file's length is unknown, so the file is not appended to again.
@@ -175,13 +179,13 @@ impl ValueStore for ValueFiles {
         Ok(places)
     }
 
-    fn find(&self, file: u64, offset: u64, length: u64) -> Option<Place> {
+    fn find(&self, file: u64, offset: u64, length: u64) -> Option<ValueLocation> {
         // A new file must not get the number of a missing file that the checkpoint still refers to.
         // The largest number is reserved to mean "no file".
         self.next_number.fetch_max(file.checked_add(1)?, Ordering::Relaxed);
         let file = Arc::clone(self.files.get().get(&file)?);
         let is_within = offset.checked_add(length)? <= file.length();
-        Place::new(file, offset, length).filter(|_| is_within)
+        ValueLocation::new(file, offset, length).filter(|_| is_within)
     }
 
     fn bytes(&self) -> u64 {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_actors::lifecycle::Start;
 use quorate_protocol::types::NodeId;
-use quorate_store::fault_injection::{Trouble, TroubledLog, TroubledSpace};
+use quorate_store::fault_injection::{FaultyLog, FaultySpace, Trouble};
 
 use crate::Error;
 
@@ -40,7 +40,7 @@ pub fn attach_to_playground(start: Start, folder: &Path) -> Result<Start, Error>
     let Start { mut settings, log_store, disk, .. } = start;
     settings.dial = dial;
     settings.playground = Some(folder.to_owned());
-    let log_store = Box::new(TroubledLog { log: log_store, trouble: trouble.clone() });
-    let disk = Box::new(TroubledSpace { space: disk, trouble });
+    let log_store = Box::new(FaultyLog { log: log_store, trouble: trouble.clone() });
+    let disk = Box::new(FaultySpace { space: disk, trouble });
     Ok(Start { settings, log_store, disk, ..start })
 }

@@ -12,7 +12,7 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_proxy::{Delay, Net, Place, Way};
+use quorate_proxy::{Delay, Net, Party, Way};
 use quorate_sync::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
@@ -68,7 +68,7 @@ impl Cluster {
         for id in 1..=MAX_NODES {
             let mut text = String::new();
             for (other, to) in addresses.iter().filter(|(other, _)| **other != id) {
-                let proxy = net.link(Place::Node(id), Place::Node(*other), &to.peer);
+                let proxy = net.link(Party::Node(id), Party::Node(*other), &to.peer);
                 let _ = writeln!(text, "{other} {proxy}");
             }
             write(&dial_file(dir.path(), id), &text)?;

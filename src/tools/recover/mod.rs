@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use bytes::Bytes;
-use quorate_core::startup_check::Verdict;
+use quorate_core::startup_check::StartupCheck;
 use quorate_node::last_heard::known_archives;
 use quorate_protocol::types::Index;
 use quorate_state::kv::backup::Head;
@@ -47,7 +47,7 @@ pub fn recover(
     if let Some(others) = others {
         longest_log::require(frontend, dir, others, data, &found.best)?;
     }
-    damage(&found.verdict).inspect(|damage| frontend.warn(damage));
+    damage(&found.startup_check).inspect(|damage| frontend.warn(damage));
     let missing = missing(dir, &found);
     let Rebuilt { state, from, to, lost_keys, flaws } = found.best;
     let lost = lost_keys.iter().map(|key| format!("the value of {} is lost", quoted(key)));
@@ -109,7 +109,7 @@ pub(crate) fn require_state(dir: &Path, found: &Salvage) -> Result<(), Error> {
     if found.best.to.index > Index(0) {
         return found.best.state.require_keys().map_err(|failure| not_found(failure.message));
     }
-    Err(match damage(&found.verdict) {
+    Err(match damage(&found.startup_check) {
         None => not_found("there is no state in that directory".to_owned()),
         Some(damage) => damaged(format!(
             "{} cannot be recovered: {damage}. Both a usable checkpoint and the log's first entries \
@@ -119,11 +119,11 @@ pub(crate) fn require_state(dir: &Path, found: &Salvage) -> Result<(), Error> {
     })
 }
 
-fn damage(verdict: &Verdict) -> Option<String> {
+fn damage(verdict: &StartupCheck) -> Option<String> {
     match verdict {
-        Verdict::Start => None,
-        Verdict::Repair { cause, .. } => Some(format!("the checkpoint is damaged: {cause}")),
-        Verdict::Stop(damage) => Some(damage.to_string()),
+        StartupCheck::Start => None,
+        StartupCheck::Repair { cause, .. } => Some(format!("the checkpoint is damaged: {cause}")),
+        StartupCheck::Stop(damage) => Some(damage.to_string()),
     }
 }
 

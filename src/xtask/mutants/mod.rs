@@ -7,7 +7,7 @@ mod results;
 mod run_one;
 mod sample;
 
-use results::{Row, Verdict};
+use results::{MutantOutcome, Row};
 use run_one::Bench;
 use sample::Mutant;
 
@@ -47,7 +47,7 @@ pub(crate) fn run(words: &[&str]) -> Result<(), String> {
     let published = results::read(PUBLISHED)?;
     if words.contains(&"--again") {
         let seed = seed.or(published.last().map(|row| row.seed));
-        let is_open = |row: &&Row| Some(row.seed) == seed && row.verdict == Verdict::Survived;
+        let is_open = |row: &&Row| Some(row.seed) == seed && row.verdict == MutantOutcome::Survived;
         return again(&published.iter().filter(is_open).collect::<Vec<_>>(), jobs);
     }
     let seed = seed.unwrap_or_else(|| published.iter().map(|row| row.seed + 1).max().unwrap_or(1));
@@ -57,7 +57,8 @@ pub(crate) fn run(words: &[&str]) -> Result<(), String> {
         results::write(PUBLISHED, &[published, rows.clone()].concat())?;
         println!("added to {PUBLISHED}; `sim --page` writes the pages from it");
     }
-    let survivors: Vec<&Row> = rows.iter().filter(|row| row.verdict != Verdict::Caught).collect();
+    let survivors: Vec<&Row> =
+        rows.iter().filter(|row| row.verdict != MutantOutcome::Caught).collect();
     println!("\nround {seed}: {} of {} were caught", rows.len() - survivors.len(), rows.len());
     survivors.iter().for_each(|row| println!("{}: {}", row.verdict.word(), row.name));
     Ok(())
@@ -85,7 +86,7 @@ fn round(seed: usize, count: usize, jobs: usize, earlier: &[Row]) -> Result<Vec<
         rows.push(Row { seed, commit: commit.clone(), verdict, name: mutant.name.clone(), note });
         results::write(&progress, &rows)?;
     }
-    rows.retain(|row| row.verdict != Verdict::Unviable);
+    rows.retain(|row| row.verdict != MutantOutcome::Unviable);
     rows.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(rows)
 }
@@ -101,7 +102,7 @@ fn again(survivors: &[&Row], jobs: usize) -> Result<(), String> {
             println!("{:<10}{}", "gone", row.name);
         }
         for mutant in found {
-            left += usize::from(bench.judge(mutant)?.0 == Verdict::Survived);
+            left += usize::from(bench.judge(mutant)?.0 == MutantOutcome::Survived);
         }
     }
     if left == 0 { Ok(()) } else { Err(format!("{left} still survive")) }

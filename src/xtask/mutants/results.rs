@@ -7,7 +7,7 @@ use crate::shell;
 const TITLES: &str = "seed\tcommit\tverdict\tmutant\tnote\n";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum MutantOutcome {
     /// It does not compile, and does not count.
     Unviable,
     Caught,
@@ -16,7 +16,7 @@ pub(super) enum Verdict {
     Harmless,
 }
 
-impl Verdict {
+impl MutantOutcome {
     pub(super) fn word(self) -> &'static str {
         match self {
             Self::Unviable => "unviable",
@@ -31,7 +31,7 @@ impl Verdict {
 pub(super) struct Row {
     pub(super) seed: usize,
     pub(super) commit: String,
-    pub(super) verdict: Verdict,
+    pub(super) verdict: MutantOutcome,
     pub(super) name: String,
     /// What caught the mutant, what it breaks, or why it is harmless.
     pub(super) note: String,
@@ -39,7 +39,12 @@ pub(super) struct Row {
 
 impl Row {
     fn parse(line: &str) -> Option<Self> {
-        let verdicts = [Verdict::Unviable, Verdict::Caught, Verdict::Survived, Verdict::Harmless];
+        let verdicts = [
+            MutantOutcome::Unviable,
+            MutantOutcome::Caught,
+            MutantOutcome::Survived,
+            MutantOutcome::Harmless,
+        ];
         let fields: Vec<&str> = line.split('\t').collect();
         let [seed, commit, verdict, name, note] = fields[..] else { return None };
         Some(Self {

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path::PathBuf;
 use std::time::Instant;
 
-use super::results::Verdict;
+use super::results::MutantOutcome;
 use super::sample::{self, Mutant};
 use crate::shell;
 
@@ -46,7 +46,9 @@ impl Bench {
         if read("passed") != commit {
             println!("checking the copy without a mutant; the output is in target/mutants/log");
             let units = "-p quorate-raft -p quorate-state -p quorate-core --lib --run-ignored all";
-            if bench.check(&[units.to_owned(), SPECIFICATION.to_owned()])?.0 != Verdict::Survived {
+            if bench.check(&[units.to_owned(), SPECIFICATION.to_owned()])?.0
+                != MutantOutcome::Survived
+            {
                 return Err(format!("{}\ncommit {commit} fails without a mutant", read("log")));
             }
             write("passed", commit)?;
@@ -60,7 +62,7 @@ impl Bench {
     }
 
     /// Prints and returns the verdict, and what caught the mutant.
-    pub(super) fn judge(&self, mutant: &Mutant) -> Result<(Verdict, String), String> {
+    pub(super) fn judge(&self, mutant: &Mutant) -> Result<(MutantOutcome, String), String> {
         let began = Instant::now();
         self.restore()?;
         write("diff", &mutant.diff)?;
@@ -80,7 +82,7 @@ impl Bench {
         shell::output(&line).map(drop)
     }
 
-    fn check(&self, tests: &[String]) -> Result<(Verdict, String), String> {
+    fn check(&self, tests: &[String]) -> Result<(MutantOutcome, String), String> {
         let jobs = self.jobs;
         let broken = || Err(format!("{}\nthat failure is not a verdict on a mutant", read("log")));
         for choice in tests {
@@ -91,9 +93,9 @@ impl Bench {
             );
             match self.run(&line)? {
                 0 => {}
-                TEST_FAILED => return Ok((Verdict::Caught, failed_test(&read("log")))),
+                TEST_FAILED => return Ok((MutantOutcome::Caught, failed_test(&read("log")))),
                 BUILD_FAILED if is_refused(&read("log")) => {
-                    return Ok((Verdict::Unviable, "-".to_owned()));
+                    return Ok((MutantOutcome::Unviable, "-".to_owned()));
                 }
                 _ => return broken(),
             }
@@ -106,11 +108,13 @@ impl Bench {
             match self.run(&format!("{} {sim}", limited(90)))? {
                 0 => {}
                 // A violation, a failed self-check, a panic, SIGABRT without memory, or SIGXCPU.
-                1 | 2 | 101 | 134 | 152 => return Ok((Verdict::Caught, format!("sim {seeds}"))),
+                1 | 2 | 101 | 134 | 152 => {
+                    return Ok((MutantOutcome::Caught, format!("sim {seeds}")));
+                }
                 _ => return broken(),
             }
         }
-        Ok((Verdict::Survived, "-".to_owned()))
+        Ok((MutantOutcome::Survived, "-".to_owned()))
     }
 
     /// Runs a line in the copy, and returns its exit code.

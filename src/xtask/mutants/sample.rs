@@ -1,6 +1,6 @@
 //! Which mutants a round tries, and in which order.
 
-use super::results::{Row, Verdict};
+use super::results::{MutantOutcome, Row};
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Mutant {
@@ -64,7 +64,7 @@ pub(super) fn shuffled(mut all: Vec<Mutant>, seed: usize, earlier: &[Row]) -> Ve
 pub(super) fn next<'a>(order: &'a [Mutant], count: usize, rows: &[Row]) -> Option<&'a Mutant> {
     let verdict = |it: &Mutant| rows.iter().find(|row| row.name == it.name).map(|row| row.verdict);
     let last = rows.last().map(|row| crate_of(&row.name));
-    let sample = order.iter().filter(|it| verdict(it) != Some(Verdict::Unviable)).take(count);
+    let sample = order.iter().filter(|it| verdict(it) != Some(MutantOutcome::Unviable)).take(count);
     let open = sample.filter(|it| verdict(it).is_none());
     open.min_by_key(|it| (Some(crate_of(&it.name)) != last, &it.name))
 }
@@ -78,7 +78,7 @@ mod tests {
         parse(&(0..30).map(one).collect::<String>())
     }
 
-    fn row(mutant: &Mutant, verdict: Verdict) -> Row {
+    fn row(mutant: &Mutant, verdict: MutantOutcome) -> Row {
         let name = mutant.name.clone();
         Row { seed: 1, commit: String::new(), verdict, name, note: String::new() }
     }
@@ -90,7 +90,10 @@ mod tests {
         let mut rows = Vec::new();
         while let Some(mutant) = next(&order, 10, &rows) {
             let is_broken = order[8..11].contains(mutant);
-            rows.push(row(mutant, if is_broken { Verdict::Unviable } else { Verdict::Caught }));
+            rows.push(row(
+                mutant,
+                if is_broken { MutantOutcome::Unviable } else { MutantOutcome::Caught },
+            ));
         }
         assert_eq!(rows.len(), 13);
         assert!(order[..13].iter().all(|mutant| rows.iter().any(|row| row.name == mutant.name)));
@@ -98,7 +101,7 @@ mod tests {
 
     #[test]
     fn a_mutant_is_recognized_after_its_line_has_moved() {
-        let tried = row(&mutants(1)[4], Verdict::Survived);
+        let tried = row(&mutants(1)[4], MutantOutcome::Survived);
         let moved = mutants(2);
         assert_eq!(find(&moved, &tried.name), [&moved[4]]);
         assert_eq!((moved[4].file(), moved[4].diff.as_str()), ("src/1/a.rs", "-a\n+b\n"));

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_client::{Client, Grant, Role};
-use quorate_harness::proxy::{Delay, Place, Way};
+use quorate_harness::proxy::{Delay, Party, Way};
 use quorate_harness::{Cluster, Setup};
 use tokio::time::sleep;
 
@@ -47,7 +47,7 @@ impl Faults {
     }
 
     fn ways_to_nodes(&self) -> impl Iterator<Item = Way> {
-        self.cluster.ids().into_iter().map(|id| Way::new(Place::Clients, Place::Node(id)))
+        self.cluster.ids().into_iter().map(|id| Way::new(Party::Clients, Party::Node(id)))
     }
 
     pub(super) fn set_round_trip(&self, round_trip_ms: u64) {

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use quorate_protocol::types::{Entry, Index, Moment, Payload, Term};
 use quorate_protocol::wire::client::{ErrorCode, Get, OpResult, Success};
-use quorate_state::kv::{Command, Pacemaker, StateMachine, WriteOp};
+use quorate_state::kv::{ClockProposer, Command, StateMachine, WriteOp};
 
 const TTL_MS: u64 = 1_000;
 
@@ -202,18 +202,18 @@ fn sessions_expire_at_the_same_entry_everywhere() {
 fn the_leaders_time_and_keep_alives_decide_over_sessions() {
     let mut replica = Replica::default();
     let session = replica.register();
-    let mut pacemaker = Pacemaker::default();
+    let mut proposer = ClockProposer::default();
     let second = |seconds: u64| Moment(1_000_000 * seconds);
     let timed = replica.state.timed();
-    pacemaker.follow(second(1), None, timed);
-    assert_eq!(pacemaker.due(second(1), 0), None, "it does not lead");
-    pacemaker.follow(second(1), Some(Term(1)), timed);
-    assert_eq!(pacemaker.due(second(1), 0), None, "it begins to count");
+    proposer.follow(second(1), None, timed);
+    assert_eq!(proposer.due(second(1), 0), None, "it does not lead");
+    proposer.follow(second(1), Some(Term(1)), timed);
+    assert_eq!(proposer.due(second(1), 0), None, "it begins to count");
     for seconds in 2..20 {
         replica.apply(&Command::KeepAlive { session }).expect("the session is alive");
-        let advance_ms = pacemaker.due(second(seconds), 0).expect("an interval has passed");
+        let advance_ms = proposer.due(second(seconds), 0).expect("an interval has passed");
         assert_eq!(advance_ms, 1_000);
-        pacemaker.settled();
+        proposer.settled();
         replica
             .apply(&Command::Clock { advance_ms: advance_ms - 1, renewed: vec![] })
             .expect("time passes");

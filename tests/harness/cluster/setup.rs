@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use super::Cluster;
 use crate::disk::{Disk, Shim};
 use crate::ports::free_addresses;
-use crate::proxy::{Net, Place};
+use crate::proxy::{Net, Party};
 
 /// A builder for a [`Cluster`].
 #[derive(Clone, Debug)]
@@ -155,10 +155,10 @@ impl Setup {
             );
             let mut shown = client.clone();
             if let Some(net) = net {
-                shown = net.link(Place::Clients, Place::Node(*id), client);
+                shown = net.link(Party::Clients, Party::Node(*id), client);
                 let _ = writeln!(text, "client_advertise = \"{shown}\"");
                 let dial = |(other, node): (&u64, &Addresses)| {
-                    let address = net.link(Place::Node(*id), Place::Node(*other), &node.peer);
+                    let address = net.link(Party::Node(*id), Party::Node(*other), &node.peer);
                     format!("{other} = \"{address}\"")
                 };
                 let others = nodes.iter().filter(|(other, _)| *other != id);

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use quorate_protocol::client::Outcome;
 use quorate_protocol::wire::client::{Op, Success};
 use quorate_sim::history::reported_order::{Rule, Violation};
-use quorate_sim::history::wgl::Verdict;
+use quorate_sim::history::wgl::Linearizability;
 use quorate_sim::history::{Operation, reported_order, wgl};
 
 use crate::recorder::Record;
@@ -135,11 +135,11 @@ fn is_stale_read(violation: &Violation) -> bool {
 /// Searches for any valid order. Used when the servers' order is not enough to decide.
 fn search(history: &[Operation], steps: u64, judgement: &mut Judgement) {
     match wgl::check_or_guess(history, steps) {
-        Verdict::Linearizable => {}
-        Verdict::Violation(counterexample) => {
+        Linearizability::Linearizable => {}
+        Linearizability::Violation(counterexample) => {
             judgement.failures.push(format!("violation: {counterexample}"));
         }
-        Verdict::Unknown { key, steps } => {
+        Linearizability::Unknown { key, steps } => {
             judgement.failures.push(format!("undecided: key {key:?} after {steps} steps"));
         }
     }

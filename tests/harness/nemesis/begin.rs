@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::{Awaited, EXIT_TIME, Nemesis, Step, Undo};
 use crate::plan::{Any, More};
-use crate::proxy::{Delay, Place, Rules, Way};
+use crate::proxy::{Delay, Party, Rules, Way};
 
 impl Nemesis<'_> {
     /// Starts a fault. Returns `None` if it cannot start yet.
@@ -226,7 +226,7 @@ impl Nemesis<'_> {
                 self.rule(ways, &Rules::cut(), *ms);
             }
             Fault::Usurp { ms } => {
-                let leader = Place::Node(self.resolve(Target::Leader));
+                let leader = Party::Node(self.resolve(Target::Leader));
                 let touches = |way: &Way| way.from == leader || way.to == leader;
                 let ways: Vec<Way> = self.all_ways().into_iter().filter(touches).collect();
                 for way in &ways {
@@ -277,7 +277,7 @@ impl Nemesis<'_> {
         let leader = self.resolve(Target::Leader);
         let mut ids = self.cluster.ids();
         ids.sort_by_key(|id| *id != leader);
-        ids.into_iter().map(|id| Way::new(Place::Clients, Place::Node(id))).collect()
+        ids.into_iter().map(|id| Way::new(Party::Clients, Party::Node(id))).collect()
     }
 
     fn begin_more(&mut self, more: &More) -> Option<()> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_sim::plan::{Shape, Target};
 
 use super::{Nemesis, Step};
-use crate::proxy::{Delay, Place, Rules, Way};
+use crate::proxy::{Delay, Party, Rules, Way};
 
 impl Nemesis<'_> {
     /// Gives each link between nodes a constant delay. A fault's delay replaces it.
@@ -47,7 +47,7 @@ impl Nemesis<'_> {
 
     /// All links between clients and nodes.
     pub(super) fn client_ways(&self) -> Vec<Way> {
-        let there = |id| Way::new(Place::Clients, Place::Node(id));
+        let there = |id| Way::new(Party::Clients, Party::Node(id));
         self.cluster.ids().into_iter().flat_map(|id| [there(id), there(id).back()]).collect()
     }
 
@@ -70,8 +70,8 @@ impl Nemesis<'_> {
             Shape::Ring => Box::new(move |a, b| a.abs_diff(b) == 1 || a.abs_diff(b) == count - 1),
         };
         let between = |way: &Way| match (way.from, way.to) {
-            (Place::Node(a), Place::Node(b)) => !hears(a, b),
-            (Place::Clients, _) | (_, Place::Clients) => false,
+            (Party::Node(a), Party::Node(b)) => !hears(a, b),
+            (Party::Clients, _) | (_, Party::Clients) => false,
         };
         self.all_ways().into_iter().filter(between).collect()
     }

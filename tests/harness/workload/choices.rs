@@ -1,15 +1,16 @@
 //! Chooses a client's calls.
 //!
-//! Most come from the simulator's [`Habits`]. Each client also appends unique tokens to keys of its
-//! own that are never overwritten, so lost and doubled writes can be counted at the end. Ranges and
-//! transactions write to keys of their own, so a checker of single keys can judge the others.
+//! Most come from the simulator's [`CallGenerator`]. Each client also appends unique tokens to keys
+//! of its own that are never overwritten, so lost and doubled writes can be counted at the end.
+//! Ranges and transactions write to keys of their own, so a checker of single keys can judge the
+//! others.
 
 use bytes::Bytes;
 use quorate_protocol::wire::client::{
     Append, Compare, Delete, DeleteRange, KeyRange, LeaseOp, Op, Put, Range, Relation, Target,
     Transaction,
 };
-use quorate_sim::call_generator::Habits;
+use quorate_sim::call_generator::CallGenerator;
 use quorate_sim::plan::Workload;
 use quorate_sim::random::Chance;
 
@@ -34,7 +35,7 @@ const PAGE: u64 = 10;
 
 /// Chooses one client's calls.
 pub(super) struct Chooser {
-    pub(super) habits: Habits,
+    pub(super) habits: CallGenerator,
     pub(super) chance: Chance,
     client: u64,
     tokens: u64,
@@ -44,7 +45,7 @@ pub(super) struct Chooser {
 impl Chooser {
     pub(super) fn new(seed: u64, client: u64) -> Self {
         let chance = Chance::stream(seed, "tokens", client, 0);
-        Self { habits: Habits::new(seed, client), chance, client, tokens: 0, values: 0 }
+        Self { habits: CallGenerator::new(seed, client), chance, client, tokens: 0, values: 0 }
     }
 
     pub(super) fn next(&mut self, workload: &Workload, generation: u64) -> Op {

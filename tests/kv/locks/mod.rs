@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use quorate_client::{
     Bytes, Client, Error, ErrorCode, Held, LockError, Op, Put, Resolved, Txn, expired,
 };
-use quorate_harness::proxy::{Place, Way};
+use quorate_harness::proxy::{Party, Way};
 use quorate_harness::{Cluster, Running, Setup, TIMEOUT, signal, wait_for};
 use rustix::process::Signal;
 
@@ -146,7 +146,7 @@ async fn a_lost_lock_is_reported_before_its_lease_expires_and_cancels_the_work()
     let work = tokio::spawn(held.run(async |_| std::future::pending::<()>().await));
     let cut = Instant::now();
     for node in cluster.ids() {
-        let way = Way::new(Place::Clients, Place::Node(node));
+        let way = Way::new(Party::Clients, Party::Node(node));
         cluster.net().change(way, |rules| rules.cut = true);
     }
     lost.await;

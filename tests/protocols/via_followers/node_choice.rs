@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_client::{Builder, Client, Watch, Watched};
-use quorate_harness::proxy::{Delay, Place, Rules, Way};
+use quorate_harness::proxy::{Delay, Party, Rules, Way};
 use quorate_harness::{Cluster, run, wait_for};
 use quorate_protocol::wire::client::Relay;
 
@@ -27,7 +27,7 @@ impl Three {
 }
 
 fn way_to(node: u64) -> Way {
-    Way::new(Place::Clients, Place::Node(node))
+    Way::new(Party::Clients, Party::Node(node))
 }
 
 async fn node_of(client: &Client) -> u64 {

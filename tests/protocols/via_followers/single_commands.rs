@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_harness::proxy::{Delay, Place, Way};
+use quorate_harness::proxy::{Delay, Party, Way};
 use quorate_harness::raw::Socket;
 use quorate_harness::{Cluster, wait_for};
 use quorate_protocol::wire::client::{ErrorCode, Grant, Mode, Op};
@@ -23,7 +23,7 @@ async fn commands_end_their_sessions_at_a_leader_and_at_a_follower() {
     three.served(Some(0), Relay::Near).await;
     for node in [three.leader, three.follower] {
         // Delay the link, so that the command exits before its `bye` arrives.
-        let way = Way::new(Place::Clients, Place::Node(node));
+        let way = Way::new(Party::Clients, Party::Node(node));
         let delay = Delay::Fixed(Duration::from_millis(20));
         three.cluster.net().change(way, |rules| rules.delay = delay);
         for line in ["put a 1", "incr a", "append log x", "del a", "lease grant 60s"] {

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use quorate_client::{Builder, Client, Consistency, Error, ErrorCode, Get};
-use quorate_harness::proxy::{Delay, Place, Rules, Way};
+use quorate_harness::proxy::{Delay, Party, Rules, Way};
 use quorate_harness::wait_for;
 
 use super::{TIMEOUT, Three};
 
 fn way_to(node: u64) -> Way {
-    Way::new(Place::Clients, Place::Node(node))
+    Way::new(Party::Clients, Party::Node(node))
 }
 
 fn builder(three: &Three) -> Builder {

@@ -166,7 +166,7 @@ impl NodeStatus {
 
     /// The latest measurement, with the size of the data.
     pub(crate) fn memory_reading(&self) -> Reading {
-        let mark = self.shared.mark();
+        let mark = self.shared.applied_summary();
         Reading {
             used_bytes: self.memory().used_bytes.load(Ordering::Relaxed),
             data_bytes: mark.summary.state_bytes + mark.history.memory_bytes,
@@ -203,7 +203,7 @@ impl NodeStatus {
         let memory = gauge.room.measure.map(|measure| measure());
         let own = self.shared.capacities().own();
         let own = gauge.follow_limit(own, memory.and_then(|it| it.limit_bytes));
-        let mark = self.shared.mark();
+        let mark = self.shared.applied_summary();
         let used = InUse {
             total: memory.map_or(0, |memory| gauge.follow_use(memory)),
             data: mark.summary.state_bytes,

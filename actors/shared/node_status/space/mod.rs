@@ -253,7 +253,8 @@ impl NodeStatus {
     }
 
     fn measure_values(&self) {
-        let history_disk_bytes = self.space.history_room(self.shared.mark().summary.state_bytes);
+        let history_disk_bytes =
+            self.space.history_room(self.shared.applied_summary().summary.state_bytes);
         let node = self.node();
         let own = self.shared.capacities().own();
         self.shared

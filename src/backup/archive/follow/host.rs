@@ -1,12 +1,12 @@
-//! What a follower needs from the program that runs it: requests to nodes, and its messages.
+//! What an archiver needs from the program that runs it: requests to nodes, and its messages.
 
 use std::io::Read;
 use std::time::Duration;
 
-use quorate_core::log_feed::{Excerpt, Mark};
+use quorate_core::log_feed::{Excerpt, StateStamp};
 use quorate_protocol::types::{Index, StoreId};
 
-/// The program that runs a follower.
+/// The program that runs an archiver.
 pub trait Host: Send + Sync {
     /// A client of the nodes, with connections of its own.
     fn connect(&self) -> Box<dyn Nodes>;
@@ -36,7 +36,7 @@ pub trait Complaints: Send {
     fn end(&mut self) -> bool;
 }
 
-/// A follower's requests, each to the node at `address`.
+/// An archiver's requests, each to the node at `address`.
 pub trait Nodes: Sync {
     /// The next entries after an index, and the node's present state. A node with another store
     /// sends no entries.
@@ -47,8 +47,8 @@ pub trait Nodes: Sync {
         &self,
         address: &str,
         after: (StoreId, Index),
-        patience: Duration,
-    ) -> Result<(Excerpt, Mark), String>;
+        time_limit: Duration,
+    ) -> Result<(Excerpt, StateStamp), String>;
 
     /// Begins to download a base.
     ///
@@ -58,14 +58,14 @@ pub trait Nodes: Sync {
         &self,
         address: &str,
         store: StoreId,
-        patience: Duration,
+        time_limit: Duration,
     ) -> Result<Box<dyn Read>, String>;
 
     /// Sends a report, and returns the members' addresses from the answer.
     fn report(&self, address: &str, report: &Report<'_>) -> Option<Vec<String>>;
 }
 
-/// The first answers of a cluster, from which a follower chooses its line.
+/// The first answers of a cluster, from which an archiver chooses its timeline.
 #[derive(Debug)]
 pub struct Contact {
     /// The cluster's name.
@@ -73,7 +73,7 @@ pub struct Contact {
     /// Its store.
     pub store: StoreId,
     /// Its present state.
-    pub mark: Mark,
+    pub mark: StateStamp,
     /// The node that has reported that state.
     pub address: String,
     /// All nodes, in the order in which to ask them.
@@ -87,7 +87,8 @@ pub struct Contact {
 pub struct Report<'a> {
     /// The store that is archived.
     pub store: StoreId,
-    /// The number in the archive's label; 0 if the follower was refused before it had an archive.
+    /// The number in the archive's manifest; 0 if the archiver was refused before it had an
+    /// archive.
     pub id: u64,
     /// The archive's location.
     pub name: &'a str,
@@ -96,7 +97,7 @@ pub struct Report<'a> {
     /// The newest revision that can be restored; 0 for none.
     pub revision: u64,
     /// The lag that raises the alarm.
-    pub patience: Duration,
+    pub time_limit: Duration,
     /// The age of the newest moment that can be restored.
     pub lag_ms: Option<u64>,
     /// Why files cannot be written now.

@@ -10,7 +10,7 @@ use quorate_state::kv::backup::{Head, Reader};
 use quorate_state::kv::in_words;
 
 use super::super::catalog::{Break, Catalog};
-use super::super::checksum::Summed;
+use super::super::checksum::Checksummed;
 use super::super::file_names::{File, Kind, LOST, Moment};
 use super::super::storage::{Storage, catalog, catalog_from, write_whole};
 use super::host::Complaints;
@@ -26,10 +26,10 @@ const REST: u32 = 30;
 /// The longest time between two removals of old files, and between two attempts at a repair.
 const LONGEST_PAUSE: Duration = Duration::from_secs(3_600);
 /// The time limit for each step of a download.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The times are the earliest for each kind of work.
-pub(super) struct Keeper {
+pub(super) struct Maintenance {
     job: Arc<Job>,
     next_attempt: Duration,
     next_base: Duration,
@@ -46,7 +46,7 @@ pub(super) struct Keeper {
     unpruned: Box<dyn Complaints>,
 }
 
-impl Keeper {
+impl Maintenance {
     pub(super) fn new(job: &Arc<Job>) -> Self {
         Self {
             job: Arc::clone(job),
@@ -93,8 +93,8 @@ impl Keeper {
             }
         }
         if let Some(base) = finding.unread {
-            let catalog = catalog_from(&job.storage, job.line, base.last).map_err(failed)?;
-            job.proofs.read(&catalog, base)?;
+            let catalog = catalog_from(&job.storage, job.timeline, base.last).map_err(failed)?;
+            job.read_backs.read(&catalog, base)?;
         } else if finding.base.is_none() && now >= self.next_repair {
             self.write_base(progress).map_err(failed)?;
             // A destination that loses files all the time must not get bases all the time.
@@ -119,13 +119,13 @@ impl Keeper {
             log::debug!(target: LOG_TARGET, "unfinished files were not removed: {error}");
         }
         let catalog = catalog(&job.storage).map_err(failed)?;
-        if let Some(horizon) = catalog.horizon(job.line, job.ages(progress), job.keep) {
-            let bases = catalog.spans(job.line).into_iter().flat_map(|span| span.bases);
+        if let Some(horizon) = catalog.horizon(job.timeline, job.ages(progress), job.keep) {
+            let bases = catalog.spans(job.timeline).into_iter().flat_map(|span| span.bases);
             let old =
                 bases.filter(|it| horizon.has_passed(it) && current.is_none_or(|own| *it <= own));
-            for kept in old.rev().filter(|base| job.proofs.may_be_sound(&catalog, *base)) {
+            for kept in old.rev().filter(|base| job.read_backs.may_be_sound(&catalog, *base)) {
                 let obsolete = catalog.obsolete(kept, horizon);
-                if obsolete.is_empty() || job.proofs.read(&catalog, kept)? {
+                if obsolete.is_empty() || job.read_backs.read(&catalog, kept)? {
                     obsolete
                         .iter()
                         .try_for_each(|it| job.storage.remove(&it.name()))
@@ -138,10 +138,10 @@ impl Keeper {
     }
 
     /// Turns the holes that the archive had at the start into gaps, so that `verify` fails only for
-    /// new damage. A hole that opens later stays a fault until somebody restarts the follower.
+    /// new damage. A hole that opens later stays a fault until somebody restarts the archiver.
     fn record_losses(&mut self, catalog: &Catalog) -> io::Result<()> {
         let (job, Some(inherited)) = (&self.job, self.inherited) else { return Ok(()) };
-        for span in catalog.spans(job.line).iter().filter(|span| span.last < inherited) {
+        for span in catalog.spans(job.timeline).iter().filter(|span| span.last < inherited) {
             if let Some(hole @ Break::Missing(_, last)) = catalog.break_after(span) {
                 let gap =
                     File { fingerprint: LOST, ..job.file(Kind::Gap, span.last, last, span.end) };
@@ -154,7 +154,7 @@ impl Keeper {
     }
 
     fn write_base(&mut self, progress: &Progress) -> io::Result<()> {
-        let Job { line, storage, recipients, host, keep, .. } = &*self.job;
+        let Job { timeline, storage, recipients, host, keep, .. } = &*self.job;
         let began = host.now();
         let address = match self.failures {
             0 => &progress.address,
@@ -163,14 +163,14 @@ impl Keeper {
         let no_base = |why: String| io::Error::other(format!("no base from {address}: {why}"));
         let nodes = host.connect();
         let (head, from) =
-            nodes.base(address, line.store(), PATIENCE).and_then(head_of).map_err(no_base)?;
+            nodes.base(address, timeline.store(), TIMEOUT).and_then(head_of).map_err(no_base)?;
         // Take the time after the state, so that the base has no write later than its time.
         let (_, mark) =
-            nodes.log(address, (StoreId::UNKNOWN, Index(0)), PATIENCE).map_err(no_base)?;
+            nodes.log(address, (StoreId::UNKNOWN, Index(0)), TIMEOUT).map_err(no_base)?;
         let moment = Moment { revision: head.revision, time_ms: mark.time_ms };
         let file = self.job.file(Kind::Base, head.position.index, head.position.index, moment);
         let file = File { fingerprint: recipients.fingerprint(), ..file };
-        let mut out = recipients.encrypt(Summed::new(storage.begin(&file.name())?))?;
+        let mut out = recipients.encrypt(Checksummed::new(storage.begin(&file.name())?))?;
         let bytes = copy_checked(from, &mut out)?.map_err(no_base)?;
         if self.job.has_ended() {
             return Ok(());

@@ -4,13 +4,13 @@
 //! |---|---|
 //! | `tail` | asks the nodes for new entries, and writes them as logs |
 //! | `review` | checks that the newest moment can be restored |
-//! | `keeper` | writes a base when one is missing or due, reads it back, and removes old files |
+//! | `maintenance` | writes a base when one is missing or due, reads it back, and removes old files |
 //! | `reports` | tells each node how far the archive is |
 //!
 //! Each has a thread. They reach clocks, nodes and files only through traits, so `simulation` runs
 //! their steps by a seed.
 //!
-//! The follower keeps no state of its own. After a stop or a crash, it finds its position from the
+//! The archiver keeps no state of its own. After a stop or a crash, it finds its position from the
 //! names of the archive's files.
 
 mod host;
@@ -31,8 +31,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use self::maintenance::Keeper;
-use self::restore_check::Review;
+use self::maintenance::Maintenance;
+use self::restore_check::RestoreCheck;
 use self::shared_state::Job;
 use self::tail::{Ended, Tail};
 use self::timeline::{Earlier, Start};
@@ -60,7 +60,7 @@ pub struct Settings {
 }
 
 /// Writes a cluster's bases and log to an archive.
-pub struct Follower {
+pub struct Archiver {
     storage: Arc<dyn Storage>,
     settings: Settings,
     host: Arc<dyn Host>,
@@ -68,8 +68,8 @@ pub struct Follower {
     archive: OnceLock<u64>,
 }
 
-impl Follower {
-    /// Prepares a follower, and contacts nobody.
+impl Archiver {
+    /// Prepares an archiver, and contacts nobody.
     ///
     /// # Errors
     /// If the destination's name or the settings for S3 cannot be used.
@@ -77,11 +77,11 @@ impl Follower {
         Ok(Self { storage: storage::open(destination)?, settings, host, archive: OnceLock::new() })
     }
 
-    /// Runs until `stops` is set. Calls `contact` before each line.
+    /// Runs until `stops` is set. Calls `contact` before each timeline.
     ///
     /// # Errors
     /// If the first start fails with an error that is not temporary, or the last log cannot be
-    /// written. In between, the follower keeps trying, and the nodes' alarm shows what is wrong.
+    /// written. In between, the archiver keeps trying, and the nodes' alarm shows what is wrong.
     pub fn run<E: From<Error> + Display>(
         &self,
         stops: &AtomicBool,
@@ -102,23 +102,23 @@ impl Follower {
                 Err(error) => return Err(error),
             };
             complaints.end();
-            match self.write_line(&start, stops) {
+            match self.write_timeline(&start, stops) {
                 Ended::Stopped(result) => return result.map_err(E::from),
                 Ended::OtherStore => ended = Some(Earlier::Replaced),
-                Ended::WentBack => ended = Some(Earlier::WentBack(start.line)),
+                Ended::WentBack => ended = Some(Earlier::WentBack(start.timeline)),
             }
         }
         Ok(())
     }
 
-    fn write_line(&self, start: &Start, stops: &AtomicBool) -> Ended {
+    fn write_timeline(&self, start: &Start, stops: &AtomicBool) -> Ended {
         let job = Arc::new(Job::new(self, start));
         let place = self.storage.place();
-        self.host.note(&format!("following into {place}, line {}", start.line.number));
+        self.host.note(&format!("following into {place}, line {}", start.timeline.number));
         let shared = Arc::clone(&job);
         std::thread::spawn(move || progress_reports::keep_reporting(&shared));
-        repeat(&job, Review::new(&job, start), Review::step);
-        repeat(&job, Keeper::new(&job), Keeper::step);
+        repeat(&job, RestoreCheck::new(&job, start), RestoreCheck::step);
+        repeat(&job, Maintenance::new(&job), Maintenance::step);
         let mut tail = Tail::new(&job, start);
         loop {
             match tail.step(stops.load(Ordering::Relaxed)) {

@@ -1,24 +1,24 @@
-//! Keeps a follower from changing an archive that is not its own.
+//! Keeps an archiver from changing an archive that is not its own.
 //!
 //! A wrong mount or a changed bucket can put another archive at the destination at any time. So the
-//! label is read again right before each change. No storage can make the two one step: a swap just
-//! between them lets that one change through.
+//! manifest is read again right before each change. No storage can make the two one step: a swap
+//! just between them lets that one change through.
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
-use super::super::manifest::Label;
+use super::super::manifest::Manifest;
 use super::super::storage::{Listed, Storage, Upload};
 
-/// A storage that refuses every change while it does not hold the archive of `label`.
+/// A storage that refuses every change while it does not hold the archive of `manifest`.
 pub(super) struct Guarded {
     pub(super) storage: Arc<dyn Storage>,
-    pub(super) label: Label,
+    pub(super) manifest: Manifest,
 }
 
 impl Guarded {
     pub(super) fn confirm(&self) -> io::Result<()> {
-        self.label.confirm(&*self.storage)
+        self.manifest.confirm(&*self.storage)
     }
 }
 
@@ -51,7 +51,7 @@ impl Storage for Guarded {
     }
 }
 
-/// Writing a base can take hours, so the label is read again at its end.
+/// Writing a base can take hours, so the manifest is read again at its end.
 struct GuardedUpload<'a> {
     upload: Box<dyn Upload + 'a>,
     guard: &'a Guarded,

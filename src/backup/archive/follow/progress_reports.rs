@@ -9,9 +9,9 @@ use super::host::Report;
 use super::shared_state::Job;
 
 /// The lag that raises the alarm, as a multiple of `--within`.
-const PATIENCE: u32 = 6;
-/// The same after a review has failed, or a follower was refused. The harm may be a review older.
-pub(super) const SHORT_PATIENCE: u32 = 3;
+const ALARM_LAG_FACTOR: u32 = 6;
+/// The same after a review has failed, or an archiver was refused. The harm may be a review older.
+pub(super) const SHORT_ALARM_LAG_FACTOR: u32 = 3;
 
 pub(super) fn keep_reporting(job: &Job) {
     let nodes = job.host.connect();
@@ -38,12 +38,12 @@ pub(super) fn report_of(job: &Job) -> Report<'_> {
     let is_harmed = progress.restorable.is_some() && !progress.is_covered(job.host.now());
     let lag = progress.restorable.map(|(_, at)| job.since(at));
     Report {
-        store: job.line.store(),
-        id: job.storage.label.id,
+        store: job.timeline.store(),
+        id: job.storage.manifest.id,
         name: job.storage.place(),
         index: progress.index,
         revision: progress.restorable.map_or(0, |(revision, _)| revision),
-        patience: job.within * if is_harmed { SHORT_PATIENCE } else { PATIENCE },
+        time_limit: job.within * if is_harmed { SHORT_ALARM_LAG_FACTOR } else { ALARM_LAG_FACTOR },
         lag_ms: lag.map(|lag| lag.as_millis().try_into().unwrap_or(u64::MAX)),
         trouble: progress.log_trouble.or(progress.base_trouble).or(progress.review_trouble),
     }

@@ -1,6 +1,6 @@
 //! Reads files back, and remembers the results until a file changes.
 //!
-//! A follower has no private key. It compares a base with its `.sum`, and an encrypted log
+//! An archiver has no private key. It compares a base with its `.sum`, and an encrypted log
 //! with the checksum that it had when this process wrote it. It cannot rely on other encrypted logs.
 
 use std::collections::BTreeMap;
@@ -13,14 +13,14 @@ use quorate_sync::Mutex;
 use super::super::catalog::Catalog;
 use super::super::file_names::{File, Kind};
 use super::super::reader::{Reader, Unread};
-use super::{Follower, Host};
+use super::{Archiver, Host};
 use crate::encryption::Identities;
 use crate::error::Error;
 
 /// A file that seems unchanged is read again after this time, because a disk can fail silently.
 const LIFETIME: Duration = Duration::from_secs(86_400);
 
-pub(super) struct Proofs {
+pub(super) struct ReadBacks {
     reader: Reader,
     host: Arc<dyn Host>,
     known: Mutex<Known>,
@@ -34,8 +34,8 @@ struct Known {
     read: BTreeMap<File, (bool, Duration)>,
 }
 
-impl Proofs {
-    pub(super) fn new(Follower { storage, host, .. }: &Follower) -> Self {
+impl ReadBacks {
+    pub(super) fn new(Archiver { storage, host, .. }: &Archiver) -> Self {
         let reader = Reader { storage: Arc::clone(storage), identities: Identities::default() };
         Self { reader, host: Arc::clone(host), known: Mutex::default() }
     }

@@ -1,4 +1,4 @@
-//! The state that a follower's tasks share while it writes one line of the archive.
+//! The state that an archiver's tasks share while it writes one timeline of the archive.
 
 use std::io;
 use std::sync::Arc;
@@ -8,37 +8,37 @@ use std::time::Duration;
 use quorate_protocol::types::Index;
 use quorate_sync::{Mutex, MutexGuard};
 
-use super::super::file_names::{File, Kind, LineId, Moment};
+use super::super::file_names::{File, Kind, Moment, TimelineId};
 use super::super::pruning::Ages;
 use super::super::reader::failed;
 use super::ownership_guard::Guarded;
-use super::read_back::Proofs;
+use super::read_back::ReadBacks;
 use super::restore_check::Finding;
 use super::timeline::Start;
-use super::{Follower, Host};
+use super::{Archiver, Host};
 use crate::encryption::Recipients;
 use crate::error::Error;
 
 pub(super) struct Job {
     pub(super) storage: Guarded,
     pub(super) recipients: Recipients,
-    pub(super) line: LineId,
+    pub(super) timeline: TimelineId,
     pub(super) within: Duration,
     pub(super) keep: Duration,
     pub(super) host: Arc<dyn Host>,
-    pub(super) proofs: Proofs,
+    pub(super) read_backs: ReadBacks,
     has_ended: AtomicBool,
     progress: Mutex<Progress>,
 }
 
-/// How far the line has got. Times are by [`Host::now`].
+/// How far the timeline has got. Times are by [`Host::now`].
 #[derive(Clone, Debug, Default)]
 pub(super) struct Progress {
     /// The archive's log reaches this index.
     pub(super) index: Index,
     /// When the last log was written, or else when the job began.
     pub(super) written: Duration,
-    /// The highest index that any file of the line names.
+    /// The highest index that any file of the timeline names.
     pub(super) highest: Index,
     /// How many gaps this process has recorded.
     pub(super) gaps: u64,
@@ -48,7 +48,7 @@ pub(super) struct Progress {
     pub(super) finding: Option<Finding>,
     /// The newest revision that can be restored, and when the cluster had no later one.
     pub(super) restorable: Option<(u64, Duration)>,
-    /// When a node was last asked whose log does not contradict this line.
+    /// When a node was last asked whose log does not contradict this timeline.
     pub(super) compared: Option<Duration>,
     /// The nodes to ask: those known at the start, with the leader last, and then any new members.
     pub(super) addresses: Vec<String>,
@@ -73,8 +73,8 @@ impl Progress {
 }
 
 impl Job {
-    pub(super) fn new(follower: &Follower, start: &Start) -> Self {
-        let Follower { storage, settings, host, .. } = follower;
+    pub(super) fn new(archiver: &Archiver, start: &Start) -> Self {
+        let Archiver { storage, settings, host, .. } = archiver;
         let progress = Progress {
             index: start.index,
             written: host.now(),
@@ -84,13 +84,13 @@ impl Job {
             ..Progress::default()
         };
         Self {
-            storage: Guarded { storage: Arc::clone(storage), label: start.label.clone() },
+            storage: Guarded { storage: Arc::clone(storage), manifest: start.manifest.clone() },
             recipients: settings.recipients.clone(),
-            line: start.line,
+            timeline: start.timeline,
             within: settings.within,
             keep: settings.keep,
             host: Arc::clone(host),
-            proofs: Proofs::new(follower),
+            read_backs: ReadBacks::new(archiver),
             has_ended: AtomicBool::new(false),
             progress: Mutex::new(progress),
         }
@@ -127,9 +127,9 @@ impl Job {
         failed(&self.storage, error)
     }
 
-    /// A file of this line.
+    /// A file of this timeline.
     pub(super) fn file(&self, kind: Kind, after: Index, last: Index, moment: Moment) -> File {
         let is_encrypted = matches!(kind, Kind::Base | Kind::Log) && !self.recipients.is_empty();
-        File { is_encrypted, ..File::new(self.line, kind, after, last, moment) }
+        File { is_encrypted, ..File::new(self.timeline, kind, after, last, moment) }
     }
 }

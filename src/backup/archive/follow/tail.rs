@@ -5,11 +5,11 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_core::log_feed::{Excerpt, FORMAT, Head, Mark, fingerprint};
+use quorate_core::log_feed::{Excerpt, FORMAT, Head, StateStamp, fingerprint};
 use quorate_protocol::types::{Entry, Index, Payload};
 use quorate_state::kv::Command;
 
-use super::super::checksum::Summed;
+use super::super::checksum::Checksummed;
 use super::super::file_names::{File, Kind, Moment};
 use super::super::storage::{Storage, write_whole};
 use super::host::{Complaints, Nodes};
@@ -25,8 +25,8 @@ const MOST_MARKS: usize = 1_024;
 /// that the others lack.
 const GAP_ROUNDS: usize = 10;
 /// How long a node may take in a first round. Each further round waits longer.
-const PATIENCE: Duration = Duration::from_secs(2);
-const LONGEST_PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(2);
+const LONGEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) enum Ended {
     Stopped(Result<(), Error>),
@@ -39,7 +39,7 @@ pub(super) enum Ended {
 struct Misses {
     count: usize,
     /// In this round, the state of each node that no longer has the next entry.
-    trimmed: Vec<Mark>,
+    trimmed: Vec<StateStamp>,
     has_other_store: bool,
 }
 
@@ -57,7 +57,7 @@ pub(super) struct Tail {
     /// When the cluster had that moment, if this process has seen it.
     seen: Option<Duration>,
     /// States that nodes have reported, which wait until all entries up to them have arrived.
-    marks: VecDeque<(Mark, Duration)>,
+    marks: VecDeque<(StateStamp, Duration)>,
     /// When the last log was begun. The first one is due at once.
     written: Option<Duration>,
     stopped: Option<Duration>,
@@ -69,7 +69,7 @@ pub(super) struct Tail {
 
 impl Tail {
     pub(super) fn new(job: &Arc<Job>, start: &Start) -> Self {
-        let (store, after) = (job.line.store(), start.index);
+        let (store, after) = (job.timeline.store(), start.index);
         let head = Head {
             format: FORMAT,
             store,
@@ -123,14 +123,14 @@ impl Tail {
 
     /// Asks one node. Returns whether to ask again at once.
     fn ask(&mut self) -> Result<bool, Ended> {
-        let (addresses, line) = (self.job.progress().addresses.clone(), self.job.line);
+        let (addresses, timeline) = (self.job.progress().addresses.clone(), self.job.timeline);
         let address = &addresses[self.turn % addresses.len()];
         let rounds = u32::try_from(self.misses.count / addresses.len()).unwrap_or(u32::MAX);
-        let patience = LONGEST_PATIENCE.min(PATIENCE.saturating_mul(rounds.saturating_add(1)));
+        let time_limit = LONGEST_TIMEOUT.min(TIMEOUT.saturating_mul(rounds.saturating_add(1)));
         let (last, asked) = (self.pending.last(), self.job.host.now());
         let highest = last.max(self.job.progress().highest);
-        let why = match self.nodes.log(address, (line.store(), last), patience) {
-            Ok((excerpt, _)) if excerpt.head.store != line.store() => {
+        let why = match self.nodes.log(address, (timeline.store(), last), time_limit) {
+            Ok((excerpt, _)) if excerpt.head.store != timeline.store() => {
                 self.misses.has_other_store = true;
                 "it has another store".to_owned()
             }
@@ -167,7 +167,7 @@ impl Tail {
     }
 
     /// Turns to the next node. Once all have been asked, decides whether to record a gap, end the
-    /// line or keep trying.
+    /// timeline or keep trying.
     fn miss(&mut self, why: String) -> Result<bool, Ended> {
         self.turn += 1;
         self.misses.count += 1;
@@ -190,7 +190,7 @@ impl Tail {
         Ok(false)
     }
 
-    fn add(&mut self, entries: Vec<Entry>, mark: (Mark, Duration)) {
+    fn add(&mut self, entries: Vec<Entry>, mark: (StateStamp, Duration)) {
         self.misses = Misses::default();
         self.has_writes = self.has_writes || entries.iter().any(is_write);
         self.pending_bytes += entries.iter().map(Entry::weight).sum::<usize>();
@@ -242,12 +242,12 @@ impl Tail {
     }
 
     fn store(&self, file: File, bytes: &[u8]) -> io::Result<()> {
-        let Job { recipients, storage, proofs, .. } = &*self.job;
-        let mut out = recipients.encrypt(Summed::new(storage.begin(&file.name())?))?;
+        let Job { recipients, storage, read_backs, .. } = &*self.job;
+        let mut out = recipients.encrypt(Checksummed::new(storage.begin(&file.name())?))?;
         out.write_all(bytes)?;
         let out = out.finish()?;
         if file.is_encrypted {
-            proofs.note_written(file, out.sum());
+            read_backs.note_written(file, out.sum());
         }
         out.to.finish()
     }
@@ -260,8 +260,9 @@ impl Tail {
         (self.pending_bytes, self.has_writes) = (0, false);
     }
 
-    /// Records a gap and continues from the cluster's present state. The keeper then writes a base.
-    fn record_gap(&mut self, mark: Mark) -> io::Result<()> {
+    /// Records a gap and continues from the cluster's present state. The maintenance task then
+    /// writes a base.
+    fn record_gap(&mut self, mark: StateStamp) -> io::Result<()> {
         self.write()?;
         let gap = self.job.file(Kind::Gap, self.pending.last(), mark.index, mark.into());
         write_whole(&self.job.storage, &gap.name(), &[])?;

@@ -1,4 +1,4 @@
-//! Decides whether a cluster may write to an archive, in which line, and from which entry on.
+//! Decides whether a cluster may write to an archive, in which timeline, and from which entry on.
 
 use std::io;
 use std::path::Path;
@@ -6,13 +6,13 @@ use std::path::Path;
 use quorate_protocol::types::{Index, StoreId};
 
 use super::super::catalog::Catalog;
-use super::super::file_names::{File, Kind, LineId, Moment};
-use super::super::manifest::{self, Label};
+use super::super::file_names::{File, Kind, Moment, TimelineId};
+use super::super::manifest::{self, Manifest};
 use super::super::reader::failed;
 use super::super::storage;
-use super::Follower;
+use super::Archiver;
 use super::host::{Contact, Report};
-use super::progress_reports::SHORT_PATIENCE;
+use super::progress_reports::SHORT_ALARM_LAG_FACTOR;
 use crate::error::{Cause, Error};
 
 /// A revision above this comes only from a restore, which sets the revision to the time in
@@ -22,107 +22,116 @@ const RESTORED_REVISION: u64 = 10_000_000_000_000;
 /// replacement.
 const OVERLAP_MS: u64 = 60_000;
 
-/// Why this process has ended its previous line.
+/// Why this process has ended its previous timeline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Earlier {
     /// The nodes have another store now.
     Replaced,
-    /// The store no longer has entries that this line has.
-    WentBack(LineId),
+    /// The store no longer has entries that this timeline has.
+    WentBack(TimelineId),
 }
 
-/// Where a follower begins.
+/// Where an archiver begins.
 pub(super) struct Start {
-    pub(super) label: Label,
-    pub(super) line: LineId,
-    /// The line's last entry, and the newest moment that it is known to reach.
+    pub(super) manifest: Manifest,
+    pub(super) timeline: TimelineId,
+    /// The timeline's last entry, and the newest moment that it is known to reach.
     pub(super) index: Index,
     pub(super) fingerprint: u32,
     pub(super) moment: Moment,
     pub(super) newest_base: Index,
-    /// The number of the highest line, if that is another one.
+    /// The number of the highest timeline, if that is another one.
     pub(super) higher: Option<u64>,
     pub(super) contact: Contact,
 }
 
-impl Follower {
-    /// Finds where to begin. If the follower is refused, it has written nothing, and the nodes hear why.
+impl Archiver {
+    /// Finds where to begin. If the archiver is refused, it has written nothing, and the nodes hear
+    /// why.
     pub(super) fn start(&self, contact: Contact, earlier: Option<Earlier>) -> Result<Start, Error> {
         let storage = &*self.storage;
         let failed = |error| failed(storage, &error);
-        let label = Label::read(storage).map_err(failed)?;
+        let manifest = Manifest::read(storage).map_err(failed)?;
         let catalog = storage::catalog(storage).map_err(failed)?;
-        // Otherwise the label and the list might be of two archives.
-        label.iter().try_for_each(|label| label.confirm(storage)).map_err(failed)?;
-        let expected = self.expected(&contact, label.as_ref());
-        let line = self.admit(&contact, earlier, (label.as_ref(), &catalog), expected);
-        let line = line.map_err(|error| self.reported(&contact, expected.unwrap_or(0), error))?;
-        let label = self.label_for(&contact.cluster, label, expected).map_err(failed)?;
-        self.archive.get_or_init(|| label.id);
-        Ok(Start::in_line(line, label, &catalog, contact))
+        // Otherwise the manifest and the list might be of two archives.
+        manifest.iter().try_for_each(|manifest| manifest.confirm(storage)).map_err(failed)?;
+        let expected = self.expected(&contact, manifest.as_ref());
+        let timeline = self.admit(&contact, earlier, (manifest.as_ref(), &catalog), expected);
+        let timeline =
+            timeline.map_err(|error| self.reported(&contact, expected.unwrap_or(0), error))?;
+        let manifest = self.manifest_for(&contact.cluster, manifest, expected).map_err(failed)?;
+        self.archive.get_or_init(|| manifest.id);
+        Ok(Start::in_timeline(timeline, manifest, &catalog, contact))
     }
 
     /// The number of the archive that belongs at the destination, if this process or the cluster knows
     /// one. Followers on several machines may have one path for different archives.
-    fn expected(&self, contact: &Contact, found: Option<&Label>) -> Option<u64> {
+    fn expected(&self, contact: &Contact, found: Option<&Manifest>) -> Option<u64> {
         let is_here = |name: &String| Path::new(name) == Path::new(self.storage.place());
         let known = contact.archives.iter().filter(|(id, name)| *id != 0 && is_here(name));
         let known = known.map(|it| it.0).max_by_key(|id| found.is_some_and(|it| it.id == *id));
         self.archive.get().copied().or(known)
     }
 
-    /// The line to write, or why this cluster must not write here.
+    /// The timeline to write, or why this cluster must not write here.
     fn admit(
         &self,
         contact: &Contact,
         earlier: Option<Earlier>,
-        (label, catalog): (Option<&Label>, &Catalog),
+        (manifest, catalog): (Option<&Manifest>, &Catalog),
         expected: Option<u64>,
-    ) -> Result<LineId, Error> {
+    ) -> Result<TimelineId, Error> {
         let is_new_allowed = self.settings.new_line && earlier.is_none();
         let refusal = |cause, why: &str| {
             let place = self.storage.place();
             Error::new(cause, format!("nothing was written to the archive {place}: {why}"))
         };
-        let line = match label {
+        let timeline = match manifest {
             // The disk may be unmounted, and a new archive would leave a hole in the real one.
             None if expected.is_some() && catalog.files.is_empty() && !is_new_allowed => {
                 return Err(failed(&*self.storage, &manifest::gone()));
             }
             // This holds even with `--new-line`, which is easily left among a service's flags.
-            Some(label) if expected.is_some_and(|id| id != label.id) => {
+            Some(manifest) if expected.is_some_and(|id| id != manifest.id) => {
                 Err(manifest::FOREIGN.into())
             }
-            Some(label) if label.cluster != contact.cluster && !is_new_allowed => Err(format!(
-                "it belongs to the cluster {}. Add --new-line if this cluster replaces that one, as \
+            Some(manifest) if manifest.cluster != contact.cluster && !is_new_allowed => {
+                Err(format!(
+                    "it belongs to the cluster {}. Add --new-line if this cluster replaces that one, as \
                  after etcd's restore. Otherwise choose another destination, and run `quorate backup \
                  forget`",
-                self.host.escape(&label.cluster)
-            )),
+                    self.host.escape(&manifest.cluster)
+                ))
+            }
             _ => choose(catalog, contact.store, contact.mark.revision, earlier, is_new_allowed),
         };
-        let line = line.map_err(|why| refusal(Cause::WrongCluster, &why))?;
+        let timeline = timeline.map_err(|why| refusal(Cause::WrongCluster, &why))?;
         let newest = catalog.files.iter().rfind(|file| file.kind != Kind::Gap);
         let is_clear_unasked = self.settings.recipients.is_empty() && !self.settings.unencrypted;
         if is_clear_unasked && newest.is_some_and(|file| file.is_encrypted) {
             let why = "it is encrypted. Add --encrypt-to, or --unencrypted to go on in clear text";
             return Err(refusal(Cause::WouldBeClear, why));
         }
-        Ok(line)
+        Ok(timeline)
     }
 
-    /// Makes the label name this cluster, so that its later starts and restores need no `--new-line`.
-    /// If this is interrupted, the next start creates the missing label.
-    fn label_for(&self, cluster: &str, found: Option<Label>, id: Option<u64>) -> io::Result<Label> {
+    /// Makes the manifest name this cluster, so that its later starts and restores need no
+    /// `--new-line`. If this is interrupted, the next start creates the missing manifest.
+    fn manifest_for(
+        &self,
+        cluster: &str,
+        found: Option<Manifest>,
+        id: Option<u64>,
+    ) -> io::Result<Manifest> {
         let storage = &*self.storage;
         match found {
-            Some(label) if label.cluster == cluster => Ok(label),
-            Some(label) => {
-                label.confirm(storage)?;
+            Some(manifest) if manifest.cluster == cluster => Ok(manifest),
+            Some(manifest) => {
+                manifest.confirm(storage)?;
                 storage.remove(manifest::NAME)?;
-                Label::create(storage, cluster, Some(label.id))
+                Manifest::create(storage, cluster, Some(manifest.id))
             }
-            None => Label::create(storage, cluster, id),
+            None => Manifest::create(storage, cluster, id),
         }
     }
 
@@ -134,7 +143,7 @@ impl Follower {
             // The nodes go on keeping the entries that they have kept for this archive.
             index: Index(0),
             revision: 0,
-            patience: self.settings.within * SHORT_PATIENCE,
+            time_limit: self.settings.within * SHORT_ALARM_LAG_FACTOR,
             lag_ms: None,
             trouble: Some(error.message.clone()),
         };
@@ -145,46 +154,55 @@ impl Follower {
 }
 
 impl Start {
-    fn in_line(line: LineId, label: Label, catalog: &Catalog, contact: Contact) -> Self {
+    fn in_timeline(
+        timeline: TimelineId,
+        manifest: Manifest,
+        catalog: &Catalog,
+        contact: Contact,
+    ) -> Self {
         let mark = contact.mark;
         // Resume after the last log even if a base is newer: the entries in between are still
         // needed.
-        let logs = catalog.of(line, Kind::Log).chain(catalog.of(line, Kind::Gap));
+        let logs = catalog.of(timeline, Kind::Log).chain(catalog.of(timeline, Kind::Gap));
         let end = logs.max_by_key(|file| (file.last, file.moment));
         let first_base =
-            catalog.of(line, Kind::Base).next().map(|it| File { fingerprint: 0, ..*it });
+            catalog.of(timeline, Kind::Base).next().map(|it| File { fingerprint: 0, ..*it });
         let end = end.or(first_base.as_ref());
         let (index, fingerprint, moment) = end.map_or((mark.index, 0, mark.into()), |file| {
             (file.last, file.fingerprint, file.moment)
         });
-        let newest_base = catalog.of(line, Kind::Base).last().map_or(Index(0), |base| base.last);
-        let higher = catalog.files.last().map(|it| it.line.number).filter(|it| *it > line.number);
-        Self { label, line, index, fingerprint, moment, newest_base, higher, contact }
+        let newest_base =
+            catalog.of(timeline, Kind::Base).last().map_or(Index(0), |base| base.last);
+        let higher =
+            catalog.files.last().map(|it| it.timeline.number).filter(|it| *it > timeline.number);
+        Self { manifest, timeline, index, fingerprint, moment, newest_base, higher, contact }
     }
 }
 
-/// Chooses the line to write. A known store continues its line, unless it may begin a new one to end
-/// a doubt about which line is the newest. A new store gets a new line unasked only if
-/// it was restored from the newest store. Otherwise `restore` could choose a cluster that started
-/// empty after losing its data.
+/// Chooses the timeline to write. A known store continues its timeline, unless it may begin a new
+/// one to end a doubt about which timeline is the newest. A new store gets a new timeline unasked
+/// only if it was restored from the newest store. Otherwise `restore` could choose a cluster that
+/// started empty after losing its data.
 fn choose(
     catalog: &Catalog,
     store: StoreId,
     revision: u64,
     earlier: Option<Earlier>,
     is_new_allowed: bool,
-) -> Result<LineId, String> {
-    let lines = catalog.lines();
-    let next = |line: Option<&LineId>| LineId::new(line.map_or(1, |it| it.number + 1), store);
-    let own = lines.iter().rfind(|line| line.store() == store);
+) -> Result<TimelineId, String> {
+    let timelines = catalog.timelines();
+    let next = |timeline: Option<&TimelineId>| {
+        TimelineId::new(timeline.map_or(1, |it| it.number + 1), store)
+    };
+    let own = timelines.iter().rfind(|timeline| timeline.store() == store);
     if let Some(Earlier::WentBack(ended)) = earlier
         && ended.store() == store
         && own.is_none_or(|own| *own <= ended)
     {
-        return Ok(next(lines.last().max(Some(&ended))));
+        return Ok(next(timelines.last().max(Some(&ended))));
     }
-    let own = own.filter(|_| !is_new_allowed || catalog.newest_lines().iter().eq(own));
-    let (None, Some(newest)) = (own, lines.last()) else {
+    let own = own.filter(|_| !is_new_allowed || catalog.newest_timelines().iter().eq(own));
+    let (None, Some(newest)) = (own, timelines.last()) else {
         return Ok(own.copied().unwrap_or_else(|| next(None)));
     };
     let latest = catalog.latest(*newest);
@@ -205,25 +223,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_restored_successor_begins_a_line_unasked() {
+    fn only_a_restored_successor_begins_a_timeline_unasked() {
         let name =
             "line-0004-0000000000000001/000000000009-9-00000000-r7-20261229T120000.000Z.base";
         let file = File::parse(name, 0).unwrap();
         let catalog = Catalog::from_iter([file]);
-        let line = |store, revision, earlier, is_allowed| {
+        let timeline = |store, revision, earlier, is_allowed| {
             choose(&catalog, StoreId(store), revision, earlier, is_allowed).ok().map(|it| it.number)
         };
         let noon_us = file.moment.time_ms * 1_000;
-        assert_eq!(line(1, 8, None, false), Some(4));
-        assert_eq!(line(2, noon_us + 1, None, false), Some(5));
-        assert_eq!(line(2, 1, None, false), None, "an empty cluster");
-        assert_eq!(line(2, 900, None, false), None, "another cluster of that name");
+        assert_eq!(timeline(1, 8, None, false), Some(4));
+        assert_eq!(timeline(2, noon_us + 1, None, false), Some(5));
+        assert_eq!(timeline(2, 1, None, false), None, "an empty cluster");
+        assert_eq!(timeline(2, 900, None, false), None, "another cluster of that name");
         assert_eq!(
-            line(2, noon_us - 3_600_000_000, None, false),
+            timeline(2, noon_us - 3_600_000_000, None, false),
             None,
             "a drill beside the cluster"
         );
-        assert_eq!(line(2, 1, None, true), Some(5));
-        assert_eq!(line(1, 3, Some(Earlier::WentBack(file.line)), false), Some(5));
+        assert_eq!(timeline(2, 1, None, true), Some(5));
+        assert_eq!(timeline(1, 3, Some(Earlier::WentBack(file.timeline)), false), Some(5));
     }
 }

@@ -18,7 +18,7 @@ use super::{Listed, Storage, Upload};
 use crate::error::{Cause, Error};
 
 pub(super) const PART_BYTES: usize = 8 << 20;
-/// An upload of this age belongs to a follower that was killed.
+/// An upload of this age belongs to an archiver that was killed.
 const ABANDONED: SignedDuration = SignedDuration::from_hours(24);
 
 pub(super) struct Bucket {

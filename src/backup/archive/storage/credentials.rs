@@ -16,7 +16,7 @@ pub(super) const KEYS: [&str; 3] =
     ["aws_access_key_id", "aws_secret_access_key", "aws_session_token"];
 /// The most profiles in a chain of `source_profile`.
 const LONGEST_CHAIN: usize = 8;
-const PROCESS_PATIENCE: Duration = Duration::from_secs(30);
+const PROCESS_TIMEOUT: Duration = Duration::from_secs(30);
 const PROCESS_BYTES: u64 = 1 << 20;
 const POLL: Duration = Duration::from_millis(10);
 
@@ -202,7 +202,7 @@ fn output_of(child: &mut Child) -> io::Result<String> {
     let reader =
         std::thread::Builder::new().spawn(|| io::read_to_string(out).unwrap_or_default())?;
     let began = Instant::now();
-    while began.elapsed() < PROCESS_PATIENCE {
+    while began.elapsed() < PROCESS_TIMEOUT {
         match child.try_wait()? {
             Some(status) if !status.success() => return Err(io::Error::other(status.to_string())),
             Some(_) if reader.is_finished() => return Ok(reader.join().unwrap_or_default()),

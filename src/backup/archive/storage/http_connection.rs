@@ -41,18 +41,18 @@ pub(super) fn agent(settings: &Settings<'_>, has_tls: bool) -> io::Result<Agent>
     Ok(config.build().into())
 }
 
-/// `patience` is how long the server may be silent in the first attempt.
+/// `time_limit` is how long the server may be silent in the first attempt.
 pub(super) fn exchange(
     agent: &Agent,
     request: Request<&[u8]>,
-    patience: Duration,
+    time_limit: Duration,
     attempt: u32,
 ) -> io::Result<Answer> {
     let host = request.uri().host().unwrap_or_default().to_owned();
     let failed = |error| io::Error::other(format!("{host}: {error}"));
     let bytes = request.body().len() as u64;
     let limit = |unseen: u64| {
-        Some((patience + Duration::from_secs(unseen / SLOW_BYTES_PER_SECOND)) * attempt)
+        Some((time_limit + Duration::from_secs(unseen / SLOW_BYTES_PER_SECOND)) * attempt)
     };
     let request = agent
         .configure_request(request)

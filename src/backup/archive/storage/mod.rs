@@ -21,7 +21,7 @@ use std::sync::Arc;
 use quorate_protocol::types::Index;
 
 use super::catalog::Catalog;
-use super::file_names::{File, LineId};
+use super::file_names::{File, TimelineId};
 use crate::error::Error;
 
 /// A file in a listing.
@@ -55,7 +55,7 @@ pub(super) trait Storage: Send + Sync {
     /// Removing a missing file succeeds.
     fn remove(&self, name: &str) -> io::Result<()>;
 
-    /// Frees the space of the files that a killed follower has begun.
+    /// Frees the space of the files that a killed archiver has begun.
     fn tidy(&self) -> io::Result<()>;
 }
 
@@ -88,13 +88,13 @@ pub(super) fn catalog(storage: &dyn Storage) -> io::Result<Catalog> {
     Ok(storage.list("line-")?.iter().filter_map(parse).collect())
 }
 
-/// The files of a line that end at `from` or later, and those of higher lines.
+/// The files of a timeline that end at `from` or later, and those of higher timelines.
 pub(super) fn catalog_from(
     storage: &dyn Storage,
-    line: LineId,
+    timeline: TimelineId,
     from: Index,
 ) -> io::Result<Catalog> {
-    let listed = storage.list_after("line-", &format!("{line}/{:012}", from.0))?;
+    let listed = storage.list_after("line-", &format!("{timeline}/{:012}", from.0))?;
     Ok(listed.iter().filter_map(parse).collect())
 }
 

@@ -20,9 +20,9 @@ use super::{endpoint, http_connection};
 const ATTEMPTS: u32 = 10;
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 /// Short, because the archive's lag grows while a log waits.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 /// Reads may share a slow link, on which each gets its turn only rarely.
-const READ_PATIENCE: Duration = Duration::from_secs(20);
+const READ_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a signature is valid. This also allows for a clock that is behind the server's.
 const SIGNED_SECONDS: u64 = 3_600;
 
@@ -44,13 +44,13 @@ pub(super) struct Call<'a> {
     pub(super) headers: &'a [(&'a str, &'a str)],
     pub(super) body: &'a [u8],
     /// How long the server may be silent in the first attempt.
-    pub(super) patience: Duration,
+    pub(super) time_limit: Duration,
 }
 
 impl<'a> Call<'a> {
     pub(super) fn new(method: Method, key: &'a str, query: &'a [(&'a str, &'a str)]) -> Self {
-        let patience = if method == Method::Get { READ_PATIENCE } else { PATIENCE };
-        Self { method, key, query, headers: &[], body: &[], patience }
+        let time_limit = if method == Method::Get { READ_TIMEOUT } else { TIMEOUT };
+        Self { method, key, query, headers: &[], body: &[], time_limit }
     }
 }
 
@@ -96,7 +96,8 @@ impl Server {
         // Read the files each time, because another program may renew the credentials there.
         let credentials = self.credentials.get(&self.environment.settings()?, Timestamp::now())?;
         let request = self.signed(call, &credentials)?;
-        let error = match http_connection::exchange(&self.agent, request, call.patience, attempt) {
+        let error = match http_connection::exchange(&self.agent, request, call.time_limit, attempt)
+        {
             Ok(answer) if s3_response::is_success(call.method, &answer) => return Ok(answer),
             Ok(answer) if s3_response::blames_credentials(&answer) => {
                 self.credentials.forget(&credentials);

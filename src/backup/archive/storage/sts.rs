@@ -16,7 +16,7 @@ use super::credentials::{Grant, Source, credentials_of};
 use super::s3_response::{self, text_of};
 use super::{endpoint, http_connection};
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, PartialEq)]
 pub(super) struct Role {
@@ -71,7 +71,7 @@ impl Role {
         let request = headers.iter().fold(request, |it, (name, value)| it.header(*name, value));
         let request = request.body(form.as_bytes()).map_err(|it| invalid(format!("STS: {it}")))?;
         let agent = http_connection::agent(settings, self.server.scheme_str() == Some("https"))?;
-        let answer = http_connection::exchange(&agent, request, PATIENCE, 1)?;
+        let answer = http_connection::exchange(&agent, request, TIMEOUT, 1)?;
         if !answer.status().is_success() {
             return Err(s3_response::refusal("STS", &answer));
         }

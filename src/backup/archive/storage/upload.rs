@@ -24,7 +24,7 @@ use super::{Storage, Upload};
 /// How long the writer waits for the previous part.
 const LONGEST_WAIT: Duration = Duration::from_secs(5);
 /// How long the server may take to join the parts.
-const JOIN_PATIENCE: Duration = Duration::from_secs(60);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A part's number and entity tag.
 type Sent = (usize, String);
@@ -140,7 +140,7 @@ impl<'a> Parts<'a> {
         let body = format!("<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>");
         let query = [("uploadId", self.upload.as_deref().unwrap_or_default())];
         let post = Call::new(Method::Post, key, &query);
-        let post = Call { body: body.as_bytes(), patience: JOIN_PATIENCE, ..post };
+        let post = Call { body: body.as_bytes(), time_limit: JOIN_TIMEOUT, ..post };
         self.create(post, |it| xml(it.body(), "CompleteMultipartUpload", |_| ()))
     }
 
@@ -184,7 +184,7 @@ impl Upload for Parts<'_> {
         self.send_rest()?;
         match self.complete(&key) {
             Ok(()) => self.upload = None,
-            // Another follower was first, or an attempt succeeded and its answer was lost.
+            // Another archiver was first, or an attempt succeeded and its answer was lost.
             Err(_) if self.bucket.list(&self.name)?.iter().any(|it| it.name == self.name) => {}
             Err(error) => return Err(error),
         }

@@ -53,7 +53,7 @@ fn end_of(spans: &[Covered]) -> String {
 
 fn print(Summary { spans, bytes, bases, logs, encrypted, .. }: &Summary) -> Result<(), Failed> {
     for span in spans {
-        print_line(format_args!("line {}: from {} to {}", span.line, span.begin, span.end))?;
+        print_line(format_args!("line {}: from {} to {}", span.timeline, span.begin, span.end))?;
         if let Some(why) = &span.gap {
             print_line(format_args!("  then a gap: {why}"))?;
         }
@@ -65,7 +65,7 @@ fn print(Summary { spans, bytes, bases, logs, encrypted, .. }: &Summary) -> Resu
 fn span_as_json(span: &Covered) -> Value {
     let moment = |it: Moment| json!({"revision": it.revision, "time_ms": it.time_ms});
     json!({
-        "line": span.line, "from": moment(span.begin), "to": moment(span.end),
+        "line": span.timeline, "from": moment(span.begin), "to": moment(span.end),
         "bases": span.bases, "logs": span.logs, "gap": span.gap,
     })
 }

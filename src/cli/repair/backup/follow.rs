@@ -1,11 +1,11 @@
-//! `backup follow`: finds the cluster, and runs an archive's [`Follower`] until a signal arrives.
+//! `backup follow`: finds the cluster, and runs an archive's [`Archiver`] until a signal arrives.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
-use quorate_backup::archive::follow::{Complaints, Contact, Follower, Host, Nodes, Settings};
-use quorate_core::log_feed::Mark;
+use quorate_backup::archive::follow::{Archiver, Complaints, Contact, Host, Nodes, Settings};
+use quorate_core::log_feed::StateStamp;
 use quorate_protocol::types::StoreId;
 use quorate_protocol::wire::client::Status;
 use quorate_tools::http::refusal::{Refusal, plain};
@@ -32,10 +32,10 @@ pub(super) fn follow(common: &Common, args: &FollowArgs) -> Result<(), Failed> {
     };
     let host =
         Arc::new(Process { json: common.json(), is_quiet: common.quiet, started: Instant::now() });
-    let follower = Follower::new(&args.destination, settings, host)?;
+    let archiver = Archiver::new(&args.destination, settings, host)?;
     let stops = stop_flag().map_err(|error| Failed::file("the signal handlers", &error))?;
     let is_temporary = |failed: &Failed| matches!(failed.exit, exit::UNREACHABLE | exit::DISK);
-    follower.run(&stops, || contact(common), is_temporary)
+    archiver.run(&stops, || contact(common), is_temporary)
 }
 
 struct Process {
@@ -96,7 +96,7 @@ fn first_mark(
     common: &Common,
     addresses: &[String],
     store: StoreId,
-) -> Result<(String, Mark), Failed> {
+) -> Result<(String, StateStamp), Failed> {
     let mut reasons = Vec::new();
     let mut refusal = None;
     for address in addresses {

@@ -1,4 +1,4 @@
-//! A follower's requests to one node.
+//! An archiver's requests to one node.
 
 use std::io::Read;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_backup::archive::follow::{Nodes, Report};
 use quorate_client::Consistency;
 use quorate_client::download::Request;
-use quorate_core::log_feed::{Excerpt, Mark};
+use quorate_core::log_feed::{Excerpt, StateStamp};
 use quorate_protocol::types::{Index, StoreId};
 use quorate_tools::http::refusal::plain;
 use ureq::{Agent, RequestBuilder};
@@ -30,7 +30,7 @@ impl Nodes for OverHttp {
         address: &str,
         after: (StoreId, Index),
         patience: Duration,
-    ) -> Result<(Excerpt, Mark), String> {
+    ) -> Result<(Excerpt, StateStamp), String> {
         log(&self.0, address, after, patience).map_err(|error| plain(&error))
     }
 
@@ -66,7 +66,7 @@ fn path_of(report: &Report<'_>) -> String {
         percent(report.name.as_bytes()),
         report.index.0,
         report.revision,
-        report.patience.as_millis(),
+        report.time_limit.as_millis(),
     );
     if let Some(lag_ms) = report.lag_ms {
         path += &format!("&lag_ms={lag_ms}");
@@ -91,7 +91,7 @@ fn log(
     address: &str,
     (store, after): (StoreId, Index),
     patience: Duration,
-) -> Result<(Excerpt, Mark), ureq::Error> {
+) -> Result<(Excerpt, StateStamp), ureq::Error> {
     let url = url(address, &format!("/v1/log?store={}&after={}", store.0, after.0));
     let request =
         shows_token(agent.get(url)).config().max_redirects(0).timeout_global(Some(patience));
@@ -108,7 +108,7 @@ pub(super) fn mark(
     agent: &Agent,
     address: &str,
     patience: Duration,
-) -> Result<(StoreId, Mark), ureq::Error> {
+) -> Result<(StoreId, StateStamp), ureq::Error> {
     let (excerpt, mark) = log(agent, address, (StoreId::UNKNOWN, Index(0)), patience)?;
     Ok((excerpt.head.store, mark))
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use quorate_backup::etcd_directory::EtcdDirectory;
 use quorate_core::start::{Answers, Decision, EtcdFlags, Files, Flags, Member, decide};
-use quorate_core::startup_check::Verdict;
+use quorate_core::startup_check::StartupCheck;
 use quorate_protocol::types::Index;
 use quorate_tools::etcd_launcher::read_and_decide;
 use quorate_tools::offline::{offline, refused_start, unusable};
@@ -79,7 +79,7 @@ fn own_data(common: &Common, path: &Path, flags: &Flags) -> Result<(), Failed> {
     findings.note(format_args!("log         {}", describe_log(&found)))?;
     findings.note(format_args!("checkpoint  {}", describe_checkpoint(&found)))?;
     let files = survey(path).map_err(|error| unusable(&error))?;
-    let files = Files { verdict: Some(found.verdict.clone()), ..files };
+    let files = Files { startup_check: Some(found.startup_check.clone()), ..files };
     let decision = decide(&files, flags, &Answers::default());
     findings.problems.extend(problem(common, &data, &found, &decision, &files)?);
     findings.problems.extend(quarantine::objection(path));
@@ -101,8 +101,8 @@ fn own_data(common: &Common, path: &Path, flags: &Flags) -> Result<(), Failed> {
 }
 
 fn describe_log(found: &Examined) -> String {
-    let log = match (&found.verdict, &found.log) {
-        (Verdict::Stop(damage), _) => return damage.to_string(),
+    let log = match (&found.startup_check, &found.log) {
+        (StartupCheck::Stop(damage), _) => return damage.to_string(),
         (_, None) => return "none yet".to_owned(),
         (_, Some(log)) => log.found(),
     };
@@ -122,8 +122,10 @@ fn describe_log(found: &Examined) -> String {
 }
 
 fn describe_checkpoint(found: &Examined) -> String {
-    match (&found.verdict, &found.checkpoint) {
-        (Verdict::Repair { cause, .. }, _) | (_, Err(cause)) => format!("cannot be used: {cause}"),
+    match (&found.startup_check, &found.checkpoint) {
+        (StartupCheck::Repair { cause, .. }, _) | (_, Err(cause)) => {
+            format!("cannot be used: {cause}")
+        }
         (_, Ok(loaded)) if loaded.state.applied() == Index(0) => "none yet".to_owned(),
         (_, Ok(loaded)) => {
             let summary = loaded.state.summary();

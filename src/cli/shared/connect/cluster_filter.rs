@@ -1,9 +1,9 @@
 //! Stops commands that ask each node, or use HTTP, from using another cluster's nodes. The rules
-//! are those of every client, in [`Home`].
+//! are those of every client, in [`ClusterCheck`].
 
 use std::time::Duration;
 
-use quorate_protocol::client::{Home, Verdict};
+use quorate_protocol::client::{ClusterCheck, HelloDecision};
 use quorate_protocol::wire::client::{ErrorCode, Introduction, Status};
 use quorate_tools::http::refusal::{Refusal, plain};
 use serde_json::Value;
@@ -18,7 +18,7 @@ const STATUS_BYTES: u64 = 1 << 20;
 /// Filters out the nodes of other clusters, and warns of each once.
 pub(crate) struct ClusterFilter {
     pub(crate) endpoints: Vec<String>,
-    home: Home,
+    check: ClusterCheck,
     timeout: Duration,
     json: bool,
 }
@@ -30,28 +30,33 @@ impl ClusterFilter {
     pub(crate) fn new(common: &Common) -> Result<Self, Failed> {
         let (endpoints, cluster) = target(common)?;
         let timeout = Duration::from_millis(common.timeout_ms);
-        Ok(Self { home: Home::new(cluster, &endpoints), endpoints, timeout, json: common.json() })
+        Ok(Self {
+            check: ClusterCheck::new(cluster, &endpoints),
+            endpoints,
+            timeout,
+            json: common.json(),
+        })
     }
 
     /// The cluster's name, if it was given or has been found.
     pub(crate) fn cluster(&self) -> Option<&str> {
-        self.home.name()
+        self.check.name()
     }
 
     /// Records a node's cluster. Do this for all nodes before the first [`Self::admit`].
     pub(crate) fn hear(&mut self, address: &str, cluster: &str) {
-        self.home.hear(address, &naming(cluster));
+        self.check.hear(address, &naming(cluster));
     }
 
     /// Decides whether a node may be used. Fails if no cluster is named and the endpoints disagree.
     pub(crate) fn admit(&mut self, address: &str, cluster: &str) -> Result<Admitted, Failed> {
-        let verdict = self.home.conclude(address, &naming(cluster), &[]);
-        self.follow(verdict)
+        let decision = self.check.conclude(address, &naming(cluster), &[]);
+        self.follow(decision)
     }
 
     /// Records the store in a node's status. Do this for all nodes before [`Self::admit_store`].
     pub(crate) fn hear_status(&mut self, address: &str, status: &Status) {
-        self.home.hear(address, &introduced(status));
+        self.check.hear(address, &introduced(status));
     }
 
     /// Decides whether to use a member whose address is not among the endpoints. A report without a
@@ -62,11 +67,11 @@ impl ClusterFilter {
         address: &str,
         status: &Status,
     ) -> Result<Admitted, Failed> {
-        if !self.home.has_other_store(address) || !status.conflicts.is_empty() {
+        if !self.check.has_other_store(address) || !status.conflicts.is_empty() {
             return Ok(Ok(()));
         }
-        let verdict = self.home.judge_store(address, &introduced(status));
-        self.follow(verdict)
+        let decision = self.check.judge_store(address, &introduced(status));
+        self.follow(decision)
     }
 
     /// Like [`Self::admit`], but asks the other endpoints for their names over HTTP.
@@ -88,20 +93,20 @@ impl ClusterFilter {
         // The node that redirected has just been asked, so asking more nodes would not help.
         match self.judge(address, &reply)? {
             Ok(()) => {
-                let verdict = self.home.judge_store(address, &reply);
-                self.follow(verdict)
+                let decision = self.check.judge_store(address, &reply);
+                self.follow(decision)
             }
             refused => Ok(refused),
         }
     }
 
     fn judge(&mut self, address: &str, reply: &Introduction) -> Result<Admitted, Failed> {
-        let mut verdict = self.home.judge(address, reply);
-        if let Verdict::Ask(others) = verdict {
-            let answers = self.ask_all(&others, self.home.patience().min(self.timeout));
-            verdict = self.home.conclude(address, reply, &answers);
+        let mut decision = self.check.judge(address, reply);
+        if let HelloDecision::Ask(others) = decision {
+            let answers = self.ask_all(&others, self.check.time_limit().min(self.timeout));
+            decision = self.check.conclude(address, reply, &answers);
         }
-        self.follow(verdict)
+        self.follow(decision)
     }
 
     fn ask_all(&mut self, addresses: &[String], timeout: Duration) -> Vec<Introduction> {
@@ -110,7 +115,7 @@ impl ClusterFilter {
             let asking = addresses.iter().map(|it| (it, scope.spawn(move || ask(it, timeout))));
             for (address, answer) in asking.collect::<Vec<_>>() {
                 if let Ok(Ok(reply)) = answer.join() {
-                    self.home.hear(address, &reply);
+                    self.check.hear(address, &reply);
                     answers.push(reply);
                 }
             }
@@ -118,15 +123,15 @@ impl ClusterFilter {
         answers
     }
 
-    fn follow(&mut self, verdict: Verdict) -> Result<Admitted, Failed> {
-        for warning in self.home.take_warnings() {
+    fn follow(&mut self, decision: HelloDecision) -> Result<Admitted, Failed> {
+        for warning in self.check.take_warnings() {
             warn(self.json, &warning);
         }
-        match verdict {
-            Verdict::Believe => Ok(Ok(())),
-            Verdict::PassOver(reason) => Ok(Err(reason)),
-            Verdict::Refuse(failure) => Err(quorate_client::Error::from(failure).into()),
-            Verdict::Ask(_) => unreachable!("the questions have been asked"),
+        match decision {
+            HelloDecision::Believe => Ok(Ok(())),
+            HelloDecision::PassOver(reason) => Ok(Err(reason)),
+            HelloDecision::Refuse(failure) => Err(quorate_client::Error::from(failure).into()),
+            HelloDecision::Ask(_) => unreachable!("the questions have been asked"),
         }
     }
 }

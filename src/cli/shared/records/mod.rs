@@ -7,7 +7,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use quorate_client::Limits;
-use quorate_protocol::wire::client::is_line_key;
+use quorate_protocol::wire::client::is_wait_queue_key;
 
 use crate::cli::shared::output::{Failed, exit};
 use crate::cli::shared::stderr::say;
@@ -323,7 +323,7 @@ impl Records {
         if self.skip_leased && self.had_lease {
             return Some("keys that had a lease are left out");
         }
-        is_line_key(&record.key).then_some(
+        is_wait_queue_key(&record.key).then_some(
             "the keys of clients that hold or wait for locks, elections and queues are left out: \
              without their owners they would block other clients for ever",
         )

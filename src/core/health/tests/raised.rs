@@ -16,8 +16,8 @@ fn following() -> raft::Status {
     raft::Status { leader: Some(NodeId(1)), ..node.status() }
 }
 
-fn signs<'a>(raft: &'a raft::Status, findings: &'a Findings) -> Signs<'a> {
-    Signs {
+fn inputs<'a>(raft: &'a raft::Status, findings: &'a Findings) -> AlarmInputs<'a> {
+    AlarmInputs {
         now: Moment(0),
         unix_ms: 1,
         raft,
@@ -44,11 +44,11 @@ fn slow_disk() -> Findings {
 
 /// Asserts that exactly this alarm is raised, with these words in its explanation.
 #[track_caller]
-fn assert_raises(signs: &Signs<'_>, name: &str, words: &str) {
-    let causes = signs.causes();
+fn assert_raises(inputs: &AlarmInputs<'_>, name: &str, words: &str) {
+    let causes = inputs.causes();
     let alarms_since = [(name.to_owned(), "noon".to_owned())].into();
     let status = Status {
-        alarms: signs.alarms(&causes),
+        alarms: inputs.alarms(&causes),
         causes,
         alarms_since,
         free_bytes: 3 << 20,
@@ -72,24 +72,28 @@ fn each_sign_raises_its_alarm_and_no_other() {
     let hanging = raft::Status { disk_lags: true, ..following() };
     let empty = raft::Status { lacks_state: true, ..following() };
     let nothing = Findings::default();
-    let well = || signs(&raft, &nothing);
+    let well = || inputs(&raft, &nothing);
     assert!(well().alarms(&well().causes()).is_empty());
     let inode_shortage = Some("3 inodes".to_owned());
     let duplicate = Some((NodeId(3), ["a".into(), "b".into()]));
-    let stuck = |name| Signs { stuck: Stuck::among([(name, 10)]), ..well() };
-    for (signs, name, words) in [
-        (Signs { lacks_bytes: true, ..well() }, LOW_SPACE, "n2 has 3 MiB of disk left"),
-        (Signs { lacks_bytes: true, ..well() }, LOW_SPACE, "would refuse writes as a leader"),
-        (Signs { lacks_bytes: true, inode_shortage, ..well() }, LOW_SPACE, "n2 has 3 inodes"),
-        (Signs { is_full: true, ..well() }, QUOTA_REACHED, "the store is full"),
-        (Signs { certificate_ends: true, ..well() }, CERTIFICATE_ENDS, "certs node 2 --renew"),
-        (Signs { duplicate, ..well() }, wire::DUPLICATE_MEMBER, "n3, at a and b"),
-        (Signs { raft: &hanging, ..well() }, DISK_HANGS, "quorate member replace 2"),
-        (Signs { raft: &empty, ..well() }, LACKS_STATE, "n2 has lost its state"),
+    let stuck = |name| AlarmInputs { stuck: Stuck::among([(name, 10)]), ..well() };
+    for (inputs, name, words) in [
+        (AlarmInputs { lacks_bytes: true, ..well() }, LOW_SPACE, "n2 has 3 MiB of disk left"),
+        (AlarmInputs { lacks_bytes: true, ..well() }, LOW_SPACE, "would refuse writes as a leader"),
+        (AlarmInputs { lacks_bytes: true, inode_shortage, ..well() }, LOW_SPACE, "n2 has 3 inodes"),
+        (AlarmInputs { is_full: true, ..well() }, QUOTA_REACHED, "the store is full"),
+        (
+            AlarmInputs { certificate_ends: true, ..well() },
+            CERTIFICATE_ENDS,
+            "certs node 2 --renew",
+        ),
+        (AlarmInputs { duplicate, ..well() }, wire::DUPLICATE_MEMBER, "n3, at a and b"),
+        (AlarmInputs { raft: &hanging, ..well() }, DISK_HANGS, "quorate member replace 2"),
+        (AlarmInputs { raft: &empty, ..well() }, LACKS_STATE, "n2 has lost its state"),
         (stuck("log"), THREAD_STUCK, "a stuck thread (log): restart"),
         (stuck("checkpoint"), wire::UPKEEP_STUCK, "a stuck thread (checkpoint)"),
     ] {
-        assert_raises(&signs, name, words);
+        assert_raises(&inputs, name, words);
     }
 }
 
@@ -108,10 +112,10 @@ fn each_finding_raises_its_alarm_and_no_other() {
         (found(|it| it.archives.hear(ArchiveReport::default(), 0)), wire::ARCHIVE_LAGS, "silent"),
         (slow_disk(), wire::SLOW_DISK, "has a slow disk"),
     ] {
-        assert_raises(&signs(&following(), &findings), name, words);
+        assert_raises(&inputs(&following(), &findings), name, words);
     }
     let broken = raft::Status { disk_lags: true, lacks_state: true, ..following() };
-    assert_raises(&signs(&broken, &found(|it| it.directory = why())), DIRECTORY_LOST, "two lines");
+    assert_raises(&inputs(&broken, &found(|it| it.directory = why())), DIRECTORY_LOST, "two lines");
 }
 
 #[test]

@@ -4,7 +4,7 @@ mod published;
 mod throttling;
 
 use super::*;
-use crate::applied_watermark::{Floor, PATIENCE};
+use crate::applied_watermark::{AppliedWatermark, WAIT_TIMEOUT};
 use crate::capacity::{Capacities, Capacity, Policy};
 use crate::feature_levels::Levels;
 use quorate_protocol::types::{Entry, Member, Membership, NodeId, Payload, Position, Term};
@@ -145,7 +145,10 @@ impl Solo {
                     let answer = |((index, to), result)| (to, Outcome { index, result });
                     self.answers.extend(waiter.zip(result).map(answer));
                 }
-                self.shared.set_mark(Mark::of(&self.state, Floor::default()));
+                self.shared.set_applied_summary(AppliedSummary::of(
+                    &self.state,
+                    AppliedWatermark::default(),
+                ));
                 inputs.push(Input::Applied(Applied::of(&self.state, 0, self.apply_time)));
             }
             inputs.extend(effects.look_up.map(|it| Input::LookedUp(look_up(&self.state, &it))));
@@ -162,7 +165,7 @@ impl Solo {
     /// Sends a write of session 9 over a connection that acknowledges nothing, and waits for its answer.
     fn send(&mut self, id: u64, op: WriteOp) -> Result<(), Failure> {
         let command = Command::Write { session: 9, id, acked: 0, value_bytes: 10, op }.encode();
-        let place = Some(crate::write_order::Place { id, acked: 0, in_session: true });
+        let place = Some(crate::write_order::WritePosition { id, acked: 0, in_session: true });
         self.run(Input::Propose(vec![Proposal { command, reply: id, place }]));
         self.tick(5);
         self.answers.pop().filter(|(to, _)| *to == id).unwrap().1.result.map(drop)
@@ -191,7 +194,7 @@ fn only_a_store_that_an_older_version_has_written_gets_no_times_unasked() {
     let has_times = |old: &[bytes::Bytes], starts_times| {
         let mut solo = Solo::leader(old, starts_times);
         solo.put();
-        solo.shared.mark().history.has_times
+        solo.shared.applied_summary().history.has_times
     };
     assert!(has_times(&[], false));
     assert!(!has_times(&[put()], false));
@@ -254,24 +257,27 @@ fn a_checkpoint_is_due_by_the_time_of_the_entries_and_sooner_when_the_node_is_id
 }
 
 #[test]
-fn a_read_below_the_floor_waits_for_it_but_not_for_ever() {
+fn a_read_below_the_watermark_waits_for_it_but_not_for_ever() {
     let Solo { shared, state, .. } = Solo::leader(&[], false);
     let later = Position { term: Term(9), index: Index(9) };
-    shared.set_mark(Mark::of(&state, Floor::at_start(Some(later), &Boot::default())));
+    shared.set_applied_summary(AppliedSummary::of(
+        &state,
+        AppliedWatermark::at_start(Some(later), &Boot::default()),
+    ));
     let mut reads = Reads::default();
-    for now in [NOW, NOW + PATIENCE] {
+    for now in [NOW, NOW + WAIT_TIMEOUT] {
         assert_eq!(reads.ask(&shared, now, vec![(Index(0), ReadOp::Tokens)]), []);
     }
     assert_eq!(reads.ready(&shared, NOW), []);
-    assert_eq!(reads.overdue(NOW + PATIENCE).count(), 1);
-    shared.set_mark(Mark::of(&state, Floor::default()));
-    assert_eq!(reads.ready(&shared, NOW + PATIENCE), [ReadOp::Tokens]);
+    assert_eq!(reads.overdue(NOW + WAIT_TIMEOUT).count(), 1);
+    shared.set_applied_summary(AppliedSummary::of(&state, AppliedWatermark::default()));
+    assert_eq!(reads.ready(&shared, NOW + WAIT_TIMEOUT), [ReadOp::Tokens]);
 }
 
 #[test]
 fn only_a_write_that_will_be_resent_holds_up_later_ones() {
     let write = |id| {
-        let place = Some(crate::write_order::Place { id, acked: 0, in_session: true });
+        let place = Some(crate::write_order::WritePosition { id, acked: 0, in_session: true });
         Proposal { command: put(), reply: id, place }
     };
     for (code, holds_up) in [(ErrorCode::Overloaded, true), (ErrorCode::Unsupported, false)] {

@@ -7,16 +7,19 @@ use quorate_state::feature_levels::V0_4;
 use super::*;
 
 #[test]
-fn watches_need_a_state_above_the_floor_and_a_directory() {
+fn watches_need_a_state_above_the_watermark_and_a_directory() {
     let Solo { shared, .. } = Solo::leader(&[], false);
-    let mark = shared.mark();
-    let admits = |mark| {
-        shared.set_mark(mark);
+    let applied = shared.applied_summary();
+    let admits = |applied| {
+        shared.set_applied_summary(applied);
         shared.admits_watches()
     };
-    let marks =
-        [Mark { is_above_floor: false, ..mark }, Mark { answerable: Index(0), ..mark }, mark];
-    assert_eq!(marks.map(admits), [false, false, true]);
+    let applieds = [
+        AppliedSummary { is_above_watermark: false, ..applied },
+        AppliedSummary { answerable: Index(0), ..applied },
+        applied,
+    ];
+    assert_eq!(applieds.map(admits), [false, false, true]);
     assert_eq!(shared.require_state(), Ok(()));
     let lost = refusals::lost_directory(NodeId(1));
     let refusal = |awaited| shared.failure(raft::Refusal::NoLeader, || awaited);
@@ -30,17 +33,21 @@ fn watches_need_a_state_above_the_floor_and_a_directory() {
 #[test]
 fn a_lease_ends_when_empty_only_in_a_store_that_has_left_version_0_3_already() {
     let Solo { shared, .. } = Solo::leader(&[put()], false);
-    let old = shared.mark();
+    let old = shared.applied_summary();
     assert_eq!(shared.keep_way_back(&sized("a", 1)), Ok(()));
-    let allows = |mark| {
-        shared.set_mark(mark);
+    let allows = |applied| {
+        shared.set_applied_summary(applied);
         shared.keep_way_back(&WriteOp::EndLeaseWhenEmpty { lease: 1 }).is_ok()
     };
     let [mut timed, mut retained] = [old; 2];
     timed.history.has_times = true;
     retained.history.retention = Some(Default::default());
     assert_eq!([timed, retained, old].map(allows), [true, true, false]);
-    assert_eq!([Mark { used_level: V0_4, ..old }, old].map(allows), [true; 2], "a level stays");
+    assert_eq!(
+        [AppliedSummary { used_level: V0_4, ..old }, old].map(allows),
+        [true; 2],
+        "a level stays"
+    );
 }
 
 #[test]
@@ -63,9 +70,15 @@ fn a_read_waits_for_its_index_and_for_a_lost_state() {
     let asked =
         vec![(state.applied(), ReadOp::Tokens), (state.applied().next(), ReadOp::Leases(0))];
     assert_eq!(reads.ask(&shared, NOW, asked), [ReadOp::Tokens]);
-    shared.set_mark(Mark { answerable: state.applied().next(), ..shared.mark() });
+    shared.set_applied_summary(AppliedSummary {
+        answerable: state.applied().next(),
+        ..shared.applied_summary()
+    });
     assert_eq!(reads.ready(&shared, NOW), [ReadOp::Leases(0)]);
-    shared.set_mark(Mark { is_above_floor: false, ..shared.mark() });
+    shared.set_applied_summary(AppliedSummary {
+        is_above_watermark: false,
+        ..shared.applied_summary()
+    });
     shared.set_status(raft::Status { lacks_state: true, ..raft::Status::clone(&shared.status()) });
     assert_eq!(reads.ask(&shared, NOW, vec![(Index(0), ReadOp::Tokens)]), []);
 }
@@ -82,7 +95,7 @@ fn new_limits_are_proposed_once_and_at_most_every_second() {
         let before = solo.state.applied().0;
         solo.set_capacity(Capacity { quota_bytes: quota_mib << 20, ..Capacity::UNLIMITED });
         solo.tick(ticks);
-        let Mark { history, summary, .. } = solo.shared.mark();
+        let AppliedSummary { history, summary, .. } = solo.shared.applied_summary();
         let quota_bytes = history.retention.unwrap().quota_bytes;
         [solo.state.applied().0 - before, quota_bytes >> 20, summary.reply_limit_bytes >> 20]
     };

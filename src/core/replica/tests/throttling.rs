@@ -1,12 +1,12 @@
 //! A leader slows all commands while memory is tight.
 
 use super::*;
-use crate::write_order::Place;
+use crate::write_order::WritePosition;
 
 /// A leader that lets 1 MiB pass each second, and has just got overwrites of these lengths.
 fn tight(most_bytes: usize, lengths: &[usize], is_ordered: bool) -> Solo {
     let mut solo = Solo::leader(&[], false);
-    solo.replica.brake = Brake::new(most_bytes);
+    solo.replica.throttle = WriteThrottle::new(most_bytes);
     solo.set_capacity(Capacity { quota_bytes: 32 << 20, ..Capacity::UNLIMITED });
     solo.replica.host().conditions.is_memory_tight = true;
     solo.tick(1);
@@ -14,7 +14,7 @@ fn tight(most_bytes: usize, lengths: &[usize], is_ordered: bool) -> Solo {
         let value = vec![0; *length].into();
         let op = WriteOp::Put { key: "a".into(), value, lease: 0, return_previous: false };
         let command = Command::Write { session: 0, id, acked: 0, value_bytes: 0, op }.encode();
-        let place = is_ordered.then_some(Place { id, acked: 0, in_session: false });
+        let place = is_ordered.then_some(WritePosition { id, acked: 0, in_session: false });
         Proposal { command, reply: id, place }
     });
     solo.run(Input::Propose(proposals.collect()));

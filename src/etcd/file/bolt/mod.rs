@@ -16,7 +16,7 @@ mod read;
 mod write;
 
 pub use read::ReadAt;
-pub(super) use read::{Bolt, Place, Row};
+pub(super) use read::{Bolt, FileRange, Row};
 pub(super) use write::{Rows, write};
 
 const MAGIC: u32 = 0xED0C_DAED;

@@ -38,7 +38,7 @@ const CUT_SHORT: &str = "it is cut short";
 
 /// Where a value is in the file.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::file) struct Place {
+pub(in crate::file) struct FileRange {
     offset: u64,
     pub(in crate::file) bytes: usize,
 }
@@ -48,7 +48,7 @@ pub(in crate::file) struct Place {
 pub(in crate::file) struct Row {
     pub(in crate::file) key: Bytes,
     pub(in crate::file) value: Bytes,
-    pub(in crate::file) place: Place,
+    pub(in crate::file) place: FileRange,
 }
 
 /// An open file.
@@ -70,7 +70,7 @@ struct Meta {
 #[derive(Clone, Copy, Debug)]
 enum Node {
     Page(u64),
-    Inline(Place),
+    Inline(FileRange),
 }
 
 impl<R: ReadAt> Bolt<R> {
@@ -88,7 +88,7 @@ impl<R: ReadAt> Bolt<R> {
             let Row { key, value, place } = row?;
             let root = number::<8>(&value, 0).filter(|_| value.len() >= 16);
             let node = match root.ok_or("its list of buckets is damaged")? {
-                0 => Node::Inline(Place { offset: place.offset + 16, bytes: place.bytes - 16 }),
+                0 => Node::Inline(FileRange { offset: place.offset + 16, bytes: place.bytes - 16 }),
                 page => Node::Page(page),
             };
             Ok((key.to_vec(), node))
@@ -118,7 +118,7 @@ impl<R: ReadAt> Bolt<R> {
     }
 
     /// Reads a value again.
-    pub(in crate::file) fn value(&self, place: Place) -> Result<Bytes, String> {
+    pub(in crate::file) fn value(&self, place: FileRange) -> Result<Bytes, String> {
         let mut bytes = vec![0; place.bytes];
         self.from.read_at(&mut bytes, place.offset)?;
         Ok(bytes.into())
@@ -191,21 +191,21 @@ impl<R: ReadAt> Walk<'_, R> {
         self.add_elements(&bytes, place.offset).ok_or_else(|| damaged(place))
     }
 
-    fn place_of(&mut self, page: u64) -> Result<Place, String> {
+    fn place_of(&mut self, page: u64) -> Result<FileRange, String> {
         let Meta { page_bytes, pages, .. } = self.bolt.meta;
         let wrong = || format!("its page {page} is damaged, or the page that points to it");
         if !(2..pages).contains(&page) {
             return Err(wrong());
         }
         let offset = page * page_bytes;
-        let header = self.bolt.value(Place { offset, bytes: HEADER_BYTES })?;
+        let header = self.bolt.value(FileRange { offset, bytes: HEADER_BYTES })?;
         let length = number::<4>(&header, 12).ok_or_else(wrong)? + 1;
         let fits = length <= pages - page && length * page_bytes <= LONGEST_NODE;
         if number::<8>(&header, 0) != Some(page) || !fits {
             return Err(wrong());
         }
         self.pages_left = self.pages_left.checked_sub(length).ok_or_else(wrong)?;
-        Ok(Place { offset, bytes: usize::try_from(length * page_bytes).map_err(|_| wrong())? })
+        Ok(FileRange { offset, bytes: usize::try_from(length * page_bytes).map_err(|_| wrong())? })
     }
 
     fn add_elements(&mut self, node: &Bytes, offset: u64) -> Option<()> {
@@ -229,14 +229,14 @@ impl<R: ReadAt> Walk<'_, R> {
             self.rows.push(Row {
                 key: node.slice(key_at..value_at),
                 value: node.slice(value_at..value_end),
-                place: Place { offset: offset + value_at as u64, bytes: value_end - value_at },
+                place: FileRange { offset: offset + value_at as u64, bytes: value_end - value_at },
             });
         }
         Some(())
     }
 }
 
-fn damaged(place: Place) -> String {
+fn damaged(place: FileRange) -> String {
     format!("it is damaged near byte {}", place.offset)
 }
 

@@ -1,11 +1,11 @@
-//! What the book keeps of calls that were given up. Their callers have gone, but the node still owes
-//! their replies, and may hold later writes back for them.
+//! What a session keeps of calls that were given up. Their callers have gone, but the node still
+//! owes their replies, and may hold later writes back for them.
 
-use super::{Book, Owner};
+use super::{Owner, PendingCalls};
 use crate::types::Moment;
 use crate::wire::client::Op;
 
-impl Book {
+impl PendingCalls {
     /// Keeps a request in flight, although its call is about to end without the reply.
     pub(crate) fn abandon(&mut self, token: u64) {
         if let Some(call) = self.calls.get_mut(&token).filter(|call| call.waiting) {

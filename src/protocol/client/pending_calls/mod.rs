@@ -1,4 +1,4 @@
-//! The book of calls: tracks which calls are unsent or unanswered, and in what order to send them.
+//! Tracks which calls are unsent or unanswered, and in what order to send them.
 //!
 //! The caller knows a call by its token, and the node knows it by its id. Each call is in exactly
 //! one state: `fresh` or `renewals` (no id yet), `resend` (a write with an id, to be sent again), or
@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::link::payload_bytes;
-use super::write_window::Room;
+use super::write_window::WriteWindow;
 use crate::types::Moment;
 use crate::wire::client::{ErrorCode, Failure, LeaseOp, Op};
 
@@ -61,7 +61,7 @@ pub(super) enum Owner {
 
 /// All calls of a session.
 #[derive(Debug)]
-pub(super) struct Book {
+pub(super) struct PendingCalls {
     calls: BTreeMap<u64, Call>,
     /// The tokens of calls without an id, in order of submission.
     fresh: BTreeSet<u64>,
@@ -86,7 +86,7 @@ pub(super) struct Book {
     abandoned: BTreeMap<u64, u64>,
     /// The ids of the writes that this connection has refused, and that were not sent again.
     refused: BTreeSet<u64>,
-    room: Room,
+    room: WriteWindow,
     /// The ping on this connection that has no answer.
     ping: Option<u64>,
     /// How many writes have been given ids.
@@ -95,7 +95,7 @@ pub(super) struct Book {
     next_id: u64,
 }
 
-impl Book {
+impl PendingCalls {
     pub(super) fn new(next_id: u64) -> Self {
         Self {
             calls: BTreeMap::new(),
@@ -111,7 +111,7 @@ impl Book {
             waiting: 0,
             abandoned: BTreeMap::new(),
             refused: BTreeSet::new(),
-            room: Room::default(),
+            room: WriteWindow::default(),
             ping: None,
             writes: 0,
             next_token: FIRST + 1,
@@ -340,7 +340,8 @@ impl Book {
         }
     }
 
-    /// Records a refusal, and retries the call like [`Book::retry`]. This attempt was not executed.
+    /// Records a refusal, and retries the call like [`PendingCalls::retry`]. This attempt was not
+    /// executed.
     pub(super) fn refuse(&mut self, token: u64, failure: &Failure) {
         if let Some(call) = self.calls.get_mut(&token) {
             call.refusal = Some(Box::new(failure.clone()));

@@ -1,4 +1,4 @@
-//! Races, probes and patience: the choice of a node when nodes are far, slow or out of reach.
+//! Races, probes and timeouts: the choice of a node when nodes are far, slow or out of reach.
 
 use super::*;
 use crate::wire::client::Relay;

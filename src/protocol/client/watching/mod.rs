@@ -28,7 +28,7 @@ use crate::wire::client::{
     Begin, ErrorCode, Events, Failure, Hello, NO_RESUMING, Op, RawReply, Replies, Success, WatchOp,
     decode_event, decode_success, encode_request, store_of_reply,
 };
-use watch_state::{Followed, Refusals, is_final};
+use watch_state::{Refusals, WatchState, is_final};
 
 mod store_change;
 mod watch_state;
@@ -105,7 +105,7 @@ pub struct Watcher {
     line: LinkState,
     /// The address of the current or most recent node.
     address: String,
-    watches: BTreeMap<u64, Followed>,
+    watches: BTreeMap<u64, WatchState>,
     asked: BTreeMap<u64, Asked>,
     next_id: u64,
     /// When the node was last heard.
@@ -152,7 +152,7 @@ impl Watcher {
     /// Starts a watch, identified by the caller's `token`.
     pub fn follow(&mut self, now: Moment, token: u64, begin: Begin) {
         self.now = self.now.max(now);
-        self.watches.insert(token, Followed::new(begin));
+        self.watches.insert(token, WatchState::new(begin));
     }
 
     /// Cancels a watch. It delivers no more events.
@@ -252,7 +252,7 @@ impl Watcher {
     /// The next thing to do; `None` until the next event.
     pub fn poll(&mut self) -> Option<WatcherAction> {
         if self.actions.is_empty() {
-            if self.is_leaving && !self.watches.values().any(Followed::awaits_answer) {
+            if self.is_leaving && !self.watches.values().any(WatchState::awaits_answer) {
                 self.give_up();
             }
             self.connect();
@@ -341,7 +341,7 @@ impl Watcher {
 
     /// Leaves a node that is out of touch with the cluster, or cannot serve all watches.
     fn give_up(&mut self) {
-        for Followed { refusals, .. } in self.watches.values_mut() {
+        for WatchState { refusals, .. } in self.watches.values_mut() {
             refusals.by.append(&mut refusals.before);
         }
         self.depart();

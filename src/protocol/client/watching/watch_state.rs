@@ -16,7 +16,7 @@ use crate::wire::client::{Begin, ErrorCode, Events, Watch};
 const PROGRESS_MS: u64 = 1_000;
 
 #[derive(Debug)]
-pub(super) struct Followed {
+pub(super) struct WatchState {
     /// The caller's request, with `from_revision` advanced to the next revision.
     begin: Begin,
     /// Whether the caller has been notified that the watch began.
@@ -42,7 +42,7 @@ pub(super) struct Refusals {
     pub(super) reason: Option<String>,
 }
 
-impl Followed {
+impl WatchState {
     pub(super) fn new(begin: Begin) -> Self {
         let began = false;
         let id = None;

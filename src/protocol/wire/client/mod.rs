@@ -46,7 +46,7 @@ pub use status::{
     VALUES_DAMAGED,
 };
 pub use transaction::{Compare, Relation, Target, Transaction};
-pub use wait_queue_keys::is_line_key;
+pub use wait_queue_keys::is_wait_queue_key;
 pub use watch::{Begin, Event, EventKind, Events, Watch, WatchOp, Watched};
 
 /// The `revision` of a `compacted` after which a watch must not be resumed on another node.

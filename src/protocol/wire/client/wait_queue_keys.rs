@@ -1,4 +1,4 @@
-//! The keys of waiting lines: places in locks and elections, and claims on queue items.
+//! The keys of wait queues: places in locks and elections, and claims on queue items.
 
 /// The number of hexadecimal digits in the `PLACE` part of a key.
 const PLACE_DIGITS: usize = 16;
@@ -9,7 +9,7 @@ const ITEM_DIGITS: usize = 19;
 /// Whether a key is `lock/NAME/PLACE`, `election/NAME/PLACE` or `queue/NAME/ITEM/taker`, exactly
 /// as the clients write them. All other keys under these prefixes are ordinary keys.
 #[must_use]
-pub fn is_line_key(key: &[u8]) -> bool {
+pub fn is_wait_queue_key(key: &[u8]) -> bool {
     if let Some(rest) = key.strip_prefix(b"lock/").or_else(|| key.strip_prefix(b"election/")) {
         return ends_in_number(
             rest,

@@ -10,8 +10,8 @@ use quorate_protocol::wire::client::{
 use quorate_state::kv::{Command, StateMachine, WriteOp};
 
 use super::reported_order::{self, LoggedWrite, Rule};
-use super::wgl::{self, Verdict};
-use super::{Fate, Operation};
+use super::wgl::{self, Linearizability};
+use super::{Execution, Operation};
 
 mod bad;
 mod by_revision;
@@ -131,7 +131,7 @@ impl Run {
         }
     }
 
-    fn wgl(&self) -> Verdict {
+    fn wgl(&self) -> Linearizability {
         wgl::check(&self.history, BUDGET)
     }
 
@@ -141,7 +141,7 @@ impl Run {
     fn passes(&self) -> (u64, u64) {
         let exact = reported_order::check_with_log(&self.history, &self.log).unwrap();
         let found = reported_order::check(&self.history).unwrap();
-        assert_eq!(self.wgl(), Verdict::Linearizable);
+        assert_eq!(self.wgl(), Linearizability::Linearizable);
         (exact.unknown_applied, found.unknown_applied)
     }
 
@@ -150,7 +150,7 @@ impl Run {
         let found = reported_order::check(&self.history).err().map(|violation| violation.rule);
         let exact = reported_order::check_with_log(&self.history, &self.log);
         let exact = exact.err().map(|violation| violation.rule);
-        (found, exact, matches!(self.wgl(), Verdict::Violation(_)))
+        (found, exact, matches!(self.wgl(), Linearizability::Violation(_)))
     }
 
     /// Asserts that all checks fail. The witness check must report the rule `found` without the

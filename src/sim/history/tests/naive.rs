@@ -7,16 +7,18 @@ use crate::history::model::{self, Span, State};
 
 /// Whether some order of `left` keeps real time and explains the answers, from `state` on.
 fn has_order(left: &[&Operation], state: &State) -> bool {
-    let is_open = |operation: &&Operation| matches!(operation.fate(), Fate::Done(_));
+    let is_open = |operation: &&Operation| matches!(operation.execution(), Execution::Done(_));
     let first_end = left.iter().filter(|one| is_open(one)).filter_map(|one| one.ended).min();
     let Some(first_end) = first_end else { return true };
     (0..left.len()).any(|at| {
         let mut rest = left.to_vec();
         let operation = rest.remove(at);
-        let after = match operation.fate() {
-            Fate::Done(told) => model::step(&operation.op, told, state, Span::ANY),
-            Fate::Maybe => Some(model::effect(&operation.op, None, state).apply(state, Span::ANY)),
-            Fate::Not => return has_order(&rest, state),
+        let after = match operation.execution() {
+            Execution::Done(told) => model::step(&operation.op, told, state, Span::ANY),
+            Execution::Maybe => {
+                Some(model::effect(&operation.op, None, state).apply(state, Span::ANY))
+            }
+            Execution::Not => return has_order(&rest, state),
         };
         let may_be_first = operation.invoked <= first_end;
         may_be_first && after.is_some_and(|after| has_order(&rest, &after))
@@ -27,7 +29,7 @@ fn has_order(left: &[&Operation], state: &State) -> bool {
 fn operation() -> impl Strategy<Value = Operation> {
     let value = prop::sample::select(vec!["a", "b"]);
     let what = (0..5_u8, value, 1..4_u64, any::<bool>());
-    (what, 0..30_u64, 1..20_u64, 0..5_u8).prop_map(|(what, invoked, length, fate)| {
+    (what, 0..30_u64, 1..20_u64, 0..5_u8).prop_map(|(what, invoked, length, execution)| {
         let (kind, value, number, yes) = what;
         let revision = 0;
         let index = 0;
@@ -53,7 +55,8 @@ fn operation() -> impl Strategy<Value = Operation> {
                 (swap(holds("a"), Some(value)), told)
             }
         };
-        let outcome = if fate == 0 && op.is_write() { None } else { Some(Outcome::Done(told)) };
+        let outcome =
+            if execution == 0 && op.is_write() { None } else { Some(Outcome::Done(told)) };
         Operation { client: 1, invoked, ended: Some(invoked + length), op, outcome }
     })
 }
@@ -67,8 +70,8 @@ proptest! {
     ) {
         let all: Vec<_> = history.iter().collect();
         let verdict = wgl::check(&history, BUDGET);
-        prop_assert_eq!(has_order(&all, &None), verdict == Verdict::Linearizable);
-        if let Verdict::Violation(example) = verdict {
+        prop_assert_eq!(has_order(&all, &None), verdict == Linearizability::Linearizable);
+        if let Linearizability::Violation(example) = verdict {
             let shown: Vec<_> = example.operations.iter().collect();
             prop_assert!(!has_order(&shown, &None), "the counterexample is one:\n{}", example);
         }

@@ -21,8 +21,11 @@ fn a_counterexample_is_the_shortest_prefix_as_a_timeline() {
         *index = 2;
         *revision = 3;
     }
-    let Verdict::Violation(example) = run.wgl() else { panic!("no violation") };
-    assert_eq!(wgl::check(&example.operations, BUDGET), Verdict::Violation(example.clone()));
+    let Linearizability::Violation(example) = run.wgl() else { panic!("no violation") };
+    assert_eq!(
+        wgl::check(&example.operations, BUDGET),
+        Linearizability::Violation(example.clone())
+    );
     assert_text(
         &example.to_string(),
         r#"
@@ -61,7 +64,7 @@ fn a_long_timeline_shows_its_end() {
     }
     let read = run.done(2, (2_000, 2_001), get());
     run.shown(read).value = bytes("b");
-    let Verdict::Violation(example) = run.wgl() else { panic!("no violation") };
+    let Linearizability::Violation(example) = run.wgl() else { panic!("no violation") };
     let text = example.to_string();
     assert!(text.contains("(53 earlier operations are not shown)"), "{text}");
     assert!(text.lines().count() < 60, "{text}");
@@ -73,8 +76,8 @@ fn a_search_out_of_budget_is_unknown_and_no_verdict() {
     let mut run = Run::new();
     run.done(1, (0, 10), put("a"));
     run.done(1, (20, 30), get());
-    assert_eq!(wgl::check(&run.history, 1), Verdict::Unknown { key: bytes("k"), steps: 1 });
-    assert_eq!(wgl::check(&run.history, 2), Verdict::Linearizable);
+    assert_eq!(wgl::check(&run.history, 1), Linearizability::Unknown { key: bytes("k"), steps: 1 });
+    assert_eq!(wgl::check(&run.history, 2), Linearizability::Linearizable);
 }
 
 #[test]
@@ -83,12 +86,12 @@ fn without_budget_the_order_of_the_indexes_counts_only_if_it_explains_all() {
     run.done(1, (0, 10), put("a"));
     run.done(1, (20, 30), put("b"));
     let read = run.done(1, (40, 50), get());
-    assert_eq!(wgl::check_or_guess(&run.history, 1), Verdict::Linearizable);
+    assert_eq!(wgl::check_or_guess(&run.history, 1), Linearizability::Linearizable);
     let good = run.history.clone();
     if let Success::Get { entry: Some(entry), .. } = run.success_mut(read) {
         entry.value = bytes("a");
     }
-    let unknown = Verdict::Unknown { key: bytes("k"), steps: 1 };
+    let unknown = Linearizability::Unknown { key: bytes("k"), steps: 1 };
     assert_eq!(wgl::check_or_guess(&run.history, 1), unknown, "an answer is not explained");
     run.history = good;
     // The second put ends before the first is called, so their indexes contradict real time.
@@ -114,7 +117,7 @@ fn a_violation_of_one_key_counts_more_than_the_budget_of_another() {
             lease: 0,
         });
     }
-    assert!(matches!(wgl::check(&run.history, 4), Verdict::Violation(_)));
+    assert!(matches!(wgl::check(&run.history, 4), Linearizability::Violation(_)));
 }
 
 #[test]
@@ -135,7 +138,7 @@ impl Run {
     fn fails_undecided(&self) {
         let rule = reported_order::check(&self.history).unwrap_err().rule;
         assert_eq!(rule, Rule::Decidable);
-        assert!(matches!(self.wgl(), Verdict::Unknown { .. }));
+        assert!(matches!(self.wgl(), Linearizability::Unknown { .. }));
         let exact = reported_order::check_with_log(&self.history, &self.log).unwrap_err();
         assert_eq!(exact.rule, Rule::Answer);
     }
@@ -171,7 +174,7 @@ fn crowded() -> Run {
 fn two_hundred_crowded_operations_cost_the_search_few_steps() {
     let run = crowded();
     assert_eq!(run.passes(), (10, 10));
-    assert_eq!(wgl::check(&run.history, 10_000), Verdict::Linearizable);
+    assert_eq!(wgl::check(&run.history, 10_000), Linearizability::Linearizable);
 }
 
 #[test]
@@ -179,5 +182,5 @@ fn a_lie_in_two_hundred_crowded_operations_costs_few_steps_too() {
     let mut run = crowded();
     run.shown(43).value = bytes("never");
     let verdict = wgl::check(&run.history, 30_000);
-    assert!(matches!(verdict, Verdict::Violation(_)), "{verdict:?}");
+    assert!(matches!(verdict, Linearizability::Violation(_)), "{verdict:?}");
 }

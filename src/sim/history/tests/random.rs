@@ -136,7 +136,7 @@ fn falsify(run: &mut Run, operation: usize, lie: u8) -> Option<()> {
 fn sees(run: &Run) -> (bool, bool, bool) {
     let exact = reported_order::check_with_log(&run.history, &run.log).is_err();
     let found = reported_order::check(&run.history).is_err();
-    (matches!(run.wgl(), Verdict::Violation(_)), found, exact)
+    (matches!(run.wgl(), Linearizability::Violation(_)), found, exact)
 }
 
 proptest! {
@@ -150,9 +150,9 @@ proptest! {
         prop_assert!(exact.is_ok(), "with the log: {}", exact.unwrap_err());
         prop_assert!(found.is_ok(), "by the indexes: {}", found.unwrap_err());
         match run.wgl() {
-            Verdict::Linearizable => {}
-            Verdict::Violation(example) => prop_assert!(false, "{example}"),
-            Verdict::Unknown { key, steps } => prop_assert!(false, "{key:?}: {steps} steps"),
+            Linearizability::Linearizable => {}
+            Linearizability::Violation(example) => prop_assert!(false, "{example}"),
+            Linearizability::Unknown { key, steps } => prop_assert!(false, "{key:?}: {steps} steps"),
         }
     }
 
@@ -197,7 +197,7 @@ proptest! {
         prop_assume!(!run.log.is_empty());
         let write = write.index(run.log.len());
         let told = run.history.iter().find(|operation| {
-            let Fate::Done(told) = operation.fate() else { return false };
+            let Execution::Done(told) = operation.execution() else { return false };
             operation.op.is_write() && told.place().is_some_and(|(_, index)| index == run.log[write].index)
         });
         prop_assume!(told.is_some());
@@ -209,7 +209,7 @@ proptest! {
         }
         let op = &run.log.last().map(|write| write.op.clone());
         let is_excused = !is_lost && run.history.iter().any(|operation| {
-            operation.fate() == Fate::Maybe && Some(&operation.op) == op.as_ref()
+            operation.execution() == Execution::Maybe && Some(&operation.op) == op.as_ref()
         });
         let is_refused = matches!(op, Some(Op::Increment(_)));
         let exact = reported_order::check_with_log(&run.history, &run.log).is_err();

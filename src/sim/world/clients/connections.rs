@@ -9,10 +9,10 @@ use quorate_protocol::types::{Moment, NodeId};
 
 use super::Clients;
 use crate::random::Chance;
-use crate::world::clients::other_clusters::Strangers;
+use crate::world::clients::other_clusters::OtherClusters;
 use crate::world::cluster::Cluster;
 use crate::world::queue::Event;
-use crate::world::server::{Conn, Standing};
+use crate::world::server::{Conn, ConnState};
 
 /// How many immediate wake-ups in a row mean that a client is in a busy loop.
 const MOST_SPINS: u64 = 10_000;
@@ -22,7 +22,7 @@ pub(crate) struct End {
     /// The client's newest connection.
     pub(crate) conn: Option<u64>,
     pub(crate) races: Races,
-    pub(crate) strangers: Strangers,
+    pub(crate) strangers: OtherClusters,
     wake_at: u64,
     /// How often the client has asked to be woken at a time in the past.
     spins: u64,
@@ -57,7 +57,7 @@ impl Clients {
     /// Registers a client and wakes it.
     pub(crate) fn add_end(&mut self, cluster: &mut Cluster, id: u64, chance: Chance) {
         let races = Races::default();
-        let strangers = Strangers::default();
+        let strangers = OtherClusters::default();
         let end = End { conn: None, races, strangers, wake_at: u64::MAX, spins: 0 };
         cluster.latencies.insert(id, chance);
         self.ends.insert(id, end);
@@ -120,7 +120,7 @@ impl Clients {
             client: id,
             node: node_of(address),
             epoch: 0,
-            standing: Standing::New,
+            state: ConnState::New,
             token: 0,
             renewing: Vec::new(),
             kept_alive: cluster.now,

@@ -13,7 +13,7 @@ use quorate_protocol::wire::client::{
 };
 
 use crate::bank;
-use crate::call_generator::Habits;
+use crate::call_generator::CallGenerator;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
 use crate::history::Operation;
@@ -57,7 +57,7 @@ pub(crate) struct Client {
     pub(crate) deadlines: BTreeMap<u64, Moment>,
     /// Calls whose request was sent in a session: by session and id.
     pub(crate) posted: BTreeMap<(u64, u64), u64>,
-    pub(crate) habits: Habits,
+    pub(crate) habits: CallGenerator,
     /// How many messages it has sent.
     messages: u64,
     /// Calls with an unknown outcome that the client will resolve.
@@ -103,10 +103,10 @@ impl Clients {
         cluster.queue.push(cluster.now + 1, Event::Call { client: WARDEN });
     }
 
-    pub(crate) fn habits_of(&self, cluster: &Cluster, seed: u64, id: u64) -> Habits {
+    pub(crate) fn habits_of(&self, cluster: &Cluster, seed: u64, id: u64) -> CallGenerator {
         match id {
-            WARDEN => Habits::of_warden(seed, id, cluster.plan.workload.clients),
-            _ => Habits::new(seed, id),
+            WARDEN => CallGenerator::of_warden(seed, id, cluster.plan.workload.clients),
+            _ => CallGenerator::new(seed, id),
         }
     }
 

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use bytes::{Bytes, BytesMut};
-use quorate_protocol::client::{Home, Outcome, Verdict};
+use quorate_protocol::client::{ClusterCheck, HelloDecision, Outcome};
 use quorate_protocol::types::StoreId;
 use quorate_protocol::wire::client::{
     Decoded, ErrorCode, Failure, Introduction, Limits, Op, OpResult, Request, Requests, Success,
@@ -25,16 +25,16 @@ const LEARNED: &str = "learned";
 
 /// What a client knows of its cluster, and which of its connections have in fact reached another
 /// cluster.
-pub(crate) struct Strangers {
-    home: Home,
+pub(crate) struct OtherClusters {
+    check: ClusterCheck,
     conns: BTreeSet<u64>,
     twins: BTreeSet<u64>,
 }
 
-impl Default for Strangers {
+impl Default for OtherClusters {
     fn default() -> Self {
-        let home = Home::new(None, &[GIVEN.to_owned()]);
-        Self { home, conns: BTreeSet::new(), twins: BTreeSet::new() }
+        let check = ClusterCheck::new(None, &[GIVEN.to_owned()]);
+        Self { check, conns: BTreeSet::new(), twins: BTreeSet::new() }
     }
 }
 
@@ -64,7 +64,7 @@ impl Clients {
         };
         let mut chance = Chance::stream(cluster.plan.seed, "stranger", conn, 0);
         // A client cannot detect a wrong cluster before it has met its own.
-        if cluster.calm || end.strangers.home.name().is_none() || !chance.percent(percent) {
+        if cluster.calm || end.strangers.check.name().is_none() || !chance.percent(percent) {
             return false;
         }
         end.strangers.conns.insert(conn);
@@ -88,7 +88,7 @@ impl Clients {
         true
     }
 
-    /// Shows a frame to the client's [`Home`] first, as the real driver does.
+    /// Shows a frame to the client's [`ClusterCheck`] first, as the real driver does.
     pub(crate) fn at_client(&mut self, cluster: &mut Cluster, conn: u64, frame: &Bytes) {
         let has_strangers = cluster.plan.workload.stranger_percent > 0;
         let known = cluster.conns.get(&conn).filter(|_| has_strangers);
@@ -100,12 +100,12 @@ impl Clients {
         let Some(end) = self.ends.get_mut(&client) else { return };
         let is_stranger = end.strangers.conns.contains(&conn);
         let address = if end.strangers.twins.contains(&conn) { LEARNED } else { GIVEN };
-        let mut verdict = end.strangers.home.judge(address, &reply);
-        if verdict == Verdict::Believe {
-            verdict = end.strangers.home.judge_store(address, &reply);
+        let mut decision = end.strangers.check.judge(address, &reply);
+        if decision == HelloDecision::Believe {
+            decision = end.strangers.check.judge_store(address, &reply);
         }
         let session = self.session_of(client);
-        if verdict == Verdict::Believe {
+        if decision == HelloDecision::Believe {
             self.hand_to_client(cluster, conn, frame);
         } else {
             cluster.observer.sometimes(Sometimes::OtherClusterPassedOver);

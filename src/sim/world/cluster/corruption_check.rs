@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use quorate_core::corruption_check::{Copies, Stage, Standing};
+use quorate_core::corruption_check::{Copies, QuarantineState, Stage};
 use quorate_protocol::types::{Entry, NodeId, Payload};
 
 use super::Cluster;
@@ -17,7 +17,7 @@ use crate::facts::Fact;
 /// What a node's disk knows of the comparison, and what the simulator knows of that node.
 #[derive(Default)]
 pub(crate) struct Compared {
-    pub(crate) standing: Standing,
+    pub(crate) quarantine_state: QuarantineState,
     pub(crate) copies: Copies,
     /// Whether its peers may have taken its wrong hashes for its own.
     pub(crate) is_false_witness: bool,
@@ -74,9 +74,10 @@ impl Cluster {
         let comparison = &process.shared.comparison;
         compared.copies = comparison.copies();
         compared.is_copy_unrecorded &= process.installs;
-        let before = std::mem::replace(&mut compared.standing, comparison.standing());
+        let before =
+            std::mem::replace(&mut compared.quarantine_state, comparison.quarantine_state());
         let may_heal = calm || now >= compared.heals_at.max(themes_end);
-        match (before.stage, compared.standing.stage) {
+        match (before.stage, compared.quarantine_state.stage) {
             (Stage::Trusted | Stage::Healed, Stage::Found | Stage::Repeated) => {
                 compared.heals_at = now + compared.set_aside_us;
                 self.tell_comparison(id);

@@ -185,7 +185,7 @@ impl Cluster {
         } else {
             Sometimes::Rebuilt
         });
-        self.set_mark(id);
+        self.set_applied_summary(id);
         self.server().answer_reads(id);
         self.server().publish(id);
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use quorate_protocol::store::StoreError;
-use quorate_state::kv::{MemoryFiles, Place, ValueStore, Writer};
+use quorate_state::kv::{MemoryFiles, ValueLocation, ValueStore, Writer};
 
 use crate::coverage::{Coverage, Sometimes};
 
@@ -52,14 +52,18 @@ impl Files {
 }
 
 impl ValueStore for Files {
-    fn append(&self, writer: Writer, values: &[Arc<[u8]>]) -> Result<Vec<Place>, StoreError> {
+    fn append(
+        &self,
+        writer: Writer,
+        values: &[Arc<[u8]>],
+    ) -> Result<Vec<ValueLocation>, StoreError> {
         self.count.fetch_add(1, Relaxed);
         self.spilled.fetch_add((writer == Writer::State).into(), Relaxed);
         self.received.fetch_add((writer == Writer::Snapshot).into(), Relaxed);
         self.files.append(writer, values)
     }
 
-    fn find(&self, file: u64, offset: u64, length: u64) -> Option<Place> {
+    fn find(&self, file: u64, offset: u64, length: u64) -> Option<ValueLocation> {
         self.found.fetch_add(1, Relaxed);
         self.files.find(file, offset, length).filter(|_| file >= self.first.load(Relaxed))
     }

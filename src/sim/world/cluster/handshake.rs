@@ -203,7 +203,7 @@ impl Cluster {
         if self.versions.old.remove(&node) {
             self.observer.tell(self.now, &Fact::Version { node, level: LEVEL });
             self.exchange_levels(node, node);
-            self.set_mark(node);
+            self.set_applied_summary(node);
         }
     }
 

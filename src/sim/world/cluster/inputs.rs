@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use quorate_core::gateway::check_proposal;
 use quorate_core::replica::refusals::held_up;
 use quorate_core::replica::{Conditions, Proposal, Yielding};
-use quorate_core::write_order::Place;
+use quorate_core::write_order::WritePosition;
 use quorate_protocol::types::{Index, Moment, NodeId};
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 use quorate_raft as raft;
@@ -237,7 +237,7 @@ impl Cluster {
         node: NodeId,
         command: Bytes,
         request: Option<(u64, u64)>,
-        place: Option<Place>,
+        place: Option<WritePosition>,
     ) {
         let Some(process) = &self.machine(node).process else { return };
         let executed = Index(self.executed_at.len() as u64);

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_core::applied_watermark::Floor;
+use quorate_core::applied_watermark::AppliedWatermark;
 use quorate_core::feature_levels::Levels;
 use quorate_core::fs::memory::{Crash, Faults, MemoryFs};
 use quorate_core::replica::{self, Reads, Replica, Shared};
-use quorate_core::startup_check::{self, Evidence, Verdict};
+use quorate_core::startup_check::{self, Evidence, StartupCheck};
 use quorate_core::wal::{Identity, Keep, Options, Recovered, Wal, inspect, scan};
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{
@@ -25,7 +25,7 @@ use super::corruption_check::Compared;
 use super::damage::Damage;
 use super::files::Files;
 use super::process::{Host, Mailbox, Process};
-use super::restarts::FloorFile;
+use super::restarts::WatermarkFile;
 use super::timers::{Deadlines, Timers};
 use crate::host::unlimited;
 use crate::plan::{Knobs, Plan, Point, Power};
@@ -71,7 +71,7 @@ pub(crate) struct Machine {
     /// The node's newest durable checkpoint.
     pub(crate) checkpoint: Option<Checkpoint>,
     pub(crate) files: Arc<Files>,
-    pub(crate) floor_file: FloorFile,
+    pub(crate) watermark_file: WatermarkFile,
     pub(crate) compared: Compared,
     /// Whether the beginning of its log has ever been removed.
     pub(crate) trimmed: bool,
@@ -145,7 +145,7 @@ impl Machine {
             clock: Clock { rate, offset: 1_000_000 * id.0 },
             checkpoint: None,
             files: Arc::default(),
-            floor_file: FloorFile::default(),
+            watermark_file: WatermarkFile::default(),
             compared: Compared::default(),
             trimmed: false,
             epoch: 0,
@@ -186,7 +186,7 @@ impl Machine {
         self.retired = false;
         self.checkpoint = None;
         self.files = Arc::default();
-        self.floor_file = FloorFile::default();
+        self.watermark_file = WatermarkFile::default();
         self.compared =
             Compared { is_false_witness: self.compared.is_false_witness, ..Compared::default() };
         self.trimmed = false;
@@ -249,7 +249,7 @@ impl Machine {
     /// Whether the node lacks the checkpoint that its log builds on.
     pub(crate) fn lacks_state(&self) -> bool {
         match self.status() {
-            _ if self.compared.standing.stage.is_quarantine() || self.is_wrong() => true,
+            _ if self.compared.quarantine_state.stage.is_quarantine() || self.is_wrong() => true,
             _ if self.process.as_ref().is_some_and(|it| it.shared.require_trust().is_err()) => true,
             Some(status) => status.lacks_state,
             None => self.trimmed && self.checkpoint.is_none(),
@@ -300,7 +300,7 @@ impl Machine {
         let keep = Keep { after: settled, bytes };
         let found = scan(&self.fs, &options, keep)?;
         let mut state = self.load_state();
-        self.follow_verdict(&found.recovered, (!is_damaged).then_some(&state))?;
+        self.follow_startup_check(&found.recovered, (!is_damaged).then_some(&state))?;
         let (mut wal, mut recovered) = Wal::resume(Arc::new(self.fs.clone()), options, found)?;
         if std::mem::take(&mut self.fresh) && !self.joins {
             let first = Boot::first(membership(plan.nodes));
@@ -332,7 +332,8 @@ impl Machine {
         wal.sync()?;
         let started = Started { recovered: all, state: state.position(), raised, reset };
         self.trimmed = boot.base.index.0 > boot.settled.entries;
-        let floor = Floor::at_start(self.floor_file.found().map(|it| it.entry), &boot);
+        let watermark =
+            AppliedWatermark::at_start(self.watermark_file.found().map(|it| it.entry), &boot);
         let (replica, shared) = self.replica(plan, boot, now);
         let spill_bytes = plan.storage.map_or(0, |storage| storage.spill_bytes);
         let publisher = Publisher::of(&mut state, bounds(plan), plan.upkeep.history_bytes);
@@ -354,7 +355,7 @@ impl Machine {
             damage: Damage::default(),
             repack: Repack::default(),
             frozen: 0..0,
-            floor,
+            watermark,
             publisher,
             spill: Spill::new(self.files.clone(), spill_bytes),
             has_quota: false,
@@ -385,9 +386,9 @@ impl Machine {
         Ok((process, started))
     }
 
-    /// Fails unless the verdict lets the node start. `state` is `None` if the checkpoint was damaged.
-    /// A verdict against an intact one is wrong.
-    fn follow_verdict(
+    /// Fails unless the startup check lets the node start. `state` is `None` if the checkpoint was
+    /// damaged. The check must accept an intact one.
+    fn follow_startup_check(
         &self,
         log: &Recovered,
         state: Option<&StateMachine>,
@@ -397,14 +398,14 @@ impl Machine {
             has_joined: self.joins,
             log: Ok(Some(log)),
             checkpoint: state.map(|it| startup_check::Checkpoint::of(it, self.id)).ok_or("damaged"),
-            applied: self.floor_file.found(),
+            applied: self.watermark_file.found(),
         };
         let what = match startup_check::judge(&evidence) {
-            Verdict::Start if state.is_some() => return Ok(()),
-            Verdict::Start => "a damaged checkpoint is accepted".to_owned(),
-            Verdict::Repair { .. } if self.checkpoint.is_none() => return Ok(()),
-            Verdict::Repair { cause, .. } => cause,
-            Verdict::Stop(damage) => damage.to_string(),
+            StartupCheck::Start if state.is_some() => return Ok(()),
+            StartupCheck::Start => "a damaged checkpoint is accepted".to_owned(),
+            StartupCheck::Repair { .. } if self.checkpoint.is_none() => return Ok(()),
+            StartupCheck::Repair { cause, .. } => cause,
+            StartupCheck::Stop(damage) => damage.to_string(),
         };
         Err(StoreError::Damaged { path: "the directory".to_owned(), offset: 0, what })
     }
@@ -420,7 +421,7 @@ impl Machine {
     fn replica(&self, plan: &Plan, boot: Boot, now: u64) -> (Replica<Host>, Arc<Shared>) {
         let node = Node::new(self.config(plan), boot, self.clock.at(now));
         let shared = Arc::new(Shared::new(node.status(), Levels::default(), unlimited(self.id)));
-        shared.comparison.resume(self.compared.standing.clone());
+        shared.comparison.resume(self.compared.quarantine_state.clone());
         shared.comparison.resume_copies(&self.compared.copies);
         let config = replica::Config {
             history_bytes: plan.upkeep.history_bytes as u64,

@@ -106,7 +106,7 @@ impl Network {
 }
 
 /// What happens to a sent message.
-enum Fate {
+enum Transit {
     Lost,
     /// The connection breaks instead.
     Breaks,
@@ -136,18 +136,18 @@ impl Cluster {
         if let Message::AppendEntriesReply { outcome: AppendOutcome::Rejected(_), .. } = message {
             self.wellness.lose(from, to);
         }
-        let (fate, connection) = self.fate(from, to);
+        let (transit, connection) = self.transit(from, to);
         let disks = self.disks(from, to);
         let packet = Packet { from, to, connection, disks, message, is_part: false };
-        match fate {
-            Fate::Lost => self.observer.tally.lost += 1,
-            Fate::Breaks => self.break_link(from, to),
-            Fate::Waits => {
+        match transit {
+            Transit::Lost => self.observer.tally.lost += 1,
+            Transit::Breaks => self.break_link(from, to),
+            Transit::Waits => {
                 if let Some(link) = self.network.link(from, to) {
                     link.waiting.push(packet);
                 }
             }
-            Fate::Arrives(at, again) => {
+            Transit::Arrives(at, again) => {
                 if let Some(again) = again {
                     self.observer.tally.doubled += 1;
                     self.queue.push(again, Event::Deliver(packet.clone()));
@@ -162,34 +162,34 @@ impl Cluster {
     /// The arrival times of a message outside Raft, such as a snapshot piece. It uses a separate
     /// channel that other traffic does not delay.
     pub(crate) fn arrivals(&mut self, from: NodeId, to: NodeId) -> (Vec<u64>, u64) {
-        let (fate, connection) = self.fate(from, to);
-        let arrivals = match fate {
-            Fate::Lost | Fate::Waits => vec![],
-            Fate::Breaks => {
+        let (transit, connection) = self.transit(from, to);
+        let arrivals = match transit {
+            Transit::Lost | Transit::Waits => vec![],
+            Transit::Breaks => {
                 self.break_link(from, to);
                 vec![]
             }
-            Fate::Arrives(at, again) => std::iter::once(at).chain(again).collect(),
+            Transit::Arrives(at, again) => std::iter::once(at).chain(again).collect(),
         };
         (arrivals, connection)
     }
 
-    fn fate(&mut self, from: NodeId, to: NodeId) -> (Fate, u64) {
-        let (fate, connection) = self.draw_fate(from, to);
-        match fate {
-            Fate::Arrives(at, _) => self.wellness.delay_until(at),
-            Fate::Lost | Fate::Breaks | Fate::Waits => self.wellness.lose(from, to),
+    fn transit(&mut self, from: NodeId, to: NodeId) -> (Transit, u64) {
+        let (transit, connection) = self.draw_transit(from, to);
+        match transit {
+            Transit::Arrives(at, _) => self.wellness.delay_until(at),
+            Transit::Lost | Transit::Breaks | Transit::Waits => self.wellness.lose(from, to),
         }
-        (fate, connection)
+        (transit, connection)
     }
 
-    fn draw_fate(&mut self, from: NodeId, to: NodeId) -> (Fate, u64) {
+    fn draw_transit(&mut self, from: NodeId, to: NodeId) -> (Transit, u64) {
         let now = self.now;
         let plan = self.plan.network.clone();
         let calm = self.network.calm;
         let (loss, double) = self.network.storm;
         let (_, extra) = self.plan.extra_delays_us(now);
-        let Some(link) = self.network.link(from, to) else { return (Fate::Lost, 0) };
+        let Some(link) = self.network.link(from, to) else { return (Transit::Lost, 0) };
         let connection = if plan.streams { link.connection } else { 0 };
         let chance = &mut link.chance;
         // Always draw every value, so that one outcome does not shift the later draws.
@@ -200,23 +200,23 @@ impl Cluster {
         let after = now + if late && !calm { delay * 100 } else { delay };
         let again = now + delay + chance.around(20 * plan.jitter_us + 10_000);
         if !link.connected {
-            return (Fate::Lost, connection);
+            return (Transit::Lost, connection);
         }
         if link.clogs > 0 || (plan.streams && link.cuts > 0) {
             let full = link.waiting.len() >= BACKLOG;
-            return (if full { Fate::Breaks } else { Fate::Waits }, connection);
+            return (if full { Transit::Breaks } else { Transit::Waits }, connection);
         }
         if link.cuts > 0 || (lost && !calm && !plan.streams) {
-            return (Fate::Lost, connection);
+            return (Transit::Lost, connection);
         }
         if lost && !calm {
-            return (Fate::Breaks, connection);
+            return (Transit::Breaks, connection);
         }
         if plan.streams {
             link.last_arrival = link.last_arrival.max(after);
-            return (Fate::Arrives(link.last_arrival, None), connection);
+            return (Transit::Arrives(link.last_arrival, None), connection);
         }
-        (Fate::Arrives(after, (twice && !calm).then_some(again)), connection)
+        (Transit::Arrives(after, (twice && !calm).then_some(again)), connection)
     }
 
     /// Delivers a message, unless its link has been cut meanwhile.

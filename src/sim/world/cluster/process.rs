@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_core::applied_watermark::Floor;
+use quorate_core::applied_watermark::AppliedWatermark;
 use quorate_core::replica::{self, Apply, Asked, Outcome, Proposal, Reads, Replica, Shared};
 use quorate_core::wal::Wal;
 use quorate_protocol::types::{Entry, Index, Moment, NodeId, Position, Term, Ticket};
@@ -38,7 +38,7 @@ pub(crate) struct Process {
     pub(crate) damage: Damage,
     pub(crate) repack: Repack,
     pub(crate) frozen: Range<u64>,
-    pub(crate) floor: Floor,
+    pub(crate) watermark: AppliedWatermark,
     pub(crate) publisher: Publisher,
     pub(crate) spill: Spill,
     pub(crate) waits: Waits,

@@ -1,9 +1,9 @@
 //! Starts and crashes of processes, their effect on the disk, and the file `applied` that gives the
-//! next start its floor.
+//! next start its applied watermark.
 
-use quorate_core::applied_watermark::{Applied, Floor, SYNC_INTERVAL, Source};
+use quorate_core::applied_watermark::{Applied, AppliedWatermark, SYNC_INTERVAL, Source};
 use quorate_core::fs::memory::Faults;
-use quorate_core::replica::{Mark, Shared};
+use quorate_core::replica::{AppliedSummary, Shared};
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::NodeId;
 use quorate_raft::Input;
@@ -19,9 +19,9 @@ use crate::world::queue::Event;
 
 /// The recent contents of the file, each with the true time of its write.
 #[derive(Debug, Default)]
-pub(crate) struct FloorFile(Vec<(u64, Applied)>);
+pub(crate) struct WatermarkFile(Vec<(u64, Applied)>);
 
-impl FloorFile {
+impl WatermarkFile {
     pub(crate) fn found(&self) -> Option<Applied> {
         self.0.last().map(|(_, applied)| *applied)
     }
@@ -53,7 +53,7 @@ impl Cluster {
             return;
         }
         if let Some(power) = self.machine(id).power_goes {
-            self.crash_floor(id, power);
+            self.crash_watermark(id, power);
         }
         let is_unreadable = self.is_checkpoint_unreadable(id);
         let Self { plan, machines, observer, .. } = self;
@@ -107,7 +107,7 @@ impl Cluster {
         }
         self.start_levels(id);
         self.start_capacities(id);
-        self.replay_to_floor(id);
+        self.replay_to_watermark(id);
         self.wellness.disturb();
         self.aim_at_start(id);
         if self.ends_at(id, Point::Started) {
@@ -180,7 +180,7 @@ impl Cluster {
         }
         self.wellness.disturb();
         self.leave_half_written(id);
-        self.crash_floor(id, power);
+        self.crash_watermark(id, power);
         let machine = self.machines.get_mut(&id).expect("only nodes that are there are named");
         machine.process = None;
         machine.lose_power(power, &self.plan.knobs);
@@ -254,47 +254,48 @@ impl Cluster {
 
     /// Whether a node answers from its own state. If so, a stale read could see that state now.
     pub(crate) fn serves(&mut self, node: NodeId) -> bool {
-        let mark = self.shared(node).map(Shared::mark).filter(|mark| mark.is_above_floor);
+        let mark =
+            self.shared(node).map(Shared::applied_summary).filter(|mark| mark.is_above_watermark);
         let Some(index) = mark.map(|mark| mark.summary.applied) else { return false };
         self.observer.tell(self.now, &Fact::Served { node, index });
         true
     }
 
-    /// The floor of a running node. Older versions have none.
-    fn floor(&self, node: NodeId) -> Floor {
+    /// The applied watermark of a running node. Older versions have none.
+    fn watermark(&self, node: NodeId) -> AppliedWatermark {
         let process = self.machine(node).process.as_ref().filter(|_| self.level(node) >= V0_4);
-        process.map(|process| process.floor).unwrap_or_default()
+        process.map(|process| process.watermark).unwrap_or_default()
     }
 
-    /// Updates a node's mark. Call this when its state or its version has changed.
-    pub(crate) fn set_mark(&self, node: NodeId) {
+    /// Updates a node's applied summary. Call this when its state or its version has changed.
+    pub(crate) fn set_applied_summary(&self, node: NodeId) {
         if let Some(process) = &self.machine(node).process {
-            let mut mark = Mark::of(&process.state, self.floor(node));
+            let mut mark = AppliedSummary::of(&process.state, self.watermark(node));
             mark.summary.hash = process.hash();
-            process.shared.set_mark(mark);
+            process.shared.set_applied_summary(mark);
         }
     }
 
     /// Publishes and records a new state, before anything is answered from it.
     pub(crate) fn show_state(&mut self, node: NodeId, source: Source) {
-        self.set_mark(node);
+        self.set_applied_summary(node);
         self.check_sizes(node);
         let Some(process) = &self.machine(node).process else { return };
         let record = (self.now, Applied { entry: process.state.position(), source });
         if self.serves(node) && self.level(node) >= V0_4 {
-            self.machine_mut(node).floor_file.0.push(record);
+            self.machine_mut(node).watermark_file.0.push(record);
         }
     }
 
-    /// Makes a starting node apply its log up to its floor.
-    pub(crate) fn replay_to_floor(&mut self, node: NodeId) {
+    /// Makes a starting node apply its log up to its applied watermark.
+    pub(crate) fn replay_to_watermark(&mut self, node: NodeId) {
         self.show_state(node, Source::Log);
         let Some(process) = &self.machine(node).process else { return };
-        let floor = self.floor(node);
-        if floor.is_reached_by(process.state.position()) {
+        let watermark = self.watermark(node);
+        if watermark.is_reached_by(process.state.position()) {
             return;
         }
-        let Some(input) = floor.replay() else {
+        let Some(input) = watermark.replay() else {
             return self.observer.sometimes(Sometimes::StartedWithoutAFloor);
         };
         self.observer.sometimes(Sometimes::StartedBelowItsFloor);
@@ -302,15 +303,15 @@ impl Cluster {
     }
 
     /// Applies a crash to the file `applied`. Now and then the whole file is lost.
-    pub(crate) fn crash_floor(&mut self, node: NodeId, power: Power) {
+    pub(crate) fn crash_watermark(&mut self, node: NodeId, power: Power) {
         let mut chance = Chance::stream(self.plan.seed, "floor", node.0, self.now);
         if power == Power::Process {
             return;
         }
         self.observer.tell(self.now, &Fact::PowerFailed { node });
-        let file = &mut self.machine_mut(node).floor_file;
+        let file = &mut self.machine_mut(node).watermark_file;
         if chance.percent(10) {
-            *file = FloorFile::default();
+            *file = WatermarkFile::default();
         }
         file.lose_unsynced(&mut chance);
     }

@@ -161,7 +161,7 @@ impl Cluster {
         }
     }
 
-    /// Gives a starting node a stale read, which must wait for the node's floor.
+    /// Gives a starting node a stale read, which must wait for the node's applied watermark.
     pub(super) fn aim_at_start(&mut self, node: NodeId) {
         if self.aims() {
             let now = self.now;

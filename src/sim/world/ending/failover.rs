@@ -37,7 +37,7 @@ impl World {
         let gap_us = Chance::stream(self.cluster.plan.seed, "hurry", 0, 0).between(1_000, 200_000);
         // Just before the election ends, a follower may send the client to the frozen node again.
         let allowed_us = leaving_us() + 4 * call_us + deadline_us + gap_us;
-        let elected_by = self.cluster.now + self.patience();
+        let elected_by = self.cluster.now + self.time_limit();
         let mut leaderless_at = self.cluster.now;
         while self.cluster.observer.violation.is_none() {
             let outcome = self.write_once(deadline_us, gap_us);

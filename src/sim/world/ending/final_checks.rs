@@ -103,11 +103,11 @@ impl World {
             return;
         }
         match wgl::check_or_guess(&self.with_what_the_log_knows(), SEARCH_STEPS) {
-            wgl::Verdict::Linearizable => {}
-            wgl::Verdict::Violation(example) => {
+            wgl::Linearizability::Linearizable => {}
+            wgl::Linearizability::Violation(example) => {
                 self.cluster.observer.violated("H2", example.to_string());
             }
-            verdict @ wgl::Verdict::Unknown { .. } => {
+            verdict @ wgl::Linearizability::Unknown { .. } => {
                 self.cluster.observer.violated("H2", format!("undecided: {verdict:?}"));
             }
         }

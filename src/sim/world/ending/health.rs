@@ -48,7 +48,7 @@ impl World {
         let shown =
             |machine: &Machine| machine.clock.at(self.cluster.now) + longest_lag(timeout) + timeout;
         let ends: Vec<_> = self.cluster.machines.values().map(shown).collect();
-        self.until(self.cluster.now + self.patience(), |world| {
+        self.until(self.cluster.now + self.time_limit(), |world| {
             world
                 .cluster
                 .machines
@@ -66,7 +66,7 @@ impl World {
             let is_known = health.may_lose.is_some() && health.broken_links.is_empty();
             is_known && world.is_still(core) && healed.all(|it| it.condition == Condition::Well)
         };
-        let is_shown = self.until(self.cluster.now + self.patience(), shows_core);
+        let is_shown = self.until(self.cluster.now + self.time_limit(), shows_core);
         let health = self.health(core);
         if !is_shown && self.cluster.observer.violation.is_none() {
             let text = format!("{core:?} are healthy, but the report is {:?}", health.faults());

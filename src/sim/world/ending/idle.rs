@@ -5,7 +5,7 @@ use quorate_protocol::types::{NodeId, Term};
 use crate::coverage::Sometimes;
 use crate::random::Chance;
 use crate::world::World;
-use crate::world::server::Standing;
+use crate::world::server::ConnState;
 
 /// A client that connects at the end of the run and makes no calls.
 const NEWCOMER: u64 = 1_000_001;
@@ -66,7 +66,7 @@ impl World {
     fn settled(&self, client: u64, leader: NodeId, well: &[NodeId]) -> Option<Settled> {
         let conn = self.clients.ends.get(&client)?.conn?;
         let known = self.cluster.conns.get(&conn).filter(|known| !known.mute && !known.deaf)?;
-        let Standing::Open(session) = known.standing else { return None };
+        let ConnState::Open(session) = known.state else { return None };
         let is_served = match session {
             0 => well.contains(&known.node),
             _ => known.node == leader && self.has_session(leader, session),

@@ -59,7 +59,7 @@ impl World {
         self.cluster.silent = true;
         self.settle(&core);
         // Give late requests time to be answered.
-        let end = self.cluster.now + self.patience();
+        let end = self.cluster.now + self.time_limit();
         self.until(end, |world| world.nobody_waits(&core) && world.is_still(&core));
         self.report_waiters(&core);
         self.finish(&core);
@@ -82,7 +82,7 @@ impl World {
     }
 
     /// The longest time that a client of a healed cluster may wait. It may try each silent node.
-    pub(crate) fn patience(&self) -> u64 {
+    pub(crate) fn time_limit(&self) -> u64 {
         self.recovery_us() + self.cluster.plan.machines() * leaving_us()
     }
 
@@ -273,7 +273,7 @@ impl World {
     fn await_settled(&mut self, core: &[NodeId]) -> bool {
         // The calls of a client that knows no healed node end only at their deadline.
         let deadline_us = self.cluster.plan.workload.deadline_ms * 1_000;
-        let end = self.cluster.now + self.patience() + deadline_us;
+        let end = self.cluster.now + self.time_limit() + deadline_us;
         if self.cluster.silent {
             return self.until(end, |world| world.is_still(core));
         }
@@ -376,7 +376,7 @@ impl World {
     /// compacted.
     fn await_watches(&mut self, core: &[NodeId]) {
         let each_us = 5_000_000 + 2_000 * self.cluster.plan.workload.silence_ms;
-        let end = self.cluster.now + self.patience() + 2 * self.cluster.plan.machines() * each_us;
+        let end = self.cluster.now + self.time_limit() + 2 * self.cluster.plan.machines() * each_us;
         if !self.until(end, |world| world.clients.untold(&world.cluster, core).is_none())
             && let Some(untold) = self.clients.untold(&self.cluster, core)
         {
@@ -388,7 +388,7 @@ impl World {
     /// cause. Also retries if a single clock advance fills the leader's queue, because with slow
     /// links an advance is nearly always in flight. No real node can have such a small queue.
     pub(crate) fn ask(&mut self, op: &Op) {
-        let patience = self.patience();
+        let time_limit = self.time_limit();
         let mut outcome = None;
         for _ in 0..10 {
             if self.cluster.observer.violation.is_some() {
@@ -397,11 +397,11 @@ impl World {
             if let Some(client) = self.clients.calling.get_mut(&PROBE) {
                 client.newest = None;
             }
-            self.clients.submit(&mut self.cluster, PROBE, op.clone(), patience / 1_000);
+            self.clients.submit(&mut self.cluster, PROBE, op.clone(), time_limit / 1_000);
             let ended = |world: &Self| {
                 world.clients.calling.get(&PROBE).is_some_and(|client| client.newest.is_some())
             };
-            self.until(self.cluster.now + patience + 1_000_000, ended);
+            self.until(self.cluster.now + time_limit + 1_000_000, ended);
             outcome = self.clients.calling.get(&PROBE).and_then(|client| client.newest.clone());
             let expired = matches!(&outcome, Some(Outcome::Unknown { reason, .. })
                 if reason.contains("session has expired"));

@@ -17,7 +17,7 @@ impl World {
             return;
         }
         let timeout_us = self.cluster.plan.knobs.election_timeout_ms * 1_000;
-        let mut rounds = 0..self.patience() / timeout_us;
+        let mut rounds = 0..self.time_limit() / timeout_us;
         let mut overloads = Vec::new();
         while self.has_steady_links() && !self.follows_priorities(core, |_, _| false) {
             // In the first half of the wait, a node may still apply what it has missed.

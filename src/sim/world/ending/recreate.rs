@@ -57,10 +57,14 @@ impl World {
         self.replace_store(Some(restored));
         // A newcomer asks for watches "from now" while the revision is still the backup's.
         self.clients.add_watcher(&mut self.cluster);
-        self.until(self.cluster.now + self.patience(), |world| world.cluster.leader().is_some());
+        self.until(self.cluster.now + self.time_limit(), |world| world.cluster.leader().is_some());
         self.until(self.cluster.now + chance.below(10_000), |_| false);
         if let Some(leader) = self.cluster.leader().filter(|_| chance.percent(60)) {
-            if self.cluster.shared(leader).is_some_and(|shared| shared.mark().awaits_revision) {
+            if self
+                .cluster
+                .shared(leader)
+                .is_some_and(|shared| shared.applied_summary().awaits_revision)
+            {
                 self.cluster.observer.sometimes(Sometimes::RestoreLostItsLeader);
             }
             self.cluster.crash(leader, chance.pick(&[Power::Process, Power::Synced]), 300_000);

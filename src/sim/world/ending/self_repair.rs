@@ -18,7 +18,7 @@ impl World {
             let members = world.common_leader(core).map_or(core.to_vec(), |(_, members)| members);
             members.into_iter().find_map(|id| Some((id, world.cluster.unmended(id)?)))
         };
-        let end = self.cluster.now + 2 * self.patience();
+        let end = self.cluster.now + 2 * self.time_limit();
         self.until(end, |world| unmended(world).is_none());
         if let Some((id, what)) = unmended(self) {
             self.cluster.observer.violated("I56", format!("node {id} never mends its {what}"));
@@ -27,6 +27,6 @@ impl World {
             machine.process.iter_mut().for_each(|process| process.error = 0);
             machine.checkpoint.iter_mut().for_each(|checkpoint| checkpoint.error = 0);
         });
-        self.cluster.ids().into_iter().for_each(|id| self.cluster.set_mark(id));
+        self.cluster.ids().into_iter().for_each(|id| self.cluster.set_applied_summary(id));
     }
 }

@@ -58,7 +58,7 @@ impl Faults {
     }
 }
 
-pub(super) struct Saboteur {
+pub(super) struct FaultInjector {
     faults_per_mille: u64,
     /// A leader that was cut off, and the time from which it is asked to lead again.
     comeback: Option<(NodeId, Moment)>,
@@ -67,7 +67,7 @@ pub(super) struct Saboteur {
     has_created_tokens: bool,
 }
 
-impl Saboteur {
+impl FaultInjector {
     pub(super) fn new(chance: &mut Chance) -> Self {
         let faults_per_mille = chance.pick(&[4, 12]);
         Self { faults_per_mille, comeback: None, cuts: Vec::new(), has_created_tokens: false }

@@ -25,7 +25,7 @@ use crate::plan::Plan;
 use crate::random::Chance;
 use checks::Checks;
 use etcd::Timeline;
-use faults::{Faults, Saboteur};
+use faults::{FaultInjector, Faults};
 use gateway::Gateway;
 use links::Links;
 
@@ -91,7 +91,7 @@ struct Scene {
 /// The workload of one run.
 pub(super) struct Gateways {
     all: Vec<Gateway>,
-    saboteur: Saboteur,
+    saboteur: FaultInjector,
     scene: Scene,
 }
 
@@ -103,7 +103,7 @@ impl Gateways {
         let plan = plan(seed, faults, &mut chance);
         let gateway = |id| Gateway::first(NodeId(id), plan.nodes, faults, &mut chance);
         let all = (1..=plan.machines()).map(gateway).collect();
-        let saboteur = Saboteur::new(&mut chance);
+        let saboteur = FaultInjector::new(&mut chance);
         let scene = Scene {
             now: Moment(0),
             faults,

@@ -32,7 +32,7 @@ pub(crate) const CLUSTER: &str = "simulated";
 
 /// The state of a connection at the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum ConnState {
     /// No `hello` yet.
     New,
     /// `hello` is being answered. Holds the session id, or 0 if the entry's index will be the id.
@@ -47,7 +47,7 @@ pub(crate) struct Conn {
     pub(crate) node: NodeId,
     /// The epoch of the node's process that accepted the connection.
     pub(crate) epoch: u64,
-    pub(crate) standing: Standing,
+    pub(crate) state: ConnState,
     /// The token that the client presented; 0 for none.
     pub(crate) token: u64,
     /// The request ids of renewals that are waiting for a read of the lease's keys.
@@ -104,7 +104,7 @@ impl Server<'_> {
             Some(session) => (Command::KeepAlive { session }, session),
         };
         if let Some(known) = self.cluster.conns.get_mut(&conn) {
-            known.standing = Standing::Greeting(session);
+            known.state = ConnState::Greeting(session);
         }
         self.propose(conn, &command, Some(0), None);
     }
@@ -112,7 +112,7 @@ impl Server<'_> {
     /// Answers a sessionless `hello`. Any node can do this at once.
     fn greet_without_session(&mut self, conn: u64, node: NodeId) {
         if let Some(known) = self.cluster.conns.get_mut(&conn) {
-            known.standing = Standing::Open(0);
+            known.state = ConnState::Open(0);
         }
         let welcome = self.cluster.welcome(0, node);
         self.answer(conn, 0, &Ok(Success::Hello(welcome)));
@@ -136,7 +136,7 @@ impl Server<'_> {
         let now = self.cluster.now;
         if let Some(known) = self.cluster.conns.get_mut(&conn) {
             let open = next_id.is_ok();
-            known.standing = if open { Standing::Open(session) } else { Standing::New };
+            known.state = if open { ConnState::Open(session) } else { ConnState::New };
             known.kept_alive = now;
         }
         Ok(Success::Hello(Welcome { next_id: next_id?, ..self.cluster.welcome(session, node) }))
@@ -268,12 +268,12 @@ impl Server<'_> {
         index: Index,
         result: OpResult,
     ) {
-        let standing = self.cluster.conns.get(&conn).map(|known| known.standing);
-        let result = match standing {
-            Some(Standing::Greeting(session)) if id == 0 => {
+        let state = self.cluster.conns.get(&conn).map(|known| known.state);
+        let result = match state {
+            Some(ConnState::Greeting(session)) if id == 0 => {
                 self.greeted(conn, node, session, index, result)
             }
-            Some(Standing::New | Standing::Greeting(_) | Standing::Open(_)) | None => result,
+            Some(ConnState::New | ConnState::Greeting(_) | ConnState::Open(_)) | None => result,
         };
         self.answer(conn, id, &result);
     }

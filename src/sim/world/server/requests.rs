@@ -4,7 +4,7 @@
 use bytes::{Bytes, BytesMut};
 use quorate_core::gateway::{Admission, RenewalCheck, Way};
 use quorate_core::wire::forward;
-use quorate_core::write_order::Place;
+use quorate_core::write_order::WritePosition;
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::rights::Rights;
 use quorate_protocol::wire::client::{
@@ -21,7 +21,7 @@ use crate::random_workload::etcd::translate;
 use crate::token_workload::hash;
 use crate::world::cluster::process::{Input, Process, Question};
 use crate::world::queue::Event;
-use crate::world::server::{Conn, Standing};
+use crate::world::server::{Conn, ConnState};
 
 /// How much of a range is read at a time.
 const PAGE: Page = Page { entries: 1_000, bytes: 1 << 20 };
@@ -55,10 +55,10 @@ impl Server<'_> {
         let now = self.cluster.now;
         let Some(known) = self.cluster.conns.get_mut(&conn) else { return };
         let Request { id, op, acked } = request;
-        let session = match (known.standing, &op) {
-            (Standing::New, Op::Hello(hello)) => return self.greet(conn, node, hello),
-            (Standing::Open(session), _) => session,
-            (Standing::New | Standing::Greeting(_), _) => {
+        let session = match (known.state, &op) {
+            (ConnState::New, Op::Hello(hello)) => return self.greet(conn, node, hello),
+            (ConnState::Open(session), _) => session,
+            (ConnState::New | ConnState::Greeting(_), _) => {
                 let failure = Failure::new(ErrorCode::BadRequest, "`hello` comes first, and once");
                 return self.answer(conn, id, &Err(failure));
             }
@@ -72,7 +72,7 @@ impl Server<'_> {
             let op = numbered(op, Chance::stream(self.cluster.plan.seed, "lease", conn, id));
             let value_bytes = self.cluster.plan.knobs.value_bytes;
             let command = Command::Write { session, id, acked, value_bytes, op };
-            let place = Place { id, acked, in_session: session != 0 };
+            let place = WritePosition { id, acked, in_session: session != 0 };
             return self.propose(conn, &command, Some(id), Some(place));
         }
         self.take_other(conn, node, session, Request { id, op, acked });
@@ -147,7 +147,7 @@ impl Server<'_> {
         conn: u64,
         command: &Command,
         id: Option<u64>,
-        place: Option<Place>,
+        place: Option<WritePosition>,
     ) {
         let Some(&Conn { node, token, .. }) = self.cluster.conns.get(&conn) else { return };
         let mut bytes = BytesMut::new();

@@ -2,7 +2,7 @@
 //! simulated delivery in place of the actors and the socket.
 
 use bytes::BytesMut;
-use quorate_core::applied_watermark::below_floor;
+use quorate_core::applied_watermark::below_watermark;
 use quorate_core::replica::Shared;
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{
@@ -22,7 +22,7 @@ impl Server<'_> {
         if !self.cluster.serves(node)
             || !self.cluster.shared(node).is_some_and(Shared::admits_watches)
         {
-            return self.answer(conn, id, &Err(below_floor(node)));
+            return self.answer(conn, id, &Err(below_watermark(node)));
         }
         let now = self.cluster.now;
         let machine = self.cluster.machine_mut(node);

@@ -2,7 +2,7 @@
 
 use super::leases::Leases;
 use crate::kv::item::Item;
-use crate::kv::key_map::Keyed;
+use crate::kv::key_map::KeyMap;
 use crate::kv::key_map::small_bytes::SmallBytes;
 use crate::kv::repack::mover::Mover;
 use crate::kv::repack::trees;
@@ -12,7 +12,7 @@ impl Leases {
     pub(in crate::kv) fn rebuild_keys(
         &mut self,
         end: &mut Option<(u64, SmallBytes)>,
-        keys: &Keyed<Item>,
+        keys: &KeyMap<Item>,
         mover: &mut Mover,
     ) -> bool {
         trees::rebuild_set(&mut self.keys, end, mover, |(lease, key)| {

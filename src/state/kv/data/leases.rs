@@ -1,9 +1,9 @@
 //! Client leases and the keys attached to them. (The leader's read lease is in `raft/reads.rs`.)
 //!
 //! A lease expires when the cluster clock has advanced by its time to live since its last renewal.
-//! The clock never runs ahead of real time (see [`Pacemaker`](crate::kv::Pacemaker)), and a renewal
-//! counts from the clock's next advance. So no lease expires early, whatever happens to leaders and
-//! their clocks. A lease may expire late, by about one advance.
+//! The clock never runs ahead of real time (see [`ClockProposer`](crate::kv::ClockProposer)), and a
+//! renewal counts from the clock's next advance. So no lease expires early, whatever happens to
+//! leaders and their clocks. A lease may expire late, by about one advance.
 //!
 //! A renewal updates only the lease itself. Its position in the expiry queue is corrected when its
 //! old deadline is reached.

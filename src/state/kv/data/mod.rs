@@ -13,7 +13,7 @@ use super::digest::Tally;
 use super::dirty_records::Changes;
 use super::item::{FIRST_REVISION, Item};
 use super::key_map::small_bytes::SmallBytes;
-use super::key_map::{Keyed, Slot};
+use super::key_map::{KeyMap, Slot};
 use super::quotas::Quotas;
 use super::record;
 use super::value::Value;
@@ -44,7 +44,7 @@ const LINE: usize = 64;
 /// All keys, all leases, and the store's revision.
 #[derive(Clone, Debug)]
 pub(super) struct Data {
-    pub(super) map: Keyed<Item>,
+    pub(super) map: KeyMap<Item>,
     pub(super) leases: Leases,
     revision: u64,
     sums: Sums,
@@ -56,7 +56,7 @@ pub(super) struct Data {
 
 impl Default for Data {
     fn default() -> Self {
-        let map = Keyed::default();
+        let map = KeyMap::default();
         let leases = Leases::default();
         let damage = OnceLock::new();
         Self { map, leases, revision: FIRST_REVISION, sums: Sums::default(), copy: None, damage }
@@ -71,7 +71,7 @@ struct WriteOutcome {
 }
 
 impl Data {
-    pub(super) fn map(&self) -> &Keyed<Item> {
+    pub(super) fn map(&self) -> &KeyMap<Item> {
         &self.map
     }
 

@@ -28,7 +28,7 @@ const SAMPLE: u64 = 16;
 const BYTES_PER_RUN_KEY: u64 = 64 << 10;
 
 /// Changes by key and revision.
-type Places = OrdMap<(SmallBytes, u64), Place>;
+type PositionsByKey = OrdMap<(SmallBytes, u64), ChangePosition>;
 
 /// A removed key, and the revision of its removal.
 type Removal<'a> = (&'a [u8], u64);
@@ -36,7 +36,7 @@ type Removals<'a> = Box<dyn Iterator<Item = Removal<'a>> + 'a>;
 
 /// Where a change is in the history.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Place {
+pub(super) struct ChangePosition {
     /// The position of its chunk, counting the chunks that were dropped.
     pub(super) chunk: usize,
     pub(super) change: usize,
@@ -45,14 +45,14 @@ pub(super) struct Place {
 /// The entry points into the keys' chains.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ChangeIndex {
-    removals: Places,
-    samples: Places,
+    removals: PositionsByKey,
+    samples: PositionsByKey,
     runs: Runs,
 }
 
 impl ChangeIndex {
     /// Adds the newest change of a history whose size limit is `bound`.
-    pub(super) fn add(&mut self, change: &KeyChange, place: Place, bound: u64) {
+    pub(super) fn add(&mut self, change: &KeyChange, place: ChangePosition, bound: u64) {
         if self.runs.add(change, place, (bound / BYTES_PER_RUN_KEY).clamp(1, 1_024)) {
             return;
         }
@@ -74,7 +74,7 @@ impl ChangeIndex {
         self.runs.keep_from(position + 1);
     }
 
-    fn places_for(&mut self, change: &KeyChange) -> Option<&mut Places> {
+    fn places_for(&mut self, change: &KeyChange) -> Option<&mut PositionsByKey> {
         if change.kind == EventKind::Delete {
             return Some(&mut self.removals);
         }
@@ -165,7 +165,7 @@ impl History {
     /// The keys share their blocks with the changes again, where those have moved.
     fn rebuild(
         &mut self,
-        tree: fn(&mut ChangeIndex) -> &mut Places,
+        tree: fn(&mut ChangeIndex) -> &mut PositionsByKey,
         end: &mut Option<(SmallBytes, u64)>,
         mover: &mut Mover,
     ) -> bool {
@@ -177,7 +177,7 @@ impl History {
         goes_on
     }
 
-    fn at(&self, place: Place) -> &KeyChange {
+    fn at(&self, place: ChangePosition) -> &KeyChange {
         let chunk = self.chunks.get(place.chunk - self.dropped);
         let change = chunk.and_then(|chunk| chunk.changes.get(place.change));
         change.expect("a change leaves the index when its chunk is dropped")

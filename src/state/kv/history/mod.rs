@@ -57,7 +57,7 @@ mod watch_access;
 
 pub use change::KeyChange;
 use evicted_deletes::Forgotten;
-use index::{ChangeIndex, Place};
+use index::{ChangeIndex, ChangePosition};
 use retention::{Removal, Rule, Weight};
 use times::{Stamp, Timeline};
 
@@ -82,9 +82,9 @@ pub(super) struct Chunk {
 }
 
 impl Chunk {
-    /// Appends and indexes a change. `position` is that of this chunk, as in [`Place`].
+    /// Appends and indexes a change. `position` is that of this chunk, as in [`ChangePosition`].
     fn push(&mut self, change: KeyChange, position: usize, index: &mut ChangeIndex, bound: u64) {
-        index.add(&change, Place { chunk: position, change: self.changes.len() }, bound);
+        index.add(&change, ChangePosition { chunk: position, change: self.changes.len() }, bound);
         self.weight += change.weight();
         self.last_revision = change.revision;
         self.changes.push(change);

@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use quorate_protocol::wire::client::EventKind;
 
-use super::index::Place;
+use super::index::ChangePosition;
 use super::{History, KeyChange};
 use crate::kv::key_map::small_bytes::SmallBytes;
 
@@ -17,8 +17,8 @@ const MOST_RUNS: usize = 16;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Run {
     pub(super) revision: u64,
-    first: Place,
-    last: Place,
+    first: ChangePosition,
+    last: ChangePosition,
 }
 
 /// The newest changes, if they form a run or may still become one.
@@ -40,7 +40,7 @@ pub(super) struct Runs {
 impl Runs {
     /// Records the newest change, and returns whether it is in a run. A run begins after `shortest`
     /// removals.
-    pub(super) fn add(&mut self, change: &KeyChange, place: Place, shortest: u64) -> bool {
+    pub(super) fn add(&mut self, change: &KeyChange, place: ChangePosition, shortest: u64) -> bool {
         let KeyChange { revision, ref key, .. } = *change;
         if change.kind != EventKind::Delete {
             self.streak = None;

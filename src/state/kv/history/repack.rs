@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{History, KeyChange};
 use crate::kv::item::Item;
-use crate::kv::key_map::Keyed;
+use crate::kv::key_map::KeyMap;
 use crate::kv::repack::mover::Mover;
 
 impl History {
@@ -12,7 +12,7 @@ impl History {
     pub(in crate::kv) fn repack_chunk(
         &mut self,
         end: &mut usize,
-        keys: &Keyed<Item>,
+        keys: &KeyMap<Item>,
         mover: &mut Mover,
     ) -> bool {
         let left = end.saturating_sub(self.dropped).min(self.chunks.len());
@@ -30,7 +30,7 @@ impl History {
 }
 
 impl KeyChange {
-    fn repack(&mut self, keys: &Keyed<Item>, mover: &mut Mover) {
+    fn repack(&mut self, keys: &KeyMap<Item>, mover: &mut Mover) {
         if mover.visit_inline(&self.key) {
             match keys.get_with_key(&self.key) {
                 Some((current, _)) => mover.share(&mut self.key, current),

@@ -7,7 +7,7 @@ use quorate_protocol::wire::client::EventKind;
 
 use super::{Chunk, History, KeyChange};
 use crate::kv::item::Item;
-use crate::kv::key_map::Keyed;
+use crate::kv::key_map::KeyMap;
 use crate::kv::key_map::small_bytes::SmallBytes;
 use crate::kv::read_budget::Allowance;
 
@@ -27,7 +27,7 @@ impl History {
 
     /// Fills in the new items of all changes since revision `from`, so that they can be converted
     /// to events. `state` holds the current items. Chunks that are open already are not visited.
-    pub(in crate::kv) fn open(&mut self, from: u64, state: &Keyed<Item>) {
+    pub(in crate::kv) fn open(&mut self, from: u64, state: &KeyMap<Item>) {
         if !std::mem::replace(&mut self.is_open, true) {
             self.open_from = u64::MAX;
         }
@@ -60,7 +60,7 @@ impl History {
         &self,
         chunk: &Chunk,
         from: u64,
-        state: &Keyed<Item>,
+        state: &KeyMap<Item>,
         replaced: &mut Replaced,
     ) -> Vec<Option<Box<Item>>> {
         let allowance = Allowance::unlimited();

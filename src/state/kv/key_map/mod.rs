@@ -46,7 +46,7 @@ pub(super) const PREFETCH_MIN_KEYS_FOR_WRITES: usize = 1 << 11;
 
 /// An ordered map from byte strings to values.
 #[derive(Debug)]
-pub(super) struct Keyed<V: Clone> {
+pub(super) struct KeyMap<V: Clone> {
     order: KeyOrder,
     /// The keys and values. Empty slots are reused.
     slots: Slots<(SmallBytes, V)>,
@@ -62,20 +62,20 @@ struct HashIndex {
     free: FreeSlots,
 }
 
-impl<V: Clone> Clone for Keyed<V> {
+impl<V: Clone> Clone for KeyMap<V> {
     /// Makes a cheap copy-on-write clone.
     fn clone(&self) -> Self {
         Self { order: self.order.clone(), slots: self.slots.clone(), index: None }
     }
 }
 
-impl<V: Clone> Default for Keyed<V> {
+impl<V: Clone> Default for KeyMap<V> {
     fn default() -> Self {
         Self { order: KeyOrder::default(), slots: Slots::default(), index: None }
     }
 }
 
-impl<V: Clone> Keyed<V> {
+impl<V: Clone> KeyMap<V> {
     pub(super) fn len(&self) -> usize {
         self.order.len()
     }
@@ -358,7 +358,7 @@ mod tests {
 
     type Model = BTreeMap<Bytes, u64>;
 
-    fn check(keyed: &Keyed<u64>, model: &Model, from: &Bytes) {
+    fn check(keyed: &KeyMap<u64>, model: &Model, from: &Bytes) {
         assert_eq!(keyed.len(), model.len());
         let bytes = |(key, value): (&SmallBytes, &u64)| (key.bytes(), *value);
         let model_bytes = |(key, value): (&Bytes, &u64)| (key.clone(), *value);
@@ -373,7 +373,7 @@ mod tests {
 
     #[test]
     fn a_short_scan_prefetches_few_values() {
-        let mut keyed = Keyed::default();
+        let mut keyed = KeyMap::default();
         for key in 0..1_000_u64 {
             keyed.insert(SmallBytes::copied(&key.to_be_bytes()), key);
         }
@@ -393,7 +393,7 @@ mod tests {
         fn behaves_as_a_map_and_so_do_its_points_in_time(
             ops in prop::collection::vec((0..5u8, 0..40u64), 0..300),
         ) {
-            let mut keyed = Keyed::default();
+            let mut keyed = KeyMap::default();
             let mut model = Model::new();
             let mut before = (keyed.clone(), model.clone());
             for (step, (what, number)) in ops.into_iter().enumerate() {
@@ -434,7 +434,7 @@ mod tests {
 
     #[test]
     fn a_slot_is_used_again() {
-        let mut keyed = Keyed::default();
+        let mut keyed = KeyMap::default();
         for round in 0..10u64 {
             for key in ["a", "b", "c"] {
                 keyed.insert(SmallBytes::copied(format!("{key}{round}").as_bytes()), round);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::key_order::Keys;
 use super::small_bytes::SmallBytes;
-use super::{HashIndex, Keyed, Slot, place, slot_at};
+use super::{HashIndex, KeyMap, Slot, place, slot_at};
 use crate::kv::item::Item;
 use crate::kv::repack::mover::Mover;
 
@@ -14,7 +14,7 @@ const STEP_SLOTS: usize = 64;
 /// One free slot may stay for this many keys, so that steady deletes cannot keep a pass busy.
 const KEYS_PER_GAP: usize = 16;
 
-impl Keyed<Item> {
+impl KeyMap<Item> {
     /// Gives up the last slots. Their keys move to free slots, which are passed to `filled`.
     pub(in crate::kv) fn fill_gaps(&mut self, mut filled: impl FnMut(Slot)) -> bool {
         for _ in 0..STEP_SLOTS {

@@ -4,20 +4,20 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_protocol::wire::client::rights::Rights;
-use quorate_protocol::wire::client::{EventKind, KeyValue, is_line_key};
+use quorate_protocol::wire::client::{EventKind, KeyValue, is_wait_queue_key};
 
 use crate::kv::StateMachine;
 use crate::kv::item::Item;
 use crate::kv::key_map::small_bytes::SmallBytes;
 
-/// The most waiters that are listed for one line.
+/// The most waiters that are listed for one queue.
 const WAITERS: usize = 20;
 /// The most bytes that are listed of a contender's value.
 const VALUE_BYTES: usize = 256;
 
-/// What a line is for.
+/// What a queue is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum LineKind {
+pub enum WaitQueueKind {
     /// `lock/NAME/PLACE`.
     Lock,
     /// `election/NAME/PLACE`.
@@ -26,13 +26,13 @@ pub enum LineKind {
     Etcd,
 }
 
-impl LineKind {
-    /// If this key is a place in a waiting line, returns the kind and name of that line.
+impl WaitQueueKind {
+    /// If this key is a place in a wait queue, returns the kind and name of that queue.
     #[must_use]
     pub fn of(key: &[u8], lease: u64) -> Option<(Self, &[u8])> {
         let slash = key.iter().rposition(|byte| *byte == b'/').filter(|_| lease != 0)?;
         let (name, place) = key.split_at(slash);
-        let native = |start: &[u8]| name.strip_prefix(start).filter(|_| is_line_key(key));
+        let native = |start: &[u8]| name.strip_prefix(start).filter(|_| is_wait_queue_key(key));
         let lock = native(b"lock/").map(|name| (Self::Lock, name));
         lock.or_else(|| native(b"election/").map(|name| (Self::Election, name)))
             .or_else(|| (place == format!("/{lease:x}").as_bytes()).then_some((Self::Etcd, name)))
@@ -46,76 +46,87 @@ pub struct Contender {
     pub entry: KeyValue,
     /// The revision since which this client has been holding or waiting. If the history no longer
     /// shows when the previous holder left, this is the revision at which this client joined the
-    /// line.
+    /// queue.
     pub since: u64,
 }
 
 /// One lock or election.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Line {
+pub struct WaitQueue {
     /// What it is for.
-    pub kind: LineKind,
+    pub kind: WaitQueueKind,
     /// Its name.
     pub name: Bytes,
-    /// The first in the line. Only the clients know whether a lock allows several holders.
+    /// The first in the queue. Only the clients know whether a lock allows several holders.
     pub holder: Contender,
-    /// The next in the line.
+    /// The next in the queue.
     pub waiters: Vec<Contender>,
     /// How many wait.
     pub waiting: usize,
 }
 
-/// The places of a line in order, and the revision since which the first place has been the holder.
+/// The places of a queue in order, and the revision since which the first place has been the
+/// holder.
 #[derive(Default)]
-struct Places<'a> {
+struct QueueEntries<'a> {
     all: Vec<(&'a SmallBytes, &'a Item)>,
     since: u64,
 }
 
 impl StateMachine {
-    /// Lists up to `most` lines, those that have been held longest, and counts the others. Only
+    /// Lists up to `most` queues, those that have been held longest, and counts the others. Only
     /// names that begin with `prefix`, and keys that `rights` may read, are considered. It takes
     /// linear time.
     #[must_use]
-    pub fn lines(&self, prefix: &[u8], most: usize, rights: &Rights) -> (Vec<Line>, usize) {
-        let mut lines = self.places(prefix, rights);
+    pub fn wait_queues(
+        &self,
+        prefix: &[u8],
+        most: usize,
+        rights: &Rights,
+    ) -> (Vec<WaitQueue>, usize) {
+        let mut queues = self.places(prefix, rights);
         let removals = self.history().from(0).filter(|it| it.kind() == EventKind::Delete);
         for (change, left) in removals.filter_map(|change| Some((change, change.before()?))) {
-            if let Some(line) = LineKind::of(change.key(), left.lease)
-                && let Some(places) = lines.get_mut(&line)
+            if let Some(queue) = WaitQueueKind::of(change.key(), left.lease)
+                && let Some(places) = queues.get_mut(&queue)
                 && places.all.first().is_some_and(|it| left.create_revision < it.1.create_revision)
             {
                 places.since = places.since.max(change.revision());
             }
         }
-        let mut lines: Vec<_> = lines.into_iter().collect();
-        lines.sort_by_key(|(_, places)| places.since);
-        let omitted = lines.len().saturating_sub(most);
-        let listed = lines.into_iter().take(most).filter_map(|((kind, name), places)| {
+        let mut queues: Vec<_> = queues.into_iter().collect();
+        queues.sort_by_key(|(_, places)| places.since);
+        let omitted = queues.len().saturating_sub(most);
+        let listed = queues.into_iter().take(most).filter_map(|((kind, name), places)| {
             let mut all = places.all.iter().map(|(key, item)| contender(key, item));
             let holder = Contender { since: places.since, ..all.next()? };
             let name = Bytes::copy_from_slice(name);
             let waiters = all.take(WAITERS).collect();
-            Some(Line { kind, name, holder, waiters, waiting: places.all.len() - 1 })
+            Some(WaitQueue { kind, name, holder, waiters, waiting: places.all.len() - 1 })
         });
         (listed.collect(), omitted)
     }
 
-    fn places(&self, prefix: &[u8], rights: &Rights) -> BTreeMap<(LineKind, &[u8]), Places<'_>> {
-        let mut lines: BTreeMap<_, Places<'_>> = BTreeMap::new();
+    fn places(
+        &self,
+        prefix: &[u8],
+        rights: &Rights,
+    ) -> BTreeMap<(WaitQueueKind, &[u8]), QueueEntries<'_>> {
+        let mut queues: BTreeMap<_, QueueEntries<'_>> = BTreeMap::new();
         for (lease, _) in self.lease_times() {
             for key in self.data.leases.keys_of(lease).filter(|key| rights.may_read(key)) {
-                let line = LineKind::of(key, lease).filter(|(_, name)| name.starts_with(prefix));
-                if let Some((line, item)) = line.zip(self.data.map().get(key)) {
-                    lines.entry(line).or_default().all.push((key, item));
+                let queue =
+                    WaitQueueKind::of(key, lease).filter(|(_, name)| name.starts_with(prefix));
+                if let Some((queue, item)) = queue.zip(self.data.map().get(key)) {
+                    queues.entry(queue).or_default().all.push((key, item));
                 }
             }
         }
-        for places in lines.values_mut() {
+        for places in queues.values_mut() {
             places.all.sort_by_key(|(_, item)| item.create_revision);
             places.since = places.all.first().map_or(0, |(_, item)| item.create_revision);
         }
-        lines
+        queues
     }
 }
 

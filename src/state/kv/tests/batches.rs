@@ -99,7 +99,7 @@ fn entries_before_an_unreadable_command_are_applied_and_answered() {
 
 #[test]
 fn prefetching_finds_existing_keys() {
-    let mut keyed = crate::kv::key_map::Keyed::default();
+    let mut keyed = crate::kv::key_map::KeyMap::default();
     for key in 0..1_000_u64 {
         keyed.insert(crate::kv::key_map::small_bytes::SmallBytes::copied(&key.to_be_bytes()), key);
     }

@@ -4,7 +4,7 @@ use quorate_protocol::wire::client::Grant;
 use quorate_protocol::wire::client::rights::Rights;
 
 use super::*;
-use crate::kv::{Folder, LineKind, in_words};
+use crate::kv::{Folder, WaitQueueKind, in_words};
 
 fn reading(prefixes: &[&str]) -> Rights {
     Rights::Grant(Grant { prefixes: prefixes.iter().map(|it| bytes(it)).collect(), ..Grant::all() })
@@ -17,14 +17,14 @@ fn grant(lease: u64, ttl_ms: u64) -> WriteOp {
 #[test]
 fn a_key_is_a_place_in_a_line_by_its_name_and_its_lease() {
     for (key, lease, expected) in [
-        ("lock/a/b/0123456789abcdef", 1, Some((LineKind::Lock, "a/b"))),
-        ("election/e/0123456789abcdef", 1, Some((LineKind::Election, "e"))),
-        ("lock/a/ff", 255, Some((LineKind::Etcd, "lock/a"))),
+        ("lock/a/b/0123456789abcdef", 1, Some((WaitQueueKind::Lock, "a/b"))),
+        ("election/e/0123456789abcdef", 1, Some((WaitQueueKind::Election, "e"))),
+        ("lock/a/ff", 255, Some((WaitQueueKind::Etcd, "lock/a"))),
         ("lock/a/ff", 254, None),
         ("lock/a/0123456789abcdef", 0, None),
     ] {
         let expected = expected.map(|(kind, name)| (kind, name.as_bytes()));
-        assert_eq!(LineKind::of(key.as_bytes(), lease), expected, "{key}");
+        assert_eq!(WaitQueueKind::of(key.as_bytes(), lease), expected, "{key}");
     }
 }
 
@@ -41,7 +41,8 @@ fn a_lock_is_held_since_its_last_holder_left_and_the_oldest_is_listed_first() {
     ];
     replica.write_all(places.into_iter().chain([delete("a/5"), delete("a/3")]));
     let listed = |prefix: &str, most, readable| {
-        let (lines, omitted) = replica.state.lines(prefix.as_bytes(), most, &reading(readable));
+        let (lines, omitted) =
+            replica.state.wait_queues(prefix.as_bytes(), most, &reading(readable));
         assert!(
             lines.iter().all(|it| it.holder.entry.value == "v" && it.waiters.len() == it.waiting)
         );

@@ -22,10 +22,14 @@ pub trait ValueStore: Debug + Send + Sync {
     ///
     /// # Errors
     /// If the disk fails.
-    fn append(&self, writer: Writer, values: &[Arc<[u8]>]) -> Result<Vec<Place>, StoreError>;
+    fn append(
+        &self,
+        writer: Writer,
+        values: &[Arc<[u8]>],
+    ) -> Result<Vec<ValueLocation>, StoreError>;
 
     /// Finds a place that a checkpoint refers to. `None` if the file is missing or too short.
-    fn find(&self, file: u64, offset: u64, length: u64) -> Option<Place>;
+    fn find(&self, file: u64, offset: u64, length: u64) -> Option<ValueLocation>;
 
     /// The size of all files.
     fn bytes(&self) -> u64 {
@@ -100,7 +104,7 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// The total size of the file's values that a `Place` still refers to.
+    /// The total size of the file's values that a `ValueLocation` still refers to.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Acquire)
@@ -120,13 +124,13 @@ impl Usage {
 
 /// The place of a value in a file. It counts towards the file's [`Usage`] while it exists.
 #[derive(Debug)]
-pub struct Place {
+pub struct ValueLocation {
     file: Arc<dyn ValueFile>,
     offset: u32,
     length: u32,
 }
 
-impl Place {
+impl ValueLocation {
     /// Creates a place. Returns `None` if the offset or the length is 4 GiB or more.
     #[must_use]
     pub fn new(file: Arc<dyn ValueFile>, offset: u64, length: u64) -> Option<Self> {
@@ -173,13 +177,13 @@ impl Place {
     }
 }
 
-impl Clone for Place {
+impl Clone for ValueLocation {
     fn clone(&self) -> Self {
         Self::counted(Arc::clone(&self.file), self.offset, self.length)
     }
 }
 
-impl Drop for Place {
+impl Drop for ValueLocation {
     fn drop(&mut self) {
         self.file.usage().bytes.fetch_sub(self.length.into(), Ordering::AcqRel);
     }
@@ -224,7 +228,7 @@ impl LargeValues {
             for (large, place) in batch.into_iter().zip(store.append(writer, &bytes)?) {
                 // Another writer may have stored the value first, and a checkpoint may use that copy.
                 let mut copies = large.copies();
-                copies.place = copies.place.take().filter(Place::lasts).or(Some(place));
+                copies.place = copies.place.take().filter(ValueLocation::lasts).or(Some(place));
             }
             written(size)?;
         }
@@ -240,7 +244,7 @@ impl LargeValues {
         let Some(large) = self.0.pop() else { return Ok(false) };
         let copies = large.copies();
         let bytes = copies.bytes.clone();
-        let place = copies.place.clone().filter(Place::lasts);
+        let place = copies.place.clone().filter(ValueLocation::lasts);
         drop(copies);
         match (bytes, place) {
             (Some(bytes), _) if xxh3_64(&bytes) != large.hash => {
@@ -276,7 +280,8 @@ impl LargeValues {
     /// Orders the values so that [`load_some`](Self::load_some) reads each file from its start.
     #[must_use]
     pub fn by_place(mut self) -> Self {
-        let position = |large: &Arc<Large>| large.copies().place.as_ref().map(Place::position);
+        let position =
+            |large: &Arc<Large>| large.copies().place.as_ref().map(ValueLocation::position);
         self.0.sort_by_cached_key(|large| Reverse(position(large)));
         self
     }

@@ -7,7 +7,7 @@ use quorate_sync::{Mutex, MutexGuard};
 
 use quorate_protocol::store::StoreError;
 
-use super::files::{Place, Usage, ValueFile, ValueStore, Writer};
+use super::files::{Usage, ValueFile, ValueLocation, ValueStore, Writer};
 
 /// Keeps each batch as one file, and never removes any.
 #[derive(Debug, Default)]
@@ -46,7 +46,7 @@ impl MemoryFiles {
 }
 
 impl ValueStore for MemoryFiles {
-    fn append(&self, _: Writer, values: &[Arc<[u8]>]) -> Result<Vec<Place>, StoreError> {
+    fn append(&self, _: Writer, values: &[Arc<[u8]>]) -> Result<Vec<ValueLocation>, StoreError> {
         let mut files = self.files();
         let number = files.len() as u64;
         files.push(Arc::new(MemoryFile {
@@ -64,10 +64,10 @@ impl ValueStore for MemoryFiles {
         Ok(places.collect())
     }
 
-    fn find(&self, file: u64, offset: u64, length: u64) -> Option<Place> {
+    fn find(&self, file: u64, offset: u64, length: u64) -> Option<ValueLocation> {
         let file = Arc::clone(self.files().get(usize::try_from(file).ok()?)?);
         let is_within = offset.checked_add(length)? <= file.bytes.len() as u64;
-        Place::new(file, offset, length).filter(|_| is_within)
+        ValueLocation::new(file, offset, length).filter(|_| is_within)
     }
 }
 

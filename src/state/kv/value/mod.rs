@@ -30,7 +30,7 @@ mod repack;
 pub(super) mod spill;
 pub(super) mod stored;
 
-use files::Place;
+use files::ValueLocation;
 use preload::Lent;
 use stored::Form;
 
@@ -66,7 +66,7 @@ pub(super) struct Large {
 #[derive(Debug, Default)]
 struct Copies {
     bytes: Option<Arc<[u8]>>,
-    place: Option<Place>,
+    place: Option<ValueLocation>,
     lent: Weak<Lent>,
     /// Whether the value has left the current state, so it must not be loaded permanently.
     is_replaced: bool,
@@ -96,7 +96,12 @@ impl Value {
         }
     }
 
-    fn large(length: usize, hash: u64, bytes: Option<Arc<[u8]>>, place: Option<Place>) -> Self {
+    fn large(
+        length: usize,
+        hash: u64,
+        bytes: Option<Arc<[u8]>>,
+        place: Option<ValueLocation>,
+    ) -> Self {
         let is_lost = bytes.is_none() && place.is_none();
         let lent = Weak::new();
         let copies = Mutex::new(Copies { bytes, place, lent, is_replaced: false, is_lost });
@@ -234,7 +239,7 @@ impl Large {
         self.read_from(&place).map_err(|_| Lost)
     }
 
-    fn read_from(&self, place: &Place) -> Result<Arc<[u8]>, StoreError> {
+    fn read_from(&self, place: &ValueLocation) -> Result<Arc<[u8]>, StoreError> {
         let read = place.read(self.hash);
         let was_lost = std::mem::replace(&mut self.copies().is_lost, read.is_err());
         read.inspect_err(|error| {
@@ -259,7 +264,7 @@ impl Large {
     }
 
     fn has_lasting_place(&self) -> bool {
-        self.copies().place.as_ref().is_some_and(Place::lasts)
+        self.copies().place.as_ref().is_some_and(ValueLocation::lasts)
     }
 
     /// Drops the bytes from memory. The value must have a place, unless it was loaded as lost.

@@ -65,7 +65,7 @@ impl Serialize for Encoded<'_> {
 #[derive(Clone, Copy, Debug)]
 pub(in crate::kv) enum Decoded<'a> {
     Bytes(&'a [u8]),
-    Place([u64; 4]),
+    ValueLocation([u64; 4]),
 }
 
 impl<'de: 'a, 'a> Deserialize<'de> for Decoded<'a> {
@@ -88,7 +88,7 @@ impl<'de> Visitor<'de> for Either {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, numbers: A) -> Result<Self::Value, A::Error> {
-        Deserialize::deserialize(SeqAccessDeserializer::new(numbers)).map(Decoded::Place)
+        Deserialize::deserialize(SeqAccessDeserializer::new(numbers)).map(Decoded::ValueLocation)
     }
 }
 
@@ -127,7 +127,7 @@ impl Loader {
     ) -> Result<Value, RecordError> {
         let value = match decoded {
             Decoded::Bytes(bytes) => Value::copied(bytes),
-            Decoded::Place(place) => self.find(place, is_replaced)?,
+            Decoded::ValueLocation(place) => self.find(place, is_replaced)?,
         };
         let Some(large) = value.as_large() else { return Ok(value) };
         large.copies().is_replaced = is_replaced;

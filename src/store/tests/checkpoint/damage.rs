@@ -5,7 +5,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::*;
 use crate::checkpoint::Loaded;
-use crate::scratch_copy::{Trial, WithoutRoom};
+use crate::scratch_copy::{ScratchCopy, WithoutRoom};
 
 /// A data directory with a closed checkpoint of 3,000 keys, and then of one change.
 fn saved() -> (TempDir, PathBuf, StateMachine) {
@@ -101,7 +101,7 @@ fn a_start_copies_only_a_file_that_is_not_clean_and_changes_none_before_it_opens
     let (dir, path, mut state) = saved();
     let contents =
         || files(&path).into_iter().map(|file| std::fs::read(file).unwrap()).collect::<Vec<_>>();
-    let is_linked = || Trial::link(dir.path(), &path).unwrap().is_some();
+    let is_linked = || ScratchCopy::link(dir.path(), &path).unwrap().is_some();
     let load = || Loaded::records(&path, CACHE, WithoutRoom::OpenOriginal).unwrap();
     let before = contents();
     assert!(is_linked());

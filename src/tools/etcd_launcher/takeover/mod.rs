@@ -22,10 +22,10 @@ use quorate_core::start::{
     Answers, Decision, EtcdFlags, EtcdLog, Files, Flags, Part, Question, Step, decide,
 };
 use quorate_etcd::takeover::cluster_name;
-use quorate_node::founding::record_outlived;
+use quorate_node::founding::record_fenced;
 use quorate_protocol::types::{Member, Membership, NodeId};
 use quorate_store::data_dir::survey_unlocked;
-use quorate_store::layout::OUTLIVED;
+use quorate_store::layout::FENCED;
 use quorate_store::replacing::Replacing;
 
 use self::peers::Peers;
@@ -204,11 +204,11 @@ fn prepare(frontend: &dyn Frontend, dir: &Path, step: &Step) -> Result<(), Error
             frontend.warn_at_start(&text);
             Ok(())
         }
-        Step::RecordOutlived(why) => {
-            let recorded = Replacing::lock(dir).map(|_lock| record_outlived(dir, why));
+        Step::RecordFenced(why) => {
+            let recorded = Replacing::lock(dir).map(|_lock| record_fenced(dir, why));
             Err(wrong_directory(recorded.unwrap_or_else(|error| format!("{why}. Also, {error}"))))
         }
-        Step::ForgetOutlived => std::fs::remove_file(dir.join(OUTLIVED))
+        Step::ForgetFenced => std::fs::remove_file(dir.join(FENCED))
             .map_err(|error| Error::file(&dir.to_string_lossy(), &error)),
         Step::Discard => unreachable!("only a node with a configuration discards its first start"),
     }

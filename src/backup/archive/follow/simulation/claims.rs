@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use quorate_core::log_feed::Mark;
+use quorate_core::log_feed::StateStamp;
 use quorate_state::kv::{StateMachine, TICK_MS};
 use quorate_sync::Mutex;
 
@@ -37,14 +37,18 @@ impl World {
         (Arc::clone(&disk), Reader { storage: disk, identities })
     }
 
-    /// Any result must be a state that its store had. If asked, it names the running store's line.
+    /// Any result must be a state that its store had. If asked, it names the running store's
+    /// timeline.
     fn read(&self, goal: Goal, keys: usize) -> Result<StateMachine, Error> {
         let (_, reader) = self.copy(keys);
         let catalog = reader.catalog()?;
         let store = self.link.0.lock().store().state.store();
-        let own =
-            catalog.lines().into_iter().rfind(|it| it.store() == store).map(|it| it.to_string());
-        let read = |line| state_at(&reader, catalog.clone(), (goal, line), |_| {});
+        let own = catalog
+            .timelines()
+            .into_iter()
+            .rfind(|it| it.store() == store)
+            .map(|it| it.to_string());
+        let read = |timeline| state_at(&reader, catalog.clone(), (goal, timeline), |_| {});
         let (_, state, _) = match read(None) {
             Err(failed) if failed.cause == Cause::SeveralLines => read(own.as_deref()),
             read => read,
@@ -53,7 +57,7 @@ impl World {
         Ok(state)
     }
 
-    fn truth(&self, state: &StateMachine) -> Vec<Mark> {
+    fn truth(&self, state: &StateMachine) -> Vec<StateStamp> {
         let cluster = self.link.0.lock();
         cluster.stores.iter().find(|it| it.state.store() == state.store()).unwrap().truth.clone()
     }

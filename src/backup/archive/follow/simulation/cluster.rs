@@ -1,4 +1,4 @@
-//! A cluster as a follower sees it: a real state machine with its log, and the nodes' real alarm.
+//! A cluster as an archiver sees it: a real state machine with its log, and the nodes' real alarm.
 
 use std::io::{Cursor, Read};
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::health::{ArchiveReport, Archives};
-use quorate_core::log_feed::{Excerpt, FORMAT, Head, Mark, fingerprint};
+use quorate_core::log_feed::{Excerpt, FORMAT, Head, StateStamp, fingerprint};
 use quorate_protocol::types::{ClusterId, Entry, Index, Payload, StoreId, Term};
 use quorate_state::kv::backup::Writer;
 use quorate_state::kv::{Command, StateMachine, TICK_MS, WriteOp};
@@ -19,7 +19,7 @@ pub(super) struct Store {
     pub(super) state: StateMachine,
     entries: Vec<Entry>,
     /// The state after each entry, with the true time.
-    pub(super) truth: Vec<Mark>,
+    pub(super) truth: Vec<StateStamp>,
     pub(super) trimmed: Index,
     pub(super) archives: Archives,
     /// The name of its cluster.
@@ -74,14 +74,19 @@ impl Cluster {
         let entry = Entry { index: store.state.applied().next(), term: Term(1), payload };
         store.state.apply(&entry);
         store.entries.push(entry);
-        let mark = Mark { time_ms: self.now_ms, ..self.mark() };
+        let mark = StateStamp { time_ms: self.now_ms, ..self.mark() };
         self.store().truth.push(mark);
     }
 
-    fn mark(&mut self) -> Mark {
+    fn mark(&mut self) -> StateStamp {
         let time_ms = self.now_ms.saturating_add_signed(self.skew_ms);
         let state = &self.store().state;
-        Mark { index: state.applied(), revision: state.revision(), hash: state.hash(), time_ms }
+        StateStamp {
+            index: state.applied(),
+            revision: state.revision(),
+            hash: state.hash(),
+            time_ms,
+        }
     }
 
     pub(super) fn contact(&mut self) -> Contact {
@@ -111,7 +116,7 @@ impl Nodes for Link {
         _: &str,
         (wanted, after): (StoreId, Index),
         _: Duration,
-    ) -> Result<(Excerpt, Mark), String> {
+    ) -> Result<(Excerpt, StateStamp), String> {
         let mut cluster = self.0.lock();
         let (mark, own) = (cluster.mark(), cluster.store());
         let store = own.state.store();
@@ -138,9 +143,9 @@ impl Nodes for Link {
     }
 
     fn report(&self, _: &str, report: &Report<'_>) -> Option<Vec<String>> {
-        let Report { store, id, name, index, revision, lag_ms, patience, .. } = *report;
+        let Report { store, id, name, index, revision, lag_ms, time_limit, .. } = *report;
         let (patience_ms, trouble) =
-            (patience.as_millis().try_into().ok()?, report.trouble.clone());
+            (time_limit.as_millis().try_into().ok()?, report.trouble.clone());
         let report = ArchiveReport {
             id,
             name: name.to_owned(),

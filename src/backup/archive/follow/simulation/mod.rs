@@ -1,4 +1,5 @@
-//! Runs real followers by a seed, against a simulated cluster, clock and storage. `claims` checks them.
+//! Runs real archivers by a seed, against a simulated cluster, clock and storage. `claims` checks
+//! them.
 //!
 //! `QUORATE_SEEDS=100..200 cargo test -p quorate-backup simulation -- --ignored` runs other seeds.
 
@@ -51,29 +52,29 @@ const EVENTS: [Event; 12] = [
 ];
 
 struct Process {
-    follower: Follower,
+    archiver: Archiver,
     earlier: Option<Earlier>,
-    tasks: Option<(Arc<Job>, Tail, Review, Keeper)>,
+    tasks: Option<(Arc<Job>, Tail, RestoreCheck, Maintenance)>,
 }
 
 impl Process {
     /// Each task takes a step, unless it is slow.
     fn step(&mut self, link: &Link, chance: &mut Random) {
-        let Some((job, tail, review, keeper)) = &mut self.tasks else {
+        let Some((job, tail, review, maintenance)) = &mut self.tasks else {
             let contact = link.0.lock().contact();
-            self.tasks = self.follower.start(contact, self.earlier).ok().map(|start| {
-                let job = Arc::new(Job::new(&self.follower, &start));
+            self.tasks = self.archiver.start(contact, self.earlier).ok().map(|start| {
+                let job = Arc::new(Job::new(&self.archiver, &start));
                 (
                     Arc::clone(&job),
                     Tail::new(&job, &start),
-                    Review::new(&job, &start),
-                    Keeper::new(&job),
+                    RestoreCheck::new(&job, &start),
+                    Maintenance::new(&job),
                 )
             });
             return;
         };
         if chance.below(5) > 0 {
-            keeper.step();
+            maintenance.step();
         }
         review.step();
         link.report("", &progress_reports::report_of(job));
@@ -120,7 +121,7 @@ impl World {
         };
         world.link.0.lock().now_ms = START_MS;
         world.link.0.lock().begin_store();
-        world.add_follower(false);
+        world.add_archiver(false);
         world
     }
 
@@ -149,7 +150,7 @@ impl World {
         self.link.0.lock().now_ms
     }
 
-    fn add_follower(&mut self, new_line: bool) {
+    fn add_archiver(&mut self, new_line: bool) {
         let settings = Settings {
             recipients: Recipients(self.keys.iter().take(1).map(Identity::to_public).collect()),
             within: Duration::from_secs(10),
@@ -158,14 +159,14 @@ impl World {
             unencrypted: false,
         };
         let (storage, host) = (self.disk.clone(), Arc::new(self.link.clone()));
-        let follower = Follower { storage, settings, host, archive: OnceLock::new() };
-        self.processes.insert(0, Process { follower, earlier: None, tasks: None });
+        let archiver = Archiver { storage, settings, host, archive: OnceLock::new() };
+        self.processes.insert(0, Process { archiver, earlier: None, tasks: None });
         self.processes.truncate(2);
     }
 
     fn restart(&mut self, new_line: bool) {
         self.processes.clear();
-        self.add_follower(new_line);
+        self.add_archiver(new_line);
     }
 
     fn pass(&mut self, seconds: u64) {
@@ -192,16 +193,16 @@ impl World {
             Event::Restart | Event::TrimLog => {
                 self.processes.clear();
                 self.pass_one_of(&[0, 5, 80]);
-                self.add_follower(false);
+                self.add_archiver(false);
                 if event == Event::TrimLog {
                     let mut cluster = self.link.0.lock();
                     cluster.store().trimmed = cluster.store().state.applied();
                 }
             }
-            Event::SecondFollower => return self.add_follower(false),
+            Event::SecondFollower => return self.add_archiver(false),
             Event::ChangeKey => {
                 self.keys.reverse();
-                self.add_follower(false);
+                self.add_archiver(false);
                 self.pass_one_of(&[0, 3, 30]);
                 self.processes.truncate(1);
             }
@@ -239,7 +240,7 @@ impl World {
         }
     }
 
-    /// A full storage also loses a file, so that the follower cannot repair the archive.
+    /// A full storage also loses a file, so that the archiver cannot repair the archive.
     fn fail_storage(&mut self) {
         let faults =
             [Fault::Down, Fault::Full, Fault::LosesAnswers, Fault::LosesFiles, Fault::ChangesFiles];
@@ -255,10 +256,10 @@ impl World {
         self.harmed_ms = self.now_ms();
     }
 
-    /// Another cluster's archive appears at the destination, in the middle of any work. The follower
-    /// may be restarted meanwhile, even with `--new-line`.
+    /// Another cluster's archive appears at the destination, in the middle of any work. The
+    /// archiver may be restarted meanwhile, even with `--new-line`.
     fn mount_foreign(&mut self) {
-        // A refused follower ends, so an operator starts it again.
+        // A refused archiver ends, so an operator starts it again.
         self.restart(true);
         self.pass(3);
         let mut other = Self::new(self.chance.draw(), Vec::new());
@@ -286,7 +287,7 @@ impl World {
     }
 
     /// The cluster may get another name, as by etcd's restore. The operator may forget `--new-line`,
-    /// or the follower. An abandoned store may have a wrong clock.
+    /// or the archiver. An abandoned store may have a wrong clock.
     fn restore(&mut self, event: Event) {
         self.pass(1);
         self.link.0.lock().restore();
