@@ -23,7 +23,7 @@ use crate::shared::node_status::NodeStatus;
 use crate::shared::settings::Queues;
 
 mod applying;
-mod floor;
+mod applied_watermark;
 mod forwarded;
 mod incidents;
 pub(crate) mod reads;
@@ -31,7 +31,7 @@ mod repacking;
 mod replacing;
 mod watchers;
 
-pub(crate) use floor::Gate;
+pub(crate) use applied_watermark::Gate;
 pub(crate) use forwarded::Announcer;
 use forwarded::Forwarded;
 use watchers::Watchers;
