@@ -197,7 +197,8 @@ impl Gateway {
         self.revision_by(ReadRoute::Retried).await
     }
 
-    /// This node's revision. Waits until the state has reached its floor, but needs no leader.
+    /// This node's revision. Waits until the state has reached its applied watermark, but needs no
+    /// leader.
     pub async fn revision(&self) -> Result<u64, Failure> {
         let mark = self.view.shared.applied_summary();
         if mark.is_above_watermark {

@@ -59,7 +59,7 @@ pub struct Start {
     /// The files of the state's large values.
     pub values: Arc<dyn ValueStore>,
     /// The store for the last applied entry.
-    pub floor: Arc<dyn WatermarkStore>,
+    pub watermark: Arc<dyn WatermarkStore>,
     /// The recorded identities of the other members' disks.
     pub incarnations: Box<dyn Incarnations>,
     /// Measures the free disk space.

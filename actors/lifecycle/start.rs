@@ -58,11 +58,11 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
     let now = clock.now();
     let awaited = newest_access(&start.boot.entries, start.state.applied())
         .or(start.boot.unloaded.newest_access());
-    let floor = AppliedWatermark::at_start(start.floor.found(), &start.boot);
+    let watermark = AppliedWatermark::at_start(start.watermark.found(), &start.boot);
     let recorded = start.incarnations.store();
     let store = StoreNumber::at_start(recorded, start.state.store(), &start.boot);
     let mut node = raft::Node::new(settings.raft.clone(), start.boot, now);
-    floor.replay().into_iter().for_each(|input| node.step(now, input));
+    watermark.replay().into_iter().for_each(|input| node.step(now, input));
     let status = node.status();
     let space = Space::new(start.disk, start.values, settings.min_free_bytes);
     let (observer, reports) = Observer::new();
@@ -96,7 +96,7 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
         store: start.checkpoints,
         state: start.state,
         shared: Arc::clone(&state),
-        floor: Gate::new(floor, start.floor),
+        watermark: Gate::new(watermark, start.watermark),
         thread: state_thread,
     };
     let (state_machine, announcer, snapshots) =
@@ -204,13 +204,13 @@ struct States {
     store: Box<dyn CheckpointStore>,
     state: StateMachine,
     shared: Arc<SharedState>,
-    floor: Gate,
+    watermark: Gate,
     thread: OwnThread,
 }
 
 /// Starts and connects the state machine, checkpoint and snapshot actors.
 fn start_states(
-    States { store, state, shared, floor, thread }: States,
+    States { store, state, shared, watermark, thread }: States,
     settings: &Settings,
     raft: &Addr<RaftActor>,
     dialler: Dialler,
@@ -246,7 +246,7 @@ fn start_states(
         Outputs { node_status: Arc::clone(node_status), state: shared, metrics: metrics.clone() };
     let saving = checkpoint.clone();
     // It is created here, so that the state is shared before any client connects.
-    let actor = StateMachineActor::new(state, floor, above, saving, outputs, &settings.queues);
+    let actor = StateMachineActor::new(state, watermark, above, saving, outputs, &settings.queues);
     let announcer = actor.announcer();
     let state_machine = thread.start(|| actor);
     snapshots.do_send(snapshot::Below { state_machine: state_machine.clone(), checkpoint });

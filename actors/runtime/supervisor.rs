@@ -1,5 +1,5 @@
 //! The thread that notices when another is stuck, by the rules of
-//! [`threads`](quorate_core::health::stuck_threads). Any thread of the node can ask for its
+//! [`stuck_threads`](quorate_core::health::stuck_threads). Any thread of the node can ask for its
 //! finding.
 //!
 //! It restarts nothing, because a stuck thread may go on. That is left to the program that asks

@@ -1,6 +1,6 @@
-//! Keeps the node's answers above its [floor](quorate_core::applied_watermark). While the state is
-//! below it, the client threads send their questions to StateMachineActor, so this one gate serves
-//! all protocols.
+//! Keeps the node's answers above its [applied watermark](quorate_core::applied_watermark). While
+//! the state is below it, the client threads send their questions to StateMachineActor, so this one
+//! gate serves all protocols.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,9 +19,10 @@ use crate::runtime::tasks;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Records each new state, and holds watches back until the state has reached the floor.
+/// Records each new state, and holds watches back until the state has reached the applied
+/// watermark.
 pub struct Gate {
-    pub(super) floor: AppliedWatermark,
+    pub(super) watermark: AppliedWatermark,
     store: Arc<dyn WatermarkStore>,
     /// The waiting requests, each with its deadline.
     watches: Vec<(Moment, Watching)>,
@@ -32,7 +33,7 @@ pub struct Gate {
 impl Gate {
     /// Creates the gate, and starts the thread that syncs its record.
     #[must_use]
-    pub fn new(floor: AppliedWatermark, store: Arc<dyn WatermarkStore>) -> Self {
+    pub fn new(watermark: AppliedWatermark, store: Arc<dyn WatermarkStore>) -> Self {
         let synced = Arc::clone(&store);
         tasks::spawn_thread("floor", move || {
             let mut goes_on = true;
@@ -41,12 +42,12 @@ impl Gate {
                 synced.sync().unwrap_or_else(|error| fail(&error));
             }
         });
-        Self { floor, store, watches: Vec::new(), is_checking: false }
+        Self { watermark, store, watches: Vec::new(), is_checking: false }
     }
 
     /// Call it before the state advances to `entry`. Readers then never wait for the disk.
     pub(super) fn record(&self, entry: Position, source: Source) {
-        if self.floor.is_reached_by(entry) {
+        if self.watermark.is_reached_by(entry) {
             self.store.record(Applied { entry, source }).unwrap_or_else(|error| fail(&error));
         }
     }
@@ -79,7 +80,7 @@ impl StateMachineActor {
         }
     }
 
-    /// Handles the waiting watches once the floor is reached.
+    /// Handles the waiting watches once the applied watermark is reached.
     pub(super) fn release_held(&mut self, ctx: &mut Context<Self>) {
         if !self.gate.watches.is_empty() && self.node_status.shared.admits_watches() {
             for (_, message) in std::mem::take(&mut self.gate.watches) {
@@ -88,8 +89,9 @@ impl StateMachineActor {
         }
     }
 
-    /// Refuses the requests that have waited too long, and repeats this check until the floor is
-    /// reached. Streams keep waiting, because etcd's clients never retry a refused watch.
+    /// Refuses the requests that have waited too long, and repeats this check until the applied
+    /// watermark is reached. Streams keep waiting, because etcd's clients never retry a refused
+    /// watch.
     pub(super) fn refuse_overdue(&mut self, ctx: &mut Context<Self>) {
         self.gate.is_checking = !self.node_status.shared.admits_watches();
         if !self.gate.is_checking {

@@ -1,5 +1,5 @@
-//! Changes the state so that its readers never wait long, and never see a state whose mark is not
-//! published yet.
+//! Changes the state so that its readers never wait long, and never see a state whose applied
+//! summary is not published yet.
 
 use quorate_core::corruption_check::{self, WIDEST_STRIDE};
 use quorate_core::health::member_rows;

@@ -22,8 +22,8 @@ use crate::shared::applied_state::SharedState;
 use crate::shared::node_status::NodeStatus;
 use crate::shared::settings::Queues;
 
-mod applying;
 mod applied_watermark;
+mod applying;
 mod forwarded;
 mod incidents;
 pub(crate) mod reads;
@@ -116,10 +116,10 @@ impl StateMachineActor {
         self.forwarded.borrow().announcer.clone()
     }
 
-    /// Publishes a new state's tokens and mark.
+    /// Publishes a new state's tokens and applied summary.
     fn show(&self, state: &StateMachine) {
         self.state.access.show(state.access(), state.position());
-        self.node_status.shared.set_applied_summary(AppliedSummary::of(state, self.gate.floor));
+        self.node_status.shared.set_applied_summary(AppliedSummary::of(state, self.gate.watermark));
     }
 
     /// After the state has advanced, sends these answers, then the waiting reads and watch events.

@@ -2,6 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use quorate_protocol::hex::hex;
 use quorate_protocol::wire::client::{AccessOp, ErrorCode, Op};
 use sha2::{Digest, Sha256};
 
@@ -61,8 +62,7 @@ pub fn new_token() -> Result<(String, [u8; 32]), Error> {
     let mut bits = [0; 32];
     let none = |_| Error::refused(ErrorCode::Internal, "cannot get random bytes from the system");
     getrandom::fill(&mut bits).map_err(none)?;
-    let hex: String = bits.iter().map(|byte| format!("{byte:02x}")).collect();
-    let secret = format!("{PREFIX}{hex}");
+    let secret = format!("{PREFIX}{}", hex(&bits));
     let hash = Sha256::digest(secret.as_bytes()).into();
     Ok((secret, hash))
 }

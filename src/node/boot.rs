@@ -113,8 +113,8 @@ fn load(
     let state_files = Box::new(OnDisk::of(&node.data_dir, &checkpoints));
     let presence = Presence::of(log_files, &checkpoints);
     let checkpoints = Box::new(checkpoints.beside_other_work());
-    let floor = WatermarkFile::open(&node.data_dir, data.incarnation());
-    let floor = Arc::new(floor.map_err(|error| damaged(node, &error))?);
+    let watermark = WatermarkFile::open(&node.data_dir, data.incarnation());
+    let watermark = Arc::new(watermark.map_err(|error| damaged(node, &error))?);
     let node_files = Some(Box::new(Files {
         config: config.clone(),
         node: node.clone(),
@@ -132,7 +132,7 @@ fn load(
         state,
         checkpoints,
         values,
-        floor,
+        watermark,
         incarnations,
         disk,
         node_files,

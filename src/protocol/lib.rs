@@ -8,6 +8,7 @@
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm, clippy::indexing_slicing))]
 
 pub mod client;
+pub mod hex;
 pub mod membership;
 pub mod quorum;
 pub mod random;

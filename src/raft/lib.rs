@@ -43,12 +43,12 @@
 //! | `election/` | pre-votes and votes; leadership transfer; priorities; a stuck or wrong state machine |
 //! | `leader/` | proposals, commits and stepping down; appends; heartbeats; each follower's progress |
 //! | `log/` | the entries in memory; writing and applying them; checkpoints, trimming, and what lagging members get |
-//! | `slowness` | telling a delay that all nodes share from the failure of one |
+//! | `shared_delay` | telling a delay that all nodes share from the failure of one |
 //! | `reads` | ReadIndex on leaders and followers; the read lease |
-//! | `shortcut` | followers that count a majority themselves, for commits and for reads |
+//! | `follower_commit` | followers that count a majority themselves, for commits and for reads |
 //! | `members` | membership changes |
-//! | `rest` | when a node needs its next tick |
-//! | `status`, `notes`, `caught_up` | what a node reports about itself |
+//! | `next_tick` | when a node needs its next tick |
+//! | `status`, `events`, `caught_up` | what a node reports about itself |
 //!
 //! # Roles
 //!

@@ -6,8 +6,9 @@
 //! DIR/replaced-N/   a whole data directory again, which only an operator removes
 //! ```
 //!
-//! **The switch happens when the new store's [marker] takes the place of `DIR/member`.** Before that
-//! the old store can start, and after it etcd cannot. The next start repeats any later step.
+//! **The switch happens when the new store's [marker](etcd_marker) takes the place of
+//! `DIR/member`.** Before that the old store can start, and after it etcd cannot. The next start
+//! repeats any later step.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};

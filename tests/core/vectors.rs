@@ -8,6 +8,7 @@ use std::fmt::Write;
 use std::path::Path;
 
 use bytes::{Bytes, BytesMut};
+use quorate_protocol::hex::hex;
 use quorate_protocol::types::{NodeId, StoreId};
 use quorate_protocol::wire::client::{
     Append, Compare, CompareAndSwap, Consistency, Delete, DeleteRange, ErrorCode, Event, EventKind,
@@ -209,8 +210,7 @@ fn write_json(frame: &mut &[u8], out: &mut String) {
         0xc2 | 0xc3 => out.push_str(if first == 0xc3 { "true" } else { "false" }),
         0xc4..=0xc6 => {
             let length = number(frame, 1 << (first - 0xc4));
-            let hex: String =
-                take(frame, length).iter().map(|byte| format!("{byte:02x}")).collect();
+            let hex = hex(take(frame, length));
             write!(out, "{{\"bytes\": \"{hex}\"}}").unwrap();
         }
         0xcc..=0xcf => integer(number(frame, 1 << (first - 0xcc)).into(), out),
@@ -237,7 +237,7 @@ fn write_json(frame: &mut &[u8], out: &mut String) {
 }
 
 fn row(kind: &str, outcome: &str, frame: &[u8]) -> String {
-    let hex: String = frame.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex(frame);
     let mut says = String::new();
     let mut rest = frame;
     write_json(&mut rest, &mut says);

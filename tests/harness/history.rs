@@ -27,6 +27,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use quorate_protocol::client::Outcome;
+use quorate_protocol::hex::hex;
 use quorate_protocol::wire::client::{Expect, KeyValue, Op, Success};
 use quorate_sim::history::Operation;
 use quorate_sim::lease_workload::is_leased;
@@ -178,10 +179,7 @@ fn entry(entry: &KeyValue) -> Value {
 fn text(bytes: &Bytes) -> Value {
     match std::str::from_utf8(bytes) {
         Ok(text) => text.into(),
-        Err(_) => {
-            let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-            json!({ "hex": hex })
-        }
+        Err(_) => json!({ "hex": hex(bytes) }),
     }
 }
 

@@ -4,7 +4,7 @@
 //! copy the memory around its key, and such a copy has no hash index. Nobody holds the lock for
 //! more than a few milliseconds: a long read takes a copy, and a long change leaves a copy under
 //! the lock for the readers. Raft's thread never takes the lock; it reads the
-//! [mark](quorate_core::replica::AppliedSummary).
+//! [applied summary](quorate_core::replica::AppliedSummary).
 
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 use quorate_state::fair_shares::Shares;

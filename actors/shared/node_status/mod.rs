@@ -4,14 +4,15 @@
 //! | published by | part |
 //! |---|---|
 //! | Raft's thread | Raft's status, `leadership`, `peers`, `first_start` |
-//! | StateMachineActor | the state's mark |
+//! | StateMachineActor | the state's applied summary |
 //! | SnapshotActor | `transfers` |
 //! | MetadataActor | `directory` |
 //! | ObserverActor | `observer` |
 //! | the thread that measures each | `space`, `findings`, `latencies`, the members' levels and capacities |
 //!
 //! Raft's status may be a few milliseconds old here, so use it only for decisions that the replica
-//! checks again. The mark is exact: it is published before anything is answered that depends on it.
+//! checks again. The applied summary is exact: it is published before anything is answered that
+//! depends on it.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -73,7 +74,8 @@ pub const NOT_RECEIVING: u64 = 101;
 pub struct NodeStatus {
     /// The node's clock.
     pub clock: Clock,
-    /// What the replica publishes: Raft's status, the state's mark, the levels and the quota.
+    /// What the replica publishes: Raft's status, the state's applied summary, the levels and the
+    /// quota.
     pub shared: Arc<Shared>,
     /// The changes of leader and members.
     pub leadership: leadership::Leadership,

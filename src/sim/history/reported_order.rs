@@ -33,7 +33,7 @@ const SEARCH_NODES: u64 = 200_000;
 
 /// Statistics of a history that passed the check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Witnessed {
+pub struct OrderSummary {
     /// How many operations of each name were answered.
     pub done: BTreeMap<&'static str, u64>,
     /// How many writes have an unknown outcome or never ended.
@@ -47,7 +47,7 @@ pub struct Witnessed {
 ///
 /// # Errors
 /// The first violation found, or that the search for unknown writes ran out of budget.
-pub fn check(history: &[Operation]) -> Result<Witnessed, Violation> {
+pub fn check(history: &[Operation]) -> Result<OrderSummary, Violation> {
     let mut order = Order::of(history)?;
     order.count_unanswered()?;
     let mut keys: BTreeMap<_, KeyHistory<'_>> = BTreeMap::new();
@@ -73,15 +73,18 @@ pub fn check(history: &[Operation]) -> Result<Witnessed, Violation> {
 ///
 /// # Errors
 /// The first violation found.
-pub fn check_with_log(history: &[Operation], log: &[LoggedWrite]) -> Result<Witnessed, Violation> {
+pub fn check_with_log(
+    history: &[Operation],
+    log: &[LoggedWrite],
+) -> Result<OrderSummary, Violation> {
     let order = Order::of(history)?;
     let applied = replay::replay(&order, log)?;
     Ok(witnessed(order, applied))
 }
 
-fn witnessed(order: Order<'_>, unknown_applied: u64) -> Witnessed {
+fn witnessed(order: Order<'_>, unknown_applied: u64) -> OrderSummary {
     let Order { done, maybes, .. } = order;
-    Witnessed { done, unknown: maybes.len() as u64, unknown_applied }
+    OrderSummary { done, unknown: maybes.len() as u64, unknown_applied }
 }
 
 fn violation(key: &KeyHistory<'_>, misfit: Misfit) -> Violation {

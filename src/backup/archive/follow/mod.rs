@@ -3,9 +3,9 @@
 //! | task | work |
 //! |---|---|
 //! | `tail` | asks the nodes for new entries, and writes them as logs |
-//! | `review` | checks that the newest moment can be restored |
+//! | `restore_check` | checks that the newest moment can be restored |
 //! | `maintenance` | writes a base when one is missing or due, reads it back, and removes old files |
-//! | `reports` | tells each node how far the archive is |
+//! | `progress_reports` | tells each node how far the archive is |
 //!
 //! Each has a thread. They reach clocks, nodes and files only through traits, so `simulation` runs
 //! their steps by a seed.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use hmac::{Hmac, Mac};
 use jiff::Timestamp;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use quorate_protocol::hex::hex;
 use rusty_s3::Credentials;
 use sha2::{Digest, Sha256};
 use ureq::http::{Request, Uri};
@@ -91,7 +92,6 @@ fn encoded(text: &str) -> String {
 
 /// The headers of Signature Version 4 for a POST. `rusty_s3` signs only for the service `s3`.
 fn signed(server: &Uri, form: &str, signer: &Credentials, region: &str, now: Timestamp) -> Headers {
-    let hex = |bytes: &[u8]| String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}")));
     let hash = |text: &str| hex(&Sha256::digest(text));
     let mac = |key: Vec<u8>, text: &str| {
         let mac = Hmac::<Sha256>::new_from_slice(&key).expect("HMAC takes a key of any length");

@@ -1,6 +1,7 @@
 //! Derives login tokens from passwords with Argon2id. Call these functions through `Hashing`.
 
 use argon2::{Algorithm, Argon2, Block, Params, Version};
+use quorate_protocol::hex::hex;
 use quorate_state::kv::users::Password;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
@@ -75,5 +76,5 @@ fn derive_token(password: &str, stored: &Password) -> Option<String> {
     Argon2::new(Algorithm::Argon2id, Version::V0x13, params)
         .hash_password_into_with_memory(password.as_bytes(), &stored.salt, &mut hash, memory)
         .ok()?;
-    Some(format!("qt_{}", hash.map(|byte| format!("{byte:02x}")).concat()))
+    Some(format!("qt_{}", hex(&hash)))
 }

@@ -138,7 +138,7 @@ impl World {
         (0..).zip(&self.clients.history).filter_map(resolve).collect()
     }
 
-    fn cover_unknown(&mut self, witnessed: &reported_order::Witnessed) {
+    fn cover_unknown(&mut self, witnessed: &reported_order::OrderSummary) {
         if witnessed.unknown_applied > 0 {
             self.cluster.observer.sometimes(Sometimes::UnknownHappened);
         }

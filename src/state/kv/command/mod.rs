@@ -5,7 +5,7 @@
 //! other change of layout needs a new format byte.
 //!
 //! A replica stops at a committed entry that it cannot read, such as an unknown kind of write.
-//! [`levels`](crate::feature_levels) keeps such entries out of the log.
+//! [`feature_levels`](crate::feature_levels) keeps such entries out of the log.
 
 pub(super) mod write;
 

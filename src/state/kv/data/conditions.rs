@@ -10,9 +10,9 @@ use crate::kv::item::Item;
 
 /// The outcomes of nested transactions that were judged in advance, in the order in which they run.
 #[derive(Default)]
-pub(super) struct Verdicts(VecDeque<bool>);
+pub(super) struct ConditionResults(VecDeque<bool>);
 
-impl Verdicts {
+impl ConditionResults {
     /// Whether a transaction takes its success branch. Call this once for each transaction, when it
     /// begins.
     pub(super) fn judge(&mut self, transaction: &Transaction, data: &Data) -> bool {

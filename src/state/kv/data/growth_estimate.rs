@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use quorate_protocol::wire::client::KeyRange;
 
-use super::conditions::Verdicts;
+use super::conditions::ConditionResults;
 use super::leases::LEASE_BYTES;
 use super::ranges::REMOVED;
 use super::{Data, is_expected, parse_number};
@@ -140,7 +140,7 @@ impl<'a> Forecast<'a> {
         if !is_certain || !self.lengths.is_empty() || self.data.check_visits(transaction).is_err() {
             return transaction.writes().for_each(|op| self.add(op, false));
         }
-        let succeeds = Verdicts::default().judge(transaction, self.data);
+        let succeeds = ConditionResults::default().judge(transaction, self.data);
         for step in if succeeds { &transaction.success } else { &transaction.failure } {
             if let Step::Write(op) = step {
                 self.add(op, true);

@@ -18,7 +18,7 @@ use quorate_protocol::types::Index;
 use quorate_protocol::wire::client::{ErrorCode, Failure, KeyRange, OpResult, Success};
 
 use super::Data;
-use super::conditions::Verdicts;
+use super::conditions::ConditionResults;
 use super::ranges::{COUNTED, Page, REMOVED, Scanned};
 use super::reply_size::{answer_bytes, answer_too_large, success_bytes};
 use super::sums::Sums;
@@ -59,7 +59,7 @@ struct Run {
     /// The range to remove after the transaction has succeeded. It is set only if nothing else was
     /// written.
     removal: Option<KeyRange>,
-    verdicts: Verdicts,
+    condition_results: ConditionResults,
     /// The oldest revision that could be read before the transaction.
     oldest: u64,
     /// The number of the first [`Step::Abort`] that was reached.
@@ -127,7 +127,7 @@ impl Data {
             before: Vec::new(),
             is_last_step: true,
             removal: None,
-            verdicts: Verdicts::default(),
+            condition_results: ConditionResults::default(),
             oldest: changes.history.oldest_everywhere(self.revision),
             aborted: None,
         }
@@ -180,7 +180,7 @@ impl Data {
 
     /// Executes the branch that the comparisons choose.
     fn branch(&mut self, of: Transaction, run: &mut Run, changes: &mut Changes) -> OpResult {
-        let succeeded = run.verdicts.judge(&of, self);
+        let succeeded = run.condition_results.judge(&of, self);
         let (name, steps) =
             if succeeded { ("success", of.success) } else { ("failure", of.failure) };
         let mut results = Vec::with_capacity(steps.len());

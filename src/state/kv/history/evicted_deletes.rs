@@ -12,6 +12,7 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::History;
+use crate::kv::key_map::common_prefix;
 use crate::kv::repack::mover::Mover;
 use crate::kv::repack::trees;
 
@@ -128,10 +129,6 @@ impl History {
 
 fn cut(key: &[u8]) -> &[u8] {
     key.get(..KEY_BYTES).unwrap_or(key)
-}
-
-fn common_prefix(one: &[u8], other: &[u8]) -> usize {
-    one.iter().zip(other).take_while(|(one, other)| one == other).count()
 }
 
 #[cfg(test)]

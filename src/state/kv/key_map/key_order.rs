@@ -71,7 +71,7 @@ impl KeyOrder {
         self.len += 1;
         let (bound, block) = self.block_to_change(key);
         if !block.shares_prefix(bound, key) {
-            block.set_hints(shared_bytes(bound, key), keys);
+            block.set_hints(common_prefix(bound, key), keys);
         }
         let at = block.search(bound, key, keys).expect_err("the key is new");
         block.insert(at, slot, key);
@@ -238,7 +238,7 @@ impl Block {
         let mut block = Self { len: slots.len(), ..Self::EMPTY };
         block.slots[..slots.len()].copy_from_slice(slots);
         // A prefix of both the bound and the last key is a prefix of all keys between them.
-        block.set_hints(slots.last().map_or(0, |last| shared_bytes(bound, keys.key(*last))), keys);
+        block.set_hints(slots.last().map_or(0, |last| common_prefix(bound, keys.key(*last))), keys);
         block
     }
 
@@ -291,7 +291,7 @@ fn hint_of(key: &[u8], shared: usize) -> u32 {
     u32::from_be_bytes(std::array::from_fn(|at| key.get(shared + at).copied().unwrap_or(0)))
 }
 
-fn shared_bytes(one: &[u8], other: &[u8]) -> usize {
+pub(in crate::kv) fn common_prefix(one: &[u8], other: &[u8]) -> usize {
     one.iter().zip(other).take_while(|(one, other)| one == other).count()
 }
 

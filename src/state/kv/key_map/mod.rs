@@ -26,6 +26,7 @@ use std::ops::{Bound, Range};
 use hashbrown::HashTable;
 
 use free_slots::FreeSlots;
+pub(super) use key_order::common_prefix;
 use key_order::{KeyOrder, Keys};
 pub(super) use slots::Slot;
 use slots::Slots;
