@@ -39,7 +39,7 @@ impl Reloads {
                 reload_certificates(&config, id, &tls);
             }
         };
-        std::thread::Builder::new().name("reload".into()).spawn(serve).map(drop)
+        std::thread::Builder::new().name("sighup".into()).spawn(serve).map(drop)
     }
 }
 
