@@ -18,7 +18,7 @@ Usage: cargo xtask COMMAND
   quick [NAME]                  the tests that start no node, or those with NAME in their name
   ci [OPTION] [STEP..]          the steps of CI that are due, or the given ones
   release [OPTION] [STEP..]     check the versions, run CI, hunt all planted bugs, build the files
-  bench [NAME [ARGUMENT..]]     a benchmark: side_by_side (the default), operations or core
+  bench [NAME [ARGUMENT..]]     a benchmark: side_by_side (the default) or operations
   mutants [OPTION..]            run or resume a round of bugs that cargo-mutants chooses
 
 Options of ci and release:
@@ -35,9 +35,8 @@ Options of mutants, besides --install:
 
 /// The test programs that start no node, besides the unit tests.
 const QUICK: [&str; 4] = ["quorate_*", "simulator", "specification", "tidy"];
-/// `--lib` would build these packages' tests, which `cargo test` does not build there.
-const NOT_QUICK: [&str; 5] =
-    ["quorate-protocol", "quorate-raft", "quorate-state", "quorate-core", "quorate-core-bench"];
+/// tests/core has the unit tests of these packages, and `--lib` would build them a second time.
+const CORE: [&str; 4] = ["quorate-protocol", "quorate-raft", "quorate-state", "quorate-core"];
 
 fn main() -> ExitCode {
     let words: Vec<String> = std::env::args().skip(1).collect();
@@ -65,7 +64,7 @@ fn main() -> ExitCode {
 
 fn quick(names: &[&str]) -> Result<(), String> {
     let programs = QUICK.iter().flat_map(|name| ["--test", name]);
-    let excluded = NOT_QUICK.iter().flat_map(|name| ["--exclude", name]);
+    let excluded = CORE.iter().flat_map(|name| ["--exclude", name]);
     let words = ["test", "--quiet", "--workspace", "--lib", "--bins"].into_iter();
     let words = words.chain(excluded).chain(programs);
     shell::cargo(&words.chain(["--"]).chain(names.iter().copied()).collect::<Vec<_>>())
@@ -73,12 +72,8 @@ fn quick(names: &[&str]) -> Result<(), String> {
 
 fn bench(words: &[&str]) -> Result<(), String> {
     let (name, arguments) = words.split_first().unwrap_or((&"side_by_side", &[]));
-    let chosen: &[&str] = match *name {
-        "core" => &["-p", "quorate-core-bench"],
-        "side_by_side" | "operations" => &["-p", "quorate", "--features", "jemalloc"],
-        _ => return Err(format!("{name:?} is not a benchmark: side_by_side, operations or core")),
-    };
-    shell::cargo(&[&["bench", "--bench", name], chosen, &["--"], arguments].concat())
+    let command = ["bench", "-p", "quorate", "--features", "jemalloc", "--bench", name, "--"];
+    shell::cargo(&[&command, arguments].concat())
 }
 
 fn release(words: &[&str]) -> Result<(), String> {
