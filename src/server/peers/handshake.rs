@@ -94,7 +94,7 @@ impl Acceptor {
         let is_forced_out = Some(hello.cluster_id) == settings.former_cluster;
         let why = if is_forced_out { RefusedWhy::Cluster } else { why };
         let note = |why| {
-            node_status.peers.conflicts.refused(hello.from, why, &hello.address, upgrade.store)
+            node_status.peers.conflicts.refused(hello.from, why, &hello.address, upgrade.store);
         };
         note(why);
         // The disks show which of two stores from one list came first.

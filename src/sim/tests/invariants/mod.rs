@@ -1,5 +1,7 @@
 //! Tests each invariant with valid and invalid sequences of facts.
 
+#![expect(clippy::unwrap_used, reason = "tests")]
+
 use bytes::Bytes;
 use quorate_protocol::types::{
     Entry, HardState, Index, Member, Membership, Moment, NodeId, Payload, Position, Term, Ticket,
