@@ -335,14 +335,6 @@ impl Node {
         self.out.notes.push(note);
     }
 
-    /// Draws the next election's timeout from `[T, 2T)` (Raft §5.2). After a slow election that this
-    /// node did not win, it first waits for its turn.
-    pub(super) fn reset_election_deadline(&mut self, now: Moment) {
-        let base = u64::try_from(self.config.election_timeout.as_micros()).unwrap_or(u64::MAX / 4);
-        let drawn = Duration::from_micros(base + self.random.below(base));
-        self.election_deadline = now + self.wait_for_winner() + self.wait_for_turn() + drawn;
-    }
-
     pub(super) fn set_commit(&mut self, commit: Index) {
         assert!(commit <= self.log.last().index, "commit {commit} is beyond the log");
         self.commit = self.commit.max(commit);

@@ -26,6 +26,14 @@ impl Node {
         }
     }
 
+    /// Draws the next election's timeout from `[T, 2T)` (Raft §5.2). After a slow election that this
+    /// node did not win, it first waits for its turn.
+    pub(super) fn reset_election_deadline(&mut self, now: Moment) {
+        let base = u64::try_from(self.config.election_timeout.as_micros()).unwrap_or(u64::MAX / 4);
+        let drawn = Duration::from_micros(base + self.random.below(base));
+        self.election_deadline = now + self.wait_for_winner() + self.wait_for_turn() + drawn;
+    }
+
     /// Asks for pre-votes after an election timeout. The term and the vote do not change.
     pub(super) fn ask_pre_votes(&mut self, now: Moment) {
         self.reset_election_deadline(now);
