@@ -46,7 +46,7 @@ impl Score {
             _ => format!(",\nnot counting {harmless} that did no harm"),
         };
         format!(
-            "Tests and seeds caught **{caught} of {harmful} random bugs ({} %)** \
+            "Tests and simulations caught **{caught} of {harmful} random bugs ({} %)** \
              from cargo-mutants{others}.",
             caught * 100 / harmful.max(1),
         )
@@ -78,7 +78,9 @@ mod tests {
         let lines = rows.map(|row| format!("\n{row}\tsrc/raft/log/mod.rs:1:2: replace |\twhy"));
         let score = Score::of(&lines.concat());
         assert_eq!(score.commit(), "b");
-        assert!(score.headline().contains("Tests and seeds caught **1 of 2 random bugs (50 %)"));
+        assert!(
+            score.headline().contains("Tests and simulations caught **1 of 2 random bugs (50 %)")
+        );
         assert!(
             score.survivors().ends_with("| why |\n| raft::log | `replace \\|` | none: why |\n")
         );
