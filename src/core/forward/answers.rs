@@ -110,7 +110,7 @@ impl<W> Forwarder<W> {
         };
         match AttemptOutcome::of(&failure) {
             AttemptOutcome::Refused if answer.index > Index(0) => {
-                self.go_without_session(now, token)
+                self.go_without_session(now, token);
             }
             AttemptOutcome::Refused => {}
             AttemptOutcome::Unknown => self.closing.push(number),

@@ -1,4 +1,4 @@
-//! Decides whether a node may start from its data directory.
+//! Checks that the log and the checkpoint fit together, for [the decision at a start](crate::start).
 //!
 //! Checksums show that a file was changed, but not that its end is gone, or that it is an older
 //! copy. Only the other files can show that. So the caller reads all of them, changes none, and

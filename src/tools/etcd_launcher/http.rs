@@ -1,4 +1,4 @@
-//! Translates the flags that say where keys are served over HTTP (`etcd:server/embed/serve.go`).
+//! Translates the flags that say where HTTP is served, and to whom (`etcd:server/embed/serve.go`).
 
 use std::path::PathBuf;
 
@@ -37,6 +37,7 @@ pub(super) fn translate(
     settings: &mut Settings,
     notes: &mut Vec<String>,
 ) {
+    translate_origins_and_hosts(flag_set, settings, notes);
     settings.list("listen.http", http.iter().map(Url::text).collect());
     let avoids_tls = clients.iter().any(|url| url.has_tls) && http.iter().any(|url| !url.has_tls);
     if !has_gateway(flag_set) {
@@ -47,6 +48,23 @@ pub(super) fn translate(
         notes.push(
             "as in etcd, JSON is not served: the gateway's certificate would not pass as a client's".to_owned(),
         );
+    }
+}
+
+fn translate_origins_and_hosts(
+    flag_set: &FlagSet,
+    settings: &mut Settings,
+    notes: &mut Vec<String>,
+) {
+    let allows_any = flag_set.list("host-whitelist").contains(&"*");
+    let hosts = if allows_any { "http.allowed_hosts" } else { "http.only_hosts" };
+    for (key, flag) in [("http.allowed_origins", "cors"), (hosts, "host-whitelist")] {
+        let (any, named): (Vec<&str>, _) =
+            flag_set.list(flag).into_iter().partition(|it| *it == "*");
+        if !any.is_empty() {
+            notes.push(format!("--{flag} has *, which is ignored: list each name"));
+        }
+        settings.list(key, named);
     }
 }
 

@@ -79,16 +79,6 @@ pub(super) fn translate(
     ] {
         number.into_iter().for_each(|number| settings.number(key, number, notes));
     }
-    let allows_any = flag_set.list("host-whitelist").contains(&"*");
-    let hosts = if allows_any { "http.allowed_hosts" } else { "http.only_hosts" };
-    for (key, flag) in [("http.allowed_origins", "cors"), (hosts, "host-whitelist")] {
-        let (any, named): (Vec<&str>, _) =
-            flag_set.list(flag).into_iter().partition(|it| *it == "*");
-        if !any.is_empty() {
-            notes.push(format!("--{flag} has *, which is ignored: list each name"));
-        }
-        settings.list(key, named);
-    }
     match flag_set.text("log-level").filter(|_| !flag_set.is_on("debug")) {
         Some("dpanic" | "panic" | "fatal") => settings.set("log.level", "error"),
         Some(level) => settings.set("log.level", level.to_ascii_lowercase()),
