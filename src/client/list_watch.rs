@@ -67,7 +67,7 @@ impl Client {
         for _ in 1..ATTEMPTS {
             match self.merge(range, &watch).await {
                 Err(error @ Error::Compacted { .. }) => {
-                    log::warn!(target: LOG_TARGET, "restarting a list: {error}")
+                    log::warn!(target: LOG_TARGET, "restarting a list: {error}");
                 }
                 merged => return merged,
             }

@@ -162,7 +162,7 @@ impl Held {
             Ok(0) if clock::now() < until => return Err(Lost),
             Ok(_) => {}
             Err(error) => {
-                log::info!(target: LOG_TARGET, "could not release a lock, so it will expire: {error}")
+                log::info!(target: LOG_TARGET, "could not release a lock, so it will expire: {error}");
             }
         }
         Ok(())

@@ -85,7 +85,7 @@ impl<'a> Order<'a> {
         }
         match operation.execution() {
             Execution::Maybe => {
-                self.maybes.push(Maybe { operation, lower_bound: 0, unanswered: 0 })
+                self.maybes.push(Maybe { operation, lower_bound: 0, unanswered: 0 });
             }
             Execution::Not if operation.op.is_write() => self.refused.push(operation),
             Execution::Not => {}
