@@ -5,7 +5,7 @@
 use std::process::ExitCode;
 
 use quorate::cli;
-use quorate::cli::args::{Cli, parsing, values};
+use quorate::cli::args::{Cli, parsing, value_parsers};
 use quorate::cli::shared::output::exit;
 
 #[cfg(all(unix, feature = "jemalloc"))]
@@ -20,8 +20,9 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     cli::locks::lock::become_job_if_asked();
-    let (words, takes_values) =
-        values::marked(cli::cluster::etcd::as_command(std::env::args_os()).into_iter());
+    let (words, takes_values) = value_parsers::marked(
+        cli::cluster::run_as_etcd::as_command(std::env::args_os()).into_iter(),
+    );
     let code = match parsing::parse(words.clone()) {
         Ok(cli) => run(cli),
         Err(error) => cli::usage::answer(&error, &words, takes_values),

@@ -15,9 +15,9 @@ use tokio::sync::{mpsc, oneshot};
 use crate::runtime::fatal::{exit, fatal};
 use crate::runtime::log_target;
 use crate::shared::node_status::NodeStatus;
-use crate::shared::node_status::metadata::Write;
+use crate::shared::node_status::metadata_handle::Write;
 
-/// Others reach it through [`Directory`](crate::shared::node_status::metadata::Directory).
+/// Others reach it through [`Directory`](crate::shared::node_status::metadata_handle::Directory).
 pub(crate) struct MetadataActor {
     pub(crate) node_status: Arc<NodeStatus>,
     pub(crate) files: Box<dyn Incarnations>,

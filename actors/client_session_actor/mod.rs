@@ -29,11 +29,11 @@ use crate::shared::budget::{Charge, ConnectionSlot, LONG_WRITE_KEYS, Purpose};
 
 mod handlers;
 mod hello;
-pub mod outbox;
 mod output;
 mod requests;
+mod slow_replies;
 pub mod socket;
-mod waiting;
+pub mod unsent_bytes;
 
 use hello::Greeting;
 use output::Output;

@@ -15,9 +15,9 @@ use tokio::sync::{Notify, mpsc};
 use tokio::time::timeout;
 
 use super::ClientSessionActor;
-use super::outbox::Outbox;
+use super::unsent_bytes::Outbox;
 use crate::messages::{Frame, PartArrived, SocketClosed, Written};
-use crate::runtime::sockets::guard::FrameLimit;
+use crate::runtime::sockets::websocket_limits::FrameLimit;
 
 /// Controls whether the socket is read. The gate closes while the session is at a limit, and TCP
 /// back-pressure then slows the client. It stays open once the session has ended.

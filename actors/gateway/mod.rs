@@ -37,7 +37,7 @@ use crate::messages::reply::{ClientThread, Outcome, Reply};
 use crate::messages::{Dispatch, Holdings, ListHoldings, Load, Question, Submit};
 use crate::monitoring::client_stats::ClientStats;
 use crate::monitoring::metrics::Metrics;
-use crate::peer_actor::dial::Dialler;
+use crate::peer_actor::dial_address::Dialler;
 use crate::runtime::logging::Repeated;
 use crate::runtime::tasks;
 use crate::shared::budget::{Budgets, ConnectionSlots};
@@ -46,27 +46,27 @@ use quorate_core::replica::refusals::leaving;
 
 pub mod auth;
 mod backups;
-mod batch;
 mod calls;
 mod client;
 pub(crate) mod dispatch;
 pub(crate) mod forward;
-mod memory;
 mod metering;
+mod node_view;
 mod permits;
 mod ranges;
-mod retries;
-mod scans;
-mod shares;
+mod refused_retries;
+mod route_batch;
+mod stream_memory;
+mod token_limits;
 pub(crate) mod tunnel;
-mod view;
+mod usage_queries;
 mod watches;
 
-pub(crate) use batch::Batch;
 pub(crate) use client::Bound;
 pub use client::{Client, WriteId};
-pub use memory::StreamMemory;
-pub use view::View;
+pub use node_view::View;
+pub(crate) use route_batch::Batch;
+pub use stream_memory::StreamMemory;
 pub use watches::Watches;
 
 /// The most backups that are downloaded at a time. Each keeps its own copy of the state in memory.

@@ -25,7 +25,7 @@ use crate::gateway::forward::Call;
 use crate::log_store_actor::LogStoreActor;
 use crate::messages::{CountWaiting, Flush, HandOver, SendProgress, Stop};
 use crate::monitoring::events::timeline;
-use crate::peer_actor::dial::Dialler;
+use crate::peer_actor::dial_address::Dialler;
 use crate::raft_actor::RaftActor;
 use crate::runtime::tasks::OwnThread;
 use crate::shared::settings::Settings;

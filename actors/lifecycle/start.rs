@@ -24,11 +24,11 @@ use crate::gateway::forward::local::Local;
 use crate::gateway::tunnel::TunnelActor;
 use crate::log_store_actor::{self, LogStoreActor};
 use crate::messages::Tick;
-use crate::monitoring::client_stats::shedding;
+use crate::monitoring::client_stats::memory_shedding;
+use crate::monitoring::event_store_actor::ObserverActor;
 use crate::monitoring::metrics::Metrics;
-use crate::monitoring::observer::ObserverActor;
 use crate::peer_actor;
-use crate::peer_actor::dial::Dialler;
+use crate::peer_actor::dial_address::Dialler;
 use crate::raft_actor::{Below, PeerFactory, Peers, RaftActor};
 use crate::runtime::clock::Clock;
 use crate::runtime::sockets::tls;
@@ -36,9 +36,9 @@ use crate::runtime::tasks::{self, OwnThread};
 use crate::runtime::tick_schedule::TickSchedule;
 use crate::shared::applied_state::SharedState;
 use crate::shared::node_status::NodeStatus;
+use crate::shared::node_status::event_store_handle::Observer;
 use crate::shared::node_status::first_start::FirstStart;
-use crate::shared::node_status::metadata::Directory;
-use crate::shared::node_status::observer::Observer;
+use crate::shared::node_status::metadata_handle::Directory;
 use crate::shared::node_status::space::Space;
 use crate::shared::settings::Settings;
 use crate::state_machine_actor::{self, Announcer, Gate, Outputs, StateMachineActor};
@@ -127,8 +127,8 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
     repack_memory::start(gateway.local.state_machine.clone(), Arc::clone(&node_status), metrics);
     start_announcing(&background, Arc::clone(&gateway));
     let for_shedding = Arc::clone(&gateway);
-    background.call(|| drop(tasks::spawn(shedding::run(for_shedding))));
-    tasks::spawn(peer_actor::recheck::keep_checking(dialler.clone()));
+    background.call(|| drop(tasks::spawn(memory_shedding::run(for_shedding))));
+    tasks::spawn(peer_actor::reconnect_check::keep_checking(dialler.clone()));
     // It holds the directory's lock, so it must end after the other threads that write there.
     let (files, mailbox) = (start.incarnations, Some(writes));
     OwnThread::named("directory").start(|| MetadataActor {

@@ -71,14 +71,14 @@ use tokio::sync::mpsc;
 mod compaction;
 mod forwarding;
 mod members;
-mod questions;
+mod reads;
 pub mod reply;
 mod watches;
 
 pub use compaction::*;
 pub use forwarding::*;
 pub use members::*;
-pub use questions::*;
+pub use reads::*;
 use reply::{Outcome, Reply};
 pub use watches::*;
 

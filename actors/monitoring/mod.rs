@@ -8,6 +8,6 @@
 //! | `observer` | ObserverActor, which owns the events and the metrics' history |
 
 pub mod client_stats;
+pub(crate) mod event_store_actor;
 pub mod events;
 pub mod metrics;
-pub(crate) mod observer;

@@ -8,7 +8,7 @@ use quorate_net::tls;
 use tokio_tungstenite::tungstenite;
 use tokio_tungstenite::tungstenite::http::StatusCode;
 
-use super::dial::Dial;
+use super::dial_address::Dial;
 use crate::runtime::log_target;
 use crate::runtime::logging::Repeated;
 

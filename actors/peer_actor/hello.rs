@@ -11,13 +11,13 @@ use quorate_core::wire::peer::{
 use quorate_protocol::types::StoreId;
 use tokio_tungstenite::tungstenite::Message;
 
-use super::dial::{Dial, Socket};
+use super::dial_address::{Dial, Socket};
 use super::dial_errors::NoConnection;
 use super::handshake::{
     FORCED, KNOWN_BY_OTHER_DISK, admit, compare_timeouts, hello, judge_challenge,
 };
 use crate::runtime::fatal::{exit, fatal};
-use crate::shared::node_status::metadata::Write;
+use crate::shared::node_status::metadata_handle::Write;
 
 /// `store` is the number that the peer has sent in its response.
 pub(super) async fn shake_hands(

@@ -22,7 +22,7 @@ use tokio_tungstenite::tungstenite::handshake::client::Response;
 use tokio_tungstenite::tungstenite::http::HeaderValue;
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 
-use super::dial::{Dial, Socket};
+use super::dial_address::{Dial, Socket};
 use super::dial_errors::{DialErrors, NoConnection, REFUSED, not_upgraded, plain, plain_end};
 use super::handshake::{STORE_HEADER, judge_certificate, store_in, store_ping};
 use super::hello::shake_hands;
@@ -31,8 +31,8 @@ use crate::messages::{LinkDown, LinkUp, Received};
 use crate::runtime::log_target;
 use crate::runtime::sockets::keepalive;
 use crate::runtime::sockets::tls::to_peers;
+use crate::shared::node_status::feature_levels;
 use crate::shared::node_status::first_start;
-use crate::shared::node_status::levels;
 
 /// The size of the read buffer. It is small because replies are short, and because the whole buffer
 /// is zeroed before each poll, which happens after every sent frame.
@@ -142,7 +142,7 @@ pub async fn connect(dial: &mut Dial, max_wait: Duration) -> Result<Socket, NoCo
         .await
         .map_err(late)??;
     dial.reached();
-    dial.node_status.learn_level(dial.peer, levels::level_header(&response));
+    dial.node_status.learn_level(dial.peer, feature_levels::level_header(&response));
     Ok(socket)
 }
 
@@ -154,7 +154,7 @@ async fn open(dial: &mut Dial) -> Result<(Socket, Response), NoConnection> {
     if dial.path == RAFT_PATH {
         // A backlog must stay in this process. The kernel would go on sending it after a crash, and
         // the followers would think that the leader is alive.
-        crate::runtime::sockets::queues::limit_unsent(stream.tcp(), 128 << 10);
+        crate::runtime::sockets::kernel_buffers::limit_unsent(stream.tcp(), 128 << 10);
     }
     if let Some(certificate) = stream.certificate() {
         judge_certificate(
@@ -180,7 +180,7 @@ async fn open(dial: &mut Dial) -> Result<(Socket, Response), NoConnection> {
         .write_buffer_size(0)
         .max_write_buffer_size(usize::MAX);
     let no_peer = not_upgraded;
-    let mut request = levels::upgrade(&dial.way.address, dial.path).map_err(no_peer)?;
+    let mut request = feature_levels::upgrade(&dial.way.address, dial.path).map_err(no_peer)?;
     let store = dial.node_status.shared.store_number().number();
     dial.told_store = Some(store);
     request.headers_mut().insert(STORE_HEADER, store.0.into());

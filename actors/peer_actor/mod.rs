@@ -17,15 +17,15 @@ use crate::messages::{
 };
 use crate::runtime::tasks;
 
-pub mod dial;
+pub mod dial_address;
 pub mod dial_errors;
 pub mod handshake;
 mod hello;
 pub mod link;
 pub mod pings;
-pub(crate) mod recheck;
+pub(crate) mod reconnect_check;
 
-use dial::Dial;
+use dial_address::Dial;
 
 /// A backlog of at least this size is dropped by reconnecting. A smaller one is not worth that.
 const BACKLOG_BYTES: usize = 64 << 10;

@@ -23,17 +23,17 @@ use crate::runtime::fatal::{diverged, exit, fatal};
 use crate::runtime::tick_schedule::{IdleTicks, TickSchedule};
 use crate::shared::node_status::NodeStatus;
 use crate::shared::node_status::event_recorder::EventRecorder;
-use crate::shared::node_status::lag::Lag;
-use crate::shared::node_status::levels::SavedLevels;
+use crate::shared::node_status::feature_levels::SavedLevels;
+use crate::shared::node_status::lag_tolerance::Lag;
 use crate::state_machine_actor::StateMachineActor;
 use crate::state_machine_actor::reads::answer_from_mark;
 
 mod handlers;
-mod host;
 mod peers;
+mod process_context;
 
-use host::Host;
 pub(crate) use peers::{PeerFactory, Peers};
+use process_context::Host;
 
 type Input = replica::Input<Host>;
 type Effects = replica::Effects<Host>;

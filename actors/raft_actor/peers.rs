@@ -10,7 +10,7 @@ use quorate_protocol::types::{Membership, NodeId};
 use quorate_raft as raft;
 
 use crate::messages::{DropBacklog, Retire, Transmit};
-use crate::peer_actor::dial::Dialler;
+use crate::peer_actor::dial_address::Dialler;
 use crate::peer_actor::{self, PeerActor};
 use crate::runtime::{log_target, tasks};
 

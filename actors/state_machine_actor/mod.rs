@@ -24,16 +24,16 @@ use crate::shared::settings::Queues;
 
 mod applied_watermark;
 mod applying;
-mod forwarded;
-mod incidents;
+mod forwarded_replies;
 pub(crate) mod reads;
 mod repacking;
-mod replacing;
+mod replace_state;
+mod timeline_events;
 mod watchers;
 
 pub(crate) use applied_watermark::Gate;
-pub(crate) use forwarded::Announcer;
-use forwarded::Forwarded;
+pub(crate) use forwarded_replies::Announcer;
+use forwarded_replies::Forwarded;
 use watchers::Watchers;
 
 /// How many bytes of replaced values stay in memory.

@@ -8,8 +8,8 @@ use quorate_etcd::file::EtcdFile;
 use quorate_etcd::file::log::{Account, Log, OldStore};
 
 use crate::error::{Cause, Error};
-use crate::etcd::{Input, Snapshot};
-use crate::observer::Observer;
+use crate::etcd_snapshot::{Input, Snapshot};
+use crate::progress_callbacks::Observer;
 
 /// Where a data directory has its database.
 pub const DATABASE: &str = "member/snap/db";

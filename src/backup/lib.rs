@@ -4,7 +4,7 @@
 //! |---|---|
 //! | the format of a backup | `src/state/kv/snapshot/backup.rs`, since nodes and clients need it too |
 //! | the format of an archive, and its storage in a directory or S3 | [`archive`] |
-//! | the format of etcd's snapshots | `src/etcd/file/`, which [`etcd`] uses |
+//! | the format of etcd's snapshots | `src/etcd/file/`, which [`etcd_snapshot`] uses |
 //! | reading any of the three | [`verified_source`] |
 //! | writing an archive | [`archive::follow`] |
 //!
@@ -17,14 +17,14 @@ pub mod archive;
 pub mod compressed;
 pub mod encryption;
 mod error;
-pub mod etcd;
 pub mod etcd_directory;
+pub mod etcd_snapshot;
 mod input;
-mod observer;
+mod progress_callbacks;
 pub mod rotation;
 pub mod spool;
 pub mod verified_source;
 
 pub use error::{Cause, Error};
 pub use input::{Source, damaged};
-pub use observer::{Observer, Progress};
+pub use progress_callbacks::{Observer, Progress};

@@ -11,9 +11,9 @@ use quorate_state::kv::{Outline, Record, StateMachine};
 
 use crate::archive;
 use crate::error::Error;
-use crate::etcd::{Input, Snapshot};
+use crate::etcd_snapshot::{Input, Snapshot};
 use crate::input::{Opened, Source, damaged, not_read, open};
-use crate::observer::Observer;
+use crate::progress_callbacks::Observer;
 use crate::spool::Spool;
 
 /// A verified backup whose keys can be read again.

@@ -10,21 +10,22 @@ pub mod args;
 pub mod bench;
 pub mod cluster;
 pub mod data;
-mod frontend;
 pub mod locks;
 pub mod repair;
 pub mod shared;
+mod tool_output;
 pub mod usage;
 
 use clap::CommandFactory;
 
 use args::{BackupCommand, Cli, Command, Common, ConfigCommand, LeaseCommand, MigrateArgs, help};
 use cluster::{
-    certs, configuration, etcd, events, launch, members, node, playground, status, tokens, top,
+    certs, configuration, events, members, node, playground, run_all_nodes, run_as_etcd, status,
+    tokens, top,
 };
-use data::{bulk, export, history, keys, range, txn, watch};
+use data::{export, history, import, keys, range, txn, watch};
 use locks::{lease, lock};
-use repair::{backup, doctor, du, fsync, migrate, quota, recover, restore, rollback};
+use repair::{backup, doctor, du, fsync_benchmark, migrate, quota, recover, restore, rollback};
 use shared::connect::{self, run as block_on};
 use shared::output::{self, Failed, print_line};
 use shared::{access, client_log, config_file, panics, signals};
@@ -68,7 +69,7 @@ pub fn run(cli: Cli) -> Result<(), Failed> {
         connect::use_reserved_slots();
     }
     if let Command::Watch(args) = &command {
-        data::patterns::check_watch(&common, args);
+        data::pattern_hints::check_watch(&common, args);
     }
     execute(&common, command).map_err(|failed| connect::explained(&common, failed))
 }
@@ -101,8 +102,8 @@ fn makes_nodes(command: &Command) -> bool {
 fn execute(common: &Common, command: Command) -> Result<(), Failed> {
     match command {
         Command::Node(args) => node::node(common, &args),
-        Command::Etcd { flags } => etcd::etcd(common, &flags),
-        Command::Cluster => block_on(launch::cluster(common)),
+        Command::Etcd { flags } => run_as_etcd::etcd(common, &flags),
+        Command::Cluster => block_on(run_all_nodes::cluster(common)),
         Command::Playground(args) => block_on(playground::playground(&args)),
         Command::Put(args) => block_on(keys::put(common, &args)),
         Command::Get(args) => block_on(keys::get(common, &args)),
@@ -138,14 +139,14 @@ fn execute(common: &Common, command: Command) -> Result<(), Failed> {
         Command::Recover(args) => recover::recover(common, &args),
         Command::Doctor { directory: Some(directory) } => doctor::directory(common, &directory),
         Command::Doctor { directory: None } => block_on(doctor::cluster(common)),
-        Command::Import(args) => block_on(bulk::import(common, &args)),
-        Command::Verify(args) => block_on(bulk::verify(common, &args)),
+        Command::Import(args) => block_on(import::import(common, &args)),
+        Command::Verify(args) => block_on(import::verify(common, &args)),
         Command::Rollback(args) => rollback::rollback(common, &args),
         Command::Du(args) => du::du(common, &args),
         Command::Quota { command } => quota::quota(common, &command),
         Command::Export(args) => export::export(common, &args),
         Command::Bench(args) => block_on(bench::bench(common, &args)),
-        Command::Fsync(args) => fsync::fsync(common, &args),
+        Command::Fsync(args) => fsync_benchmark::fsync(common, &args),
         Command::Config { command } => configuration::config(common, &command),
         Command::Auth { command } => block_on(tokens::auth(common, &command)),
         Command::Token { command } => block_on(tokens::token(common, &command)),

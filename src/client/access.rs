@@ -6,7 +6,7 @@ use quorate_protocol::hex::hex;
 use quorate_protocol::wire::client::{AccessOp, ErrorCode, Op};
 use sha2::{Digest, Sha256};
 
-use crate::{Client, Error, Grant, Mode, Token, Tokens, answers};
+use crate::{Client, Error, Grant, Mode, Token, Tokens, results};
 
 /// The prefix of every token, so that a token can be recognized if it leaks.
 const PREFIX: &str = "qt_";
@@ -44,7 +44,7 @@ impl Client {
     /// # Errors
     /// See [`Client::call`].
     pub async fn tokens(&self) -> Result<Tokens, Error> {
-        self.call(Op::Tokens, None).await.map(answers::tokens)
+        self.call(Op::Tokens, None).await.map(results::tokens)
     }
 
     /// Sets whether the cluster requires tokens.

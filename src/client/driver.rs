@@ -13,10 +13,10 @@ use quorate_protocol::wire::client::{Limits, Op, Success};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
+use crate::deliver_outcomes::Reply;
 use crate::error::FORGOTTEN;
+use crate::give_up_in_outage::Outage;
 use crate::link::{Link, reason_to_leave};
-use crate::outage::Outage;
-use crate::outcomes::Reply;
 use crate::socket::Event;
 use crate::stale::StaleReads;
 use crate::token_rotation::Rotation;

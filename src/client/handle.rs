@@ -16,16 +16,16 @@ use quorate_protocol::wire::client::{
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
+use crate::deliver_outcomes::{Outcomes, Reply};
 use crate::driver::{Command, Connection};
 use crate::error::{result, stopped};
+use crate::give_up_in_outage::GIVEN_UP;
 use crate::link::Credentials;
-use crate::outage::GIVEN_UP;
-use crate::outcomes::{Outcomes, Reply};
 use crate::renewal::Spare;
 use crate::watching::{BURST_BYTES, Watches, Watching};
 use crate::{
     Appended, Builder, Committed, Deleted, DeletedRange, Error, Found, Incremented, Read, Store,
-    Swapped, Written, answers,
+    Swapped, Written, results,
 };
 
 /// Longer deadlines are cut to this, because adding them to the clock could overflow.
@@ -89,7 +89,7 @@ impl Client {
         value: impl Into<Bytes>,
     ) -> Result<Written, Error> {
         let put = Put { key: key.into(), value: value.into(), ..Put::default() };
-        self.call(Op::Put(put), None).await.map(answers::written)
+        self.call(Op::Put(put), None).await.map(results::written)
     }
 
     /// Adds bytes at the end of a key's value; a missing key counts as empty.
@@ -102,7 +102,7 @@ impl Client {
         value: impl Into<Bytes>,
     ) -> Result<Appended, Error> {
         let append = Append { key: key.into(), value: value.into() };
-        self.call(Op::Append(append), None).await.map(answers::appended)
+        self.call(Op::Append(append), None).await.map(results::appended)
     }
 
     /// Reads a key, linearizably.
@@ -128,7 +128,7 @@ impl Client {
     /// # Errors
     /// See [`Client::call`].
     pub async fn read(&self, get: Get) -> Result<Read, Error> {
-        self.call(Op::Get(get), None).await.map(answers::read)
+        self.call(Op::Get(get), None).await.map(results::read)
     }
 
     /// Removes a key.
@@ -137,7 +137,7 @@ impl Client {
     /// See [`Client::call`].
     pub async fn delete(&self, key: impl Into<Bytes>) -> Result<Deleted, Error> {
         let delete = Delete { key: key.into(), ..Delete::default() };
-        self.call(Op::Delete(delete), None).await.map(answers::deleted)
+        self.call(Op::Delete(delete), None).await.map(results::deleted)
     }
 
     /// Sets a key if it matches `expect`. A `value` of `None` deletes the key.
@@ -151,7 +151,7 @@ impl Client {
         value: Option<Bytes>,
     ) -> Result<Swapped, Error> {
         let swap = CompareAndSwap { key: key.into(), expect, value };
-        self.call(Op::CompareAndSwap(swap), None).await.map(answers::swapped)
+        self.call(Op::CompareAndSwap(swap), None).await.map(results::swapped)
     }
 
     /// Adds to a decimal number; a missing key counts as 0.
@@ -160,7 +160,7 @@ impl Client {
     /// See [`Client::call`]. `bad_request` if the value is not a number or the sum overflows.
     pub async fn increment(&self, key: impl Into<Bytes>, by: i64) -> Result<Incremented, Error> {
         let increment = Increment { key: key.into(), by };
-        self.call(Op::Increment(increment), None).await.map(answers::incremented)
+        self.call(Op::Increment(increment), None).await.map(results::incremented)
     }
 
     /// Reads the first page of a range, in key order.
@@ -176,7 +176,7 @@ impl Client {
     /// # Errors
     /// See [`Client::call`].
     pub async fn page(&self, range: Range) -> Result<Found, Error> {
-        self.call(Op::Range(range), None).await.map(answers::found)
+        self.call(Op::Range(range), None).await.map(results::found)
     }
 
     /// Removes all keys of a range atomically.
@@ -185,7 +185,7 @@ impl Client {
     /// See [`Client::call`].
     pub async fn delete_range(&self, keys: KeyRange) -> Result<DeletedRange, Error> {
         let delete = DeleteRange { keys, return_previous: false };
-        self.call(Op::DeleteRange(delete), None).await.map(answers::deleted_range)
+        self.call(Op::DeleteRange(delete), None).await.map(results::deleted_range)
     }
 
     /// Executes a transaction, such as a [`Txn`](crate::Txn), atomically.
@@ -197,7 +197,7 @@ impl Client {
         &self,
         transaction: impl Into<Transaction>,
     ) -> Result<Committed, Error> {
-        self.call(Op::Transaction(transaction.into()), None).await.map(answers::committed)
+        self.call(Op::Transaction(transaction.into()), None).await.map(results::committed)
     }
 
     /// Watches keys for changes, from the next revision or from a given one. The watch reports
@@ -241,7 +241,7 @@ impl Client {
     /// # Errors
     /// See [`Client::call`].
     pub async fn status(&self) -> Result<Status, Error> {
-        self.call(Op::Status, None).await.map(answers::status)
+        self.call(Op::Status, None).await.map(results::status)
     }
 
     /// The cluster's members.
@@ -249,7 +249,7 @@ impl Client {
     /// # Errors
     /// See [`Client::call`].
     pub async fn members(&self) -> Result<Vec<MemberInfo>, Error> {
-        self.call(Op::Members, None).await.map(answers::members)
+        self.call(Op::Members, None).await.map(results::members)
     }
 
     /// Keeps the session alive. An idle client does this automatically.

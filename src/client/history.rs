@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_protocol::wire::client::{Get, KeyRange, Op, Range, Resolved};
 
-use crate::{Client, Error, Found, Read, answers};
+use crate::{Client, Error, Found, Read, results};
 
 /// Old revisions.
 impl Client {
@@ -29,7 +29,7 @@ impl Client {
     /// # Errors
     /// See [`Client::call`].
     pub async fn compact(&self, revision: u64) -> Result<u64, Error> {
-        self.call(Op::Compact { revision }, None).await.map(answers::compacted)
+        self.call(Op::Compact { revision }, None).await.map(results::compacted)
     }
 }
 
@@ -45,6 +45,6 @@ impl Client {
     /// # Errors
     /// See [`Client::call`].
     pub async fn resolve_in(&self, session: u64, id: u64) -> Result<Resolved, Error> {
-        self.call(Op::Resolve { session, id }, None).await.map(answers::resolved)
+        self.call(Op::Resolve { session, id }, None).await.map(results::resolved)
     }
 }

@@ -13,14 +13,14 @@ use tokio::time::Instant;
 
 use crate::clock::{self, sleep_until};
 use crate::error::stopped;
+use crate::give_up_in_outage::GIVEN_UP;
 use crate::lease_deadline::LeaseDeadline;
-use crate::outage::GIVEN_UP;
+use crate::owned_task::Task;
 use crate::renewal::Renewer;
 use crate::runtime::{self, sleep};
 use crate::store::copied;
-use crate::task::Task;
-use crate::waiting::is_temporary;
-use crate::{Client, Error, Expect, LeaseInfo, Txn, Written, answers};
+use crate::wait_limits::is_temporary;
+use crate::{Client, Error, Expect, LeaseInfo, Txn, Written, results};
 
 /// The default time to live of a lease.
 pub const LEASE_TTL: Duration = Duration::from_secs(10);
@@ -260,7 +260,7 @@ impl Client {
     pub async fn lease_grant(&self, ttl: Duration) -> Result<LeaseInfo, Error> {
         let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
         let grant = LeaseOp::Grant { lease: 0, ttl_ms };
-        self.call(Op::Lease(grant), None).await.map(answers::lease)
+        self.call(Op::Lease(grant), None).await.map(results::lease)
     }
 
     /// Renews a lease for its full time to live.
@@ -268,7 +268,7 @@ impl Client {
     /// # Errors
     /// See [`Client::call`]. `not_found` if the lease has ended.
     pub async fn lease_keep_alive(&self, lease: u64) -> Result<LeaseInfo, Error> {
-        self.call(Op::Lease(LeaseOp::KeepAlive(lease)), None).await.map(answers::lease)
+        self.call(Op::Lease(LeaseOp::KeepAlive(lease)), None).await.map(results::lease)
     }
 
     /// Revokes any client's lease and deletes its keys. Returns the number of deleted keys.
@@ -276,7 +276,7 @@ impl Client {
     /// # Errors
     /// See [`Client::call`]. `not_found` if the lease has ended.
     pub async fn lease_revoke(&self, lease: u64) -> Result<u64, Error> {
-        self.call(Op::Lease(LeaseOp::Revoke(lease)), None).await.map(answers::revoked)
+        self.call(Op::Lease(LeaseOp::Revoke(lease)), None).await.map(results::revoked)
     }
 
     /// Returns a lease's remaining time and its keys.
@@ -284,7 +284,7 @@ impl Client {
     /// # Errors
     /// See [`Client::call`]. `not_found` if the lease has ended.
     pub async fn lease_info(&self, lease: u64) -> Result<LeaseInfo, Error> {
-        self.call(Op::Lease(LeaseOp::Info(lease)), None).await.map(answers::lease)
+        self.call(Op::Lease(LeaseOp::Info(lease)), None).await.map(results::lease)
     }
 
     /// Lists all leases, ordered by number.
@@ -296,7 +296,7 @@ impl Client {
         loop {
             let after = all.last().map_or(0, |last| last.lease);
             let page = self.call(Op::Lease(LeaseOp::List(after)), None).await;
-            let page = page.map(answers::leases)?;
+            let page = page.map(results::leases)?;
             if page.is_empty() {
                 return Ok(all);
             }
@@ -316,7 +316,7 @@ impl Client {
         value: impl Into<Bytes>,
     ) -> Result<Written, Error> {
         let put = Put { key: key.into(), value: value.into(), lease, ..Put::default() };
-        self.call(Op::Put(put), None).await.map(answers::written)
+        self.call(Op::Put(put), None).await.map(results::written)
     }
 }
 
@@ -339,7 +339,7 @@ pub fn expired(event: &Event) -> Option<u64> {
 async fn revoked(request: crate::Pending) -> Result<u64, Error> {
     match request.await {
         Err(error) if is_gone(&error) => Ok(0),
-        outcome => outcome.map(answers::revoked),
+        outcome => outcome.map(results::revoked),
     }
 }
 

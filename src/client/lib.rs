@@ -82,18 +82,20 @@
 //! adds the socket, the clock and the result types.
 
 mod access;
-mod answers;
 mod backup;
 mod builder;
 mod clock;
 mod cluster_check;
+mod results;
 // Shared with the `quorate` command. It may change in any version.
+mod deliver_outcomes;
 #[doc(hidden)]
 pub mod download;
 mod driver;
 mod early_hello;
 mod election;
 mod error;
+mod give_up_in_outage;
 mod handle;
 mod history;
 mod lease;
@@ -105,8 +107,7 @@ mod lock;
 mod lock_guard;
 mod members;
 mod metered_stream;
-mod outage;
-mod outcomes;
+mod owned_task;
 mod pages;
 mod queue;
 mod range_mirror;
@@ -116,7 +117,6 @@ mod slow_dials;
 mod socket;
 mod stale;
 mod store;
-mod task;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -125,17 +125,17 @@ mod token_rotation;
 mod ttl_keys;
 mod txn;
 mod view;
+mod wait_limits;
 mod wait_queue;
-mod waiting;
 mod watching;
 
 #[doc(hidden)]
 pub use access::new_token;
-pub use answers::{Appended, Deleted, DeletedRange, Found, Incremented, Read, Swapped, Written};
 pub use backup::{Backup, BackupError};
 pub use builder::Builder;
 pub use bytes::Bytes;
 pub use cluster_check::OTHER_CLUSTER_LOG;
+pub use deliver_outcomes::{Outcomes, Tagged};
 pub use driver::Connection;
 pub use election::{Election, Leaders};
 pub use error::Error;
@@ -145,7 +145,6 @@ pub use list_watch::Present;
 pub use lock::Lock;
 pub use lock_guard::{Held, LockError};
 pub use members::{Addresses, ReplaceError, Safety, Transferred};
-pub use outcomes::{Outcomes, Tagged};
 pub use pages::Pages;
 pub use queue::{Queue, Queued, Taken};
 pub use quorate_net::tls::Security;
@@ -159,6 +158,7 @@ pub use quorate_protocol::wire::client::{
     Success, Successor, Target, Token, TokenHash, Tokens, Transaction, Watch, Watched, Welcome,
 };
 pub use range_mirror::Following;
+pub use results::{Appended, Deleted, DeletedRange, Found, Incremented, Read, Swapped, Written};
 pub use store::{Scan, Store};
 pub use wait_queue::Contender;
 // Shared with the `quorate` command. They may change in any version.

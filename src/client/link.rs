@@ -16,9 +16,9 @@ use tokio_tungstenite::tungstenite::http::HeaderValue;
 use crate::cluster_check::{Question, SharedClusterCheck};
 use crate::early_hello::EarlyHello;
 use crate::link_token::{LinkToken, hello_in};
+use crate::owned_task::Task;
 use crate::slow_dials::SlowDials;
 use crate::socket::{Event, Socket};
-use crate::task::Task;
 use crate::token_file::TokenFile;
 
 /// What a client needs to be accepted by a node, and to accept the node.

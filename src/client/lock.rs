@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::lock_guard::{Held, LockError};
+use crate::wait_limits::Limit;
 use crate::wait_queue::{Contender, WaitQueue};
-use crate::waiting::Limit;
 use crate::{Client, Error};
 
 /// A named lock that one program holds at a time; see [`Client::lock`].

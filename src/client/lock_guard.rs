@@ -7,9 +7,9 @@ use quorate_protocol::wire::client::{EventKind, Watch, Watched};
 
 use crate::lease::{Lease, Lost};
 use crate::lease_deadline::LeaseDeadline;
+use crate::owned_task::Task;
 use crate::runtime::{sleep, timeout};
-use crate::task::Task;
-use crate::waiting::{PAUSE, RELEASE_WAIT, is_temporary};
+use crate::wait_limits::{PAUSE, RELEASE_WAIT, is_temporary};
 use crate::{Client, Committed, Error, Txn, clock};
 
 /// Users filter by this name, so it does not follow the module's path.

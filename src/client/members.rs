@@ -6,8 +6,8 @@ use quorate_protocol::wire::client::{Admin, Op};
 use tokio::time::Instant;
 
 use crate::runtime::sleep;
-use crate::waiting::PAUSE;
-use crate::{Client, Error, ErrorCode, Leader, MemberInfo, NodeId, answers};
+use crate::wait_limits::PAUSE;
+use crate::{Client, Error, ErrorCode, Leader, MemberInfo, NodeId, results};
 
 /// How often to look whether a new leader has been elected.
 const ELECTION_PAUSE: Duration = Duration::from_millis(20);
@@ -221,7 +221,7 @@ impl Client {
     }
 
     async fn change(&self, admin: Admin) -> Result<Vec<MemberInfo>, Error> {
-        self.call(Op::Admin(admin), None).await.map(answers::members)
+        self.call(Op::Admin(admin), None).await.map(results::members)
     }
 }
 

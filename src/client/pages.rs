@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_protocol::types::StoreId;
 use quorate_protocol::wire::client::{Consistency, ErrorCode, KeyValue, Range, Watch};
 
-use crate::answers::memory_of;
+use crate::results::memory_of;
 use crate::watching::watched;
 use crate::{Client, Error, Found};
 

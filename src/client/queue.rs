@@ -9,7 +9,7 @@ use crate::lease::{is_gone, too_slow};
 use crate::lock_guard::{Held, LockError};
 use crate::pages::Pages;
 use crate::runtime::sleep;
-use crate::waiting::{LEASE_ATTEMPTS, Limit, PAUSE, is_temporary};
+use crate::wait_limits::{LEASE_ATTEMPTS, Limit, PAUSE, is_temporary};
 use crate::watching::watched;
 use crate::{Client, Committed, Error, ErrorCode, Event, EventKind, Lease, Txn};
 

@@ -16,7 +16,7 @@ use quorate_protocol::wire::client::{
 use crate::pages::Pages;
 use crate::range_mirror::Following;
 use crate::watching::{Watching, watched};
-use crate::{Client, Committed, Error, Swapped, answers};
+use crate::{Client, Committed, Error, Swapped, results};
 
 /// The key-value interface that suits most programs. Get one from [`Client::store`]; it shares the
 /// client's connection and session.
@@ -91,7 +91,7 @@ impl Store {
         ttl: Duration,
     ) -> Result<u64, Error> {
         let put = Put { key: copied(key), value: copied(value), ..Put::default() };
-        Ok(answers::written(self.client.put_expiring(put, ttl).await?).revision)
+        Ok(results::written(self.client.put_expiring(put, ttl).await?).revision)
     }
 
     /// Sets a key and returns its previous entry.
@@ -106,7 +106,7 @@ impl Store {
         let key = copied(key);
         let value = copied(value);
         let put = Put { key, value, return_previous: true, ..Put::default() };
-        Ok(answers::written(self.client.call(Op::Put(put), None).await?).previous)
+        Ok(results::written(self.client.call(Op::Put(put), None).await?).previous)
     }
 
     /// Sets a key if it matches `expect`.
@@ -173,7 +173,7 @@ impl Store {
     /// See [`Client::call`].
     pub async fn delete(&self, key: impl AsRef<[u8]>) -> Result<Option<KeyValue>, Error> {
         let delete = Delete { key: copied(key), return_previous: true };
-        Ok(answers::deleted(self.client.call(Op::Delete(delete), None).await?).previous)
+        Ok(results::deleted(self.client.call(Op::Delete(delete), None).await?).previous)
     }
 
     /// Removes all keys of a range atomically, and returns their number.

@@ -10,7 +10,7 @@ use quorate_protocol::client::Session;
 use quorate_protocol::types::Moment;
 
 use crate::link::Link;
-use crate::task::Task;
+use crate::owned_task::Task;
 
 /// How often the token file is read.
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -9,9 +9,9 @@ use quorate_protocol::wire::client::{Events, KeyRange, KeyValue};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::owned_task::Task;
 use crate::range_mirror::{Entries, apply, load};
 use crate::runtime::sleep;
-use crate::task::Task;
 use crate::{Client, Error};
 
 /// How often a node confirms that the view is current, in milliseconds.

@@ -13,7 +13,7 @@ use quorate_protocol::wire::client::{Events, KeyRange, KeyValue, Range, Watch, W
 use crate::lease::{is_gone, too_slow};
 use crate::lock_guard::Held;
 use crate::runtime::sleep;
-use crate::waiting::{LEASE_ATTEMPTS, Limit, PAUSE, is_temporary};
+use crate::wait_limits::{LEASE_ATTEMPTS, Limit, PAUSE, is_temporary};
 use crate::{Client, Error, EventKind, Txn};
 
 /// Users filter by this name, so it does not follow the module's path.

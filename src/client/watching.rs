@@ -18,10 +18,10 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use crate::Error;
-use crate::answers::memory_of;
 use crate::driver::sleep_until;
 use crate::error::stopped;
 use crate::link::{Credentials, Link, reason_to_leave};
+use crate::results::memory_of;
 use crate::runtime::{self, timeout};
 use crate::socket::Event;
 

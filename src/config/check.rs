@@ -9,10 +9,10 @@ use quorate_net::address_of;
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::Limits;
 
+use super::diagnostics::{Problem, Source};
 use super::hosts::{host_fault, origin_fault};
 use super::read::{RawConfig, RawNode, Value};
-use super::report::{Problem, Source};
-use super::{Node, machines, secrets};
+use super::{Node, multi_machine, secrets};
 
 /// Collects the problems of one configuration.
 pub(super) struct Check<'a> {
@@ -410,7 +410,7 @@ impl Check<'_> {
                 };
                 // Normalize paths, so that different spellings compare equal.
                 let text = if kind == "data_dir" { plain(text) } else { text.clone() };
-                Some(((kind, text, machines::scope(raw, field)), Some(field), span))
+                Some(((kind, text, multi_machine::scope(raw, field)), Some(field), span))
             });
             for (what, field, span) in id.chain(fields) {
                 let (line, _) = self.source.position(span.start);

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use super::diagnostics::{ConfigErrors, Problem};
 use super::read::{is_read, nearly_a_key};
-use super::report::{ConfigErrors, Problem};
 
 /// Returns the environment variables that affect the configuration. Other variables are ignored and
 /// need not be UTF-8: `watch --exec` passes raw values in them.

@@ -23,13 +23,13 @@ use quorate_protocol::types::NodeId;
 mod addresses;
 mod check;
 mod defaults;
+mod diagnostics;
 mod environment;
 mod hosts;
 pub mod keys;
-pub mod machines;
+pub mod multi_machine;
 mod print;
 mod read;
-mod report;
 mod secrets;
 #[cfg(test)]
 mod tests;
@@ -37,6 +37,8 @@ pub mod this_machine;
 
 pub use addresses::{peer_in, without_scheme};
 use check::Check;
+use diagnostics::Source;
+pub use diagnostics::{ConfigErrors, Warning};
 pub use environment::environment;
 pub use hosts::host_fault;
 pub use keys::MOST_THREADS;
@@ -44,8 +46,6 @@ use keys::{Kind, find};
 pub use print::{explain, print, shipped};
 pub use quorate_net::address_of;
 use read::{RawConfig, Setting, Value};
-use report::Source;
-pub use report::{ConfigErrors, Warning};
 
 macro_rules! section {
     ($(#[$doc:meta])* $name:ident, $prefix:literal { $($field:ident : $kind:ident),* $(,)? }) => {
@@ -447,7 +447,7 @@ fn not_utf8(name: &str, error: &std::string::FromUtf8Error) -> ConfigErrors {
     let before = error.as_bytes().get(..error.utf8_error().valid_up_to()).unwrap_or_default();
     let line = 1 + before.iter().filter(|byte| **byte == b'\n').count();
     let help = "save the file as UTF-8";
-    let problem = report::Problem::new(format!("{name}:{line}"), "is not UTF-8", Some(help));
+    let problem = diagnostics::Problem::new(format!("{name}:{line}"), "is not UTF-8", Some(help));
     ConfigErrors { file: name.to_owned(), problems: vec![problem] }
 }
 
@@ -455,6 +455,6 @@ fn unreadable(name: &str, error: &std::io::Error) -> ConfigErrors {
     let what = format!("cannot be read: {error}");
     let help = "run where config.toml is, put it in /etc/quorate, or name another file with \
                 --config FILE. `quorate config init` writes a new one";
-    let problem = report::Problem::new(name.to_owned(), &what, Some(help));
+    let problem = diagnostics::Problem::new(name.to_owned(), &what, Some(help));
     ConfigErrors { file: name.to_owned(), problems: vec![problem] }
 }

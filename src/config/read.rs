@@ -7,8 +7,8 @@ use quorate_protocol::types::NodeId;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
+use super::diagnostics::{Problem, Source};
 use super::keys::{KEYS, Key, Kind, LATER, NODE_KEYS, find, nearest};
-use super::report::{Problem, Source};
 use super::secrets::{HIDDEN, is_secret_name, quotable};
 
 /// A key's value.

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, ToSocketAddrs, UdpSocket};
 use std::process::Command;
 
-use crate::machines::{host_of, is_local, normal_host};
+use crate::multi_machine::{host_of, is_local, normal_host};
 use crate::{Config, Node};
 
 /// The nodes that have this machine's host name, or else one of its IP addresses.

@@ -27,7 +27,7 @@ pub const WAIT_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct Applied {
     /// The entry.
     pub entry: Position,
-    /// Where it was durable. The [startup check](crate::startup_check) expects to find it there.
+    /// Where it was durable. The [startup check](crate::file_consistency) expects to find it there.
     pub source: Source,
 }
 

@@ -7,7 +7,7 @@
 //! * [`start`]: what a node does at its start, and why it may refuse to.
 //! * [`founding`]: when a node without data may found a cluster.
 //! * [`handshake`]: which peers may connect, so that two stores never mix.
-//! * [`startup_check`]: whether the log and the checkpoint are whole.
+//! * [`file_consistency`]: whether the log and the checkpoint are whole.
 //! * [`applied_watermark`]: keeps a restarted node from answering from an older state.
 //! * [`corruption_check`]: how a node finds that its state differs from its peers', and what
 //!   follows.
@@ -34,6 +34,7 @@ pub mod applied_watermark;
 pub mod capacity;
 pub mod corruption_check;
 pub mod feature_levels;
+pub mod file_consistency;
 pub mod forward;
 pub mod founding;
 pub mod fragmentation;
@@ -46,7 +47,6 @@ pub mod member_names;
 pub mod replica;
 pub mod space;
 pub mod start;
-pub mod startup_check;
 pub mod state_rebuild;
 pub mod tunnel;
 pub mod wal;

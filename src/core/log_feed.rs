@@ -8,7 +8,7 @@
 //! Entries are encoded as in the [log](crate::wal). The checksum covers every byte before it.
 
 use bytes::{Buf, Bytes};
-use quorate_protocol::wire::whole;
+use quorate_protocol::wire::deserialize;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -109,7 +109,7 @@ impl Excerpt {
             return Err("its checksum is wrong".to_owned());
         }
         let mut rest = bytes.slice_ref(rest);
-        let head = next_part(&mut rest).and_then(|head| whole::from_slice(&head).ok());
+        let head = next_part(&mut rest).and_then(|head| deserialize::from_slice(&head).ok());
         let mut excerpt = Self { head: head.ok_or("its head cannot be read")?, entries: vec![] };
         if excerpt.head.format != FORMAT {
             let format = excerpt.head.format;

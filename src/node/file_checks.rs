@@ -6,7 +6,7 @@ use quorate_actors::background::housekeeping::{NodeFiles, Notes, Reloaded};
 use quorate_actors::monitoring::events::timeline::{Earlier, Unsaved};
 use quorate_actors::shared::settings::Settings;
 use quorate_config::{Config, Node};
-use quorate_core::startup_check::StartupCheck;
+use quorate_core::file_consistency::StartupCheck;
 use quorate_protocol::store::TokenRequest;
 use quorate_protocol::types::Membership;
 use quorate_store::data_dir::{DataDir, Wanted};

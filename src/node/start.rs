@@ -2,10 +2,10 @@
 //! carries out the steps that all launchers share.
 
 use quorate_config::{Config, Node};
+use quorate_core::file_consistency::StartupCheck;
 use quorate_core::start::{
     Answers, Configured, Decision, EtcdFlags, Files, Flags, Part, Step, decide,
 };
-use quorate_core::startup_check::StartupCheck;
 use quorate_store::data_dir::{DataDir, DataDirError, survey, survey_unlocked};
 use quorate_store::layout::FENCED;
 use quorate_store::restoring;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::election::priority::Surroundings;
+use super::election::leadership_bids::Surroundings;
 use super::events::Note;
 use super::leader::duplicates::Proposal;
 use super::message::Message;

@@ -160,7 +160,7 @@ mod tests;
 
 pub use config::{Boot, Config};
 pub use effects::{Apply, Effects, Fetch, Input, Install, Persist, Refusal};
-pub use election::priority::{Bid, PriorityStep, Rank, Surroundings, Trouble};
+pub use election::leadership_bids::{Bid, PriorityStep, Rank, Surroundings, Trouble};
 pub use election::quarantine::Trust;
 pub use events::{NoVote, Note, StepDownReason, TransferCause};
 pub use leader::duplicates::Proposal;

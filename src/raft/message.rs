@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::election::priority::PriorityStep;
+use super::election::leadership_bids::PriorityStep;
 use super::follower_commit::Shortcut;
 use crate::types::{Entry, Index, Position, Term};
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::caught_up::CaughtUp;
 use crate::config::{Boot, Config};
 use crate::effects::{Effects, Fetch, Input, Install, Refusal};
-use crate::election::priority::Priorities;
+use crate::election::leadership_bids::Priorities;
 use crate::election::quarantine::Trust;
 use crate::election::stuck_apply::StatePace;
 use crate::election::transfer::Transfer;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::election::priority::Trouble;
+use super::election::leadership_bids::Trouble;
 use super::leader::progress::ProgressState;
 use super::node::{Node, Role};
 use super::shared_delay::{HANGS, Inability, PAUSE};

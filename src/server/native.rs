@@ -10,13 +10,13 @@ use actix_web::http::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue,
 use actix_web::{HttpRequest, HttpResponse, web};
 use bytes::{Bytes, BytesMut};
 use quorate_actors::client_session_actor::ClientSessionActor;
-use quorate_actors::client_session_actor::outbox::Outbox;
 use quorate_actors::client_session_actor::socket::{self, Gate};
+use quorate_actors::client_session_actor::unsent_bytes::Outbox;
 use quorate_actors::gateway::Gateway;
 use quorate_actors::messages::{Close, Frame};
 use quorate_actors::runtime::logging::Repeated;
 use quorate_actors::runtime::logging::or_unknown;
-use quorate_actors::runtime::sockets::guard::{Arriving, FrameLimit, guarded};
+use quorate_actors::runtime::sockets::websocket_limits::{Arriving, FrameLimit, guarded};
 use quorate_actors::runtime::tasks;
 use quorate_actors::shared::budget::SPARE;
 use quorate_actors::shared::settings::Settings;

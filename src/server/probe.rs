@@ -9,7 +9,7 @@ use quorate_protocol::wire::client::{Failure, Status};
 use tokio::sync::watch;
 
 use crate::etcd::Api;
-use crate::http::{exposition, metrics};
+use crate::http::{metrics, metrics_formats};
 use crate::routes::Parts;
 
 /// A handle to the node that [`run`](crate::run::run) starts. It keeps the node's files open. Its
@@ -93,6 +93,6 @@ impl Probe {
     pub fn metrics(&self) -> Option<String> {
         let Parts { actors, etcd, connections, .. } = self.0.get()?;
         let api = Api::new(Arc::clone(&actors.gateway), Arc::clone(etcd));
-        Some(exposition::plain(&metrics::text(&actors.gateway, connections, &api)))
+        Some(metrics_formats::plain(&metrics::text(&actors.gateway, connections, &api)))
     }
 }

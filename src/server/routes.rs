@@ -10,7 +10,7 @@ use actix_web::http::header::ORIGIN;
 use actix_web::middleware::{Next, from_fn};
 use actix_web::{Error, HttpResponse, web};
 use quorate_actors::lifecycle::Actors;
-use quorate_actors::runtime::sockets::guard::Arriving;
+use quorate_actors::runtime::sockets::websocket_limits::Arriving;
 use quorate_actors::runtime::supervisor;
 use quorate_actors::runtime::tasks;
 use quorate_actors::shared::settings::Settings;
@@ -149,7 +149,7 @@ impl HttpServiceFactory for Routes {
         if self.address != Address::Clients {
             return;
         }
-        let for_operators = http::top::routes().into_iter().chain(http::events::routes());
+        let for_operators = http::top_clients::routes().into_iter().chain(http::events::routes());
         for resource in [http::node_status()].into_iter().chain(for_operators) {
             resource.wrap(from_fn(by_known_name)).wrap(from_fn(above_limit)).register(config);
         }

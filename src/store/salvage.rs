@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::path::Path;
 
 use bytes::Bytes;
-use quorate_core::startup_check::{LogDamage, StartupCheck};
+use quorate_core::file_consistency::{LogDamage, StartupCheck};
 use quorate_core::wal::{self, Keep, Salvaged};
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{Entry, Index, Payload, Position};

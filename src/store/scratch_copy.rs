@@ -2,7 +2,7 @@
 //!
 //! sled cannot only read. When it opens a database, it overwrites everything after the first record
 //! that it cannot read (`advance_snapshot` in `sled-0.34.7:src/pagecache/snapshot.rs`). So it gets
-//! the original only after the [startup check](quorate_core::startup_check).
+//! the original only after the [startup check](quorate_core::file_consistency).
 //!
 //! A clean file has no such record, so a starting node gives sled a link to it instead of a copy.
 //! sled then writes its other files beside the link, and only zeros over the zeros at the file's end.

@@ -1,10 +1,10 @@
-//! Reads all files of a data directory for the [`startup_check`], and changes none.
+//! Reads all files of a data directory for the [`file_consistency`], and changes none.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_core::applied_watermark::Applied;
-use quorate_core::startup_check::{self, Evidence, StartupCheck};
+use quorate_core::file_consistency::{self, Evidence, StartupCheck};
 use quorate_core::wal::{Keep, Options, Salvaged};
 use quorate_protocol::store::StoreError;
 use quorate_state::kv::StateMachine;
@@ -99,14 +99,14 @@ impl<'a> Examiner<'a> {
             Err(CheckpointError::Store(error)) => return Err(error),
         };
         let describe =
-            |loaded: &Loaded| startup_check::Checkpoint::of(&loaded.state, self.data.node());
+            |loaded: &Loaded| file_consistency::Checkpoint::of(&loaded.state, self.data.node());
         let described = checkpoint.as_ref().map(describe).map_err(String::as_str);
         let after = described.unwrap_or_default().position.index;
         let log = match self.log(Keep { after, bytes: self.keep_bytes }) {
             Err(error @ StoreError::Io { .. }) => return Err(error),
             log => log,
         };
-        let startup_check = startup_check::judge(&Evidence {
+        let startup_check = file_consistency::judge(&Evidence {
             is_initialized: self.data.initialized(),
             has_joined: self.data.joined(),
             log: log.as_ref().map(|log| log.as_ref().map(Unopened::found)),

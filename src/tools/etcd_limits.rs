@@ -1,6 +1,6 @@
 //! Checks etcd's data against a cluster's limits, for `restore` and `migrate`.
 
-use quorate_backup::etcd::{Longest, Snapshot};
+use quorate_backup::etcd_snapshot::{Longest, Snapshot};
 use quorate_state::kv::{Outline, in_words};
 
 use crate::text::escape;

@@ -1,11 +1,11 @@
 //! `cargo xtask`: the commands of Quorate's developers. [`steps`] lists what they run.
 
+mod due_steps;
 mod mutants;
 mod prerequisites;
 mod run;
 mod shell;
 mod steps;
-mod turns;
 mod versions;
 
 use std::process::ExitCode;
@@ -93,7 +93,7 @@ fn run_steps(all: &[&'static Step], words: &[&str]) -> Result<(), String> {
         return Ok(());
     }
     if names.is_empty() && !options.contains(&"--all") {
-        turns::keep_due(&mut chosen);
+        due_steps::keep_due(&mut chosen);
     }
     prerequisites::provide(&chosen, options.contains(&"--install"))?;
     run::all(&chosen)

@@ -148,7 +148,7 @@ const SLOW: Step = Step {
     work: Work::Line(".ci/slow"),
 };
 
-/// Runs in place of `slow` unless its longest tests are [due](crate::turns).
+/// Runs in place of `slow` unless its longest tests are [due](crate::due_steps).
 pub(crate) static SHORTER_SLOW: Step =
     Step { work: Work::Line(".ci/slow --profile shorter"), ..SLOW };
 

@@ -16,7 +16,7 @@ use crate::messages::{
     Capture, Install, Installed, Offered, PieceCame, Purpose, Replace, Save, Saved, SendingEnded,
     Serve, SnapshotComes, SnapshotFailed, SnapshotReceived, SnapshotSent, SnapshotStarted, Taken,
 };
-use crate::peer_actor::dial::Dialler;
+use crate::peer_actor::dial_address::Dialler;
 use crate::runtime::fatal::{exit, fatal};
 use crate::runtime::tasks;
 use crate::shared::node_status::NodeStatus;

@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 use tokio_tungstenite::tungstenite;
 
 use crate::messages::{SendingEnded, SnapshotFailed, SnapshotSent, SnapshotStarted};
-use crate::peer_actor::dial::{Dial, Socket};
+use crate::peer_actor::dial_address::{Dial, Socket};
 use crate::peer_actor::link::{LONGEST_HANDSHAKE, connect};
 use crate::runtime::log_target;
 use crate::shared::node_status::NodeStatus;

@@ -13,7 +13,7 @@ use crate::monitoring::events::timeline::{self, Incident, LARGE_DELETE};
 use crate::runtime::log_target;
 use crate::runtime::logging::or_unknown;
 use crate::shared::node_status::NodeStatus;
-use crate::shared::node_status::observer::Observer;
+use crate::shared::node_status::event_store_handle::Observer;
 
 /// Describes a write that may remove many keys, by the first range or lease that it names.
 pub(crate) fn describe_removal(op: &WriteOp) -> Option<String> {

@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use tokio_tungstenite::tungstenite::Message;
 
 use crate::messages::{Drain, Returned};
-use crate::peer_actor::dial::{Dial, Dialler, Socket};
+use crate::peer_actor::dial_address::{Dial, Dialler, Socket};
 use crate::peer_actor::link::{LONGEST_HANDSHAKE, connect};
 use crate::runtime::{log_target, tasks};
 

@@ -15,10 +15,10 @@ use quorate_state::kv::ReadOp;
 
 use crate::messages::reply::{Answers, Connection, Outcome, Reply};
 use crate::messages::{Answered, CountWaiting, Drain, Question, Read, Returned, Submit};
-use crate::peer_actor::dial::Dialler;
+use crate::peer_actor::dial_address::Dialler;
 use crate::runtime::{supervisor, tasks};
 use crate::shared::budget::SPARE;
-use crate::shared::node_status::levels::{draw, session_number};
+use crate::shared::node_status::feature_levels::{draw, session_number};
 use quorate_core::replica::refusals::leaving;
 
 pub(crate) mod batching;

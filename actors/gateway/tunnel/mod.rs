@@ -17,12 +17,12 @@ use crate::gateway::forward::local::Local;
 use crate::gateway::forward::{APPLIED, return_address};
 use crate::messages::reply::{Answers, Connection, Outcome, Reply};
 use crate::messages::{Answered, Bind, CountWaiting, Drain, PassOn, Returned, Share, Unbound};
-use crate::peer_actor::dial::Dialler;
+use crate::peer_actor::dial_address::Dialler;
 use crate::runtime::log_target;
 use crate::shared::node_status::NOT_RECEIVING;
 use quorate_core::replica::refusals::leaving;
 
-mod admitting;
+mod bind_clients;
 mod distance;
 
 /// How often the route is checked while something waits.

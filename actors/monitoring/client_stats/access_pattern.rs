@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::activity::{Activity, Reach, shared_length};
 use super::counters::Tally;
 use super::printable::printable;
 use super::report::{AccessPattern, Rates};
+use super::request_summary::{Activity, Reach, shared_length};
 use super::samples::Sample;
 
 /// The characters that usually separate the parts of a key.

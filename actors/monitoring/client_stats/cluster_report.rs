@@ -1,7 +1,7 @@
 //! Joins the nodes' reports into that of their cluster.
 
+use super::group_by_program::standing_out;
 use super::hot_keys::{merged, most_specific};
-use super::programs::standing_out;
 use super::ranking::{ROWS, rank, slowest};
 use super::report::{Order, Top};
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use quorate_protocol::types::Moment;
 
-use super::activity::Activity;
 use super::report::Scope;
+use super::request_summary::Activity;
 use super::samples::{Sample, Samples};
 
 /// The most leases that are counted for one client.

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use super::activity::Reach;
 use super::printable::printable;
 use super::report::{Busy, Who};
+use super::request_summary::Reach;
 use super::samples::Sample;
 
 /// The most prefixes of one key that are counted, shortest first.

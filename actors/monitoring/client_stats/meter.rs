@@ -15,9 +15,9 @@ use quorate_protocol::types::Moment;
 use quorate_protocol::wire::client::REPAIR_PROGRAM;
 use quorate_sync::{Mutex, MutexGuard};
 
-use super::activity::Activity;
 use super::counters::{Counts, Identity, Owner, Slow, Tally};
 use super::report::Scope;
+use super::request_summary::Activity;
 use super::samples::Samples;
 use super::{Register, WatchCount, connection_owner, printable};
 use crate::shared::budget::{Account, Kind};

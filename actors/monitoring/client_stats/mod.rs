@@ -29,32 +29,32 @@ use crate::shared::budget::ConnectionSlots;
 use crate::shared::node_status::NodeStatus;
 
 mod access_pattern;
-mod activity;
-mod closing;
+mod close_connection;
 mod cluster_report;
 mod connection_owner;
 mod counters;
+mod group_by_program;
 mod hot_keys;
-mod memory;
+mod memory_report;
+pub(crate) mod memory_shedding;
 mod meter;
 mod node_report;
 mod printable;
-mod programs;
 mod ranking;
 mod report;
+mod request_summary;
 mod samples;
-pub(crate) mod shedding;
 #[cfg(test)]
 mod tests;
 mod watch_count;
 
-pub(crate) use activity::Activity;
 use counters::{Identity, Slow, Tally};
 pub use meter::Meter;
 pub use report::{
     AccessPattern, Busy, ClientRow, Holder, MemoryRow, Order, Question, Rates, Scope, SlowRow, Top,
     Who,
 };
+pub(crate) use request_summary::Activity;
 pub(crate) use watch_count::WatchCount;
 
 /// How long a period lasts.

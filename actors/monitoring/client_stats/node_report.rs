@@ -7,15 +7,15 @@ use quorate_protocol::wire::client::{KeyRange, Range, Success};
 use quorate_state::kv::Page;
 
 use super::access_pattern::pattern;
-use super::activity::Reach;
 use super::counters::{Identity, Slow, Tally};
 use super::hot_keys::Usage;
 use super::ranking::{rank, slowest};
 use super::report::{
     AccessPattern, Busy, ClientRow, Holder, Question, Rates, Scope, SlowRow, Top, Who,
 };
+use super::request_summary::Reach;
 use super::samples::Sample;
-use super::{ClientStats, memory, printable, programs};
+use super::{ClientStats, group_by_program, memory_report, printable};
 use crate::runtime::tasks;
 
 /// The most keys and prefixes in a node's report. The cluster's report shows fewer of them.
@@ -72,8 +72,10 @@ impl ClientStats {
         }
         let (keys, prefixes) = busiest(&clients);
         let slowest = self.slowest(&clients, scope);
-        let memory = vec![memory::row(&self.own.node_status, clients.iter().map(|it| &it.row))];
-        let programs = programs::of_node(clients.iter().map(|it| (&it.row, &it.tally)), &total);
+        let memory =
+            vec![memory_report::row(&self.own.node_status, clients.iter().map(|it| &it.row))];
+        let programs =
+            group_by_program::of_node(clients.iter().map(|it| (&it.row, &it.tally)), &total);
         let more_clients = rank(&mut clients, |found| &found.row, order, &total);
         let clients = clients.into_iter().map(Found::into_row).collect();
         Top { total, clients, more_clients, programs, keys, prefixes, slowest, memory }

@@ -4,7 +4,7 @@
 //! When the list is full, neighbouring samples are merged, so the runs double in length. All
 //! requests of a quiet client are recorded.
 
-use super::activity::Activity;
+use super::request_summary::Activity;
 
 /// The most samples of one client in one period.
 pub(super) const MOST: usize = 64;

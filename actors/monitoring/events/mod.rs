@@ -7,7 +7,7 @@ use quorate_protocol::types::{NodeId, Term};
 use quorate_raft::{NoVote, Note, TransferCause};
 use serde::{Deserialize, Serialize};
 
-pub mod sentences;
+pub mod describe;
 pub mod timeline;
 
 /// The most events that are kept.
@@ -187,7 +187,7 @@ macro_rules! event_kinds {
             Unknown(String),
         }
 
-        /// Each kind needs a sentence in `sentences.rs` and a row in
+        /// Each kind needs a sentence in `describe.rs` and a row in
         /// `src/server/ui/page/events.js`.
         pub const ALL_KINDS: &[(EventKind, &str)] = &[$((EventKind::$kind, $name)),*];
     };

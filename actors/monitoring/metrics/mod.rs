@@ -27,13 +27,13 @@ use crate::shared::node_status::NodeStatus;
 use crate::shared::settings::ProcessUse;
 
 mod elections;
-mod history;
-mod recent;
+mod past_samples;
+mod recent_rates;
 mod requests;
 mod scrape;
 
 use elections::Elections;
-use recent::{Sample, Totals};
+use recent_rates::{Sample, Totals};
 
 pub use requests::{Requests, Timer, Timers};
 use scrape::{HealthGauges, Scrape};
@@ -77,7 +77,7 @@ pub struct Metrics {
     /// Published by ObserverActor.
     history: Arc<Published<History>>,
     /// Published by StateMachineActor.
-    hashes: Arc<Published<history::Hashes>>,
+    hashes: Arc<Published<past_samples::Hashes>>,
     /// The requests that waited in RaftActor at its last tick.
     pub(crate) waiting: Gauge<u64, AtomicU64>,
     /// Open client connections.
@@ -95,8 +95,8 @@ pub struct Metrics {
 /// What scrapes need to know about the past.
 #[derive(Clone, Debug, Default)]
 struct History {
-    recent: recent::Recent,
-    growth: history::LogGrowth,
+    recent: recent_rates::Recent,
+    growth: past_samples::LogGrowth,
 }
 
 impl Default for Metrics {

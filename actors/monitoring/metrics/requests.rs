@@ -10,7 +10,7 @@ use prometheus_client::registry::{Registry, Unit};
 use quorate_protocol::types::Moment;
 use quorate_protocol::wire::client::{ErrorCode, Op};
 
-use super::recent::Totals;
+use super::recent_rates::Totals;
 use super::{Labels, latencies};
 use crate::monitoring::client_stats::{Activity, Meter};
 use crate::runtime::histogram::Histogram;

@@ -18,7 +18,7 @@ use quorate_protocol::types::Index;
 use quorate_protocol::wire::client::{ALARMS, Status};
 use quorate_state::kv::Quota;
 
-use super::recent::Sample;
+use super::recent_rates::Sample;
 use super::{Metrics, registered};
 use crate::shared::applied_state::SharedState;
 use crate::shared::node_status::NodeStatus;

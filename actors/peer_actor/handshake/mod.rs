@@ -16,11 +16,11 @@ use crate::shared::node_status::NodeStatus;
 use crate::shared::settings::Settings;
 
 mod admission;
-mod disks;
+mod lost_disk;
 
 pub(super) use admission::store_ping;
 pub use admission::{STORE_HEADER, admit, store_in, store_in_ping};
-pub use disks::stop_if_fenced;
+pub use lost_disk::stop_if_fenced;
 
 /// The header in which a dialler sends [`Settings::restored_history`]. Older versions ignore it.
 pub const RESTORED_HEADER: &str = "x-quorate-restored-history";

@@ -4,10 +4,10 @@ use actix_ws::{AggregatedMessage, AggregatedMessageStream, Session};
 use bytes::Bytes;
 use futures_util::StreamExt;
 
-pub mod guard;
 pub mod keepalive;
-pub mod queues;
+pub mod kernel_buffers;
 pub mod tls;
+pub mod websocket_limits;
 
 /// Returns the next binary message, or the reason why the connection ended.
 ///

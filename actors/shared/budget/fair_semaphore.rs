@@ -7,7 +7,7 @@ use quorate_protocol::wire::client::{ErrorCode, Failure};
 use quorate_sync::{Mutex, MutexGuard};
 use tokio::time::timeout;
 
-use super::accounts::{Accounts, Owner};
+use super::fair_queue::{Accounts, Owner};
 use super::memory_pool::{Account, Charge, Purpose};
 use crate::runtime::log_target;
 use crate::runtime::logging::Repeated;

@@ -4,25 +4,25 @@
 //!
 //! Budgets decide whose turn it is. The memory that a turn stands for counts in the one [`Pool`].
 
-mod accounts;
 mod connection_slots;
+mod fair_queue;
 mod fair_semaphore;
 mod memory_pool;
 mod memory_table;
-mod shares;
+mod nonblocking;
 #[cfg(test)]
 mod tests;
 
-pub use accounts::Owner;
 pub use connection_slots::{ConnectionSlot, ConnectionSlots, Kind};
+pub use fair_queue::Owner;
 pub use fair_semaphore::{Budget, Turn};
 pub use memory_pool::{
     Account, CONNECTION_BYTES, Charge, FULL_SOCKET_BYTES, Pool, Purpose, STREAM_BYTES, WATCH_BYTES,
 };
 pub(crate) use memory_table::InUse;
 pub use memory_table::MemoryTable;
-pub use shares::Share;
-use shares::Shares;
+pub use nonblocking::Share;
+use nonblocking::Shares;
 
 use crate::shared::settings::Queues;
 

@@ -13,7 +13,7 @@ use quorate_raft::{Message, Note, RoleKind, Status, StepDownReason};
 use quorate_state::kv::in_words;
 
 use super::NodeStatus;
-use crate::monitoring::events::sentences::sentence;
+use crate::monitoring::events::describe::sentence;
 use crate::monitoring::events::{Event, EventKind, timeline};
 use crate::runtime::log_target;
 

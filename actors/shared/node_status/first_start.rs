@@ -9,7 +9,7 @@ use quorate_protocol::types::{Moment, NodeId};
 use quorate_raft::Message;
 use quorate_sync::Published;
 
-use super::metadata::{Directory, Write};
+use super::metadata_handle::{Directory, Write};
 use crate::runtime::logging::Repeated;
 use crate::runtime::{log_target, tasks};
 

@@ -9,8 +9,8 @@ use quorate_state::kv::MemoryFiles;
 
 use crate::runtime::clock::Clock;
 use crate::shared::node_status::NodeStatus;
-use crate::shared::node_status::metadata::Directory;
-use crate::shared::node_status::observer::Observer;
+use crate::shared::node_status::event_store_handle::Observer;
+use crate::shared::node_status::metadata_handle::Directory;
 use crate::shared::node_status::space::Space;
 
 #[derive(Debug)]

@@ -36,31 +36,31 @@ use crate::shared::settings::Settings;
 pub mod cluster_conflicts;
 pub mod duplicate_members;
 pub(crate) mod event_recorder;
-pub mod findings;
+pub mod event_store_handle;
+pub mod feature_levels;
 pub mod first_start;
 #[cfg(test)]
 pub(crate) mod fixture;
 pub mod former_addresses;
-pub(crate) mod lag;
+pub(crate) mod lag_tolerance;
 pub mod latencies;
 pub mod leadership;
-pub mod levels;
 mod members;
-pub mod metadata;
-pub mod observer;
+pub mod metadata_handle;
 pub mod peer_links;
 pub mod peer_traffic;
 mod readiness;
 mod report;
+pub mod self_check_results;
 pub mod shutdown_stage;
 pub mod space;
 mod verify_copy;
 
+use event_store_handle::Observer;
 use first_start::Gate;
 use latencies::Latencies;
 pub use members::MembershipStatus;
-use metadata::Directory;
-use observer::Observer;
+use metadata_handle::Directory;
 use peer_links::{ReturnPaths, RoundTrips};
 pub use readiness::{Check, LOGINS_AWAITED, STATE_HANGS};
 pub use report::ClusterTime;
@@ -90,7 +90,7 @@ pub struct NodeStatus {
     /// How far a planned stop has come.
     pub shutdown_stage: shutdown_stage::ShutdownStage,
     /// What the node's checks of itself have found.
-    pub findings: findings::SharedFindings,
+    pub findings: self_check_results::SharedFindings,
     /// The node's certificates.
     pub tls: Tls,
     /// The way to the events and the timeline.
@@ -164,7 +164,7 @@ impl NodeStatus {
             space,
             first_start: Gate::default(),
             shutdown_stage: shutdown_stage::ShutdownStage::default(),
-            findings: findings::SharedFindings::default(),
+            findings: self_check_results::SharedFindings::default(),
             tls: settings.tls.clone(),
             observer,
             directory,

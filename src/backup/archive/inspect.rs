@@ -7,7 +7,7 @@ use super::reader::Reader;
 use super::verify::verify;
 use crate::error::Error;
 use crate::input::Source;
-use crate::observer::Observer;
+use crate::progress_callbacks::Observer;
 
 /// What an archive holds.
 #[derive(Debug)]

@@ -13,7 +13,7 @@ use super::restore_point::{Choice, Goal};
 use super::time_lookup::{Window, disagreement};
 use crate::error::{Cause, Error};
 use crate::input::Source;
-use crate::observer::Observer;
+use crate::progress_callbacks::Observer;
 
 /// The lag that raises the alarm with the default of `--within`.
 const USUAL_ALARM_LAG_MS: u64 = 60_000;

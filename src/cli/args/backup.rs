@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use quorate_tools::text::milliseconds;
 
 use super::rollback::{Then, then};
-use super::values::node_id;
+use super::value_parsers::node_id;
 
 /// The subcommands of `backup`.
 #[derive(Debug, Subcommand)]

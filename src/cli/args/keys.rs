@@ -5,7 +5,7 @@ use quorate_tools::text::milliseconds;
 
 use super::Escapes;
 use super::past_time::{PastTime, past_time};
-use super::values::{lease_id, typed};
+use super::value_parsers::{lease_id, typed};
 
 /// The arguments of `put`.
 #[derive(Debug, Args)]

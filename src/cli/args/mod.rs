@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use quorate_tools::text::waiting;
 
-use crate::cli::args::values::node_id;
+use crate::cli::args::value_parsers::node_id;
 
 pub use past_time::PastTime;
 
@@ -100,43 +100,43 @@ impl Common {
 
 mod backup;
 mod bench;
-mod bulk;
+#[cfg(test)]
+mod compatibility_check;
+mod config_and_certs;
 mod events;
 pub(crate) mod help;
+mod import_export;
 mod keys;
+mod leases_and_locks;
+mod members;
 mod migrate;
-mod operator;
 pub mod parsing;
 pub(crate) mod past_time;
 mod playground;
 mod quota;
 mod range;
-#[cfg(test)]
-mod released;
 mod rollback;
-mod setup;
-mod time;
 mod tokens;
 mod top;
-pub mod values;
+pub mod value_parsers;
 
 pub use backup::{
     BackupCommand, BackupFormat, Encrypt, FollowArgs, Identity, RecoverArgs, RestoreArgs,
 };
 pub use bench::{Arrivals, BenchArgs, BenchConsistency, BenchWhat, Distribution, FsyncArgs};
-pub use bulk::{CellArgs, ExportArgs, ImportArgs, VerifyArgs};
+pub use config_and_certs::{CertsCommand, ConfigCommand, InitArgs, Signing, Trust, Validity};
 pub use events::EventsArgs;
+pub use import_export::{CellArgs, ExportArgs, ImportArgs, VerifyArgs};
 pub use keys::{AppendArgs, CasArgs, DelArgs, Freshness, GetArgs, IncrArgs, PutArgs, WatchArgs};
+pub use leases_and_locks::{ElectArgs, HistoryArgs, LeaseCommand, LockArgs, SessionCommand};
+pub use members::{AddArgs, LeaderCommand, MemberCommand, ReplaceArgs};
 pub use migrate::MigrateArgs;
-pub use operator::{AddArgs, LeaderCommand, MemberCommand, ReplaceArgs};
 pub use playground::{Chaos, PlaygroundArgs};
 pub use quota::QuotaCommand;
 #[cfg(test)]
 pub(crate) use range::TXN_FORMS;
 pub use range::{DuArgs, ListArgs, RangeArgs, TxnArgs};
 pub use rollback::{RollbackArgs, Then};
-pub use setup::{CertsCommand, ConfigCommand, InitArgs, Signing, Trust, Validity};
-pub use time::{ElectArgs, HistoryArgs, LeaseCommand, LockArgs, SessionCommand};
 pub use tokens::{AuthCommand, CreateArgs, RecoverTokenArgs, TokenCommand};
 pub use top::TopArgs;
 

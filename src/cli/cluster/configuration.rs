@@ -13,7 +13,7 @@ use crate::cli::args::{Common, ConfigCommand, InitArgs};
 use crate::cli::shared::config_file::{BUILT_IN_DATA, load_for};
 use crate::cli::shared::output::{Failed, exit, print_line};
 use crate::cli::shared::stderr::say;
-use crate::config::machines::{for_machines, is_local, normal_host};
+use crate::config::multi_machine::{for_machines, is_local, normal_host};
 use crate::config::{Config, host_fault, shipped};
 
 /// Runs `quorate config`.

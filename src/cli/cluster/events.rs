@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::cli::args::{Common, EventsArgs, Format};
 use crate::cli::shared::connect::http::Nodes;
 use crate::cli::shared::output::{Failed, exit, print_line, warn};
-use crate::cli::shared::times;
+use crate::cli::shared::revision_at_time;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -22,7 +22,7 @@ pub fn events(common: &Common, args: &EventsArgs) -> Result<(), Failed> {
     let mut nodes = Nodes::new(common)?;
     let since_ms = args.since.as_ref().map_or(0, |time| {
         // Without a leader, use this machine's clock: the timeline must also work in an outage.
-        times::place(&mut nodes, time)
+        revision_at_time::place(&mut nodes, time)
             .map_or(time.local.timestamp().as_millisecond(), |it| it.time_ms)
     });
     let query = format!("/v1/events?since_ms={}", since_ms.max(0));
@@ -92,7 +92,7 @@ fn print(common: &Common, event: &NodeEvent) -> Result<(), Failed> {
         return print_line(as_json(event));
     }
     let NodeEvent { record, node } = event;
-    let time = times::local(record.time_ms.cast_signed());
+    let time = revision_at_time::local(record.time_ms.cast_signed());
     let kind = escape(record.kind.as_bytes());
     print_line(format_args!(
         "{time}  n{node}  {kind:10}  {}",

@@ -2,12 +2,12 @@
 
 pub mod certs;
 pub mod configuration;
-pub mod etcd;
 pub mod events;
-pub mod launch;
 pub mod members;
 pub mod node;
 pub mod playground;
+pub mod run_all_nodes;
+pub mod run_as_etcd;
 pub mod status;
 pub mod tokens;
 pub mod top;

@@ -14,8 +14,8 @@ use crate::cli::data::watch;
 use crate::cli::shared::connect::http::{Nodes, percent};
 use crate::cli::shared::connect::{self, short_lived};
 use crate::cli::shared::output::{Failed, exit, print_line, print_list, warn};
+use crate::cli::shared::revision_at_time;
 use crate::cli::shared::stderr::say;
-use crate::cli::shared::times;
 
 /// Runs `quorate history`: prints each change of a key that is still in the history.
 ///
@@ -23,7 +23,8 @@ use crate::cli::shared::times;
 /// If a request fails. Exit code 1 if the key does not exist and has no changes in the history.
 pub async fn history(common: &Common, args: &HistoryArgs) -> Result<(), Failed> {
     let key = connect::key(&args.key, &args.escapes)?;
-    let until = Some(times::revision(common, None, args.at.as_ref())?).filter(|it| *it > 0);
+    let until =
+        Some(revision_at_time::revision(common, None, args.at.as_ref())?).filter(|it| *it > 0);
     let client = short_lived::sessionless(common).await?;
     let answer = client
         .call(
@@ -142,7 +143,7 @@ impl Stamp {
             (Some(name), _) => escape(name.as_bytes()),
             (None, None) => "-".to_owned(),
         };
-        format!("{}\t{by}\t", self.time_ms.map_or("-".to_owned(), times::local))
+        format!("{}\t{by}\t", self.time_ms.map_or("-".to_owned(), revision_at_time::local))
     }
 }
 

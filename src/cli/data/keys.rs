@@ -13,12 +13,12 @@ use serde_json::{Value, json};
 use crate::cli::args::{
     AppendArgs, CasArgs, Common, DelArgs, Format, Freshness, GetArgs, IncrArgs, PutArgs,
 };
-use crate::cli::data::{patterns, range};
+use crate::cli::data::{pattern_hints, range};
 use crate::cli::shared::connect::{self, short_lived};
 use crate::cli::shared::output::{
     Failed, entry_json, exit, hint, insert_bytes, print_bytes, print_line,
 };
-use crate::cli::shared::times;
+use crate::cli::shared::revision_at_time;
 
 /// The client connection of one command.
 struct Session<'a> {
@@ -118,7 +118,7 @@ pub async fn get(common: &Common, args: &GetArgs) -> Result<(), Failed> {
         Freshness::Stale => Consistency::Stale,
     };
     let max_age_ms = args.max_age_ms;
-    let revision = times::revision(common, args.revision, args.at.as_ref())?;
+    let revision = revision_at_time::revision(common, args.revision, args.at.as_ref())?;
     let get = Get { key, consistency, max_age_ms, revision, ..Get::default() };
     if get.max_age_ms.is_some() && consistency != Consistency::Stale {
         return Err(Failed::usage("--max-age-ms requires --consistency stale"));
@@ -131,7 +131,7 @@ pub async fn get(common: &Common, args: &GetArgs) -> Result<(), Failed> {
     match entry {
         None if args.exists => Err(Failed::silent(exit::NO)),
         None => {
-            let advice = patterns::for_key("range", &args.key);
+            let advice = pattern_hints::for_key("range", &args.key);
             let advice = advice.map(|advice| format!(": {advice}")).unwrap_or_default();
             let text = format!("no key \"{}\" (revision {revision}){advice}", escape(&get.key));
             Err(Failed::new(exit::NO, "not_found", text))
@@ -209,7 +209,7 @@ pub async fn del(common: &Common, args: &DelArgs) -> Result<(), Failed> {
     }
     session.close().await;
     if total == 0 {
-        hint(common, args.keys.iter().find_map(|key| patterns::for_key("del", key)));
+        hint(common, args.keys.iter().find_map(|key| pattern_hints::for_key("del", key)));
         return Err(Failed::silent(exit::NO));
     }
     Ok(())

@@ -1,10 +1,10 @@
 //! The commands that read and write keys.
 
-pub mod bulk;
 pub mod export;
 pub mod history;
+pub mod import;
 pub mod keys;
-pub(crate) mod patterns;
+pub(crate) mod pattern_hints;
 pub mod range;
 pub(crate) mod read_ahead;
 pub mod txn;

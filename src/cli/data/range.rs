@@ -10,7 +10,7 @@ use quorate_tools::text::escape;
 use serde_json::{Value, json};
 
 use crate::cli::args::{Common, DelArgs, Format, Freshness, ListArgs, RangeArgs};
-use crate::cli::data::patterns;
+use crate::cli::data::pattern_hints;
 use crate::cli::shared::confirm::confirm;
 use crate::cli::shared::connect::{key, short_lived};
 use crate::cli::shared::output::{
@@ -61,13 +61,17 @@ pub async fn range(common: &Common, args: &RangeArgs) -> Result<(), Failed> {
         reverse: args.reverse,
         keys_only: args.keys,
         count_only: args.count,
-        revision: crate::cli::shared::times::revision(common, args.revision, args.at.as_ref())?,
+        revision: crate::cli::shared::revision_at_time::revision(
+            common,
+            args.revision,
+            args.at.as_ref(),
+        )?,
         ..Range::of(keys)
     };
     let client = short_lived::reader(common, consistency).await?;
     if args.count {
         let found = client.page(range).await?;
-        hint(common, patterns::for_range(args, found.count == 0));
+        hint(common, pattern_hints::for_range(args, found.count == 0));
         return if common.json() {
             print_line(json!({"count": found.count, "revision": found.revision}))
         } else {
@@ -113,7 +117,7 @@ async fn pages(
         ))?;
     }
     warn_if_torn(common, &pages);
-    hint(common, patterns::for_range(args, is_empty));
+    hint(common, pattern_hints::for_range(args, is_empty));
     if unclear > 0
         && !common.json()
         && common.output != Format::Table
@@ -245,7 +249,7 @@ pub async fn delete_prefix(common: &Common, args: &DelArgs, prefix: &str) -> Res
         print_line(removed.deleted)?;
     }
     if removed.deleted == 0 {
-        hint(common, patterns::for_star("del", &escape(&prefix)));
+        hint(common, pattern_hints::for_star("del", &escape(&prefix)));
         return Err(Failed::silent(exit::NO));
     }
     Ok(())

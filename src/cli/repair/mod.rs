@@ -3,7 +3,7 @@
 pub mod backup;
 pub mod doctor;
 pub mod du;
-pub mod fsync;
+pub mod fsync_benchmark;
 pub mod migrate;
 pub mod quota;
 pub mod recover;

@@ -95,7 +95,7 @@ fn targets(config: &Config, id: Option<u64>) -> Result<Vec<&Node>, Failed> {
     let id = match (id, std::env::var("QUORATE_NODE_ID")) {
         (Some(id), _) => id,
         _ if !config.needs_several_machines() => return Ok(config.nodes.iter().collect()),
-        (None, Ok(word)) => crate::cli::args::values::node_id(&word)
+        (None, Ok(word)) => crate::cli::args::value_parsers::node_id(&word)
             .map_err(|why| Failed::usage(format!("QUORATE_NODE_ID: {why}")))?,
         (None, Err(_)) => crate::cli::shared::this_machine::node(config)?.id.0,
     };

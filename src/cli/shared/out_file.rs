@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use quorate_tools::files::dir;
 use tempfile::{Builder, NamedTempFile};
 
-use crate::cli::shared::private;
+use crate::cli::shared::file_modes;
 use crate::cli::shared::signal_cleanup::RemoveOnSignal;
 
 /// The most symbolic links that Linux follows in one path (path_resolution(7)).
@@ -54,7 +54,7 @@ impl OutFile {
     }
 
     fn stdout(file: File, json: bool) -> Self {
-        private::restrict_or_warn(&file, "standard output", json);
+        file_modes::restrict_or_warn(&file, "standard output", json);
         Self::Direct { file, is_stdout: true }
     }
 
@@ -144,7 +144,7 @@ fn sync_if_stored(file: &File) -> io::Result<()> {
 
 fn write_over(mut from: File, target: &Path, json: bool) -> io::Result<()> {
     let mut file = File::options().write(true).truncate(true).open(target)?;
-    private::restrict_or_warn(&file, &target.to_string_lossy(), json);
+    file_modes::restrict_or_warn(&file, &target.to_string_lossy(), json);
     io::copy(&mut from, &mut file)?;
     file.sync_all()
 }

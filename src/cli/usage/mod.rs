@@ -9,10 +9,10 @@ use quorate_net::secrets::redact;
 use crate::cli::args::Cli;
 use crate::cli::shared::output::exit;
 use crate::cli::shared::stderr::say;
-use line::Line;
+use partial_parse::Line;
 
-mod line;
 mod other_tools;
+mod partial_parse;
 
 /// Prints the requested help or the usage error, and returns the exit code. If the command
 /// `takes_values`, an unexpected argument is not quoted, since it may be a secret.

@@ -13,8 +13,8 @@ use quorate_protocol::client::{Config, Outcome, Session};
 use quorate_protocol::types::Moment;
 use quorate_protocol::wire::client::{Consistency, Get, Op, Range, Success};
 
+use crate::deliver_outcomes::Reply;
 use crate::link::Credentials;
-use crate::outcomes::Reply;
 use crate::socket::Event;
 use connection::Side;
 

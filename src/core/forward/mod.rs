@@ -34,7 +34,7 @@ use quorate_state::kv::{ReadOp, WriteOp};
 
 mod answers;
 mod call;
-mod forwarded;
+mod match_applied;
 mod sending;
 mod sessions;
 #[cfg(test)]
@@ -42,7 +42,7 @@ mod tests;
 
 use call::Pending;
 pub use call::{Call, TIMEOUT};
-pub use forwarded::Forwarded;
+pub use match_applied::Forwarded;
 use sessions::Sessions;
 
 /// How often waiting calls are checked, and the pause after a refusal.

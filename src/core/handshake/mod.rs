@@ -1,8 +1,8 @@
 //! Decides whether a peer may exchange Raft messages with this node. The actors and the simulator
 //! both ask [`Own::judge`], when a connection opens and whenever one of its inputs has changed.
 //!
-//! * `store.rs`: the peer must not belong to another store.
-//! * `disks.rs`: it must be a member with the disk that it had at first contact.
+//! * `store_identity.rs`: the peer must not belong to another store.
+//! * `disk_identity.rs`: it must be a member with the disk that it had at first contact.
 //!
 //! The store is compared first. A refusal of its disk can stop the peer, and a member of another
 //! store has no right to do that. The actors check names, versions and secrets before either.
@@ -13,13 +13,13 @@ use quorate_raft::Status;
 
 use crate::wire::peer::{Refused, RefusedWhy};
 
-mod disks;
-mod store;
+mod disk_identity;
+mod store_identity;
 #[cfg(test)]
 mod tests;
 
-pub use disks::{Disk, judge_founder};
-pub use store::StoreNumber;
+pub use disk_identity::{Disk, judge_founder};
+pub use store_identity::StoreNumber;
 
 /// What a peer says of itself.
 #[derive(Clone, Copy, Debug)]

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 
-use super::consensus::Consensus;
+use super::raft_with_requests::Consensus;
 use super::setup_entries::propose;
 use super::{Effects, Host, Lookup, Proposal};
 use crate::gateway::{DuplicateChecks, check_proposal};

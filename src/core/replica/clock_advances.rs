@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use super::consensus::Consensus;
 use super::pending_requests::Waiting;
+use super::raft_with_requests::Consensus;
 use super::setup_entries::OwnEntries;
 use super::{Applied, Host, Proposal};
 use crate::gateway::DuplicateChecks;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::Host;
-use super::consensus::Consensus;
+use super::raft_with_requests::Consensus;
 use quorate_protocol::types::NodeId;
 use quorate_raft::{Input, Surroundings, Trouble};
 use quorate_state::feature_levels::{V0_3, V0_4};

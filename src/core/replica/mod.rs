@@ -7,8 +7,8 @@
 //!
 //! | File | Job |
 //! |---|---|
-//! | `host.rs`, `effects.rs` | what goes in, and what comes out |
-//! | `consensus.rs`, `pending_requests.rs` | Raft with the requests that wait in it, and their order |
+//! | `process_context.rs`, `effects.rs` | what goes in, and what comes out |
+//! | `raft_with_requests.rs`, `pending_requests.rs` | Raft with the requests that wait in it, and their order |
 //! | `admission.rs` | which commands a leader proposes, holds or refuses |
 //! | `write_throttle.rs` | how a leader slows commands while memory is tight |
 //! | `setup_entries.rs`, `clock_advances.rs` | a leader's own entries: founding, limits and time; the clock |
@@ -25,11 +25,11 @@ use quorate_state::kv::Claim;
 
 mod admission;
 mod clock_advances;
-mod consensus;
 mod effects;
-mod host;
 mod measurements;
 mod pending_requests;
+mod process_context;
+mod raft_with_requests;
 mod reads;
 pub mod refusals;
 mod replay_limit;
@@ -41,12 +41,12 @@ mod write_throttle;
 
 use admission::Admission;
 use clock_advances::Advances;
-use consensus::Consensus;
 pub use effects::{Applied, Apply, Effects, Input, Lookup, Operation, Outcome, Proposal};
-pub use host::{Host, Observation};
 use measurements::Reported;
 pub use measurements::{Conditions, Yielding};
 use pending_requests::Waiting;
+pub use process_context::{Host, Observation};
+use raft_with_requests::Consensus;
 pub use reads::{Asked, Reads, look_up, recall};
 use replay_limit::Replay;
 use setup_entries::OwnEntries;

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use super::consensus::Consensus;
 use super::pending_requests::Waiting;
+use super::raft_with_requests::Consensus;
 use super::{AppliedSummary, Config, Host, Observation};
 use crate::capacity;
 use quorate_protocol::types::{Index, Moment, StoreId};

@@ -3,7 +3,7 @@
 
 use quorate_protocol::types::{ClusterId, NodeId};
 
-use crate::startup_check::StartupCheck;
+use crate::file_consistency::StartupCheck;
 
 /// What a data directory holds.
 #[derive(Clone, Debug, Default)]

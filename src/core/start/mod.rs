@@ -14,7 +14,7 @@
 //!
 //! What comes after the decision is left out. A founder [waits for the other
 //! founders](crate::founding), the members of a takeover must agree, and a peer may refuse a node
-//! that has started. The [startup check](crate::startup_check) of the log and the checkpoint is an
+//! that has started. The [startup check](crate::file_consistency) of the log and the checkpoint is an
 //! input.
 
 use std::fmt;
@@ -27,7 +27,7 @@ pub use self::inputs::{
     Answers, Configured, EtcdFlags, EtcdLog, Files, FirstStart, Flags, Holder, Identity,
     InterruptedRestore, Member, MemberWithData, Owner, Part, Question, RunningCluster,
 };
-use crate::startup_check::{LogDamage, StartupCheck};
+use crate::file_consistency::{LogDamage, StartupCheck};
 
 mod inputs;
 #[cfg(test)]

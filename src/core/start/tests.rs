@@ -64,7 +64,8 @@ const NEWER: Change = |it| it.own(LEVEL + 1);
 const WHOLE: Change = |it| it.files.startup_check = Some(StartupCheck::Start);
 const NO_LOG: Change = |it| it.files.startup_check = Some(StartupCheck::Stop(LogDamage::Lost));
 const BAD_CHECKPOINT: Change = |it| {
-    it.files.startup_check = Some(StartupCheck::Repair { cause: String::new(), needs_leader: true });
+    it.files.startup_check =
+        Some(StartupCheck::Repair { cause: String::new(), needs_leader: true });
 };
 const NO_IDENTITY: Change = |it| it.files.identity = Identity::Lost;
 const BAD_IDENTITY: Change = |it| it.files.identity = Identity::Damaged(String::new());

@@ -1,7 +1,7 @@
 //! The binary format of segments and records. Integers are little-endian.
 
 use bytes::Bytes;
-use quorate_protocol::wire::whole;
+use quorate_protocol::wire::deserialize;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::Identity;
@@ -306,7 +306,7 @@ pub fn decode_entry(bytes: &Bytes) -> Option<Entry> {
     let payload = match bytes.get(16)? {
         0 if content.is_empty() => Payload::Noop,
         1 => Payload::Command(bytes.slice(17..)),
-        3 => Payload::Membership(whole::from_slice(content).ok()?),
+        3 => Payload::Membership(deserialize::from_slice(content).ok()?),
         _ => return None,
     };
     Some(Entry { term, index, payload })

@@ -53,7 +53,7 @@
 //! * Trimming removes only whole segments, and keeps a segment as long as a later one truncates
 //!   entries in it.
 //! * The log alone cannot show that its end is gone: the last segment, or the last records together
-//!   with their mark. The [startup check](crate::startup_check) compares it with the node's other
+//!   with their mark. The [startup check](crate::file_consistency) compares it with the node's other
 //!   files.
 
 mod fetch;

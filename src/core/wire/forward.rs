@@ -14,7 +14,7 @@ use quorate_protocol::types::{Index, NodeId, Term};
 use quorate_protocol::wire::client::{
     Admin, ErrorCode, Failure, MemberInfo, OpResult, Resolved, Success,
 };
-use quorate_protocol::wire::whole::whole;
+use quorate_protocol::wire::deserialize::whole;
 use quorate_state::kv::{decode_reply, encode_reply};
 
 /// The path for forwarded calls, on a node's peer address.

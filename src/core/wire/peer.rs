@@ -29,7 +29,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::append;
 use quorate_protocol::types::{ClusterId, Index, NodeId, Position};
-use quorate_protocol::wire::whole::whole;
+use quorate_protocol::wire::deserialize::whole;
 use quorate_raft::Message;
 
 /// The path for Raft connections, on a node's peer address.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use prost::Message;
-use quorate_protocol::wire::whole;
+use quorate_protocol::wire::deserialize;
 use quorate_state::kv::Access;
 use quorate_state::kv::backup::KnownArchive;
 use quorate_state::kv::users::Users;
@@ -51,7 +51,7 @@ impl<R: ReadAt> EtcdFile<R> {
             return Err("it is a bbolt file, but not from etcd 3".to_owned());
         }
         let own = bolt.get("quorate", "own")?;
-        let own = own.map(|bytes| whole::from_slice::<Own>(&bytes)).transpose();
+        let own = own.map(|bytes| deserialize::from_slice::<Own>(&bytes)).transpose();
         let own = own.map_err(|error| format!("Quorate's part of it is damaged: {error}"))?;
         let archives = own.as_ref().map(|own| own.head.archives.clone()).unwrap_or_default();
         let found = users::read(&bolt)?;

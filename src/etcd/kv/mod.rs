@@ -2,7 +2,7 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `checks.rs`, `duplicates.rs` | what is refused before anything runs |
+//! | `checks.rs`, `duplicate_keys.rs` | what is refused before anything runs |
 //! | `ranges.rs` | reads, filters, order and limits |
 //! | `writes.rs` | puts and deletes |
 //! | `compare.rs` | the comparisons of a transaction |
@@ -16,7 +16,7 @@
 
 mod checks;
 mod compare;
-mod duplicates;
+mod duplicate_keys;
 mod large_answers;
 mod ranges;
 mod read_txn;
@@ -77,7 +77,7 @@ pub async fn delete_range(
 /// If either branch is invalid, an operation of the chosen branch fails, or the store fails.
 pub async fn txn(store: &impl Store, request: TxnRequest) -> Result<TxnResponse, Error> {
     checks::txn(&request, &value_size_margin::limits_for(store, &request).await?)?;
-    duplicates::check(&request)?;
+    duplicate_keys::check(&request)?;
     if let Some(response) = read_txn::try_execute(store, &request).await? {
         return Ok(response);
     }

@@ -6,7 +6,6 @@
 
 mod auth;
 mod cluster;
-mod copy;
 mod election;
 mod enums;
 mod header;
@@ -14,12 +13,12 @@ mod kv;
 mod lease;
 mod lock;
 mod maintenance;
+mod migration;
 mod session;
 mod watch;
 
 pub use auth::*;
 pub use cluster::*;
-pub use copy::*;
 pub use election::*;
 pub use enums::*;
 pub use header::*;
@@ -27,5 +26,6 @@ pub use kv::*;
 pub use lease::*;
 pub use lock::*;
 pub use maintenance::*;
+pub use migration::*;
 pub use session::*;
 pub use watch::*;

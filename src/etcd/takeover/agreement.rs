@@ -7,7 +7,7 @@ use quorate_protocol::types::{ClusterId, Membership, Moment, Position};
 
 use super::database_choice::{Choice, choose, needed, newest};
 use super::members::{AddressOf, address, former_id, membership_of};
-use super::restored::{awaiting, refuse_sibling_clusters, salted};
+use super::restored_cluster_ids::{awaiting, refuse_sibling_clusters, salted};
 use super::wait_reasons::describe;
 use super::{
     Action, Caller, Conversion, Input, Prepared, Report, Stage, Start, Wait, force_new_cluster,

@@ -24,7 +24,7 @@ mod agreement;
 mod database_choice;
 pub mod force_new_cluster;
 mod members;
-mod restored;
+mod restored_cluster_ids;
 mod stage;
 #[cfg(test)]
 mod tests;
@@ -35,7 +35,7 @@ use serde::{Deserialize, Serialize};
 
 pub use agreement::Takeover;
 pub use members::{AddressOf, cluster_name, former_id};
-pub use restored::{Caller, salted};
+pub use restored_cluster_ids::{Caller, salted};
 pub use stage::{Report, Stage};
 pub use wait_reasons::Wait;
 

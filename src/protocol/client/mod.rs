@@ -78,7 +78,7 @@ mod probing;
 mod replies;
 mod route;
 mod session_switch;
-mod store_change;
+mod store_identity;
 #[cfg(test)]
 mod tests;
 mod timeouts;
@@ -151,7 +151,7 @@ pub struct Session {
     session: Option<u64>,
     /// The reply to the latest `hello`.
     welcome: Option<Welcome>,
-    store: store_change::Store,
+    store: store_identity::Store,
     unfinished: unknown_outcomes::Unfinished,
     /// Whether the session comes from another program and has not been taken over yet.
     inherits: bool,
@@ -201,7 +201,7 @@ impl Session {
             probing: probing::Probing::default(),
             session,
             welcome: None,
-            store: store_change::Store::default(),
+            store: store_identity::Store::default(),
             unfinished: unknown_outcomes::Unfinished::default(),
             inherits: config.resume.is_some(),
             pause_until: now,

@@ -2,7 +2,7 @@
 //! §9.6 for pre-vote, and §6.2 and §4.2.3 for why a live leader is not voted out.
 
 mod failed_leaders;
-pub(super) mod priority;
+pub(super) mod leadership_bids;
 pub(super) mod quarantine;
 pub(super) mod stuck_apply;
 #[cfg(test)]

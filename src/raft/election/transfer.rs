@@ -10,7 +10,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use crate::effects::Refusal;
-use crate::election::priority::{Bid, Priorities, PriorityStep, Rank, Trouble};
+use crate::election::leadership_bids::{Bid, Priorities, PriorityStep, Rank, Trouble};
 use crate::events::{Note, StepDownReason, TransferCause};
 use crate::leader::progress::{Progress, ProgressState};
 use crate::message::Message;

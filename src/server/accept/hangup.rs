@@ -22,7 +22,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::sync::watch::{Receiver, Sender};
 
 use super::OnConnection;
-use super::pacing::Pacing;
+use super::input_throttle::Pacing;
 
 /// Whether a connection's input has ended, or a request by HTTP/2 was canceled.
 #[derive(Clone)]

@@ -14,7 +14,7 @@ use actix_rt::net::TcpStream;
 use actix_web::dev::{Extensions, ServiceRequest};
 use actix_web::http::header::USER_AGENT;
 use actix_web::{HttpMessage, HttpRequest};
-use quorate_actors::runtime::sockets::{keepalive, queues};
+use quorate_actors::runtime::sockets::{keepalive, kernel_buffers};
 use quorate_actors::shared::budget::SPARE;
 use quorate_actors::shared::settings::Queues;
 use quorate_net::Stream;
@@ -23,7 +23,7 @@ use quorate_protocol::wire::client::REPAIR_PROGRAM;
 use socket2::SockRef;
 
 pub(crate) mod hangup;
-mod pacing;
+mod input_throttle;
 pub(crate) mod tls_detection;
 
 /// The most open peer connections. Each member needs a few, and one for each of its client threads.
@@ -146,7 +146,7 @@ impl Connections {
             keepalive::watch(stream, (!counted.of_peer).then_some(self.0.max_wait));
         }
         if !counted.of_peer {
-            queues::limit_unsent(stream, UNSENT_BYTES);
+            kernel_buffers::limit_unsent(stream, UNSENT_BYTES);
         }
         if let Some(why) = counted.surplus() {
             kept.insert(Surplus(why));

@@ -13,7 +13,7 @@ use quorate_protocol::types::{ChangeRefusal, MemberRole, NodeId};
 use quorate_protocol::wire::client::{Admin, ErrorCode, Failure, MemberInfo, Success};
 
 use super::{Api, Call};
-use crate::http::members::ADDRESS_BYTES;
+use crate::http::force_move_member::ADDRESS_BYTES;
 
 pub(super) async fn list(
     call: &Call,

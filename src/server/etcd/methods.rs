@@ -7,7 +7,9 @@ use super::locks::{self, elections};
 use super::method::{Handler, Method};
 use super::outgoing::Outgoing;
 use super::range_stream::range_stream;
-use super::{alarms, auth, copy, kv, leases, maintenance, members, sessions, snapshot, streams};
+use super::{
+    alarms, auth, kv, leases, maintenance, members, migration, sessions, snapshot, streams,
+};
 
 /// A row for `async fn(&Call, Request) -> Result<Response, Error>`.
 macro_rules! unary {
@@ -120,8 +122,8 @@ pub(super) static METHODS: &[Method] = &[
     unary!("/auth/role/grant", "/etcdserverpb.Auth/RoleGrantPermission", auth::grant_permission),
     unary!("/auth/role/revoke", "/etcdserverpb.Auth/RoleRevokePermission", auth::revoke_permission),
     unary!("/auth/role/delete", "/etcdserverpb.Auth/RoleDelete", auth::delete_role),
-    unary!("", "/quorate.Copy/Step", copy::step),
-    unary!("", "/quorate.Copy/Report", copy::report).counted("status").open(),
+    unary!("", "/quorate.Copy/Step", migration::step),
+    unary!("", "/quorate.Copy/Report", migration::report).counted("status").open(),
     unary!("", "/quorate.Session/Open", sessions::open).counted("hello"),
     unary!("", "/quorate.Session/Renew", sessions::renew).counted("ping"),
     unary!("", "/quorate.Session/Close", sessions::close).counted("bye"),

@@ -11,8 +11,8 @@ use actix_web::http::header::{IF_MATCH, IF_NONE_MATCH, ORIGIN};
 use futures_util::future::LocalBoxFuture;
 use quorate_actors::shared::settings::Settings;
 
-use super::answers::failed;
 use super::middleware::add_common_headers;
+use super::responses::failed;
 use super::{Answer, Web, keys, writes};
 use crate::accept::OnConnection;
 use crate::browsers::origin::{self, client_addresses};

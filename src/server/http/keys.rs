@@ -11,7 +11,7 @@ use quorate_state::kv::{Page, ReadOp};
 use serde_json::{Value, json};
 
 use super::body::no_body;
-use super::conditions::entry_tag;
+use super::etags::entry_tag;
 use super::params::{Params, bad_request, text_or_base64};
 use super::{Answer, Web, respond};
 use crate::browsers::is_unmarked_navigation;

@@ -13,7 +13,7 @@ use quorate_actors::shared::budget::Kind;
 use quorate_protocol::wire::client::{ErrorCode, Failure, Op};
 
 use super::body::nothing;
-use super::{Web, exposition, respond};
+use super::{Web, metrics_formats, respond};
 use crate::accept::Connections;
 use crate::etcd::Api;
 
@@ -34,7 +34,7 @@ pub(super) async fn serve(
             web.scraper(request.head()).await?.may(&Op::Status).await?;
         }
         let text = text(&web.gateway, &web.connections, &api);
-        let (kind, text) = exposition::negotiated(&request, text);
+        let (kind, text) = metrics_formats::negotiated(&request, text);
         Ok(HttpResponse::Ok().insert_header((CONTENT_TYPE, kind)).body(text))
     };
     respond(&request, answer.await)

@@ -15,7 +15,7 @@ use actix_web::{Error, HttpResponse};
 use bytes::Bytes;
 use serde_json::json;
 
-use super::conditions::Conditions;
+use super::etags::Conditions;
 use super::respond;
 use crate::browsers::forbid_embedding;
 

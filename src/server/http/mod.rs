@@ -15,37 +15,37 @@ use quorate_protocol::wire::client::{Failure, SESSION_PATH};
 use crate::accept::Connections;
 use crate::ui::Collector;
 
-mod answers;
+mod authentication;
 mod backups;
 mod body;
-mod clients;
-mod conditions;
+mod conditional_writes;
+mod etags;
 pub(crate) mod events;
-pub(crate) mod exposition;
 mod fast_path;
+pub(crate) mod force_move_member;
 pub(crate) mod idempotency;
 mod keys;
-pub(crate) mod members;
 pub(crate) mod metrics;
+pub(crate) mod metrics_formats;
 mod middleware;
 mod own_lease;
 mod params;
 mod probes;
 mod quotas;
-mod revisions;
-mod scans;
+mod responses;
 pub(crate) mod sessions;
-pub(crate) mod top;
+pub(crate) mod top_clients;
 pub(crate) mod ui;
+mod usage_queries;
 mod writes;
 
-pub(crate) use answers::{overloaded, respond, signpost};
+pub(crate) use authentication::meter;
 use body::nothing;
-pub(crate) use clients::meter;
 pub(crate) use fast_path::FastPath;
 pub(crate) use middleware::middleware;
 use params::bad_request;
 pub(crate) use params::{acked, idempotency, no_params};
+pub(crate) use responses::{overloaded, respond, signpost};
 
 /// The context shared by all HTTP handlers.
 #[derive(Clone)]
@@ -87,11 +87,12 @@ pub(crate) fn others(keys: bool, page: bool, session: Route) -> Scope {
     let scope = scope.service(at("/v1/session/{id}", "DELETE, OPTIONS").delete(sessions::close));
     let pages = if page { ui::routes() } else { vec![] };
     let scope = pages.into_iter().fold(scope, Scope::service);
-    let scope = scans::routes().into_iter().fold(scope, Scope::service).service(quotas::route());
-    let no_path = web::to(move || answers::no_path(keys, page));
-    let scope = scope.service(members::route()).default_service(no_path);
+    let scope =
+        usage_queries::routes().into_iter().fold(scope, Scope::service).service(quotas::route());
+    let no_path = web::to(move || responses::no_path(keys, page));
+    let scope = scope.service(force_move_member::route()).default_service(no_path);
     if !keys {
-        return scope.service(web::resource(["/v1/kv", "/v1/kv/{key:.*}"]).to(answers::no_keys));
+        return scope.service(web::resource(["/v1/kv", "/v1/kv/{key:.*}"]).to(responses::no_keys));
     }
     let key = at("/v1/kv/{key:.*}", "GET, HEAD, PUT, POST, DELETE, OPTIONS").get(keys::get);
     let key = key.put(writes::put).post(writes::post).delete(writes::delete);
@@ -103,7 +104,7 @@ const READ: &str = "GET, HEAD, OPTIONS";
 
 /// Creates a resource that refuses unsupported methods and lists the allowed ones.
 fn at(path: &str, methods: &'static str) -> Resource {
-    let refuse = move |request: HttpRequest| async move { answers::no_method(&request, methods) };
+    let refuse = move |request: HttpRequest| async move { responses::no_method(&request, methods) };
     web::resource(path).default_service(web::to(refuse))
 }
 

@@ -9,9 +9,9 @@ use quorate_state::kv::{StateMachine, WriteOp};
 use serde_json::{Value, json};
 
 use super::body::no_body;
-use super::conditions::unconditional;
+use super::etags::unconditional;
 use super::params::{Params, acked, bad_request, idempotency};
-use super::scans::{serve, with_bytes};
+use super::usage_queries::{serve, with_bytes};
 use super::{Web, at, respond};
 
 pub(super) fn route() -> Resource {

@@ -5,7 +5,7 @@ use quorate_protocol::wire::client::{ErrorCode, Failure};
 use serde_json::json;
 
 use super::body::nothing;
-use super::conditions::unconditional;
+use super::etags::unconditional;
 use super::params::bad_request;
 use super::{Web, respond};
 

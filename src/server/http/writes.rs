@@ -16,10 +16,10 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::body::no_body;
-use super::conditions::{Conditions, entry_tag};
+use super::conditional_writes::{Guarded, Revisions, unwrap};
+use super::etags::{Conditions, entry_tag};
 use super::own_lease::{give_up, grant, lease_for};
 use super::params::{Params, acked, bad_request, idempotency};
-use super::revisions::{Guarded, Revisions, unwrap};
 use super::{Answer, Web, respond};
 
 /// The query parameter that makes a write conditional.

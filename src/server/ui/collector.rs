@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::{SinkExt, StreamExt};
 use quorate_actors::monitoring::events::Event;
-use quorate_actors::peer_actor::dial::{Dial, Dialler, Socket};
+use quorate_actors::peer_actor::dial_address::{Dial, Dialler, Socket};
 use quorate_actors::peer_actor::link::connect;
 use quorate_actors::runtime::clock::millis;
 use quorate_actors::runtime::tasks;

@@ -16,11 +16,11 @@ mod last_seen;
 mod live;
 mod node_badges;
 mod playground;
+mod query_nodes;
 mod report;
-mod top;
 
 pub use collector::Collector;
 pub(crate) use live::Feed;
 pub use playground::{PROOF, Playground, PlaygroundReply, SOCKET};
+pub use query_nodes::{ClusterTop, Events, NodeEvent, NodeRow};
 pub use report::{Report, Reporter};
-pub use top::{ClusterTop, Events, NodeEvent, NodeRow};

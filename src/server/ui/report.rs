@@ -13,7 +13,7 @@ use quorate_actors::runtime::sockets::next_frame;
 use quorate_actors::runtime::sockets::tls::first_end;
 use quorate_actors::runtime::tasks::{self, OwnThread};
 use quorate_actors::shared::node_status::NOT_RECEIVING;
-use quorate_actors::shared::node_status::observer::Past;
+use quorate_actors::shared::node_status::event_store_handle::Past;
 use quorate_actors::shared::settings::ProcessUse;
 use quorate_core::wire::peer::{decode_picture, encode_picture};
 use quorate_protocol::wire::client::Status;

@@ -11,7 +11,7 @@ use quorate_protocol::types::{Index, NodeId, Term, Ticket};
 use quorate_raft::{Message, RoleKind};
 
 use super::Invariant;
-use super::rounds::Rounds;
+use super::heartbeat_rounds::Rounds;
 use crate::facts::{Fact, Lease};
 use crate::global_state::Known;
 

@@ -12,7 +12,7 @@ use quorate_protocol::types::{Index, NodeId, Term, Ticket};
 use quorate_raft::{Message, RoleKind, Shortcut};
 
 use super::Invariant;
-use super::rounds::Rounds;
+use super::heartbeat_rounds::Rounds;
 use crate::facts::Fact;
 use crate::global_state::{Known, NodeImage};
 

@@ -6,6 +6,7 @@ use quorate_protocol::types::NodeId;
 use crate::facts::Fact;
 use crate::global_state::Known;
 
+mod heartbeat_rounds;
 mod i01_election_safety;
 mod i02_log_matching;
 mod i03_leader_completeness;
@@ -58,7 +59,6 @@ mod i49_leading_needs_applying;
 mod i50_wrong_states;
 mod i55_changes_take_effect;
 mod renewals;
-mod rounds;
 
 /// A claim that is checked with every fact.
 pub trait Invariant {

@@ -2,12 +2,12 @@
 
 use std::rc::Rc;
 
+use quorate_core::file_consistency::StartupCheck;
 use quorate_core::founding::FIRST_TERM;
 use quorate_core::start::{
     self, Answers, Configured, Decision, EtcdFlags, Files, FirstStart, Flags, InterruptedRestore,
     Owner, RunningCluster, Step, decide,
 };
-use quorate_core::startup_check::StartupCheck;
 use quorate_protocol::types::{ClusterId, HardState, Index, NodeId, StoreId};
 use quorate_state::kv::{Jump, StateMachine};
 

@@ -7,7 +7,7 @@
 #![expect(dead_code, reason = "fields are decoded to check their shape, and never used")]
 
 use bytes::Bytes;
-use quorate_protocol::wire::whole;
+use quorate_protocol::wire::deserialize;
 use serde::Deserialize;
 
 mod v0_2;
@@ -20,9 +20,9 @@ mod v0_3;
 pub fn read(level: u64, command: &[u8]) -> Result<(), String> {
     let [1, body @ ..] = command else { return Err("it is not of format 1".to_owned()) };
     match level {
-        0 => whole::from_slice::<Command>(body).map(drop),
-        1 => whole::from_slice::<v0_2::Command>(body).map(drop),
-        2 => whole::from_slice::<v0_3::Command>(body).map(drop),
+        0 => deserialize::from_slice::<Command>(body).map(drop),
+        1 => deserialize::from_slice::<v0_2::Command>(body).map(drop),
+        2 => deserialize::from_slice::<v0_3::Command>(body).map(drop),
         _ => Ok(()),
     }
 }

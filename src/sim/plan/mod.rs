@@ -8,23 +8,23 @@ mod faults;
 mod freeze;
 mod generate;
 mod members;
+mod presets;
 mod repeated_faults;
 mod slowness;
 mod storage;
 mod swarm;
 mod text;
-mod themes;
 mod wrong_apply;
 
 pub use faults::{Fault, Point, Power, Shape, Target, Timed};
 pub use freeze::{Freeze, Frozen};
 pub use generate::Wish;
 pub use members::{Members, Order};
+pub use presets::Theme;
 pub use slowness::Slowness;
 pub use storage::Storage;
 pub use swarm::Swarm;
 pub use text::PlanError;
-pub use themes::Theme;
 pub use wrong_apply::WrongState;
 
 /// The full description of a run.

@@ -5,7 +5,7 @@ use quorate_protocol::types::{
 };
 use quorate_raft::Boot;
 
-use super::machine::{Disk, Machine};
+use super::node::{Disk, Machine};
 
 /// The disks of a cluster.
 #[derive(Clone, Debug)]

@@ -6,7 +6,7 @@ use quorate_protocol::wire::client::KeyValue;
 use super::digest::{self, Tally};
 use super::record::{self, KeyRecord, RecordError};
 use super::value::Value;
-use super::value::stored::{Decoded, Encoded, Form, Loader};
+use super::value::encoding::{Decoded, Encoded, Form, Loader};
 use super::verify::Mismatch;
 
 /// The estimated memory of an item apart from its key and value: its revisions, its hash and its

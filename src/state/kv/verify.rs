@@ -10,7 +10,7 @@ use super::access::Access;
 use super::digest;
 use super::quotas::Quotas;
 use super::state::StateMachine;
-use super::value::stored::Form;
+use super::value::encoding::Form;
 
 /// Something in memory does not match its hash. This says what, but names no key: everybody may read
 /// alarms.

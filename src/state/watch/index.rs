@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_protocol::wire::client::Watched;
 
-use super::ranges::{End, Range, Ranges};
+use super::interval_tree::{End, Range, Ranges};
 use super::{Group, WatchId};
 
 /// The keys that a watch covers. The bytes are copied, so that the request's buffer can be freed.

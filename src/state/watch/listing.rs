@@ -5,7 +5,7 @@ use quorate_protocol::wire::client::KeyRange;
 use quorate_protocol::wire::client::rights::{shown, shown_range};
 
 use super::index::{Keys, prefix_end};
-use super::ranges::End;
+use super::interval_tree::End;
 use super::{Publisher, Watches};
 
 /// Describes the watched keys as text.

@@ -48,23 +48,23 @@ use read_ahead::ReadAhead;
 use refusals::{compacted, no_watch};
 
 mod delivery;
+mod etcd_streams;
 mod index;
+mod interval_tree;
 mod listing;
 mod notifications;
 mod progress;
 mod publisher;
 mod queues;
-mod ranges;
 mod read_ahead;
 mod refusals;
 mod skip_compacted;
-mod streams;
 #[cfg(test)]
 mod tests;
 
+pub use etcd_streams::{SharedEvents, StreamNotice, StreamOp};
 pub use notifications::{Notice, Notices};
 pub use publisher::Publisher;
-pub use streams::{SharedEvents, StreamNotice, StreamOp};
 
 /// Identifies a watch: its connection number, and its id within that connection.
 type WatchId = (u64, u64);
@@ -164,7 +164,7 @@ struct Connection {
     full: BTreeSet<u64>,
     /// The id of the watch that was resumed last.
     last_resumed: u64,
-    /// Whether it belongs to etcd's API (`streams.rs`).
+    /// Whether it belongs to etcd's API (`etcd_streams.rs`).
     is_stream: bool,
 }
 

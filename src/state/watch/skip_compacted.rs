@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use super::index::Keys;
-use super::ranges::{End, Range};
+use super::interval_tree::{End, Range};
 use super::{Delivery, WatchId, Watches};
 use crate::kv::StateMachine;
 

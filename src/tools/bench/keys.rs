@@ -6,7 +6,7 @@ use rand::{RngExt, SeedableRng};
 use rand_distr::{Distribution as _, Zipf};
 
 use super::options::Distribution;
-use super::settings::Settings;
+use super::validation::Settings;
 
 /// The exponent of the zipf distribution, as in YCSB.
 const EXPONENT: f64 = 0.99;
@@ -95,7 +95,7 @@ impl Keys {
 
 #[cfg(test)]
 mod tests {
-    use super::super::settings::parsed;
+    use super::super::validation::parsed;
     use super::*;
 
     fn counts(words: &str, draws: u64) -> Vec<u64> {

@@ -6,19 +6,19 @@
 //! operations and load from several machines are not supported.
 
 mod compare;
+mod hardware_probe;
 mod keys;
 mod load;
-mod machine;
 mod measurements;
 mod node_usage;
 mod options;
 mod overwrite_check;
 mod report;
 mod schedule;
-mod settings;
 mod sparkline;
 pub mod sync_times;
 mod timer;
+mod validation;
 pub mod watch;
 mod workload;
 
@@ -41,9 +41,9 @@ use schedule::Schedule;
 use workload::Workload;
 
 pub use compare::Earlier;
-pub use machine::Machine;
+pub use hardware_probe::Machine;
 pub use options::{Arrivals, Distribution, Operation, Options};
-pub use settings::Settings;
+pub use validation::Settings;
 
 /// A fixed seed, so that every run uses the same keys, values and arrival times.
 const SEED: u64 = 7;

@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs};
 
 use quorate_config::address_of;
-use quorate_config::machines::{host_of, is_local};
+use quorate_config::multi_machine::{host_of, is_local};
 use tokio::net::TcpSocket;
 
 use super::flag_set::FlagSet;

@@ -6,7 +6,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use jiff::{ToSpan, Zoned};
-use quorate_config::machines::host_of;
+use quorate_config::multi_machine::host_of;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, date_time_ymd};
 
 use super::addresses::Url;

@@ -12,15 +12,15 @@ mod bootstrap;
 mod flag_set;
 mod flag_support;
 mod flag_table;
-mod http;
-mod logins;
+mod http_flags;
+mod login_flags;
 pub mod saved_config;
-mod security;
 mod settings;
 mod stray_characters;
 mod takeover;
 #[cfg(test)]
 mod tests;
+mod tls_flags;
 mod translation;
 mod yaml;
 

@@ -7,7 +7,7 @@ use quorate_config::keys::{Kind, find};
 use toml::{Table, Value};
 
 use super::flag_set::{FlagSet, duration};
-use super::{logins, refused};
+use super::{login_flags, refused};
 use crate::Error;
 
 /// The bytes by which etcd lets a request exceed `--max-request-bytes`.
@@ -72,8 +72,8 @@ pub(super) fn translate(
         ("limits.value_bytes", request),
         ("limits.request_bytes", request.map(|bytes| bytes.min(64 << 20) + REQUEST_OVERHEAD)),
         ("limits.txn_ops", flag_set.number("max-txn-ops")),
-        ("etcd.login_ttl_ms", logins::ttl(flag_set, notes)?.map(millis)),
-        ("etcd.login_idle_ms", logins::idle(flag_set).map(millis)),
+        ("etcd.login_ttl_ms", login_flags::ttl(flag_set, notes)?.map(millis)),
+        ("etcd.login_idle_ms", login_flags::idle(flag_set).map(millis)),
         ("etcd.streams", flag_set.number("max-concurrent-streams")),
         ("etcd.progress_ms", flag_set.duration("watch-progress-notify-interval").map(millis)),
     ] {

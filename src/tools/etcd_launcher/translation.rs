@@ -14,9 +14,9 @@ use super::addresses::{Listening, Url, preferred, urls};
 use super::bootstrap::{self, Bootstrap};
 use super::flag_set::FlagSet;
 use super::saved_config::{self, Origin};
-use super::security::{self, Side};
 use super::settings::{self, Settings};
-use super::{auto_tls, http, refused};
+use super::tls_flags::{self, Side};
+use super::{auto_tls, http_flags, refused};
 use crate::Error;
 use crate::http::{agent_with, http_tls_of};
 use crate::text::escape;
@@ -72,7 +72,7 @@ impl Addresses {
         let wanted = urls(flag_set, "advertise-client-urls")?;
         let wanted = preferred(&wanted);
         let mut clients = or_usual("listen-client-urls", "http://localhost:2379")?;
-        let http = Listening::on(http::urls_beside(flag_set, &mut clients)?, wanted)?;
+        let http = Listening::on(http_flags::urls_beside(flag_set, &mut clients)?, wanted)?;
         let clients = Listening::on(clients, wanted)?;
         let probes = Listening::on(urls(flag_set, "listen-metrics-urls")?, wanted)?;
         let of_peer = urls(flag_set, "initial-advertise-peer-urls")?;
@@ -162,13 +162,13 @@ impl Translation {
         let own = listed.get(name).or(known.as_ref());
         let addresses = Addresses::of(flag_set, own.filter(|_| !is_moved))?;
         let side = |url: &Url, prefix| {
-            url.has_tls.then(|| security::side(flag_set, prefix, &data_dir)).transpose()
+            url.has_tls.then(|| tls_flags::side(flag_set, prefix, &data_dir)).transpose()
         };
         let sides = [side(&addresses.client, "")?, side(&addresses.peer, "peer-")?];
         let mut settings = Settings::default();
         settings::translate(flag_set, &mut settings, notes)?;
-        security::translate(flag_set, sides.each_ref().map(Option::as_ref), &mut settings)?;
-        http::translate(
+        tls_flags::translate(flag_set, sides.each_ref().map(Option::as_ref), &mut settings)?;
+        http_flags::translate(
             flag_set,
             [&addresses.clients.urls, &addresses.http.urls],
             &mut settings,

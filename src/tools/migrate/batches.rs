@@ -1,7 +1,7 @@
 //! Packs changes into steps. A step has only whole revisions, so that readers never see half of
 //! one.
 
-use quorate_backup::etcd::Longest;
+use quorate_backup::etcd_snapshot::Longest;
 use quorate_etcd::messages::CopyReport;
 use quorate_state::kv::copy::{CopyStep, Removal, Version, keys_digest};
 

@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_backup::etcd::Snapshot;
+use quorate_backup::etcd_snapshot::Snapshot;
 use quorate_etcd::file::version_of;
 use quorate_etcd::messages::{RangeRequest, RangeResponse};
 use quorate_state::kv::copy::Version;
 
 use super::batches::size_of;
-use super::events::Events;
 use super::source::RANGE;
+use super::watch_source::Events;
 use super::{Halt, Migration, unreadable};
 use crate::text::escape;
 use crate::{Cause, Error};

@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
-use quorate_backup::etcd::Snapshot;
+use quorate_backup::etcd_snapshot::Snapshot;
 use quorate_state::kv::copy::{CopyState, CopyStep, Stage, leases_digest};
 use quorate_state::kv::users::Users;
 
 use super::compare::{KeysHash, different};
+use super::compare_members::Members;
 use super::freeze::and;
-use super::members::Members;
 use super::{Halt, Migration, unreadable};
 use crate::etcd_limits::check_users;
 use crate::migrate::LOGINS_APPLY;

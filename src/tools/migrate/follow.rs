@@ -6,7 +6,7 @@ use quorate_etcd::messages::CopyReport;
 use quorate_state::kv::copy::CopyStep;
 
 use super::batches::Batches;
-use super::events::Events;
+use super::watch_source::Events;
 use super::{Halt, Migration, ahead_of_source};
 
 /// How often the source's revision is reported, and its leases are listed.

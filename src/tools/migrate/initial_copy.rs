@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_backup::etcd::{Input, Longest, Snapshot};
+use quorate_backup::etcd_snapshot::{Input, Longest, Snapshot};
 use quorate_etcd::file::EtcdFile;
 use quorate_etcd::messages::CopyReport;
 use quorate_state::kv::copy::{Begin, CopyOp, CopyStep, Version};

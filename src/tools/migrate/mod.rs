@@ -19,15 +19,15 @@ pub use target::Target;
 
 mod batches;
 mod compare;
-mod events;
+mod compare_members;
+mod compare_users;
 mod finish;
 mod follow;
 mod freeze;
 mod initial_copy;
-mod members;
 mod source;
 mod target;
-mod users;
+mod watch_source;
 
 /// Why an attempt cannot go on.
 enum Halt {

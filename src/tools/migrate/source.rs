@@ -6,7 +6,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use prost::Message;
-use quorate_backup::etcd::Input;
+use quorate_backup::etcd_snapshot::Input;
 use quorate_backup::spool::Spool;
 use quorate_etcd::file::{EtcdFile, ttl_ms};
 use quorate_etcd::messages::{

@@ -8,7 +8,7 @@ use quorate_etcd::Code;
 use quorate_etcd::messages::{
     COPY_REPORT, COPY_STEP, CopyReport, CopyRequest, Empty, LeaseLeasesResponse,
 };
-use quorate_protocol::wire::whole;
+use quorate_protocol::wire::deserialize;
 use quorate_state::kv::copy::{CopyOp, CopyState, CopyStep, Stage};
 
 use super::Halt;
@@ -55,7 +55,7 @@ impl Target {
             let text = format!("the cluster is named {:?}, and not {name:?}", report.cluster);
             return Err(Error::new(Cause::WrongCluster, text));
         }
-        let copy = whole::from_slice(&report.copy).map_err(|error| {
+        let copy = deserialize::from_slice(&report.copy).map_err(|error| {
             Error::new(Cause::Internal, format!("the node's report is unreadable: {error}"))
         })?;
         Ok((report, copy))

@@ -19,7 +19,7 @@ use tempfile::TempDir;
 use tokio::process::{Child, Command};
 use tokio::task::JoinHandle;
 
-use super::faults::Faults;
+use super::active_faults::Faults;
 use crate::playground::MAX_NODES;
 use crate::playground::attach::{dial_file, disk_file};
 use crate::{Cause, Error};

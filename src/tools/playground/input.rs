@@ -12,9 +12,9 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{mpsc, oneshot};
 
+use super::active_faults::Faults;
 use super::checker::Checker;
 use super::commands::{Action, parse};
-use super::faults::Faults;
 use crate::Error;
 
 /// The page's request for the URL of the playground's own websocket.

@@ -22,6 +22,7 @@ pub use chaos::Chaos;
 pub use console::{Console, Statuses};
 
 mod acknowledged;
+mod active_faults;
 pub mod attach;
 mod chaos;
 mod checker;
@@ -29,7 +30,6 @@ mod cluster;
 mod commands;
 mod console;
 mod execute;
-mod faults;
 mod input;
 mod members;
 mod outages;

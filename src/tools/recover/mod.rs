@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use bytes::Bytes;
-use quorate_core::startup_check::StartupCheck;
+use quorate_core::file_consistency::StartupCheck;
 use quorate_node::last_heard::known_archives;
 use quorate_protocol::types::Index;
 use quorate_state::kv::backup::Head;

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use quorate_backup::Source;
-use quorate_backup::etcd::Snapshot;
+use quorate_backup::etcd_snapshot::Snapshot;
 use quorate_backup::verified_source::Verified;
 use quorate_config::{Config, Node};
 use quorate_node::founding::lock_if_unused;
@@ -13,15 +13,15 @@ use quorate_state::kv::{Jump, Outline, longest_jump};
 use quorate_store::data_dir::{DataDir, DataDirError, Wanted};
 use quorate_store::restoring::{self, Restoring};
 
-use self::fill::{fill, new_cluster_id, nothing_restored};
-use self::members::Evidence;
+use self::check_members::Evidence;
+use self::write_data_dir::{fill, new_cluster_id, nothing_restored};
 use crate::etcd_limits::check_fits;
 use crate::offline::unusable;
 use crate::text::escape;
 use crate::{Error, Frontend};
 
-pub(crate) mod fill;
-mod members;
+mod check_members;
+pub(crate) mod write_data_dir;
 
 /// What to restore, and how. The switches are the flags of `quorate restore`.
 pub struct Options<'a> {

@@ -12,12 +12,12 @@ use serde::{Deserialize, Serialize};
 use crate::runtime::logging::is_unprintable;
 
 mod incidents;
-mod runs;
+mod starts_and_stops;
 
 use incidents::Sums;
 pub(crate) use incidents::{Incident, LARGE_DELETE};
-pub use runs::Earlier;
-pub(crate) use runs::{started, stopping};
+pub use starts_and_stops::Earlier;
+pub(crate) use starts_and_stops::{started, stopping};
 
 /// An alarm has begun or ended.
 pub const ALARM: &str = "alarm";
@@ -156,7 +156,7 @@ impl Timeline {
             std::mem::take(&mut self.alarms).into_iter().partition(is_over);
         self.alarms = others;
         for (alarm, (began, seen)) in over {
-            let length = super::sentences::duration(seen.saturating_sub(began).max(1) * 1_000);
+            let length = super::describe::duration(seen.saturating_sub(began).max(1) * 1_000);
             self.add(seen + 1, ALARM, &format!("{alarm} has ended, after {length}."));
         }
     }

@@ -14,7 +14,7 @@ use quorate_core::fragmentation::Reading;
 use quorate_protocol::types::Moment;
 use quorate_state::kv::in_words;
 
-use super::pressure::Pressure;
+use super::memory_pressure::Pressure;
 use crate::runtime::logging::Repeated;
 use crate::runtime::{log_target, tasks};
 use crate::shared::budget::{InUse, MemoryTable, Pool, Purpose};

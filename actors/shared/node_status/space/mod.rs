@@ -22,11 +22,11 @@ use crate::runtime::{log_target, tasks};
 
 mod inodes;
 mod memory;
-mod pressure;
+mod memory_pressure;
 
 use inodes::InodeGauge;
 pub(crate) use memory::MemoryGauge;
-pub(crate) use pressure::Shortage;
+pub(crate) use memory_pressure::Shortage;
 
 /// The alarm in `status` of a node that refuses writes for lack of space.
 pub use quorate_protocol::wire::client::LOW_SPACE;

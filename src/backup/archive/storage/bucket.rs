@@ -10,7 +10,7 @@ use rusty_s3::Method;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::super::file_names::File;
-use super::aws::Environment;
+use super::aws_settings::Environment;
 use super::s3::{Call, Server};
 use super::s3_response::{children, text_of, xml};
 use super::upload::Parts;

@@ -8,7 +8,7 @@ use jiff::{SignedDuration, Timestamp};
 use quorate_sync::Mutex;
 use rusty_s3::Credentials;
 
-use super::aws::{Section, Settings, invalid};
+use super::aws_settings::{Section, Settings, invalid};
 use super::sts::{Proof, Role};
 use super::{endpoint, missing_credentials};
 

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use rusty_s3::{Bucket, UrlStyle};
 use ureq::http::Uri;
 
-use super::aws::{Section, Settings, invalid};
+use super::aws_settings::{Section, Settings, invalid};
 
 /// Settings that have "endpoint" in their name, but hold no address.
 const SWITCHES: [&str; 8] = [

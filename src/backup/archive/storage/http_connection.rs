@@ -10,7 +10,7 @@ use ureq::Agent;
 use ureq::http::Request;
 use ureq::tls::{PemItem, RootCerts, TlsConfig, parse_pem};
 
-use super::aws::{Settings, invalid};
+use super::aws_settings::{Settings, invalid};
 use super::s3_response::Answer;
 
 /// More than the threads that read an archive at once.

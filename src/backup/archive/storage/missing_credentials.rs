@@ -2,7 +2,7 @@
 
 use std::io::{self, ErrorKind};
 
-use super::aws::{Section, Settings};
+use super::aws_settings::{Section, Settings};
 use super::credentials::KEYS;
 
 /// Variables that work only together.

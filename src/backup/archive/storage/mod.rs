@@ -1,6 +1,6 @@
 //! Where an archive's files are: in a directory, or in a bucket of S3.
 
-mod aws;
+mod aws_settings;
 mod bucket;
 mod credentials;
 mod directory;
@@ -76,7 +76,9 @@ pub(super) fn open(path: &Path) -> Result<Arc<dyn Storage>, Error> {
         return Ok(Arc::new(directory::Directory::at(path)?));
     }
     match path.to_str().and_then(|url| url.strip_prefix("s3://")) {
-        Some(rest) => Ok(Arc::new(bucket::Bucket::at(rest, aws::Environment::of_process())?)),
+        Some(rest) => {
+            Ok(Arc::new(bucket::Bucket::at(rest, aws_settings::Environment::of_process())?))
+        }
         None => Err(Error::usage(
             "an archive is a directory or s3://BUCKET/PATH. For another server than Amazon's, set \
              AWS_ENDPOINT_URL",

@@ -12,7 +12,7 @@ use rusty_s3::{Credentials, Method, signing};
 use ureq::Agent;
 use ureq::http::Request;
 
-use super::aws::{Environment, invalid};
+use super::aws_settings::{Environment, invalid};
 use super::credentials::{Cache, Source};
 use super::s3_response::{self, Answer};
 use super::{endpoint, http_connection};

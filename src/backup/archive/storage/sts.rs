@@ -12,7 +12,7 @@ use rusty_s3::Credentials;
 use sha2::{Digest, Sha256};
 use ureq::http::{Request, Uri};
 
-use super::aws::{Settings, invalid};
+use super::aws_settings::{Settings, invalid};
 use super::credentials::{Grant, Source, credentials_of};
 use super::s3_response::{self, text_of};
 use super::{endpoint, http_connection};

@@ -13,7 +13,7 @@ use quorate_net::secrets::redact;
 use quorate_sync::Published;
 use serde_json::json;
 
-use crate::cli::shared::private;
+use crate::cli::shared::file_modes;
 use crate::cli::shared::stderr::{self, Lines};
 use crate::config::Config;
 
@@ -35,7 +35,7 @@ struct Settings {
 impl NodeLog {
     /// Installs the logger. Call it once.
     pub(in crate::cli::cluster) fn install(config: &Config, verbose: bool) -> Self {
-        private::restrict_log();
+        file_modes::restrict_log();
         let settings = settings(config, verbose);
         log::set_max_level(settings.filter.filter());
         let handle = Self(Arc::new(Published::new(settings)));

@@ -28,7 +28,7 @@ pub(super) use logging::NodeLog;
 
 mod allocator;
 pub(super) mod boot_wait;
-mod check;
+mod health_check;
 mod library_logs;
 mod logging;
 mod reload;
@@ -40,7 +40,7 @@ pub(crate) mod systemd;
 /// If the node cannot start. A fatal error in a running node exits the process directly.
 pub fn node(common: &Common, args: &NodeArgs) -> Result<(), Failed> {
     if args.check {
-        return check::check(common, args.id);
+        return health_check::check(common, args.id);
     }
     let signals = listen()?;
     if args.maintenance {

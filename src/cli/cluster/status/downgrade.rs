@@ -4,7 +4,7 @@ use quorate_protocol::types::NodeId;
 use quorate_state::feature_levels::{LEVEL, V0_2};
 use serde::Serialize;
 
-use super::level::level_of;
+use super::feature_level::level_of;
 use super::{Survey, nodes};
 
 /// The first version of each level that a release before this program has.

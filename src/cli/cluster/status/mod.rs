@@ -20,19 +20,19 @@ use crate::cli::shared::connect::cluster_filter::ClusterFilter;
 use crate::cli::shared::connect::{client, http_get};
 use crate::cli::shared::output::{Failed, exit, is_read, print_line};
 use downgrade::Downgrade;
-use level::Level;
+use feature_level::Level;
 use safe_to_stop::Stop;
 
 mod downgrade;
-mod level;
+mod feature_level;
 mod liveness;
-mod placement;
+mod query_nodes;
+mod round_trips;
 mod safe_to_stop;
 mod stuck_threads;
-mod survey;
 
+pub use query_nodes::{Survey, ask_endpoints};
 pub use safe_to_stop::safe_to_stop;
-pub use survey::{Survey, ask_endpoints};
 
 /// One node's answer to a status request.
 pub struct Answer {
@@ -301,7 +301,8 @@ fn print_table(survey: &Survey) -> Result<(), Failed> {
     }
     // Scripts read the lines above by position, so new lines go last.
     print_line(Level::of(survey).line())?;
-    let placement = placement::round_trips(survey).into_iter().chain(placement::priorities(survey));
+    let placement =
+        round_trips::round_trips(survey).into_iter().chain(round_trips::priorities(survey));
     let last = safe_to_stop::lines(survey).into_iter().chain(space(survey)).chain(archives(survey));
     let downgrade = Downgrade::of(survey).map(|it| it.line());
     placement.chain(last).chain(downgrade).try_for_each(print_line)

@@ -7,12 +7,12 @@ use quorate_tools::backup_entries;
 use serde_json::{Map, Value};
 
 use crate::cli::args::{Common, ExportArgs, Then};
-use crate::cli::data::patterns;
+use crate::cli::data::pattern_hints;
 use crate::cli::data::range::warn_if_torn;
 use crate::cli::repair::backup;
 use crate::cli::shared::connect::{key, run, short_lived};
 use crate::cli::shared::output::{Failed, exit, hint, insert_bytes, is_read, print_line, warn};
-use crate::cli::shared::{private, times};
+use crate::cli::shared::{file_modes, revision_at_time};
 
 mod http;
 
@@ -27,7 +27,7 @@ const LEASES_ARE_LOST: &str = "leases are not exported: after an import such key
 /// If no node answers, or standard output cannot be written.
 pub fn export(common: &Common, args: &ExportArgs) -> Result<(), Failed> {
     let prefix = key(args.prefix.text(), &args.escapes)?;
-    private::restrict_or_warn(std::io::stdout(), "standard output", common.json());
+    file_modes::restrict_or_warn(std::io::stdout(), "standard output", common.json());
     if let Some(file) = &args.from {
         let to = args.revision.map(Then::Revision).or(args.at.clone().map(Then::Time));
         let source =
@@ -37,14 +37,14 @@ pub fn export(common: &Common, args: &ExportArgs) -> Result<(), Failed> {
         })
         .map(drop);
     }
-    let revision = times::revision(common, args.revision, args.at.as_ref())?;
+    let revision = revision_at_time::revision(common, args.revision, args.at.as_ref())?;
     let mut has_connected = false;
     let result = run(async {
         let client = short_lived::sessionless(common).await?;
         has_connected = true;
         let range = Range { revision, ..Range::of(KeyRange::Prefix(prefix.clone())) };
         if print_range(common, &client, range).await? == 0 && is_read() {
-            hint(common, patterns::for_empty_export(args.prefix.text()));
+            hint(common, pattern_hints::for_empty_export(args.prefix.text()));
         }
         Ok(())
     });

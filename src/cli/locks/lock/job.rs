@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::descendants::Descendants;
 use super::stop_signals::StopSignals;
-use super::{detach, lost};
+use super::{lost, process_group};
 use crate::cli::shared::output::{Failed, exit};
 use crate::cli::shared::stderr::say;
 
@@ -36,8 +36,8 @@ pub(super) async fn run(
     program: &str,
     words: &[String],
 ) -> Result<(), Failed> {
-    let mut job =
-        Job::start(held, program, words).map_err(|error| detach::not_started(program, &error))?;
+    let mut job = Job::start(held, program, words)
+        .map_err(|error| process_group::not_started(program, &error))?;
     let Ok(status) = held.lease().during(job.finish(endings)).await else {
         job.end(held.lease().ttl() / 20).await;
         return Err(lost("the lock was lost, so the command was ended"));
@@ -67,7 +67,7 @@ impl Job {
         }
         let child_ended = unix::signal(SignalKind::child())?;
         let descendants = Descendants::track();
-        let mut command = detach::command(program)?;
+        let mut command = process_group::command(program)?;
         command.args(words);
         command.env("QUORATE_FENCE", held.fence().to_string());
         command.env("QUORATE_LOCK_KEY", escape(held.key()));

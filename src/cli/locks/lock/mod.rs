@@ -13,13 +13,13 @@ use crate::cli::shared::connect::builder;
 use crate::cli::shared::output::{Failed, exit, insert_bytes, is_read, print_line, print_list};
 use stop_signals::StopSignals;
 
-mod all;
 mod descendants;
-mod detach;
 mod job;
+mod list_all;
+mod process_group;
 mod stop_signals;
 
-pub use detach::become_job_if_asked;
+pub use process_group::become_job_if_asked;
 
 /// How long a waiter that gives up tries to leave the lock's queue. Long enough for a failover.
 const LEAVING: Duration = Duration::from_secs(3);
@@ -29,7 +29,7 @@ const LEAVING: Duration = Duration::from_secs(3);
 /// # Errors
 /// The job's exit code, or 75 if the lock was not acquired in time or was lost.
 pub async fn lock(common: &Common, args: &LockArgs) -> Result<(), Failed> {
-    let Some(name) = &args.name else { return all::list(common) };
+    let Some(name) = &args.name else { return list_all::list(common) };
     let mut endings = StopSignals::listen();
     let client = unless_ended(&mut endings, builder(common)?.connect()).await?;
     let mut lock = client.lock(name).slots(args.slots);

@@ -15,7 +15,7 @@ use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 
 use super::retry_warnings::OnceAMinute;
-use super::{keys, nodes};
+use super::{encryption_keys, nodes};
 use crate::cli::args::{Common, FollowArgs};
 use crate::cli::shared::connect::{endpoints, http, http_agent, refused};
 use crate::cli::shared::output::{Failed, exit, warn};
@@ -24,7 +24,7 @@ use crate::cli::shared::stderr::say;
 /// Runs until SIGTERM or SIGINT.
 pub(super) fn follow(common: &Common, args: &FollowArgs) -> Result<(), Failed> {
     let settings = Settings {
-        recipients: keys::recipients(&args.encrypt.encrypt_to)?,
+        recipients: encryption_keys::recipients(&args.encrypt.encrypt_to)?,
         within: Duration::from_millis(args.within),
         keep: Duration::from_millis(args.keep),
         new_line: args.new_line,

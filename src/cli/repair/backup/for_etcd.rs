@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use quorate_backup::encryption::Recipients;
-use quorate_backup::etcd::{Input, Snapshot};
+use quorate_backup::etcd_snapshot::{Input, Snapshot};
 use quorate_backup::spool::Spool;
 use quorate_etcd::file::{EtcdFile, locks_out_root};
 use quorate_etcd::messages::{Empty, SnapshotResponse};

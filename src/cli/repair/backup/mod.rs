@@ -2,9 +2,9 @@
 //! [`quorate_backup`] has the formats, archives, S3 and encryption.
 
 mod archive;
+mod encryption_keys;
 mod follow;
 mod for_etcd;
-mod keys;
 mod nodes;
 mod retry_warnings;
 
@@ -43,7 +43,7 @@ pub fn backup(common: &Common, command: &BackupCommand) -> Result<(), Failed> {
     match command {
         BackupCommand::Save { file, keep, format, stale, encrypt } => {
             access::prepare_backup(common)?;
-            let recipients = keys::recipients(&encrypt.encrypt_to)?;
+            let recipients = encryption_keys::recipients(&encrypt.encrypt_to)?;
             let save = |file: &Path| match format {
                 BackupFormat::Quorate => save(common, file, *stale, &recipients),
                 BackupFormat::Etcd => for_etcd::save(common, file, &recipients),
@@ -76,7 +76,7 @@ pub(crate) fn source<'a>(
             Goal::Time(time.local.timestamp().as_millisecond().try_into().unwrap_or(0))
         }
     };
-    let identities = Box::new(|| keys::identities(identity.identity.as_deref()));
+    let identities = Box::new(|| encryption_keys::identities(identity.identity.as_deref()));
     Source { path, identities, to: to.map(|then| (goal(&then), then.to_string())), line }
 }
 

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use quorate_backup::etcd_directory::EtcdDirectory;
+use quorate_core::file_consistency::StartupCheck;
 use quorate_core::start::{Answers, Decision, EtcdFlags, Files, Flags, Member, decide};
-use quorate_core::startup_check::StartupCheck;
 use quorate_protocol::types::Index;
 use quorate_tools::etcd_launcher::read_and_decide;
 use quorate_tools::offline::{offline, refused_start, unusable};

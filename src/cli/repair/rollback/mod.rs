@@ -13,8 +13,8 @@ use crate::cli::shared::confirm::confirm;
 use crate::cli::shared::connect::http::{Nodes, percent};
 use crate::cli::shared::connect::{builder, key};
 use crate::cli::shared::output::Failed;
+use crate::cli::shared::revision_at_time::{self, Purpose};
 use crate::cli::shared::stderr::say;
-use crate::cli::shared::times::{self, Purpose};
 
 mod report;
 
@@ -77,7 +77,7 @@ impl Command<'_> {
             )),
             (None, Some(Then::Revision(revision))) => EarlierState::Revision(*revision),
             (None, Some(Then::Time(time))) => {
-                EarlierState::Revision(times::revision_at(common, time, Purpose::Write)?)
+                EarlierState::Revision(revision_at_time::revision_at(common, time, Purpose::Write)?)
             }
             (None, None) => EarlierState::Revision(0),
         })

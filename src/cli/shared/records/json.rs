@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use serde_json::{Map, Value};
 
-use super::origin::Origin;
+use super::detect_etcd_json::Origin;
 use super::{CR_ALONE, Record};
 use crate::cli::shared::suggestions::meant;
 

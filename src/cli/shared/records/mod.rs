@@ -12,14 +12,14 @@ use quorate_protocol::wire::client::is_wait_queue_key;
 use crate::cli::shared::output::{Failed, exit};
 use crate::cli::shared::stderr::say;
 
-mod cells;
+mod detect_etcd_json;
+pub(crate) mod detect_format;
 mod header;
 mod json;
-mod objects;
-mod origin;
-pub(crate) mod start;
+mod json_stream;
+mod tsv;
 
-pub use cells::Cells;
+pub use tsv::Cells;
 
 /// The longest line to accept. A value has at most 64 MiB, and escaping can turn one byte into six.
 const LONGEST_BYTES: u64 = 512 << 20;
@@ -97,8 +97,8 @@ impl Records {
         total: Option<u64>,
         cells: Cells,
     ) -> Result<Self, Failed> {
-        let head = start::head(&mut source).map_err(|error| Failed::file(name, &error))?;
-        let (form, mark) = start::detect_form(&head)
+        let head = detect_format::head(&mut source).map_err(|error| Failed::file(name, &error))?;
+        let (form, mark) = detect_format::detect_form(&head)
             .map_err(|what| Failed::new(exit::USAGE, "bad_record", format!("{name} {what}")))?;
         let text = io::Cursor::new(head.get(mark..).unwrap_or_default().to_vec()).chain(source);
         let form = match form {
@@ -172,7 +172,8 @@ impl Records {
 
     fn validate(&mut self, record: Result<Record, String>) -> Result<Record, Failed> {
         let record = record.map_err(|what| self.wrong(&what))?;
-        self.all_encoded = Some(self.all_encoded != Some(false) && origin::looks_encoded(&record));
+        self.all_encoded =
+            Some(self.all_encoded != Some(false) && detect_etcd_json::looks_encoded(&record));
         let only_key = self.origin.in_etcd_answer && record.value.is_empty();
         self.only_keys = Some(self.only_keys != Some(false) && only_key);
         let limits = self.limits.filter(|_| !(self.skip_leased && self.had_lease));
@@ -220,7 +221,7 @@ impl Records {
     /// Reads the rest of the table's row that begins with this line.
     fn row(&mut self, mut line: Vec<u8>) -> Result<Vec<u8>, Failed> {
         let first = self.line;
-        while self.cells == Cells::Quoted && cells::is_open(&line) {
+        while self.cells == Cells::Quoted && tsv::is_open(&line) {
             // A quoted cell may have several lines.
             let Some(more) = self.next_line()? else {
                 self.line = first;
@@ -244,13 +245,13 @@ impl Records {
 
     /// Checks and drops the header that begins with this line.
     fn read_header(&mut self, line: Vec<u8>) -> Result<(), Failed> {
-        if line.trim_ascii_end().contains(&b'\r') && !cells::is_open(&line) {
+        if line.trim_ascii_end().contains(&b'\r') && !tsv::is_open(&line) {
             return Err(self.wrong(CR_ALONE));
         }
         let row = self.row(line)?;
         if row.contains(&b'\n') {
             // A stray quote must not make records a part of the header.
-            cells::record(&row, self.cells).map_err(|what| self.wrong(&what))?;
+            tsv::record(&row, self.cells).map_err(|what| self.wrong(&what))?;
         }
         let check = self.header.skip(&row);
         self.report(check)
@@ -263,12 +264,12 @@ impl Records {
         }
         let first = self.line;
         let row = self.row(line)?;
-        let record = cells::record(&row, self.cells);
+        let record = tsv::record(&row, self.cells);
         let record = record.map_err(|what| self.wrong(&self.header.explain(&row, &what)))?;
         let check = self.header.check(&record, first);
         self.report(check)?;
         if self.cells == Cells::Undecided && !self.quiet {
-            cells::doubts(&record).into_iter().for_each(|doubt| self.remark(doubt));
+            tsv::doubts(&record).into_iter().for_each(|doubt| self.remark(doubt));
         }
         self.validate(Ok(record))
     }
@@ -378,8 +379,8 @@ impl Records {
 #[cfg(test)]
 mod tests;
 
+use detect_etcd_json::Origin;
+use detect_format::Form;
 use header::{Header, HeaderCheck};
 use json::Lost;
-use objects::Objects;
-use origin::Origin;
-use start::Form;
+use json_stream::Objects;

@@ -12,6 +12,7 @@ use crate::types::NodeId;
 mod access;
 mod admin;
 pub mod argument_names;
+mod conveniences;
 mod decode;
 mod encode;
 mod failure;
@@ -22,7 +23,6 @@ mod replies;
 pub mod rights;
 mod status;
 mod transaction;
-mod values;
 mod wait_queue_keys;
 mod watch;
 

@@ -9,7 +9,7 @@ use super::Call;
 
 mod changes;
 mod execute;
-mod hashing;
+mod hash_workers;
 mod login;
 mod lookups;
 mod passwords;
@@ -20,7 +20,7 @@ pub(super) use changes::{
     add_role, add_user, change_password, delete_role, delete_user, disable, enable,
     grant_permission, grant_role, revoke_permission, revoke_role,
 };
-pub(super) use hashing::Hashing;
+pub(super) use hash_workers::Hashing;
 pub(super) use login::authenticate;
 pub(super) use lookups::{role, roles, status, user, users};
 pub(crate) use root::require_logins;

@@ -5,26 +5,26 @@
 
 use std::sync::atomic::AtomicUsize;
 
-mod authority;
-mod backlog;
+mod batched_writes;
 mod connection;
-mod exchange;
 mod gzip;
 pub(super) mod health;
-mod liveness;
+mod invalid_authority;
+mod keepalive_pings;
 mod metadata;
+mod non_grpc_requests;
 mod requests;
 mod response_bytes;
 mod responses;
 mod retry_elsewhere;
-mod socket;
+mod serve_call;
 mod stream_timeouts;
 mod time_slices;
 mod unread_requests;
-mod web;
+mod unsent_responses;
 
 pub(crate) use connection::serve;
-pub(crate) use web::WebServer;
+pub(crate) use non_grpc_requests::WebServer;
 
 /// What all gRPC connections of a node share.
 #[derive(Default)]

@@ -5,7 +5,7 @@ use std::io::Cursor;
 use bytes::buf::Chain;
 use bytes::{Buf, Bytes};
 
-use super::backlog::Queued;
+use super::unsent_responses::Queued;
 
 const PREFIX_BYTES: usize = 5;
 

@@ -17,8 +17,8 @@ use pin_project_lite::pin_project;
 use quorate_etcd::{Code, Error};
 use tokio::time::timeout;
 
-use super::backlog::Backlog;
 use super::response_bytes::Piece;
+use super::unsent_responses::Backlog;
 use crate::etcd::outgoing::Outgoing;
 
 const STATUS: HeaderName = HeaderName::from_static("grpc-status");

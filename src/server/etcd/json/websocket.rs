@@ -9,9 +9,9 @@ use actix_ws::{AggregatedMessage, AggregatedMessageStream, CloseCode, Closed, It
 use bytes::Bytes;
 use futures_util::stream::{self, LocalBoxStream};
 use futures_util::{StreamExt, TryStreamExt};
-use quorate_actors::client_session_actor::outbox::Outbox;
+use quorate_actors::client_session_actor::unsent_bytes::Outbox;
 use quorate_actors::monitoring::metrics::Timer;
-use quorate_actors::runtime::sockets::guard::{FrameLimit, guarded};
+use quorate_actors::runtime::sockets::websocket_limits::{FrameLimit, guarded};
 use quorate_actors::runtime::tasks;
 use quorate_etcd::{Code, Error, json};
 use tokio::sync::mpsc;

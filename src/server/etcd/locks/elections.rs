@@ -9,7 +9,7 @@ use quorate_etcd::messages::{
 use quorate_etcd::{Code, Error};
 use quorate_protocol::wire::client::{EventKind, Watched};
 
-use super::changes::Changes;
+use super::watch_keys::Changes;
 use super::{queue, requests};
 use crate::etcd::call::Call;
 use crate::etcd::encoding::{Encoding, Messages};

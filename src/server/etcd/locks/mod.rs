@@ -12,12 +12,12 @@ use quorate_etcd::messages::{
 use super::call::Call;
 use super::kv;
 
-mod changes;
 pub(super) mod elections;
 mod idempotency;
 mod queue;
 mod requests;
-mod sharing;
+mod waiter_counts;
+mod watch_keys;
 
 /// Waits for a lock. Dropping the future gives up the place in the queue.
 pub(super) async fn lock(call: &Call, request: LockRequest) -> Result<LockResponse, Error> {

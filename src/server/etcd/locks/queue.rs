@@ -1,7 +1,7 @@
 //! Waiting in the queue of a lock or an election.
 //!
 //! A call and its retries use one key, and no node can tell which of them the client still waits
-//! for: a call that was given up may arrive last. So the key [counts its calls](super::sharing).
+//! for: a call that was given up may arrive last. So the key [counts its calls](super::waiter_counts).
 //! A call that gives up takes back only its own share, and the last one removes the key.
 //! Of the attempts under one `Idempotency-Key`, [only one may create the key](super::idempotency).
 
@@ -16,8 +16,8 @@ use quorate_protocol::wire::client::{Success, Watched};
 use quorate_state::kv::WriteOp;
 use tokio::sync::oneshot;
 
-use super::changes::Changes;
-use super::{idempotency, requests, sharing};
+use super::watch_keys::Changes;
+use super::{idempotency, requests, waiter_counts};
 use crate::etcd::call::Call;
 use crate::etcd::streams::OpenStream;
 use crate::etcd::{kv, leases};
@@ -143,11 +143,11 @@ impl Waiter {
                 continue;
             };
             // As in etcd, a holder that asks again makes no revision.
-            if self.is_kept(&existing).await || sharing::is_full(&existing) {
+            if self.is_kept(&existing).await || waiter_counts::is_full(&existing) {
                 self.contender.rev = existing.create_revision;
                 return Ok(true);
             }
-            if self.execute(sharing::join(&existing)).await? {
+            if self.execute(waiter_counts::join(&existing)).await? {
                 self.joined(existing.create_revision);
                 return Ok(true);
             }
@@ -173,7 +173,7 @@ impl Waiter {
                 return Ok(header);
             }
             let counts = !self.is_kept(&own).await;
-            self.execute(sharing::set_value(&own, value.clone(), counts)).await?;
+            self.execute(waiter_counts::set_value(&own, value.clone(), counts)).await?;
         }
     }
 
@@ -256,9 +256,9 @@ impl Waiter {
             let Some(own) = found.filter(|own| own.create_revision == self.contender.rev) else {
                 return Ok(());
             };
-            if sharing::is_full(&own)
+            if waiter_counts::is_full(&own)
                 || self.was_first(&own).await != Some(false)
-                || self.execute(sharing::leave(&own)).await?
+                || self.execute(waiter_counts::leave(&own)).await?
             {
                 return Ok(());
             }

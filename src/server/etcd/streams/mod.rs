@@ -12,12 +12,12 @@ use super::call::Call;
 use super::encoding::Messages;
 use super::outgoing::{Outgoing, Responses};
 
-mod conditions;
+mod end_conditions;
 mod subscription;
 mod watch;
 
-use conditions::Conditions;
-pub(super) use conditions::Monitor;
+use end_conditions::Conditions;
+pub(super) use end_conditions::Monitor;
 pub(super) use subscription::Subscription;
 pub(super) use watch::watch;
 
@@ -44,7 +44,7 @@ impl OpenStream {
         call.client.release_slot();
         Ok(Self {
             _memory: call.client.hold(STREAM_BYTES),
-            conditions: conditions::subscribe(&call.api),
+            conditions: end_conditions::subscribe(&call.api),
             call,
             _slot: slot,
             follows_state: true,

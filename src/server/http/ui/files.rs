@@ -8,7 +8,7 @@ use actix_web::http::header::{
 use actix_web::{HttpMessage, HttpRequest, HttpResponse, Resource, web};
 use sha2::{Digest, Sha256};
 
-use super::policy;
+use super::security_headers;
 use crate::http::{READ, Web, at};
 
 struct File {
@@ -51,7 +51,7 @@ impl File {
     fn response(&self, request: &HttpRequest, web: &Web) -> HttpResponse {
         let tag = self.tag.get_or_init(|| format!("{:.16x}", Sha256::digest(self.gzip)));
         let mut response = HttpResponse::Ok();
-        policy::add_headers(&mut response, request, &web.gateway.view);
+        security_headers::add_headers(&mut response, request, &web.gateway.view);
         response
             .insert_header((CONTENT_TYPE, self.content_type))
             .insert_header((CACHE_CONTROL, "no-cache"))

@@ -9,8 +9,8 @@ use super::{READ, at};
 
 mod files;
 mod live;
-mod policy;
 mod requests;
+mod security_headers;
 
 /// The routes under `/ui/`.
 pub(super) fn routes() -> Vec<Resource> {

@@ -4,9 +4,9 @@
 //! Only named imports and exported functions, classes and constants are supported. Other forms,
 //! and cycles, stop the build.
 
-mod compact;
+mod minify;
 
-pub(crate) use compact::compact;
+pub(crate) use minify::compact;
 
 /// Returns the source of a module, given its path from the page's folder.
 type Read<'a> = &'a dyn Fn(&str) -> Result<String, String>;

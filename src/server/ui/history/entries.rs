@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::failover::Failover;
 use super::replay::{Step, belongs, is_same, merge, steps};
 use super::timeline::{Record, Timeline};
-use quorate_actors::monitoring::events::sentences::{names, sentence};
+use quorate_actors::monitoring::events::describe::{names, sentence};
 
 /// The most entries besides the failovers.
 const NEWEST: usize = 100;

@@ -6,7 +6,7 @@ use quorate_actors::monitoring::events::EventKind as Kind;
 use quorate_raft::StepDownReason;
 
 use super::timeline::{Record, Timeline};
-use quorate_actors::monitoring::events::sentences::{duration, names};
+use quorate_actors::monitoring::events::describe::{duration, names};
 
 /// The most failovers that are described.
 const NEWEST: usize = 60;

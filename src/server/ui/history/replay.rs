@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::failover::{Cause, Failover, find};
 use super::timeline::{Record, Timeline};
-use quorate_actors::monitoring::events::sentences::sentence;
+use quorate_actors::monitoring::events::describe::sentence;
 
 /// The most steps in a replay. A longer one loses its middle.
 const LONGEST: usize = 60;

@@ -24,15 +24,15 @@ use clap::Parser;
 use quorate_sim::plan::{Plan, Theme, Wish};
 
 mod campaign;
+mod generate_docs;
 mod ledger;
+mod mutant_score;
 #[cfg(feature = "mutants")]
 mod mutants;
-mod page;
 mod plant;
-mod record;
+mod record_bugs;
 mod replay;
-mod saved;
-mod score;
+mod saved_plans;
 mod watchdog;
 
 /// Runs the whole cluster in one deterministic process, under faults.
@@ -117,7 +117,7 @@ fn main() -> ExitCode {
         return plant(to);
     }
     if let Some(choice) = args.hunt.as_ref().or(args.record.as_ref()) {
-        return record::hunt(choice, args.record.is_some());
+        return record_bugs::hunt(choice, args.record.is_some());
     }
     if let Some(seeds) = args.gateways {
         return campaign::gateways(args.from..args.from.saturating_add(seeds), args.last);
@@ -132,7 +132,7 @@ fn main() -> ExitCode {
         return campaign::campaign(&args);
     }
     if args.page {
-        return page::write();
+        return generate_docs::write();
     }
     eprintln!("sim: say what to run: --seed S, --plan FILE, --seeds N, --minutes N or --page");
     ExitCode::from(64)

@@ -13,8 +13,8 @@ use quorate_sim::ledger::MutantResult;
 use quorate_sim::plan::{Plan, Wish};
 use quorate_sim::world;
 
-use crate::record::{Finder, finder_of, keep};
-use crate::saved::{self, Saved};
+use crate::record_bugs::{Finder, finder_of, keep};
+use crate::saved_plans::{self, Saved};
 use crate::watchdog::watched;
 use crate::{ledger, replay};
 
@@ -61,7 +61,7 @@ struct Hunt<'a> {
 
 /// Hunts the chosen bugs. If `is_kept` is set, it records those that were found.
 pub(crate) fn hunt(options: &Options, is_kept: bool) -> ExitCode {
-    let Ok(plans) = saved::all().inspect_err(|error| eprintln!("sim: {error}")) else {
+    let Ok(plans) = saved_plans::all().inspect_err(|error| eprintln!("sim: {error}")) else {
         return ExitCode::FAILURE;
     };
     let records = if options.only_plans { vec![] } else { ledger::read().mutants };

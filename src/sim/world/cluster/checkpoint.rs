@@ -10,7 +10,7 @@ use quorate_state::kv::{
     Builder, Change, Changes, LargeValues, Mismatch, Record, StateMachine, Writer,
 };
 
-use super::files::Files;
+use super::value_files::Files;
 
 /// The records of a state.
 pub(crate) struct Checkpoint {

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use quorate_core::applied_watermark::AppliedWatermark;
 use quorate_core::feature_levels::Levels;
+use quorate_core::file_consistency::{self, Evidence, StartupCheck};
 use quorate_core::fs::memory::{Crash, Faults, MemoryFs};
 use quorate_core::replica::{self, Reads, Replica, Shared};
-use quorate_core::startup_check::{self, Evidence, StartupCheck};
 use quorate_core::wal::{Identity, Keep, Options, Recovered, Wal, inspect, scan};
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{
@@ -18,15 +18,15 @@ use quorate_raft::{Boot, Config, LogStore, Node, RoleKind, Status};
 use quorate_state::kv::{Repack, Spill, StateMachine};
 use quorate_state::watch::{Bounds, Publisher};
 
-use super::audit::schedule::Schedule;
-use super::audit::waits::Waits;
+use super::audit::checkpoint_schedule::Schedule;
+use super::audit::unanswered_requests::Waits;
 use super::checkpoint::Checkpoint;
 use super::corruption_check::Compared;
 use super::damage::Damage;
-use super::files::Files;
 use super::process::{Host, Mailbox, Process};
 use super::restarts::WatermarkFile;
-use super::timers::{Deadlines, Timers};
+use super::timer_checks::{Deadlines, Timers};
+use super::value_files::Files;
 use crate::host::unlimited;
 use crate::plan::{Knobs, Plan, Point, Power};
 use crate::random::Chance;
@@ -397,10 +397,12 @@ impl Machine {
             is_initialized: !self.fresh,
             has_joined: self.joins,
             log: Ok(Some(log)),
-            checkpoint: state.map(|it| startup_check::Checkpoint::of(it, self.id)).ok_or("damaged"),
+            checkpoint: state
+                .map(|it| file_consistency::Checkpoint::of(it, self.id))
+                .ok_or("damaged"),
             applied: self.watermark_file.found(),
         };
-        let what = match startup_check::judge(&evidence) {
+        let what = match file_consistency::judge(&evidence) {
             StartupCheck::Start if state.is_some() => return Ok(()),
             StartupCheck::Start => "a damaged checkpoint is accepted".to_owned(),
             StartupCheck::Repair { .. } if self.checkpoint.is_none() => return Ok(()),

@@ -5,11 +5,11 @@
 //! |---|---|
 //! | `machine.rs`, `process.rs`, `restarts.rs` | a node's disk, clock and process; starts and crashes |
 //! | `inputs.rs`, `driver.rs` | feed the replica, and carry out its effects, with crash points |
-//! | `storage.rs`, `checkpoint.rs`, `files.rs` | checkpoints, the quota, values in files |
+//! | `storage.rs`, `checkpoint.rs`, `value_files.rs` | checkpoints, the quota, values in files |
 //! | `network.rs`, `handshake.rs`, `snapshots.rs` | links, versions and transfers between nodes |
 //! | `corruption_check.rs`, `damage.rs`, `freeze.rs` | wrong states; flipped bits and damaged checkpoints; frozen threads |
 //! | `swarm.rs` | shortages, orderly stops and aimed requests |
-//! | `timers.rs`, `audit/` | Raft's part of T1; I51 to I54 |
+//! | `timer_checks.rs`, `audit/` | Raft's part of T1; I51 to I54 |
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,7 +37,6 @@ pub(crate) mod checkpoint;
 pub(crate) mod corruption_check;
 pub(crate) mod damage;
 mod driver;
-mod files;
 mod freeze;
 mod handshake;
 mod inputs;
@@ -48,7 +47,8 @@ mod restarts;
 mod snapshots;
 mod storage;
 pub(crate) mod swarm;
-pub(crate) mod timers;
+pub(crate) mod timer_checks;
+mod value_files;
 
 /// The nodes, and the links between them.
 pub(crate) struct Cluster {

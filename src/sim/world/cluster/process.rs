@@ -14,11 +14,11 @@ use quorate_raft::{self as raft, Message, Persist, Shortcut, Status};
 use quorate_state::kv::{Changes, ReadOp, Repack, Spill, StateMachine};
 use quorate_state::watch::{Notice, Publisher};
 
-use super::audit::schedule::Schedule;
-use super::audit::waits::Waits;
+use super::audit::checkpoint_schedule::Schedule;
+use super::audit::unanswered_requests::Waits;
 use super::damage::{Damage, Flip};
 use super::snapshots::{Incoming, Sending};
-use super::timers::Timers;
+use super::timer_checks::Timers;
 use crate::coverage::{Coverage, Sometimes};
 use crate::host::{self, Address};
 use crate::world::server::tunnels::Relays;

@@ -11,7 +11,7 @@ use quorate_raft::Note;
 use quorate_state::kv::ReadOp;
 
 use super::Cluster;
-use super::audit::waits::Request;
+use super::audit::unanswered_requests::Request;
 use super::process::{Input, Question};
 use crate::coverage::Sometimes;
 use crate::plan::Power;

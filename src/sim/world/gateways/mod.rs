@@ -18,7 +18,7 @@ use quorate_protocol::types::{Moment, NodeId};
 
 use super::World;
 use super::cluster::Cluster;
-use super::cluster::timers::Deadlines;
+use super::cluster::timer_checks::Deadlines;
 use crate::coverage::Coverage;
 use crate::invariants::Violation;
 use crate::plan::Plan;

@@ -19,7 +19,7 @@ use quorate_state::kv::ReadOp;
 use super::Server;
 use crate::coverage::Sometimes;
 use crate::random::Chance;
-use crate::world::cluster::audit::waits::Request::Relayed;
+use crate::world::cluster::audit::unanswered_requests::Request::Relayed;
 use crate::world::cluster::process::Question;
 use crate::world::queue::{Event, Hop};
 

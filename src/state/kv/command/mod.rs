@@ -13,9 +13,9 @@ use std::fmt;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_protocol::types::{StoreId, WriteId};
+use quorate_protocol::wire::deserialize::whole;
 use quorate_protocol::wire::pack;
 use quorate_protocol::wire::scan::{Reader, Token};
-use quorate_protocol::wire::whole::whole;
 use serde::{Deserialize, Serialize};
 
 use write::{WriteOp, is_zero};

@@ -10,7 +10,7 @@ use quorate_protocol::wire::client::{ErrorCode, Expect, Failure, KeyRange};
 use super::Data;
 use crate::kv::command::write::WriteOp;
 use crate::kv::item::Item;
-use crate::kv::value::stored::Form;
+use crate::kv::value::encoding::Form;
 
 impl Data {
     /// What a damaged state answers in place of a write's result. The rebuilt state has the true one.

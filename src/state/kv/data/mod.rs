@@ -17,22 +17,22 @@ use super::key_map::{KeyMap, Slot};
 use super::quotas::Quotas;
 use super::record;
 use super::value::Value;
-use super::value::stored::Form;
+use super::value::encoding::Form;
 use super::verify::Mismatch;
 use leases::{Leases, no_lease};
-use sums::Sums;
+use running_totals::Sums;
 
 mod conditions;
-mod copying;
 mod cost_estimate;
 mod growth_estimate;
 mod hash_checks;
 mod lease_repack;
 pub(super) mod leases;
+mod migration_steps;
 pub(super) mod ranges;
 pub(super) mod reply_size;
+mod running_totals;
 mod scan_limit;
-mod sums;
 mod transaction;
 
 /// The most keys to reserve memory for in advance, because a header's key count may be wrong.

@@ -21,7 +21,7 @@ use super::Data;
 use super::conditions::ConditionResults;
 use super::ranges::{COUNTED, Page, REMOVED, Scanned};
 use super::reply_size::{answer_bytes, answer_too_large, success_bytes};
-use super::sums::Sums;
+use super::running_totals::Sums;
 use crate::kv::command::write::{COMPACTED_REVISION, FUTURE_REVISION, Step, Transaction, WriteOp};
 use crate::kv::dirty_records::Changes;
 use crate::kv::item::Item;

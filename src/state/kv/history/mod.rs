@@ -45,21 +45,21 @@ use super::key_map::small_bytes::SmallBytes;
 use super::value::spill::Replaced;
 
 mod change;
+pub(super) mod encoding;
 pub(super) mod evicted_deletes;
 mod index;
 mod lost_values;
 mod range_deletes;
 mod repack;
 pub(super) mod retention;
-pub(super) mod stored;
-pub(super) mod times;
+pub(super) mod timestamps;
 mod watch_access;
 
 pub use change::KeyChange;
 use evicted_deletes::Forgotten;
 use index::{ChangeIndex, ChangePosition};
 use retention::{Removal, Rule, Weight};
-use times::{Stamp, Timeline};
+use timestamps::{Stamp, Timeline};
 
 /// The most changes in a chunk. Replicas must agree on this constant and the next two, so they
 /// must never change.

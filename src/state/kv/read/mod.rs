@@ -15,21 +15,21 @@ use super::space_accounting::Account;
 use super::state::StateMachine;
 use super::value::Lost;
 
-pub(super) mod counts;
-pub(super) mod locks;
+pub(super) mod count_cache;
+pub(super) mod etcd_range;
+pub(super) mod find_locks;
 mod old_revisions;
 pub(super) mod op;
-pub(super) mod overview;
 pub(super) mod result;
-pub(super) mod selection;
+pub(super) mod sessions_and_leases;
 mod unchanged_keys;
 pub(super) mod usage;
 
-use counts::KnownCount;
+use count_cache::KnownCount;
+use etcd_range::Selection;
 use old_revisions::Past;
 use op::ReadOp;
 use result::{Entries, Found};
-use selection::Selection;
 
 /// Statistics about the state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_protocol::wire::client::{Consistency, Get, Range};
 
-use super::selection::Selection;
+use super::etcd_range::Selection;
 use crate::kv::data::ranges::Page;
 
 /// A client's read. Reads do not go through the log.

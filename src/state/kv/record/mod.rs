@@ -18,14 +18,14 @@ use std::fmt;
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_protocol::types::{Membership, Position, StoreId};
 use quorate_protocol::wire::client::KeyValue;
-use quorate_protocol::wire::whole::whole;
+use quorate_protocol::wire::deserialize::whole;
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::access::Access;
 use super::command::write::is_zero;
 use super::copy::CopyState;
-use super::history::stored::RetainedHead;
-use super::history::times::Timeline;
+use super::history::encoding::RetainedHead;
+use super::history::timestamps::Timeline;
 
 mod replies;
 

@@ -1,7 +1,7 @@
 //! All sessions, and the cluster clock that expires them (dissertation §6.3).
 
-mod limit;
 pub(super) mod replies;
+mod reply_budget;
 pub(super) mod request_hash;
 pub(super) mod session;
 

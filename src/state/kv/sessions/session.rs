@@ -10,7 +10,7 @@
 //! ```
 //!
 //! The mark rises when the client acknowledges replies (`acked`), when more than `window` replies
-//! are cached, and when all sessions' replies exceed their limit in bytes (`limit.rs`). An id below
+//! are cached, and when all sessions' replies exceed their limit in bytes (`reply_budget.rs`). An id below
 //! the mark is refused even if it never arrived before, so it is never executed. A different write
 //! under the id of a cached reply is refused too.
 

@@ -9,7 +9,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_protocol::types::{ClusterId, Position};
-use quorate_protocol::wire::whole;
+use quorate_protocol::wire::deserialize;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3Default;
 
@@ -201,8 +201,8 @@ impl<R: FnMut(&mut [u8]) -> Result<(), String>> Reader<R> {
         let mut head = vec![0; length as usize];
         from(&mut head)?;
         hash.update(&head);
-        let head: Head =
-            whole::from_slice(&head).map_err(|error| format!("its head is damaged: {error}"))?;
+        let head: Head = deserialize::from_slice(&head)
+            .map_err(|error| format!("its head is damaged: {error}"))?;
         if head.format != FORMAT {
             let format = head.format;
             return Err(format!("it has format {format}, but this version reads {FORMAT}"));

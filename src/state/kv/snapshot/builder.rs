@@ -18,9 +18,9 @@ use crate::kv::record::{
 };
 use crate::kv::sessions::Sessions;
 use crate::kv::state::StateMachine;
+use crate::kv::value::encoding::Loader;
 use crate::kv::value::files::ValueStore;
-use crate::kv::value::memory::MemoryFiles;
-use crate::kv::value::stored::Loader;
+use crate::kv::value::in_memory_store::MemoryFiles;
 
 /// How many keys are added to the map at once.
 const BATCH: usize = 1_024;

@@ -13,15 +13,15 @@ use quorate_protocol::store::StoreError;
 use crate::kv::Mismatch;
 use crate::kv::dirty_records::Changes;
 use crate::kv::history::History;
-use crate::kv::history::stored::StoredChunk;
+use crate::kv::history::encoding::StoredChunk;
 use crate::kv::item::Item;
 use crate::kv::key_map::Slot;
 use crate::kv::key_map::small_bytes::SmallBytes;
 use crate::kv::record::{self, Record};
 use crate::kv::sessions::replies::Reply;
 use crate::kv::state::StateMachine;
+use crate::kv::value::encoding::Form;
 use crate::kv::value::files::LargeValues;
-use crate::kv::value::stored::Form;
 
 /// Why a checkpoint was not saved. The previous one is still current.
 #[derive(Clone, Debug, PartialEq, Eq)]

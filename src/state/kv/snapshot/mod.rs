@@ -4,14 +4,14 @@
 //! entries. A checkpoint stores them, and a snapshot sends them in [chunks](StateMachine::chunk). A
 //! [`Builder`](builder::Builder) loads and verifies them.
 
-pub(super) mod assembler;
 pub mod backup;
 pub(super) mod builder;
 pub(super) mod checkpoint;
+pub(super) mod from_other_store;
 pub(super) mod outline;
 pub(super) mod restored;
+pub(super) mod revision_order;
 pub(super) mod salvage;
-pub(super) mod versions;
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use super::dirty_records::Changes;
 use super::history::History;
 use super::record::{self, FORMAT, Header, HeaderExtension, LimitsRecord, Name, Record};
 use super::state::StateMachine;
-use super::value::stored::Form;
+use super::value::encoding::Form;
 
 /// A piece of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -16,8 +16,8 @@ use crate::kv::dirty_records::Changes;
 use crate::kv::item::Item;
 use crate::kv::record::{self, Name, RecordError};
 use crate::kv::state::StateMachine;
+use crate::kv::value::encoding::Form;
 use crate::kv::value::files::ValueStore;
-use crate::kv::value::stored::Form;
 
 /// The longest value whose bits are tried. The time for a value grows with the square of its length.
 const LONGEST_SEARCHED: usize = 4_096;

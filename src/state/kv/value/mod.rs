@@ -23,16 +23,16 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::key_map::small_bytes::Inline;
 
+pub(super) mod encoding;
 pub(super) mod files;
-pub(super) mod memory;
+pub(super) mod in_memory_store;
 pub(super) mod preload;
 mod repack;
 pub(super) mod spill;
-pub(super) mod stored;
 
+use encoding::Form;
 use files::ValueLocation;
 use preload::Lent;
-use stored::Form;
 
 /// Longer values are large. Replicas must agree on it, because the history's limits depend on it.
 const SMALL_BYTES: usize = 256;

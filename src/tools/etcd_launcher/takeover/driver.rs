@@ -6,7 +6,7 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::Instant;
 
-use quorate_actors::shared::node_status::levels::draw;
+use quorate_actors::shared::node_status::feature_levels::draw;
 use quorate_backup::etcd_directory::{DATABASE, EtcdDirectory};
 use quorate_backup::verified_source::Verified;
 use quorate_etcd::takeover::{Action, Conversion, Input, Report, Start, Takeover, cluster_name};
@@ -23,7 +23,7 @@ use crate::etcd_limits::check_fits;
 use crate::offline::unusable;
 
 /// Users filter by this name, so it does not follow the module's path.
-const LOG_TARGET: &str = "quorate::cli::cluster::etcd::takeover::driver";
+const LOG_TARGET: &str = "quorate::cli::cluster::run_as_etcd::takeover::driver";
 
 struct Driver<'a> {
     context: &'a Context<'a>,

@@ -37,7 +37,7 @@ use crate::offline::{refused_start, unusable};
 use crate::{Cause, Error, Frontend};
 
 /// Users filter by this name, so it does not follow the module's path.
-const LOG_TARGET: &str = "quorate::cli::cluster::etcd::takeover";
+const LOG_TARGET: &str = "quorate::cli::cluster::run_as_etcd::takeover";
 
 /// The pause between two rounds of questions to the other members.
 const PAUSE: Duration = Duration::from_millis(100);

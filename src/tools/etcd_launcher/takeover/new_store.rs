@@ -13,7 +13,7 @@ use super::Context;
 use crate::etcd_launcher::bootstrap::Bootstrap;
 use crate::files::LOCAL_CONFIG;
 use crate::offline::unusable;
-use crate::restore::fill::{fill, new_cluster_id, nothing_restored};
+use crate::restore::write_data_dir::{fill, new_cluster_id, nothing_restored};
 use crate::{Cause, Error};
 
 /// Room for the files that a node creates when it starts.

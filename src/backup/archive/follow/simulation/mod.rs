@@ -3,9 +3,9 @@
 //!
 //! `QUORATE_SEEDS=100..200 cargo test -p quorate-backup simulation -- --ignored` runs other seeds.
 
-mod claims;
 mod cluster;
 mod disk;
+mod invariants;
 
 use std::ops::Range;
 

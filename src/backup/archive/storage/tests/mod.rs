@@ -10,7 +10,7 @@ use std::sync::Arc;
 use quorate_sync::Mutex;
 use tempfile::TempDir;
 
-use super::aws::Environment;
+use super::aws_settings::Environment;
 use super::bucket::Bucket;
 
 const KEYS: &str = "AWS_ACCESS_KEY_ID=fixed-key AWS_SECRET_ACCESS_KEY=fixed-secret";

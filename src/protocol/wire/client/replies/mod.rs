@@ -11,14 +11,14 @@ use super::{
     Limits, MAX_DEPTH, MemberInfo, Mode, Op, Role, Status, Success, Tokens, WatchOp, Welcome,
 };
 use crate::types::{NodeId, StoreId};
+use crate::wire::deserialize;
 use crate::wire::scan::{Reader, Token, value_len};
-use crate::wire::whole;
 
-mod introduction;
+mod cluster_info;
 mod multi_key;
 mod resolve;
 
-pub use introduction::Introduction;
+pub use cluster_info::Introduction;
 
 /// A reply whose `ok` or `event` map is not decoded yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -163,7 +163,7 @@ pub fn decode_success(op: &Op, ok: &[u8]) -> Result<Success, String> {
         }
         Op::Status => {
             let status: Status =
-                whole::from_slice(ok.0).map_err(|error| format!("status: {error}"))?;
+                deserialize::from_slice(ok.0).map_err(|error| format!("status: {error}"))?;
             Ok(Success::Status(Box::new(status)))
         }
         Op::Admin(Admin::TransferLeadership { .. } | Admin::Snapshot) => {
@@ -171,7 +171,7 @@ pub fn decode_success(op: &Op, ok: &[u8]) -> Result<Success, String> {
         }
         Op::Members | Op::Admin(_) => {
             let [members] = ok.pick(["members"])?;
-            let rows: Vec<MemberInfo> = whole::from_slice(members.present()?)
+            let rows: Vec<MemberInfo> = deserialize::from_slice(members.present()?)
                 .map_err(|error| format!("members: {error}"))?;
             Ok(Success::Members(rows))
         }

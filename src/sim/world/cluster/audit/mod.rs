@@ -3,17 +3,17 @@
 //!
 //! | File | Claim |
 //! |---|---|
-//! | `waits.rs`, `steady_state.rs` | I51 |
+//! | `unanswered_requests.rs`, `steady_state.rs` | I51 |
 //! | `sizes.rs` | I52 |
-//! | `schedule.rs` | I53 |
+//! | `checkpoint_schedule.rs` | I53 |
 //! | `read_back.rs` | I54 |
 //! | `../damage.rs` | I56 |
 
+pub(super) mod checkpoint_schedule;
 mod read_back;
-pub(super) mod schedule;
 mod sizes;
 pub(super) mod steady_state;
-pub(crate) mod waits;
+pub(crate) mod unanswered_requests;
 
 /// The id and the sentence of each claim that is checked inside the processes.
 pub const AUDITS: [(&str, &str); 5] = [

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use crate::cli::args::values::node_id;
+use crate::cli::args::value_parsers::node_id;
 
 /// The subcommands of `config`.
 #[derive(Debug, Subcommand)]

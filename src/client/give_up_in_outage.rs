@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use crate::Client;
 use crate::runtime::sleep;
-use crate::waiting::{PAUSE, RELEASE_WAIT};
+use crate::wait_limits::{PAUSE, RELEASE_WAIT};
 
 /// An outage of this length is more than a change of leader.
 const LONG: Duration = Duration::from_secs(3);

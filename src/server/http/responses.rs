@@ -19,7 +19,7 @@ pub(super) fn failed(
     failure: &Failure,
 ) -> HttpResponse {
     // A foreign page cannot follow a redirect, because the leader would refuse it: see
-    // `clients.rs`.
+    // `authentication.rs`.
     let can_follow = !is_cross_origin(&request.uri, request.headers());
     let status = match failure.code {
         ErrorCode::NotLeader if failure.leader.is_some() && can_follow => {

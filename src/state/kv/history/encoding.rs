@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::evicted_deletes::Forgotten;
 use super::retention::{Rule, second_of};
-use super::times::Stamp;
+use super::timestamps::Stamp;
 use super::{Chunk, History, KeyChange};
 use crate::kv::Mismatch;
 use crate::kv::digest;
@@ -17,7 +17,7 @@ use crate::kv::item::Item;
 use crate::kv::key_map::small_bytes::SmallBytes;
 use crate::kv::record::{self, HistoryHead, KeyRecord, RawBytes, RecordError};
 use crate::kv::value::Value;
-use crate::kv::value::stored::{Decoded, Form, Loader};
+use crate::kv::value::encoding::{Decoded, Form, Loader};
 
 /// The stored form of a change: revision, delete flag, ended lease, key and replaced item. Three
 /// optional fields follow: its second (with a retention), its stamp's position, and the stamp (at

@@ -16,7 +16,7 @@ use crate::gateway::Gateway;
 use crate::monitoring::events::timeline;
 use crate::runtime::log_target;
 use crate::runtime::logging::Repeated;
-use crate::runtime::sockets::queues;
+use crate::runtime::sockets::kernel_buffers;
 use crate::shared::budget::{CONNECTION_BYTES, FULL_SOCKET_BYTES, Purpose};
 use crate::shared::node_status::space::Shortage;
 
@@ -73,11 +73,12 @@ impl ClientStats {
     fn candidates(&self, shortage: Shortage) -> Vec<Candidate<Arc<Meter>>> {
         let memory = self.own.node_status.memory();
         let has_uncounted = memory.uncounted_socket_bytes() > 0;
-        let queued = if has_uncounted { queues::by_other_end() } else { HashMap::new() };
+        let queued = if has_uncounted { kernel_buffers::by_other_end() } else { HashMap::new() };
         let meters = self.registers().into_iter().flat_map(|register| register.meters());
         let candidate = |meter: Arc<Meter>| {
             let account = meter.account();
-            let in_kernel = queued.get(&queues::canonical(meter.from)).copied().unwrap_or(0);
+            let in_kernel =
+                queued.get(&kernel_buffers::canonical(meter.from)).copied().unwrap_or(0);
             let known = account.held() + in_kernel.saturating_sub(account.bytes(Purpose::Sockets));
             let bytes = match shortage {
                 Shortage::OfClients => known,

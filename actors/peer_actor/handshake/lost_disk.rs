@@ -6,7 +6,7 @@ use quorate_core::wire::peer::PeerHello;
 use quorate_protocol::types::Index;
 
 use crate::shared::node_status::NodeStatus;
-use crate::shared::node_status::metadata::Write;
+use crate::shared::node_status::metadata_handle::Write;
 use crate::shared::settings::Settings;
 
 /// A restore or a takeover gives a cluster a new id, so the id does not show whether a peer is a

@@ -15,12 +15,12 @@ use crate::monitoring::events::timeline::{BACKUP, CALM_MS, Earlier, Timeline};
 use crate::monitoring::metrics::Metrics;
 use crate::runtime::clock::unix_ms;
 use crate::shared::node_status::NodeStatus;
-use crate::shared::node_status::observer::{Message, Past};
+use crate::shared::node_status::event_store_handle::{Message, Past};
 
 /// How often the alarms are checked and the history is extended.
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// Others reach it through [`Observer`](crate::shared::node_status::observer::Observer).
+/// Others reach it through [`Observer`](crate::shared::node_status::event_store_handle::Observer).
 pub(crate) struct ObserverActor {
     node_status: Arc<NodeStatus>,
     metrics: Metrics,

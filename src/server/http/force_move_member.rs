@@ -8,7 +8,7 @@ use quorate_protocol::wire::client::{Admin, Failure, Success};
 use serde_json::json;
 
 use super::body::no_body;
-use super::conditions::unconditional;
+use super::etags::unconditional;
 use super::params::{Params, bad_request};
 use super::{Web, at, respond};
 

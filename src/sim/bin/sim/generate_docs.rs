@@ -7,7 +7,7 @@ use quorate_sim::invariants;
 use quorate_sim::ledger::{Hunt, Torture};
 
 use crate::ledger::{Campaign, Ledger, project, read};
-use crate::score::Score;
+use crate::mutant_score::Score;
 
 /// A generated part of a page: its name and its text.
 type Part = (&'static str, String);

@@ -21,8 +21,8 @@ use http::{Request, Response, StatusCode};
 use quorate_etcd::Error;
 use tokio::sync::watch;
 
-use super::exchange::Client;
 use super::responses::Responses;
+use super::serve_call::Client;
 use crate::accept::hangup::Hangup;
 use crate::accept::{PeerCertificate, Scheme, Surplus};
 

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use bytes::Bytes;
 use quorate_protocol::wire::client::{KeyValue, Range};
 
-use super::counts::KnownCount;
+use super::count_cache::KnownCount;
 use super::old_revisions::{Entry, Past};
 use crate::kv::data::ranges::Scanned;
 use crate::kv::item::Item;

@@ -3,14 +3,14 @@
 use quorate_etcd::messages::{CopyReport, CopyRequest, Empty};
 use quorate_etcd::{Code, Error};
 use quorate_protocol::wire::client::{ErrorCode, Mode};
-use quorate_protocol::wire::whole;
+use quorate_protocol::wire::deserialize;
 use quorate_state::kv::WriteOp;
 use quorate_state::kv::copy::{CopyOp, Stage};
 
 use super::Call;
 
 pub(super) async fn step(call: &Call, request: CopyRequest) -> Result<Empty, Error> {
-    let op = whole::from_slice::<CopyOp>(&request.op).map_err(|error| {
+    let op = deserialize::from_slice::<CopyOp>(&request.op).map_err(|error| {
         Error::new(Code::InvalidArgument, format!("quorate: invalid copy step: {error}"))
     })?;
     match call.execute(WriteOp::Copy(Box::new(op))).await {

@@ -5,7 +5,7 @@ use quorate_tools::text::{milliseconds, waiting};
 
 use super::Escapes;
 use super::past_time::{PastTime, past_time};
-use crate::cli::args::values::{lease_id, write_id};
+use crate::cli::args::value_parsers::{lease_id, write_id};
 
 /// The subcommands of `lease`.
 #[derive(Debug, Subcommand)]

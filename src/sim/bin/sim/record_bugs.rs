@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::ledger::{self, Ledger};
 use crate::plant::{self, all_bugs};
-use crate::{page, saved};
+use crate::{generate_docs, saved_plans};
 
 /// How many bugs a sample adds that depend on the commit, so that each commit tests different ones.
 const ROTATING: usize = 20;
@@ -59,7 +59,7 @@ pub(crate) fn hunt(choice: &str, is_kept: bool) -> ExitCode {
     });
     match hunted {
         Ok(is_complete) => {
-            let written = if is_kept { page::write() } else { ExitCode::SUCCESS };
+            let written = if is_kept { generate_docs::write() } else { ExitCode::SUCCESS };
             if is_complete { written } else { ExitCode::from(2) }
         }
         Err(error) => {
@@ -91,7 +91,7 @@ fn chosen(choice: &str, ledger: &Ledger, commit: &str) -> Result<Vec<String>, St
             (name, _) if !names().any(|known| known == name) => {
                 Err(format!("no planted bug is named {name:?}: see src/sim/bugs/names/"))
             }
-            (_, Some(claim)) if !page::claim_ids().contains(&claim) => {
+            (_, Some(claim)) if !generate_docs::claim_ids().contains(&claim) => {
                 Err(format!("no claim has the id {claim:?}: see docs/reliability.md"))
             }
             _ => Ok(wish.to_owned()),
@@ -101,7 +101,7 @@ fn chosen(choice: &str, ledger: &Ledger, commit: &str) -> Result<Vec<String>, St
         "new" => Ok(names().filter(is_new).collect()),
         "sample" => Ok(sample(&ledger.mutants, commit)),
         "plans" => {
-            let plans = saved::all()?;
+            let plans = saved_plans::all()?;
             Ok(names().filter(|name| plans.iter().any(|plan| plan.bug == *name)).collect())
         }
         list => list.split(',').map(known).collect(),
@@ -159,7 +159,7 @@ mod tests {
 
     #[test]
     fn each_saved_plan_names_a_bug_and_each_recorded_plan_exists() {
-        let plans = saved::all().unwrap();
+        let plans = saved_plans::all().unwrap();
         for record in ledger::read().mutants {
             if let Finder::Plan(name) = finder_of(&record.by) {
                 assert!(
@@ -179,7 +179,7 @@ mod tests {
         };
         let first = sample(&records, "1111111");
         let covered = claims(&|name| first.contains(name));
-        for id in page::claim_ids() {
+        for id in generate_docs::claim_ids() {
             assert!(covered.contains(&Finder::Claim(id)), "run `sim --record NAME={id}` for a bug");
         }
         assert!(first.len() < records.len() / 2, "{}", first.len());

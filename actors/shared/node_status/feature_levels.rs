@@ -14,7 +14,7 @@ use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::tungstenite::{self, http};
 
 use super::NodeStatus;
-use super::metadata::Write;
+use super::metadata_handle::Write;
 use crate::runtime::log_target;
 
 /// The header that carries a node's level.

@@ -10,8 +10,8 @@ use crate::messages::Question;
 use crate::messages::reply::{Connection, Reply};
 use crate::runtime::{log_target, supervisor};
 use crate::shared::node_status::NodeStatus;
-use crate::shared::node_status::lag::{Lag, Progress};
-use crate::shared::node_status::levels;
+use crate::shared::node_status::feature_levels;
+use crate::shared::node_status::lag_tolerance::{Lag, Progress};
 
 pub(super) struct Host {
     pub(super) node_status: Arc<NodeStatus>,
@@ -42,7 +42,7 @@ impl replica::Host for Host {
     }
 
     fn draw(&mut self) -> u64 {
-        levels::draw()
+        feature_levels::draw()
     }
 
     fn disk_shortage(&self) -> Option<String> {

@@ -15,7 +15,7 @@ use rustix::fs::{FlockOperation, flock};
 
 use crate::error::{Cause, Error};
 use crate::input::damaged;
-use crate::observer::Observer;
+use crate::progress_callbacks::Observer;
 use crate::spool::Spool;
 
 /// A file, or the copy of a pipe.

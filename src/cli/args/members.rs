@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 
-use crate::cli::args::values::node_id;
+use crate::cli::args::value_parsers::node_id;
 use crate::config::address_of;
 
 /// Validates an address before it enters the member list, where nodes and clients will dial it.

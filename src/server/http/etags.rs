@@ -6,8 +6,8 @@ use actix_web::http::header::{HeaderMap, HeaderName, HeaderValue, IF_MATCH, IF_N
 use quorate_protocol::types::StoreId;
 use quorate_protocol::wire::client::Failure;
 
+use super::conditional_writes::Revisions;
 use super::params::bad_request;
-use super::revisions::Revisions;
 
 /// The tags that the resource must have, and those that it must not have.
 #[derive(Debug)]

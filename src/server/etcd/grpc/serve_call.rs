@@ -15,14 +15,14 @@ use quorate_actors::monitoring::metrics::Timer;
 use quorate_etcd::{Code, Error};
 use tokio::time::{Instant, timeout_at};
 
-use super::backlog::Backlog;
 use super::metadata::{Metadata, is_grpc};
+use super::non_grpc_requests::{self, Web};
 use super::requests::Requests;
 use super::response_bytes::Piece;
 use super::responses::Responses;
 use super::retry_elsewhere::{Elsewhere, TRY_ANOTHER};
 use super::unread_requests::Intake;
-use super::web::{self, Web};
+use super::unsent_responses::Backlog;
 use crate::etcd::call::nearest_code;
 use crate::etcd::method::{Handler, Method, Streaming};
 use crate::etcd::outgoing::Outgoing;
@@ -89,7 +89,7 @@ pub(super) async fn exchange(
     let responses = Responses::new(respond, &client.backlog);
     if !is_grpc(&request) {
         // Boxed, so that this large future does not enlarge the future of every gRPC call.
-        return Box::pin(web::serve(client, request, responses)).await;
+        return Box::pin(non_grpc_requests::serve(client, request, responses)).await;
     }
     let metadata = Metadata::of(&request, &client.credentials);
     let body = request.into_body();

@@ -18,7 +18,7 @@ use crate::cli::cluster::status::{admitted, ask_all, leader};
 use crate::cli::shared::config_file::{BUILT_IN_DATA, is_built_in, load};
 use crate::cli::shared::output::{Failed, exit, print_line};
 use crate::cli::shared::stderr::{Lines, say};
-use crate::cli::shared::{access, private};
+use crate::cli::shared::{access, file_modes};
 use crate::config::Config;
 
 /// How long to wait for a leader before printing a warning.
@@ -33,7 +33,7 @@ const STOP_TIME: Duration = Duration::from_secs(10);
 pub async fn cluster(common: &Common) -> Result<(), Failed> {
     let stop_requested = crate::cli::shared::signals::stop();
     let config = configuration(common)?;
-    private::restrict_log();
+    file_modes::restrict_log();
     let mut ended = JoinSet::new();
     let mut pids = BTreeMap::new();
     for node in &config.nodes {

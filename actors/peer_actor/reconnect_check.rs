@@ -9,7 +9,7 @@ use quorate_protocol::types::{Member, NodeId};
 use quorate_state::feature_levels::V0_3;
 use tokio::time::{sleep, timeout};
 
-use super::dial::Dialler;
+use super::dial_address::Dialler;
 use super::link::{LONGEST_HANDSHAKE, connect};
 use crate::shared::node_status::NodeStatus;
 
