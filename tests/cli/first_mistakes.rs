@@ -29,6 +29,7 @@ const WRONG_USAGE: &[(&str, &str)] = &[
     ("put a -param", "quorate put KEY -- -VALUE"),
     ("put a b --tll 5s", "did you mean --ttl?"),
     ("endpoint health", "quorate status"),
+    ("del --all", "quorate del --prefix PREFIX"),
     ("del a/ --prefix", "quorate del --prefix PREFIX"),
     ("--json -w json watch a --rev=3", "--from REVISION"),
     ("ls --recursive /", "listed anyway"),

@@ -39,10 +39,12 @@ pub(super) fn for_empty_export(prefix: &str) -> Option<String> {
     for_star("export", prefix).or_else(|| prefix.contains('.').then(|| to_file.to_owned()))
 }
 
-/// Explains a watch that would probably wait forever.
+/// Explains a watch that would probably show nothing.
 pub(crate) fn check_watch(common: &Common, args: &WatchArgs) {
     hint(common, args.key.as_deref().and_then(|key| for_key("watch", key)));
     hint(common, args.prefix.as_deref().and_then(|prefix| for_star("watch", prefix)));
+    let empty = args.exec.as_deref().filter(|command| command.trim().is_empty());
+    hint(common, empty.map(|_| "--exec is empty, so no change is shown or acted on".to_owned()));
 }
 
 fn advice(command: &str, text: &str) -> String {

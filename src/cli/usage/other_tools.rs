@@ -74,7 +74,7 @@ const WORDS: &[Habit] = &[
 
 /// Unknown flags, without their dashes.
 const FLAGS: &[Habit] = &[
-    ("del", "r rf recurse recursive", "to remove many keys: quorate del --prefix PREFIX"),
+    ("del", "all r rf recurse recursive", "to remove many keys: quorate del --prefix PREFIX"),
     ("watch", "r recurse recursive", "to watch many keys: quorate watch --prefix PREFIX"),
     ("watch", "rev revision", "to begin in the past: quorate watch KEY --from REVISION"),
     ("ls", "r recurse recursive", "keys of all levels are listed anyway: quorate ls PREFIX"),

@@ -32,7 +32,8 @@ pub fn explained(common: &Common, failed: Failed) -> Failed {
 fn for_unreachable(common: &Common, failed: &Failed) -> Option<String> {
     let is_silent = ["no node answers", ": 0 of "].iter().any(|it| failed.message.contains(it));
     if failed.code == "no_leader" && !is_silent {
-        return Some("For the next steps, run `quorate doctor`".to_owned());
+        let is_advised = failed.message.contains("quorate doctor");
+        return (!is_advised).then(|| "For the next steps, run `quorate doctor`".to_owned());
     }
     if !common.endpoints.is_empty() {
         return is_silent.then(|| check_addresses("--endpoints (or QUORATE_ENDPOINTS)"));
