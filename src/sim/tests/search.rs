@@ -157,9 +157,8 @@ fn on_demand_larger_bounds_keep_the_rules() {
 
 #[cfg(feature = "mutants")]
 mod mutants {
+    use super::*;
     use quorate_core::mutant::{Mutant, arm};
-    use quorate_protocol::types::Change;
-    use quorate_sim::search::*;
 
     const TWO: Bounds = Bounds { terms: 2, ..BOUNDS };
     const CRASH: Bounds = Bounds { crashes: 1, ..BOUNDS };
