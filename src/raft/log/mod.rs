@@ -10,6 +10,7 @@
 
 pub(super) mod compaction;
 pub(super) mod disk;
+mod lagging_members;
 pub(super) mod store;
 
 use std::collections::{BTreeMap, VecDeque};
