@@ -18,7 +18,7 @@ use crate::messages::reply::{Outcome, Reply};
 use crate::messages::{Inbox, WatchEnd};
 use crate::monitoring::client_stats::Activity;
 use crate::runtime::{log_target, tasks};
-use crate::shared::node_status::feature_levels::draw;
+use crate::shared::node_status::level_exchange::draw;
 
 impl ClientSessionActor {
     pub(super) fn route(

@@ -9,7 +9,7 @@ use quorate_state::kv::{Command, DEFAULT_CLOCK_INTERVAL, session_lifetime_ms};
 use super::Client;
 use crate::gateway::auth::caller::Caller;
 use crate::shared::budget::{ConnectionSlot, Kind, SPARE};
-use crate::shared::node_status::feature_levels::session_number;
+use crate::shared::node_status::level_exchange::session_number;
 
 /// One in this many of `limits.sessions` is kept from HTTP and gRPC clients without a token. Their
 /// sessions are not tied to a connection, so they leak most easily.

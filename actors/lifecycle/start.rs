@@ -15,7 +15,7 @@ use quorate_state::kv::{CheckpointStore, StateMachine, newest_access};
 use super::{Actors, Start};
 use crate::background::checkpoint::{self, CheckpointActor};
 use crate::background::housekeeping;
-use crate::background::metadata_writer::MetadataActor;
+use crate::background::metadata_actor::MetadataActor;
 use crate::background::repack_memory;
 use crate::background::scrub;
 use crate::background::snapshot::{self, SnapshotActor};

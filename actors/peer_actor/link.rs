@@ -31,7 +31,7 @@ use crate::messages::{LinkDown, LinkUp, Received};
 use crate::runtime::log_target;
 use crate::runtime::sockets::keepalive;
 use crate::runtime::sockets::tls::to_peers;
-use crate::shared::node_status::feature_levels;
+use crate::shared::node_status::level_exchange;
 use crate::shared::node_status::first_start;
 
 /// The size of the read buffer. It is small because replies are short, and because the whole buffer
@@ -142,7 +142,7 @@ pub async fn connect(dial: &mut Dial, max_wait: Duration) -> Result<Socket, NoCo
         .await
         .map_err(late)??;
     dial.reached();
-    dial.node_status.learn_level(dial.peer, feature_levels::level_header(&response));
+    dial.node_status.learn_level(dial.peer, level_exchange::level_header(&response));
     Ok(socket)
 }
 
@@ -180,7 +180,7 @@ async fn open(dial: &mut Dial) -> Result<(Socket, Response), NoConnection> {
         .write_buffer_size(0)
         .max_write_buffer_size(usize::MAX);
     let no_peer = not_upgraded;
-    let mut request = feature_levels::upgrade(&dial.way.address, dial.path).map_err(no_peer)?;
+    let mut request = level_exchange::upgrade(&dial.way.address, dial.path).map_err(no_peer)?;
     let store = dial.node_status.shared.store_number().number();
     dial.told_store = Some(store);
     request.headers_mut().insert(STORE_HEADER, store.0.into());

@@ -10,7 +10,7 @@ use crate::messages::Question;
 use crate::messages::reply::{Connection, Reply};
 use crate::runtime::{log_target, supervisor};
 use crate::shared::node_status::NodeStatus;
-use crate::shared::node_status::feature_levels;
+use crate::shared::node_status::level_exchange;
 use crate::shared::node_status::lag_tolerance::{Lag, Progress};
 
 pub(super) struct Host {
@@ -42,7 +42,7 @@ impl replica::Host for Host {
     }
 
     fn draw(&mut self) -> u64 {
-        feature_levels::draw()
+        level_exchange::draw()
     }
 
     fn disk_shortage(&self) -> Option<String> {

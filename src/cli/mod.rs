@@ -28,7 +28,7 @@ use locks::{lease, lock};
 use repair::{backup, doctor, du, fsync_benchmark, migrate, quota, recover, restore, rollback};
 use shared::connect::{self, run as block_on};
 use shared::output::{self, Failed, print_line};
-use shared::{access, client_log, config_file, panics, signals};
+use shared::{tls_and_token, client_log, config_file, panics, signals};
 
 /// Runs a command.
 ///
@@ -62,8 +62,8 @@ pub fn run(cli: Cli) -> Result<(), Failed> {
     if !writes_config {
         config_file::require_named_config(&common)?;
     }
-    if access::is_needed(&command) {
-        access::prepare(&common)?;
+    if tls_and_token::is_needed(&command) {
+        tls_and_token::prepare(&common)?;
     }
     if frees_resources(&command) {
         connect::use_reserved_slots();

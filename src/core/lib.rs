@@ -45,7 +45,7 @@ pub mod health;
 pub mod log_feed;
 pub mod member_names;
 pub mod replica;
-pub mod space;
+pub mod full_store;
 pub mod start;
 pub mod state_rebuild;
 pub mod tunnel;

@@ -21,7 +21,7 @@ use quorate_store::damaged_checkpoints;
 use quorate_store::data_dir::{DataDir, Wanted};
 use quorate_store::disk::Disk;
 use quorate_store::log_engines::{self, Unopened};
-use quorate_store::removed_files::Presence;
+use quorate_store::open_file_check::Presence;
 use quorate_store::scratch_copy::WithoutRoom;
 use quorate_store::space::FileSystem;
 use quorate_store::startup_check::{Examined, Examiner};

@@ -10,7 +10,7 @@ use quorate_core::file_consistency::StartupCheck;
 use quorate_protocol::store::TokenRequest;
 use quorate_protocol::types::Membership;
 use quorate_store::data_dir::{DataDir, Wanted};
-use quorate_store::removed_files::Presence;
+use quorate_store::open_file_check::Presence;
 use quorate_store::token_request;
 
 use crate::start::{Launcher, decide_opened};

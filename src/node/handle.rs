@@ -10,7 +10,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::end::End;
 use crate::leadership::Observer;
 use crate::lifecycle::{Owner, Started};
-use crate::questions::Question;
+use crate::owner_requests::Question;
 use crate::{Config, Ended, Error, Health, Leadership, LeadershipChanges};
 
 /// A running node. It has threads of its own, and its futures work with any executor.

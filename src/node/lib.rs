@@ -10,7 +10,7 @@ mod leadership;
 mod lifecycle;
 mod loopback;
 mod memory;
-mod questions;
+mod owner_requests;
 
 // The startup steps that the `quorate` binary also uses. They may change in any version.
 #[doc(hidden)]

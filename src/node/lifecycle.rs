@@ -19,7 +19,7 @@ use tokio::sync::{mpsc, watch};
 use crate::config::{Layout, Resolved};
 use crate::loopback::{self, Addresses};
 use crate::open_files::Share;
-use crate::questions::{Question, answer_all, await_ready};
+use crate::owner_requests::{Question, answer_all, await_ready};
 use crate::start::{self, Launcher};
 use crate::{Config, Ended, Error, ErrorKind, boot, exposure, founding, join, tls};
 

@@ -6,7 +6,7 @@
 //! | module | job |
 //! |---|---|
 //! | [`run`] | runs a node: starts the actors and the listeners, and stops them in order |
-//! | `probe` | answers the program that runs the node |
+//! | `embedded_queries` | answers the program that runs the node |
 //! | `listen`, `routes` | pass each connection and request to its protocol |
 //! | `native` | gives each client's websocket a ClientSessionActor |
 //! | `http` | keys, sessions, backups, metrics and the web UI's requests over plain HTTP |
@@ -22,8 +22,8 @@ mod http;
 mod listen;
 mod native;
 mod peers;
-mod preface;
-mod probe;
+mod http2_detection;
+mod embedded_queries;
 mod routes;
 pub mod run;
 mod sockets;

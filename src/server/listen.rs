@@ -34,7 +34,7 @@ use crate::browsers::hosts;
 use crate::etcd::grpc::WebServer;
 use crate::etcd::{Api, json};
 use crate::http::{FastPath, Web, middleware};
-use crate::preface::serve_http2;
+use crate::http2_detection::serve_http2;
 use crate::routes::{Address, Parts, Routes, configure};
 use crate::sockets::{Listener, Sockets};
 

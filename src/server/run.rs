@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::accept::Connections;
 use crate::listen::{self, Worker};
-pub use crate::probe::{Alive, Probe};
+pub use crate::embedded_queries::{Alive, Probe};
 use crate::routes::Parts;
 pub use crate::sockets::Listeners;
 use crate::sockets::Sockets;

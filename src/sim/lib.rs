@@ -20,7 +20,7 @@
 //! | Check the claims after every fact | [`invariants`] |
 //! | Reference models for the checks | [`oracle`], [`old_reader`] |
 //! | Check linearizability | [`history`] |
-//! | Explain a failure | [`story`], [`shrink`] |
+//! | Explain a failure | [`run_log`], [`shrink`] |
 //! | Test the simulator itself | [`canary`], [`coverage`], `bugs/` |
 //! | Check wipes and restores of a cluster | [`lifecycle`] |
 //! | Check users and roles | [`users`] |
@@ -76,7 +76,7 @@ pub mod random;
 pub mod random_workload;
 pub mod search;
 pub mod shrink;
-pub mod story;
+pub mod run_log;
 pub mod streams;
 pub mod takeover;
 pub mod token_workload;

@@ -8,12 +8,12 @@ use quorate_raft::{
     AppendOutcome, Message, Note, Persist, Refusal, RoleKind, StepDownReason, TransferCause,
 };
 
-use crate::coverage::combinations::Combinations;
+use crate::coverage::limits_in_recovery::Combinations;
 use crate::coverage::{Coverage, Sometimes};
 use crate::facts::Fact;
 use crate::global_state::Known;
 use crate::invariants::{Invariants, Violation, is_checked};
-use crate::story::Story;
+use crate::run_log::Story;
 
 /// The counters of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -404,7 +404,7 @@ fn mark(fact: &Fact<'_>) -> u64 {
         Fact::Durable { node, persist } => join(6, node.0, persist.seq),
         Fact::Sent { from, to, message } => {
             let kind =
-                crate::story::kind(message).bytes().fold(0, |sum, byte| sum + u64::from(byte));
+                crate::run_log::kind(message).bytes().fold(0, |sum, byte| sum + u64::from(byte));
             join(7, from.0 * 256 + to.0, (message.term().0 << 12) ^ kind)
         }
         Fact::Applied { node, entry, hash, result, .. } => {

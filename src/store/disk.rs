@@ -10,7 +10,7 @@ use quorate_core::fs::{File, Fs};
 use quorate_sync::{Mutex, MutexGuard};
 
 use crate::inodes::with_reserve;
-use crate::removed_files::{Inode, inode};
+use crate::open_file_check::{Inode, inode};
 
 /// A directory tree. Files are made readable by their owner only.
 #[derive(Debug)]

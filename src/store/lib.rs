@@ -22,7 +22,7 @@ pub mod locks;
 pub mod log_engines;
 pub mod permissions;
 pub mod quarantine;
-pub mod removed_files;
+pub mod open_file_check;
 pub mod replacing;
 pub mod restoring;
 pub mod salvage;

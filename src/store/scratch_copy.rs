@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use quorate_protocol::store::StoreError;
 
 use crate::locks::await_release;
-use crate::removed_files::inode;
+use crate::open_file_check::inode;
 use crate::sled_db::{SEGMENT_BYTES, io_error};
 use crate::{inodes, permissions, sled_files};
 

@@ -95,7 +95,7 @@ impl Db {
         let not_opened = |error| NotOpened::Store(io_error("open", path, &error));
         let file = File::options().read(true).write(true).open(path.join("db"));
         let file = file.map_err(not_opened)?;
-        let inode = crate::removed_files::inode(&path.join("db")).map_err(not_opened)?;
+        let inode = crate::open_file_check::inode(&path.join("db")).map_err(not_opened)?;
         // Make the names of sled's files and of its directory durable.
         for directory in [Some(path), path.parent()].into_iter().flatten() {
             let synced = File::open(directory).and_then(|directory| directory.sync_all());

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use quorate_protocol::store::Scrubbed;
 use quorate_sync::Published;
 
-use crate::removed_files::Inode;
+use crate::open_file_check::Inode;
 use crate::sled_db::SEGMENT_BYTES;
 use crate::sled_format::{self, Head, MESSAGE_HEAD, SEGMENT, SEGMENT_HEAD, after, intact_message};
 use crate::values::forget_cached;

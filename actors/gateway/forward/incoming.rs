@@ -16,7 +16,7 @@ use crate::messages::reply::{Connection, Outcome, Reply};
 use crate::messages::{Answered, Expedite};
 use crate::runtime::sockets::next_frame;
 use crate::runtime::tasks;
-use crate::shared::node_status::feature_levels::draw;
+use crate::shared::node_status::level_exchange::draw;
 
 /// No more requests are read from a connection while this many are unanswered.
 const MOST_UNANSWERED: usize = 65_536;

@@ -18,7 +18,7 @@ use crate::messages::{Answered, CountWaiting, Drain, Question, Read, Returned, S
 use crate::peer_actor::dial_address::Dialler;
 use crate::runtime::{supervisor, tasks};
 use crate::shared::budget::SPARE;
-use crate::shared::node_status::feature_levels::{draw, session_number};
+use crate::shared::node_status::level_exchange::{draw, session_number};
 use quorate_core::replica::refusals::leaving;
 
 pub(crate) mod batching;

@@ -37,7 +37,7 @@ pub mod cluster_conflicts;
 pub mod duplicate_members;
 pub(crate) mod event_recorder;
 pub mod event_store_handle;
-pub mod feature_levels;
+pub mod level_exchange;
 pub mod first_start;
 #[cfg(test)]
 pub(crate) mod fixture;

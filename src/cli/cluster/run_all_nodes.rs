@@ -18,7 +18,7 @@ use crate::cli::cluster::status::{admitted, ask_all, leader};
 use crate::cli::shared::config_file::{BUILT_IN_DATA, is_built_in, load};
 use crate::cli::shared::output::{Failed, exit, print_line};
 use crate::cli::shared::stderr::{Lines, say};
-use crate::cli::shared::{access, file_modes};
+use crate::cli::shared::{tls_and_token, file_modes};
 use crate::config::Config;
 
 /// How long to wait for a leader before printing a warning.
@@ -190,7 +190,7 @@ async fn ready(addresses: &[String], pids: &BTreeMap<NodeId, u32>) {
                 "\nready: leader n{} after {took:.1} s. Try: {name} put greeting hello; {name} status. Ctrl-C stops all.\n\
                  See it live: {scheme}://{page}/ui/\n",
                 leader.node,
-                scheme = access::scheme(page),
+                scheme = tls_and_token::scheme(page),
                 name = own_name()
             ));
             return;

@@ -1,6 +1,6 @@
 //! Code that several commands use. Nothing here depends on a particular command.
 
-pub mod access;
+pub mod tls_and_token;
 pub(crate) mod client_log;
 pub(crate) mod config_file;
 pub mod confirm;

@@ -8,7 +8,7 @@ use super::self_checks::{Findings, SLOW_ALARM};
 use super::stuck_threads::{Loss, Stuck};
 use super::{corruption, differing_clocks, election_timeout, names, too_far};
 use crate::corruption_check::Comparison;
-use crate::space::way_out;
+use crate::full_store::way_out;
 use quorate_protocol::types::{Moment, NodeId};
 use quorate_protocol::wire::client::{
     ARCHIVE_LAGS, CANNOT_RECONNECT, CANNOT_RESTART, CERTIFICATE_ENDS, CLOCKS_DIFFER, DAMAGE_FOUND,

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use quorate_state::fair_shares::{ANYBODY, Shares, is_greedy};
 use quorate_state::kv::{Access, History, LEASE_BYTES, StateMachine, in_words, reserve_bytes};
 
-use crate::space::{Full, free_leases};
+use crate::full_store::{Full, free_leases};
 
 /// A history is short if it has less than one part in this many of `storage.history_ms`.
 const SHORT_HISTORY: u64 = 8;

@@ -8,7 +8,7 @@ use super::raft_with_requests::Consensus;
 use super::setup_entries::propose;
 use super::{Effects, Host, Lookup, Proposal};
 use crate::gateway::{DuplicateChecks, check_proposal};
-use crate::space::{LeaseRoom, Reserve};
+use crate::full_store::{LeaseRoom, Reserve};
 use quorate_protocol::types::{Ticket, WriteId};
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 use quorate_raft::Refusal;

@@ -14,7 +14,7 @@ use crate::feature_levels::Levels;
 use crate::gateway::{Freshness, Upgrade};
 use crate::handshake::StoreNumber;
 use crate::member_names::Names;
-use crate::space::{Full, LeaseRoom};
+use crate::full_store::{Full, LeaseRoom};
 use quorate_protocol::types::{Index, Moment, NodeId, StoreId};
 use quorate_protocol::wire::client::{ErrorCode, Failure, Leader};
 use quorate_raft::{Refusal, RoleKind, Status, Trust};

@@ -20,12 +20,12 @@ use crate::wire::forward::{Answer, Request};
 use quorate_protocol::types::{Index, Moment, Position, Term};
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 
-mod admission;
+mod relay_or_redirect;
 mod signs_of_life;
 #[cfg(test)]
 mod tests;
 
-pub use admission::{Admission, Situation};
+pub use relay_or_redirect::{Admission, Situation};
 pub use signs_of_life::SignsOfLife;
 
 /// A follower that applies an entry this much later than the leader only slows its clients down.

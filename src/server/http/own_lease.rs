@@ -2,7 +2,7 @@
 
 use actix_http::RequestHead;
 use quorate_actors::gateway::{Client, WriteId};
-use quorate_actors::shared::node_status::feature_levels;
+use quorate_actors::shared::node_status::level_exchange;
 use quorate_protocol::wire::client::{ErrorCode, Failure, LeaseOp, Put};
 use quorate_state::kv::{WriteOp, is_reused_id, lease_of_attempt};
 
@@ -27,7 +27,7 @@ pub(super) async fn grant(
     LeaseOp::check_ttl(ttl_ms).map_err(bad_request)?;
     let key = idempotency(request.headers())?;
     for _ in 0..DRAWS {
-        let lease = if key == (0, 0) { feature_levels::draw() } else { lease_for(key, ttl_ms) };
+        let lease = if key == (0, 0) { level_exchange::draw() } else { lease_for(key, ttl_ms) };
         match client.write(WriteOp::GrantLease { lease, ttl_ms }, WriteId::default()).await {
             Err(failure) if failure.code == ErrorCode::BadRequest => {}
             result => return result.map(|_| lease),
@@ -60,5 +60,5 @@ pub(super) async fn give_up(client: &Client, lease: u64, failure: Option<&Failur
 pub(super) fn lease_for(key: (u64, u64), ttl_ms: u64) -> u64 {
     let bits = bytes_for(key).first_chunk().copied().map_or(0, u64::from_le_bytes);
     // The lease number ignores the lowest and the highest twelve bits, so `ttl_ms` is shifted.
-    lease_of_attempt(bits ^ (ttl_ms << 12), feature_levels::draw())
+    lease_of_attempt(bits ^ (ttl_ms << 12), level_exchange::draw())
 }

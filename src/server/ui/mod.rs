@@ -1,7 +1,7 @@
 //! The web UI, which every node serves at `/ui/`.
 //!
 //! `report` describes one node, and `collector` gathers the reports of all nodes while a page is
-//! open. From them, `live` builds the updates for a browser, `health` the headline, and `history` the
+//! open. From them, `page_updates` builds the updates for a browser, `health` the headline, and `history` the
 //! account of the past. The browser's files are in `page/`, and the routes in `http/ui/`. `top` asks
 //! all nodes about their clients, for the page and for `quorate top`.
 
@@ -13,14 +13,14 @@ mod first_reports;
 mod health;
 mod history;
 mod last_seen;
-mod live;
+mod page_updates;
 mod node_badges;
 mod playground;
 mod query_nodes;
 mod report;
 
 pub use collector::Collector;
-pub(crate) use live::Feed;
+pub(crate) use page_updates::Feed;
 pub use playground::{PROOF, Playground, PlaygroundReply, SOCKET};
 pub use query_nodes::{ClusterTop, Events, NodeEvent, NodeRow};
 pub use report::{Report, Reporter};

@@ -1,7 +1,7 @@
 //! Situations that the simulation must reach for its result to mean anything. A large campaign
 //! fails if one of them never occurs.
 
-pub mod combinations;
+pub mod limits_in_recovery;
 
 macro_rules! sometimes {
     ($($(#[doc = $doc:literal])+ $name:ident,)*) => {

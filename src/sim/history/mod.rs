@@ -35,7 +35,7 @@ mod replay;
 pub mod reported_order;
 #[cfg(test)]
 mod tests;
-mod timeline;
+mod text_diagram;
 mod unanswered_writes;
 mod violation;
 pub mod wgl;

@@ -8,7 +8,7 @@ use quorate_protocol::wire::client::Op;
 use super::model::{self, Effect, Span, State};
 use super::order::{Answer, Order};
 use super::violation::{Rule, Violation};
-use super::{Operation, timeline};
+use super::{Operation, text_diagram};
 
 /// A write that the state machine executed. Retries answered from the session do not count.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -118,7 +118,7 @@ impl<'a> Store<'a> {
 
 /// The violation for an answer that contradicts the key's state.
 pub(super) fn wrong_answer(operation: &Operation, index: u64, before: &State) -> Violation {
-    let message = format!("before its index {index} the key was {}", timeline::state(before));
+    let message = format!("before its index {index} the key was {}", text_diagram::state(before));
     Violation::new(Rule::Answer, [operation], message)
 }
 

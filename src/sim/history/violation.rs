@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::{Operation, timeline};
+use super::{Operation, text_diagram};
 
 /// The rules that a history must satisfy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,8 +47,8 @@ impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{:?}: {}", self.rule, self.message)?;
         for operation in &self.operations {
-            let key = operation.op.key().map_or(String::new(), timeline::text);
-            writeln!(f, "  key {key}  {}", timeline::line(operation))?;
+            let key = operation.op.key().map_or(String::new(), text_diagram::text);
+            writeln!(f, "  key {key}  {}", text_diagram::line(operation))?;
         }
         Ok(())
     }

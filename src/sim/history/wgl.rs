@@ -31,7 +31,7 @@ use quorate_protocol::wire::client::{Op, Success};
 
 use super::memo::Memo;
 use super::model::{self, Span, State};
-use super::{Execution, Operation, index_order_fallback, timeline};
+use super::{Execution, Operation, index_order_fallback, text_diagram};
 
 /// How many unanswered writes may follow each other, for each pass of the search. Short chains
 /// explain most valid histories, but an unlimited search would try long ones first.
@@ -68,12 +68,12 @@ pub struct Counterexample {
 
 impl fmt::Display for Counterexample {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let key = timeline::text(&self.key);
+        let key = text_diagram::text(&self.key);
         writeln!(f, "key {key}: no order of these operations explains the answers")?;
-        timeline::draw(f, &self.operations)?;
+        text_diagram::draw(f, &self.operations)?;
         let Some(last) = self.operations.last() else { return Ok(()) };
         writeln!(f, "the first answer that cannot be:")?;
-        writeln!(f, "  {}", timeline::line(last))
+        writeln!(f, "  {}", text_diagram::line(last))
     }
 }
 

@@ -11,7 +11,7 @@ use quorate_raft::{AppendOutcome, Message, RoleKind, Shortcut};
 use super::Invariant;
 use crate::facts::Fact;
 use crate::global_state::{Known, NodeImage};
-use crate::story::message_words;
+use crate::run_log::message_words;
 
 /// Messages promise only durable state.
 #[derive(Debug, Default)]

@@ -13,7 +13,7 @@ mod repeated_faults;
 mod slowness;
 mod storage;
 mod swarm;
-mod text;
+mod toml_file;
 mod wrong_apply;
 
 pub use faults::{Fault, Point, Power, Shape, Target, Timed};
@@ -24,7 +24,7 @@ pub use presets::Theme;
 pub use slowness::Slowness;
 pub use storage::Storage;
 pub use swarm::Swarm;
-pub use text::PlanError;
+pub use toml_file::PlanError;
 pub use wrong_apply::WrongState;
 
 /// The full description of a run.

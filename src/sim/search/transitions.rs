@@ -14,7 +14,7 @@ use super::packet::{Packet, is_followed};
 use super::reduce::{is_refusal, reduce};
 use super::state::{Choice, State};
 use crate::invariants::Violation;
-use crate::story::message_words;
+use crate::run_log::message_words;
 
 /// A cache of each machine's reaction to each event. Reactions are deterministic.
 #[derive(Default)]

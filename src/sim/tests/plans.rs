@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_protocol::client::Outcome;
 use quorate_protocol::wire::client::{KeyValue, Lease, LeaseOp, Op, Success};
 use quorate_sim::call_generator::CallGenerator;
-use quorate_sim::coverage::combinations::MEETINGS;
+use quorate_sim::coverage::limits_in_recovery::MEETINGS;
 use quorate_sim::ledger::{Campaign, Ledger};
 use quorate_sim::plan::{Fault, Plan, Timed, Wish};
 use quorate_sim::{bank, world};

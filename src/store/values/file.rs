@@ -12,7 +12,7 @@ use quorate_protocol::store::StoreError;
 use quorate_state::kv::{Damage, Usage, ValueFile};
 use quorate_sync::Published;
 
-use crate::removed_files::{Inode, inode};
+use crate::open_file_check::{Inode, inode};
 use crate::sled_db::io_error;
 
 /// The most files that stay open for reading.

@@ -3,7 +3,7 @@
 //! one.
 
 use quorate_actors::peer_actor::handshake::{nonce, prove};
-use quorate_actors::shared::node_status::feature_levels::{HEADER, LEVEL};
+use quorate_actors::shared::node_status::level_exchange::{HEADER, LEVEL};
 use quorate_core::wire::peer::{
     Handshake, PROTOCOL_VERSION, PeerHello, Prover, RAFT_PATH, decode_handshake, encode_handshake,
 };

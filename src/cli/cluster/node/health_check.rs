@@ -9,7 +9,7 @@ use crate::cli::args::Common;
 use crate::cli::shared::config_file::load;
 use crate::cli::shared::connect::http_get;
 use crate::cli::shared::output::{Failed, exit};
-use crate::cli::shared::{access, this_machine};
+use crate::cli::shared::{tls_and_token, this_machine};
 
 /// Asks this machine's node for `/healthz`. Every failure has exit code 1, as engines expect.
 pub(super) fn check(common: &Common, id: Option<u64>) -> Result<(), Failed> {
@@ -20,7 +20,7 @@ pub(super) fn check(common: &Common, id: Option<u64>) -> Result<(), Failed> {
             (None, [only]) => only,
             (None, _) => this_machine::node(&config)?,
         };
-        access::prepare(common)?;
+        tls_and_token::prepare(common)?;
         let timeout = Duration::from_millis(common.timeout_ms);
         let request =
             http_get(&node.client_advertise, "/healthz").config().timeout_global(Some(timeout));

@@ -20,7 +20,7 @@ use crate::cli::shared::config_file::load_for;
 use crate::cli::shared::connect::{self, addresses};
 use crate::cli::shared::output::{Failed, exit};
 use crate::cli::shared::signals::Stop;
-use crate::cli::shared::{access, this_machine};
+use crate::cli::shared::{tls_and_token, this_machine};
 use crate::config::{Config, Node, Warning};
 use reload::Reloads;
 
@@ -102,7 +102,7 @@ pub(super) fn serve(common: &Common, args: &NodeArgs, launch: Launch) -> Result<
     let (launcher, joins, reread) = match &etcd {
         Some(etcd) => (Launcher::Etcd, etcds_cluster_to_join(&config, node, etcd)?, None),
         None => {
-            access::prepare_node(&config, &common.trust)?;
+            tls_and_token::prepare_node(&config, &common.trust)?;
             let joins = cluster_to_join(common, &config, node, &args.join)?;
             (Launcher::Config, joins, reload::reread(common, id))
         }
@@ -147,7 +147,7 @@ fn cluster_to_join(
     flags.joins |= !join.is_empty();
     let mut join = join.to_vec();
     let mut answers = Answers::default();
-    let client = || access::prepare_join(config, node.id).map(|()| connect::client());
+    let client = || tls_and_token::prepare_join(config, node.id).map(|()| connect::client());
     loop {
         match start::advance(config, node, &flags, &answers)? {
             Decision::Wait(Question::ListedNodes) => {

@@ -9,7 +9,7 @@ use quorate_tools::http::refusal::{Refusal, leaves_doubt, plain};
 use ureq::{Agent, Error, RequestBuilder};
 
 use crate::cli::args::Common;
-use crate::cli::shared::access;
+use crate::cli::shared::tls_and_token;
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
 use crate::cli::shared::connect::{http_agent, refused, shows_token};
 use crate::cli::shared::output::{Failed, exit};
@@ -100,7 +100,7 @@ impl Source {
 }
 
 fn url(address: &str, path: &str) -> String {
-    format!("{}://{address}{path}", access::scheme(address))
+    format!("{}://{address}{path}", tls_and_token::scheme(address))
 }
 
 fn is_older(error: &Error) -> bool {

@@ -28,7 +28,7 @@ use serde_json::json;
 
 use crate::cli::args::{BackupCommand, BackupFormat, Common, Identity, Then};
 use crate::cli::cluster::status::{Survey, admitted};
-use crate::cli::shared::access;
+use crate::cli::shared::tls_and_token;
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
 use crate::cli::shared::connect::refused;
 use crate::cli::shared::out_file::OutFile;
@@ -42,7 +42,7 @@ use crate::cli::shared::stderr::say;
 pub fn backup(common: &Common, command: &BackupCommand) -> Result<(), Failed> {
     match command {
         BackupCommand::Save { file, keep, format, stale, encrypt } => {
-            access::prepare_backup(common)?;
+            tls_and_token::prepare_backup(common)?;
             let recipients = encryption_keys::recipients(&encrypt.encrypt_to)?;
             let save = |file: &Path| match format {
                 BackupFormat::Quorate => save(common, file, *stale, &recipients),
@@ -51,7 +51,7 @@ pub fn backup(common: &Common, command: &BackupCommand) -> Result<(), Failed> {
             keep.map_or_else(|| save(file), |keep_ms| rotation::save_in(file, keep_ms, save))
         }
         BackupCommand::Follow(args) => {
-            access::prepare_backup(common).and_then(|()| follow::follow(common, args))
+            tls_and_token::prepare_backup(common).and_then(|()| follow::follow(common, args))
         }
         BackupCommand::Forget => archive::forget(common),
         BackupCommand::Verify { file, identity } => {
@@ -148,8 +148,8 @@ fn save(
     };
     for address in addresses {
         let request = Request {
-            security: access::security(),
-            token: access::token_for(&address),
+            security: tls_and_token::security(),
+            token: tls_and_token::token_for(&address),
             patience: Duration::from_millis(common.timeout_ms),
             consistency,
         };

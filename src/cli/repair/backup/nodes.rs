@@ -12,7 +12,7 @@ use quorate_tools::http::refusal::plain;
 use ureq::{Agent, RequestBuilder};
 
 use super::not_sent;
-use crate::cli::shared::access;
+use crate::cli::shared::tls_and_token;
 use crate::cli::shared::connect::http::percent;
 use crate::cli::shared::connect::shows_token;
 
@@ -41,8 +41,8 @@ impl Nodes for OverHttp {
         patience: Duration,
     ) -> Result<Box<dyn Read>, String> {
         let request = Request {
-            security: access::security(),
-            token: access::token_for(address),
+            security: tls_and_token::security(),
+            token: tls_and_token::token_for(address),
             patience,
             consistency: Consistency::Linearizable,
         };
@@ -82,7 +82,7 @@ pub(super) fn prepared<B>(request: RequestBuilder<B>) -> RequestBuilder<B> {
 }
 
 pub(super) fn url(address: &str, path: &str) -> String {
-    format!("{}://{address}{path}", access::scheme(address))
+    format!("{}://{address}{path}", tls_and_token::scheme(address))
 }
 
 /// The next entries after an index, and the node's present state.

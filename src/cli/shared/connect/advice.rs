@@ -6,7 +6,7 @@ use std::path::Path;
 use quorate_tools::files::LOCAL_CONFIG;
 
 use crate::cli::args::Common;
-use crate::cli::shared::access;
+use crate::cli::shared::tls_and_token;
 use crate::cli::shared::config_file::is_there;
 use crate::cli::shared::output::{Failed, exit};
 
@@ -18,7 +18,7 @@ const UNREAD: [&str; 3] = ["ETCDCTL_ENDPOINTS", "QUORATE_ENDPOINT", "QUORATE_ADD
 #[must_use]
 pub fn explained(common: &Common, failed: Failed) -> Failed {
     let hint = match failed.exit {
-        exit::NOT_PERMITTED if !access::has_token() && is_set("QUORATE_TOKEN") => Some(
+        exit::NOT_PERMITTED if !tls_and_token::has_token() && is_set("QUORATE_TOKEN") => Some(
             "QUORATE_TOKEN is not read: write the token to a file, and set QUORATE_TOKEN_FILE"
                 .to_owned(),
         ),

@@ -13,7 +13,7 @@ use ureq::{Agent, RequestBuilder};
 use super::cluster_filter::ClusterFilter;
 use super::{http_agent, shows_token};
 use crate::cli::args::Common;
-use crate::cli::shared::access;
+use crate::cli::shared::tls_and_token;
 use crate::cli::shared::connect::refused;
 use crate::cli::shared::output::{Failed, exit};
 
@@ -76,7 +76,7 @@ impl Nodes {
         let mut refusal = None;
         let mut is_too_old = true;
         for endpoint in self.filter.endpoints.clone() {
-            let url = format!("{}://{endpoint}{query}", access::scheme(&endpoint));
+            let url = format!("{}://{endpoint}{query}", tls_and_token::scheme(&endpoint));
             last = match self.follow(url)?.map(|body| serde_json::from_slice(&body)) {
                 Ok(Ok(page)) => return Ok(page),
                 Ok(Err(error)) => {

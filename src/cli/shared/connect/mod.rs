@@ -18,7 +18,7 @@ use ureq::typestate::WithoutBody;
 use ureq::{Agent, RequestBuilder};
 
 use crate::cli::args::{Common, Escapes};
-use crate::cli::shared::access;
+use crate::cli::shared::tls_and_token;
 use crate::cli::shared::config_file::{is_there, load};
 use crate::cli::shared::output::{Failed, exit, unescape};
 use crate::cli::shared::stderr::say;
@@ -80,7 +80,7 @@ pub(crate) fn target(common: &Common) -> Result<(Vec<String>, Option<String>), F
 fn without_http(endpoint: &str) -> Result<String, Failed> {
     let found = ["http://", "ws://"].iter().find_map(|scheme| endpoint.trim().strip_prefix(scheme));
     let Some(address) = found else { return Ok(endpoint.to_owned()) };
-    if matches!(access::security(), Security::Tls { or_clear: false, .. }) {
+    if matches!(tls_and_token::security(), Security::Tls { or_clear: false, .. }) {
         return Err(Failed::usage(
             "an endpoint asks for plaintext, but --ca or the configuration requires TLS: write https://HOST:PORT",
         ));
@@ -101,11 +101,11 @@ pub fn addresses(place: &str, written: &[String]) -> Result<Vec<String>, Failed>
             "{place} holds {kind}: write HOST:PORT and nothing else"
         )));
     }
-    access::respect_schemes(written);
+    tls_and_token::respect_schemes(written);
     let mut addresses: Vec<String> = Vec::new();
     for address in written.iter().flat_map(|text| text.split_whitespace()) {
         let (encrypted, address) = bare(address);
-        if encrypted && matches!(access::security(), Security::Clear) {
+        if encrypted && matches!(tls_and_token::security(), Security::Clear) {
             let text = format!(
                 "{place}: https://{address} needs the CA of its certificate: pass --ca FILE or set \
                  QUORATE_CA"
@@ -135,7 +135,7 @@ fn bare(address: &str) -> (bool, &str) {
 /// A client builder with this process's TLS settings and token.
 #[must_use]
 pub fn client() -> Builder {
-    access::with_token(Client::builder().security(access::security()))
+    tls_and_token::with_token(Client::builder().security(tls_and_token::security()))
 }
 
 /// A client builder with the endpoints, cluster and timeout from the command line.
@@ -160,8 +160,8 @@ pub fn builder(common: &Common) -> Result<Builder, Failed> {
 #[must_use]
 pub fn http_agent() -> Agent {
     // A redirect must not downgrade the connection to plain HTTP.
-    let only_tls = matches!(access::security(), Security::Tls { or_clear: false, .. });
-    agent_with(access::http_tls(), only_tls)
+    let only_tls = matches!(tls_and_token::security(), Security::Tls { or_clear: false, .. });
+    agent_with(tls_and_token::http_tls(), only_tls)
 }
 
 /// Like `http_agent`, with other certificates.
@@ -174,14 +174,14 @@ pub(crate) fn agent_with(tls: ureq::tls::TlsConfig, only_tls: bool) -> Agent {
 
 /// Builds an authenticated GET request to a node.
 pub fn http_get(address: &str, page: &str) -> RequestBuilder<WithoutBody> {
-    let request = http_agent().get(format!("{}://{address}{page}", access::scheme(address)));
+    let request = http_agent().get(format!("{}://{address}{page}", tls_and_token::scheme(address)));
     shows_token(request)
 }
 
 /// Adds this process's token to a request.
 pub fn shows_token<B>(request: RequestBuilder<B>) -> RequestBuilder<B> {
     let address = request.uri_ref().and_then(|uri| uri.authority());
-    match address.and_then(|address| access::token_for(address.as_str())) {
+    match address.and_then(|address| tls_and_token::token_for(address.as_str())) {
         Some(token) => request.header("authorization", format!("Bearer {token}")),
         None => request,
     }
@@ -287,6 +287,6 @@ pub(crate) fn grpc(
 /// The cluster from the command line, as the target of a copy of etcd.
 pub(crate) fn copy_target(common: &Common) -> Result<Target, Failed> {
     let (endpoints, name) = target(common)?;
-    let login = Login::Token(access::token_for);
-    Ok(Target { client: grpc(common, "Quorate", (endpoints, access::security()), login), name })
+    let login = Login::Token(tls_and_token::token_for);
+    Ok(Target { client: grpc(common, "Quorate", (endpoints, tls_and_token::security()), login), name })
 }

@@ -21,7 +21,7 @@ use http::{Request, Response, StatusCode};
 use quorate_etcd::Error;
 use tokio::sync::watch;
 
-use super::responses::Responses;
+use super::message_writer::Responses;
 use super::serve_call::Client;
 use crate::accept::hangup::Hangup;
 use crate::accept::{PeerCertificate, Scheme, Surplus};

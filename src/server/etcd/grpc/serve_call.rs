@@ -17,9 +17,9 @@ use tokio::time::{Instant, timeout_at};
 
 use super::metadata::{Metadata, is_grpc};
 use super::non_grpc_requests::{self, Web};
-use super::requests::Requests;
+use super::message_reader::Requests;
 use super::response_bytes::Piece;
-use super::responses::Responses;
+use super::message_writer::Responses;
 use super::retry_elsewhere::{Elsewhere, TRY_ANOTHER};
 use super::unread_requests::Intake;
 use super::unsent_responses::Backlog;

@@ -21,7 +21,7 @@ mod body;
 mod chunked;
 mod probes;
 mod routes;
-mod split;
+mod object_splitter;
 mod streams;
 mod unary;
 mod websocket;

@@ -7,7 +7,7 @@ use actix_web::{HttpRequest, HttpResponse, web};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_etcd::{Code, Error, json};
 
-use super::{chunked, credentials, refusal, split};
+use super::{chunked, credentials, refusal, object_splitter};
 use crate::accept::hangup::hangup;
 use crate::etcd::call::nearest_code;
 use crate::etcd::method::{Method, Streaming};
@@ -29,7 +29,7 @@ pub(super) async fn serve(
             Error::new(Code::InvalidArgument, format!("quorate: the body cannot be read: {error}"))
         });
         let mut responses =
-            handler(call, Encoding::Json, split::requests(&api, pieces.boxed_local()));
+            handler(call, Encoding::Json, object_splitter::requests(&api, pieces.boxed_local()));
         if method.waits {
             responses = responses.take_until(hangup(request)).boxed_local();
         }

@@ -17,7 +17,7 @@ use quorate_etcd::{Code, Error, json};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::{body, credentials, split, streams};
+use super::{body, credentials, object_splitter, streams};
 use crate::etcd::call::nearest_code;
 use crate::etcd::encoding::Messages;
 use crate::etcd::method::{Handler, Method};
@@ -86,7 +86,7 @@ fn responses(
         Handler::Stream(handler) => {
             timer.finish(call.as_ref().err().map(nearest_code));
             let responses =
-                call.map(|call| handler(call, Encoding::Json, split::requests(&api, requests)));
+                call.map(|call| handler(call, Encoding::Json, object_splitter::requests(&api, requests)));
             let responses = stream::iter([responses]).try_flatten();
             responses.map(move |response| streams::line(&api, response)).boxed_local()
         }

@@ -313,7 +313,7 @@ impl World {
                 status.commit,
                 status.applied,
                 status.last_index,
-                crate::story::members_words(&status.membership),
+                crate::run_log::members_words(&status.membership),
                 self.cluster
                     .machine(*id)
                     .under_way()
@@ -413,7 +413,7 @@ impl World {
             }
         }
         if !matches!(outcome, Some(Outcome::Done(_))) {
-            let words = crate::story::op_words(op);
+            let words = crate::run_log::op_words(op);
             self.cluster
                 .observer
                 .violated("L2", format!("after all had healed, `{words}` gives {outcome:?}"));
