@@ -155,6 +155,7 @@ fn fill_node_status(
     levels.restore_common(common_level);
     node_status.shared.change_levels(|known| known.clone_from(&levels));
     node_status.watch_disk();
+    node_status.watch_memory();
 }
 
 /// Starts TunnelActor on the calling thread, and the gateway for the node's own calls on `background`.

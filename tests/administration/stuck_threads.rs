@@ -20,6 +20,7 @@ const UPKEEP: &[&str] = &[
     "snapshot",
     "floor",
     "space",
+    "memory",
     "checkup",
     "reload",
     "recovery",
@@ -184,6 +185,19 @@ async fn a_stuck_node_sends_clients_on_and_sigterm_ends_it() {
         assert_eq!(cluster.exit_code(1, TIMEOUT).await, 70, "{thread}");
         cluster.start_node(1);
         wait_until("the stored value", || cluster.quorate(&["get", "a"]).out.trim() == "1");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root, for ptrace"]
+async fn a_stuck_measurement_of_the_disk_slows_no_client() {
+    let cluster = Cluster::start(quorate(), 1, "[runtime]\nmemory_bytes = 268_435_456\n");
+    let client = cluster.client().await;
+    client.put("a", "1").await.unwrap();
+    let _frozen = Freezer::compile().freeze(cluster.pid(1), "space");
+    // This is more than the node reads at full speed between two measurements of its memory.
+    for _ in 0..70 {
+        client.put("a", vec![0; 1_000_000]).await.unwrap();
     }
 }
 

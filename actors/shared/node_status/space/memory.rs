@@ -7,13 +7,13 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread::Thread;
-use std::time::Duration;
 
 use quorate_core::capacity::Capacity;
 use quorate_core::fragmentation::Reading;
 use quorate_protocol::types::Moment;
 use quorate_state::kv::in_words;
 
+use super::POLL_INTERVAL;
 use super::memory_pressure::Pressure;
 use crate::runtime::logging::Repeated;
 use crate::runtime::{log_target, tasks};
@@ -181,15 +181,19 @@ impl NodeStatus {
             || self.shared.capacities().lacking_memory(&self.raft().membership).is_some()
     }
 
-    /// Like [`tasks::pause`], but measures the memory meanwhile if it could run out.
-    pub(super) fn follow_memory_for(&self, time: Duration) -> bool {
-        let looks = if self.memory().needs_close_looks() { CLOSE_LOOKS } else { 1 };
-        (0..looks).all(|look| {
-            if look > 0 {
-                self.measure_memory();
+    /// Measures the memory periodically. It has its own thread, because clients may send only so much
+    /// between two measurements, and a measurement of the disk may hang.
+    pub(crate) fn watch_memory(self: &Arc<Self>) {
+        let node_status = Arc::clone(self);
+        tasks::spawn_thread("memory", move || {
+            loop {
+                node_status.measure_memory();
+                let looks = if node_status.memory().needs_close_looks() { CLOSE_LOOKS } else { 1 };
+                if !tasks::pause(POLL_INTERVAL / looks) {
+                    return;
+                }
             }
-            tasks::pause(time / looks)
-        })
+        });
     }
 
     /// How much memory the node may use.
@@ -197,8 +201,7 @@ impl NodeStatus {
         self.identity.memory.limit_bytes.load(Ordering::Relaxed)
     }
 
-    /// Measures the memory. Only the thread that measures the disk changes the node's capacity.
-    pub(super) fn measure_memory(&self) {
+    fn measure_memory(&self) {
         let gauge = &self.identity.memory;
         let memory = gauge.room.measure.map(|measure| measure());
         let own = self.shared.capacities().own();
@@ -220,7 +223,11 @@ impl NodeStatus {
 
     fn report_memory(&self, own: Capacity) {
         let (gauge, limit) = (self.memory(), self.memory_bytes());
-        self.shared.change_capacities(|all| all.learn(self.node(), own));
+        self.shared.change_capacities(|all| {
+            // The thread that measures the disk owns this field.
+            let history_disk_bytes = all.own().history_disk_bytes;
+            all.learn(self.node(), Capacity { history_disk_bytes, ..own });
+        });
         gauge.is_lacking.store(own.lacks_memory, Ordering::Release);
         if gauge.is_tight() && self.shared.leads() && gauge.warnings.is_due("tight") {
             log::warn!(

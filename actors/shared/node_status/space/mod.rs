@@ -243,7 +243,7 @@ fn mib(bytes: u64) -> String {
     format!("{} MiB", bytes >> 20)
 }
 
-/// How often free space is measured.
+/// How often free space and memory are measured.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 impl NodeStatus {
@@ -255,10 +255,9 @@ impl NodeStatus {
     fn measure_values(&self) {
         let history_disk_bytes =
             self.space.history_room(self.shared.applied_summary().summary.state_bytes);
-        let node = self.node();
-        let own = self.shared.capacities().own();
-        self.shared
-            .change_capacities(|all| all.learn(node, Capacity { history_disk_bytes, ..own }));
+        self.shared.change_capacities(|all| {
+            all.learn(self.node(), Capacity { history_disk_bytes, ..all.own() });
+        });
         self.space.wants_checkpoint.store(self.space.values.wants_checkpoint(), Ordering::Relaxed);
     }
 
@@ -269,14 +268,13 @@ impl NodeStatus {
         let node_status = Arc::clone(self);
         tasks::spawn_thread("space", move || {
             loop {
-                node_status.measure_memory();
                 node_status.measure_disk();
                 node_status.measure_values();
                 // Damage is found only at startup, so the count can only fall.
                 if node_status.space.damaged_checkpoints() > 0 {
                     node_status.space.count_damaged();
                 }
-                if !node_status.follow_memory_for(POLL_INTERVAL) {
+                if !tasks::pause(POLL_INTERVAL) {
                     return;
                 }
             }
