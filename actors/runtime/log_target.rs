@@ -4,7 +4,7 @@
 pub(crate) const APPLIED_STATE: &str = "quorate_actors::view::state";
 pub(crate) const AUDIT: &str = "quorate_actors::access::audit";
 pub(crate) const CHECKPOINT: &str = "quorate_actors::checkpoint";
-pub(crate) const CLOSING: &str = "quorate_actors::census::closing";
+pub(crate) const CLOSING: &str = "quorate_actors::census::meter";
 pub(crate) const EVENT_RECORDER: &str = "quorate_actors::board::witness";
 pub(crate) const FAIR_SEMAPHORE: &str = "quorate_actors::budget::queue";
 pub(crate) const FIRST_START: &str = "quorate_actors::board::first_start";

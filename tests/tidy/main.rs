@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 mod build;
 mod linux;
+mod log_targets;
 mod skips;
 
 /// Every file and folder of the project, as a path from its root.

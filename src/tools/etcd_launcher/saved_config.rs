@@ -19,7 +19,7 @@ use crate::Error;
 use crate::files::{self, LOCAL_CONFIG};
 
 /// Users filter by this name, so it does not follow the module's path.
-const LOG_TARGET: &str = "quorate::cli::cluster::run_as_etcd::saved";
+const LOG_TARGET: &str = "quorate::cli::cluster::etcd::saved";
 
 /// How often to look whether the node has started, or has its directory back.
 const INTERVAL: Duration = Duration::from_millis(100);

@@ -23,7 +23,7 @@ use crate::etcd_limits::check_fits;
 use crate::offline::unusable;
 
 /// Users filter by this name, so it does not follow the module's path.
-const LOG_TARGET: &str = "quorate::cli::cluster::run_as_etcd::takeover::driver";
+const LOG_TARGET: &str = "quorate::cli::cluster::etcd::takeover::agreement";
 
 struct Driver<'a> {
     context: &'a Context<'a>,

@@ -26,7 +26,7 @@ use crate::offline::{offline, unusable};
 use crate::recover::{missing, require_state};
 
 /// Users filter by this name, so it does not follow the module's path.
-const LOG_TARGET: &str = "quorate::cli::cluster::run_as_etcd::takeover::forcing";
+pub(super) const LOG_TARGET: &str = "quorate::cli::cluster::etcd::takeover::forcing";
 
 /// Records in a locked directory whether this start has the flag.
 pub(in crate::etcd_launcher) fn remember(dir: &Path, has_flag: bool) -> io::Result<()> {

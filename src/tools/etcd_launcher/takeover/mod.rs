@@ -36,9 +36,6 @@ use super::translation::{Translation, data_dir};
 use crate::offline::{refused_start, unusable};
 use crate::{Cause, Error, Frontend};
 
-/// Users filter by this name, so it does not follow the module's path.
-const LOG_TARGET: &str = "quorate::cli::cluster::run_as_etcd::takeover";
-
 /// The pause between two rounds of questions to the other members.
 const PAUSE: Duration = Duration::from_millis(100);
 /// How long a member that refuses keeps answering, so that the others find the reason too.
@@ -143,7 +140,7 @@ impl Preparation {
             }
             Self::IgnoreForce => {
                 log::warn!(
-                    target: LOG_TARGET,
+                    target: force_new_cluster::LOG_TARGET,
                     "flags: --force-new-cluster is ignored, because the last start had it too. To \
                      use it again, start once without it"
                 );
