@@ -17,7 +17,7 @@ use crate::runtime::log_target;
 use crate::shared::node_status::NodeStatus;
 use crate::shared::node_status::metadata_handle::Write;
 
-/// Others reach it through [`Directory`](crate::shared::node_status::metadata_handle::Directory).
+/// Others reach it through [`Metadata`](crate::shared::node_status::metadata_handle::Metadata).
 pub(crate) struct MetadataActor {
     pub(crate) node_status: Arc<NodeStatus>,
     pub(crate) files: Box<dyn Incarnations>,
@@ -27,7 +27,7 @@ pub(crate) struct MetadataActor {
 
 impl MetadataActor {
     fn remember(&mut self, member @ (node, added): (NodeId, Index), incarnation: u64) {
-        let disks = &self.node_status.directory.disks;
+        let disks = &self.node_status.metadata.disks;
         if disks.get().contains_key(&member) || self.node_status.shared.is_directory_lost() {
             return;
         }
@@ -42,7 +42,7 @@ impl MetadataActor {
 
     /// A number that the log has can be found there again. If a handshake waits, the log lacks it.
     fn remember_store(&mut self, number: StoreId, waiting: Option<oneshot::Sender<()>>) {
-        let recorded = &self.node_status.directory.store;
+        let recorded = &self.node_status.metadata.store;
         if recorded.copy() != number && !self.node_status.shared.is_directory_lost() {
             let written = self.files.remember_store(number).map(|()| recorded.set(number));
             if let (Err(error), Some(_)) = (&written, &waiting) {

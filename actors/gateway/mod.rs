@@ -6,7 +6,7 @@
 //!
 //! ```text
 //! native ──────────────┐            ┌─► dispatch ─► raft, the state    on this node
-//! HTTP, etcd ─► Client ┴─► Batch ───┼─► tunnel ──┬─► the leader's `forward::lane` ─► its raft
+//! HTTP, etcd ─► Client ┴─► Batch ───┼─► tunnel ──┬─► the leader's `forward::incoming` ─► its raft
 //!                                   └─► forward ─┘
 //! ```
 //!

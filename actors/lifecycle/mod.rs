@@ -98,7 +98,7 @@ impl Actors {
     pub fn announce_stop(&self) {
         let view = &self.gateway.view;
         view.shutdown_stage.announce();
-        view.observer.record(timeline::NODE, timeline::stopping(view.node()));
+        view.event_store.record(timeline::NODE, timeline::stopping(view.node()));
     }
 
     /// Saves the timeline and the notes for the last time, unless the disk hangs.

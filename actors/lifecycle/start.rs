@@ -25,7 +25,7 @@ use crate::gateway::tunnel::TunnelActor;
 use crate::log_store_actor::{self, LogStoreActor};
 use crate::messages::Tick;
 use crate::monitoring::client_stats::memory_shedding;
-use crate::monitoring::event_store_actor::ObserverActor;
+use crate::monitoring::event_store_actor::EventStoreActor;
 use crate::monitoring::metrics::Metrics;
 use crate::peer_actor;
 use crate::peer_actor::dial_address::Dialler;
@@ -36,9 +36,9 @@ use crate::runtime::tasks::{self, OwnThread};
 use crate::runtime::tick_schedule::TickSchedule;
 use crate::shared::applied_state::SharedState;
 use crate::shared::node_status::NodeStatus;
-use crate::shared::node_status::event_store_handle::Observer;
+use crate::shared::node_status::event_store_handle::EventStore;
 use crate::shared::node_status::first_start::FirstStart;
-use crate::shared::node_status::metadata_handle::Directory;
+use crate::shared::node_status::metadata_handle::Metadata;
 use crate::shared::node_status::space::Space;
 use crate::shared::settings::Settings;
 use crate::state_machine_actor::{self, Announcer, Gate, Outputs, StateMachineActor};
@@ -65,10 +65,10 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
     watermark.replay().into_iter().for_each(|input| node.step(now, input));
     let status = node.status();
     let space = Space::new(start.disk, start.values, settings.min_free_bytes);
-    let (observer, reports) = Observer::new();
-    let (directory, writes) = Directory::new(start.incarnations.known(), recorded);
+    let (event_store, reports) = EventStore::new();
+    let (metadata, writes) = Metadata::new(start.incarnations.known(), recorded);
     let node_status =
-        Arc::new(NodeStatus::new(clock, &settings, status, space, observer, directory));
+        Arc::new(NodeStatus::new(clock, &settings, status, space, event_store, metadata));
     fill_node_status(&node_status, start.log_store.bytes(), start.incarnations.level(), store);
     node_status.shared.comparison.resume(start.state_files.quarantine_state().unwrap_or_default());
     let state = Arc::new(SharedState::default());
@@ -76,7 +76,7 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
     let metrics = Metrics::default();
     tls::warn_of_ends(&settings.tls);
     let first_start = first_start.map(|FirstStart { founding, record }| {
-        node_status.first_start.close(now, founding, node_status.directory.clone());
+        node_status.first_start.close(now, founding, node_status.metadata.clone());
         record
     });
     let ticks = Arc::new(TickSchedule::default());
@@ -110,8 +110,9 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
     tasks::run(context, RaftActor::new(node, below, metrics.clone(), Arc::clone(&ticks)));
     start_clock(raft.clone(), clock, ticks);
     let earlier = start.node_files.as_ref().map(|it| it.load_timeline()).unwrap_or_default();
-    let observer = ObserverActor::new(Arc::clone(&node_status), metrics.clone(), earlier, reports);
-    OwnThread::named("observer").start(|| observer);
+    let event_store =
+        EventStoreActor::new(Arc::clone(&node_status), metrics.clone(), earlier, reports);
+    OwnThread::named("observer").start(|| event_store);
     let local = Local {
         raft: raft.clone(),
         log_store: log_store.clone(),
@@ -150,7 +151,7 @@ fn fill_node_status(
     node_status.shared.start_store(store);
     // From here on, growth of the log counts against the free space.
     node_status.space.log_bytes.store(log_bytes, Ordering::Relaxed);
-    let has_met = |node| node_status.directory.disks.get().contains_key(&(node, Index(0)));
+    let has_met = |node| node_status.metadata.disks.get().contains_key(&(node, Index(0)));
     let mut levels = Levels::at_start(node_status.node(), &node_status.raft().membership, has_met);
     levels.restore_common(common_level);
     node_status.shared.change_levels(|known| known.clone_from(&levels));

@@ -26,8 +26,8 @@
 //! | [`Frame`], [`PartArrived`], [`SocketClosed`], [`Written`] | socket tasks → client session |
 //! | [`Close`] | node → client session |
 //! | [`Stop`], [`HandOver`] | node → raft |
-//! | `node_status::observer::Message` | any thread → observer |
-//! | `node_status::metadata::Write` | raft, handshakes → directory |
+//! | `node_status::event_store_handle::Message` | any thread → event store |
+//! | `node_status::metadata_handle::Write` | raft, handshakes → metadata |
 //! | [`CountWaiting`] | node → raft, forward, tunnel |
 //! | [`Flush`] | node → log store, dispatch |
 //! | [`SendProgress`] | node → state machine |

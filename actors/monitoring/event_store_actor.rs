@@ -1,4 +1,4 @@
-//! ObserverActor owns what a node remembers for people: Raft's events, the timeline and the metrics'
+//! EventStoreActor owns what a node remembers for people: Raft's events, the timeline and the metrics'
 //! history. It takes no lock and touches no file, so it goes on while the state or the disk hangs.
 
 use std::sync::Arc;
@@ -20,8 +20,8 @@ use crate::shared::node_status::event_store_handle::{Message, Past};
 /// How often the alarms are checked and the history is extended.
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// Others reach it through [`Observer`](crate::shared::node_status::event_store_handle::Observer).
-pub(crate) struct ObserverActor {
+/// Others reach it through [`EventStore`](crate::shared::node_status::event_store_handle::EventStore).
+pub(crate) struct EventStoreActor {
     node_status: Arc<NodeStatus>,
     metrics: Metrics,
     events: EventLog,
@@ -29,7 +29,7 @@ pub(crate) struct ObserverActor {
     mailbox: Option<mpsc::Receiver<Message>>,
 }
 
-impl ObserverActor {
+impl EventStoreActor {
     pub(crate) fn new(
         node_status: Arc<NodeStatus>,
         metrics: Metrics,
@@ -46,14 +46,14 @@ impl ObserverActor {
         let is_calm = self.node_status.with_signs(|signs| signs.alarms(&signs.causes()).is_empty());
         let raised = if is_calm { Vec::new() } else { raised(&self.node_status.status()) };
         self.timeline.follow_alarms(unix_ms(), raised);
-        self.node_status.observer.alarms.set(self.timeline.alarms());
+        self.node_status.event_store.alarms.set(self.timeline.alarms());
         self.timeline.end_series(unix_ms());
         self.metrics.extend_history(&self.node_status);
         ctx.run_later(INTERVAL, Self::observe);
     }
 }
 
-impl Actor for ObserverActor {
+impl Actor for EventStoreActor {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
@@ -65,7 +65,7 @@ impl Actor for ObserverActor {
     }
 }
 
-impl StreamHandler<Message> for ObserverActor {
+impl StreamHandler<Message> for EventStoreActor {
     fn handle(&mut self, message: Message, _: &mut Self::Context) {
         match message {
             Message::Event(event) => self.events.add(event),

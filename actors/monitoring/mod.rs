@@ -5,7 +5,7 @@
 //! | [`metrics`] | the series of `/metrics` |
 //! | [`client_stats`] | who uses the node, and for what: `quorate top` |
 //! | [`events`] | what has happened: `quorate events` and the web UI |
-//! | `observer` | ObserverActor, which owns the events and the metrics' history |
+//! | `event_store_actor` | EventStoreActor, which owns the events and the metrics' history |
 
 pub mod client_stats;
 pub(crate) mod event_store_actor;

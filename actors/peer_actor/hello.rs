@@ -86,7 +86,7 @@ fn turned_away(dial: &Dial, answer: Handshake, store: StoreId) -> NoConnection {
             file.parent().unwrap_or(file).display(),
             file.display()
         );
-        dial.node_status.directory.write(Write::Fenced(why));
+        dial.node_status.metadata.write(Write::Fenced(why));
         return NoConnection::unverified(refused.reason);
     }
     let code = match refused.why {

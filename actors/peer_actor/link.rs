@@ -31,8 +31,8 @@ use crate::messages::{LinkDown, LinkUp, Received};
 use crate::runtime::log_target;
 use crate::runtime::sockets::keepalive;
 use crate::runtime::sockets::tls::to_peers;
-use crate::shared::node_status::level_exchange;
 use crate::shared::node_status::first_start;
+use crate::shared::node_status::level_exchange;
 
 /// The size of the read buffer. It is small because replies are short, and because the whole buffer
 /// is zeroed before each poll, which happens after every sent frame.

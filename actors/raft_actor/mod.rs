@@ -23,8 +23,8 @@ use crate::runtime::fatal::{diverged, exit, fatal};
 use crate::runtime::tick_schedule::{IdleTicks, TickSchedule};
 use crate::shared::node_status::NodeStatus;
 use crate::shared::node_status::event_recorder::EventRecorder;
-use crate::shared::node_status::level_exchange::SavedLevels;
 use crate::shared::node_status::lag_tolerance::Lag;
+use crate::shared::node_status::level_exchange::SavedLevels;
 use crate::state_machine_actor::StateMachineActor;
 use crate::state_machine_actor::reads::answer_from_mark;
 

@@ -10,8 +10,8 @@ use crate::messages::Question;
 use crate::messages::reply::{Connection, Reply};
 use crate::runtime::{log_target, supervisor};
 use crate::shared::node_status::NodeStatus;
-use crate::shared::node_status::level_exchange;
 use crate::shared::node_status::lag_tolerance::{Lag, Progress};
+use crate::shared::node_status::level_exchange;
 
 pub(super) struct Host {
     pub(super) node_status: Arc<NodeStatus>,

@@ -14,7 +14,7 @@ impl StateMachineActor {
             && self.refusals.is_due(prefix)
         {
             self.node_status
-                .observer
+                .event_store
                 .record(QUOTA, format!("The quota of {prefix} refuses writes."));
         }
     }
@@ -25,7 +25,7 @@ impl StateMachineActor {
         let keys = all - std::mem::replace(&mut self.expired_keys, all);
         let is_current = |entry: &Entry| entry.term == self.node_status.raft().term;
         if keys > 0 && self.node_status.leads() && entries.first().is_some_and(is_current) {
-            self.node_status.observer.report(Incident::Expiry { keys, revision });
+            self.node_status.event_store.report(Incident::Expiry { keys, revision });
         }
     }
 }

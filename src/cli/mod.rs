@@ -28,7 +28,7 @@ use locks::{lease, lock};
 use repair::{backup, doctor, du, fsync_benchmark, migrate, quota, recover, restore, rollback};
 use shared::connect::{self, run as block_on};
 use shared::output::{self, Failed, print_line};
-use shared::{tls_and_token, client_log, config_file, panics, signals};
+use shared::{client_log, config_file, panics, signals, tls_and_token};
 
 /// Runs a command.
 ///

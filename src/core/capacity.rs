@@ -7,7 +7,7 @@
 //!
 //! The leader checks the quota just before it proposes a write, using the size of its applied
 //! state. Writes that it has already accepted are still executed, so they can take the size beyond
-//! the quota. [`space`](crate::full_store) says which writes a full store still accepts.
+//! the quota. [`full_store`](crate::full_store) says which writes a full store still accepts.
 
 use std::collections::BTreeMap;
 

@@ -5,7 +5,8 @@
 //! finishes at the first poll. The headers of its responses have only a revision; the gateway adds
 //! the rest.
 //!
-//! It also reads etcd's [files](mod@file), and decides their [`takeover`].
+//! It also reads etcd's [files](mod@file), and decides their [`takeover`]. etcd's flags are in
+//! `src/tools/etcd_launcher`.
 
 mod errors;
 pub mod file;

@@ -7,7 +7,7 @@
 //!
 //! A follower asks its leader for the index, with a request id that is never reused. It answers the
 //! read itself once it has applied that index. This is safe because the leader's round starts after
-//! the request, which is sent after the read arrived. `shortcut` has a faster way.
+//! the request, which is sent after the read arrived. `follower_commit` has a faster way.
 //!
 //! A **read lease** (dissertation §6.4.1; off by default) saves the round. Nodes that answer a
 //! round refuse to vote for an election timeout after they receive it, so no other leader can be

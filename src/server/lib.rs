@@ -17,13 +17,13 @@
 
 mod accept;
 mod browsers;
+mod embedded_queries;
 mod etcd;
 mod http;
+mod http2_detection;
 mod listen;
 mod native;
 mod peers;
-mod http2_detection;
-mod embedded_queries;
 mod routes;
 pub mod run;
 mod sockets;

@@ -17,8 +17,8 @@ use quorate_sync::Mutex;
 use tokio::time::{sleep, timeout};
 
 use crate::accept::Connections;
-use crate::listen::{self, Worker};
 pub use crate::embedded_queries::{Alive, Probe};
+use crate::listen::{self, Worker};
 use crate::routes::Parts;
 pub use crate::sockets::Listeners;
 use crate::sockets::Sockets;

@@ -15,7 +15,7 @@
 //! | Run nodes, network, disks and clients | [`world`] |
 //! | Choose each client's next call | [`call_generator`] |
 //! | Workloads: transactions, leases, tokens | [`bank`], [`lease_workload`], [`token_workload`] |
-//! | Workloads: random operations, lock queues | [`random_workload`], `line` |
+//! | Workloads: random operations, lock queues | [`random_workload`], `lock_workload` |
 //! | Record what happens | [`facts`], [`observer`], [`global_state`] |
 //! | Check the claims after every fact | [`invariants`] |
 //! | Reference models for the checks | [`oracle`], [`old_reader`] |
@@ -74,9 +74,9 @@ pub mod oracle;
 pub mod plan;
 pub mod random;
 pub mod random_workload;
+pub mod run_log;
 pub mod search;
 pub mod shrink;
-pub mod run_log;
 pub mod streams;
 pub mod takeover;
 pub mod token_workload;

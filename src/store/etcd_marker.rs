@@ -2,7 +2,7 @@
 //!
 //! etcd needs a folder of that name, so it fails to start instead of serving an empty store. etcd's
 //! runbooks remove, replace or copy that folder, and mean the whole store. So the marker has a random
-//! number, and a copy that shows what has happened to it.
+//! number, and a second file that shows what has happened to it.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;

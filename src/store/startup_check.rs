@@ -1,4 +1,4 @@
-//! Reads all files of a data directory for the [`file_consistency`], and changes none.
+//! Reads all files of a data directory for the [`file_consistency`] check, and changes none.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

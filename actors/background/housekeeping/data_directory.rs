@@ -93,7 +93,7 @@ impl DataDirectory {
             self.wants_all_records |= self.files.save_timeline(Unsaved::More(Vec::new()));
             return;
         }
-        let records = node_status.observer.take_unsaved(self.wants_all_records, INTERVAL);
+        let records = node_status.event_store.take_unsaved(self.wants_all_records, INTERVAL);
         self.wants_all_records = records.is_none_or(|it| self.files.save_timeline(it));
         let archives = node_status.findings.get().archives.clone();
         let notes = Notes {

@@ -75,5 +75,5 @@ pub(crate) fn start(mut files: Box<dyn StateFiles>, local: Local) {
 /// Reports a finding or its cure at once. A small state is cured before the alarms are next looked at.
 fn announce(node_status: &NodeStatus, what: &str) {
     log::warn!(target: log_target::SCRUB, "state: this node {what}");
-    node_status.observer.record(timeline::ALARM, format!("n{} {what}.", node_status.node()));
+    node_status.event_store.record(timeline::ALARM, format!("n{} {what}.", node_status.node()));
 }

@@ -13,7 +13,7 @@ use crate::monitoring::events::timeline::{self, Incident, LARGE_DELETE};
 use crate::runtime::log_target;
 use crate::runtime::logging::or_unknown;
 use crate::shared::node_status::NodeStatus;
-use crate::shared::node_status::event_store_handle::Observer;
+use crate::shared::node_status::event_store_handle::EventStore;
 
 /// Describes a write that may remove many keys, by the first range or lease that it names.
 pub(crate) fn describe_removal(op: &WriteOp) -> Option<String> {
@@ -93,7 +93,7 @@ pub(crate) struct AuditedAction {
     who: String,
     text: String,
     kind: &'static str,
-    observer: Observer,
+    event_store: EventStore,
     /// If this is not 0, the action is logged only if it removes at least that many keys.
     least_removed: u64,
 }
@@ -114,9 +114,9 @@ impl AuditedAction {
     }
 
     fn by(node_status: &NodeStatus, what: &str, who: String) -> Self {
-        let observer = node_status.observer.clone();
+        let event_store = node_status.event_store.clone();
         let text = format!("{who}: {what}");
-        Self { who, text, kind: kind_of(what), observer, least_removed: 0 }
+        Self { who, text, kind: kind_of(what), event_store, least_removed: 0 }
     }
 
     /// The same action, logged only if it removes many keys.
@@ -142,7 +142,7 @@ impl AuditedAction {
                 let text =
                     format!("{}: removed {keys} key{plural}, at revision {revision}", self.text);
                 log::info!(target: log_target::AUDIT, "audit: {text}");
-                self.observer.report(match self.kind {
+                self.event_store.report(match self.kind {
                     timeline::DELETE => Incident::Delete { who: self.who, text, keys, revision },
                     kind => Incident::Plain { kind, text },
                 });
@@ -154,7 +154,7 @@ impl AuditedAction {
     /// Logs the action's result, with its log index if it has one.
     pub(crate) fn ended(self, index: Index, result: Result<(), &Failure>) {
         if result.is_ok() {
-            self.observer.record(self.kind, self.text.clone());
+            self.event_store.record(self.kind, self.text.clone());
         }
         match result {
             Ok(()) if index.0 != 0 => {

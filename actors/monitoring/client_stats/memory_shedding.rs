@@ -57,7 +57,7 @@ pub(crate) async fn run(gateway: Arc<Gateway>) {
                     "memory: {text} `quorate top` shows what clients hold"
                 );
             }
-            view.observer.record(timeline::MEMORY, text);
+            view.event_store.record(timeline::MEMORY, text);
             gateway.metrics.connections_shed.inc_by(chosen.len() as u64);
             view.memory()
                 .pressure

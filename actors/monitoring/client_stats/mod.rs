@@ -11,7 +11,7 @@
 //! the one before it. A closed connection is added to the others of its host, token and program, so
 //! a program that connects for each request is seen too.
 //!
-//! Nothing is stored, and only `connection_owner` and `shedding` decide how a client is served.
+//! Nothing is stored, and only `connection_owner` and `memory_shedding` decide how a client is served.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;

@@ -1,5 +1,5 @@
 //! What has happened on a node: Raft's recent events for the web UI, and the [`timeline`] for
-//! operators. ObserverActor owns both.
+//! operators. EventStoreActor owns both.
 
 use std::collections::VecDeque;
 

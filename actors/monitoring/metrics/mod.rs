@@ -74,7 +74,7 @@ pub struct Metrics {
     slow_syncs: Counter,
     leases: Gauge,
     pub(crate) watch_lag: Gauge,
-    /// Published by ObserverActor.
+    /// Published by EventStoreActor.
     history: Arc<Published<History>>,
     /// Published by StateMachineActor.
     hashes: Arc<Published<past_samples::Hashes>>,
@@ -183,7 +183,7 @@ impl Metrics {
         self.hashes.update(|hashes| hashes.record(index, hash));
     }
 
-    /// Only ObserverActor calls this.
+    /// Only EventStoreActor calls this.
     pub(crate) fn extend_history(&self, node_status: &NodeStatus) {
         let (now, mut history) = (node_status.clock.now(), self.history.copy());
         history.growth.record(now, &node_status.raft());

@@ -35,13 +35,13 @@ pub fn store_in_ping(payload: &[u8]) -> Option<StoreId> {
 impl NodeStatus {
     /// Whether this node has recorded a disk of that member.
     pub fn has_met(&self, member: &Member) -> bool {
-        self.directory.disks.get().contains_key(&(member.id, member.added))
+        self.metadata.disks.get().contains_key(&(member.id, member.added))
     }
 
     /// Asks a question about a peer.
     pub fn judge<T>(&self, ask: impl FnOnce(Own<'_>) -> T) -> T {
         let status = self.raft();
-        let disks = self.directory.disks.get();
+        let disks = self.metadata.disks.get();
         ask(Own { status: &status, disks: &disks, store: &self.shared.store_number() })
     }
 }
@@ -71,11 +71,10 @@ pub async fn admit(node_status: &NodeStatus, peer: Peer) -> Result<(), Refused> 
                 );
             }
             continue;
-        } else if store.is_missing_in_log() && node_status.directory.store.copy() != store.number()
-        {
-            node_status.directory.adopt(store.number()).await
+        } else if store.is_missing_in_log() && node_status.metadata.store.copy() != store.number() {
+            node_status.metadata.adopt(store.number()).await
         } else if let Some(added) = new_disk {
-            node_status.directory.remember((peer.disk.node, added), peer.disk.incarnation).await
+            node_status.metadata.remember((peer.disk.node, added), peer.disk.incarnation).await
         } else {
             return Ok(());
         };

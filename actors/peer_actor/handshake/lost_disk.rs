@@ -36,7 +36,7 @@ pub async fn stop_if_fenced(
         let why = quorate_core::start::founded_again(
             &hello.map_or("a member of etcd".to_owned(), |it| format!("node {}", it.from)),
         );
-        node_status.directory.write(Write::Fenced(why));
+        node_status.metadata.write(Write::Fenced(why));
         std::future::pending::<()>().await;
     }
 }

@@ -48,9 +48,9 @@ enum Contact {
 impl EventRecorder {
     pub(crate) fn new(node_status: &Arc<NodeStatus>) -> Self {
         let start = Event::about(EventKind::Starts, NodeId(0));
-        node_status.observer.add_event(Event { at: node_status.clock.now().0, ..start });
+        node_status.event_store.add_event(Event { at: node_status.clock.now().0, ..start });
         node_status
-            .observer
+            .event_store
             .record(timeline::NODE, timeline::started(node_status.node(), node_status.version()));
         Self {
             quota: (node_status.shared.capacities().own().quota_bytes, false),
@@ -97,7 +97,7 @@ impl EventRecorder {
         let before = self.followers.get_mut(&peer).map(|it| std::mem::replace(it, missed));
         if matches!(before, Some(Contact::Heard(_))) {
             let text = sentence(&[self.node_status.node().0], &Event::about(EventKind::Lost, peer));
-            self.node_status.observer.record(timeline::NODE, text);
+            self.node_status.event_store.record(timeline::NODE, text);
         }
         self.add(EventKind::Lost, peer, None);
     }
@@ -213,9 +213,11 @@ impl EventRecorder {
             _ => None,
         };
         if let Some(kind) = kind {
-            self.node_status.observer.record(kind, sentence(&[self.node_status.node().0], &event));
+            self.node_status
+                .event_store
+                .record(kind, sentence(&[self.node_status.node().0], &event));
         }
-        self.node_status.observer.add_event(event);
+        self.node_status.event_store.add_event(event);
     }
 
     fn add(&self, what: EventKind, other: NodeId, since: Option<Moment>) {

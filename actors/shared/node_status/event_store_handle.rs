@@ -1,4 +1,4 @@
-//! How other threads use ObserverActor. A report never waits: if the mailbox is full, it is dropped.
+//! How other threads use EventStoreActor. A report never waits: if the mailbox is full, it is dropped.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ const MAILBOX: usize = 4_096;
 /// How long a question waits for the actor.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A message to ObserverActor. A question is answered after all earlier reports.
+/// A message to EventStoreActor. A question is answered after all earlier reports.
 #[derive(Debug)]
 pub(crate) enum Message {
     Event(Event),
@@ -25,7 +25,7 @@ pub(crate) enum Message {
     TakeUnsaved { wants_all: bool, reply: std::sync::mpsc::Sender<Unsaved> },
 }
 
-/// The answer to [`Observer::recall`].
+/// The answer to [`EventStore::recall`].
 #[derive(Debug, Default)]
 pub struct Past {
     /// Raft's events.
@@ -36,15 +36,15 @@ pub struct Past {
     pub backup_ms: Option<u64>,
 }
 
-/// A handle to ObserverActor.
+/// A handle to EventStoreActor.
 #[derive(Clone, Debug)]
-pub struct Observer {
+pub struct EventStore {
     messages: mpsc::Sender<Message>,
     /// When each current alarm began.
     pub(crate) alarms: Arc<Published<BTreeMap<String, u64>>>,
 }
 
-impl Observer {
+impl EventStore {
     /// Returns the handle and the actor's mailbox.
     pub(crate) fn new() -> (Self, mpsc::Receiver<Message>) {
         let (messages, mailbox) = mpsc::channel(MAILBOX);

@@ -9,7 +9,7 @@ use quorate_protocol::types::{Moment, NodeId};
 use quorate_raft::Message;
 use quorate_sync::Published;
 
-use super::metadata_handle::{Directory, Write};
+use super::metadata_handle::{Metadata, Write};
 use crate::runtime::logging::Repeated;
 use crate::runtime::{log_target, tasks};
 
@@ -42,16 +42,16 @@ pub struct Gate {
 #[derive(Clone, Debug)]
 struct Progress {
     founding: Founding,
-    directory: Directory,
+    metadata: Metadata,
     since: Moment,
     decision: FoundingDecision,
 }
 
 impl Gate {
     /// Closes the gate; called before any connection is made.
-    pub(crate) fn close(&self, now: Moment, founding: Founding, directory: Directory) {
+    pub(crate) fn close(&self, now: Moment, founding: Founding, metadata: Metadata) {
         let decision = founding.decision(now);
-        self.state.set(Some(Progress { founding, directory, since: now, decision }));
+        self.state.set(Some(Progress { founding, metadata, since: now, decision }));
         self.closed.store(true, Ordering::SeqCst);
     }
 
@@ -80,7 +80,7 @@ impl Gate {
         let is_known = founding.refused_by().contains(&peer);
         founding.answered(now, peer, answer);
         if !is_known && founding.refused_by().contains(&peer) {
-            state.directory.write(Write::RefusedBy(founding.refused_by().clone()));
+            state.metadata.write(Write::RefusedBy(founding.refused_by().clone()));
         }
         let decision = founding.decision(now);
         if matches!(decision, FoundingDecision::End(_))
@@ -89,7 +89,7 @@ impl Gate {
             state.decision = decision;
             self.closed.store(true, Ordering::SeqCst);
             let why = format!("node {peer} refuses this node: {why}");
-            tasks::spawn(end(state.directory.clone(), why));
+            tasks::spawn(end(state.metadata.clone(), why));
         }
         self.reconsider(now, &mut state);
         self.state.set(Some(state));
@@ -111,7 +111,7 @@ impl Gate {
         state.decision = state.founding.decision(now);
         let sentence = state.sentence();
         if let FoundingDecision::Begin { without } = &state.decision {
-            state.directory.write(Write::Begun);
+            state.metadata.write(Write::Begun);
             self.closed.store(false, Ordering::SeqCst);
             let level = if without.is_empty() { log::Level::Info } else { log::Level::Warn };
             log::log!(target: log_target::FIRST_START, level, "node: {sentence}");
@@ -159,9 +159,9 @@ impl Progress {
     }
 }
 
-async fn end(directory: Directory, why: String) {
+async fn end(metadata: Metadata, why: String) {
     tokio::time::sleep(LINGER).await;
-    directory.write(Write::Halt(why));
+    metadata.write(Write::Halt(why));
 }
 
 fn named(nodes: &[NodeId]) -> String {

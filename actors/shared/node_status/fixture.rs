@@ -9,8 +9,8 @@ use quorate_state::kv::MemoryFiles;
 
 use crate::runtime::clock::Clock;
 use crate::shared::node_status::NodeStatus;
-use crate::shared::node_status::event_store_handle::Observer;
-use crate::shared::node_status::metadata_handle::Directory;
+use crate::shared::node_status::event_store_handle::EventStore;
+use crate::shared::node_status::metadata_handle::Metadata;
 use crate::shared::node_status::space::Space;
 
 #[derive(Debug)]
@@ -31,9 +31,9 @@ pub(crate) fn node_status(free: u64, reserve: u64) -> Arc<NodeStatus> {
     let settings = crate::shared::settings::fixture::settings(1, None);
     let node = raft::Node::new(settings.raft.clone(), raft::Boot::default(), Moment(0));
     let space = Space::new(Box::new(Free(free)), Arc::new(MemoryFiles::default()), reserve);
-    let (observer, directory) =
-        (Observer::new().0, Directory::new([].into(), Default::default()).0);
+    let (event_store, metadata) =
+        (EventStore::new().0, Metadata::new([].into(), Default::default()).0);
     let node_status =
-        NodeStatus::new(Clock::start(), &settings, node.status(), space, observer, directory);
+        NodeStatus::new(Clock::start(), &settings, node.status(), space, event_store, metadata);
     Arc::new(node_status)
 }

@@ -55,7 +55,7 @@ impl SavedLevels {
         Self {
             common: node_status.shared.levels().common(),
             used: V0_1,
-            store: node_status.directory.store.copy(),
+            store: node_status.metadata.store.copy(),
         }
     }
 
@@ -67,15 +67,15 @@ impl SavedLevels {
     pub(crate) fn follow(&mut self, node_status: &NodeStatus) {
         let AppliedSummary { used_level: used, store, .. } = node_status.shared.applied_summary();
         if store.is_known() && std::mem::replace(&mut self.store, store) != store {
-            node_status.directory.write(Write::Store { number: store, done: None });
+            node_status.metadata.write(Write::Store { number: store, done: None });
         }
         if used > self.used {
             self.used = used;
-            node_status.directory.write(Write::RequiredLevel(used));
+            node_status.metadata.write(Write::RequiredLevel(used));
         }
         let common = node_status.shared.levels().common();
         if std::mem::replace(&mut self.common, common) != common {
-            node_status.directory.write(Write::CommonLevel(common));
+            node_status.metadata.write(Write::CommonLevel(common));
         }
     }
 }

@@ -40,7 +40,7 @@ pub(crate) enum Write {
 
 /// A handle to MetadataActor.
 #[derive(Clone, Debug)]
-pub(crate) struct Directory {
+pub(crate) struct Metadata {
     /// A disk appears here only once its record is durable.
     pub(crate) disks: Arc<Published<KnownDisks>>,
     /// The recorded number of the store.
@@ -49,7 +49,7 @@ pub(crate) struct Directory {
     turns: Arc<Semaphore>,
 }
 
-impl Directory {
+impl Metadata {
     /// Returns the handle and the actor's mailbox.
     pub(crate) fn new(disks: KnownDisks, store: StoreId) -> (Self, mpsc::UnboundedReceiver<Write>) {
         let (writes, mailbox) = mpsc::unbounded_channel();

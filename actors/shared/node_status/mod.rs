@@ -6,8 +6,8 @@
 //! | Raft's thread | Raft's status, `leadership`, `peers`, `first_start` |
 //! | StateMachineActor | the state's applied summary |
 //! | SnapshotActor | `transfers` |
-//! | MetadataActor | `directory` |
-//! | ObserverActor | `observer` |
+//! | MetadataActor | `metadata` |
+//! | EventStoreActor | `event_store` |
 //! | the thread that measures each | `space`, `findings`, `latencies`, the members' levels and capacities |
 //!
 //! Raft's status may be a few milliseconds old here, so use it only for decisions that the replica
@@ -37,7 +37,6 @@ pub mod cluster_conflicts;
 pub mod duplicate_members;
 pub(crate) mod event_recorder;
 pub mod event_store_handle;
-pub mod level_exchange;
 pub mod first_start;
 #[cfg(test)]
 pub(crate) mod fixture;
@@ -45,6 +44,7 @@ pub mod former_addresses;
 pub(crate) mod lag_tolerance;
 pub mod latencies;
 pub mod leadership;
+pub mod level_exchange;
 mod members;
 pub mod metadata_handle;
 pub mod peer_links;
@@ -56,11 +56,11 @@ pub mod shutdown_stage;
 pub mod space;
 mod verify_copy;
 
-use event_store_handle::Observer;
+use event_store_handle::EventStore;
 use first_start::Gate;
 use latencies::Latencies;
 pub use members::MembershipStatus;
-use metadata_handle::Directory;
+use metadata_handle::Metadata;
 use peer_links::{ReturnPaths, RoundTrips};
 pub use readiness::{Check, LOGINS_AWAITED, STATE_HANGS};
 pub use report::ClusterTime;
@@ -94,9 +94,9 @@ pub struct NodeStatus {
     /// The node's certificates.
     pub tls: Tls,
     /// The way to the events and the timeline.
-    pub observer: Observer,
+    pub event_store: EventStore,
     /// The way to the small files of the data directory.
-    pub(crate) directory: Directory,
+    pub(crate) metadata: Metadata,
     /// Recent latencies of writes and log syncs.
     pub latencies: Latencies,
     /// Until this moment the node counts as caught up, even if it lags a little.
@@ -151,8 +151,8 @@ impl NodeStatus {
         settings: &Settings,
         raft: Status,
         space: Space,
-        observer: Observer,
-        directory: Directory,
+        event_store: EventStore,
+        metadata: Metadata,
     ) -> Self {
         let capacities = Capacities::new(settings.id, settings.room.capacity, settings.room.policy);
         Self {
@@ -166,8 +166,8 @@ impl NodeStatus {
             shutdown_stage: shutdown_stage::ShutdownStage::default(),
             findings: self_check_results::SharedFindings::default(),
             tls: settings.tls.clone(),
-            observer,
-            directory,
+            event_store,
+            metadata,
             latencies: Latencies::default(),
             keeps_up_until: AtomicU64::new(0),
             scrub_thread: OnceLock::new(),
@@ -269,7 +269,7 @@ impl NodeStatus {
 
     /// Notes that a client has received the end of a backup of this revision.
     pub fn note_backup(&self, revision: u64) {
-        self.observer
+        self.event_store
             .record(timeline::BACKUP, format!("A backup of revision {revision} was sent."));
         let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
         self.transfers.backed_up.store(now.as_secs(), Ordering::Relaxed);

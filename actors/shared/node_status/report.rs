@@ -76,12 +76,12 @@ impl NodeStatus {
             let causes = signs.causes();
             (signs.alarms(&causes), causes)
         });
-        let since = |alarm: &String| (alarm.clone(), self.observer.alarm_since(alarm));
+        let since = |alarm: &String| (alarm.clone(), self.event_store.alarm_since(alarm));
         let alarms_since = alarms.iter().map(since).collect();
         // Without a store of its own, the node was refused for another reason, such as its history.
         let mut other_stores = self.peers.conflicts.other_stores();
         other_stores.retain(|_| mark.store.is_known());
-        let never_met = self.directory.never_met(&self.raft());
+        let never_met = self.metadata.never_met(&self.raft());
         let archives = self.findings.get().archives.rows(unix_ms());
         client::Status {
             archives,

@@ -1,4 +1,4 @@
-//! The arguments of `member`, `leader`, `backup`, `restore` and `recover`.
+//! The arguments of `member` and `leader`.
 
 use clap::{Args, Subcommand};
 

@@ -18,7 +18,7 @@ use crate::cli::cluster::status::{admitted, ask_all, leader};
 use crate::cli::shared::config_file::{BUILT_IN_DATA, is_built_in, load};
 use crate::cli::shared::output::{Failed, exit, print_line};
 use crate::cli::shared::stderr::{Lines, say};
-use crate::cli::shared::{tls_and_token, file_modes};
+use crate::cli::shared::{file_modes, tls_and_token};
 use crate::config::Config;
 
 /// How long to wait for a leader before printing a warning.

@@ -14,8 +14,8 @@ use quorate_tools::{Cause, Error};
 use serde_json::json;
 
 use crate::cli::args::{Common, MigrateArgs};
-use crate::cli::shared::tls_and_token::of_files;
 use crate::cli::shared::output::{Failed, print_line};
+use crate::cli::shared::tls_and_token::of_files;
 use crate::cli::shared::{connect, signals};
 use crate::config::address_of;
 

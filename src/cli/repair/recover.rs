@@ -8,7 +8,7 @@ use crate::cli::cluster::status::{Answer, Survey};
 use crate::cli::repair::backup::{begin, line, write};
 use crate::cli::shared::config_file::found_config;
 use crate::cli::shared::output::{Failed, exit, warn};
-use crate::cli::shared::{tls_and_token, connect};
+use crate::cli::shared::{connect, tls_and_token};
 
 /// Runs `quorate recover`.
 ///
@@ -51,7 +51,8 @@ pub fn recover(common: &Common, args: &RecoverArgs) -> Result<(), Failed> {
 }
 
 fn answers(common: &Common) -> Vec<NodeReport> {
-    let survey = tls_and_token::prepare(common).and_then(|()| connect::run(Survey::take_now(common)));
+    let survey =
+        tls_and_token::prepare(common).and_then(|()| connect::run(Survey::take_now(common)));
     let report = |Answer { address, status, runs, .. }| NodeReport { address, status, runs };
     survey.map(|survey| survey.answers.into_iter().map(report).collect()).unwrap_or_else(|failed| {
         warn(common.json(), &format!("running nodes were not compared: {}", failed.message));

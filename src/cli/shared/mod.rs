@@ -1,6 +1,5 @@
 //! Code that several commands use. Nothing here depends on a particular command.
 
-pub mod tls_and_token;
 pub(crate) mod client_log;
 pub(crate) mod config_file;
 pub mod confirm;
@@ -16,4 +15,5 @@ pub(crate) mod signals;
 pub mod stderr;
 pub mod suggestions;
 pub(crate) mod this_machine;
+pub mod tls_and_token;
 pub(crate) mod token_file;

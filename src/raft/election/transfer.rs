@@ -4,7 +4,7 @@
 //! unless the state machine is late and has no room for it.
 //!
 //! The leader picks the successor itself if a voter has a higher rank, or a transfer has no target.
-//! `priority` has the followers' side.
+//! `leadership_bids` has the followers' side.
 
 use std::cmp::Reverse;
 use std::time::Duration;

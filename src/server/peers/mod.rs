@@ -21,7 +21,7 @@ use quorate_actors::raft_actor::RaftActor;
 use quorate_actors::runtime::logging::Repeated;
 use quorate_actors::runtime::sockets::websocket_limits::{FrameLimit, guarded};
 use quorate_actors::runtime::tasks;
-use quorate_actors::shared::node_status::{NodeStatus, level_exchange, first_start};
+use quorate_actors::shared::node_status::{NodeStatus, first_start, level_exchange};
 use quorate_actors::shared::settings::{Settings, peer_frame_bytes};
 use quorate_core::handshake::{Disk, Peer};
 use quorate_core::wire::peer::{HANDSHAKE_BYTES, Handshake, decode_messages, encode_handshake};

@@ -150,7 +150,7 @@ impl Collector {
             let since = self.lock().states.get(&own).map_or(0, NodeState::last_event);
             if let Some(mut report) = self.0.reporter.report(ReportRequest::since(since)).await {
                 report.events =
-                    self.0.dialler.node_status.observer.recall(since, KEPT, None).await.events;
+                    self.0.dialler.node_status.event_store.recall(since, KEPT, None).await.events;
                 self.lock().states.entry(own).or_default().update(report, 0, 0);
             }
             if let Some(playground) = &self.0.playground {

@@ -1,9 +1,9 @@
 //! The web UI, which every node serves at `/ui/`.
 //!
 //! `report` describes one node, and `collector` gathers the reports of all nodes while a page is
-//! open. From them, `page_updates` builds the updates for a browser, `health` the headline, and `history` the
-//! account of the past. The browser's files are in `page/`, and the routes in `http/ui/`. `top` asks
-//! all nodes about their clients, for the page and for `quorate top`.
+//! open. From them, `page_updates` builds the updates for a browser, `health` the headline, and
+//! `history` the account of the past. The browser's files are in `page/`, and the routes in
+//! `http/ui/`. `query_nodes` asks all nodes about their clients, for the page and for `quorate top`.
 
 // `build.rs` uses this module. It is compiled here for its tests.
 #[cfg(test)]
@@ -13,8 +13,8 @@ mod first_reports;
 mod health;
 mod history;
 mod last_seen;
-mod page_updates;
 mod node_badges;
+mod page_updates;
 mod playground;
 mod query_nodes;
 mod report;

@@ -122,7 +122,7 @@ impl Reporter {
             None => None,
         };
         let Past { events, timeline, backup_ms } =
-            self.gateway.view.observer.recall(since, EVENTS, timeline_ms).await;
+            self.gateway.view.event_store.recall(since, EVENTS, timeline_ms).await;
         let status = self.gateway.figures();
         let view = &self.gateway.view;
         let metrics = &self.gateway.metrics;

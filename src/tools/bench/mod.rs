@@ -1,7 +1,7 @@
 //! Measures how many requests a second a cluster answers, and how long each of them takes.
 //!
 //! `load` runs a closed or open loop of the requests defined by `workload`, `keys` and `schedule`.
-//! `measurements` has the figures. `report` formats them with the machine's baseline (`machine`)
+//! `measurements` has the figures. `report` formats them with the machine's baseline (`hardware_probe`)
 //! and the nodes' resource use (`node_usage`). `docs/sizing.md` explains the output. Range
 //! operations and load from several machines are not supported.
 

@@ -88,7 +88,7 @@ impl Bootstrap {
         Ok(Some(Self { address: address.map(Into::into), peers, join, ..Self::new(cluster, id) }))
     }
 
-    /// This node's bootstrap with these members. If a restore would leave it out, it can only join.
+    /// How this node starts among these members. If a restore would leave it out, it can only join.
     pub(super) fn among(&self, membership: &Membership) -> Self {
         let mut bootstrap = Self::new(self.cluster.clone(), self.id);
         let members = restorable(membership);

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! flags, ETCD_*, --config-file ─► flag_set ─► flag_support: translated, ignored or refused
-//!                                   └───────► addresses, bootstrap, security, settings ─► config.toml
+//!                                   └───────► addresses, bootstrap, *_flags, settings ─► config.toml
 //! ```
 
 mod addresses;

@@ -9,7 +9,7 @@ use crate::cli::args::Common;
 use crate::cli::shared::config_file::load;
 use crate::cli::shared::connect::http_get;
 use crate::cli::shared::output::{Failed, exit};
-use crate::cli::shared::{tls_and_token, this_machine};
+use crate::cli::shared::{this_machine, tls_and_token};
 
 /// Asks this machine's node for `/healthz`. Every failure has exit code 1, as engines expect.
 pub(super) fn check(common: &Common, id: Option<u64>) -> Result<(), Failed> {

@@ -20,7 +20,7 @@ use crate::cli::shared::config_file::load_for;
 use crate::cli::shared::connect::{self, addresses};
 use crate::cli::shared::output::{Failed, exit};
 use crate::cli::shared::signals::Stop;
-use crate::cli::shared::{tls_and_token, this_machine};
+use crate::cli::shared::{this_machine, tls_and_token};
 use crate::config::{Config, Node, Warning};
 use reload::Reloads;
 

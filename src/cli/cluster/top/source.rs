@@ -9,10 +9,10 @@ use quorate_tools::http::refusal::{Refusal, leaves_doubt, plain};
 use ureq::{Agent, Error, RequestBuilder};
 
 use crate::cli::args::Common;
-use crate::cli::shared::tls_and_token;
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
 use crate::cli::shared::connect::{http_agent, refused, shows_token};
 use crate::cli::shared::output::{Failed, exit};
+use crate::cli::shared::tls_and_token;
 
 /// The program name under which this command appears in the list of clients.
 const PROGRAM: &str = concat!("quorate-top/", env!("CARGO_PKG_VERSION"));

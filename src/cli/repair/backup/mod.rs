@@ -28,12 +28,12 @@ use serde_json::json;
 
 use crate::cli::args::{BackupCommand, BackupFormat, Common, Identity, Then};
 use crate::cli::cluster::status::{Survey, admitted};
-use crate::cli::shared::tls_and_token;
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
 use crate::cli::shared::connect::refused;
 use crate::cli::shared::out_file::OutFile;
 use crate::cli::shared::output::{Failed, exit, print_line};
 use crate::cli::shared::stderr::say;
+use crate::cli::shared::tls_and_token;
 
 /// Runs `quorate backup`.
 ///

@@ -12,9 +12,9 @@ use quorate_tools::http::refusal::plain;
 use ureq::{Agent, RequestBuilder};
 
 use super::not_sent;
-use crate::cli::shared::tls_and_token;
 use crate::cli::shared::connect::http::percent;
 use crate::cli::shared::connect::shows_token;
+use crate::cli::shared::tls_and_token;
 
 /// An entry may be far larger than a node's usual answer.
 const ANSWER_BYTES: u64 = 1 << 30;

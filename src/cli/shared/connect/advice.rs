@@ -6,9 +6,9 @@ use std::path::Path;
 use quorate_tools::files::LOCAL_CONFIG;
 
 use crate::cli::args::Common;
-use crate::cli::shared::tls_and_token;
 use crate::cli::shared::config_file::is_there;
 use crate::cli::shared::output::{Failed, exit};
+use crate::cli::shared::tls_and_token;
 
 /// The variables that people set in place of `QUORATE_ENDPOINTS`.
 const UNREAD: [&str; 3] = ["ETCDCTL_ENDPOINTS", "QUORATE_ENDPOINT", "QUORATE_ADDR"];

@@ -13,9 +13,9 @@ use ureq::{Agent, RequestBuilder};
 use super::cluster_filter::ClusterFilter;
 use super::{http_agent, shows_token};
 use crate::cli::args::Common;
-use crate::cli::shared::tls_and_token;
 use crate::cli::shared::connect::refused;
 use crate::cli::shared::output::{Failed, exit};
+use crate::cli::shared::tls_and_token;
 
 /// The most requests in a chain of redirects, which grows while leaders change.
 const MOST_HOPS: usize = 5;

@@ -18,10 +18,10 @@ use ureq::typestate::WithoutBody;
 use ureq::{Agent, RequestBuilder};
 
 use crate::cli::args::{Common, Escapes};
-use crate::cli::shared::tls_and_token;
 use crate::cli::shared::config_file::{is_there, load};
 use crate::cli::shared::output::{Failed, exit, unescape};
 use crate::cli::shared::stderr::say;
+use crate::cli::shared::tls_and_token;
 use crate::config::address_of;
 
 mod advice;
@@ -288,5 +288,8 @@ pub(crate) fn grpc(
 pub(crate) fn copy_target(common: &Common) -> Result<Target, Failed> {
     let (endpoints, name) = target(common)?;
     let login = Login::Token(tls_and_token::token_for);
-    Ok(Target { client: grpc(common, "Quorate", (endpoints, tls_and_token::security()), login), name })
+    Ok(Target {
+        client: grpc(common, "Quorate", (endpoints, tls_and_token::security()), login),
+        name,
+    })
 }

@@ -15,11 +15,11 @@ use quorate_actors::monitoring::metrics::Timer;
 use quorate_etcd::{Code, Error};
 use tokio::time::{Instant, timeout_at};
 
+use super::message_reader::Requests;
+use super::message_writer::Responses;
 use super::metadata::{Metadata, is_grpc};
 use super::non_grpc_requests::{self, Web};
-use super::message_reader::Requests;
 use super::response_bytes::Piece;
-use super::message_writer::Responses;
 use super::retry_elsewhere::{Elsewhere, TRY_ANOTHER};
 use super::unread_requests::Intake;
 use super::unsent_responses::Backlog;

@@ -19,9 +19,9 @@ use crate::http::{acked, idempotency, meter};
 
 mod body;
 mod chunked;
+mod object_splitter;
 mod probes;
 mod routes;
-mod object_splitter;
 mod streams;
 mod unary;
 mod websocket;

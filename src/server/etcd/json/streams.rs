@@ -7,7 +7,7 @@ use actix_web::{HttpRequest, HttpResponse, web};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_etcd::{Code, Error, json};
 
-use super::{chunked, credentials, refusal, object_splitter};
+use super::{chunked, credentials, object_splitter, refusal};
 use crate::accept::hangup::hangup;
 use crate::etcd::call::nearest_code;
 use crate::etcd::method::{Method, Streaming};

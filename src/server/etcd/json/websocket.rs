@@ -85,8 +85,9 @@ fn responses(
     match handler {
         Handler::Stream(handler) => {
             timer.finish(call.as_ref().err().map(nearest_code));
-            let responses =
-                call.map(|call| handler(call, Encoding::Json, object_splitter::requests(&api, requests)));
+            let responses = call.map(|call| {
+                handler(call, Encoding::Json, object_splitter::requests(&api, requests))
+            });
             let responses = stream::iter([responses]).try_flatten();
             responses.map(move |response| streams::line(&api, response)).boxed_local()
         }

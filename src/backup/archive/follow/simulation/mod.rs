@@ -1,4 +1,4 @@
-//! Runs real archivers by a seed, against a simulated cluster, clock and storage. `claims` checks
+//! Runs real archivers by a seed, against a simulated cluster, clock and storage. `invariants` checks
 //! them.
 //!
 //! `QUORATE_SEEDS=100..200 cargo test -p quorate-backup simulation -- --ignored` runs other seeds.
