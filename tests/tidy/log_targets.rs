@@ -8,7 +8,7 @@ use crate::{all, read};
 fn module_path(file: &str) -> Option<String> {
     let path = file.strip_suffix(".rs")?.trim_end_matches("/mod").trim_end_matches("/lib");
     let path = match path.split_once('/') {
-        Some(("src", rest)) if rest.starts_with("cli") => format!("quorate/{rest}"),
+        Some(("src", rest)) if rest.starts_with("cli/") => format!("quorate/{rest}"),
         Some(("src", rest)) => format!("quorate_{rest}"),
         _ => format!("quorate_{path}"),
     };
