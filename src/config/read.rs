@@ -53,7 +53,10 @@ impl RawConfig {
     /// Parses the file.
     pub(super) fn file(&mut self, source: &Source<'_>) {
         let (table, errors) = DeTable::parse_recoverable(source.text);
-        for error in errors {
+        // With single brackets, each key of a later node is also a duplicate, which hides the cause.
+        let is_misspelt = source.text.lines().any(|line| line.trim() == "[node]")
+            && table.get_ref().get("node").is_some_and(|it| it.get_ref().is_table());
+        for error in errors.into_iter().filter(|_| !is_misspelt) {
             let span = error.span().unwrap_or(0..0);
             let problem =
                 source.with_excerpt(&span, "not TOML".to_owned(), error.message().to_owned());

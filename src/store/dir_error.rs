@@ -23,7 +23,7 @@ pub enum DataDirError {
     /// The target directory of a restore is not empty.
     #[error(
         "data directory {path} is not empty: a backup is restored into new directories only. Nothing \
-         was changed"
+         was changed. To replace its store, stop the node and move the directory aside"
     )]
     NotEmpty {
         /// The directory.

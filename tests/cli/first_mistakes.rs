@@ -78,6 +78,7 @@ fn a_command_that_reaches_no_node_says_what_to_start_or_to_check() {
     for (arguments, code, hint) in [
         ("get a", 69, "`quorate cluster`"),
         ("status", 69, "`quorate cluster`"),
+        ("backup save all.backup", 69, "--stale"),
         ("leader", 69, "`quorate doctor`"),
         ("--config new.toml node --id 1", 78, "`quorate config init`"),
         ("put a=b", 2, "space between the key and the value"),
@@ -104,6 +105,9 @@ fn a_misplaced_setting_is_sent_to_its_section() {
         std::fs::write(folder.path().join("config.toml"), format!("[cluster]\n{lines}\n")).unwrap();
         assert_hint(folder.path(), "config check", 78, hint);
     }
+    std::fs::write(folder.path().join("config.toml"), "[node]\nid = 1\n[node]\nid = 2\n").unwrap();
+    let answer = assert_hint(folder.path(), "config check", 78, "use two brackets");
+    assert!(!answer.err.contains("duplicate"), "{}", answer.err);
 }
 
 #[tokio::test]
@@ -134,11 +138,17 @@ async fn a_mistake_at_a_running_node_gets_advice_that_works() {
     assert!(!typed(folder, &patient("range a/ --quiet")).err.contains("--prefix"));
     assert_hint(folder, &patient("lock n --ttl 1h -- 'echo hi'"), 74, "-- sh -c 'COMMAND'");
     assert_eq!(typed(folder, &patient("lock m --ttl 1h -- sh -c 'echo hi'")).success(), "hi\n");
+    assert_hint(folder, &patient("member remove 9"), 2, "n9 is not a member");
+    let recover = format!("recover --from '{}' --out all.backup", cluster.data_dir(1).display());
+    assert_hint(folder, &recover, 73, "quorate backup save FILE --stale");
+    typed(folder, &patient("backup save FILE --stale")).success();
+    assert_hint(folder, "restore FILE --single-node", 65, "move the directory aside");
 
     let get = |path: &str| http(cluster.endpoint(1), &format!("GET {path}"), b"").unwrap();
     for path in ["/", "/v2/keys/b", "/b", "/status"] {
         let (status, body) = get(path);
-        assert!(status == 404 && body.contains("/ui/") && body.contains("/v1/kv/KEY"), "{body}");
+        let named = ["/ui/", "/v1/kv/KEY", "/v1/session"].map(|path| body.contains(path));
+        assert_eq!((status, named), (404, [true; 3]), "{body}");
     }
     for path in ["/ui/", "/v1/kv/b", "/v1/status"] {
         assert_eq!(get(path).0, 200, "{path}");

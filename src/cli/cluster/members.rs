@@ -307,6 +307,9 @@ async fn preview(common: &Common, id: NodeId) -> Result<(), Failed> {
     if let Some(split) = &health.split {
         say(split);
     }
+    if !health.members.is_empty() && health.members.iter().all(|it| it.member.id != id) {
+        say(format_args!("n{id} is not a member: see `quorate members`"));
+    }
     let after = || health.members.iter().filter(|it| it.votes && it.member.id != id);
     let voters = after().count();
     let needed = quorum(voters);

@@ -1,5 +1,6 @@
 //! `recover`: makes a backup from the data directory of a node that survived its cluster.
 
+use quorate_store::data_dir::DataDirError;
 use quorate_tools::offline::unusable;
 use quorate_tools::recover::{self, NodeReport, OtherNodes, Recovered};
 
@@ -16,7 +17,7 @@ use crate::cli::shared::{connect, tls_and_token};
 /// If the directory is in use or holds no state, or if another node has a longer log. If damage has
 /// cost data, it writes the backup and then fails, so that no script restores it unnoticed.
 pub fn recover(common: &Common, args: &RecoverArgs) -> Result<(), Failed> {
-    let data = recover::open(common, &args.from).map_err(|error| unusable(&error))?;
+    let data = recover::open(common, &args.from).map_err(|error| not_opened(&error))?;
     let out = begin(common, &args.out)?;
     let others = (!args.force).then(|| {
         let config = found_config(common).filter(|config| config.cluster.name == data.cluster());
@@ -58,4 +59,16 @@ fn answers(common: &Common) -> Vec<NodeReport> {
         warn(common.json(), &format!("running nodes were not compared: {}", failed.message));
         Vec::new()
     })
+}
+
+fn not_opened(error: &DataDirError) -> quorate_tools::Error {
+    let mut failure = unusable(error);
+    if let DataDirError::InUse { path, holder } = error {
+        failure.message = format!(
+            "data directory {path} is in use by process {}. Stop that node first, or ask the running \
+             nodes: quorate backup save FILE --stale",
+            holder.process
+        );
+    }
+    failure
 }

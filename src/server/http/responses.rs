@@ -91,7 +91,7 @@ pub(super) async fn no_path(keys: bool, page: bool) -> HttpResponse {
 pub(crate) fn signpost(keys: bool, page: bool) -> String {
     let keys = if keys { ", /v1/kv/KEY for a key" } else { "" };
     let page = if page { ", or /ui/ in a browser" } else { "" };
-    format!("try /v1/status{keys}{page}")
+    format!("try /v1/status, /v1/session for a websocket{keys}{page}")
 }
 
 /// The response if too many connections are open. It closes the connection.

@@ -38,6 +38,13 @@ fn swapped_columns_and_a_title_are_refused_before_any_write() {
         shell.write("FILE", table);
         shell.refused("quorate import --header FILE", cause);
     }
+    for (table, cause) in [
+        ("value\tkey\n1\ta\n", "values would become keys"),
+        ("b\t1\n\u{feff}c\t2\n", "JOINED:2: the line begins with a byte order mark"),
+    ] {
+        shell.write("JOINED", table);
+        shell.refused("quorate import JOINED", cause);
+    }
     shell.ok(advice);
     assert_eq!(shell.ok("quorate range"), "a\t1\n");
 }
@@ -53,6 +60,8 @@ fn a_doubtful_header_gets_a_warning() {
         ("--header", "key\tvalue\na\t1\nkey\tvalue\n", "FILE:3: \"key\" is treated"),
         ("", "Settings\t\nkey\tvalue\n", "any title above"),
         ("", "\nkey\tvalue\n", "--header skips"),
+        ("--plain", "value\tkey\n", "ordinary record"),
+        ("", "a \t1\n", "spaces around a key"),
     ] {
         shell.write("FILE", table);
         let said = shell.ok(&format!("quorate import {options} FILE"));

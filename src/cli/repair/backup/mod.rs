@@ -176,8 +176,9 @@ fn save(
             }
         }
     }
-    let text =
-        format!("no backup, nothing was saved: no node provided one ({})", errors.join("; "));
+    let errors = errors.join("; ");
+    let advice = if is_stale { "" } else { ". Without a quorum, --stale saves what one node has" };
+    let text = format!("no backup, nothing was saved: no node provided one ({errors}){advice}");
     Err(refusal.unwrap_or_else(|| Failed::new(exit::UNREACHABLE, "unreachable", text)))
 }
 

@@ -6,6 +6,7 @@
 use quorate_tools::text::escape;
 
 use super::Record;
+use super::tsv::Cells;
 
 const KEY_NAMES: [&str; 7] = ["key", "keys", "name", "id", "path", "setting", "parameter"];
 const VALUE_NAMES: [&str; 6] = ["value", "values", "content", "wert", "valeur", "valor"];
@@ -33,12 +34,7 @@ impl Header {
         let first = escape(bare(cells.first().copied().unwrap_or_default()));
         let doubt = match cells[..] {
             [key, value] if are_names(key, value) => return Ok(None),
-            [value, key, ..] if are_names(key, value) => {
-                return Err(format!(
-                    "the first column is \"{first}\", so values would become keys: put the column \
-                     of the keys first"
-                ));
-            }
+            [value, key, ..] if are_names(key, value) => return Err(swapped(value)),
             [_, _] => format!("the keys are taken from the column \"{first}\""),
             [_] => "it has one cell, like a title. The next line is taken as a record".to_owned(),
             _ => format!("it has {} columns, not two. The keys are in \"{first}\"", cells.len()),
@@ -48,8 +44,12 @@ impl Header {
     }
 
     /// Checks a record that begins on this line.
-    pub(super) fn check(&mut self, Record { key, value }: &Record, line: u64) -> HeaderCheck {
+    pub(super) fn check(&mut self, record: &Record, line: u64, cells: Cells) -> HeaderCheck {
+        let Record { key, value } = record;
         self.rows += 1;
+        if self.rows == 1 && cells != Cells::Plain && are_names(value, key) {
+            return Err(format!("{}. If the line is a record, use --plain", swapped(key)));
+        }
         let is_header = are_names(key, value) || are_names(value, key);
         if is_header && self.may_be_title && self.rows <= TITLE_ROWS + 1 {
             return Err(format!(
@@ -73,6 +73,13 @@ impl Header {
         }
         error.to_owned()
     }
+}
+
+fn swapped(first: &[u8]) -> String {
+    format!(
+        "the first column is \"{}\", so values would become keys: put the column of the keys first",
+        escape(bare(first))
+    )
 }
 
 fn are_names(key: &[u8], value: &[u8]) -> bool {

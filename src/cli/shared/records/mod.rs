@@ -266,7 +266,7 @@ impl Records {
         let row = self.row(line)?;
         let record = tsv::record(&row, self.cells);
         let record = record.map_err(|what| self.wrong(&self.header.explain(&row, &what)))?;
-        let check = self.header.check(&record, first);
+        let check = self.header.check(&record, first, self.cells);
         self.report(check)?;
         if self.cells == Cells::Undecided && !self.quiet {
             tsv::doubts(&record).into_iter().for_each(|doubt| self.remark(doubt));

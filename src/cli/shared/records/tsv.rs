@@ -26,6 +26,11 @@ pub(super) fn record(line: &[u8], cells: Cells) -> Result<Record, String> {
                     with --quoted";
         return Err(text.to_owned());
     }
+    if cells != Cells::Plain && line.starts_with("\u{feff}".as_bytes()) {
+        let text = "the line begins with a byte order mark, which would become a part of its key. \
+                    If files were joined, import them one by one";
+        return Err(text.to_owned());
+    }
     if cells == Cells::Quoted {
         return quoted(line);
     }
@@ -70,6 +75,9 @@ pub(super) fn doubts(record: &Record) -> Vec<&'static str> {
             "bytes that are not valid UTF-8 are stored as they are (--plain hides this warning). For Windows text: \
              iconv -f WINDOWS-1252 -t UTF-8 FILE | quorate import",
         );
+    }
+    if record.key.trim_ascii().len() < record.key.len() {
+        doubts.push("the spaces around a key are a part of it (--plain hides this warning)");
     }
     if record.value.contains(&b'\t') {
         doubts.push("everything after the first tab is the value, further tabs too (--plain hides this warning)");
