@@ -140,4 +140,6 @@ fn config_check_warns_of_limits_that_cannot_fit() {
         checked.err
     );
     assert!(cluster.quorate(&["config", "check", "--json"]).success().contains("limits.watches"));
+    cluster.edit_config("watches = 30_000", "watches = 3_000");
+    assert_eq!(cluster.quorate(&["config", "check"]).err.matches("add up").count(), 0);
 }
