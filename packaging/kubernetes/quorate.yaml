@@ -15,6 +15,11 @@ spec:
     - from:
         - namespaceSelector:
             matchLabels: {quorate-client: "true"}
+        - podSelector:
+            matchLabels: {quorate-client: "true"}
+        # The pods of a chart that depends on this one.
+        - podSelector:
+            matchLabels: {app.kubernetes.io/instance: "quorate"}
       ports:
         - port: 7101
 
@@ -41,6 +46,8 @@ metadata:
   annotations: {helm.sh/resource-policy: keep}
 data:
   name: "quorate"
+  # A chart may depend on this one twice, under two aliases.
+  chart: "quorate"
 ---
 # Source: quorate/templates/config.yaml
 apiVersion: v1
@@ -116,6 +123,7 @@ spec:
   selector: {app.kubernetes.io/name: quorate}
   ports:
     - {name: client, port: 7101}
+    - {name: etcd, port: 2379, targetPort: 7101}
 
 ---
 # Source: quorate/templates/nodes.yaml
@@ -150,12 +158,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       topologySpreadConstraints:
         - {"labelSelector":{"matchLabels":{"app.kubernetes.io/name":"quorate"}},"maxSkew":1,"topologyKey":"topology.kubernetes.io/zone","whenUnsatisfiable":"ScheduleAnyway"}
-      affinity:
-        podAntiAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels: {app.kubernetes.io/name: quorate}
+        - {"labelSelector":{"matchLabels":{"app.kubernetes.io/name":"quorate"}},"maxSkew":1,"topologyKey":"kubernetes.io/hostname","whenUnsatisfiable":"DoNotSchedule"}
       containers:
         - name: quorate
           image: "registry.example/quorate:VERSION"
@@ -186,7 +189,7 @@ spec:
             - {name: probes, containerPort: 7301}
           resources:
             requests:
-              cpu: 500m
+              cpu: 250m
               memory: 1Gi
           volumeMounts:
             - {name: config, mountPath: /etc/quorate, readOnly: true}

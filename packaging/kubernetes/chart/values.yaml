@@ -5,9 +5,14 @@ size: 3
 image: registry.example/quorate:VERSION
 # Empty keeps the name of an existing installation, and gives a new one its own.
 clusterName: ""
+# Comes before the name of each object, and may be a template such as "{{ .Release.Name }}". Empty gives a
+# namespace's first release none, and a later one its own name. It cannot be changed later.
+prefix: ""
+# Makes the nodes' shared secret. A peer.secret in your own secret `quorate` takes precedence.
+generateSecret: true
 # The quota follows the memory limit, or the machine's memory without one.
 resources:
-  requests: {cpu: 500m, memory: 1Gi}
+  requests: {cpu: 250m, memory: 1Gi}
 storage:
   size: 10Gi
   # Empty for the default storage class.
@@ -23,6 +28,9 @@ nodeSelector: {}
 tolerations: []
 priorityClassName: ""
 podAnnotations: {}
+# spread: no machine gets a second node before each machine has one. Machines with a taint count too.
+# required: no machine ever gets two. preferred: the scheduler avoids that if it can.
+antiAffinity: spread
 # For the nodes. One without a labelSelector gets that of the nodes.
 topologySpreadConstraints:
   - {topologyKey: topology.kubernetes.io/zone, maxSkew: 1, whenUnsatisfiable: ScheduleAnyway}
@@ -49,6 +57,8 @@ archive:
   secret: ""
   # The name of your service account with an IAM role (eks.amazonaws.com/role-arn), instead of keys.
   serviceAccount: ""
+  # The bucket's region. On EKS, set it here and not in the secret.
+  region: ""
   keep: 7d
   # Public keys of age.
   encryptTo: []

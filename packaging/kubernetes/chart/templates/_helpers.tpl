@@ -1,37 +1,3 @@
-{{- define "quorate.metadata" -}}
-name: quorate
-namespace: {{ .Release.Namespace }}
-{{- end }}
-
-{{- /* A node refuses a volume with another cluster's name, so the name must never change. */}}
-{{- define "quorate.clusterName" -}}
-{{- $namespace := .Release.Namespace }}
-{{- $chosen := or (get .Values.settings "cluster.name") .Values.clusterName }}
-{{- $kept := lookup "v1" "ConfigMap" $namespace "quorate-name" }}
-{{- $secret := lookup "v1" "Secret" $namespace "quorate" }}
-{{- if and $chosen $kept (ne $chosen (($kept).data).name) }}
-  {{- fail (printf "the volumes belong to cluster %s. To begin another, delete them and the ConfigMap quorate-name" $kept.data.name) }}
-{{- else if $chosen }}
-  {{- $chosen }}
-{{- else if $kept }}
-  {{- $kept.data.name }}
-{{- else if include "quorate.isInstalled" . }}
-  {{- /* Up to 0.4.0, all installations had this name. */ -}}
-  quorate
-{{- else if $secret }}
-  {{- printf "%s-%s" (trunc 55 $namespace) (trunc 8 $secret.metadata.uid) }}
-{{- else }}
-  {{- $namespace }}
-{{- end }}
-{{- end }}
-
-{{- define "quorate.isInstalled" -}}
-{{- if lookup "v1" "ConfigMap" .Release.Namespace "quorate" }}yes{{ end }}
-{{- range (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "").items }}
-  {{- if hasPrefix "data-quorate-" .metadata.name }}yes{{ end }}
-{{- end }}
-{{- end }}
-
 {{- define "quorate.annotations" -}}
 annotations: {{ toJson (default dict .Values.podAnnotations) }}
 {{- end }}
@@ -59,6 +25,10 @@ securityContext:
 image: {{ quote .Values.image }}
 env:
   - {name: QUORATE_CONFIG, value: /etc/quorate/config.toml}
+  {{- /* EKS adds the cluster's own region under `env`, which would win over a secret's. */}}
+  {{- with (.Values.archive).region }}
+  - {name: AWS_REGION, value: {{ quote . }}}
+  {{- end }}
   {{- range $key, $value := .Values.settings }}
   - {name: {{ printf "QUORATE__%s" ($key | replace "." "__" | upper) | quote }}, value: {{ $value | replace "$" "$$" | quote }}}
   {{- end }}
@@ -79,15 +49,22 @@ securityContext:
   capabilities: {drop: [ALL]}
 {{- end }}
 
+{{- /* Of two files with one name, the later source's wins (kubernetes:pkg/volume/projected, collectData). */}}
 {{- define "quorate.configVolume" -}}
+{{- $name := include "quorate.name" . -}}
 - name: config
   projected:
     defaultMode: 0440
     sources:
-      - configMap: {name: quorate}
-      - secret: {name: quorate}
+      - configMap: {name: {{ $name }}}
+      {{- if .Values.generateSecret }}
+      - secret: {name: {{ $name }}-peer}
+      - secret: {name: {{ $name }}, optional: true}
+      {{- else }}
+      - secret: {name: {{ $name }}}
+      {{- end }}
       {{- if .Values.certManager.issuer }}
-      - secret: {name: quorate-tls}
+      - secret: {name: {{ $name }}-tls}
       {{- end }}
 {{- end }}
 

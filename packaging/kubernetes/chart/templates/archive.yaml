@@ -1,16 +1,17 @@
+{{- $prefix := include "quorate.prefix" . }}
 {{- if (.Values.archive).destination }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  name: archive
+  name: {{ $prefix }}archive
   namespace: {{ .Release.Namespace }}
 spec:
   replicas: {{ ternary 0 1 .Values.maintenance }}
   selector:
-    matchLabels: {app.kubernetes.io/name: quorate-backup, app.kubernetes.io/component: archive}
+    matchLabels: {app.kubernetes.io/name: {{ $prefix }}quorate-backup, app.kubernetes.io/component: archive}
   template:
     metadata:
-      labels: {app.kubernetes.io/name: quorate-backup, app.kubernetes.io/component: archive}
+      labels: {app.kubernetes.io/name: {{ $prefix }}quorate-backup, app.kubernetes.io/component: archive}
       {{- include "quorate.annotations" . | nindent 6 }}
     spec:
       {{- include "quorate.pod" . | nindent 6 }}

@@ -1,8 +1,9 @@
+{{- $prefix := include "quorate.prefix" . }}
 {{- if .Values.backup.schedule }}
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
-  name: backups
+  name: {{ $prefix }}backups
   namespace: {{ .Release.Namespace }}
   annotations: {helm.sh/resource-policy: keep}
 spec:
@@ -20,7 +21,7 @@ spec:
     spec:
       template:
         metadata:
-          labels: {app.kubernetes.io/name: quorate-backup}
+          labels: {app.kubernetes.io/name: {{ $prefix }}quorate-backup}
           {{- include "quorate.annotations" . | nindent 10 }}
         spec:
           {{- include "quorate.pod" . | nindent 10 }}
@@ -34,14 +35,14 @@ spec:
                 - {name: backups, mountPath: /mnt}
           volumes:
             {{- include "quorate.configVolume" . | nindent 12 }}
-            - {name: backups, persistentVolumeClaim: {claimName: backups}}
+            - {name: backups, persistentVolumeClaim: {claimName: {{ $prefix }}backups}}
 {{- if .Values.maintenance }}
 ---
 # Lets `kubectl exec` read the backups.
 apiVersion: v1
 kind: Pod
 metadata:
-  name: backups
+  name: {{ $prefix }}backups
   namespace: {{ .Release.Namespace }}
   {{- include "quorate.annotations" . | nindent 2 }}
 spec:
@@ -54,6 +55,6 @@ spec:
       volumeMounts:
         - {name: backups, mountPath: /mnt, readOnly: true}
   volumes:
-    - {name: backups, persistentVolumeClaim: {claimName: backups}}
+    - {name: backups, persistentVolumeClaim: {claimName: {{ $prefix }}backups}}
 {{- end }}
 {{- end }}

@@ -1,14 +1,18 @@
+{{- $prefix := include "quorate.prefix" . }}
 {{- $namespace := .Release.Namespace }}
+{{- $service := printf "%sclient.%s" $prefix $namespace }}
 {{- $name := include "quorate.clusterName" . }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: quorate-name
+  name: {{ $prefix }}quorate-name
   namespace: {{ $namespace }}
   # Like the volumes, the name outlives the release.
   annotations: {helm.sh/resource-policy: keep}
 data:
   name: {{ quote $name }}
+  # A chart may depend on this one twice, under two aliases.
+  chart: {{ quote .Chart.Name }}
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -24,7 +28,7 @@ data:
     first_start = "all"
 
     [http]
-    allowed_hosts = ["client", "client.{{ $namespace }}", "client.{{ $namespace }}.svc", "client.{{ $namespace }}.svc.cluster.local"]
+    allowed_hosts = ["{{ $prefix }}client", "{{ $service }}", "{{ $service }}.svc", "{{ $service }}.svc.cluster.local"]
 
     [metrics]
     address = "0.0.0.0:7301"
@@ -45,8 +49,8 @@ data:
     id = {{ add1 . }}
     client = "0.0.0.0:7101"
     peer = "0.0.0.0:7201"
-    client_advertise = "quorate-{{ . }}.nodes.{{ $namespace }}.svc:7101"
-    peer_advertise = "quorate-{{ . }}.nodes.{{ $namespace }}.svc:7201"
+    client_advertise = "{{ $prefix }}quorate-{{ . }}.{{ $prefix }}nodes.{{ $namespace }}.svc:7101"
+    peer_advertise = "{{ $prefix }}quorate-{{ . }}.{{ $prefix }}nodes.{{ $namespace }}.svc:7201"
     data_dir = "/var/lib/quorate"
     {{- if not $.Values.certManager.issuer }}
     insecure_listen = true

@@ -1,3 +1,4 @@
+{{- $prefix := include "quorate.prefix" . }}
 {{- if .Values.monitoring.enabled }}
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
@@ -6,7 +7,7 @@ metadata:
   labels: {{ toJson .Values.monitoring.labels }}
 spec:
   selector:
-    matchLabels: {app.kubernetes.io/name: quorate}
+    matchLabels: {app.kubernetes.io/name: {{ $prefix }}quorate}
   podMetricsEndpoints:
     - port: probes
       # A pod gets a new address at each start, and the alerts follow a node by this label.

@@ -1,19 +1,20 @@
+{{- $prefix := include "quorate.prefix" . }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   {{- include "quorate.metadata" . | nindent 2 }}
 spec:
-  serviceName: nodes
+  serviceName: {{ $prefix }}nodes
   # Changing this number does not change the members: use `quorate member`.
   replicas: {{ .Values.size }}
   # The default waits for the first pod to be ready, which takes a quorum.
   podManagementPolicy: Parallel
   minReadySeconds: 5
   selector:
-    matchLabels: {app.kubernetes.io/name: quorate}
+    matchLabels: {app.kubernetes.io/name: {{ $prefix }}quorate}
   template:
     metadata:
-      labels: {app.kubernetes.io/name: quorate}
+      labels: {app.kubernetes.io/name: {{ $prefix }}quorate}
       {{- include "quorate.annotations" . | nindent 6 }}
     spec:
       {{- include "quorate.pod" . | nindent 6 }}
@@ -21,17 +22,7 @@ spec:
       # Only a restore needs the archive.
       serviceAccountName: {{ ternary . "default" $.Values.maintenance | quote }}
       {{- end }}
-      {{- $nodes := dict "labelSelector" (dict "matchLabels" (dict "app.kubernetes.io/name" "quorate")) }}
-      topologySpreadConstraints:
-        {{- range .Values.topologySpreadConstraints }}
-        - {{ toJson (ternary . (merge (deepCopy .) $nodes) (hasKey . "labelSelector")) }}
-        {{- end }}
-      affinity:
-        podAntiAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels: {app.kubernetes.io/name: quorate}
+      {{- include "quorate.placement" . | nindent 6 }}
       containers:
         - name: quorate
           {{- include "quorate.container" . | nindent 10 }}
@@ -84,4 +75,4 @@ metadata:
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {app.kubernetes.io/name: quorate}
+    matchLabels: {app.kubernetes.io/name: {{ $prefix }}quorate}

@@ -1,13 +1,14 @@
+{{- $prefix := include "quorate.prefix" . }}
 apiVersion: v1
 kind: Service
 metadata:
-  name: nodes
+  name: {{ $prefix }}nodes
   namespace: {{ .Release.Namespace }}
 spec:
   clusterIP: None
   # The nodes must find each other before any of them can be ready.
   publishNotReadyAddresses: true
-  selector: {app.kubernetes.io/name: quorate}
+  selector: {app.kubernetes.io/name: {{ $prefix }}quorate}
   ports:
     - {name: client, port: 7101}
     - {name: peer, port: 7201}
@@ -15,9 +16,10 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: client
+  name: {{ $prefix }}client
   namespace: {{ .Release.Namespace }}
 spec:
-  selector: {app.kubernetes.io/name: quorate}
+  selector: {app.kubernetes.io/name: {{ $prefix }}quorate}
   ports:
     - {name: client, port: 7101}
+    - {name: etcd, port: 2379, targetPort: 7101}

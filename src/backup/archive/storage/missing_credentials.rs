@@ -12,7 +12,7 @@ const PAIRS: [[&str; 2]; 2] = [
 ];
 const WAYS: &str = "Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_ROLE_ARN and \
     AWS_WEB_IDENTITY_TOKEN_FILE, or put keys in ~/.aws/credentials, under the profile in \
-    AWS_PROFILE. SSO, instance roles and EKS Pod Identity need a credential_process";
+    AWS_PROFILE. SSO and instance roles need a credential_process";
 
 /// The error for settings that name no source of credentials.
 pub(super) fn error(settings: &Settings<'_>) -> io::Error {
