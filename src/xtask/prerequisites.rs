@@ -126,6 +126,13 @@ pub(crate) const ARCHIVE_TOOLS: Need = Need {
     probe: "cd target/archive/conda-meta; ls minio-server-2025.01.20.* age-1.3.1-*",
     remedy: Remedy::Run(".ci/conda archive minio-server=2025.01.20 age=1.3.1"),
 };
+pub(crate) const POD_NETWORK: Need =
+    Need { name: "iptables", probe: "hash iptables", remedy: Remedy::Apt("iptables") };
+pub(crate) const DNS: Need = Need {
+    name: "CoreDNS, in target/",
+    probe: "ls target/dns/conda-meta/coredns-1.8.4-*",
+    remedy: Remedy::Run(".ci/conda dns coredns=1.8.4"),
+};
 pub(crate) const KUBERNETES: Need = Need {
     name: "Kubernetes and Helm, in target/",
     probe: "cd target/kubernetes/conda-meta; ls kubernetes-{server,client}-1.34.3-* kubernetes-helm-4.2.0-*",

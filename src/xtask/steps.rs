@@ -165,7 +165,7 @@ const PACKAGING: &[Need] = &[
 ];
 
 /// A release runs the first of these, then all of [`CI`], then the others.
-pub(crate) static RELEASE: [Step; 9] = [
+pub(crate) static RELEASE: [Step; 10] = [
     Step {
         name: "versions",
         summary: "everything is committed, and the packages, the changelog and the tag agree",
@@ -192,6 +192,26 @@ pub(crate) static RELEASE: [Step; 9] = [
             prerequisites::KUBERNETES,
         ],
         work: Work::Last("cargo build --quiet; examples/kubernetes/pods/run target/debug/quorate"),
+    },
+    Step {
+        name: "chart",
+        summary: "the Helm chart is installed, upgraded, grown and restored, with real pods under load",
+        needs: &[
+            prerequisites::ROOT,
+            prerequisites::C,
+            prerequisites::ETCD,
+            prerequisites::SYSTEM_TOOLS,
+            prerequisites::ENGINE,
+            prerequisites::POD_RUNTIME,
+            prerequisites::POD_NETWORK,
+            prerequisites::MICROMAMBA,
+            prerequisites::KUBERNETES,
+            prerequisites::DNS,
+        ],
+        work: Work::Last(
+            "cargo build --quiet; tests/released/build ab0b2f05; \
+             examples/kubernetes/pods/run-chart target/debug/quorate",
+        ),
     },
     Step {
         name: "costs",

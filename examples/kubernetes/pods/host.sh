@@ -6,6 +6,7 @@ etcd_version=$(etcd --version | awk 'NR == 1 { print $3 }')
 registry=localhost/kubernetes
 quorate_image=localhost/etcd:3.6.6-quorate
 
+say() { printf '%4d s  %s\n' $SECONDS "$1"; }
 ctr() { command ctr --namespace k8s.io "$@"; }
 
 prepare_host() {

@@ -1,6 +1,5 @@
 # What the operator does.
 
-say() { printf '%4d s  %s\n' $SECONDS "$1"; }
 quorate() { "$binary" "$@"; }
 
 start_on_etcd() {
