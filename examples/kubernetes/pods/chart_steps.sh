@@ -116,7 +116,7 @@ grow_to_five() {
     done
     helm upgrade quorate "$chart" --set image=$image,size=5 "${small[@]}"
     wait_for_all_clear
-    quorate status | grep -q '5 of 5 voters up'
+    quorate status | grep '5 of 5 voters up' >/dev/null
 }
 
 replace_a_volume() {
