@@ -32,6 +32,8 @@ pub(super) enum Item<'a, 'de> {
     Float(f64),
     Text(&'de str),
     Bytes(&'de [u8]),
+    /// A string that is not UTF-8. It can be read as bytes, but never as an array.
+    InvalidText(&'de [u8]),
     Array(Items<'a, 'de>),
     Map(Items<'a, 'de>),
 }
@@ -55,7 +57,7 @@ impl Item<'_, '_> {
             Self::Signed(value) => Unexpected::Signed(value),
             Self::Float(value) => Unexpected::Float(value),
             Self::Text(value) => Unexpected::Str(value),
-            Self::Bytes(value) => Unexpected::Bytes(value),
+            Self::Bytes(value) | Self::InvalidText(value) => Unexpected::Bytes(value),
             Self::Array(_) => Unexpected::Seq,
             Self::Map(_) => Unexpected::Map,
         };
@@ -84,7 +86,7 @@ impl<'de> Deserializer<'de> for Item<'_, 'de> {
             Self::Signed(value) => visitor.visit_i64(value),
             Self::Float(value) => visitor.visit_f64(value),
             Self::Text(value) => visitor.visit_borrowed_str(value),
-            Self::Bytes(value) => visitor.visit_borrowed_bytes(value),
+            Self::Bytes(value) | Self::InvalidText(value) => visitor.visit_borrowed_bytes(value),
             Self::Array(_) | Self::Map(_) => self.deserialize_seq(visitor),
         }
     }

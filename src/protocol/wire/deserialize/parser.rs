@@ -17,7 +17,8 @@ pub(super) fn parse<'de>(
     callback: Callback<'_, 'de>,
 ) -> Result<(), String> {
     let mut reader = rmp_serde::Deserializer::from_read_ref(bytes);
-    ItemVisitor { depth, callback }.deserialize(&mut reader).map_err(|error| error.to_string())?;
+    let visitor = ItemVisitor { input: bytes, depth, callback };
+    visitor.deserialize(&mut reader).map_err(|error| error.to_string())?;
     // The input must end here. Decoding `()` checks that cheaply: it reports the end of the input,
     // and never descends into a trailing value.
     match <()>::deserialize(&mut reader) {
@@ -26,7 +27,19 @@ pub(super) fn parse<'de>(
     }
 }
 
+/// Whether `value`, which is a part of `input`, follows the header of binary data. rmp-serde passes a
+/// string that is not UTF-8 to the same method (`read_str_data`).
+fn is_binary(input: &[u8], value: &[u8]) -> bool {
+    let before = input.get(..value.as_ptr().addr() - input.as_ptr().addr()).unwrap_or_default();
+    match u32::try_from(value.len()).unwrap_or(u32::MAX).to_be_bytes() {
+        [0, 0, 0, low] if before.ends_with(&[0xc4, low]) => true,
+        [0, 0, high, low] if before.ends_with(&[0xc5, high, low]) => true,
+        length => before.strip_suffix(&length).is_some_and(|rest| rest.ends_with(&[0xc6])),
+    }
+}
+
 struct ItemVisitor<'a, 'de> {
+    input: &'de [u8],
     depth: usize,
     callback: Callback<'a, 'de>,
 }
@@ -77,39 +90,47 @@ impl<'de> Visitor<'de> for ItemVisitor<'_, 'de> {
     }
 
     fn visit_borrowed_bytes<E: de::Error>(self, value: &'de [u8]) -> Result<(), E> {
-        self.pass(Item::Bytes(value))
+        let is_binary = is_binary(self.input, value);
+        self.pass(if is_binary { Item::Bytes(value) } else { Item::InvalidText(value) })
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, access: A) -> Result<(), A::Error> {
         let len = access.size_hint().unwrap_or(0);
-        let items = Items { source: &mut Array(access), len, depth: self.depth };
+        let source = &mut Array { access, input: self.input };
+        let items = Items { source, len, depth: self.depth };
         self.pass(Item::Array(items))
     }
 
     fn visit_map<A: MapAccess<'de>>(self, access: A) -> Result<(), A::Error> {
         let len = access.size_hint().unwrap_or(0);
-        let items = Items { source: &mut Map { access, has_key: false }, len, depth: self.depth };
+        let source = &mut Map { access, input: self.input, has_key: false };
+        let items = Items { source, len, depth: self.depth };
         self.pass(Item::Map(items))
     }
 }
 
-struct Array<A>(A);
+struct Array<'de, A> {
+    access: A,
+    input: &'de [u8],
+}
 
-impl<'de, A: SeqAccess<'de>> Source<'de> for Array<A> {
+impl<'de, A: SeqAccess<'de>> Source<'de> for Array<'de, A> {
     fn next(&mut self, depth: usize, callback: Callback<'_, 'de>) -> Result<(), Error> {
-        self.0.next_element_seed(ItemVisitor { depth, callback }).map(drop).map_err(Error::custom)
+        let visitor = ItemVisitor { input: self.input, depth, callback };
+        self.access.next_element_seed(visitor).map(drop).map_err(Error::custom)
     }
 }
 
 /// Yields keys and values in turn.
-struct Map<A> {
+struct Map<'de, A> {
     access: A,
+    input: &'de [u8],
     has_key: bool,
 }
 
-impl<'de, A: MapAccess<'de>> Source<'de> for Map<A> {
+impl<'de, A: MapAccess<'de>> Source<'de> for Map<'de, A> {
     fn next(&mut self, depth: usize, callback: Callback<'_, 'de>) -> Result<(), Error> {
-        let visitor = ItemVisitor { depth, callback };
+        let visitor = ItemVisitor { input: self.input, depth, callback };
         if std::mem::take(&mut self.has_key) {
             return self.access.next_value_seed(visitor).map_err(Error::custom);
         }

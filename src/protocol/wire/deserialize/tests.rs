@@ -80,6 +80,18 @@ fn binary_data_and_an_array_of_numbers_can_replace_each_other() {
 }
 
 #[test]
+fn a_string_that_is_not_utf8_is_never_read_as_an_array() {
+    let read = |header: &[u8]| whole::<[u8; 2]>(&[header, b"\xff\x01"].concat(), 2, "it").ok();
+    for header in [&b"\xa2"[..], b"\xd9\x02", b"\xda\0\x02", b"\xdb\0\0\0\x02"] {
+        assert_eq!(read(header), None, "{header:?}");
+    }
+    for header in [&b"\xc4\x02"[..], b"\xc5\0\x02", b"\xc6\0\0\0\x02"] {
+        assert_eq!(read(header), Some([0xff, 1]), "{header:?}");
+    }
+    assert_eq!(whole(b"\xa1\xff", 2, "it"), Ok(Bytes::from_static(b"\xff")));
+}
+
+#[test]
 fn damaged_input_is_refused_or_read_as_rmp_serde_reads_it() {
     for seed in 0..5_000 {
         let mut random = Random::new(seed);
