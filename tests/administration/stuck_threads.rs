@@ -20,7 +20,7 @@ const UPKEEP: &[&str] = &[
     "snapshot",
     "floor",
     "space",
-    "memory",
+    "pressure",
     "checkup",
     "reload",
     "recovery",

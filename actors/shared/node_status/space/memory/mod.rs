@@ -185,7 +185,7 @@ impl NodeStatus {
     /// between two measurements, and a measurement of the disk may hang.
     pub(crate) fn watch_memory(self: &Arc<Self>) {
         let node_status = Arc::clone(self);
-        tasks::spawn_thread("memory", move || {
+        tasks::spawn_thread("pressure", move || {
             loop {
                 node_status.measure_memory();
                 let looks = if node_status.memory().needs_close_looks() { CLOSE_LOOKS } else { 1 };
