@@ -62,7 +62,7 @@ pub struct Budgets {
     pub(crate) readers: Budget,
     /// The keys that long writes visit in the state machine, until they are answered.
     pub(crate) long_writes: Budget,
-    /// The bytes of large responses of etcd's API, until they are sent.
+    /// The bytes of large responses of etcd's API and of large pages by HTTP, until they are sent.
     pub responses: Budget,
     /// The bytes of events that are encoded once for many streams. Nobody waits for it.
     shared_events: Shares,

@@ -25,6 +25,7 @@ mod fast_path;
 pub(crate) mod force_move_member;
 pub(crate) mod idempotency;
 mod keys;
+mod large_bodies;
 pub(crate) mod metrics;
 pub(crate) mod metrics_formats;
 mod middleware;
