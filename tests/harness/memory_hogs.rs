@@ -48,6 +48,8 @@ pub enum Hog {
     UnreadLists,
     /// Pages of keys that nobody reads, on websockets.
     UnreadPages,
+    /// Pages of keys that nobody reads, by HTTP.
+    UnreadHttpPages,
     /// Large puts that wait for their turn.
     LargePuts,
     /// Requests on streams that cannot answer, and so do not read them.
@@ -59,7 +61,7 @@ pub type Hoard = Vec<Box<dyn Any>>;
 
 impl Hog {
     /// Each hog, and how many connections it opens to fill a node of 256 MiB or reach a limit of it.
-    pub const ALL: [(Self, usize); 11] = [
+    pub const ALL: [(Self, usize); 12] = [
         (Self::LeakedStreams, 26),
         (Self::PausedStreams, 26),
         (Self::UnreadStreams, 26),
@@ -69,6 +71,7 @@ impl Hog {
         (Self::IdleConnections, 500),
         (Self::UnreadLists, 30),
         (Self::UnreadPages, 200),
+        (Self::UnreadHttpPages, 300),
         (Self::LargePuts, 20),
         (Self::UnreadRequests, 120),
     ];
@@ -99,6 +102,9 @@ impl Hog {
             Self::UnreadPages => Box::new(
                 websocket(address, token, &Op::Range(Range::of(KeyRange::all())), 20).await?,
             ),
+            Self::UnreadHttpPages => {
+                Box::new(unread_get(address, token, "/v1/kv?prefix=k/").await?)
+            }
             Self::PausedStreams => self.calls(grpc(4 << 20).await?).await,
             Self::UnreadRequests => self.calls(grpc(0).await?).await,
             _ => self.calls(grpc(64 << 10).await?).await,
@@ -168,6 +174,16 @@ async fn json_watcher(address: &str, token: &str) -> Option<TcpStream> {
     let mut socket = TcpStream::connect(address).await.ok()?;
     socket.write_all(request.as_bytes()).await.ok()?;
     socket.readable().await.ok()?;
+    Some(socket)
+}
+
+/// Asks for a path by HTTP so often that the answers fill the socket, and reads nothing.
+pub async fn unread_get(address: &str, token: &str, path: &str) -> Option<TcpStream> {
+    let login =
+        if token.is_empty() { String::new() } else { format!("authorization: Bearer {token}\r\n") };
+    let request = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\n{login}\r\n");
+    let mut socket = TcpStream::connect(address).await.ok()?;
+    socket.write_all(request.repeat(8).as_bytes()).await.ok()?;
     Some(socket)
 }
 
