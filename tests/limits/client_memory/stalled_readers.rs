@@ -1,6 +1,8 @@
 //! A reader that stalls costs little, and gets every event once it reads again.
 
 use quorate_etcd::messages::WatchResponse;
+use quorate_harness::memory_hogs::unread_get;
+use quorate_harness::raw::http;
 
 use super::*;
 
@@ -95,4 +97,27 @@ async fn stalled_watchers_of_a_large_value_hold_up_no_other_watcher_and_no_large
     assert_eq!(node.unhindered().everything().await.unwrap().kvs.len(), 1);
     let row = account(&cluster);
     assert!(bytes(&row, "replies") < 20 * MIB, "{row}");
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn unread_values_and_pages_by_http_are_not_copied_for_each_connection() {
+    for path in ["/v1/kv/k/large", "/v1/kv?prefix=k/"] {
+        let (cluster, node) = started(setup(256).count_heap()).await;
+        node.put("k/large", 1_000_000).await.unwrap();
+        let get = || http(cluster.endpoint(1), &format!("GET {path}"), b"").unwrap();
+        let (status, body) = get();
+        assert!(status == 200 && body.len() >= 1_000_000, "{path}: {status}");
+        let before = cluster.heap(1);
+        let mut unread = Vec::new();
+        for _ in 0..200 {
+            unread.extend(unread_get(cluster.endpoint(1), "", path).await);
+        }
+        // Each gets the start of its answer, or a refusal.
+        join_all(unread.iter().map(tokio::net::TcpStream::readable)).await;
+        // A copy for each connection would be 190 MiB.
+        cluster.assert_heap_grew_less(1, before, 120);
+        drop(unread);
+        wait_for("an answer", TIMEOUT, async || (get().0 == 200).then_some(())).await;
+    }
 }
