@@ -20,6 +20,19 @@ const SPEAK_WITHIN: Duration = Duration::from_secs(10);
 /// How long the last answers may take after a tunnel has ended. A read may wait for entries that no
 /// longer arrive.
 const LAST_ANSWERS: Duration = Duration::from_secs(1);
+/// How often a message that waits for memory is tried again.
+const MEMORY_INTERVAL: Duration = Duration::from_millis(10);
+
+impl ClientSessionActor {
+    /// Flushes, and tries again soon if a long message waits for memory.
+    fn flush_or_wait(&mut self, ctx: &mut Context<Self>) {
+        self.output.waits_for_memory = false;
+        self.flush();
+        if self.output.waits_for_memory && !std::mem::replace(&mut self.draining, true) {
+            ctx.notify_later(Drain, MEMORY_INTERVAL);
+        }
+    }
+}
 
 impl Actor for ClientSessionActor {
     type Context = Context<Self>;
@@ -113,7 +126,7 @@ impl Handler<Drain> for ClientSessionActor {
     type Result = ();
     fn handle(&mut self, _: Drain, ctx: &mut Self::Context) {
         self.draining = false;
-        self.flush();
+        self.flush_or_wait(ctx);
         self.take_requests(ctx);
     }
 }
@@ -122,7 +135,7 @@ impl Handler<Written> for ClientSessionActor {
     type Result = ();
     fn handle(&mut self, Written(bytes): Written, ctx: &mut Self::Context) {
         self.output.written(bytes);
-        self.flush();
+        self.flush_or_wait(ctx);
         self.take_requests(ctx);
     }
 }

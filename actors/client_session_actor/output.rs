@@ -22,6 +22,9 @@ const MESSAGE_BYTES: usize = 64 << 10;
 /// its answers.
 const EVENT_BYTES: usize = 4 * MESSAGE_BYTES;
 
+/// A message is in memory this often while the web server copies it.
+const COPIES: u64 = 2;
+
 /// How many short answers may wait while the node has many unsent replies.
 const FEW_ANSWERS: usize = 8;
 
@@ -39,6 +42,8 @@ pub(super) struct Output {
     unsent: Charge,
     /// The length of the last message, used to size the next buffer.
     usual: usize,
+    /// Whether a long message waits until the node has memory for it.
+    pub(super) waits_for_memory: bool,
 }
 
 impl Output {
@@ -59,6 +64,7 @@ impl Output {
             pages: account.charge(Purpose::Lists, 0),
             unsent: account.charge(Purpose::Replies, 0),
             usual: 0,
+            waits_for_memory: false,
         }
     }
 
@@ -81,10 +87,30 @@ impl Output {
         self.unsent() == 0 || (self.unsent() < most && !self.gateway.has_many_unsent_replies())
     }
 
+    /// Whether a message of this length may be encoded now. Long ones for many sockets could fill the
+    /// memory faster than the node would notice.
+    fn has_memory_for(&mut self, bytes: usize) -> bool {
+        let has_memory = bytes <= MESSAGE_BYTES
+            || self.gateway.view.pool().take_any_headroom(COPIES * bytes as u64);
+        self.waits_for_memory |= !has_memory;
+        has_memory
+    }
+
+    fn next_answer(&mut self) -> Option<(u64, OpResult)> {
+        let bytes = entry_bytes(&self.answers.front()?.1);
+        self.has_memory_for(bytes).then(|| self.answers.pop_front())?
+    }
+
+    fn next_notice(&mut self) -> Option<(u64, Notice)> {
+        let (_, notice) = self.notices.front()?;
+        let bytes = if let Notice::Event(event) = notice { event.len() } else { 0 };
+        self.has_memory_for(bytes).then(|| self.notices.pop_front())?
+    }
+
     /// Whether enough answers wait because of the replies of all sockets together.
     pub(super) fn is_held_back(&self) -> bool {
         let has_enough = self.answers.len() >= FEW_ANSWERS || self.pages.bytes() > 0;
-        has_enough && !self.has_room(usize::MAX)
+        has_enough && (self.waits_for_memory || !self.has_room(usize::MAX))
     }
 
     /// Sends answers until `most` bytes wait for the socket, and calls `sent` for each.
@@ -98,7 +124,7 @@ impl Output {
         while !self.answers.is_empty() && self.has_room(most) {
             let mut message = BytesMut::with_capacity(self.usual.min(512 * self.answers.len()));
             while message.len() < MESSAGE_BYTES
-                && let Some((id, result)) = self.answers.pop_front()
+                && let Some((id, result)) = self.next_answer()
             {
                 self.pages.remove(page_bytes(&result));
                 let result =
@@ -118,6 +144,9 @@ impl Output {
                 }
                 sent(id, &result);
             }
+            if message.is_empty() {
+                return;
+            }
             self.signs.answered();
             self.send_replies(message);
         }
@@ -133,7 +162,7 @@ impl Output {
         while !self.notices.is_empty() && self.has_room(EVENT_BYTES) {
             let mut message = BytesMut::with_capacity(self.usual);
             while message.len() < MESSAGE_BYTES
-                && let Some((id, notice)) = self.notices.pop_front()
+                && let Some((id, notice)) = self.next_notice()
             {
                 match notice {
                     Notice::Event(event) => {
@@ -149,9 +178,10 @@ impl Output {
                     Notice::Stream(_) => {}
                 }
             }
-            if !message.is_empty() {
-                self.send_replies(message);
+            if message.is_empty() {
+                return;
             }
+            self.send_replies(message);
         }
     }
 
@@ -176,6 +206,16 @@ impl Output {
     pub(super) fn send(&self, outgoing: Outgoing) {
         drop(self.socket.send(outgoing));
     }
+}
+
+/// The length of the keys and values that a read has found.
+fn entry_bytes(result: &OpResult) -> usize {
+    let entries = match result {
+        Ok(Success::Get { entry, .. }) => entry.as_slice(),
+        Ok(Success::Range { entries, .. }) => entries.as_slice(),
+        _ => &[],
+    };
+    entries.iter().map(|entry| entry.key.len() + entry.value.len()).sum()
 }
 
 fn page_bytes(result: &OpResult) -> usize {

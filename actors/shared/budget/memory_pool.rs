@@ -67,7 +67,7 @@ pub struct Pool {
     is_tight: AtomicBool,
     /// How many more bytes may be read from clients before the memory is measured again.
     input: AtomicI64,
-    /// How many more bytes long lists may take until then.
+    /// How many more bytes long lists and messages may take until then.
     headroom: AtomicU64,
 }
 
@@ -126,6 +126,12 @@ impl Pool {
     /// Returns whether this many bytes can be allocated at once, and if so, counts them.
     pub(crate) fn take_headroom(&self, bytes: u64) -> bool {
         self.headroom.fetch_update(Relaxed, Relaxed, |free| free.checked_sub(bytes)).is_ok()
+    }
+
+    /// Like [`Self::take_headroom`], but any rest is enough. So a full node still serves each read.
+    pub(crate) fn take_any_headroom(&self, bytes: u64) -> bool {
+        let take = |free: u64| (free > 0).then(|| free.saturating_sub(bytes));
+        self.headroom.fetch_update(Relaxed, Relaxed, take).is_ok()
     }
 
     pub(crate) fn set_headroom(&self, bytes: u64) {
