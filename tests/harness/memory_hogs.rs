@@ -188,7 +188,7 @@ pub async fn unread_get(address: &str, token: &str, path: &str) -> Option<TcpStr
 }
 
 /// Sends a request `count` times, and reads nothing.
-async fn websocket(address: &str, token: &str, op: &Op, count: u64) -> Option<Socket> {
+pub async fn websocket(address: &str, token: &str, op: &Op, count: u64) -> Option<Socket> {
     let token = (!token.is_empty()).then(|| token.to_owned());
     let mut requests = vec![(0, Op::Hello(Hello { session: Some(0), token, ..Hello::default() }))];
     requests.extend((1..=count).map(|id| (id, op.clone())));

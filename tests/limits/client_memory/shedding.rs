@@ -3,7 +3,9 @@
 #![cfg(target_os = "linux")]
 
 use quorate_client::{Watch, Watched};
+use quorate_harness::memory_hogs::websocket;
 use quorate_harness::raw::allow_open_files;
+use quorate_protocol::wire::client::{KeyRange, Op, Range};
 
 use super::*;
 
@@ -78,4 +80,26 @@ async fn memory_that_the_pool_does_not_count_is_freed_too() {
     let events = cluster.quorate(&["events"]).success();
     // The frames take 250 MiB in all. No cgroup stops this node, so a late closing may exceed its limit.
     assert!(events.contains("closed the connection of") && most < 280, "{most} MiB: {events}");
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn long_answers_for_many_unread_websockets_do_not_outrun_the_measurement() {
+    let (cluster, node) = started(setup(256)).await;
+    node.put("large", 1_000_000).await.unwrap();
+    let read = Op::Range(Range::of(KeyRange::all()));
+    let ask = |_| websocket(cluster.endpoint(1), "", &read, 20);
+    let unread = join_all((0..250).map(ask)).await;
+    let is_closed = async || {
+        cluster.quorate(&["events"]).out.contains("closed the connection of").then_some(())
+    };
+    wait_for("a closed connection", 2 * TIMEOUT, is_closed).await;
+    let status = format!("/proc/{}/status", cluster.pid(1).as_raw_nonzero());
+    let status = std::fs::read_to_string(status).unwrap();
+    let peak = status.split("VmHWM:").nth(1).unwrap().split_whitespace().next().unwrap();
+    // This includes the code of a debug build. All answers together would take over 700 MiB.
+    assert!(peak.parse::<u64>().unwrap() < 350 << 10, "{peak} KiB");
+    drop(unread);
+    let read = cluster.client().await.get("large").await.unwrap();
+    assert_eq!(read.entry.unwrap().value.len(), 1_000_000);
 }
