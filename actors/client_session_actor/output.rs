@@ -6,7 +6,8 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use quorate_core::tunnel::SignsOfLife;
 use quorate_protocol::wire::client::{
-    OpResult, Success, encode_answer, encode_hello_answer, encode_reply, encode_watch_answer,
+    KeyValue, OpResult, Success, encode_answer, encode_hello_answer, encode_reply,
+    encode_watch_answer,
 };
 use quorate_state::watch::Notice;
 use tokio::sync::mpsc::UnboundedSender;
@@ -208,17 +209,28 @@ impl Output {
     }
 }
 
-/// The length of the keys and values that a read has found.
+/// The length of the keys and values in an answer.
 fn entry_bytes(result: &OpResult) -> usize {
-    let entries = match result {
-        Ok(Success::Get { entry, .. }) => entry.as_slice(),
-        Ok(Success::Range { entries, .. }) => entries.as_slice(),
-        _ => &[],
-    };
-    entries.iter().map(|entry| entry.key.len() + entry.value.len()).sum()
+    result.as_ref().map_or(0, |it| sum(it, |entry| entry.key.len() + entry.value.len()))
 }
 
+/// The memory of a range, without the values that it shares with the store.
 fn page_bytes(result: &OpResult) -> usize {
-    let Ok(Success::Range { entries, .. }) = result else { return 0 };
-    entries.iter().map(|entry| size_of_val(entry) + entry.key.len()).sum()
+    let Ok(list @ Success::Range { .. }) = result else { return 0 };
+    sum(list, |entry| size_of_val(entry) + entry.key.len())
+}
+
+fn sum(success: &Success, bytes: fn(&KeyValue) -> usize) -> usize {
+    match success {
+        Success::Get { entry, .. } | Success::CompareAndSwap { entry, .. } => {
+            entry.iter().map(bytes).sum()
+        }
+        Success::Put { previous, .. } | Success::Delete { previous, .. } => {
+            previous.iter().flatten().map(bytes).sum()
+        }
+        Success::Range { entries, .. } => entries.iter().map(bytes).sum(),
+        Success::DeleteRange { previous, .. } => previous.iter().flatten().map(bytes).sum(),
+        Success::Transaction { results, .. } => results.iter().map(|it| sum(it, bytes)).sum(),
+        _ => 0,
+    }
 }
