@@ -6,7 +6,7 @@
 //! run them are in `quorate-actors`. The larger commands call `quorate-tools`. Applications use
 //! `quorate-client` or `quorate-node`.
 //!
-//! See `README.md` for an overview, `docs/architecture.md` for the design, and `docs/protocol.md`
+//! See `README.md` for an overview, `docs/design/architecture.md` for the design, and `docs/reference/protocol.md`
 //! for the client protocol.
 
 #![warn(clippy::print_stdout, clippy::print_stderr)]

@@ -1,5 +1,5 @@
 //! Starts a node's actors, and stops them in order.
-//! `docs/architecture.md` lists the threads.
+//! `docs/design/architecture.md` lists the threads.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

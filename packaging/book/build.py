@@ -43,7 +43,7 @@ def list_chapters() -> dict[Path, str]:
     """Return the files of the book, with their titles."""
     links = LINK.finditer((ROOT / CONTENTS).read_text("utf-8"))
     chapters = {target(CONTENTS, link): link["text"] for link in links}
-    for page in ROOT.glob("docs/*.md"):
+    for page in ROOT.glob("docs/**/*.md"):
         if page.relative_to(ROOT) not in {CONTENTS, *chapters}:
             sys.exit(f"{CONTENTS} does not list {page.name}")
     return chapters
@@ -101,8 +101,8 @@ def collect(source: Path) -> None:
         text = relinked(file, file.parent, chapters) if is_page else listing(file, title)
         (source / file).parent.mkdir(parents=True, exist_ok=True)
         (source / file.with_suffix(".md")).write_text(text, "utf-8")
-    for picture in ROOT.glob("docs/*.png"):
-        shutil.copy(picture, source / "docs")
+    for picture in ROOT.glob("docs/**/*.png"):
+        shutil.copy(picture, source / picture.relative_to(ROOT))
     contents = relinked(CONTENTS, Path(), chapters) + "\n---\n\n[Index](topics.md)\n"
     (source / CONTENTS.name).write_text(contents, "utf-8")
     del chapters[Path("CHANGELOG.md")]

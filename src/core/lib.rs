@@ -26,7 +26,7 @@
 //!
 //! It builds on [`quorate_protocol`], [`quorate_raft`] and [`quorate_state`]. Like them, it uses no
 //! clock, disk, socket or thread. Time is an argument, the disk is a trait, and random numbers come
-//! from a seed. `docs/glossary.md` defines the words.
+//! from a seed. `docs/reference/glossary.md` defines the words.
 
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm, clippy::indexing_slicing))]
 

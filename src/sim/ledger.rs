@@ -1,4 +1,4 @@
-//! The format of the ledger, `docs/reliability.json`, which records test results. The `sim` command
+//! The format of the ledger, `docs/design/reliability.json`, which records test results. The `sim` command
 //! and the torture test read and write the file. Do not edit it by hand.
 
 use std::collections::BTreeMap;

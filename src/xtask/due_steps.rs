@@ -6,7 +6,7 @@ use crate::steps::{SHORTER_SLOW, Step};
 /// Each of these steps runs when a path with one of its prefixes has changed, and otherwise in turn.
 /// For `slow`, that concerns only its longest tests.
 const RARE: [(&str, &[&str]); 4] = [
-    ("bugs", &[".ci/bugs", "docs/reliability.json", "src/sim/"]),
+    ("bugs", &[".ci/bugs", "docs/design/reliability.json", "src/sim/"]),
     (
         "kubernetes",
         &[

@@ -27,7 +27,7 @@ Options of ci and release:
   --install                     install what is missing without asking
 
 Options of mutants, besides --install:
-  --seed N                      the round; by default, the next after those in docs/mutants.tsv
+  --seed N                      the round; by default, the next after those in docs/design/mutants.tsv
   --count N                     how many mutants that compile; by default, 60
   --jobs N                      how many cores to use; by default, all
   --again                       try the last round's survivors on the newest commit

@@ -1,4 +1,4 @@
-//! Checks docs/protocol.md. Each frame in it is decoded, compared with the line above it, and
+//! Checks docs/reference/protocol.md. Each frame in it is decoded, compared with the line above it, and
 //! encoded back to the same bytes. The page must also cover the whole protocol.
 
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use quorate_protocol::wire::client::{
     encode_request, encode_result,
 };
 
-const PAGE: &str = include_str!("../../docs/protocol.md");
+const PAGE: &str = include_str!("../../docs/reference/protocol.md");
 
 /// The words of a line such as `put id=1 key=a value=1`. `message=` takes the rest of the line.
 struct Line<'a> {

@@ -1,4 +1,4 @@
-//! Builds the reference in docs/commands.md from the help of every command.
+//! Builds the reference in docs/reference/commands.md from the help of every command.
 
 use std::collections::BTreeMap;
 use std::process::{Command, Stdio};
@@ -136,7 +136,7 @@ impl Reference {
 
 #[test]
 fn the_reference_says_what_the_help_says() {
-    let path = super::root().join("docs/commands.md");
+    let path = super::root().join("docs/reference/commands.md");
     let page = std::fs::read_to_string(&path).unwrap();
     let (by_hand, generated) = page.split_once(MARK).unwrap();
     let reference = Reference::build();
@@ -145,6 +145,9 @@ fn the_reference_says_what_the_help_says() {
         std::fs::write(path, format!("{by_hand}{MARK}{reference}")).unwrap();
     } else {
         let changed = reference.lines().zip(generated.lines()).find(|(new, old)| new != old);
-        assert!(reference == generated, "QUORATE_REWRITE=1 rewrites docs/commands.md: {changed:?}");
+        assert!(
+            reference == generated,
+            "QUORATE_REWRITE=1 rewrites docs/reference/commands.md: {changed:?}"
+        );
     }
 }

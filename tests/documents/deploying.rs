@@ -1,4 +1,4 @@
-//! Runs the commands of docs/deploying.md, docs/members.md and docs/backups.md on machines made of
+//! Runs the commands of docs/deploying.md, docs/members/overview.md and docs/backups.md on machines made of
 //! Linux namespaces.
 
 use std::process::Command;

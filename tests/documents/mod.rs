@@ -23,10 +23,14 @@ fn root() -> &'static Path {
 
 /// The path and text of the README and of each page in `docs/`.
 fn pages() -> Vec<(PathBuf, String)> {
-    let docs = std::fs::read_dir(root().join("docs")).unwrap().map(|entry| entry.unwrap().path());
-    let pages = docs.filter(|path| path.extension().is_some_and(|end| end == "md"));
-    let all = pages.chain([root().join("README.md")]);
+    let all = pages_in(&root().join("docs")).into_iter().chain([root().join("README.md")]);
     all.map(|path| (path.clone(), std::fs::read_to_string(path).unwrap())).collect()
+}
+
+fn pages_in(folder: &Path) -> Vec<PathBuf> {
+    let paths = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    let files = paths.flat_map(|path| if path.is_dir() { pages_in(&path) } else { vec![path] });
+    files.filter(|path| path.extension().is_some_and(|end| end == "md")).collect()
 }
 
 /// Finds the commands that start with `program`, in backticks or after a prompt.
@@ -176,7 +180,7 @@ async fn the_operators_commands_work_in_their_order() {
 async fn the_measurements_work_in_their_order() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
-    let commands = blocks(include_str!("../../docs/sizing.md"));
+    let commands = blocks(include_str!("../../docs/operate/sizing.md"));
     assert!(commands.len() >= 6, "{commands:?}");
     for command in commands {
         run(&cluster, &shortened(&command));

@@ -256,7 +256,7 @@ fn keys(gateway: &Gateway) -> impl Fn(u64) -> String + use<> {
     move |id| format!("{session}/{id}")
 }
 
-/// Tests both remedies of docs/locks.md. The first unlock waits at a paused node, and its
+/// Tests both remedies of docs/use/locks.md. The first unlock waits at a paused node, and its
 /// connection stays open.
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]

@@ -11,11 +11,11 @@
 //! | `client` | the calling client; a client may have several calls under way |
 //! | `op` | `put`, `append`, `get`, `delete`, `compare_and_swap` or `increment` |
 //! | `key` | a string |
-//! | the operation's arguments | by the names of `docs/protocol.md`: `value`, `by`, `expect` (null, `{"value"}` or `{"mod_revision"}`), `consistency`, `return_previous` |
+//! | the operation's arguments | by the names of `docs/reference/protocol.md`: `value`, `by`, `expect` (null, `{"value"}` or `{"mod_revision"}`), `consistency`, `return_previous` |
 //! | `invoked_ns` | when it was called, in nanoseconds on one monotonic clock of all clients, cut to microseconds |
 //! | `ended_ns` | when it was answered or given up, on the same clock; null if the run ended before |
 //! | `outcome` | `ok`: it took effect once, between the two times. `failed`: it did not and never will; an unanswered read also counts as failed. `unknown`: a write that took effect once at any time after its call, or does later, or never |
-//! | `result` | with `ok`: the answer, by the names of `docs/protocol.md`. An answer of etcd's API has no `index` |
+//! | `result` | with `ok`: the answer, by the names of `docs/reference/protocol.md`. An answer of etcd's API has no `index` |
 //! | `reason` | otherwise: a human-readable cause |
 //!
 //! Calls on several keys, keys that a lease may delete and reads at old revisions are left out.

@@ -1,4 +1,4 @@
-//! Records test runs in the ledger, `docs/reliability.json`.
+//! Records test runs in the ledger, `docs/design/reliability.json`.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -9,7 +9,7 @@ pub use quorate_sim::ledger::Torture;
 
 /// Records a torture run.
 pub fn add(torture: Torture) {
-    let path = root().join("docs/reliability.json");
+    let path = root().join("docs/design/reliability.json");
     let text = std::fs::read_to_string(&path).expect("the ledger can be read");
     let mut ledger: Ledger = serde_json::from_str(&text).expect("the ledger is written by tools");
     ledger.tortures.push(torture);

@@ -3,7 +3,7 @@
 //! ```text
 //!   real processes ── QUORATE_HISTORY ──► history.jsonl ──► by key ──► WGLChecker ──► verdict
 //!                                                                         ▲
-//!                                             docs/protocol.md ──► Store ─┘
+//!                                             docs/reference/protocol.md ──► Store ─┘
 //! ```
 //!
 //! The project judges its histories itself, in `quorate_sim::history`. The author of both a store

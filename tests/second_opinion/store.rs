@@ -1,4 +1,4 @@
-//! The checker's sequential specification of one key, based only on `docs/protocol.md`. It shares
+//! The checker's sequential specification of one key, based only on `docs/reference/protocol.md`. It shares
 //! no code with the servers or the simulator.
 //!
 //! An answer is right if its value, length, number, version and flags match the store, and its

@@ -333,8 +333,8 @@ fn no_unfinished_work_is_marked_in_the_code() {
 /// The path and text of each documentation page.
 fn pages() -> Vec<(PathBuf, String)> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let docs = std::fs::read_dir(root.join("docs")).unwrap().map(|entry| entry.unwrap().path());
-    let pages = docs.filter(|path| path.extension().is_some_and(|end| end == "md"));
+    let is_page = |name: &String| name.starts_with("docs/") && name.ends_with(".md");
+    let pages = tree().into_iter().filter(is_page).map(|name| root.join(name));
     let others = ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "tests/README.md"];
     let all = pages.chain(others.map(|name| root.join(name)));
     all.map(|page| (page.clone(), std::fs::read_to_string(page).unwrap())).collect()

@@ -38,7 +38,7 @@ export class QuorateError extends Error {
 /** The request was not executed, and never will be. */
 export class NotExecuted extends QuorateError {
   /**
-   * @param {string} code such as `permission_denied`; docs/protocol.md lists the codes
+   * @param {string} code such as `permission_denied`; docs/reference/protocol.md lists the codes
    * @param {string} message
    */
   constructor(code, message) {
@@ -85,7 +85,7 @@ export class Lost extends QuorateError {}
 export class SetupError extends Error {}
 
 /**
- * What an error means for a write that was sent once (docs/protocol.md, section 3).
+ * What an error means for a write that was sent once (docs/reference/protocol.md, section 3).
  * @param {string} code
  * @param {string} [message]
  */

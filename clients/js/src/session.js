@@ -1,7 +1,7 @@
 // A client's session, which makes each write happen at most once, however often it is sent.
 //
 // After a lost connection, unanswered writes are sent again with the same ids and in the same
-// order (docs/protocol.md, sections 4 and 10).
+// order (docs/reference/protocol.md, sections 4 and 10).
 
 import { Call } from "./call.js";
 import { Calls } from "./calls.js";

@@ -83,7 +83,7 @@ export class Store {
   }
 
   /**
-   * Sends any operation of docs/protocol.md, and returns the `ok` of its answer.
+   * Sends any operation of docs/reference/protocol.md, and returns the `ok` of its answer.
    * @param {string} name
    * @param {Arguments} args
    * @param {Options} [options]

@@ -8,7 +8,7 @@ import { asBytes, keysOf } from "./wire.js";
  * @typedef {object} Committed The result of a transaction.
  * @property {boolean} succeeded whether all conditions held
  * @property {number} revision
- * @property {Arguments[]} results the result of each operation, as in docs/protocol.md
+ * @property {Arguments[]} results the result of each operation, as in docs/reference/protocol.md
  */
 
 /**

@@ -1,4 +1,4 @@
-// Keys, values and entries (docs/protocol.md, section 5).
+// Keys, values and entries (docs/reference/protocol.md, section 5).
 
 import { Utf8, isBytes, utf8 } from "./encode.js";
 import { checkOptions } from "./errors.js";

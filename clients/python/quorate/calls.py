@@ -1,7 +1,8 @@
 """The calls of a session, from the queue to their answers. This file does no I/O.
 
 A write keeps its id however often it is sent, so the cluster executes it at most once
-(docs/protocol.md, sections 4 and 10). The cost of a call does not depend on how many are open.
+(docs/reference/protocol.md, sections 4 and 10). The cost of a call does not depend on how many
+are open.
 """
 
 from __future__ import annotations

@@ -86,7 +86,7 @@ class Client:
     async def call(
         self, name: str, arguments: Arguments, deadline: float | None = None
     ) -> dict[str, Any]:
-        """Send any operation of docs/protocol.md, and return its `ok` map."""
+        """Send any operation of docs/reference/protocol.md, and return its `ok` map."""
         return await self._session.call(
             name, arguments, self._deadline if deadline is None else deadline
         )

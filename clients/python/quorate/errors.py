@@ -37,7 +37,7 @@ class NotExecuted(QuorateError):  # noqa: N818 - named after the outcome
     def __init__(self, code: str, message: str) -> None:
         super().__init__(f"{code}: {message}")
         self.code = code
-        """The kind of refusal, such as `permission_denied`: docs/protocol.md lists them."""
+        """The kind of refusal, such as `permission_denied`; see docs/reference/protocol.md."""
         self.message = message
 
     @property
@@ -73,7 +73,7 @@ class Lost(QuorateError):  # noqa: N818
 
 
 def outcome(code: str, message: str = "") -> str:
-    """Return what an error means for a write (docs/protocol.md, section 3)."""
+    """Return what an error means for a write (docs/reference/protocol.md, section 3)."""
     if code == "overloaded" and message.startswith("out of space: "):
         return "not executed"
     if code in ("not_leader", "no_leader", "overloaded"):

@@ -109,7 +109,7 @@ class Committed:
     """Whether its conditions held."""
     revision: int
     results: list[dict[str, Any]]
-    """The result of each operation, as described in docs/protocol.md."""
+    """The result of each operation, as described in docs/reference/protocol.md."""
 
 
 def only_if(key: Data, expect: Data | Entry | None) -> Txn:

@@ -1,4 +1,4 @@
-"""Encodes requests and decodes replies (docs/protocol.md, sections 2 and 5)."""
+"""Encodes requests and decodes replies (docs/reference/protocol.md, sections 2 and 5)."""
 
 from __future__ import annotations
 

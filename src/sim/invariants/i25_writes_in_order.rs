@@ -5,7 +5,7 @@
 //! a node that accepts a write while an earlier one awaits its retry, and a client that sends new
 //! writes before refused ones.
 //!
-//! As docs/protocol.md says, a write refused as `unsupported` or `permission_denied` loses its
+//! As docs/reference/protocol.md says, a write refused as `unsupported` or `permission_denied` loses its
 //! position in the order. If that refusal is lost, the retry is treated as a new write.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -15,7 +15,7 @@ use crate::steps::{Step, Work};
 use crate::{USAGE, prerequisites, shell};
 
 /// All complete rounds. `sim --page` takes its figure from the last one.
-const PUBLISHED: &str = "docs/mutants.tsv";
+const PUBLISHED: &str = "docs/design/mutants.tsv";
 
 static TOOLS: Step = Step {
     name: "mutants",

@@ -1,4 +1,4 @@
-# Follows docs/deploying.md, docs/members.md and docs/backups.md section by section, with the failures that the
+# Follows docs/deploying.md, docs/members/overview.md and docs/backups.md section by section, with the failures that the
 # sections are meant for. Blocks marked `console` are for one machine, and tests/documents/mod.rs runs them.
 source "$(dirname "$0")/machines.sh"
 project=$here/../../..
@@ -10,7 +10,7 @@ cd "$SCRATCH/clone"
 awk '/^## / { file = ENVIRON["SCRATCH"] "/sections/" substr($0, 4) }
      /^### (The built-in cluster|Nodes that etcd)/ { file = "/dev/null" }
      /^```/ { inside = !inside; wanted = $0 != "```console"; next }
-     inside && wanted { print > file }' docs/{deploying,members,backups}.md
+     inside && wanted { print > file }' docs/{deploying,members/overview,backups}.md
 for n in 1 2 3 4 5; do machine $n; done
 own_files admin
 

@@ -74,7 +74,7 @@ class Client:
     def call(
         self, name: str, arguments: dict[str, Any], deadline: float | None = None
     ) -> dict[str, Any]:
-        """Send any operation of docs/protocol.md, and return its `ok` map."""
+        """Send any operation of docs/reference/protocol.md, and return its `ok` map."""
         return complete(self._direct.call(name, arguments, deadline))
 
     def get(

@@ -1,4 +1,4 @@
-//! The types of the client protocol, version 1, which `docs/protocol.md` specifies.
+//! The types of the client protocol, version 1, which `docs/reference/protocol.md` specifies.
 //!
 //! A websocket message carries one or more MessagePack values. Client to node, each is a
 //! request `[id, op]` or `[id, op, acked]`; node to client, each is a reply `[id, result]`.

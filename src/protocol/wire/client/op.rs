@@ -32,7 +32,7 @@
 //!    `src/sim/oracle/mod.rs` (from the documentation, not from the code) and in
 //!    `src/sim/history/`.
 //! 9. **Cluster tests.** Extend `tests/harness/history.rs` and `tests/second_opinion`.
-//! 10. **Documentation.** Describe the operation in `docs/protocol.md`; a test checks for it.
+//! 10. **Documentation.** Describe the operation in `docs/reference/protocol.md`; a test checks for it.
 //!
 //! An operation on several keys, such as a rename, should follow `delete_range` instead.
 //! [`Op::key`] and `WriteOp::key` return `None` for it. Name all its keys in `rights/`, and save

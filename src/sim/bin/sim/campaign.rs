@@ -253,5 +253,5 @@ fn append(args: &Args, findings: &Findings, cpu_us: u64, commit: String) {
     };
     ledger.seen = Sometimes::ALL.iter().map(seen).collect();
     ledger::write(&ledger);
-    println!("added to docs/reliability.json; `sim --page` writes the pages from it");
+    println!("added to docs/design/reliability.json; `sim --page` writes the pages from it");
 }

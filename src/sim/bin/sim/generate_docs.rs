@@ -1,4 +1,4 @@
-//! The generated parts of README.md and docs/reliability.md.
+//! The generated parts of README.md and docs/design/reliability.md.
 
 use std::fmt::Write;
 use std::process::ExitCode;
@@ -49,7 +49,7 @@ fn pages(ledger: &Ledger) -> Vec<(&'static str, Vec<Part>)> {
         ("invariants", claims()),
         ("tortures", tortures(ledger)),
     ];
-    vec![("docs/reliability.md", reliability), ("README.md", vec![("proof", proof)])]
+    vec![("docs/design/reliability.md", reliability), ("README.md", vec![("proof", proof)])]
 }
 
 /// A page with its parts replaced.

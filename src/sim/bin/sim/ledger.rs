@@ -1,4 +1,4 @@
-//! Reads and writes the ledger, `docs/reliability.json`, which records the results of campaigns.
+//! Reads and writes the ledger, `docs/design/reliability.json`, which records the results of campaigns.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -12,18 +12,18 @@ pub(crate) fn project(path: &str) -> PathBuf {
 
 /// Reads the ledger. A missing file counts as an empty ledger.
 pub(crate) fn read() -> Ledger {
-    let text = std::fs::read_to_string(project("docs/reliability.json")).unwrap_or_default();
+    let text = std::fs::read_to_string(project("docs/design/reliability.json")).unwrap_or_default();
     if text.is_empty() {
         return Ledger::default();
     }
-    serde_json::from_str(&text).expect("docs/reliability.json is written by this tool alone")
+    serde_json::from_str(&text).expect("docs/design/reliability.json is written by this tool alone")
 }
 
 /// Replaces the ledger.
 pub(crate) fn write(ledger: &Ledger) {
     let mut text = serde_json::to_string_pretty(ledger).expect("numbers and words");
     text.push('\n');
-    let path = project("docs/reliability.json");
+    let path = project("docs/design/reliability.json");
     std::fs::write(&path, text).unwrap_or_else(|error| {
         eprintln!("sim: cannot write {}: {error}", path.display());
         std::process::exit(73);

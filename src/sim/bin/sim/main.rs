@@ -4,7 +4,7 @@
 //! sim --seed 42                 replay one seed and print what happened
 //! sim --plan FILE               run a plan from a file
 //! sim --seeds 1000              run a campaign on all cores
-//! sim --minutes 10 --ledger     run for ten minutes and add the result to docs/reliability.json
+//! sim --minutes 10 --ledger     run for ten minutes and add the result to docs/design/reliability.json
 //! sim --page                    regenerate the figures in the docs and the README
 //! sim --gateways 1000           run only the workload of etcd's API
 //! sim --record                  hunt the planted bugs that have no recorded run, and record them
@@ -72,10 +72,10 @@ struct Args {
     /// Run every n-th seed of a campaign twice and compare
     #[arg(long, value_name = "N", default_value_t = 20)]
     twice_every: u64,
-    /// Add the campaign to docs/reliability.json
+    /// Add the campaign to docs/design/reliability.json
     #[arg(long)]
     ledger: bool,
-    /// Write the generated parts of docs/reliability.md and README.md
+    /// Write the generated parts of docs/design/reliability.md and README.md
     #[arg(long)]
     page: bool,
     /// Copy the project's sources into this folder and add the planted bugs

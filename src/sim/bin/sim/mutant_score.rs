@@ -1,4 +1,4 @@
-//! The score of the newest round in `docs/mutants.tsv`, which `cargo xtask mutants` writes.
+//! The score of the newest round in `docs/design/mutants.tsv`, which `cargo xtask mutants` writes.
 
 use crate::ledger::project;
 
@@ -15,7 +15,7 @@ pub(crate) struct Score(Vec<Row>);
 
 impl Score {
     pub(crate) fn read() -> Self {
-        Self::of(&std::fs::read_to_string(project("docs/mutants.tsv")).unwrap_or_default())
+        Self::of(&std::fs::read_to_string(project("docs/design/mutants.tsv")).unwrap_or_default())
     }
 
     fn of(text: &str) -> Self {

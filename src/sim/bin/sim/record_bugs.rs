@@ -92,7 +92,7 @@ fn chosen(choice: &str, ledger: &Ledger, commit: &str) -> Result<Vec<String>, St
                 Err(format!("no planted bug is named {name:?}: see src/sim/bugs/names/"))
             }
             (_, Some(claim)) if !generate_docs::claim_ids().contains(&claim) => {
-                Err(format!("no claim has the id {claim:?}: see docs/reliability.md"))
+                Err(format!("no claim has the id {claim:?}: see docs/design/reliability.md"))
             }
             _ => Ok(wish.to_owned()),
         };
