@@ -3,6 +3,7 @@
 mod due_steps;
 mod mutants;
 mod prerequisites;
+mod progress;
 mod run;
 mod shell;
 mod steps;
@@ -10,6 +11,7 @@ mod versions;
 
 use std::process::ExitCode;
 
+use progress::Progress;
 use steps::{CI, RELEASE, Step};
 
 const USAGE: &str = "\
@@ -17,7 +19,7 @@ Usage: cargo xtask COMMAND
 
   quick [NAME]                  the tests that start no node, or those with NAME in their name
   ci [OPTION] [STEP..]          the steps of CI that are due, or the given ones
-  release [OPTION] [STEP..]     check the versions, run CI, hunt all planted bugs, build the files
+  release [OPTION] [STEP..]     check and build a release, or resume that on the same commit
   bench [NAME [ARGUMENT..]]     a benchmark: side_by_side (the default) or operations
   mutants [OPTION..]            run or resume a round of bugs that cargo-mutants chooses
 
@@ -43,7 +45,7 @@ fn main() -> ExitCode {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let done = match words.as_slice() {
         ["quick", rest @ ..] => quick(rest),
-        ["ci", rest @ ..] => run_steps(&CI.iter().collect::<Vec<_>>(), rest),
+        ["ci", rest @ ..] => run_steps(&CI.iter().collect::<Vec<_>>(), rest, None),
         ["release", rest @ ..] => release(rest),
         ["bench", rest @ ..] => bench(rest),
         ["mutants", rest @ ..] => mutants::run(rest),
@@ -79,10 +81,14 @@ fn bench(words: &[&str]) -> Result<(), String> {
 fn release(words: &[&str]) -> Result<(), String> {
     let [versions, after_ci @ ..] = &RELEASE;
     let steps: Vec<&Step> = [versions].into_iter().chain(&CI).chain(after_ci).collect();
-    run_steps(&steps, &[words, &["--all"]].concat())
+    run_steps(&steps, &[words, &["--all"]].concat(), Some(&Progress::of_release()?))
 }
 
-fn run_steps(all: &[&'static Step], words: &[&str]) -> Result<(), String> {
+fn run_steps(
+    all: &[&'static Step],
+    words: &[&str],
+    progress: Option<&Progress>,
+) -> Result<(), String> {
     let (options, names): (Vec<&str>, Vec<&str>) = words.iter().partition(|it| it.starts_with('-'));
     if let Some(other) = options.iter().find(|it| !["--all", "--list", "--install"].contains(it)) {
         return Err(format!("{other:?} is not an option\n\n{USAGE}"));
@@ -95,6 +101,11 @@ fn run_steps(all: &[&'static Step], words: &[&str]) -> Result<(), String> {
     if names.is_empty() && !options.contains(&"--all") {
         due_steps::keep_due(&mut chosen);
     }
+    if let Some(progress) = progress.filter(|_| names.is_empty()) {
+        for step in chosen.extract_if(.., |step| progress.has_passed(step.name)) {
+            println!("{} is left out: it has passed on this commit", step.name);
+        }
+    }
     prerequisites::provide(&chosen, options.contains(&"--install"))?;
-    run::all(&chosen)
+    run::all(&chosen, progress)
 }

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
+use crate::progress::Progress;
 use crate::steps::{Step, Work};
 use crate::{prerequisites, shell};
 
@@ -25,11 +26,12 @@ pub(crate) fn list(steps: &[&Step]) {
 }
 
 /// Runs the steps in order, and starts no further one after a failure.
-pub(crate) fn all(steps: &[&'static Step]) -> Result<(), String> {
+pub(crate) fn all(steps: &[&'static Step], progress: Option<&Progress>) -> Result<(), String> {
     let began = Instant::now();
     let has_failed = AtomicBool::new(false);
     let unless_failed = |step: &Step, is_beside| {
-        let finished = (!has_failed.load(Ordering::Relaxed)).then(|| timed(step, is_beside))?;
+        let finished =
+            (!has_failed.load(Ordering::Relaxed)).then(|| timed(step, is_beside, progress))?;
         has_failed.fetch_or(finished.result.is_err(), Ordering::Relaxed);
         Some(finished)
     };
@@ -64,18 +66,19 @@ pub(crate) fn all(steps: &[&'static Step]) -> Result<(), String> {
     report(steps, &finished, began.elapsed())
 }
 
-fn timed(step: &Step, is_beside: bool) -> Finished {
+fn timed(step: &Step, is_beside: bool, progress: Option<&Progress>) -> Finished {
     if !is_beside {
         println!("\n== {}: {}", step.name, step.summary);
     }
     let began = Instant::now();
-    let result = match step.work {
+    let run = || match step.work {
         Work::Function(function) => function(),
         Work::Beside(line) if is_beside => logged(step.name, line),
         Work::Line(line) | Work::Beside(line) | Work::Last(line) => {
             shell::finish(&mut shell::bash(line, false), line)
         }
     };
+    let result = progress.map_or_else(run, |progress| progress.record(step.name, run));
     let took = began.elapsed();
     println!("== {} {} after {}", step.name, verdict(&result), minutes(took));
     Finished { name: step.name, took, result }
@@ -133,7 +136,9 @@ mod tests {
     fn a_failure_beside_other_steps_fails_the_run_before_its_last_steps() {
         static LAST: Step = step("last", Work::Last("touch target/failure-on-purpose.ran"));
         static BESIDE: Step = step("failure-on-purpose", Work::Beside("false | cat; true"));
-        assert!(all(&[&BESIDE, &FINE, &LAST]).unwrap_err().starts_with("failure-on-purpose: "));
+        assert!(
+            all(&[&BESIDE, &FINE, &LAST], None).unwrap_err().starts_with("failure-on-purpose: ")
+        );
         assert!(std::fs::remove_file(log_of(BESIDE.name).with_extension("ran")).is_err());
     }
 
@@ -141,6 +146,6 @@ mod tests {
     fn no_step_starts_after_a_failure() {
         static BROKEN: Step = step("broken", Work::Function(|| Err("on purpose".to_owned())));
         static LATER: Step = step("later", Work::Function(|| panic!("it has started")));
-        assert_eq!(all(&[&FINE, &BROKEN, &LATER]), Err("broken: on purpose".to_owned()));
+        assert_eq!(all(&[&FINE, &BROKEN, &LATER], None), Err("broken: on purpose".to_owned()));
     }
 }
