@@ -120,7 +120,8 @@ def main() -> None:
         sys.exit("mdbook is not on the PATH")
     with tempfile.TemporaryDirectory() as work:
         collect(Path(work, "src"))
-        shutil.copy(HERE / "book.toml", work)
+        for settings in HERE.glob("book.*"):
+            shutil.copy(settings, work)
         sys.exit(subprocess.call(["mdbook", "build", work, "--dest-dir", folder]))
 
 

@@ -352,6 +352,18 @@ fn prose_ends_at_120_columns() {
     }
 }
 
+/// The book shows 100 columns (`packaging/book/book.css`).
+#[test]
+fn code_blocks_fit_the_book() {
+    for (page, text) in pages() {
+        let blocks = text.split("```").skip(1).step_by(2);
+        for line in blocks.flat_map(str::lines) {
+            let length = line.chars().count();
+            assert!(length <= 100, "{}: {length} columns: {line}", page.display());
+        }
+    }
+}
+
 /// What a file says to its readers: a whole page, or the comments of a program.
 fn prose<'a>(name: &str, text: &'a str) -> Vec<&'a str> {
     let after = |mark| text.lines().filter_map(move |line| Some(line.split_once(mark)?.1));
