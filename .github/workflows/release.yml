@@ -10,8 +10,6 @@ permissions:
 
 jobs:
   build:
-    # The binary needs a C library that is at least as new as this system's, which is glibc 2.39.
-    # For Debian 12, run `cargo xtask release files` there.
     runs-on: ubuntu-24.04
     timeout-minutes: 360
     steps:

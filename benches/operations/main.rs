@@ -8,6 +8,8 @@
 //! $ cargo bench --features jemalloc --bench operations -- costs        # instructions; `costs record` keeps them
 //! ```
 //!
+//! `train SEED` measures nothing: it is the load of the profile-guided build.
+//!
 //! Only `costs`, `drift` and `mixed` have thresholds, because timings depend on the machine.
 
 #![expect(clippy::print_stdout, reason = "it prints what it measures")]
@@ -19,6 +21,7 @@ mod drift;
 mod load;
 mod mixed;
 mod planned_stops;
+mod training;
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
@@ -51,6 +54,7 @@ async fn main() {
             mixed::run(number(256), first..first + word(2).unwrap_or(6), word(4).unwrap_or(1))
                 .await;
         }
-        _ => println!("stops|boot|drift|mixed|costs [NUMBER..]"),
+        Some("train") => training::run(number(0)).await,
+        _ => println!("stops|boot|drift|mixed|costs|train [NUMBER..]"),
     }
 }

@@ -148,6 +148,14 @@ pub(crate) const CROSS_RUST: Need = Need {
         ".ci/conda cross rust{,-std-aarch64-{unknown-linux-gnu,apple-darwin}}=1.94.0",
     ),
 };
+/// A profile's format belongs to one version of LLVM. `rustc -Vv` prints that of the pinned Rust.
+pub(crate) const RELEASE_TOOLS: Need = Need {
+    name: "llvm-profdata and glibc 2.28, in target/",
+    probe: "cd target/release-tools/conda-meta; ls llvm-tools-22.1.2-* sysroot_linux-{64,aarch64}-2.28-*",
+    remedy: Remedy::Run(
+        ".ci/conda release-tools llvm-tools=22.1.2 sysroot_linux-{64,aarch64}=2.28",
+    ),
+};
 pub(crate) const ARM64_TOOLS: Need = Need {
     name: "a C compiler and an emulator for arm64",
     probe: "hash aarch64-linux-gnu-gcc qemu-aarch64-static curl; [ -e /usr/aarch64-linux-gnu/lib/crt1.o ]",

@@ -152,7 +152,9 @@ const SLOW: Step = Step {
 pub(crate) static SHORTER_SLOW: Step =
     Step { work: Work::Line(".ci/slow --profile shorter"), ..SLOW };
 
-const PACKAGING: &[Need] = &[
+/// A debug build does without the release's tools.
+const PACKAGING: &[Need] = PACKAGING_A_RELEASE.split_last().expect("it is not empty").1;
+const PACKAGING_A_RELEASE: &[Need] = &[
     prerequisites::ROOT,
     prerequisites::C,
     prerequisites::NODE,
@@ -162,10 +164,11 @@ const PACKAGING: &[Need] = &[
     prerequisites::ENGINE,
     prerequisites::MICROMAMBA,
     prerequisites::BOOK_TOOLS,
+    prerequisites::RELEASE_TOOLS,
 ];
 
 /// A release runs the first of these, then all of [`CI`], then the others.
-pub(crate) static RELEASE: [Step; 10] = [
+pub(crate) static RELEASE: [Step; 11] = [
     Step {
         name: "versions",
         summary: "everything is committed, and the packages, the changelog and the tag agree",
@@ -214,15 +217,31 @@ pub(crate) static RELEASE: [Step; 10] = [
         ),
     },
     Step {
+        name: "binary",
+        summary: "the profile-guided binary for x86-64, which needs only glibc 2.28",
+        needs: &[prerequisites::C, prerequisites::MICROMAMBA, prerequisites::RELEASE_TOOLS],
+        work: Work::Last("packaging/production/build"),
+    },
+    Step {
         name: "costs",
         summary: "a put, a get and an event take no more instructions than are recorded",
-        needs: &[prerequisites::C, prerequisites::VALGRIND],
+        needs: &[
+            prerequisites::C,
+            prerequisites::VALGRIND,
+            prerequisites::MICROMAMBA,
+            prerequisites::RELEASE_TOOLS,
+        ],
         work: Work::Last(".ci/measure dist costs"),
     },
     Step {
         name: "memory",
         summary: "under a cgroup's limit, resident memory follows the data with both allocators",
-        needs: &[prerequisites::C, prerequisites::ROOT],
+        needs: &[
+            prerequisites::C,
+            prerequisites::ROOT,
+            prerequisites::MICROMAMBA,
+            prerequisites::RELEASE_TOOLS,
+        ],
         work: Work::Last(
             ".ci/measure dist drift; .ci/measure release drift; .ci/measure dist mixed",
         ),
@@ -243,7 +262,7 @@ pub(crate) static RELEASE: [Step; 10] = [
     Step {
         name: "files",
         summary: "the archive, the Debian package, the wheel and their checksums, in target/files",
-        needs: PACKAGING,
+        needs: PACKAGING_A_RELEASE,
         work: Work::Last("packaging/build dist target/files; packaging/test target/files"),
     },
     Step {
@@ -257,12 +276,11 @@ pub(crate) static RELEASE: [Step; 10] = [
             prerequisites::MICROMAMBA,
             prerequisites::BOOK_TOOLS,
             prerequisites::CROSS_RUST,
+            prerequisites::RELEASE_TOOLS,
             prerequisites::ARM64_TOOLS,
             prerequisites::OWN_BINFMT,
         ],
-        work: Work::Last(
-            "packaging/arm64/build dist target/files; packaging/arm64/test target/files",
-        ),
+        work: Work::Last("packaging/arm64/build target/files; packaging/arm64/test target/files"),
     },
 ];
 

@@ -22,7 +22,7 @@ use tokio::time::timeout;
 use crate::grpc::{BROKEN, Call, Grpc, PUT, RANGE, Status};
 use crate::recorder::Recorder;
 
-pub(crate) mod translate;
+pub mod translate;
 
 /// Longer than a member spends trying to reach the leader, so that its answer usually arrives
 /// first.

@@ -13,7 +13,8 @@ use quorate_protocol::wire::client::{
 };
 
 /// The request for an operation on keys, if etcd's API has one.
-pub(super) fn request(op: &Op) -> Option<RequestOp> {
+#[must_use]
+pub fn request(op: &Op) -> Option<RequestOp> {
     let mut request = RequestOp::default();
     match op {
         Op::Get(get) => {
