@@ -17,6 +17,7 @@ use quorate_protocol::wire::client::{
 const PAGE: &str = include_str!("../../docs/reference/protocol.md");
 
 /// The words of a line such as `put id=1 key=a value=1`. `message=` takes the rest of the line.
+/// Further fields may follow on the next line, after `#` and three spaces.
 struct Line<'a> {
     words: Vec<&'a str>,
     fields: BTreeMap<&'a str, &'a str>,
@@ -328,9 +329,13 @@ fn blocks() -> Vec<Block<'static>> {
             open = false;
         } else if open {
             let block = blocks.last_mut().expect("a block is open");
-            match line.strip_prefix("# = ") {
-                Some(says) => block.says.push(Line::parse(says)),
-                None => block.frame = [block.frame.as_ref(), &unhex(line)].concat().into(),
+            if let Some(says) = line.strip_prefix("# = ") {
+                block.says.push(Line::parse(says));
+            } else if let Some(more) = line.strip_prefix("#   ") {
+                let says = block.says.last_mut().expect("a line to continue");
+                says.fields.extend(Line::parse(more).fields);
+            } else {
+                block.frame = [block.frame.as_ref(), &unhex(line)].concat().into();
             }
         }
     }
