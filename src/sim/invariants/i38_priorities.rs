@@ -103,9 +103,9 @@ impl Invariant for Priorities {
     }
 
     fn claim(&self) -> &'static str {
-        "a leader hands over unasked only after a wait, to a fit voter with less trouble, or with \
-         as much and a higher priority, that has reached a majority; the wait is short if the \
-         leader refuses writes; a stuck leader ignores waits and ranks"
+        "a leader hands over by itself only to a voter that can lead, reaches a majority, and has \
+         less trouble, or equal trouble and a higher priority; it waits first, but only briefly \
+         if it refuses writes; a stuck leader may hand over at once, whatever the priorities"
     }
 
     fn check(&mut self, _: &Known, fact: &Fact<'_>) -> Result<(), String> {

@@ -48,7 +48,7 @@ impl Invariant for SlowIsNotLost {
     }
 
     fn claim(&self) -> &'static str {
-        "a link that is only narrow causes no election, and carries each entry once"
+        "low bandwidth alone causes no election, and no entry is sent twice because of it"
     }
 
     fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {

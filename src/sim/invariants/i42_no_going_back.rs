@@ -32,8 +32,8 @@ impl Invariant for NoGoingBack {
     }
 
     fn claim(&self) -> &'static str {
-        "a node never answers from an older state than it has served, except by a second after a \
-         power failure"
+        "a node never answers with older data than it has already served; after a power failure \
+         it may go back by one second"
     }
 
     fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {

@@ -264,9 +264,9 @@ impl Invariant for Quota {
     }
 
     fn claim(&self) -> &'static str {
-        "only writes that add data are refused, exactly at the smallest member's quota and \
-         beyond the reserve, never a retry of an executed write, and a default quota never rises \
-         while a member is unheard"
+        "a store is full exactly at its smallest member's quota; it then refuses only writes that \
+         add data and do not fit the reserve, and never the retry of an executed write; a default \
+         quota rises only after every member has reported its own"
     }
 
     fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {

@@ -111,8 +111,8 @@ impl Invariant for LeadingNeedsApplying {
     }
 
     fn claim(&self) -> &'static str {
-        "a leader that does not apply gives way within seconds, unless no voter applies, and \
-         unapplied entries are bounded"
+        "a leader whose state machine is stuck hands over within seconds, unless all voters are \
+         stuck; the unapplied entries stay within their limit"
     }
 
     fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {

@@ -38,7 +38,7 @@ mod operator;
 pub const CLAIMS: [(&str, &str); 4] = [
     ("O1", "members of different stores never form one group"),
     ("O2", "no node that knows its store destroys the last copy of an acknowledged write"),
-    ("O3", "two stores are reported if one can reach a member's address and finds the other"),
+    ("O3", "a node that finds another store at a member's address reports both stores"),
     ("O4", "whatever an operator did before, a correct procedure ends in a serving cluster"),
 ];
 

@@ -81,14 +81,15 @@ pub(crate) fn claim(id: &str) -> String {
         quorate_sim::copy::ID => quorate_sim::copy::CLAIM,
         quorate_sim::streams::ID => quorate_sim::streams::CLAIM,
         "H1" => "the order of the log explains every answer and respects real time",
-        "H2" => "some order of each key's operations explains every answer",
+        "H2" => "the operations on each key are linearizable",
         "L1" => "after healing, there is one leader, replicas agree and every client is answered",
         "L2" => "after healing, new writes and reads succeed",
         "L3" => "logs are trimmed to the entries that must be kept",
         "L4" => "after healing, every watch catches up",
         "L5" => "after healing, an idle client keeps its connection and session",
         "L6" => {
-            "after healing, a voter with the least trouble, and then the highest priority, leads or has its turn announced"
+            "after healing, the preferred voter (least trouble, then highest priority) leads, or \
+             is announced as the next leader"
         }
         "L7" => "a client leaves a frozen leader in time, however soon its calls give up",
         _ => "an assertion in the code",

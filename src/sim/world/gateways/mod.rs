@@ -43,7 +43,7 @@ pub const CLAIMS: [(&str, &str); 5] = [
          change of members only delays it",
     ),
     ("F2", "a read with a maximum age misses no write that is older than that"),
-    ("E1", "one moment during each call of etcd's API explains its whole answer and its effect"),
+    ("E1", "each call of etcd's API, with its whole answer and its effect, is linearizable"),
     (
         "E2",
         "a stream of etcd's API gets each event once, in order and with its whole revision, and \

@@ -19,15 +19,15 @@ pub(crate) mod unanswered_requests;
 pub const AUDITS: [(&str, &str); 5] = [
     (
         "I51",
-        "while a cluster is well, a request waits only for links, disks, processors and the \
-         documented pauses, and needs no retry",
+        "in a healthy cluster, a request needs no retry, and waits only for links, disks, \
+         processors and the documented pauses",
     ),
     ("I52", "the size of a store, and what a write would add to it, are what the model computes"),
     ("I53", "a checkpoint begins when it is due by entries, bytes, time or request, and only then"),
     ("I54", "each checkpoint and snapshot reads back as the state that it was made from"),
     (
         "I56",
-        "a flipped bit never leaves memory, and a node mends its damaged state or checkpoint by \
-         itself, also when it is alone",
+        "a bit that flips in memory reaches no checkpoint or snapshot, and a node repairs its \
+         damaged state or checkpoint by itself, even in a cluster of one",
     ),
 ];
