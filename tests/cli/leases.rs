@@ -99,6 +99,25 @@ fn keys_of_a_lease_expire_together_unless_it_is_kept_alive() {
 }
 
 #[test]
+fn the_advice_for_a_full_semaphore_lists_all_its_holders() {
+    let cluster = started(1);
+    let job = ["lock", "job", "-n", "2", "--"];
+    let holders = [(); 2].map(|()| begin(&cluster, &[&job[..], &["sleep", "600"]].concat()));
+    let count = |words: &[&str]| {
+        let listed = run(command(&cluster, &[words, &["-o", "jsonl"]].concat())).success();
+        listed.matches("\"holds\":true").count()
+    };
+    wait_until("two holders", || count(&["lock", "job", "-n", "2", "--list"]) == 2);
+    let refused = run(command(&cluster, &["lock", "job", "-n", "2", "--wait", "0", "--", "true"]));
+    let advice: Vec<&str> = refused.err.split('`').nth(1).unwrap().split(' ').skip(1).collect();
+    assert_eq!(count(&advice), 2, "{advice:?}");
+    for mut holder in holders {
+        signal(&holder, Signal::TERM);
+        exit_code(&mut holder);
+    }
+}
+
+#[test]
 fn a_job_runs_while_its_lock_is_held_and_stops_when_the_lease_is_revoked() {
     let cluster = started(1);
     let mut first = begin(&cluster, &["lock", "job", "--ttl", "6s", "--", "sleep", "600"]);

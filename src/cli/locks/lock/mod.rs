@@ -53,7 +53,9 @@ pub async fn lock(common: &Common, args: &LockArgs) -> Result<(), Failed> {
             let text = format!("the lock \"{name}\" was not acquired in time, and no node answers");
             return Err(Failed::new(exit::OVERLOADED, "locked", text));
         }
-        let text = format!("somebody else has the lock \"{name}\": `quorate lock {name} --list`");
+        let slots = if args.slots > 1 { format!(" -n {}", args.slots) } else { String::new() };
+        let text =
+            format!("somebody else has the lock \"{name}\": `quorate lock {name}{slots} --list`");
         return Err(Failed::new(exit::OVERLOADED, "locked", text));
     };
     let done = work(held, &mut endings, &args.command).await;
