@@ -2,7 +2,7 @@
 
 #![cfg(target_os = "linux")]
 
-use quorate_client::{Watch, Watched};
+use quorate_client::{Txn, Watch, Watched};
 use quorate_harness::memory_hogs::websocket;
 use quorate_harness::raw::allow_open_files;
 use quorate_protocol::wire::client::{KeyRange, Op, Range};
@@ -85,10 +85,20 @@ async fn memory_that_the_pool_does_not_count_is_freed_too() {
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn long_answers_for_many_unread_websockets_do_not_outrun_the_measurement() {
+    leave_unread(&Op::Range(Range::of(KeyRange::all()))).await;
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn long_answers_of_transactions_do_not_outrun_the_measurement() {
+    leave_unread(&Op::Transaction(Txn::new().get("large").into())).await;
+}
+
+/// Many websockets send `read`, whose answer has a megabyte, and read nothing.
+async fn leave_unread(read: &Op) {
     let (cluster, node) = started(setup(256)).await;
     node.put("large", 1_000_000).await.unwrap();
-    let read = Op::Range(Range::of(KeyRange::all()));
-    let ask = |_| websocket(cluster.endpoint(1), "", &read, 20);
+    let ask = |_| websocket(cluster.endpoint(1), "", read, 20);
     let unread = join_all((0..250).map(ask)).await;
     let is_closed = async || {
         cluster.quorate(&["events"]).out.contains("closed the connection of").then_some(())
