@@ -1,4 +1,4 @@
-//! Runs the commands of docs/deploying.md, docs/members/overview.md and docs/backups.md on machines made of
+//! Runs the commands of docs/deploying.md, docs/members/ and docs/backups/ on machines made of
 //! Linux namespaces.
 
 use std::process::Command;

@@ -35,7 +35,7 @@ fn pages_in(folder: &Path) -> Vec<PathBuf> {
 
 /// Finds the commands that start with `program`, in backticks or after a prompt.
 fn named<'a>(text: &'a str, program: &str) -> Vec<Vec<&'a str>> {
-    let prompts = text.lines().filter_map(|line| line.strip_prefix("$ "));
+    let prompts = text.lines().filter_map(|line| line.trim_start().strip_prefix("$ "));
     let inline = text.lines().flat_map(|line| line.split('`').skip(1).step_by(2));
     let parts = prompts.chain(inline).flat_map(|command| command.split(['|', '&', ';', '#']));
     let commands = parts.map(|part| part.split_whitespace().collect::<Vec<_>>());
@@ -118,7 +118,7 @@ fn every_test_benchmark_and_example_on_the_pages_exists() {
 /// The commands in a page's `console` blocks, in order and without comments.
 fn blocks(text: &str) -> Vec<String> {
     let blocks = text.split("```console\n").skip(1).map(|rest| rest.split("```").next().unwrap());
-    let lines = blocks.flat_map(str::lines).filter_map(|line| line.strip_prefix("$ "));
+    let lines = blocks.flat_map(str::lines).filter_map(|line| line.trim_start().strip_prefix("$ "));
     lines.map(|line| line.split(" #").next().unwrap().trim().to_owned()).collect()
 }
 
@@ -160,7 +160,8 @@ async fn the_operators_commands_work_in_their_order() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;
     run(&cluster, "quorate put greeting hello && ln -s . data");
-    let commands = blocks(include_str!("../../docs/backups.md"));
+    let mut commands = blocks(include_str!("../../docs/backups/single.md"));
+    commands.extend(blocks(include_str!("../../docs/backups/recover.md")));
     assert!(commands.len() >= 5, "{commands:?}");
     for command in commands {
         if command.contains("restore") {

@@ -1,16 +1,18 @@
-# Follows docs/deploying.md, docs/members/overview.md and docs/backups.md section by section, with the failures that the
+# Follows docs/deploying.md and the pages on members and backups section by section, with the failures that the
 # sections are meant for. Blocks marked `console` are for one machine, and tests/documents/mod.rs runs them.
 source "$(dirname "$0")/machines.sh"
 project=$here/../../..
 mkdir "$SCRATCH"/{clone,sections,followed}
 cp -r "$project"/{packaging,docs,LICENSE,CHANGELOG.md,config.toml} "$SCRATCH/clone"
 cd "$SCRATCH/clone"
-# tests/etcd/flags/restores.rs runs the steps for etcd's flags, and tests/cli/first_steps.rs those of the built-in
-# cluster.
-awk '/^## / { file = ENVIRON["SCRATCH"] "/sections/" substr($0, 4) }
-     /^### (The built-in cluster|Nodes that etcd)/ { file = "/dev/null" }
-     /^```/ { inside = !inside; wanted = $0 != "```console"; next }
-     inside && wanted { print > file }' docs/{deploying,members/overview,backups}.md
+# Writes the `sh` blocks of each section to a file named after its heading, or for "Steps" after its page. The stand-in
+# for systemd has no unit for the archiver, which packaging/debian/test-steps starts instead.
+awk 'FNR == 1 { page = FILENAME; sub(/.*\//, "", page) }
+     /^ *```/ { inside = !inside; wanted = $1 == "```sh"; indent = index($0, "`"); next }
+     !inside && /^## / { name = $0 == "## Steps" ? page : substr($0, 4) }
+     inside && wanted && name != "Start the archiver as a service" {
+         print substr($0, indent) > (ENVIRON["SCRATCH"] "/sections/" name)
+     }' docs/deploying.md docs/members/*.md docs/backups/{continuous,restore,recover}.md
 for n in 1 2 3 4 5; do machine $n; done
 own_files admin
 
@@ -52,20 +54,22 @@ voters_up 3
 for host in db1 db2 db3; do [ "$(grep -c 'recovered in' "$SCRATCH/$host.log")" = 2 ]; done
 follow Backup
 [ -z "$(env -i PATH=/usr/bin:/bin /etc/cron.daily/quorate-backup 2>&1)" ]
-# The follower does not end, so it runs beside the changes of members. tests/backup has the restores.
-sed -i -e "s|/mnt/backups/prod|$SCRATCH/archive|" -e '1s/#.*/\& follower=$!/; 2,3s/^/eventually /; 4,$d' \
-    "$SCRATCH/sections/A continuous backup"
-follow "A continuous backup"
-follow "Add a member"
+# The archiver does not end, so it runs beside the changes of members. tests/backup has the restores.
+sed -i "s|/mnt/backups/prod|$SCRATCH/archive|" "$SCRATCH"/sections/*archive*
+sed -i 's/$/ \& archiver=$!/' "$SCRATCH/sections/Start the archiver without systemd"
+sed -i 's/^/eventually /' "$SCRATCH/sections/Check that the archive works"
+follow "Start the archiver without systemd"
+follow "Check that the archive works"
+follow add.md
 voters_up 4
-follow "Remove a member"
+follow remove.md
 prints "3 nodes" quorate config check
 
 # The service manager restarts the node before the operator arrives.
 lose_disk db2
 ssh db2 systemctl start quorate
 eventually prints "member replace" quorate doctor
-follow "Replace a member"
+follow replace.md
 voters_up 3
 
 follow "Renew the certificates"
@@ -79,22 +83,22 @@ for n in 1 2 3 5; do ssh db$n "$new_address"; done
 ssh db1 systemctl restart quorate
 voters_up 3
 
-follow "Move a member"
+follow move.md
 voters_up 3
 prints db5:7201 quorate members
 touch "$SCRATCH/stop"
 wait $loader
 count=$(cat "$SCRATCH/count")
 eventually prints "\"value\":\"$count\"" quorate export --from "$SCRATCH/archive" app/count
-kill $follower
-wait $follower
+kill $archiver
+wait $archiver
 quorate backup forget
 
 # Node 3 is now on db5, so a reader would use that name.
-sed -i s/db3/db5/g "$SCRATCH/sections/Restore a backup"
+sed -i s/db3/db5/g "$SCRATCH/sections/restore.md"
 /etc/cron.daily/quorate-backup
 quorate put greeting later
-follow "Restore a backup"
+follow restore.md
 [ "$(quorate get greeting)" = hello ]
 
 quorate put greeting rescued
@@ -102,8 +106,8 @@ eventually prints rescued quorate --endpoints db1:7101 get --consistency stale g
 lose_disk db2
 lose_disk db5
 eventually prints "quorate recover" quorate doctor
-follow "Recover from one disk"
-follow "Restore a backup"
+follow recover.md
+follow restore.md
 [ "$(quorate get greeting)" = rescued ]
 [ "$(quorate --token-file app.token get app/count)" = "$count" ]
 

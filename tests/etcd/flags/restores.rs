@@ -1,4 +1,5 @@
-//! Restores of a cluster that has grown as kubeadm grows it, by the steps in docs/backups.md.
+//! Restores of a cluster that has grown as kubeadm grows it, by the steps in
+//! docs/backups/etcd-flags.md.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -75,10 +76,9 @@ impl Host {
 
 /// The manual's steps with the saved file, and with the flags.
 fn manual() -> [String; 2] {
-    let page = include_str!("../../../docs/backups.md");
-    let (_, section) = page.split_once("### Nodes that etcd's flags start").unwrap();
-    let blocks: Vec<&str> = section.split("```").collect();
-    [1, 3].map(|at| blocks[at].strip_prefix("sh\n").unwrap().replace("/var/lib/etcd", "data"))
+    let page = include_str!("../../../docs/backups/etcd-flags.md");
+    let blocks: Vec<&str> = page.split("```").filter_map(|it| it.strip_prefix("sh\n")).collect();
+    [0, 1].map(|at| blocks[at].replace("/var/lib/etcd", "data"))
 }
 
 fn start(hosts: &mut [Host]) {
