@@ -187,10 +187,10 @@ async fn nodes_keep_the_log_for_a_stopped_follower_and_raise_an_alarm_also_after
     await_status(&cluster, "has revision", true);
     drop(follower);
     write_much(&cluster).await;
-    await_status(&cluster, "its follower is silent", true);
+    await_status(&cluster, "its archiver is silent", true);
     assert_eq!(cluster.stop(1), Some(0));
     cluster.start_node(1);
-    await_status(&cluster, "its follower is silent", true);
+    await_status(&cluster, "its archiver is silent", true);
     write_much(&cluster).await;
     let follower = archive.follow(&cluster, "");
     archive.await_put(&cluster, "back").await;

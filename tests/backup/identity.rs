@@ -85,7 +85,7 @@ async fn after_each_kind_of_restore_the_alarm_lasts_until_the_archive_goes_on() 
         cluster.leader().await;
         let (_, doctor) = cluster.quorate(&["doctor"]).code_and_text();
         assert!(doctor.contains(&archive.place), "{kind}: {doctor}");
-        // The first base may not know how soon its follower wants the alarm, so that takes a minute.
+        // The first base may not know how soon its archiver wants the alarm, so that takes a minute.
         if kind != "archive" {
             await_doctor(&cluster, 1, "silent since the restore");
         }

@@ -1,4 +1,4 @@
-"""The archive: its follower, its checks, and the restore at the end."""
+"""The archive: its archiver, its checks, and the restore at the end."""
 
 import json
 from contextlib import ExitStack

@@ -51,7 +51,7 @@ impl fmt::Display for Break {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Gap => {
-                write!(f, "the cluster no longer had the entries that the follower missed")
+                write!(f, "the cluster no longer had the entries that the archiver missed")
             }
             Self::Lost => write!(f, "its files were lost"),
             Self::Damaged(name) => write!(f, "{name} is damaged"),

@@ -100,7 +100,7 @@ pub(super) fn faults(catalog: &Catalog, spans: &[Span]) -> Vec<String> {
         |timeline| spans.iter().any(|span| span.timeline == timeline && catalog.ends_with(span));
     if faults.is_empty() && !catalog.newest_timelines().into_iter().all(is_whole) {
         faults.push(
-            "its newest files have no base, unless a follower is still writing one".to_owned(),
+            "its newest files have no base, unless an archiver is still writing one".to_owned(),
         );
     }
     faults

@@ -27,7 +27,7 @@ impl Manifest {
             return Ok(None);
         };
         let damaged = |_| {
-            let text = format!("{NAME} is damaged: remove it, and start the follower again");
+            let text = format!("{NAME} is damaged: remove it, and start the archiver again");
             io::Error::new(ErrorKind::InvalidData, text)
         };
         let manifest: serde_json::Value =
@@ -71,12 +71,12 @@ impl Manifest {
 
 /// Why an archiver refuses a destination whose manifest has changed its number.
 pub(super) const FOREIGN: &str = "another archive has taken the place of this cluster's: mount the \
-    right disk again. To use that archive instead, stop the follower, run `quorate backup forget`, \
+    right disk again. To use that archive instead, stop the archiver, run `quorate backup forget`, \
     and start it with --new-line";
 
 /// The error of an archiver whose manifest has disappeared.
 pub(super) fn gone() -> io::Error {
     io::Error::other(format!(
-        "{NAME} is gone: mount its disk again, or restart the follower with --new-line"
+        "{NAME} is gone: mount its disk again, or restart the archiver with --new-line"
     ))
 }

@@ -94,7 +94,7 @@ pub(super) fn state_at(
         if matches!(goal, Goal::Time(_)) && state.history().time_ms().is_none() {
             warn(
                 "this store records no times (storage.start_times), so this is the last state that \
-                 the follower saw before that time",
+                 the archiver saw before that time",
             );
         }
         return Ok((head, state, choice.span));

@@ -188,7 +188,7 @@ mod tests {
         let logs = [(2, 1_010), (2, 1_030), (2, 90_000), (2, 90_200)];
         assert!(matches!(locate_in(&logs[..3], 1_020), Located::At(..)));
         assert!(matches!(locate_in(&logs[..3], 1_040), Located::Nowhere));
-        assert!(matches!(locate_in(&logs, 1_040), Located::At(..)), "the follower was away");
+        assert!(matches!(locate_in(&logs, 1_040), Located::At(..)), "the archiver was away");
     }
 
     #[test]

@@ -13,10 +13,10 @@ use quorate_state::kv::backup::KnownArchive;
 /// The most archives that a node knows. Beyond that, it drops the least recently reported one.
 const MOST: usize = 8;
 
-const SILENT: &str = "its follower is silent: start quorate backup follow, or end this alarm with \
+const SILENT: &str = "its archiver is silent: start quorate backup follow, or end this alarm with \
                       quorate backup forget";
 
-const NOT_RESUMED: &str = "its follower has been silent since the restore: start quorate backup \
+const NOT_RESUMED: &str = "its archiver has been silent since the restore: start quorate backup \
                            follow, or end this alarm with quorate backup forget";
 
 /// An archiver's report.
@@ -163,7 +163,7 @@ impl Archives {
             None if !late.report.has_begun() => NOT_RESUMED,
             None if is_late(late, late.heard_ms) => SILENT,
             Some(trouble) => trouble,
-            None => "its follower is catching up, or writing a base",
+            None => "its archiver is catching up, or writing a base",
         };
         Some(format!("finds that the archive {} lags: {why}", late.report.name))
     }

@@ -116,7 +116,7 @@ impl RestoreCheck {
             self.noted_fork_marker = highest;
             job.host.warn(&format!(
                 "another store has begun line {highest} of the archive, so `restore` needs --line. \
-                 If that store is given up, restart this follower once with --new-line"
+                 If that store is given up, restart this archiver once with --new-line"
             ));
         }
         Ok(())

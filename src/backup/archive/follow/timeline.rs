@@ -65,7 +65,7 @@ impl Archiver {
     }
 
     /// The number of the archive that belongs at the destination, if this process or the cluster knows
-    /// one. Followers on several machines may have one path for different archives.
+    /// one. Archivers on several machines may have one path for different archives.
     fn expected(&self, contact: &Contact, found: Option<&Manifest>) -> Option<u64> {
         let is_here = |name: &String| Path::new(name) == Path::new(self.storage.place());
         let known = contact.archives.iter().filter(|(id, name)| *id != 0 && is_here(name));

@@ -29,7 +29,7 @@ impl OnceAMinute {
 impl Complaints for OnceAMinute {
     fn complain(&mut self, text: &str) {
         if self.is_due(text) {
-            warn(self.json, &format!("{text}. The follower keeps trying"));
+            warn(self.json, &format!("{text}. The archiver keeps trying"));
         }
     }
 

@@ -114,7 +114,7 @@ fn not_ready(survey: &Survey) -> impl Iterator<Item = String> {
         .filter_map(|it| Some(format!("n{} is not ready: {}", it.node, it.not_ready.as_ref()?)))
 }
 
-/// The archives that cannot restore this store yet. The alarm gives their followers some time.
+/// The archives that cannot restore this store yet. The alarm gives their archivers some time.
 fn empty_archives(survey: &Survey) -> BTreeSet<String> {
     let all = || survey.reports().flat_map(|report| &report.archives);
     let empty = all().filter(|it| all().all(|other| other.name != it.name || other.revision == 0));

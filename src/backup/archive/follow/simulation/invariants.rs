@@ -97,10 +97,10 @@ impl World {
 
     /// Whether nothing has happened that takes past moments away.
     fn is_whole(&self) -> bool {
-        use Event::{ChangeKey, Idle, JumpClock, Restart, SecondFollower};
+        use Event::{ChangeKey, Idle, JumpClock, Restart, SecondArchiver};
         self.story
             .iter()
-            .all(|(_, it)| matches!(it, Restart | SecondFollower | ChangeKey | JumpClock | Idle))
+            .all(|(_, it)| matches!(it, Restart | SecondArchiver | ChangeKey | JumpClock | Idle))
     }
 
     /// Whether two wrong clocks may lack a log with the right time between them. Their steps forward

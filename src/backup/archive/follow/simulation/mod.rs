@@ -26,7 +26,7 @@ enum Event {
     DamageFile,
     FailStorage,
     Restart,
-    SecondFollower,
+    SecondArchiver,
     ChangeKey,
     JumpClock,
     TrimLog,
@@ -41,7 +41,7 @@ const EVENTS: [Event; 12] = [
     Event::DamageFile,
     Event::FailStorage,
     Event::Restart,
-    Event::SecondFollower,
+    Event::SecondArchiver,
     Event::ChangeKey,
     Event::JumpClock,
     Event::TrimLog,
@@ -199,7 +199,7 @@ impl World {
                     cluster.store().trimmed = cluster.store().state.applied();
                 }
             }
-            Event::SecondFollower => return self.add_archiver(false),
+            Event::SecondArchiver => return self.add_archiver(false),
             Event::ChangeKey => {
                 self.keys.reverse();
                 self.add_archiver(false);
