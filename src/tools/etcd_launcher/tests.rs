@@ -204,7 +204,7 @@ fn the_manual_has_the_table() {
         let names: Vec<String> = flags.iter().map(|(name, _)| format!("`{name}`")).collect();
         table += &format!("| {} | {}{text} |\n", names.join(", "), support.prefix());
     }
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/from-etcd/overview.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/from-etcd/flags.md");
     let page = std::fs::read_to_string(path).unwrap();
     let (before, rest) = page.split_once("| flags | here |").unwrap();
     let wanted = format!("{before}{table}\n{}", rest.split_once("\n\n").unwrap().1);

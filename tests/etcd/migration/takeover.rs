@@ -24,9 +24,8 @@ fn etcd(size: usize, more: &str) -> Vec<Host> {
 
 /// The manual's commands that undo a takeover.
 fn undo() -> String {
-    let (_, page) = include_str!("../../../docs/from-etcd/overview.md")
-        .split_once("**To undo a takeover**")
-        .unwrap();
+    let (_, page) =
+        include_str!("../../../docs/from-etcd/undo-takeover.md").split_once("## Steps").unwrap();
     page.split("```").nth(1).unwrap().strip_prefix("sh").unwrap().replace("/var/lib/etcd", "data")
 }
 
