@@ -1,4 +1,4 @@
-//! Takes random steps, and then follows `docs/from-etcd/overview.md` or `docs/backups.md`.
+//! Takes random steps, and then follows `docs/from-etcd/takeover.md` or `docs/backups/etcd-flags.md`.
 
 use quorate_protocol::types::ClusterId;
 
