@@ -9,9 +9,9 @@ use quorate_config::{Config, Node};
 use quorate_core::file_consistency::StartupCheck;
 use quorate_protocol::store::TokenRequest;
 use quorate_protocol::types::Membership;
+use quorate_store::auth_recovery;
 use quorate_store::data_dir::{DataDir, Wanted};
 use quorate_store::open_file_check::Presence;
-use quorate_store::token_request;
 
 use crate::start::{Launcher, decide_opened};
 use crate::{exposure, last_heard, timeline_file, tls};
@@ -109,11 +109,11 @@ impl NodeFiles for Files {
     }
 
     fn take_request(&self) -> Option<(TokenRequest, u32)> {
-        token_request::take(&self.node.data_dir)
+        auth_recovery::take(&self.node.data_dir)
     }
 
     fn answer(&self, request: &TokenRequest, result: Result<(), String>) {
-        if let Err(error) = token_request::answer(&self.node.data_dir, request, result) {
+        if let Err(error) = auth_recovery::answer(&self.node.data_dir, request, result) {
             log::warn!(target: LOG_TARGET, "node: cannot answer `quorate auth recover`: {error}");
         }
     }

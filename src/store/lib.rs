@@ -8,6 +8,7 @@
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 pub mod applied_watermark;
+pub mod auth_recovery;
 pub mod checkpoint;
 pub mod damaged_checkpoints;
 pub mod data_dir;
@@ -39,7 +40,6 @@ pub mod startup_check;
 pub mod sync_time;
 #[cfg(test)]
 mod tests;
-pub mod token_request;
 pub mod values;
 
 pub use sled_db::expects_panics;

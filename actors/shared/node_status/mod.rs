@@ -3,7 +3,7 @@
 //!
 //! | published by | part |
 //! |---|---|
-//! | Raft's thread | Raft's status, `leadership`, `peers`, `first_start` |
+//! | Raft's thread | Raft's status, `cluster_changes`, `peers`, `first_start` |
 //! | StateMachineActor | the state's applied summary |
 //! | SnapshotActor | `transfers` |
 //! | MetadataActor | `metadata` |
@@ -33,6 +33,7 @@ use crate::runtime::clock::Clock;
 use crate::runtime::sockets::tls::Tls;
 use crate::shared::settings::Settings;
 
+pub mod cluster_changes;
 pub mod cluster_conflicts;
 pub mod duplicate_members;
 pub(crate) mod event_recorder;
@@ -43,7 +44,6 @@ pub(crate) mod fixture;
 pub mod former_addresses;
 pub(crate) mod lag_tolerance;
 pub mod latencies;
-pub mod leadership;
 pub mod level_exchange;
 mod members;
 pub mod metadata_handle;
@@ -78,7 +78,7 @@ pub struct NodeStatus {
     /// quota.
     pub shared: Arc<Shared>,
     /// The changes of leader and members.
-    pub leadership: leadership::Leadership,
+    pub leadership: cluster_changes::Leadership,
     /// What is known of the connections to other nodes.
     pub peers: PeerLinks,
     /// The snapshots and backups on their way.
@@ -158,7 +158,7 @@ impl NodeStatus {
         Self {
             clock,
             shared: Arc::new(Shared::new(raft, Levels::default(), capacities)),
-            leadership: leadership::Leadership::default(),
+            leadership: cluster_changes::Leadership::default(),
             peers: PeerLinks::default(),
             transfers: Transfers { receiving: NOT_RECEIVING.into(), ..Transfers::default() },
             space,

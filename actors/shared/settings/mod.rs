@@ -16,9 +16,9 @@ use crate::shared::budget::MemoryTable;
 
 #[cfg(test)]
 pub(crate) mod fixture;
-mod secrets;
+mod peer_secrets;
 
-pub use secrets::Secrets;
+pub use peer_secrets::Secrets;
 
 /// A node's settings.
 #[derive(Clone)]

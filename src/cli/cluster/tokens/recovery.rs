@@ -11,7 +11,7 @@ use crate::cli::shared::config_file::load;
 use crate::cli::shared::output::{Failed, exit};
 use crate::cli::shared::stderr::say;
 use crate::cli::shared::token_file::Destination;
-use crate::store::{locks, token_request};
+use crate::store::{auth_recovery, locks};
 
 /// How long the node may take to see the request, and then to answer it.
 const TAKEN_WITHIN: Duration = Duration::from_secs(10);
@@ -31,7 +31,7 @@ pub(super) async fn recover(common: &Common, args: &RecoverTokenArgs) -> Result<
     let out = Destination::open(common, args.out.as_deref())?;
     let (secret, hash) = quorate_client::new_token()?;
     let request = TokenRequest { name: name.clone(), hash, revoke: args.revoke.clone() };
-    token_request::ask(&dir, &request)
+    auth_recovery::ask(&dir, &request)
         .map_err(|error| Failed::file(&dir.to_string_lossy(), &error))?;
     await_answer(&dir, &request).await.map_err(|(code, why)| {
         let text = format!(
@@ -70,10 +70,10 @@ async fn await_answer(dir: &Path, request: &TokenRequest) -> Result<(), (i32, St
     let started = Instant::now();
     while started.elapsed() < ANSWERED_WITHIN {
         tokio::time::sleep(POLL_INTERVAL).await;
-        if let Some(answer) = token_request::take_answer(dir, request) {
+        if let Some(answer) = auth_recovery::take_answer(dir, request) {
             return answer.map_err(|why| (exit::NO, why));
         }
-        if started.elapsed() > TAKEN_WITHIN && token_request::withdraw(dir) {
+        if started.elapsed() > TAKEN_WITHIN && auth_recovery::withdraw(dir) {
             let why = "the node did not take the request: it may still be starting, or be older than 0.4.0";
             return Err((exit::UNREACHABLE, why.to_owned()));
         }

@@ -21,7 +21,7 @@ use crate::world::cluster::machine::Machine;
 mod failover;
 mod final_checks;
 mod health;
-mod idle;
+mod idle_client;
 mod priorities;
 mod recreate;
 mod self_repair;
