@@ -17,6 +17,9 @@ mod deploying;
 mod links;
 mod readme;
 
+/// `quorate etcd` parses its flags itself. Another test compares this page with the flags it knows.
+const ETCD_FLAGS: &str = include_str!("../../docs/from-etcd/flags.md");
+
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
@@ -52,7 +55,9 @@ fn unknown(words: &[&str]) -> Option<String> {
             let has = |command: &clap::Command| {
                 command.get_arguments().any(|argument| argument.get_long() == Some(flag))
             };
-            if !has(command) && !has(&whole) && !["help", "version"].contains(&flag) {
+            let is_etcds =
+                command.get_name() == "etcd" && ETCD_FLAGS.contains(&format!("--{flag}"));
+            if !has(command) && !has(&whole) && !is_etcds && !["help", "version"].contains(&flag) {
                 return Some(format!("--{flag}"));
             }
         } else if let Some(inner) = command.find_subcommand(word) {
