@@ -23,7 +23,7 @@ const MESSAGE_BYTES: usize = 64 << 10;
 /// its answers.
 const EVENT_BYTES: usize = 4 * MESSAGE_BYTES;
 
-/// A message is in memory this often while the web server copies it.
+/// A message is in memory this often while its buffer grows.
 const COPIES: u64 = 2;
 
 /// How many short answers may wait while the node has many unsent replies.

@@ -15,7 +15,7 @@ use tokio::sync::{Notify, mpsc};
 use tokio::time::timeout;
 
 use super::ClientSessionActor;
-use super::unsent_bytes::Outbox;
+use super::unsent_bytes::{LONG_BYTES, Outbox};
 use crate::messages::{Frame, PartArrived, SocketClosed, Written};
 use crate::runtime::sockets::websocket_limits::FrameLimit;
 
@@ -168,10 +168,18 @@ pub async fn write(
             () = outbox.stalled(max_wait) => break,
         };
         let Some(next) = next else { return };
-        match timeout(max_wait, hand_over(&mut socket, next, &outbox)).await {
-            Ok(Ok(bytes)) => session.do_send(Written(bytes)),
-            Ok(Err(Closed)) | Err(_) => break,
-        }
+        let written = match next {
+            Outgoing::Replies(long) if long.len() > LONG_BYTES => {
+                let bytes = long.len();
+                outbox.send_long(long, max_wait).await.map(|()| bytes)
+            }
+            next => {
+                let handing_over = timeout(max_wait, hand_over(&mut socket, next, &outbox));
+                handing_over.await.unwrap_or(Err(Closed))
+            }
+        };
+        let Ok(bytes) = written else { break };
+        session.do_send(Written(bytes));
     }
     session.do_send(SocketClosed::Gone);
 }
