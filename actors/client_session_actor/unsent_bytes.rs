@@ -43,7 +43,7 @@ struct Waiting {
     /// The rest of a long message. The channel is empty meanwhile.
     pieces: RefCell<VecDeque<Bytes>>,
     /// Wakes the web server, which waits for the body.
-    reader: Cell<Option<Waker>>,
+    reader: RefCell<Option<Waker>>,
     is_closed: Cell<bool>,
 }
 
@@ -146,7 +146,7 @@ impl MessageBody for Watched {
         match polled {
             Poll::Ready(Some(Ok(_))) => self.outbox.take(),
             Poll::Ready(_) => {}
-            Poll::Pending => self.outbox.0.reader.set(Some(context.waker().clone())),
+            Poll::Pending => drop(self.outbox.0.reader.replace(Some(context.waker().clone()))),
         }
         polled
     }
