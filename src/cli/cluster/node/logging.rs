@@ -5,6 +5,7 @@
 
 use std::io::{self, Write};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use env_logger::fmt::Formatter;
 use env_logger::{Logger, Target};
@@ -16,6 +17,25 @@ use serde_json::json;
 use crate::cli::shared::file_modes;
 use crate::cli::shared::stderr::{self, Lines};
 use crate::config::Config;
+
+/// The target under which a node logs why it halts.
+const HALT_TARGET: &str = "quorate_actors::runtime::fatal";
+
+static LAST_LINE: LastLine = LastLine(AtomicBool::new(false));
+
+/// Keeps the reason for a halt as the log's last line, where operators look for it. Until the
+/// process exits, other threads would report its effects, such as actix-server's "No workers".
+struct LastLine(AtomicBool);
+
+impl LastLine {
+    fn admits(&self, target: &str) -> bool {
+        if target == HALT_TARGET {
+            self.0.store(true, Ordering::SeqCst);
+            return true;
+        }
+        !self.0.load(Ordering::SeqCst)
+    }
+}
 
 thread_local! {
     static TEXT: Logger = writer(false);
@@ -61,7 +81,7 @@ impl Log for NodeLog {
 
     fn log(&self, record: &Record<'_>) {
         let settings = self.0.get();
-        if settings.filter.matches(record) {
+        if settings.filter.matches(record) && LAST_LINE.admits(record.target()) {
             let own = if settings.is_json { &JSON } else { &TEXT };
             // A thread may still log after its locals are destroyed.
             if own.try_with(|writer| writer.log(record)).is_err() {
@@ -107,4 +127,16 @@ fn write_json(out: &mut Formatter, record: &Record<'_>) -> io::Result<()> {
         "message": redact(&record.args().to_string()),
     });
     writeln!(out, "{line}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nothing_is_logged_after_the_reason_for_a_halt() {
+        let last_line = LastLine(AtomicBool::new(false));
+        let targets = ["actix_server::accept", HALT_TARGET, "actix_server::accept"];
+        assert_eq!(targets.map(|target| last_line.admits(target)), [true, true, false]);
+    }
 }
