@@ -40,12 +40,18 @@ const QUICK: [&str; 4] = ["quorate_*", "simulator", "specification", "tidy"];
 /// tests/core has the unit tests of these packages, and `--lib` would build them a second time.
 const CORE: [&str; 4] = ["quorate-protocol", "quorate-raft", "quorate-state", "quorate-core"];
 
+#[derive(Clone, Copy, PartialEq)]
+enum Purpose {
+    Ci,
+    Release,
+}
+
 fn main() -> ExitCode {
     let words: Vec<String> = std::env::args().skip(1).collect();
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let done = match words.as_slice() {
         ["quick", rest @ ..] => quick(rest),
-        ["ci", rest @ ..] => run_steps(&CI.iter().collect::<Vec<_>>(), rest, None),
+        ["ci", rest @ ..] => run_steps(&CI.iter().collect::<Vec<_>>(), rest, Purpose::Ci),
         ["release", rest @ ..] => release(rest),
         ["bench", rest @ ..] => bench(rest),
         ["mutants", rest @ ..] => mutants::run(rest),
@@ -81,14 +87,10 @@ fn bench(words: &[&str]) -> Result<(), String> {
 fn release(words: &[&str]) -> Result<(), String> {
     let [versions, after_ci @ ..] = &RELEASE;
     let steps: Vec<&Step> = [versions].into_iter().chain(&CI).chain(after_ci).collect();
-    run_steps(&steps, &[words, &["--all"]].concat(), Some(&Progress::of_release()?))
+    run_steps(&steps, &[words, &["--all"]].concat(), Purpose::Release)
 }
 
-fn run_steps(
-    all: &[&'static Step],
-    words: &[&str],
-    progress: Option<&Progress>,
-) -> Result<(), String> {
+fn run_steps(all: &[&'static Step], words: &[&str], purpose: Purpose) -> Result<(), String> {
     let (options, names): (Vec<&str>, Vec<&str>) = words.iter().partition(|it| it.starts_with('-'));
     if let Some(other) = options.iter().find(|it| !["--all", "--list", "--install"].contains(it)) {
         return Err(format!("{other:?} is not an option\n\n{USAGE}"));
@@ -98,14 +100,18 @@ fn run_steps(
         run::list(&chosen);
         return Ok(());
     }
-    if names.is_empty() && !options.contains(&"--all") {
+    let is_thorough = options.contains(&"--all");
+    if names.is_empty() && !is_thorough {
         due_steps::keep_due(&mut chosen);
     }
-    if let Some(progress) = progress.filter(|_| names.is_empty()) {
+    // Without `--all`, a step may leave out tests that a release needs.
+    let progress = is_thorough.then(Progress::of_release).transpose()?;
+    let resumes = purpose == Purpose::Release && names.is_empty();
+    if let Some(progress) = progress.as_ref().filter(|_| resumes) {
         for step in chosen.extract_if(.., |step| progress.has_passed(step.name)) {
             println!("{} is left out: it has passed on this commit", step.name);
         }
     }
     prerequisites::provide(&chosen, options.contains(&"--install"))?;
-    run::all(&chosen, progress)
+    run::all(&chosen, progress.as_ref())
 }
