@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Fault, Knobs, Plan, Power, Target};
+use super::{Fault, Knobs, Plan, Power, Target, Upkeep};
 use crate::random::Chance;
 
 /// The delays that all nodes share for a while.
@@ -60,6 +60,9 @@ impl Plan {
             0 if self.nodes >= 3 => {
                 let crash = Fault::Crash { node, power: Power::Process, down_ms: gap_ms };
                 self.add_fault(from_ms + gap_ms / 3, crash);
+                // Writes may now wait for a follower's snapshot. The gap has no room for a slow round
+                // trip after each of many tiny pieces, which a real node does not send.
+                self.upkeep.piece_bytes = Upkeep::default().piece_bytes;
             }
             1 => self.add_fault(from_ms + gap_ms / 3, Fault::Transfer { to: Target::Follower(1) }),
             _ => {}

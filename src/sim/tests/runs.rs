@@ -29,6 +29,13 @@ fn a_leader_that_gets_an_input_while_it_is_frozen_runs_again_afterwards() {
     assert_eq!(run.watch.violation, None);
 }
 
+/// In this seed, all processors are slow, the leader is killed, and a follower needs a snapshot.
+#[test]
+fn writes_go_on_when_a_slow_quorum_needs_a_snapshot() {
+    let run = world::run(&Plan::of_seed(6_400_408_753, Wish::default()), false);
+    assert_eq!(run.watch.violation, None);
+}
+
 /// The expected trace is fixed, to detect a machine or compiler that gives a different run. Update
 /// it when a code change alters the run on purpose.
 #[test]

@@ -153,8 +153,11 @@ impl Cluster {
         // Where the log has little room, Raft may also refuse an advance, and the next one follows.
         let advances = if knobs.uncommitted_bytes < AMPLE_BYTES { 4 } else { 2 };
         let write = advances * timer(GATHERING_US);
-        // A member without a vote gets its entries in batches.
-        let lag = if status.membership.votes(id) { 0 } else { timer(knobs.heartbeat_ms * 1_000) };
+        // A member without a vote gets its entries in batches. A restored node answers no read until
+        // it hears that its new revision is committed, which may take until the next heartbeat.
+        let awaits_revision = self.shared(id)?.applied_summary().awaits_revision;
+        let may_lag = !status.membership.votes(id) || awaits_revision;
+        let lag = if may_lag { timer(knobs.heartbeat_ms * 1_000) } else { 0 };
         let may_be_lost = !self.wellness.covers(id, wait.arrived);
         match wait.request {
             Request::Command(..) | Request::Forwarded(..) | Request::Renewal(..) => Some(write),
