@@ -134,13 +134,35 @@ impl Site {
         }
     }
 
+    /// An acceptor also disconnects a refused peer that sends no messages, such as a learner. A
+    /// dialler's pings tell the number that it has learned since its handshake.
+    pub(super) fn judge_silent_peers(&mut self) {
+        let links = &self.links;
+        let silent = links.open.iter().filter_map(|((from, to), connection)| {
+            let store = self.nodes.get(from)?.store();
+            let is_silent = connection.queue.is_empty() && !links.is_cut(*from, *to);
+            is_silent.then_some((*to, Peer { store, ..connection.dialler }))
+        });
+        for (to, peer) in silent.collect::<Vec<_>>() {
+            self.judge_again(to, peer);
+        }
+    }
+
+    /// Closes the connection of a peer that is refused by now. Returns whether it is still open.
+    fn judge_again(&mut self, to: NodeId, peer: Peer) -> bool {
+        let from = peer.disk.node;
+        let is_admitted = self.links.open.contains_key(&(from, to))
+            && matches!(self.with_node(to, |node, _| node.admit(peer)), Some(Ok(())));
+        if !is_admitted {
+            self.disconnect(from, to);
+        }
+        is_admitted
+    }
+
     fn deliver(&mut self, to: NodeId, peer: Peer, message: Message) {
         let from = peer.disk.node;
-        if !self.links.open.contains_key(&(from, to)) {
+        if !self.judge_again(to, peer) {
             return;
-        }
-        if !matches!(self.with_node(to, |node, _| node.admit(peer)), Some(Ok(()))) {
-            return self.disconnect(from, to);
         }
         self.check_contact(from, to);
         self.with_node(to, |node, now| match node.founding.as_mut().filter(|_| node.is_waiting) {

@@ -102,6 +102,7 @@ impl Site {
         for _ in 0..rounds {
             self.round += 1;
             if self.round.is_multiple_of(DIAL_ROUNDS) {
+                self.judge_silent_peers();
                 self.dial_all();
             }
             self.deliver_all();

@@ -26,6 +26,13 @@ fn the_claims_hold_in_many_lives() {
     assert!(broken.is_empty(), "{broken:#?}");
 }
 
+/// In this life, the other hosts found a new store while a learner's connections to them are open.
+#[test]
+fn a_node_that_sends_no_messages_reports_another_store() {
+    let broken = lifecycle::run(6_400_412_008);
+    assert!(broken.is_empty(), "{broken:#?}");
+}
+
 #[test]
 fn the_claim_holds_in_runs_that_skip_revisions() {
     let mut coverage = Coverage::default();
