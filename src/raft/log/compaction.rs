@@ -55,7 +55,7 @@ pub(crate) struct Compaction {
     pub(crate) installing: Option<(Position, Membership)>,
     /// Entries after this index are kept for lagging members. Set by the leader's heartbeats.
     pub(crate) kept_after: Index,
-    /// Whether the last trim kept extra entries for lagging members.
+    /// Whether the log may have extra entries, such as those that were kept for lagging members.
     pub(crate) keeps_more: bool,
     /// Whether the disk is short of space. If so, no entries are kept for lagging members.
     pub(crate) short_of_space: bool,
@@ -319,6 +319,8 @@ impl Node {
         self.loading.piece.clear();
         self.compaction.checkpoint = self.compaction.checkpoint.max(position.index);
         self.compaction.bytes = 0;
+        // A kept log is trimmed at a heartbeat, because the next checkpoint may be far off.
+        self.compaction.keeps_more |= keeps;
         self.compaction.last_chunk_at = None;
         // The new state may differ in size from the old one.
         self.compaction.state_bytes = None;

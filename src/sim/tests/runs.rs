@@ -36,6 +36,13 @@ fn writes_go_on_when_a_slow_quorum_needs_a_snapshot() {
     assert_eq!(run.watch.violation, None);
 }
 
+/// In this seed, a snapshot replaces a wrong state under a long log, and few writes follow.
+#[test]
+fn a_log_that_is_kept_under_a_snapshot_is_trimmed() {
+    let run = world::run(&Plan::of_seed(6_400_418_784, Wish::default()), false);
+    assert_eq!(run.watch.violation, None);
+}
+
 /// The expected trace is fixed, to detect a machine or compiler that gives a different run. Update
 /// it when a code change alters the run on purpose.
 #[test]
