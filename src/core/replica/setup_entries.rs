@@ -57,8 +57,9 @@ impl OwnEntries {
         let bytes = self.config.history_bytes;
         let keep = Command::KeepHistory { bytes };
         let lacks_history = applied.history.bound != Some(bytes) && all_read(&keep, raft);
+        // The published role changes only at the next drain, and commands may come before that.
         if !(lacks_number || lacks_history)
-            || !proposer.founds_store(raft.now, raft.shared.leads(), true)
+            || !proposer.founds_store(raft.now, raft.node.leads(), true)
         {
             return;
         }

@@ -190,6 +190,22 @@ impl Solo {
 }
 
 #[test]
+fn a_write_that_arrives_with_the_first_election_has_a_time() {
+    let mut solo = Solo::first_of(1, &[], false);
+    // No drain follows the input that wins the election, so the published role is still the old one.
+    while !solo.replica.raft.node.leads() {
+        solo.now = solo.now + Duration::from_millis(10);
+        solo.replica.step(solo.now, Input::Tick);
+        for persist in solo.replica.drain(solo.now).persists {
+            solo.replica.step(solo.now, Input::Raft(raft::Input::Persisted { seq: persist.seq }));
+        }
+    }
+    solo.put();
+    assert_eq!(solo.codes(), [None]);
+    assert!(solo.state.history().stamp(solo.state.revision()).is_some());
+}
+
+#[test]
 fn only_a_store_that_an_older_version_has_written_gets_no_times_unasked() {
     let has_times = |old: &[bytes::Bytes], starts_times| {
         let mut solo = Solo::leader(old, starts_times);
