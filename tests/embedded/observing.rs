@@ -95,9 +95,14 @@ async fn a_follower_reports_the_health_of_the_cluster_as_it_loses_members() {
     };
     assert_eq!(health_with(Verdict::Healthy).await.may_lose, Some(1));
     let gone = nodes.pop().unwrap().id();
-    let health = health_with(Verdict::Degraded).await;
-    let member = health.members.iter().find(|it| it.member.id == gone).unwrap();
-    assert_eq!((health.may_lose, member.condition), (Some(0), Condition::Unreachable));
+    // A stopping node closes its links one by one, and the first of them degrades the cluster.
+    let without_it = async || {
+        let health = health_with(Verdict::Degraded).await;
+        let member = health.members.iter().find(|it| it.member.id == gone).unwrap();
+        (member.condition == Condition::Unreachable).then_some(health)
+    };
+    let health = wait_for("an unreachable member", TIMEOUT, without_it).await;
+    assert_eq!(health.may_lose, Some(0));
     assert!(health.to_string().contains(&format!("n{gone} does not answer")), "{health}");
     drop(nodes);
     assert_eq!(health_with(Verdict::NoQuorum).await.may_lose, None);
