@@ -42,7 +42,7 @@ CHECK_SECONDS = 0.1
 """How often a connection with calls is checked for silence."""
 NEXT_IP_SECONDS = 0.25
 """How long one IP address of a host is tried before the next one joins in (RFC 8305)."""
-CLIENT_NAME = "quorate-python/0.7.0"
+CLIENT_NAME = "quorate-python/0.8.0"
 
 log = logging.getLogger("quorate")
 

@@ -42,7 +42,7 @@ pub fn verify(
         Usage::Server => KeyUsage::server_auth(),
         Usage::Client => KeyUsage::client_auth(),
     };
-    let algorithms = webpki::ALL_VERIFICATION_ALGS;
+    let algorithms = super::provider().signature_verification_algorithms.all;
     let verified = EndEntityCert::try_from(first).and_then(|it| {
         it.verify_for_usage(algorithms, &anchors, rest, UnixTime::now(), usage, None, None)
             .map(drop)

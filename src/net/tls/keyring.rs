@@ -7,7 +7,7 @@ use std::sync::Arc;
 use quorate_sync::Published;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
@@ -18,6 +18,7 @@ use rustls::{
 
 use super::certificate;
 use super::chain::{self, Fault, Usage};
+use super::provider::provider;
 use super::pem::{self, Content};
 use super::rules::{Revoked, Rules, read_revoked};
 
@@ -269,14 +270,6 @@ fn ends(read: &PemFiles, files: &Files) -> Vec<End> {
         lifetime: at.saturating_sub(start),
     })
     .collect()
-}
-
-/// The cryptography provider. It is deprecated only because it has no post-quantum key exchange;
-/// providers that have one need a C++ compiler and cmake.
-#[must_use]
-#[expect(deprecated, reason = "ring is small and builds with what links Rust")]
-pub fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
 }
 
 fn versions(provider: &CryptoProvider) -> Vec<&'static rustls::SupportedProtocolVersion> {

@@ -15,13 +15,15 @@ pub mod chain;
 mod handshake_errors;
 mod keyring;
 pub mod pem;
+mod provider;
 mod rules;
 mod source_address;
 #[cfg(test)]
 mod tests;
 
 pub use handshake_errors::{plain, speaks_no_tls};
-pub use keyring::{End, Files, Keyring, Pair, Role, certificates, provider};
+pub use keyring::{End, Files, Keyring, Pair, Role, certificates};
+pub use provider::provider;
 pub use rules::Rules;
 pub use rustls::pki_types::CertificateDer;
 pub use source_address::names_source;
