@@ -101,7 +101,9 @@ fn run_steps(all: &[&'static Step], words: &[&str], purpose: Purpose) -> Result<
         return Ok(());
     }
     let is_thorough = options.contains(&"--all");
-    if names.is_empty() && !is_thorough {
+    if is_thorough {
+        due_steps::make_all_due(&mut chosen);
+    } else if names.is_empty() {
         due_steps::keep_due(&mut chosen);
     }
     // Without `--all`, a step may leave out tests that a release needs.

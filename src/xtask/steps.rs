@@ -152,6 +152,10 @@ const SLOW: Step = Step {
 pub(crate) static SHORTER_SLOW: Step =
     Step { work: Work::Line(".ci/slow --profile shorter"), ..SLOW };
 
+/// Runs in place of `slow` with `--all`. Otherwise the clients' runtimes take turns.
+pub(crate) static LONGER_SLOW: Step =
+    Step { work: Work::Line("QUORATE_RUNTIMES=all .ci/slow"), ..SLOW };
+
 /// A debug build does without the release's tools.
 const PACKAGING: &[Need] = PACKAGING_A_RELEASE.split_last().expect("it is not empty").1;
 const PACKAGING_A_RELEASE: &[Need] = &[
@@ -212,7 +216,7 @@ pub(crate) static RELEASE: [Step; 11] = [
             prerequisites::DNS,
         ],
         work: Work::Last(
-            "cargo build --quiet; tests/released/build ab0b2f05; \
+            "cargo build --quiet; tests/released/build 27c23041; \
              examples/kubernetes/pods/run-chart target/debug/quorate",
         ),
     },

@@ -3,13 +3,14 @@
 use std::cell::Cell;
 use std::collections::HashMap;
 use std::io::{BufRead, BufReader, Write};
+use std::os::unix::process::CommandExt;
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_harness::{Cluster, TIMEOUT};
+use quorate_harness::TIMEOUT;
 use quorate_sync::Mutex;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
@@ -18,7 +19,8 @@ pub(crate) type Came = Result<Value, String>;
 
 type Waiting = Arc<Mutex<HashMap<u64, oneshot::Sender<Came>>>>;
 
-/// A child process that reads steps and writes their results, one JSON line each.
+/// A child process that reads steps and writes their results, one JSON line each. It leads a
+/// process group, so that signals also reach a forked worker or a browser.
 pub(crate) struct Driver {
     child: Child,
     input: ChildStdin,
@@ -27,9 +29,9 @@ pub(crate) struct Driver {
 }
 
 impl Driver {
-    pub(crate) fn start(mut command: Command, cluster: &Cluster) -> Self {
-        command.arg(cluster.endpoints().join(",")).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut child = command.spawn().unwrap();
+    pub(crate) fn start(mut command: Command, endpoints: &[String]) -> Self {
+        command.arg(endpoints.join(",")).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut child = command.process_group(0).spawn().unwrap();
         let input = child.stdin.take().unwrap();
         let waiting = Waiting::default();
         let lines = BufReader::new(child.stdout.take().unwrap()).lines();
@@ -56,10 +58,13 @@ impl Driver {
     }
 
     pub(crate) async fn pause(&self, time: Duration) {
-        let pid = Pid::from_child(&self.child);
-        kill_process(pid, Signal::STOP).unwrap();
+        self.signal(Signal::STOP).unwrap();
         tokio::time::sleep(time).await;
-        kill_process(pid, Signal::CONT).unwrap();
+        self.signal(Signal::CONT).unwrap();
+    }
+
+    pub(crate) fn signal(&self, signal: Signal) -> rustix::io::Result<()> {
+        kill_process_group(Pid::from_child(&self.child), signal)
     }
 
     /// Starts a step.
@@ -75,7 +80,7 @@ impl Driver {
 
 impl Drop for Driver {
     fn drop(&mut self) {
-        self.child.kill().ok();
+        self.signal(Signal::KILL).ok();
         self.child.wait().ok();
     }
 }

@@ -10,6 +10,7 @@ mod commands;
 mod driver;
 mod features;
 mod released_programs;
+mod runtimes;
 mod rust;
 mod rust_coordination;
 mod rust_only;

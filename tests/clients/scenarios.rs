@@ -2,6 +2,7 @@
 //! inject between them.
 
 use std::collections::HashMap;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use quorate_harness::Cluster;
@@ -45,16 +46,28 @@ fn take_with(scenarios: &mut Vec<Value>, words: &[&str]) -> Vec<Value> {
     scenarios.extract_if(.., has_fault).collect()
 }
 
-/// Runs all scenarios in one language. Those that mostly wait run beside the others, on clusters of
-/// their own.
+/// Runs all scenarios in one language.
 pub(crate) async fn play(language: Language) {
-    let (secure, mut plain): (Vec<_>, Vec<_>) =
-        all().into_iter().partition(|scenario| scenario["secure"] == true);
+    play_plain(&language).await;
+    play_secure(&language).await;
+}
+
+/// Runs the scenarios without TLS and tokens. Those that mostly wait run beside the others, on
+/// clusters of their own.
+pub(crate) async fn play_plain(driver: &impl Fn() -> Command) {
+    let mut plain = all();
+    plain.retain(|scenario| scenario["secure"] != true);
     let waiting = take_with(&mut plain, &["wait", "pause client"]);
     let pausing = take_with(&mut plain, &["pause"]);
-    let play = async |part: Vec<Value>| Stage::plain([language; 2]).await.play(&part).await;
+    let play = async |part: Vec<Value>| Stage::plain([driver; 2]).await.play(&part).await;
     tokio::join!(play(plain), play(waiting), play(pausing));
-    Stage::secure(language).await.play(&secure).await;
+}
+
+/// Runs the scenarios with TLS and tokens.
+pub(crate) async fn play_secure(driver: &impl Fn() -> Command) {
+    let mut secure = all();
+    secure.retain(|scenario| scenario["secure"] == true);
+    Stage::secure(driver()).await.play(&secure).await;
 }
 
 /// Runs the scenarios for two clients, each in its own language.
@@ -65,22 +78,21 @@ pub(crate) async fn play_mixed(languages: [Language; 2]) {
 }
 
 impl<'a> Stage<'a> {
-    async fn plain(languages: [Language; 2]) -> Self {
+    async fn plain(languages: [impl Fn() -> Command; 2]) -> Self {
         let cluster = Cluster::start(quorate(), 3, QUICK);
         cluster.leader().await;
-        let drivers = languages.map(|language| Driver::start(language(), &cluster));
+        let drivers = languages.map(|language| Driver::start(language(), &cluster.endpoints()));
         Self::open(cluster, drivers.into(), "open").await
     }
 
     /// A node with TLS and tokens, and one client that is configured by its environment.
-    async fn secure(language: Language) -> Self {
+    async fn secure(mut command: Command) -> Self {
         let cluster = secured::start().await;
-        let mut command = language();
         command.env("QUORATE_ENDPOINTS", format!(" {}, ", cluster.endpoint(1)));
         command.env("QUORATE_CA", secured::ca(&cluster));
         command.env("QUORATE_TOKEN_FILE", secured::token_file(&cluster));
         command.env("QUORATE_CERT", "");
-        let driver = Driver::start(command, &cluster);
+        let driver = Driver::start(command, &cluster.endpoints());
         Self::open(cluster, vec![driver], "open from environment").await
     }
 
@@ -165,6 +177,9 @@ impl<'a> Stage<'a> {
         if step["explains failover"] == true && !self.explains_failover(&came) {
             return Err(format!("no reason for leaving {}: {came:?}", self.failed_leader));
         }
+        if step["is not empty"] == true && came == Ok(json!([])) {
+            return Err("it is empty".to_owned());
+        }
         let wanted = match (&step["fails"], &step["gives"]) {
             (Value::String(how), _) => Err(how.clone()),
             (_, gives) => Ok(expected(gives)),
@@ -192,6 +207,7 @@ impl<'a> Stage<'a> {
                     self.cluster.settled().await;
                 }
             }
+            ("kill all", _) => self.cluster.ids().into_iter().for_each(|id| self.cluster.kill(id)),
             ("start", _) => self.mend().await,
             // Wait until all nodes have applied the same entries.
             ("settle", _) => drop(self.cluster.settled().await),

@@ -49,7 +49,7 @@ impl<'a> Program<'a> {
         faults: &Faults,
         baseline: &'a Baseline,
     ) -> Self {
-        let driver = Driver::start(language(), &faults.cluster);
+        let driver = Driver::start(language(), &faults.cluster.endpoints());
         let token_file = secured::token_file(&faults.cluster);
         driver.does(&json!(["open", UNHURRIED.as_millis(), token_file, relay])).await.unwrap();
         driver.does(&json!(["watch", format!("calls/{name}/")])).await.unwrap();
