@@ -16,13 +16,15 @@ use super::status::status_with;
 use crate::quorate;
 
 /// The released commits. A commit's position is its level, up to today's level.
-const COMMITS: [&str; 6] = ["764dd5a", "e00ce1b", "327b7e1", "d37b82d", "20ec8794", "ab0b2f05"];
+const COMMITS: [&str; 7] =
+    ["764dd5a", "e00ce1b", "327b7e1", "d37b82d", "20ec8794", "ab0b2f05", "27c23041"];
 /// Stands for this version, whose level may be that of the last release.
 pub(super) const TODAY: usize = COMMITS.len();
 pub(super) const VERSION_0_4_0: usize = 3;
 const VERSION_0_5_0: usize = 4;
 pub(super) const VERSION_0_6_0: usize = 5;
-pub(super) const AT_LEVEL_4: [usize; 2] = [VERSION_0_5_0, VERSION_0_6_0];
+const VERSION_0_7_0: usize = 6;
+pub(super) const AT_LEVEL_4: [usize; 3] = [VERSION_0_5_0, VERSION_0_6_0, VERSION_0_7_0];
 /// The level of the first version with etcd's API.
 const WITH_ETCD: usize = 2;
 
@@ -224,6 +226,12 @@ async fn no_write_fails_in_upgrading_0_5_0_and_going_back_with_a_quota() {
 #[ignore = "needs the binaries that tests/released/build makes"]
 async fn no_write_fails_in_upgrading_0_6_0_and_going_back_with_a_quota() {
     upgrade_and_go_back_with_a_quota(VERSION_0_6_0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the binaries that tests/released/build makes"]
+async fn no_write_fails_in_upgrading_0_7_0_and_going_back_with_a_quota() {
+    upgrade_and_go_back_with_a_quota(VERSION_0_7_0).await;
 }
 
 async fn upgrade_and_go_back_with_a_quota(old: usize) {

@@ -27,7 +27,8 @@ fn logs_without_a_target(text: &str) -> bool {
 fn every_released_log_target_is_still_used() {
     let mut used = BTreeSet::new();
     for (file, text) in all().iter().filter(|(file, _)| !file.starts_with("tests/")) {
-        used.extend(module_path(file).filter(|_| logs_without_a_target(text)));
+        let uses_its_path = logs_without_a_target(text) || text.contains("= module_path!();");
+        used.extend(module_path(file).filter(|_| uses_its_path));
         let constants = text.split(": &str = \"").skip(1);
         used.extend(constants.filter_map(|rest| rest.split('"').next()).map(str::to_owned));
     }

@@ -195,3 +195,10 @@ func TestAProgramForTheReleasedModuleThatRequiresProtection(t *testing.T) {
 	equal(t, "output", string(output), "unprotected: false, keys: 1\nunprotected: true, keys: 0\n")
 	check(t, err)
 }
+
+func TestAProgramForTheReleasedModuleWithStreamFailover(t *testing.T) {
+	t.Parallel()
+	output, err := exec.Command(program(t, "QUORATE_0_7_PROGRAM"), start(t, 1, "").endpoints...).Output()
+	equal(t, "output", string(output), "renewed: true, value: seen\n")
+	check(t, err)
+}

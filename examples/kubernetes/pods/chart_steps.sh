@@ -43,11 +43,11 @@ make_quorates_images() {
 }
 
 install_the_released_chart() {
-    say "0.6.0's chart and image are installed"
+    say "0.7.0's chart and image are installed"
     use_namespace upgraded
     mkdir released
     git -C "$project" archive $released packaging | tar --extract --directory released
-    # That chart needs three machines. Its anti-affinity does not apply to a Node without this label.
+    # The upgrade asks for three machines. Anti-affinity does not apply to a Node without this label.
     kubectl label node cp kubernetes.io/hostname- >/dev/null
     head -c 32 /dev/urandom | base64 >peer.secret
     kubectl create secret generic --from-file=peer.secret quorate >/dev/null

@@ -11,8 +11,8 @@ from machine import TARGET
 from runner import new_parser
 from soak.schedule import EVENTS
 
-# The commit of 0.6.0.
-OLD_COMMIT = "ab0b2f05"
+# The commit of 0.7.0.
+OLD_COMMIT = "27c23041"
 UNIT_SECONDS = {"s": 1, "m": 60, "h": 3600, "d": 86400}
 
 
@@ -44,7 +44,7 @@ def parse_options(description: str) -> Options:
         dest="old",
         default=str(TARGET / "released" / f"quorate-{OLD_COMMIT}"),
         metavar="OLD_BINARY",
-        help="the version to upgrade from (default: 0.6.0, in target/released)",
+        help="the version to upgrade from (default: 0.7.0, in target/released)",
     )
     parser.add_argument(
         "--once", nargs="*", metavar="EVENT", help="run these events once, or all, and then end"

@@ -20,6 +20,7 @@ mod version_0_3_0;
 mod version_0_4_0;
 mod version_0_5_0;
 mod version_0_6_0;
+mod version_0_7_0;
 
 const SOON: Duration = quorate_harness::TIMEOUT;
 
