@@ -1,7 +1,7 @@
 //! Runs all scenarios on the further runtimes that each client supports.
 //!
-//! A client's runtimes take turns, one for each commit. `QUORATE_RUNTIMES` chooses others: `all`, or
-//! names with commas between them.
+//! A client's runtimes take turns, one for each commit. `QUORATE_RUNTIMES` chooses others: `all`,
+//! or names with commas between them.
 
 use std::process::{Command, Stdio};
 
@@ -14,7 +14,7 @@ const BROWSER: &str = "browser";
 #[derive(Clone, Copy)]
 enum Runtimes {
     Rust,
-    /// A script below `clients/`, with the commands `list`, `install NAME` and `run NAME ENDPOINTS`.
+    /// A script in `clients/`, with the commands `list`, `install NAME` and `run NAME ENDPOINTS`.
     Script(&'static str),
 }
 

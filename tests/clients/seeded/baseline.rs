@@ -6,7 +6,7 @@
 use std::cell::RefCell;
 use std::time::{Duration, Instant};
 
-use quorate_client::Client;
+use quorate_client::Builder;
 use quorate_harness::{TIMEOUT, wait_for};
 
 /// The shortest time from one round to the next.
@@ -14,14 +14,15 @@ const PACE: Duration = Duration::from_millis(250);
 
 pub(super) struct Baseline {
     endpoints: Vec<String>,
-    token: String,
+    /// The settings of each round's client, except for its addresses.
+    builder: Box<dyn Fn() -> Builder>,
     /// When each successful round ended.
     rounds: RefCell<Vec<Instant>>,
 }
 
 impl Baseline {
-    pub(super) fn new(endpoints: Vec<String>, token: String) -> Self {
-        Self { endpoints, token, rounds: RefCell::default() }
+    pub(super) fn new(endpoints: Vec<String>, builder: impl Fn() -> Builder + 'static) -> Self {
+        Self { endpoints, builder: Box::new(builder), rounds: RefCell::default() }
     }
 
     /// Makes rounds until the future is dropped.
@@ -29,7 +30,7 @@ impl Baseline {
         let mut endpoints = self.endpoints.clone();
         loop {
             let pace = tokio::time::sleep(PACE);
-            let builder = Client::builder().endpoints(endpoints.clone()).token(&self.token);
+            let builder = (self.builder)().endpoints(endpoints.clone());
             let client = builder.sessionless(true).start().unwrap();
             if client.put("baseline", "").await.is_ok() {
                 self.rounds.borrow_mut().push(Instant::now());
@@ -40,11 +41,16 @@ impl Baseline {
         }
     }
 
+    /// How many rounds have succeeded.
+    pub(super) fn count(&self) -> usize {
+        self.rounds.borrow().len()
+    }
+
     /// Waits for `count` further rounds.
     pub(super) async fn rounds(&self, count: usize) {
-        let first = self.rounds.borrow().len();
+        let first = self.count();
         for round in first..first + count {
-            let is_done = async || (self.rounds.borrow().len() > round).then_some(());
+            let is_done = async || (self.count() > round).then_some(());
             wait_for("write on a fresh connection", TIMEOUT, is_done).await;
         }
     }

@@ -8,11 +8,11 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use super::plan::Phase;
-use super::program::Program;
+use super::program::{Kind, Program};
 
 /// How many rounds a client may lag behind fresh connections. They take at least 6 s: 3 s to leave
 /// a node, and time to reconnect and make a few calls.
-const SOON: usize = 24;
+pub(super) const SOON: usize = 24;
 
 /// How long unknown outcomes may delay the switch to a new token.
 const TIME_TO_RESOLVE: Duration = Duration::from_secs(10);
@@ -20,8 +20,18 @@ const TIME_TO_RESOLVE: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(250);
 
 impl Program<'_> {
-    async fn stored(&self, kind: &str) -> Vec<KeyValue> {
+    pub(super) async fn stored(&self, kind: &str) -> Vec<KeyValue> {
         self.admin.store().scan(format!("{kind}/{}/", self.name).as_str()).all().await.unwrap()
+    }
+
+    /// Whether a condition holds within this many rounds.
+    pub(super) async fn becomes_true(&self, rounds: usize, holds: impl AsyncFn() -> bool) -> bool {
+        let waiting = async {
+            while !holds().await {
+                sleep(POLL).await;
+            }
+        };
+        self.baseline.within(rounds, waiting).await.is_some()
     }
 
     /// A call that begins from now on succeeds soon. If its deadline is too short for the link, it
@@ -36,12 +46,7 @@ impl Program<'_> {
             calls.iter().any(|call| call.result.is_ok())
                 || (is_tight && self.stored("calls").await.iter().any(is_new))
         };
-        let service = async {
-            while !is_served().await {
-                sleep(POLL).await;
-            }
-        };
-        if self.baseline.within(SOON, service).await.is_none() {
+        if !self.becomes_true(SOON, is_served).await {
             let last = self.calls_since(since).pop().map(|call| call.result);
             self.report(&format!("no call was served for {:.1?}: {last:?}", since.elapsed()));
         }
@@ -89,27 +94,6 @@ impl Program<'_> {
         }
     }
 
-    /// The lease or lock is alive if it could be renewed, and its holder knows if it is not.
-    pub(super) async fn check_and_release_hold(&self, phase: &Phase, since: Instant) {
-        let (Some(kind), Some(taken)) = (phase.holds, self.taken.take()) else { return };
-        let is_stored = !self.stored(kind).await.is_empty();
-        let is_lost = taken.is_err() || self.does(json!(["is lost", kind])).await.unwrap() == true;
-        let outage = self.baseline.longest_gap(since) + phase.allowance();
-        if is_lost && outage < Duration::from_millis(phase.ttl_ms) / 3 {
-            self.report(&format!("its {kind} was lost needlessly; taking it gave {taken:?}"));
-        }
-        if taken == Ok(json!("born lost")) {
-            self.report("its lease was lost when it was returned");
-        }
-        if !is_stored && !is_lost {
-            self.report(&format!("its {kind} has ended, but it does not know"));
-        }
-        if taken.is_ok() {
-            // Some clients report a loss here too.
-            self.does(json!([format!("release {kind}")])).await.ok();
-        }
-    }
-
     /// The watch reports each write once and in order.
     pub(super) async fn check_watch(&self) {
         let Some(watched) = self.watched.take() else { return };
@@ -125,13 +109,17 @@ impl Program<'_> {
         self.watched.set(Some(stored.len()));
     }
 
-    /// Each call was executed at most once, and as its result says.
+    /// Each call was executed at most once, and as its result says. Each counter will expire.
     pub(super) async fn check_results(&self) {
-        let stored = self.stored("calls").await;
+        let counters = self.stored("counters").await;
+        if let Some(counter) = counters.iter().find(|it| it.lease == 0 || it.value != "1") {
+            self.report(&format!("a counter has no lease, or was not incremented: {counter:?}"));
+        }
+        let stored = [self.stored("calls").await, counters].concat();
         for call in self.calls.take() {
-            let entry = stored.iter().find(|entry| entry.key == call.key);
-            let count = entry.map_or(0, |entry| entry.version);
+            let count = call.count_in(&stored);
             let is_right = match &call.result {
+                Ok(sum) if sum == "0" => call.kind == Kind::Spend && count == 0,
                 Ok(sum) => sum == "1" && count == 1,
                 Err(error) if error.starts_with("not executed") => count == 0,
                 Err(error) => ["unknown", "timeout"].contains(&error.as_str()) && count <= 1,

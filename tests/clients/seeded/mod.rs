@@ -17,13 +17,18 @@ use tokio::time::sleep;
 
 use super::{Language, RUST, blocking_python, node, python};
 
+mod account;
+mod balancer;
 mod baseline;
 mod checks;
 mod faults;
+mod holds;
+mod jobs;
 mod plan;
 mod program;
+mod surroundings;
 
-use baseline::Baseline;
+use account::Account;
 use faults::Faults;
 use plan::{Fault, Phase, Plan};
 use program::{Program, TAKEN};
@@ -57,23 +62,27 @@ fn every_client_follows_the_rules() {
 }
 
 fn passes(seed: u64) -> bool {
-    let violations = std::panic::catch_unwind(|| run(seed));
-    let violations = violations.unwrap_or_else(|_| vec!["it panicked".to_owned()]);
+    let violations_of = |plan: &Plan| {
+        let violations = std::panic::catch_unwind(|| run(seed, plan));
+        violations.unwrap_or_else(|_| vec!["  it panicked\n".to_owned()])
+    };
+    let violations: Vec<String> = Plan::draw(seed).iter().flat_map(violations_of).collect();
     println!("seed {seed}: {} violations\n{}", violations.len(), violations.concat());
     violations.is_empty()
 }
 
-/// Returns the seed's violations, each with the numbers that led to it.
+/// Returns the plan's violations, each with the numbers that led to it.
 #[tokio::main(flavor = "current_thread")]
-async fn run(seed: u64) -> Vec<String> {
-    let plan = Plan::draw(seed);
-    let mut faults = Faults::start(seed, plan.window).await;
-    let baseline = Baseline::new(faults.cluster.endpoints(), faults.admin_token.clone());
+async fn run(seed: u64, plan: &Plan) -> Vec<String> {
+    let mut faults = Faults::start(seed, plan).await;
+    let baseline = faults.baseline();
+    let account = Account::new(faults.admin.clone());
     let start = |language| Program::start(language, plan.relay, &faults, &baseline);
     let programs = join_all(LANGUAGES.map(start)).await;
     let mut violations = Vec::new();
     let mut collect = |when: &str| {
-        let settings = format!("window {}, relay {:?}", plan.window, plan.relay);
+        let Plan { window, relay, is_balanced, .. } = plan;
+        let settings = format!("window {window}, relay {relay:?}, balancer {is_balanced}");
         let found = programs.iter().flat_map(|program| program.violations.take());
         violations.extend(found.map(|what| format!("  {what}\n    {settings}, {when}\n")));
     };
@@ -81,12 +90,17 @@ async fn run(seed: u64) -> Vec<String> {
         let lock = faults.admin.lock(TAKEN).ttl(Duration::from_secs(3_600));
         let _held = lock.acquire().await.unwrap();
         for phase in &plan.phases {
+            account.deposit(phase.deposit).await;
+            let deposited = Instant::now();
             run_phase(phase, &mut faults, &programs).await;
+            account.check_balance(&programs, deposited).await;
             collect(&format!("{phase:?}"));
         }
+        jobs::finish(&programs).await;
         let is_alone = async || (lock.contenders().await.unwrap().len() == 1).then_some(());
         wait_for("line without the waiters that gave up", TIMEOUT, is_alone).await;
         each(&programs, async |it| drop(it.does(json!(["close"])).await)).await;
+        account.check_sum(&programs).await;
         each(&programs, Program::check_results).await;
         collect("at the end");
     };
@@ -105,13 +119,22 @@ async fn run_phase(phase: &Phase, faults: &mut Faults, programs: &[Program<'_>])
         each(programs, |it| it.call(time_ms, phase.cancels)).await;
         faults.hold_replies(false);
     }
+    // Earlier warnings must not pass for the one about a loss.
+    each(programs, async |it| drop(it.does(json!(["warnings"])).await)).await;
     let began = Instant::now();
     if phase.fault != Fault::Outage {
         programs.iter().for_each(|program| program.ask_to_hold(phase));
         each(programs, Program::await_hold).await;
     }
+    match phase.fault {
+        Fault::Nap(closing) => surroundings::check_write_after_nap(closing, faults, programs).await,
+        Fault::Refusals => each(programs, |it| it.check_refusals(phase)).await,
+        _ => {}
+    }
     let is_over = Cell::new(false);
-    tokio::join!(each(programs, |it| it.call_until(phase, &is_over)), async {
+    let workers = if phase.has_jobs { programs } else { &[] };
+    let work = each(workers, |it| it.add_jobs_and_work(&is_over));
+    tokio::join!(each(programs, |it| it.call_until(phase, &is_over)), work, async {
         suffer_fault(phase, began, faults, programs).await;
         is_over.set(true);
     });
@@ -128,7 +151,10 @@ async fn suffer_fault(phase: &Phase, began: Instant, faults: &mut Faults, all: &
         // By now, the first writes of the burst are executed but not answered.
         sleep(Duration::from_millis(phase.round_trip_ms + 10)).await;
         faults.inject(phase, leader, all).await;
-        Instant::now()
+        let recovery = Instant::now();
+        // Right after an outage, the cluster still has the leases that their holders have lost.
+        each(all, |it| it.check_loss(phase)).await;
+        recovery
     });
     each(all, Program::await_hold).await;
     if phase.fault == Fault::NewToken {
@@ -144,6 +170,7 @@ async fn suffer_fault(phase: &Phase, began: Instant, faults: &mut Faults, all: &
         let since = if phase.fault == Fault::Outage { recovery } else { began };
         sleep(Duration::from_millis(phase.ttl_ms).saturating_sub(recovery.elapsed())).await;
         each(all, |it| it.check_and_release_hold(phase, since)).await;
+        each(all, Program::check_and_end_registration).await;
     }
 }
 

@@ -3,12 +3,15 @@
 use std::cell::{Cell, RefCell};
 use std::time::{Duration, Instant};
 
-use quorate_client::Client;
+use quorate_client::{Client, KeyValue};
 use serde_json::{Value, json};
-use tokio::sync::oneshot::Receiver;
 
+use super::account::ACCOUNT;
+use super::balancer::Balancer;
 use super::baseline::Baseline;
 use super::faults::Faults;
+use super::holds::Holds;
+use super::jobs::{self, Jobs};
 use super::plan::Phase;
 use crate::clients::driver::{Came, Driver};
 use crate::clients::{Language, secured};
@@ -19,24 +22,45 @@ pub(super) const UNHURRIED: Duration = Duration::from_secs(120);
 /// The lock that the test holds itself, so that clients wait for it in vain.
 pub(super) const TAKEN: &str = "taken";
 
+/// How a call increments its key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Plain,
+    /// With a time to live.
+    Expiring,
+    /// As the transaction of a payment. Its result is "0" if the account is empty.
+    Spend,
+}
+
+/// Only a plain call is sure to leave a trace even if its deadline is short, so these are frequent.
+const KINDS: [Kind; 4] = [Kind::Plain, Kind::Expiring, Kind::Plain, Kind::Spend];
+
 /// An increment of a key that no other call uses.
 #[derive(Clone, Debug)]
 pub(super) struct Call {
     pub(super) key: String,
+    pub(super) kind: Kind,
     pub(super) began: Instant,
     pub(super) result: Came,
+}
+
+impl Call {
+    /// How often the key was incremented.
+    pub(super) fn count_in(&self, stored: &[KeyValue]) -> i64 {
+        let entry = stored.iter().find(|entry| entry.key == self.key);
+        entry.map_or(0, |entry| std::str::from_utf8(&entry.value).unwrap().parse().unwrap())
+    }
 }
 
 pub(super) struct Program<'a> {
     pub(super) name: &'static str,
     pub(super) driver: Driver,
+    pub(super) balancer: Option<Balancer>,
     pub(super) admin: Client,
     pub(super) baseline: &'a Baseline,
     pub(super) calls: RefCell<Vec<Call>>,
-    /// The step that takes the phase's lease or lock.
-    taking: Cell<Option<Receiver<Came>>>,
-    /// The result of that step.
-    pub(super) taken: Cell<Option<Came>>,
+    pub(super) holds: Holds,
+    pub(super) jobs: Jobs,
     /// How many changes the watch has reported; `None` once it has failed.
     pub(super) watched: Cell<Option<usize>>,
     pub(super) violations: RefCell<Vec<String>>,
@@ -49,18 +73,22 @@ impl<'a> Program<'a> {
         faults: &Faults,
         baseline: &'a Baseline,
     ) -> Self {
-        let driver = Driver::start(language(), &faults.cluster.endpoints());
+        let balancer = faults.balancer().await;
+        let listed = balancer.as_ref().map(|balancer| vec![balancer.address.clone()]);
+        let driver = Driver::start(language(), &listed.unwrap_or(faults.cluster.endpoints()));
         let token_file = secured::token_file(&faults.cluster);
         driver.does(&json!(["open", UNHURRIED.as_millis(), token_file, relay])).await.unwrap();
         driver.does(&json!(["watch", format!("calls/{name}/")])).await.unwrap();
+        driver.does(&jobs::options()).await.unwrap();
         Self {
             name,
             driver,
+            balancer,
             admin: faults.admin.clone(),
             baseline,
             calls: RefCell::default(),
-            taking: Cell::default(),
-            taken: Cell::default(),
+            holds: Holds::default(),
+            jobs: Jobs::default(),
             watched: Cell::new(Some(0)),
             violations: RefCell::default(),
         }
@@ -78,11 +106,29 @@ impl<'a> Program<'a> {
         self.calls.borrow().iter().filter(|call| call.began >= since).cloned().collect()
     }
 
+    /// Makes a call of the kind whose turn it is.
     pub(super) async fn call(&self, deadline_ms: u64, cancels: bool) {
-        let key = format!("calls/{}/{}", self.name, self.calls.borrow().len());
+        let kind = KINDS[self.calls.borrow().len() % KINDS.len()];
+        self.call_of(kind, deadline_ms, cancels).await.ok();
+    }
+
+    pub(super) async fn call_unhurried(&self) -> Came {
+        self.call_of(Kind::Plain, UNHURRIED.as_secs() * 1_000, false).await
+    }
+
+    async fn call_of(&self, kind: Kind, deadline_ms: u64, cancels: bool) -> Came {
+        let (folder, more) = match kind {
+            Kind::Plain => ("calls", [].as_slice()),
+            Kind::Expiring => ("counters", ["expiring"].as_slice()),
+            Kind::Spend => ("calls", ["spend", ACCOUNT].as_slice()),
+        };
+        let key = format!("{folder}/{}/{}", self.name, self.calls.borrow().len());
+        let mut step = json!(["increment within", key, deadline_ms, cancels]);
+        step.as_array_mut().unwrap().extend(more.iter().map(|word| json!(word)));
         let began = Instant::now();
-        let result = self.does(json!(["increment within", key, deadline_ms, cancels])).await;
-        self.calls.borrow_mut().push(Call { key, began, result });
+        let result = self.does(step).await;
+        self.calls.borrow_mut().push(Call { key, kind, began, result: result.clone() });
+        result
     }
 
     pub(super) async fn call_until(&self, phase: &Phase, is_over: &Cell<bool>) {
@@ -97,7 +143,11 @@ impl<'a> Program<'a> {
         let is_open = |call: &Call| call.began >= since && call.result == Err("unknown".into());
         let Some(place) = self.calls.borrow().iter().rposition(is_open) else { return };
         let Ok(answer) = self.does(json!(["resolve"])).await else { return };
-        let result = if answer == "executed" { Ok(json!("1")) } else { Err("not executed".into()) };
+        let result = match answer.as_str() {
+            Some("executed") => Ok(json!("1")),
+            Some("not paid") => Ok(json!("0")),
+            _ => Err("not executed".into()),
+        };
         self.calls.borrow_mut()[place].result = result;
     }
 
@@ -106,21 +156,6 @@ impl<'a> Program<'a> {
         let result = self.does(json!(["take lock", TAKEN, 3_600_000, wait_ms])).await;
         if result != Err("timeout".into()) {
             self.report(&format!("the wait for a taken lock ended with {result:?}"));
-        }
-    }
-
-    pub(super) fn ask_to_hold(&self, phase: &Phase) {
-        let step = phase.holds.map(|kind| match kind {
-            "lock" => json!(["take lock", self.name, phase.ttl_ms]),
-            _ => json!(["take lease", phase.ttl_ms, format!("lease/{}/", self.name), ""]),
-        });
-        self.taking.set(step.map(|step| self.driver.begin(&step)));
-    }
-
-    pub(super) async fn await_hold(&self) {
-        if let Some(taking) = self.taking.take() {
-            let taken = tokio::time::timeout(UNHURRIED, taking).await;
-            self.taken.set(Some(taken.expect("a free lock is taken").unwrap()));
         }
     }
 
