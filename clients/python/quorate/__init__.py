@@ -13,7 +13,7 @@
 """
 
 from .client import Client, Connecting, Consistency, connect
-from .election import Candidate, Election
+from .election import Candidate, Election, Leaders
 from .errors import Compacted, Lost, NotExecuted, QuorateError, Unknown
 from .lease import Lease
 from .lock import Lock
@@ -38,6 +38,7 @@ __all__ = [
     "Entry",
     "Follow",
     "Item",
+    "Leaders",
     "Lease",
     "Lock",
     "Lost",

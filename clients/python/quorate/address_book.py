@@ -34,6 +34,15 @@ class AddressBook:
         """The listed addresses, then those of leaders that a node has named."""
         self._learned: list[str] = []
         self._confirmed_at: dict[str, float] = {}
+        self._answered: set[str] = set()
+
+    def is_proven(self, address: str) -> bool:
+        """Return whether an address is listed, or has ever accepted a connection."""
+        return address in self._listed or address in self._answered
+
+    def note_answer(self, address: str) -> None:
+        """Note that an address has accepted a connection."""
+        self._answered.add(address)
 
     def usable(self) -> list[str]:
         """Return the addresses that may be dialed now."""
@@ -62,6 +71,7 @@ class AddressBook:
         kept = {*self._listed, *given, socket.address, *self.in_use}
         self._trusted = [address for address in self._trusted if address in kept]
         self._confirmed_at = {key: at for key, at in self._confirmed_at.items() if key in kept}
+        self._answered &= kept
 
     def _is_confirmed(self, address: str) -> bool:
         age = now() - self._confirmed_at.get(address, -math.inf)

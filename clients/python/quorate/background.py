@@ -15,13 +15,13 @@ import sys
 import threading
 import weakref
 from collections import deque
-from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
+from collections.abc import Callable, Coroutine
 from typing import Any, Generic, TypeAlias, TypeVar
 
 from .client import Client
 from .dropping import disconnect
 from .errors import CLOSED, NotExecuted, Unknown, closed
-from .tasks import CLEANUP_SECONDS, cancel, ignore_outcome
+from .tasks import CLEANUP_SECONDS, cancel, ignore_outcome, poll
 from .threads import Loop, Signal, new_signal, original, start_thread
 from .transport import log
 
@@ -40,9 +40,11 @@ _running: set[Background] = set()
 class PerProcess(Generic[T]):
     """A value that a forked child makes again when it first needs it."""
 
-    def __init__(self, make: Callable[[], T]) -> None:
+    def __init__(self, make: Callable[[], T], inherit: Callable[[T, T], T] | None = None) -> None:
         self.is_closed = False
         self._make = make
+        self._inherit = inherit
+        """Completes a child's new value from the parent's."""
         self._value = make()
         self._process = os.getpid()
         # One for each process, because a fork can copy a mutex while it is locked.
@@ -64,7 +66,8 @@ class PerProcess(Generic[T]):
                 if self.is_closed:
                     raise closed()
                 if self.is_inherited:
-                    self._value = self._make()
+                    value = self._make()
+                    self._value = self._inherit(value, self._value) if self._inherit else value
                     self._process = os.getpid()
         return self._value
 
@@ -125,6 +128,7 @@ class Background:
     def __init__(self, make_client: Callable[[], Client], deadline: float) -> None:
         self.failure = ""
         """Why the thread has ended, if not by `close`."""
+        self.is_closing = False
         self._process = os.getpid()
         self._is_stopped = False
         self._has_ended = False
@@ -229,24 +233,6 @@ class Background:
             if self._round == seen:
                 return False
 
-    def iterate(self, items: AsyncGenerator[T, None]) -> Generator[T, None, None]:
-        """Turn an asynchronous generator into a blocking one."""
-
-        async def step() -> T:
-            return await anext(items)
-
-        async def finish() -> None:
-            await items.aclose()
-
-        try:
-            while True:
-                yield self.run(step())
-        except StopAsyncIteration:
-            return
-        finally:
-            # The garbage collector may run this on any thread, so it must not wait.
-            self.clean_up(finish(), 0)
-
     def close(self, limit: float) -> None:
         """Close the client and end the thread. A blocked thread does both once it continues."""
 
@@ -256,6 +242,12 @@ class Background:
             finally:
                 self._stop(0)
 
+        self.is_closing = not self.is_current
+        caller = threading.current_thread()
+        if any(user.owner is caller for user in self.client._resources.blocks().values()):
+            # The caller may be a signal handler, after which the block goes on.
+            self.clean_up(close_and_stop(), 0)
+            return
         try:
             self.run(close_and_stop(), limit=limit)
         except NotExecuted as error:
@@ -273,14 +265,20 @@ class Background:
 
         self.post(end)
 
-    def leave_lines(self) -> None:
-        """End every wait for a lock or an item. The client stays usable for other exit handlers."""
+    def leave_at_exit(self) -> None:
+        """End all waits for locks and items, and release what ended threads still hold.
 
-        async def abandon_all() -> None:
-            await asyncio.gather(*[job.abandon() for job in list(self._acquiring)])
+        The client stays usable for other exit handlers.
+        """
+        resources = self.client._resources
 
-        if self._acquiring:
-            self.clean_up(abandon_all(), CLEANUP_SECONDS)
+        async def leave() -> None:
+            abandoning = [job.abandon() for job in list(self._acquiring)]
+            await asyncio.gather(*abandoning, resources.release_unused())
+            await poll(lambda: not resources.is_revoking(), CLEANUP_SECONDS)
+
+        if self._acquiring or resources.is_busy():
+            self.clean_up(leave(), CLEANUP_SECONDS)
 
     def clean_up(self, work: Coroutine[Any, Any, None], wait_seconds: float) -> None:
         """Run a coroutine if the thread still exists, and ignore its outcome."""
@@ -372,6 +370,8 @@ def drop_soon(reference: weakref.ref[Background]) -> None:
 
 
 @atexit.register
-def _leave_lines() -> None:
+def _leave_at_exit() -> None:
     for background in list(_running):
-        background.leave_lines()
+        # Another thread may be in the middle of `connect`.
+        if hasattr(background, "client"):
+            background.leave_at_exit()

@@ -8,12 +8,14 @@ are open.
 from __future__ import annotations
 
 import asyncio
+import math
 from abc import abstractmethod
 from collections import OrderedDict, deque
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any, Protocol, TypeAlias
 
+from .clock import now
 from .deadlines import Deadlines
 from .doubts import Doubts
 from .errors import NotExecuted, Unknown, failed, outcome
@@ -60,6 +62,8 @@ STILL_SERVING = (None, "overloaded", LEAVING)
 """The values of `_refusal` with which the node still answers urgent calls."""
 URGENT_RETRY_SECONDS = 0.03
 """The pause before an urgent call is repeated at an overloaded node."""
+MAX_UNCONFIRMED_SECONDS = 30.0
+"""The longest silence after which a write is sent at once. Nodes close a socket after 45 s."""
 
 Then: TypeAlias = Callable[[], Awaitable[None]]
 """Runs right after a call is queued. If it is interrupted, so is that call."""
@@ -110,6 +114,7 @@ class Call:
     was_interrupted: bool = False
     """It was open when a connection ended."""
     stale: Staleness | None = None
+    sent_at: float = 0.0
 
     def unknown(self, number: int, reason: str) -> Unknown:
         """Return the error for an unknown outcome. It names only a session that can resolve it."""
@@ -162,6 +167,9 @@ class Calls:
         """How many sessionless connections in a row were refused by a follower."""
         self._refusal: str | None = None
         """The error code that holds back new calls, which keeps the writes in order."""
+        self._confirmed_at = -math.inf
+        """When the newest answered hello, ping or write was sent. Its answer may be much older
+        than its arrival, if the program was paused."""
 
     def stale_reads(self) -> list[Call]:
         """Return the open calls that any node may answer."""
@@ -197,6 +205,10 @@ class Calls:
     @property
     def _window(self) -> int:
         return self.limits.get("window", MAX_SENT)
+
+    @property
+    def _session_seconds(self) -> float:
+        return self.limits.get("session_ttl_ms", 60_000) / 1_000
 
     def _queue_of(self, call: Call) -> OrderedDict[Call, None]:
         return self._urgent if call.name in URGENT else self._queue
@@ -259,18 +271,27 @@ class Calls:
         is_in_window = next_id - oldest_write < self._window
         return is_in_window and len(self._owed) < max(MAX_SENT, self._window)
 
-    def _take_next(self) -> Call | None:
+    def _take_next(self, moment: float) -> Call | None:
         """Take the next call that may be sent now."""
         if self._urgent and self._refusal in STILL_SERVING:
             return self._urgent.popitem(last=False)[0]
-        if self._refusal:
+        if self._refusal or not (self._resends or self._queue):
             return None
+        call = next(iter(self._resends or self._queue))
+        if call.is_write and self._is_unconfirmed(moment):
+            # A write into a dead socket, of a session that has expired, could never be resolved.
+            return self._new_ping()
         if self._resends:
-            has_room = self._room.has(len(self._resends[0].encoded))
-            return self._resends.popleft() if has_room else None
-        if self._queue and self._has_room_for(next(iter(self._queue))):
-            return self._queue.popitem(last=False)[0]
-        return None
+            return self._resends.popleft() if self._room.has(len(call.encoded)) else None
+        return self._queue.popitem(last=False)[0] if self._has_room_for(call) else None
+
+    def _is_unconfirmed(self, moment: float) -> bool:
+        limit = min(self._session_seconds / 2, MAX_UNCONFIRMED_SECONDS)
+        return moment - self._confirmed_at > limit
+
+    @abstractmethod
+    def _new_ping(self) -> Call | None:
+        """Return a ping, unless one is open."""
 
     def _give_id(self, call: Call, max_bytes: int) -> None:
         size = len(call.encoded)
@@ -297,11 +318,13 @@ class Calls:
         ready = []
         max_bytes = self.limits.get("request_bytes", BATCH_BYTES)
         bytes_left = min(BATCH_BYTES, max_bytes)
-        while bytes_left > 0 and (call := self._take_next()):
+        moment = now()
+        while bytes_left > 0 and (call := self._take_next(moment)):
             if call.id not in self._sent and not call.answer.done():
                 self._give_id(call, max_bytes)
             # Check again: a blocking caller may have just given up, and have seen no id.
             if not call.answer.done():
+                call.sent_at = moment
                 self._mark_sent(call)
                 ready.append(call)
                 bytes_left -= len(call.encoded) + ENVELOPE_BYTES
@@ -338,6 +361,8 @@ class Calls:
         call = None if "event" in result else self._owed.pop(number, None)
         if call is None:
             return
+        if call.sent_at > self._confirmed_at and (call.is_write or call.name == "ping"):
+            self._confirmed_at = call.sent_at
         if call.is_write:
             is_overloaded = "error" in result and _is_overloaded(result["error"])
             self._room.on_answer(number, is_overloaded)

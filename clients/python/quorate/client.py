@@ -16,6 +16,7 @@ from typing import Any, Literal, NoReturn, TypeAlias
 
 from . import listing
 from .calls import Then
+from .clock import Duration, as_seconds
 from .dropping import Lifetime, disconnect_soon
 from .election import Election
 from .errors import NotExecuted, QuorateError, Unknown, failed
@@ -36,7 +37,18 @@ from .txn import Committed, Txn, only_if
 from .view import View
 from .watch import Watcher
 from .watch_pool import WatchPool
-from .wire import Arguments, Data, Entry, Result, as_bytes, entry_or_none, keys_of
+from .wire import (
+    Arguments,
+    Data,
+    Entry,
+    Name,
+    Result,
+    Value,
+    as_bytes,
+    as_value,
+    entry_or_none,
+    keys_of,
+)
 from .work_queue import Queue
 
 Consistency: TypeAlias = Literal["linearizable", "lease", "stale"]
@@ -84,11 +96,11 @@ class Client:
         return self._session.state
 
     async def call(
-        self, name: str, arguments: Arguments, deadline: float | None = None
+        self, name: str, arguments: Arguments, deadline: Duration | None = None
     ) -> dict[str, Any]:
         """Send any operation of docs/reference/protocol.md, and return its `ok` map."""
         return await self._session.call(
-            name, arguments, self._deadline if deadline is None else deadline
+            name, arguments, self._deadline if deadline is None else as_seconds(deadline)
         )
 
     async def _call_then(self, name: str, arguments: Arguments, then: Then) -> Result:
@@ -116,10 +128,14 @@ class Client:
             raise
 
     async def close(self) -> None:
-        """End the session with its watches, leases and locks. Closing twice does no harm."""
+        """End the session with its watches, leases and locks. Closing twice does no harm.
+
+        It first waits, within the deadline, for other tasks to leave the blocks of locks and items.
+        """
         if self.state == "closed" or self._session.is_orphaned:
             return
         self._session.check_usable()
+        self._resources.forget_user(asyncio.current_task())
         if not self._resources.closing:
             self._resources.closing = asyncio.create_task(self._close(), name="quorate close")
         try:
@@ -131,13 +147,14 @@ class Client:
 
     async def _close(self) -> None:
         await self._watches.close()
+        await self._resources.end_blocks(self._deadline)
         await self._resources.release()
         await self._session.close()
 
-    def within(self, deadline: float) -> Client:
+    def within(self, deadline: Duration) -> Client:
         """Return a view of this client with another deadline, as in `db.within(0.5).get("a")`."""
         other = copy.copy(self)
-        other._deadline = deadline
+        other._deadline = as_seconds(deadline)
         return other
 
     def lasts(self, one: Resource) -> None:
@@ -162,9 +179,11 @@ class Client:
             arguments["revision"] = revision
         return entry_or_none((await self.call("get", arguments))["entry"])
 
-    async def put(self, key: Data, value: Data, *, lease: int = 0, ttl: float | None = None) -> int:
+    async def put(
+        self, key: Data, value: Value, *, lease: int = 0, ttl: Duration | None = None
+    ) -> int:
         """Set a key. Return the revision. The key ends with `lease`, or after `ttl` seconds."""
-        arguments: Arguments = {"key": as_bytes(key), "value": as_bytes(value)}
+        arguments: Arguments = {"key": as_bytes(key), "value": as_value(value)}
         if lease:
             arguments["lease"] = lease
         if ttl is None:
@@ -172,7 +191,7 @@ class Client:
         return int((await self._call_with_ttl("put", arguments, arguments, ttl))["revision"])
 
     async def _call_with_ttl(
-        self, name: str, arguments: Arguments, put: Arguments, ttl: float
+        self, name: str, arguments: Arguments, put: Arguments, ttl: Duration
     ) -> Result:
         """Attach `put`, a part of `arguments`, to a new lease that ends with its key."""
         if "lease" in put:
@@ -206,10 +225,10 @@ class Client:
             revoke_unused()
         return result
 
-    async def append(self, key: Data, value: Data) -> int:
+    async def append(self, key: Data, value: Value) -> int:
         """Add bytes at the end of a value. Return its new length."""
         return int(
-            (await self.call("append", {"key": as_bytes(key), "value": as_bytes(value)}))["length"]
+            (await self.call("append", {"key": as_bytes(key), "value": as_value(value)}))["length"]
         )
 
     async def increment(self, key: Data, by: int = 1) -> int:
@@ -233,15 +252,15 @@ class Client:
     async def put_if(
         self,
         key: Data,
-        value: Data,
-        expect: Data | Entry | None,
+        value: Value,
+        expect: Value | Entry | None,
         *,
         lease: int = 0,
-        ttl: float | None = None,
+        ttl: Duration | None = None,
     ) -> bool:
         """Set a key if it is absent (`None`), has that value, or is unchanged since that entry."""
         if not lease and ttl is None:
-            return await self._swap(key, expect, as_bytes(value))
+            return await self._swap(key, expect, as_value(value))
         txn = only_if(key, expect).put(key, value, lease=lease)
         if ttl is None:
             return (await self.transaction(txn)).succeeded
@@ -249,16 +268,16 @@ class Client:
         result = await self._call_with_ttl("transaction", txn.arguments, put, ttl)
         return bool(result["succeeded"])
 
-    async def delete_if(self, key: Data, expect: Data | Entry) -> bool:
+    async def delete_if(self, key: Data, expect: Value | Entry) -> bool:
         """Remove a key if it is as expected."""
         return await self._swap(key, expect, None)
 
-    async def _swap(self, key: Data, expect: Data | Entry | None, value: bytes | None) -> bool:
+    async def _swap(self, key: Data, expect: Value | Entry | None, value: bytes | None) -> bool:
         expected: Arguments | None = None
         if isinstance(expect, Entry):
             expected = {"mod_revision": expect.mod_revision}
         elif expect is not None:
-            expected = {"value": as_bytes(expect)}
+            expected = {"value": as_value(expect)}
         arguments = {"key": as_bytes(key), "expect": expected, "value": value}
         return bool((await self.call("compare_and_swap", arguments))["swapped"])
 
@@ -357,16 +376,24 @@ class Client:
         """
         return Follow(self, as_bytes(prefix))
 
-    def view(self, prefix: Data) -> View:
-        """Return a local copy of a prefix, for `async with db.view("flags/") as flags`."""
-        return View(self, as_bytes(prefix))
+    def view(self, prefix: Data, *, wait: Duration | None = None) -> View:
+        """Return a local copy of a prefix, for `async with db.view("flags/") as flags`.
 
-    def lease(self, ttl: float = 10) -> Lease:
+        `wait` limits the seconds for reading it, until `TimeoutError`.
+        """
+        return View(self, as_bytes(prefix), wait)
+
+    def lease(self, ttl: Duration = 10) -> Lease:
         """Return a lease of `ttl` seconds, for `async with db.lease() as lease`."""
         return Lease(self, ttl)
 
     def lock(
-        self, name: str, *, ttl: float = 10, holder: Data | None = None, wait: float | None = None
+        self,
+        name: Name,
+        *,
+        ttl: Duration = 10,
+        holder: Value | None = None,
+        wait: Duration | None = None,
     ) -> Lock:
         """Return a lock, for `async with db.lock("nightly") as lock`.
 
@@ -375,11 +402,11 @@ class Client:
         """
         return Lock(self, name, ttl, f"process {os.getpid()}" if holder is None else holder, wait)
 
-    def election(self, name: str, *, ttl: float = 10) -> Election:
+    def election(self, name: Name, *, ttl: Duration = 10) -> Election:
         """Return an election. `ttl` is how many seconds others wait for a leader that died."""
         return Election(self, name, ttl)
 
-    def queue(self, name: str, *, ttl: float = 10) -> Queue:
+    def queue(self, name: Name, *, ttl: Duration = 10) -> Queue:
         """Return a work queue. The item of a worker that died returns after `ttl` seconds."""
         return Queue(self, name, ttl)
 
@@ -415,7 +442,8 @@ async def _explain_missing_lease(grant: Awaitable[Result]) -> NoReturn:
 class Connecting:
     """The result of `connect`. Await it, or open it with `async with`."""
 
-    def __init__(self, make: Callable[[], Client], deadline: float) -> None:
+    def __init__(self, make: Callable[[], Client], deadline: float, lazy: bool = False) -> None:
+        self._lazy = lazy
         self._make = make
         self._deadline = deadline
         self._client: Client | None = None
@@ -427,6 +455,8 @@ class Connecting:
 
     async def _connect(self) -> Client:
         client = self._make()
+        if self._lazy:
+            return client
         try:
             # The first answer proves that the cluster is there and accepts the token.
             await client.call("ping", {}, self._deadline)
@@ -459,7 +489,8 @@ def connect(
     ca: FileName | None = None,
     cert: FileName | None = None,
     cert_key: FileName | None = None,
-    deadline: float = 10,
+    deadline: Duration = 10,
+    lazy: bool = False,
     sessionless: bool = False,
     relay: bool | None = None,
     learn_members: bool = True,
@@ -477,6 +508,7 @@ def connect(
     `ca` names the file of the CA that signed the nodes' certificates, and turns on TLS.
     A `wss://` or `https://` address also turns it on, by default with the system's CAs.
     `deadline` is how many seconds each call may take.
+    `lazy` returns at once, and connects in the background. Calls wait for the connection.
     `sessionless` connects even without a leader. A write whose answer is lost is then `Unknown`.
     `relay` lets a follower serve this client always, or never. By default it does if that helps.
     `learn_members` lets the client turn to the other members when all its endpoints fail.
@@ -486,13 +518,16 @@ def connect(
     ...     await db.put("config/limit", "10")
     """
     settings = Settings(endpoints, token, token_file, ca, cert, cert_key, cluster)
+    seconds = as_seconds(deadline)
     found = settings.addresses
     tokens = settings.tokens
     tls = settings.tls
     # A forked child's client shares this object, and so keeps the cluster's name.
-    home = Home(settings.cluster, found, tls, deadline, learn_members)
+    home = Home(settings.cluster, found, tls, seconds, learn_members)
     return Connecting(
-        lambda: Client(found, deadline, tokens, tls, on_state, sessionless, relay, home), deadline
+        lambda: Client(found, seconds, tokens, tls, on_state, sessionless, relay, home),
+        seconds,
+        lazy,
     )
 
 

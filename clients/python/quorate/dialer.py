@@ -3,6 +3,9 @@
 A dial fails at its time limit, so a dead node costs no more time than that. But the connection
 attempt continues in the background, and the next dial of that address takes it over. So the client
 still connects if all nodes are slow.
+
+An address that a node has advertised may be behind a firewall. Until it has answered once, its
+dials fail early, so that it does not delay the next attempt at a listed address.
 """
 
 from __future__ import annotations
@@ -11,41 +14,47 @@ import asyncio
 import contextlib
 import ssl
 from collections.abc import AsyncIterator
-from typing import TypeAlias
 
+from .address_book import AddressBook
+from .attempts import Attempt, drop_others, has_opened
 from .clock import now
 from .tasks import cancel
 from .transport import SILENCE_SECONDS, Socket, Trust, open_socket
 
-Attempt: TypeAlias = asyncio.Task[Socket]
-
 DIAL_ROUND_TRIPS = 5
 """How many round trips a dial may take. With TLS it needs three."""
+UNPROVEN_SECONDS = 0.1
+"""The time limit of a dial at an address that is not listed and has never answered."""
+STILL_SILENT_SECONDS = 0.01
+"""The same, while an earlier attempt at that address is still waiting."""
 
 
 class Dialer:
     """The dials of one client."""
 
-    def __init__(self, tls: Trust | ssl.SSLContext | None) -> None:
+    def __init__(self, tls: Trust | ssl.SSLContext | None, book: AddressBook) -> None:
+        self._book = book
         self._tls = tls
         self._latest: Socket | None = None
         self._slow: dict[str, Attempt] = {}
         """The attempts that have run out of time, and that nobody waits for."""
 
     @contextlib.asynccontextmanager
-    async def dial(self, address: str) -> AsyncIterator[Socket]:
+    async def dial(self, address: str, is_patient: bool = False) -> AsyncIterator[Socket]:
         """Connect to a node for the length of a block."""
-        socket = await self.open(address, SILENCE_SECONDS)
+        socket = await self.open(address, SILENCE_SECONDS, is_patient)
         try:
             yield socket
         finally:
             await socket.leave()
 
-    async def open(self, address: str, limit: float) -> Socket:
-        """Connect within `limit` seconds, or longer if the latest connection was slow."""
-        round_trip = self._latest.round_trip if self._latest else 0.0
-        until = now() + max(limit, DIAL_ROUND_TRIPS * round_trip)
-        fresh = asyncio.create_task(open_socket(address, self._tls), name="quorate dial")
+    async def open(self, address: str, limit: float, is_patient: bool = False) -> Socket:
+        """Connect within `limit` seconds, or longer if the latest connection was slow.
+
+        A patient caller delays nobody, so it gives every address the whole time.
+        """
+        until = now() + self._seconds_for(address, limit, is_patient)
+        fresh = asyncio.create_task(self._attempt(address), name="quorate dial")
         attempts = [self._slow.pop(address), fresh] if address in self._slow else [fresh]
         socket = None
         try:
@@ -70,6 +79,17 @@ class Dialer:
         drop_others(attempts, None)
         await cancel(*attempts)
 
+    def _seconds_for(self, address: str, limit: float, is_patient: bool) -> float:
+        needed = DIAL_ROUND_TRIPS * self._latest.round_trip if self._latest else 0.0
+        if is_patient or self._book.is_proven(address):
+            return max(limit, needed)
+        return STILL_SILENT_SECONDS if address in self._slow else max(UNPROVEN_SECONDS, needed)
+
+    async def _attempt(self, address: str) -> Socket:
+        socket = await open_socket(address, self._tls)
+        self._book.note_answer(address)
+        return socket
+
     def _keep(self, address: str, attempt: Attempt) -> None:
         latest = self._latest
 
@@ -83,23 +103,3 @@ class Dialer:
 
         self._slow[address] = attempt
         attempt.add_done_callback(on_end)
-
-
-def has_opened(attempt: Attempt) -> bool:
-    """Return whether an attempt has succeeded."""
-    return attempt.done() and not attempt.cancelled() and attempt.exception() is None
-
-
-def drop_others(attempts: list[Attempt], winner: Socket | None) -> None:
-    """Close the losing attempts without waiting.
-
-    The winner's node judges the client's distance by how soon `hello` arrives.
-    """
-
-    def drop(attempt: Attempt) -> None:
-        if has_opened(attempt) and attempt.result() is not winner:
-            attempt.result().transport.abort()
-
-    for attempt in attempts:
-        attempt.cancel()
-        attempt.add_done_callback(drop)

@@ -6,7 +6,8 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Sequence
 
-from .dialer import Dialer, drop_others, has_opened
+from .attempts import drop_others, first_open, has_opened
+from .dialer import Dialer
 from .tasks import cancel
 from .transport import SILENCE_SECONDS, Socket
 
@@ -58,7 +59,7 @@ async def dial_nearest(
         await asyncio.wait(attempts, timeout=NEAR_SECONDS)
         if not has_opened(attempts[0]):
             attempts += [asyncio.create_task(attempt(address)) for address in addresses[1:]]
-        socket = await _first_open(attempts)
+        socket = await first_open(attempts)
         drop_others(attempts, socket)
         yield socket
     finally:
@@ -67,10 +68,3 @@ async def dial_nearest(
         else:
             drop_others(attempts, None)
         await cancel(*attempts)
-
-
-async def _first_open(attempts: list[asyncio.Task[Socket]]) -> Socket:
-    pending = set(attempts)
-    while pending and not any(map(has_opened, attempts)):
-        _, pending = await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
-    return next(filter(has_opened, attempts), attempts[0]).result()

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Iterable
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from .clock import Duration
 from .lease import checked_ttl_ms
 from .line import PLACE_NAME
 from .lock import Lock
-from .wire import Data, Entry, as_bytes
+from .streams import Stream
+from .wire import Entry, Name, Value, as_name
 
 if TYPE_CHECKING:
     from .client import Client
@@ -38,14 +40,14 @@ class Election:
     ...     await leading.transaction(Txn().increment("rounds"))
     """
 
-    def __init__(self, client: Client, name: str, ttl: float) -> None:
+    def __init__(self, client: Client, name: Name, ttl: Duration) -> None:
         checked_ttl_ms(ttl)
         self._client = client
-        self._name = as_bytes(name).decode()
+        self._name = as_name(name)
         self._prefix = f"election/{self._name}/".encode()
         self._ttl = ttl
 
-    def campaign(self, value: Data, *, wait: float | None = None) -> Lock:
+    def campaign(self, value: Value, *, wait: Duration | None = None) -> Lock:
         """Return the leadership as a lock, for `async with`. Others can read `value`."""
         return Lock(self._client, self._name, self._ttl, value, wait, kind="election")
 
@@ -58,16 +60,9 @@ class Election:
         entries, _ = await self._client.read_all(self._prefix)
         return self._in_order(entries)
 
-    async def leaders(self) -> AsyncGenerator[Candidate | None, None]:
+    def leaders(self) -> Leaders:
         """Yield the current leader, then each new one. Short-lived leaders may be skipped."""
-        reported: list[Candidate] | None = None
-        async with self._client.view(self._prefix) as view:
-            while True:
-                first = self._in_order(view.entries().values())[:1]
-                if first != reported:
-                    reported = first
-                    yield first[0] if first else None
-                await view.changed()
+        return Leaders(self)
 
     def _in_order(self, entries: Iterable[Entry]) -> list[Candidate]:
         candidates = [
@@ -76,3 +71,36 @@ class Election:
             if PLACE_NAME.fullmatch(entry.key, len(self._prefix))
         ]
         return sorted(candidates, key=lambda candidate: candidate.fence)
+
+
+class Leaders(Stream[Candidate | None]):
+    """The leaders of an election, and `None` while there is none. See `Election.leaders`."""
+
+    def __init__(self, election: Election) -> None:
+        super().__init__(election._client)
+        self._election = election
+        self._view = election._client.view(election._prefix)
+        self._reported: list[Candidate] | None = None
+
+    async def ready(self) -> None:
+        """Wait until the candidates have been read, even through an outage."""
+        await self._view.ready()
+
+    async def aclose(self) -> None:
+        """End it. A loop that waits for a leader ends as well."""
+        await super().aclose()
+        await self._view.close()
+
+    async def _next(self) -> Candidate | None:
+        await self._view.ready()
+        while (first := self._first()) == self._reported:
+            await self._view.changed()
+        self._reported = first
+        return first[0] if first else None
+
+    def _first(self) -> list[Candidate]:
+        return self._election._in_order(self._view.entries().values())[:1]
+
+    def __del__(self) -> None:
+        if self._view._task:
+            self._call_soon(self._view._task.cancel)

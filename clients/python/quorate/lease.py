@@ -9,11 +9,12 @@ from collections.abc import Coroutine
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from .clock import now, sleep_until, timeout
+from .clock import Duration, as_limit, as_seconds, ends_within, now, sleep_until, timeout
 from .errors import Lost, NotExecuted, QuorateError, is_temporary
 from .route import Backoff
-from .tasks import cancel, race
-from .wire import Data
+from .tasks import CLEANUP_SECONDS, REVOKING, User, cancel, poll, race
+from .transport import log
+from .wire import Data, Value
 
 if TYPE_CHECKING:
     from .client import Client
@@ -36,8 +37,8 @@ class Lease:
     last successful renewal was sent. A program that blocks its event loop for long loses it.
     """
 
-    def __init__(self, client: Client, ttl: float) -> None:
-        self.ttl: float = ttl
+    def __init__(self, client: Client, ttl: Duration, is_plain: bool = True) -> None:
+        self.ttl: float = as_seconds(ttl)
         self.number: int = 0
         self._client = client
         self._is_open = False
@@ -46,23 +47,35 @@ class Lease:
         self._renewal: asyncio.Task[None] | None = None
         self._was_emptied = False
         """Revoking it showed that it had no keys left, although its time had not run out."""
+        self._is_plain = is_plain
+        """The program has asked for the lease itself, not for a lock or an item."""
+        self._subject = ""
+        """What the warning of a loss names. It is empty while a loss needs no warning."""
 
     @property
     def is_lost(self) -> bool:
         """Whether it has ended, or may end at any moment. This sends no request."""
-        return self._ended.is_set() or now() >= self._held_until
+        return self._ended.is_set() or self._has_expired
 
-    async def lost(self) -> None:
-        """Wait until it is lost or released."""
-        await self._ended.wait()
+    @property
+    def _is_released(self) -> bool:
+        return self._renewal is None
 
-    async def put(self, key: Data, value: Data) -> int:
+    @property
+    def _has_expired(self) -> bool:
+        return now() >= self._held_until
+
+    async def lost(self, *, wait: Duration | None = None) -> bool:
+        """Wait until it is lost or released. Return false if `wait` has passed first."""
+        return await ends_within(self._ended.wait(), as_limit(wait))
+
+    async def put(self, key: Data, value: Value) -> int:
         """Set a key that is removed when the lease ends. Return the revision."""
-        return await self._client.put(key, value, lease=self._granted_number())
+        return await self._client.put(key, value, lease=self._held_number())
 
-    async def claim(self, key: Data, value: Data) -> bool:
+    async def claim(self, key: Data, value: Value) -> bool:
         """Like `put`, but only if the key is absent. Return whether it was."""
-        return await self._client.put_if(key, value, None, lease=self._granted_number())
+        return await self._client.put_if(key, value, None, lease=self._held_number())
 
     async def release(self) -> None:
         """End the lease and remove its keys."""
@@ -99,10 +112,28 @@ class Lease:
     ) -> None:
         await self.release()
 
-    def _granted_number(self) -> int:
+    def _held_number(self) -> int:
         if not self.number:
             raise RuntimeError("this lease has not been granted: use it inside its `with` block")
+        if self.is_lost:
+            raise NotExecuted("not_found", f"lease {self.number} was lost or released")
         return self.number
+
+    def _used_by(self, owner: object, has_block: bool) -> None:
+        """Note whose work the lease protects, so that a shutdown does not end it under the work."""
+        if self._renewal:
+            self._client._resources.users[self] = User(owner, has_block, self._interrupt)
+
+    def _interrupt(self) -> None:
+        """Make it count as lost, without a warning. It is still renewed."""
+        self._subject = ""
+        self._ended.set()
+
+    def _report_loss(self) -> None:
+        """Warn once."""
+        if self._subject and not self._client._resources.closing:
+            log.warning("%s was lost before it was released", self._subject)
+        self._subject = ""
 
     async def _grant(self) -> None:
         resources = self._client._resources
@@ -113,7 +144,11 @@ class Lease:
         self._held_until = sent_at + TRUSTED_SHARE * self.ttl
         self._ended.clear()
         self._renewal = asyncio.create_task(self._keep(number, sent_at), name="quorate lease")
+        self._subject = f"lease {number}" if self._is_plain else ""
+        self._used_by(asyncio.current_task(), has_block=False)
         resources.open.add(self)
+        resources.renewals.add(self._renewal)
+        self._renewal.add_done_callback(resources.renewals.discard)
 
     async def _grant_alive(self) -> tuple[int, float]:
         """Return a lease that has time left for its next renewal, and when its time began."""
@@ -148,33 +183,50 @@ class Lease:
     async def _keep(self, number: int, sent_at: float) -> None:
         try:
             await race(self._renew(number, sent_at), self._wait_for_expiry())
+            self._report_loss()
             self._ended.set()
+        except asyncio.CancelledError:
+            if self._renewal is asyncio.current_task():
+                await self._end_with_program()
+            raise
         finally:
             self._client._renewals.forget(number)
 
+    async def _end_with_program(self) -> None:
+        """Release it once its user has ended: `asyncio.run` cancels all tasks at its end."""
+        resources = self._client._resources
+        self._interrupt()
+        if resources.closing:
+            return
+        if await poll(lambda: not resources.is_in_use(self), CLEANUP_SECONDS / 2):
+            await self._release(0)
+
     async def _wait_for_expiry(self) -> None:
-        while not self.is_lost:
+        while not self._has_expired:
             await sleep_until(self._held_until)
 
     async def _renew(self, number: int, sent_at: float | None) -> None:
         # Once `is_lost` was true, it stays true.
-        while sent_at is not None and not self.is_lost:
+        while sent_at is not None and not self._has_expired:
             self._held_until = sent_at + TRUSTED_SHARE * self.ttl
             await sleep_until(sent_at + RENEWAL_SHARE * self.ttl)
-            if not self.is_lost:
+            if not self._has_expired:
                 sent_at = await self._client._renewals.renew(number, self.ttl)
 
     async def _release(self, wait_seconds: float) -> None:
         # The revocation gets its own task before any `await`, so cancellation cannot stop it.
         if self._renewal is None:
             return
+        if self._has_expired:
+            self._report_loss()
         self._renewal.cancel()
         self._renewal = None
         self._is_open = False
         self._ended.set()
         resources = self._client._resources
         resources.open.discard(self)
-        revoking = resources.spawn(self._revoke(self.number), "quorate revoke")
+        resources.users.pop(self, None)
+        revoking = resources.spawn(self._revoke(self.number), REVOKING)
         if wait_seconds:
             await asyncio.wait({revoking}, timeout=wait_seconds)
 
@@ -196,8 +248,9 @@ class Lease:
         self._was_emptied = was_empty and is_first_attempt and now() < self._held_until
 
 
-def checked_ttl_ms(ttl: float) -> int:
+def checked_ttl_ms(ttl: Duration) -> int:
     """Convert a time to live from seconds to milliseconds."""
+    ttl = as_seconds(ttl)
     if not 1 <= ttl < math.inf:
         raise ValueError(f"`ttl` must be a finite number of seconds, at least 1, not {ttl}")
     return round(ttl * 1_000)

@@ -26,6 +26,8 @@ if TYPE_CHECKING:
 LEASE_DIGITS = 16
 PLACE_NAME = re.compile(rb"[0-9a-f]{%d}" % LEASE_DIGITS)
 """What follows the prefix in a place's key. Other keys may belong to locks with longer names."""
+NO_REVISION = (1 << 63) - 1
+"""No key is created at this revision."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +43,7 @@ class Place:
     """One place in a line. It is used once."""
 
     def __init__(self, client: Client, prefix: bytes, ttl: float) -> None:
-        self.lease = Lease(client, ttl)
+        self.lease = Lease(client, ttl, is_plain=False)
         self.key = b""
         self.fence = 0
         self._client = client
@@ -86,17 +88,21 @@ class Place:
         with contextlib.suppress(NotExecuted):
             await race(self._wait_for_delete(self.key, self.fence), self.lease.lost())
         self._was_removed = True
+        if not self.lease._is_released:
+            self.lease._report_loss()
 
     async def transaction(self, txn: Txn, client: Client | None = None) -> Committed:
         """Execute a transaction only if this place still exists."""
         guard = Txn().if_held(self)
+        if self.is_lost:
+            raise not_held(self._prefix.decode())
         return await run_guarded(client or self._client, guard, txn, self._prefix.decode())
 
     def _guard(self) -> tuple[bytes, int]:
         # Revision 0 would mean "if the key is absent".
         if not self.fence:
             raise Lost(f"{self._prefix.decode()} is not held: nothing was done")
-        return self.key, self.fence
+        return self.key, NO_REVISION if self.is_lost else self.fence
 
     async def _line_since(self, revision: int) -> Line:
         """Return the line at `revision` or later. The waiters of one client share a read."""
@@ -177,6 +183,11 @@ async def run_guarded(client: Client, guard: Txn, txn: Txn, name: str) -> Commit
     """Execute `txn` as the last step of `guard`. Raise `Lost` if the guard's conditions fail."""
     outer = await client.transaction(guard.transaction(txn))
     if not outer.succeeded:
-        raise Lost(f"{name} is not held any more: nothing was done")
+        raise not_held(name)
     inner = outer.results[-1]
     return Committed(inner["succeeded"], outer.revision, inner["results"])
+
+
+def not_held(name: str) -> Lost:
+    """Return the error of a guarded write whose lock or item is gone."""
+    return Lost(f"{name} is not held any more: nothing was done")

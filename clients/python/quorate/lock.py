@@ -5,22 +5,21 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import sys
-import threading
 import weakref
 from collections.abc import Coroutine, Iterator
 from dataclasses import dataclass
 from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
-from .clock import WaitTimeoutError, now, timeout
+from .clock import Duration, WaitTimeoutError, as_limit, as_seconds, ends_within, now, timeout
 from .errors import Lost, NotExecuted, is_temporary
 from .lease import Lease
 from .line import Place
 from .route import Backoff
-from .tasks import coroutine_function
+from .tasks import coroutine_function, runs
 from .transport import log
 from .txn import Committed, Txn
-from .wire import Data, as_bytes
+from .wire import Name, Value, as_name, as_value
 
 if TYPE_CHECKING:
     from .client import Client
@@ -72,8 +71,11 @@ class Hold:
         was_lost = self.place.is_lost
         if self.guard:
             self.guard.cancel()
-        await self.place.lease.release()
-        return was_lost or self.place.lease._was_emptied
+        lease = self.place.lease
+        await lease.release()
+        if was_lost or lease._was_emptied:
+            lease._report_loss()
+        return was_lost or lease._was_emptied
 
 
 class Lock:
@@ -89,17 +91,17 @@ class Lock:
     def __init__(
         self,
         client: Client,
-        name: str,
-        ttl: float,
-        holder: Data,
-        wait: float | None,
+        name: Name,
+        ttl: Duration,
+        holder: Value,
+        wait: Duration | None,
         kind: str = "lock",
     ) -> None:
         self._client = client
-        self._name = f"{kind}/{name}/"
-        self._ttl = ttl
-        self._holder = as_bytes(holder)
-        self._wait = wait
+        self._name = f"{kind}/{as_name(name)}/"
+        self._ttl = as_seconds(ttl)
+        self._holder = as_value(holder)
+        self._wait = as_limit(wait)
         self._holds: dict[object, Hold] = {}
         """By owner. There are several if a block that has lost the lock is still running."""
         self._nothing = Hold(self._new_place(), is_released=True)
@@ -136,8 +138,8 @@ class Lock:
         return self._transaction(_current_task(), txn)
 
     @coroutine_function
-    def acquire(self) -> Coroutine[Any, Any, None]:
-        """Wait for the lock. Unlike `async with`, this cancels nothing if the lock is lost."""
+    def acquire(self) -> Coroutine[Any, Any, bool]:
+        """Wait for the lock, and return true. Unlike `async with`, a loss cancels nothing."""
         return self._acquire(self._begin_attempt())
 
     @coroutine_function
@@ -146,9 +148,9 @@ class Lock:
         return self._try_acquire(self._begin_attempt())
 
     @coroutine_function
-    def lost(self) -> Coroutine[Any, Any, None]:
-        """Wait until the lock is lost or released."""
-        return self._lost(_current_task())
+    def lost(self, *, wait: Duration | None = None) -> Coroutine[Any, Any, bool]:
+        """Wait until the lock is lost or released. Return false if `wait` has passed first."""
+        return self._lost(_current_task(), as_limit(wait))
 
     @coroutine_function
     def release(self) -> Coroutine[Any, Any, None]:
@@ -167,16 +169,17 @@ class Lock:
     async def _transaction(self, caller: object, txn: Txn) -> Committed:
         return await self._hold_of(caller).place.transaction(txn)
 
-    async def _acquire(self, caller: object) -> None:
+    async def _acquire(self, caller: object) -> bool:
         await self._take(_current_task(), None, has_block=False, caller=caller)
+        return True
 
     async def _try_acquire(self, caller: object) -> bool:
         owner = _current_task()
         hold = await self._take(owner, None, has_block=False, only_if_free=True, caller=caller)
         return hold is not None
 
-    async def _lost(self, caller: object) -> None:
-        await self._hold_of(caller).lost()
+    async def _lost(self, caller: object, seconds: float | None) -> bool:
+        return await ends_within(self._hold_of(caller).lost(), seconds)
 
     async def _release(self, caller: object) -> None:
         hold = self._hold_of(caller)
@@ -187,9 +190,8 @@ class Lock:
         if not hold.has_block:
             self._forget(hold)
         with self._noting_failure(caller):
-            # Raising here would hide the error of a caller that releases in `finally`.
-            if await hold.release():
-                log.warning("%s was lost before it was released", self._name)
+            # Raising for a loss would hide the error of a caller that releases in `finally`.
+            await hold.release()
 
     @contextlib.contextmanager
     def _noting_failure(self, caller: object) -> Iterator[None]:
@@ -235,7 +237,7 @@ class Lock:
         hold = next(blocks, self._latest)
         # A caller that gave up and cleans up must not release a hold that another has taken since.
         takers = (hold.owner, hold.caller)
-        is_foreign = caller in self._gave_up and caller not in takers and any(map(_runs, takers))
+        is_foreign = caller in self._gave_up and caller not in takers and any(map(runs, takers))
         return self._nothing if is_foreign else hold
 
     def _forget(self, hold: Hold) -> None:
@@ -269,6 +271,8 @@ class Lock:
             self._gave_up.discard(caller)
         if not place:
             return None
+        place.lease._subject = self._name
+        place.lease._used_by(caller, has_block)
         hold = Hold(place, owner, caller, has_block)
         if task and sys.version_info >= (3, 11):
             hold.earlier_cancellations = task.cancelling()
@@ -315,13 +319,6 @@ class Lock:
                 if not isinstance(error, Lost) and not is_temporary(error):
                     raise
             await asyncio.sleep(backoff.next())
-
-
-def _runs(owner: object) -> bool:
-    """Return whether a task or thread still runs. If not, it took the lock on another's behalf."""
-    if isinstance(owner, threading.Thread):
-        return owner.is_alive()
-    return isinstance(owner, asyncio.Task) and not owner.done()
 
 
 def _current_task() -> asyncio.Task[Any] | None:

@@ -82,7 +82,7 @@ class Probes:
         leader = self._selector.unreachable
         if not leader or "unreachable" not in self._current.relay:
             return None
-        async with dial_nearest([leader.address], self._route.dialer) as socket:
+        async with self._route.dialer.dial(leader.address, is_patient=True) as socket:
             if not await self._would_serve(socket):
                 return None
         self._selector.unreachable = None

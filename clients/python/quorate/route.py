@@ -46,7 +46,7 @@ class Route:
     ) -> None:
         self.home = home or Home(None, endpoints, tls)
         self.tls = tls
-        self.dialer = Dialer(tls)
+        self.dialer = Dialer(tls, self.home.book)
         self._position = 0
         self._hint: str | None = None
         self._tried: set[str] = set()

@@ -81,7 +81,7 @@ class Scout:
         del self._asking[address]
 
     async def _is_member(self, address: str) -> bool:
-        async with self._route.dialer.dial(address) as socket:
+        async with self._route.dialer.dial(address, is_patient=True) as socket:
             result = await self._rotation.hello(socket)
         if "error" in result:
             self.refusal = f"{address}: {failed(result['error'])}"

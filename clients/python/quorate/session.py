@@ -28,8 +28,8 @@ from .scout import Scout
 from .secret import Token
 from .selector import Selector
 from .stale import StaleReads
-from .tasks import CLEANUP_SECONDS, ignore_outcome, race
-from .transport import CHECK_SECONDS, Socket, explain, log
+from .tasks import CLEANUP_SECONDS, ignore_outcome, poll, race
+from .transport import CHECK_SECONDS, CannotDialError, Socket, explain, log
 from .wire import Arguments, Result, leader_in
 
 State: TypeAlias = Literal["connecting", "connected", "closed"]
@@ -222,7 +222,7 @@ class Session(Calls):
         self._set_state("closed")
         self._deadlines.close()
         for call in [*self._open_calls(), *self._stale.pending.values()]:
-            self._fail(call, CLOSED)
+            self._fail(call, CLOSED, closed())
 
     def _set_state(self, state: State) -> None:
         if self.state in (state, "closed"):
@@ -242,14 +242,16 @@ class Session(Calls):
                 # The program cancels all its tasks, as `asyncio.run` does at its end.
                 # Those that hold or await a lock need a connection to give it up.
                 await race(self._stay_connected(), self._wait_for_cleanup())
-            self._mark_closed()
-            await self._close_helpers()
             raise
+        except Exception:
+            log.exception("the client has closed after an internal error")
+        finally:
+            if not self.is_orphaned:
+                self._mark_closed()
+                await self._close_helpers()
 
     async def _wait_for_cleanup(self) -> None:
-        until = now() + CLEANUP_SECONDS
-        while self._is_needed() and now() < until:  # noqa: ASYNC110 - brief, and only at exit
-            await asyncio.sleep(0.01)
+        await poll(lambda: not self._is_needed(), CLEANUP_SECONDS)
 
     async def _stay_connected(self) -> None:
         while self.state != "closed":
@@ -273,6 +275,8 @@ class Session(Calls):
                 self._selector.on_open(socket)
                 if await self._greet(socket):
                     await self._serve(socket)
+        except CannotDialError as error:
+            self._refuse_all(error.refusal)
         except Exception as error:  # Whatever one node does, the next one is tried.
             problem = error
         finally:
@@ -396,6 +400,7 @@ class Session(Calls):
 
     async def _greet(self, socket: Socket) -> bool:
         """Open or resume the session. Return whether this node serves it."""
+        sent_at = now()
         result = await self._hello(socket)
         if "ok" in result:
             self._selector.on_welcome(socket)
@@ -405,15 +410,20 @@ class Session(Calls):
             self.trouble = f"{result['ok']['cluster']} is slow to answer"
             self._turned_away = ""
             self._kept_alive_at = now()
+            self._confirmed_at = sent_at
             return True
         refusal = self._note_error(result["error"])
         if refusal.code == "session_expired":
             self._on_expiry()
         elif refusal.code in FINAL_REFUSALS:
-            for call in self._open_calls():
-                if not call.in_doubt:
-                    self._fail(call, self.trouble, failed(result["error"]))
+            self._refuse_all(lambda: failed(result["error"]))
         return False
+
+    def _refuse_all(self, refusal: Callable[[], NotExecuted]) -> None:
+        """Fail the calls that cannot have been executed."""
+        for call in self._open_calls():
+            if not call.in_doubt:
+                self._fail(call, self.trouble, refusal())
 
     def _note_error(self, error: dict[str, Any]) -> NotExecuted:
         refusal = failed(error)
@@ -484,16 +494,20 @@ class Session(Calls):
 
     async def _check_liveness(self, socket: Socket) -> None:
         """Leave a silent node, and keep an idle session alive."""
-        idle_seconds = self.limits.get("session_ttl_ms", 60_000) / 3_000
+        idle_seconds = self._session_seconds / 3
         while True:
             await asyncio.sleep(CHECK_SECONDS)
             self._monitor.check(socket, is_waiting=bool(self._owed))
             is_overdue = self._monitor.overdue.is_set()
             if is_overdue:
                 self._stale.rescue()
-            if is_overdue or now() - self._kept_alive_at > idle_seconds:
-                self._send_ping()
+            is_idle = now() - self._kept_alive_at > idle_seconds
+            if (is_overdue or is_idle) and (ping := self._new_ping()):
+                self.submit(ping)
 
-    def _send_ping(self) -> None:
-        if self._ping is None or self._ping.done():
-            self._ping = self.post("ping", {}, math.inf)
+    def _new_ping(self) -> Call | None:
+        if self._ping and not self._ping.done():
+            return None
+        self._ping = self._loop.create_future()
+        self._ping.add_done_callback(ignore_outcome)
+        return new_call("ping", {}, self._ping, math.inf)

@@ -11,9 +11,10 @@ import contextlib
 import math
 from abc import abstractmethod
 from collections import deque
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Callable
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from .clock import Duration, limited
 from .errors import Compacted, NotExecuted
 from .listing import Listing, differences, list_and_merge, reach
 from .route import Backoff
@@ -24,38 +25,50 @@ from .wire import Arguments, Result
 if TYPE_CHECKING:
     from .client import Client
 
-S = TypeVar("S", bound="Stream")
+T = TypeVar("T")
+S = TypeVar("S", bound="Stream[Any]")
 
 
-class Stream(AsyncGenerator[Change, None]):
+class Stream(AsyncGenerator[T, None]):
     """Changes for `async for`. It ends with `aclose`, its `async with`, or its last reference."""
 
     def __init__(self, client: Client) -> None:
         self._client = client
         self._watcher: Watcher | None = None
         self._is_closed = False
+        self._failure: NotExecuted | None = None
+        """What has ended it. It is raised again, so that a second loop does not end silently."""
 
     @abstractmethod
     async def ready(self) -> None:
         """Wait until it has begun: it will yield every later change, by any client."""
 
     @abstractmethod
-    async def _next(self) -> Change: ...
+    async def _next(self) -> T: ...
 
-    async def asend(self, value: None, /) -> Change:
+    async def next(self, *, wait: Duration | None = None) -> T:
+        """Wait for the next change. After `wait`, raise `TimeoutError` and stay usable."""
+        try:
+            async with limited(wait, "nothing changed"):
+                return await self.asend(None)
+        except StopAsyncIteration:
+            raise NotExecuted("closed", "this watch was closed") from None
+
+    async def asend(self, value: None, /) -> T:
         """Wait for the next change, like `anext`."""
         if self._is_closed:
-            raise StopAsyncIteration
+            raise self._failure or StopAsyncIteration
         self._client._session.check_usable()
         try:
             return await self._next()
-        except NotExecuted:
-            if self._is_closed:
+        except NotExecuted as error:
+            if self._is_closed and not self._failure:
                 raise StopAsyncIteration from None
             await self.aclose()
+            self._failure = error
             raise
 
-    async def athrow(self, kind: Any, error: Any = None, traceback: Any = None, /) -> Change:
+    async def athrow(self, kind: Any, error: Any = None, traceback: Any = None, /) -> T:
         """End it, and raise the given error."""
         await self.aclose()
         raise error if isinstance(error, BaseException) else kind
@@ -63,6 +76,7 @@ class Stream(AsyncGenerator[Change, None]):
     async def aclose(self) -> None:
         """End it. A loop that waits for a change ends as well."""
         self._is_closed = True
+        self._failure = None
         self._unwatch()
 
     def _unwatch(self) -> None:
@@ -87,14 +101,18 @@ class Stream(AsyncGenerator[Change, None]):
         await self.aclose()
 
     def __del__(self) -> None:
+        if self._watcher:
+            self._call_soon(self._watcher.__exit__)
+
+    def _call_soon(self, callback: Callable[[], object]) -> None:
         session = self._client._session
-        if self._watcher and not session.is_orphaned:
+        if not session.is_orphaned:
             # The garbage collector may run on any thread, even while the loop closes.
             with contextlib.suppress(RuntimeError):
-                session._loop.call_soon_threadsafe(self._watcher.__exit__)
+                session._loop.call_soon_threadsafe(callback)
 
 
-class Watch(Stream):
+class Watch(Stream[Change]):
     """Each change of a key or a range, once and in order. See `Client.watch`."""
 
     def __init__(self, client: Client, arguments: Arguments, from_revision: int) -> None:
@@ -135,7 +153,7 @@ class Watch(Stream):
         return session.post("range", read, math.inf, is_barrier=True)
 
 
-class Follow(Stream):
+class Follow(Stream[Change]):
     """The existing keys of a prefix, then each change. See `Client.follow`."""
 
     def __init__(self, client: Client, prefix: bytes) -> None:

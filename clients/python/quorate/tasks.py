@@ -6,10 +6,12 @@ import asyncio
 import functools
 import inspect
 import sys
+import threading
 from collections.abc import Callable, Coroutine
 from types import FunctionType, MethodType
-from typing import Any, Protocol, TypeVar, cast
+from typing import Any, NamedTuple, Protocol, TypeVar, cast
 
+from .clock import now
 from .errors import closed
 
 T = TypeVar("T")
@@ -17,6 +19,10 @@ F = TypeVar("F", bound=Callable[..., Coroutine[Any, Any, Any]])
 
 CLEANUP_SECONDS = 2.0
 """How long a shutdown waits for leases that are being revoked."""
+REVOKING = "quorate revoke"
+"""The name of the tasks that end leases."""
+POLL_SECONDS = 0.01
+"""How often a shutdown checks whether other tasks and threads have finished."""
 
 
 class Resource(Protocol):
@@ -26,17 +32,33 @@ class Resource(Protocol):
         """End it."""
 
 
+class User(NamedTuple):
+    """The task or thread that works under a resource."""
+
+    owner: object
+    has_block: bool
+    """Whether a `with` block will release the resource when the work has ended."""
+    interrupt: Callable[[], None]
+    """Asks the work to end."""
+
+
 class Resources:
     """The open resources and the background tasks of one client."""
 
     def __init__(self) -> None:
         self.open: set[Resource] = set()
+        self.users: dict[Resource, User] = {}
+        self.renewals: set[asyncio.Task[None]] = set()
         self.closing: asyncio.Task[None] | None = None
         self._tasks: set[asyncio.Task[Any]] = set()
 
     def is_busy(self) -> bool:
         """Return whether anything still needs the connection."""
         return bool(self.open or self._tasks)
+
+    def is_revoking(self) -> bool:
+        """Return whether a lease that was released has yet to end in the cluster."""
+        return any(task.get_name() == REVOKING for task in self._tasks)
 
     def refuse_if_closing(self) -> None:
         """Keep new work from starting once `close` was called."""
@@ -54,13 +76,59 @@ class Resources:
         task.add_done_callback(ignore_outcome)
         return task
 
+    def is_in_use(self, resource: Resource) -> bool:
+        """Return whether the task or thread that took a resource still runs."""
+        user = self.users.get(resource)
+        return user is not None and runs(user.owner)
+
+    def blocks(self) -> dict[Resource, User]:
+        """Return the resources under which a block is running."""
+        users = self.users.copy()
+        return {held: user for held, user in users.items() if user.has_block and runs(user.owner)}
+
+    def forget_user(self, owner: object) -> None:
+        """Let `release` take the resources of a task without waiting for it."""
+        for resource, user in self.users.copy().items():
+            if user.owner is owner:
+                del self.users[resource]
+
+    async def end_blocks(self, seconds: float) -> None:
+        """Ask the running blocks to end, and wait for that."""
+        for user in self.blocks().values():
+            user.interrupt()
+        await poll(lambda: not self.blocks(), seconds)
+
+    async def release_unused(self) -> None:
+        """Release what the program's ended tasks and threads have left behind."""
+        unused = [resource for resource in self.open if not self.is_in_use(resource)]
+        await asyncio.gather(*[resource.release() for resource in unused], return_exceptions=True)
+
     async def release(self) -> None:
-        """Release everything side by side, so that an outage delays `close` only once."""
-        pending: list[Coroutine[Any, Any, Any]] = [item.release() for item in self.open]
+        """Release everything side by side, so that an outage delays `close` only once.
+
+        What a block still works under is left to expire.
+        """
+        idle = self.open - self.blocks().keys()
+        pending: list[Coroutine[Any, Any, Any]] = [resource.release() for resource in idle]
         if self._tasks:
             pending.append(asyncio.wait(set(self._tasks), timeout=CLEANUP_SECONDS))
         await asyncio.gather(*pending, return_exceptions=True)
-        await cancel(*self._tasks)
+        await cancel(*self._tasks, *self.renewals)
+
+
+def runs(owner: object) -> bool:
+    """Return whether a task or a thread still runs."""
+    if isinstance(owner, threading.Thread):
+        return owner.is_alive()
+    return isinstance(owner, asyncio.Task) and not owner.done()
+
+
+async def poll(condition: Callable[[], bool], seconds: float) -> bool:
+    """Wait for a condition that no event reports. Return whether it holds."""
+    until = now() + seconds
+    while not condition() and now() < until:  # noqa: ASYNC110 - only at a shutdown
+        await asyncio.sleep(POLL_SECONDS)
+    return condition()
 
 
 def ignore_outcome(future: asyncio.Future[Any]) -> None:

@@ -6,6 +6,7 @@
 ...     assert db.get("a").text == "1"
 
 The pytest fixture `quorate_cluster` runs one node for the whole test run.
+`quorate_empty_cluster` also deletes its keys before each test.
 The server is the file that `QUORATE_BINARY` names, or `quorate` beside Python or on the path.
 """
 

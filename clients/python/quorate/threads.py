@@ -35,6 +35,11 @@ def start_thread(run: Callable[[], None], name: str) -> threading.Thread | None:
         finally:
             _close_hub()
 
+    eventlet = sys.modules.get("eventlet.patcher")
+    if eventlet and eventlet.is_monkey_patched("thread"):
+        raise RuntimeError(
+            "the blocking client does not work under eventlet: use gevent or threads"
+        )
     if "gevent.monkey" in sys.modules:
         # Two threads that make their first hubs at once can deadlock in gevent's imports.
         sys.modules["gevent"].get_hub()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import errno
 import functools
@@ -10,15 +11,19 @@ import os
 import ssl
 from collections.abc import Callable, Mapping
 from http import HTTPStatus
+from socket import SOCK_STREAM
 from types import MappingProxyType
-from typing import TypeAlias, cast
+from typing import Any, TypeAlias, cast
 
 from websockets.asyncio.client import ClientConnection, connect
 from websockets.exceptions import ConnectionClosed, InvalidMessage, InvalidStatus
 from websockets.frames import Frame, Opcode
 from websockets.protocol import Event, State
+from websockets.uri import parse_uri
 
+from .attempts import Attempt, drop_others, first_open, has_opened
 from .clock import now, timeout
+from .errors import NotExecuted
 from .secret import Token, redact
 from .wire import (
     MAX_MESSAGE_BYTES,
@@ -42,6 +47,8 @@ CHECK_SECONDS = 0.1
 """How often a connection with calls is checked for silence."""
 NEXT_IP_SECONDS = 0.25
 """How long one IP address of a host is tried before the next one joins in (RFC 8305)."""
+BUGS = (AttributeError, ImportError, NameError, NotImplementedError, TypeError)
+"""Errors of a dial that no node and no network can cause."""
 CLIENT_NAME = "quorate-python/0.8.0"
 
 log = logging.getLogger("quorate")
@@ -49,6 +56,16 @@ log = logging.getLogger("quorate")
 # At level DEBUG websockets logs every frame, and the first frame carries the token.
 _socket_log = logging.getLogger("quorate.websockets")
 _socket_log.setLevel(logging.INFO)
+
+
+class CannotDialError(Exception):
+    """The process cannot open connections, so trying again or at another node is of no use."""
+
+    def refusal(self) -> NotExecuted:
+        """Return the error for a call that needs a connection."""
+        error = NotExecuted("unsupported", str(self))
+        error.__cause__ = self.__cause__
+        return error
 
 
 class Trust:
@@ -217,25 +234,56 @@ def _encode_hello(session: int | None, token: Token, relay: Mapping[str, object]
 
 async def open_socket(address: str, tls: Trust | ssl.SSLContext | None) -> Socket:
     """Connect to a node directly, whatever proxy the environment names."""
-    scheme = "wss" if tls else "ws"
+    uri = f"{'wss' if tls else 'ws'}://{address}/v1/session"
+    context = tls.context() if isinstance(tls, Trust) else tls
     started_at = now()
+    try:
+        if isinstance(asyncio.get_running_loop(), asyncio.BaseEventLoop):
+            socket = await _open(uri, context, happy_eyeballs_delay=NEXT_IP_SECONDS)
+        else:
+            socket = await _open_at_any_ip(uri, context)
+    except BUGS as bug:
+        reason = f"this process cannot open a connection: {type(bug).__name__}: {bug}"
+        raise CannotDialError(redact(reason)) from bug
+    socket.address = address
+    socket.opening_seconds = socket.round_trip = now() - started_at
+    return socket
+
+
+async def _open_at_any_ip(uri: str, context: ssl.SSLContext | None) -> Socket:
+    """Race a host's IP addresses. Other loops than asyncio's, such as uvloop, cannot do that."""
+    target = parse_uri(uri)
+    found = await asyncio.get_running_loop().getaddrinfo(target.host, target.port, type=SOCK_STREAM)
+    attempts: list[Attempt] = []
+    socket = None
+    try:
+        for *_, (ip, *_) in found:
+            attempts.append(asyncio.create_task(_open(uri, context, host=ip)))
+            pending = [attempt for attempt in attempts if not attempt.done()]
+            await asyncio.wait(pending, timeout=NEXT_IP_SECONDS, return_when="FIRST_COMPLETED")
+            if any(map(has_opened, attempts)):
+                break
+        socket = await first_open(attempts)
+        return socket
+    finally:
+        drop_others(attempts, socket)
+
+
+async def _open(uri: str, context: ssl.SSLContext | None, **tcp: Any) -> Socket:
     connection = await connect(
-        f"{scheme}://{address}/v1/session",
-        ssl=tls.context() if isinstance(tls, Trust) else tls,
+        uri,
+        ssl=context,
         proxy=None,
         compression=None,
         max_size=MAX_MESSAGE_BYTES,
         open_timeout=LONGEST_DIAL_SECONDS,
         close_timeout=0,
         ping_interval=None,
-        happy_eyeballs_delay=NEXT_IP_SECONDS,
         logger=_socket_log,
         create_connection=Socket,
+        **tcp,
     )
-    socket = cast(Socket, connection)
-    socket.address = address
-    socket.opening_seconds = socket.round_trip = now() - started_at
-    return socket
+    return cast(Socket, connection)
 
 
 def explain(error: Exception, is_encrypted: bool) -> str:

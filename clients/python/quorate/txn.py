@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from .wire import Arguments, Data, Entry, as_bytes, keys_of
+from .wire import Arguments, Data, Entry, Value, as_bytes, as_value, keys_of
 
 
 class Held(Protocol):
@@ -40,9 +40,11 @@ class Txn:
         self._branch.append({name: arguments})
         return self
 
-    def if_value(self, key: Data, value: Data, op: str = "=") -> Txn:
-        """Only if the key has that value; `op` is `=`, `!=`, `<` or `>`."""
-        return self._if(key, "value", op, as_bytes(value))
+    def if_value(self, key: Data, value: Value, op: str = "=") -> Txn:
+        """Only if the key has that value. `op` is `=`, `!=`, `<` or `>`, and compares bytes."""
+        if isinstance(value, int) and op in ("<", ">"):
+            raise TypeError("conditions compare bytes, not numbers: 9 would be greater than 50")
+        return self._if(key, "value", op, as_value(value))
 
     def if_absent(self, key: Data) -> Txn:
         """Only if there is no such key."""
@@ -69,14 +71,14 @@ class Txn:
         self._branch = self._failure
         return self
 
-    def put(self, key: Data, value: Data, *, lease: int = 0) -> Txn:
+    def put(self, key: Data, value: Value, *, lease: int = 0) -> Txn:
         """Set a key."""
-        arguments = {"key": as_bytes(key), "value": as_bytes(value)}
+        arguments = {"key": as_bytes(key), "value": as_value(value)}
         return self._add("put", {**arguments, "lease": lease} if lease else arguments)
 
-    def append(self, key: Data, value: Data) -> Txn:
+    def append(self, key: Data, value: Value) -> Txn:
         """Add bytes at the end of a value."""
-        return self._add("append", {"key": as_bytes(key), "value": as_bytes(value)})
+        return self._add("append", {"key": as_bytes(key), "value": as_value(value)})
 
     def increment(self, key: Data, by: int = 1) -> Txn:
         """Add to a decimal number."""
@@ -103,7 +105,7 @@ class Txn:
 
 @dataclass(frozen=True, slots=True)
 class Committed:
-    """The result of a transaction."""
+    """The result of a transaction. It is true if the conditions held."""
 
     succeeded: bool
     """Whether its conditions held."""
@@ -111,8 +113,11 @@ class Committed:
     results: list[dict[str, Any]]
     """The result of each operation, as described in docs/reference/protocol.md."""
 
+    def __bool__(self) -> bool:
+        return self.succeeded
 
-def only_if(key: Data, expect: Data | Entry | None) -> Txn:
+
+def only_if(key: Data, expect: Value | Entry | None) -> Txn:
     """Return a transaction with the condition of `put_if`."""
     if expect is None:
         return Txn().if_absent(key)

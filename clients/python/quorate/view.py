@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
-from .clock import now
+from .clock import Duration, as_limit, ends_within, limited, now
 from .errors import Compacted, NotExecuted, closed
 from .listing import Listing, list_and_merge
 from .route import Backoff
@@ -20,6 +20,9 @@ from .wire import Data, Entry, as_bytes
 if TYPE_CHECKING:
     from .client import Client
 
+REFRESH_SECONDS = 1.0
+"""How long a forked child waits for current keys, before it serves its parent's copy."""
+
 
 class View:
     """The keys of a prefix as they were at `revision`. Reading them sends no request.
@@ -27,13 +30,18 @@ class View:
     It never shows a part of a transaction. During an outage it keeps its contents, and `age` grows.
     """
 
-    def __init__(self, client: Client, prefix: bytes) -> None:
+    def __init__(self, client: Client, prefix: bytes, wait: Duration | None = None) -> None:
         self._client = client
+        self._wait = as_limit(wait)
         self._keys = {"prefix": prefix}
         self._listing = Listing({}, 0)
         self._snapshot: Mapping[bytes, Entry] | None = None
         self._mutex = original("_thread", "RLock")()
         """Keeps other threads from reading in the middle of a revision."""
+        self._applying: list[Change] = []
+        """Lets a child that was forked in the middle of a revision complete it."""
+        self._needs_refresh = False
+        self._has_read = asyncio.Event()
         self._confirmed_at: float | None = None
         self._updates = 0
         self._reported_updates = 1
@@ -67,14 +75,24 @@ class View:
                 self._snapshot = MappingProxyType(in_order)
             return self._snapshot
 
-    async def ready(self) -> None:
-        """Start the view, and wait until the keys have been read, even through an outage."""
-        await self._wait_for_update(0)
+    async def ready(self, *, wait: Duration | None = None) -> bool:
+        """Start the view, wait until the keys have been read, and return true.
 
-    async def changed(self) -> None:
-        """Wait until the entries have changed since this last returned, or since the first read."""
-        await self._wait_for_update(self._reported_updates)
+        After `wait` this raises `TimeoutError`, and the view keeps trying.
+        """
+        async with limited(self._wait if wait is None else wait, "the view was not ready"):
+            await self._wait_for_update(0)
+        return True
+
+    async def changed(self, *, wait: Duration | None = None) -> bool:
+        """Wait until the entries have changed since this last returned, or since the first read.
+
+        Return true. After `wait`, raise `TimeoutError`.
+        """
+        async with limited(wait, "the view did not change"):
+            await self._wait_for_update(self._reported_updates)
         self._reported_updates = self._updates
+        return True
 
     async def close(self) -> None:
         """Stop updating it."""
@@ -92,6 +110,24 @@ class View:
 
     async def __aexit__(self, *_: object) -> None:
         await self.close()
+
+    def _inherit(self, parent: View) -> View:
+        """Begin with the copy of a parent process. Its mutex may be locked for ever."""
+        if parent._updates:
+            self._listing = Listing(dict(parent._listing.entries), parent.revision)
+            for change in parent._applying:
+                self._listing.apply(change)
+                self._listing.revision = max(self.revision, change.revision)
+            self._confirmed_at = parent._confirmed_at
+            self._updates = 1
+            self._needs_refresh = True
+        return self
+
+    async def _refresh(self) -> None:
+        """Start an inherited view, and give it a moment to become current."""
+        await self._wait_for_update(0)
+        await ends_within(self._has_read.wait(), min(REFRESH_SECONDS, self._client._deadline))
+        self._needs_refresh = False
 
     def _check_ready(self) -> None:
         if not self._updates:
@@ -145,6 +181,7 @@ class View:
             self._confirmed_at = now()
             if has_changed:
                 self._note_update()
+        self._has_read.set()
 
     def _advance(self, changes: list[Change], watcher: Watcher) -> None:
         revision = watcher.next_revision - 1
@@ -152,9 +189,11 @@ class View:
             return
         changes = [change for change in changes if change.revision > self.revision]
         with self._mutex:
+            self._applying = changes
             for change in changes:
                 self._listing.apply(change)
             self._listing.revision = revision
+            self._applying = []
             self._confirmed_at = max(self._confirmed_at or 0, watcher.confirmed_at)
             if changes:
                 self._note_update()

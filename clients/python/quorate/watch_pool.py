@@ -17,7 +17,7 @@ from .route import MAX_PAUSE_SECONDS, Route
 from .scout import Scout
 from .secret import Token
 from .tasks import cancel, race
-from .transport import Socket, explain, log
+from .transport import CannotDialError, Socket, explain, log
 from .wire import Arguments, Result, encode
 
 PROGRESS_SECONDS = 1
@@ -114,6 +114,8 @@ class WatchConnection:
                     self._check_replies(socket),
                     self._check_progress(socket),
                 )
+        except CannotDialError as error:
+            self.end(error.refusal())
         except Exception as error:  # Whatever one node does, the watches try the next one.
             reason = f"{self.address}: {explain(error, self._tls is not None)}"
             for token in self._tokens:

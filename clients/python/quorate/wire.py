@@ -3,13 +3,19 @@
 from __future__ import annotations
 
 import json
+import os
 from dataclasses import dataclass
-from typing import Any, TypeAlias
+from typing import Any, TypeAlias, cast
+from uuid import UUID
 
 import msgpack
 
 Data: TypeAlias = str | bytes | bytearray | memoryview
 """A key or a value. Text is stored as UTF-8."""
+Value: TypeAlias = Data | int
+"""A value. An integer is stored in decimal, as `increment` does it."""
+Name: TypeAlias = Data | int | UUID | os.PathLike[str]
+"""The name of a lock, an election or a queue."""
 Arguments: TypeAlias = dict[str, Any]
 Result: TypeAlias = dict[str, Any]
 
@@ -36,6 +42,24 @@ def as_bytes(data: Data) -> bytes:
     if isinstance(data, (bytes, bytearray, memoryview)):
         return bytes(data)
     raise TypeError(f"keys and values must be text or bytes, not {type(data).__name__}")
+
+
+def as_value(value: Value) -> bytes:
+    """Return a value as bytes."""
+    if isinstance(value, int) and not isinstance(value, bool):
+        return b"%d" % value
+    return as_bytes(cast("Data", value))
+
+
+def as_name(name: Name) -> str:
+    """Return a name as text. Other objects are refused: processes may print them differently."""
+    if isinstance(name, os.PathLike):
+        return os.fsdecode(name)
+    if isinstance(name, UUID):
+        return str(name)
+    if isinstance(name, (str, bytes, bytearray, memoryview, int)):
+        return as_value(name).decode()
+    raise TypeError(f"a name must be text or bytes, not {type(name).__name__}")
 
 
 def pack(value: Any) -> bytes:

@@ -15,16 +15,16 @@ from collections.abc import AsyncGenerator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, overload
 
-from .clock import WaitTimeoutError, now, timeout
-from .errors import Compacted, NotExecuted, Unknown
+from .clock import Duration, WaitTimeoutError, as_limit, now, timeout
+from .errors import Compacted, Lost, NotExecuted, Unknown, closed
 from .lease import Lease, checked_ttl_ms
-from .line import run_guarded
+from .line import not_held, run_guarded
 from .listing import after_page
 from .lock import LEAVE_SECONDS, MIN_ASK_SECONDS
 from .route import MAX_PAUSE_SECONDS, Backoff
 from .txn import Committed, Txn
 from .watch import Change
-from .wire import Data, Entry, Result, as_bytes
+from .wire import Entry, Name, Result, Value, as_name, as_value
 
 if TYPE_CHECKING:
     from .client import Client
@@ -42,9 +42,6 @@ class Queued(Committed):
     number: int | None
     """The item's number, or `None` if a condition did not hold."""
 
-    def __bool__(self) -> bool:
-        return self.succeeded
-
 
 class Item:
     """An item that this program has taken. `async with` gives it back unless it is acknowledged."""
@@ -54,6 +51,7 @@ class Item:
         self._entry = entry
         self._lease = lease
         self._fence = fence
+        lease._subject = entry.key.decode()
 
     @property
     def number(self) -> int:
@@ -95,6 +93,7 @@ class Item:
         await self._lease.release()
 
     async def __aenter__(self) -> Item:
+        self._lease._used_by(asyncio.current_task(), has_block=True)
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -103,7 +102,15 @@ class Item:
     async def _remove(self, client: Client, txn: Txn | None) -> Committed:
         key = self._entry.key
         guard = Txn().if_created_at(key + TAKER, self._fence).delete(key).delete(key + TAKER)
-        return await run_guarded(client, guard, txn or Txn(), key.decode())
+        if self._lease._has_expired:
+            raise not_held(key.decode())
+        try:
+            done = await run_guarded(client, guard, txn or Txn(), key.decode())
+        except Lost:
+            self._lease._report_loss()
+            raise
+        self._lease._subject = ""
+        return done
 
 
 class Queue:
@@ -113,11 +120,11 @@ class Queue:
     ...     await mail.acknowledge(Txn().increment("sent"))
     """
 
-    def __init__(self, client: Client, name: str, ttl: float) -> None:
+    def __init__(self, client: Client, name: Name, ttl: Duration) -> None:
         checked_ttl_ms(ttl)
         self._client = client
         self._ttl = ttl
-        self._name = f"queue/{as_bytes(name).decode()}"
+        self._name = f"queue/{as_name(name)}"
         self._prefix = f"{self._name}/".encode()
         self._keys = {"prefix": self._prefix, "keys_only": True}
         # Other keys with this prefix belong to queues with longer names.
@@ -126,18 +133,18 @@ class Queue:
         self._is_taker = re.compile(item + TAKER).fullmatch
 
     @overload
-    async def put(self, value: Data, txn: None = None) -> int: ...
+    async def put(self, value: Value, txn: None = None) -> int: ...
 
     @overload
-    async def put(self, value: Data, txn: Txn) -> Queued: ...
+    async def put(self, value: Value, txn: Txn) -> Queued: ...
 
-    async def put(self, value: Data, txn: Txn | None = None) -> int | Queued:
+    async def put(self, value: Value, txn: Txn | None = None) -> int | Queued:
         """Add an item and return its number. After `Unknown`, `resolve` says if it was added.
 
         With `txn`, the item is added atomically with its operations, and only if its conditions
         hold. The result is then a `Queued`.
         """
-        value = as_bytes(value)
+        value = as_value(value)
         if txn is None:
             number = await self._next_number()
             await self._client.put(self._key_of(number), value)
@@ -150,11 +157,12 @@ class Queue:
             return Queued(False, done["revision"], done["results"], None)
         return Queued(True, done["revision"], done["results"][:-1], number)
 
-    async def take(self, *, wait: float | None = None) -> Item:
+    async def take(self, *, wait: Duration | None = None) -> Item:
         """Wait for the first free item, even through an outage.
 
         `wait` limits the seconds until `TimeoutError`. With 0 an item must be free already.
         """
+        wait = as_limit(wait)
         if wait is None:
             return await self._take_until(None)
         try:
@@ -199,7 +207,13 @@ class Queue:
             with self._client._housekeeping():
                 return await self._client.call(name, arguments)
         except Unknown:
-            raise NotExecuted("unreachable", self._client._session.trouble) from None
+            raise self._unanswered() from None
+
+    def _unanswered(self) -> NotExecuted:
+        session = self._client._session
+        return (
+            closed() if session.state == "closed" else NotExecuted("unreachable", session.trouble)
+        )
 
     async def _take_until(self, until: float | None) -> Item:
         backoff = Backoff()
@@ -257,7 +271,7 @@ class Queue:
             page = await self._client.call("range", after_page(page, self._keys))
 
     async def _take_first_free(self, page: Result) -> Item | None:
-        lease = Lease(self._client, self._ttl)
+        lease = Lease(self._client, self._ttl, is_plain=False)
         try:
             async with contextlib.aclosing(self._free_items(page)) as keys:
                 async for key in keys:
@@ -278,7 +292,7 @@ class Queue:
             claim.put(key + TAKER, f"process {os.getpid()}", lease=lease.number)
             done = await self._prepare("transaction", claim.arguments)
         except Unknown:
-            raise NotExecuted("unreachable", self._client._session.trouble) from None
+            raise self._unanswered() from None
         except NotExecuted as error:
             if error.code == "not_found":
                 raise expired from None

@@ -1,90 +1,117 @@
-"""Runs the steps of the seeded test with the blocking client. See driver.py."""
+"""Runs the shared scenarios with the blocking client. See driver.py."""
 
 import asyncio
+import contextlib
+import functools
+import inspect
+import os
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
-from driver import Reconnects, serve
+from driver import Driver, serve
 
-from quorate import sync
+import quorate
+from quorate import background, sync
 
 MOST_THREADS = 256
 
 
-class Steps:
-    def __init__(self, endpoints):
-        self.endpoints = endpoints
-        self.log = Reconnects()
-        self.db = self.changes = self.lock = self.lease = None
+@functools.cache
+def pool_of(_process):
+    return ThreadPoolExecutor(MOST_THREADS)
 
-    def open(self, deadline, token_file, relay):
-        self.db = sync.connect(
-            self.endpoints, deadline=deadline / 1_000, token_file=token_file, relay=relay
-        )
 
-    def close(self):
-        self.db.close()
+async def on_thread(function, *arguments, pool=None, **named):
+    call = functools.partial(function, *arguments, **named)
+    loop = asyncio.get_running_loop()
+    return wrap(await loop.run_in_executor(pool or pool_of(os.getpid()), call))
 
-    def get(self, key):
-        entry = self.db.get(key)
-        return entry and entry.text
 
-    def increment_within(self, key, deadline, _cancels):
-        """A thread cannot be cancelled, so the call always has a deadline."""
-        return str(self.db.within(deadline / 1_000).increment(key))
+def wrap(value):
+    if inspect.isgenerator(value):
+        return all_of(value)
+    return OnThreads(value) if type(value).__module__.startswith("quorate.sync") else value
 
-    def burst(self, key, count):
-        """The calls of different threads have no order."""
-        with ThreadPoolExecutor(MOST_THREADS) as pool:
-            return sorted(pool.map(self.db.increment, [key] * count))
 
-    def watch(self, prefix):
-        self.changes = self.db.watch(prefix)
-        self.changes.ready()
-
-    def next(self):
-        change = next(self.changes)
-        return [change.kind, change.key.decode(), change.entry.text]
-
-    def take_lock(self, name, ttl, wait=None):
-        self.lock = self.db.lock(name, ttl=ttl / 1_000, wait=wait and wait / 1_000)
-        self.lock.acquire()
-
-    def release_lock(self):
-        self.lock.release()
-
-    def take_lease(self, ttl, key, value):
-        self.lease = self.db.lease(ttl / 1_000).__enter__()
-        was_lost = self.lease.is_lost
-        self.lease.put(key, value)
-        return "born lost" if was_lost else None
-
-    def release_lease(self):
-        self.lease.release()
-
-    def is_lost(self, kind):
-        return getattr(self, kind).is_lost
-
-    def reconnects(self):
-        return self.log.take()
+async def all_of(generator):
+    for item in await on_thread(list, generator):
+        yield item
 
 
 class OnThreads:
-    """Runs each step on a thread. All steps on a lock share one, because the lock belongs to it."""
+    """Gives a blocking object the interface of its asyncio twin."""
 
-    def __init__(self, steps):
-        self.steps = steps
-        self.unknown = None
-        self.holder = ThreadPoolExecutor(1)
-
-    async def resolve(self):
-        result = await asyncio.to_thread(self.steps.db.resolve, self.unknown)
-        return "not executed" if result is None else "executed"
+    def __init__(self, blocking):
+        self.blocking = blocking
+        self._twin = getattr(quorate, type(blocking).__name__)
 
     def __getattr__(self, name):
-        pool = self.holder if name in ("take_lock", "is_lost", "release_lock") else None
-        run = asyncio.get_running_loop().run_in_executor
-        return lambda *arguments: run(pool, getattr(self.steps, name), *arguments)
+        member = getattr(self.blocking, name)
+        if inspect.iscoroutinefunction(getattr(self._twin, name, None)):
+            return functools.partial(on_thread, member)
+        if callable(member):
+            return lambda *arguments, **named: wrap(member(*arguments, **named))
+        return wrap(member)
+
+    async def __aenter__(self):
+        return await on_thread(self.blocking.__enter__)
+
+    async def __aexit__(self, *error):
+        await on_thread(self.blocking.__exit__, *error)
+
+    async def __anext__(self):
+        return await on_thread(next, self.blocking)
+
+    async def aclose(self):
+        self.blocking.close()
 
 
-asyncio.run(serve(OnThreads(Steps(sys.argv[1]))))
+class BlockingDriver(Driver):
+    """The steps that differ, because threads have no order and cannot be cancelled."""
+
+    async def connect(self, *endpoints, **settings):
+        return await on_thread(sync.connect, *endpoints, **settings)
+
+    async def increment_within(self, key, deadline, _cancels, *more):
+        return await super().increment_within(key, deadline, False, *more)
+
+    async def burst(self, key, count):
+        return sorted(await super().burst(key, count))
+
+    async def order(self, key, count):
+        for number in range(count):
+            await self.db.append(key, f"{number},")
+
+    async def watch(self, prefix, from_revision=0):
+        self.changes = await on_thread(self.db.blocking.watch, prefix, from_revision=from_revision)
+        await self.changes.ready()
+
+    async def take_lock(self, name, ttl=10_000, wait=None):
+        self.lock = self.db.lock(name, ttl=ttl / 1_000, wait=wait and wait / 1_000)
+        await self.lock.acquire()
+
+    async def release_lock(self):
+        await self.lock.release()
+
+    async def lose_lock(self):
+        await self.lock.lost()
+        await self.lock.__aexit__(None, None, None)
+
+    async def is_lost(self, kind):
+        return getattr(self, kind).is_lost
+
+    async def tasks(self):
+        """Count the client's threads, which end a moment after `close` under gevent."""
+
+        def count():
+            return sum(not thread.is_inherited for thread in background._running.copy())
+
+        with contextlib.suppress(asyncio.TimeoutError):
+            async with quorate.clock.timeout(5):
+                while count():
+                    await asyncio.sleep(0.01)
+        return count()
+
+
+if __name__ == "__main__":
+    asyncio.run(serve(BlockingDriver(sys.argv[1])))

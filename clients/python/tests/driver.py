@@ -10,15 +10,16 @@ from contextlib import aclosing
 import quorate
 
 
-class Reconnects(logging.Handler):
-    def __init__(self):
-        super().__init__()
+class Log(logging.Handler):
+    def __init__(self, level, words=""):
+        super().__init__(level)
+        self.words = words
         self.lines = []
         logging.getLogger("quorate").addHandler(self)
         logging.getLogger("quorate").setLevel(logging.INFO)
 
     def emit(self, record):
-        if "reconnecting" in record.getMessage():
+        if self.words in record.getMessage():
             self.lines.append(record.getMessage())
 
     def take(self):
@@ -44,10 +45,14 @@ class Driver:
         self.leaders = None
         self.item = None
         self.copy = None
-        self.log = Reconnects()
+        self.reconnect_log = Log(logging.INFO, "reconnecting")
+        self.warning_log = Log(logging.WARNING)
+
+    async def connect(self, *endpoints, **settings):
+        return await quorate.connect(*endpoints, **settings)
 
     async def open(self, deadline=10_000, token_file=None, relay=None):
-        self.db = await quorate.connect(
+        self.db = await self.connect(
             self.endpoints, deadline=deadline / 1_000, token_file=token_file, relay=relay
         )
 
@@ -197,10 +202,23 @@ class Driver:
         return self.held.done() or self.lock.is_lost if kind == "lock" else self.lease.is_lost
 
     async def open_from_environment(self):
-        self.db = await quorate.connect()
+        self.db = await self.connect()
 
     async def reconnects(self):
-        return self.log.take()
+        return self.reconnect_log.take()
+
+    async def warnings(self):
+        return self.warning_log.take()
+
+    async def open_lazily(self):
+        self.db = await self.connect(self.endpoints, lazy=True)
+
+    async def put_on_lease(self, key, value):
+        await self.lease.put(key, value)
+
+    async def end_lease(self):
+        await self.db.call("lease_revoke", {"lease": self.lease.number})
+        await self.lease.lost()
 
     async def put_for(self, key, value, ttl):
         await self.db.put(key, value, ttl=ttl / 1_000)
@@ -297,7 +315,7 @@ class Driver:
 
     async def open_and_close(self, count):
         for _ in range(count):
-            async with quorate.connect(self.endpoints) as db:
+            async with await self.connect(self.endpoints) as db:
                 await db.get("a", consistency="stale")
 
     async def close_while(self, key):

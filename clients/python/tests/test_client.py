@@ -73,7 +73,7 @@ def test_a_call_that_cannot_be_sent_is_refused_alone(endpoints):
             calls = [
                 db.put("i", "1"),
                 db.increment("c", 2**70),
-                db.put("n", 5),
+                db.put("n", None),
                 db.transaction(long),
                 db.increment("good"),
             ]

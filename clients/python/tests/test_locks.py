@@ -219,7 +219,7 @@ async def test_the_methods_of_a_lock_are_coroutine_functions(endpoints, name):
     async with quorate.connect(endpoints) as db:
         method = getattr(db.lock("methods"), name)
         assert inspect.iscoroutinefunction(method)
-        assert not inspect.signature(method).parameters
+        assert inspect.signature(method).parameters.keys() <= {"wait"}
         await asyncio.create_task(method())
     stand_in = getattr(mock.create_autospec(quorate.Lock, instance=True), name)
     await stand_in()

@@ -174,6 +174,8 @@ def test_a_forked_child_has_a_current_view_and_leaves_the_parents_item(endpoints
                 signal.alarm(30)
                 db.put("viewed", "1")
                 queue.put("second")
+                while not view.get("viewed"):
+                    view.changed()
                 sys.exit(view.get("viewed").text != "1" or queue.take().text != "second")
             assert os.wait()[1] == 0
             item.acknowledge()
@@ -200,3 +202,39 @@ def test_a_write_that_ctrl_c_interrupts_can_be_resolved():
         """
         with program(cluster.endpoints, source) as process:
             assert process.stdout.readline() == "True\n"
+
+
+def test_a_child_forked_in_an_outage_serves_its_parents_view_with_its_age():
+    with testing.Cluster() as cluster:
+        source = f"""
+            db.put("flag", "on")
+            view = db.view("flag")
+            view.ready()
+            os.kill({cluster._processes[1].pid}, signal.SIGKILL)
+            age = view.age
+            if os.fork() == 0:
+                signal.alarm(25)
+                os._exit(view.get("flag").text != "on" or not age <= view.age < 600)
+            assert os.wait()[1] == 0
+        """
+        with program(cluster.endpoints, source):
+            pass
+
+
+HOLDERS = {
+    "blocking": "db.lock('left', ttl=600).acquire()",
+    "asyncio": """
+        async def main():
+            db = await quorate.connect(sys.argv[1])
+            await db.lock("left", ttl=600).acquire()
+        asyncio.run(main())
+    """,
+}
+
+
+@pytest.mark.parametrize("holder", HOLDERS)
+def test_a_program_that_ends_without_close_leaves_no_lock(endpoints, holder):
+    with program(endpoints, HOLDERS[holder]):
+        pass
+    with sync.connect(endpoints) as db:
+        wait_for_keys(db, "lock/left/", 0)

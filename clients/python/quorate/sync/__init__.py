@@ -17,7 +17,7 @@ from ..wire import Entry
 from ..work_queue import Queued
 from .client import Client, connect
 from .locks import Election, Lease, Lock
-from .streams import Follow, View, Watch
+from .streams import Follow, Leaders, View, Watch
 from .work_queue import Item, Queue
 
 __all__ = [
@@ -28,6 +28,7 @@ __all__ = [
     "Entry",
     "Follow",
     "Item",
+    "Leaders",
     "Lease",
     "Lock",
     "Lost",

@@ -11,12 +11,13 @@ from typing import Any, TypeVar
 from .. import client as asynchronous
 from ..background import Background, PerProcess, Undo, drop_soon
 from ..client import Consistency
+from ..clock import Duration, as_limit, as_seconds
 from ..dropping import Lifetime
 from ..errors import Unknown
 from ..session import State
 from ..transport import FileName
 from ..txn import Committed, Txn
-from ..wire import Data, Entry, as_bytes
+from ..wire import Data, Entry, Name, Value, as_bytes, as_name, as_value
 from .direct import DirectClient, complete, iterate
 from .locks import Election, Lease, Lock
 from .streams import Follow, View, Watch
@@ -58,21 +59,28 @@ class Client:
         """Wait for work to which the deadline applies."""
         return self._background.run(work, undo, self._deadline)
 
-    def _take(self, work: Coroutine[Any, Any, T], undo: Undo[T], wait: float | None) -> T:
+    def _take(self, work: Coroutine[Any, Any, T], undo: Undo[T], wait: Duration | None) -> T:
         """Wait for a lock or an item. With `wait=0` the deadline applies."""
-        return self._background.run(
-            work, undo, math.inf if wait is None else wait or self._deadline
-        )
+        return self._background.run(work, undo, self._limit(wait))
+
+    def _wait(self, work: Coroutine[Any, Any, T], wait: Duration | None) -> T:
+        """Wait for work that enforces `wait` itself."""
+        return self._background.run(work, limit=self._limit(wait))
+
+    def _limit(self, wait: Duration | None) -> float:
+        seconds = as_limit(wait)
+        return math.inf if seconds is None else seconds or self._deadline
 
     @property
     def state(self) -> State:
         """`connecting`, `connected` or `closed`."""
         if self._backgrounds.is_inherited:
             return "closed" if self._backgrounds.is_closed else "connecting"
-        return "closed" if self._background.failure else self._client.state
+        background = self._background
+        return "closed" if background.failure or background.is_closing else self._client.state
 
     def call(
-        self, name: str, arguments: dict[str, Any], deadline: float | None = None
+        self, name: str, arguments: dict[str, Any], deadline: Duration | None = None
     ) -> dict[str, Any]:
         """Send any operation of docs/reference/protocol.md, and return its `ok` map."""
         return complete(self._direct.call(name, arguments, deadline))
@@ -83,11 +91,11 @@ class Client:
         """Read a key, now or at an old revision. Return `None` if it does not exist."""
         return complete(self._direct.get(key, consistency=consistency, revision=revision))
 
-    def put(self, key: Data, value: Data, *, lease: int = 0, ttl: float | None = None) -> int:
+    def put(self, key: Data, value: Value, *, lease: int = 0, ttl: Duration | None = None) -> int:
         """Set a key. Return the revision. The key ends with `lease`, or after `ttl` seconds."""
         return complete(self._direct.put(key, value, lease=lease, ttl=ttl))
 
-    def append(self, key: Data, value: Data) -> int:
+    def append(self, key: Data, value: Value) -> int:
         """Add bytes at the end of a value. Return its new length."""
         return complete(self._direct.append(key, value))
 
@@ -108,16 +116,16 @@ class Client:
     def put_if(
         self,
         key: Data,
-        value: Data,
-        expect: Data | Entry | None,
+        value: Value,
+        expect: Value | Entry | None,
         *,
         lease: int = 0,
-        ttl: float | None = None,
+        ttl: Duration | None = None,
     ) -> bool:
         """Set a key if it is absent (`None`), has that value, or is unchanged since that entry."""
         return complete(self._direct.put_if(key, value, expect, lease=lease, ttl=ttl))
 
-    def delete_if(self, key: Data, expect: Data | Entry) -> bool:
+    def delete_if(self, key: Data, expect: Value | Entry) -> bool:
         """Remove a key if it is as expected."""
         return complete(self._direct.delete_if(key, expect))
 
@@ -168,36 +176,42 @@ class Client:
             from_revision=from_revision,
             previous=previous,
         )
-        return Watch(self._background, changes)
+        return Watch(self, changes)
 
     def follow(self, prefix: Data) -> Follow:
         """Yield each existing key as a `put`, then each change."""
-        return Follow(self._background, self._client.follow(prefix))
+        return Follow(self, self._client.follow(prefix))
 
-    def view(self, prefix: Data) -> View:
+    def view(self, prefix: Data, *, wait: Duration | None = None) -> View:
         """Return a local copy of a prefix, for `with db.view("flags/") as flags`."""
-        return View(self, as_bytes(prefix))
+        return View(self, as_bytes(prefix), wait)
 
     def read_all(self, prefix: Data) -> tuple[list[Entry], int]:
         """Return all entries of a prefix at one revision, and that revision."""
         return self._run(self._client.read_all(prefix=prefix))
 
-    def lease(self, ttl: float = 10) -> Lease:
+    def lease(self, ttl: Duration = 10) -> Lease:
         """Return a lease of `ttl` seconds, for `with db.lease() as lease`."""
         return Lease(self, ttl)
 
     def lock(
-        self, name: str, *, ttl: float = 10, holder: Data | None = None, wait: float | None = None
+        self,
+        name: Name,
+        *,
+        ttl: Duration = 10,
+        holder: Value | None = None,
+        wait: Duration | None = None,
     ) -> Lock:
         """Return a lock, for `with db.lock("nightly") as lock`. See `quorate.Client.lock`."""
-        label = None if holder is None else as_bytes(holder)
-        return Lock(self, lambda: self._client.lock(name, ttl=ttl, holder=label, wait=wait))
+        label = None if holder is None else as_value(holder)
+        text = as_name(name)
+        return Lock(self, lambda: self._client.lock(text, ttl=ttl, holder=label, wait=wait))
 
-    def election(self, name: str, *, ttl: float = 10) -> Election:
+    def election(self, name: Name, *, ttl: Duration = 10) -> Election:
         """Return an election. `ttl` is how many seconds others wait for a leader that died."""
         return Election(self, lambda: self._client.election(name, ttl=ttl))
 
-    def queue(self, name: str, *, ttl: float = 10) -> Queue:
+    def queue(self, name: Name, *, ttl: Duration = 10) -> Queue:
         """Return a work queue. The item of a worker that died returns after `ttl` seconds."""
         return Queue(self, name, ttl)
 
@@ -212,9 +226,9 @@ class Client:
         """
         return complete(self._direct.status())
 
-    def within(self, deadline: float) -> Client:
+    def within(self, deadline: Duration) -> Client:
         """Return a view of this client with another deadline, as in `db.within(0.5).get("a")`."""
-        return Client(self._backgrounds, deadline, self._lifetime)
+        return Client(self._backgrounds, as_seconds(deadline), self._lifetime)
 
     def close(self) -> None:
         """End the session and its thread. A forked child leaves its parent's session alone."""
@@ -240,7 +254,8 @@ def connect(
     ca: FileName | None = None,
     cert: FileName | None = None,
     cert_key: FileName | None = None,
-    deadline: float = 10,
+    deadline: Duration = 10,
+    lazy: bool = False,
     sessionless: bool = False,
     relay: bool | None = None,
     learn_members: bool = True,
@@ -261,14 +276,17 @@ def connect(
         learn_members=learn_members,
         on_state=on_state,
     )
+    seconds = as_seconds(deadline)
     lifetime = Lifetime()
 
     def start() -> Background:
-        background = Background(connecting._make, deadline)
+        background = Background(connecting._make, seconds)
         lifetime.at_end(drop_soon, weakref.ref(background))
         return background
 
-    client = Client(PerProcess(start), deadline, lifetime)
+    client = Client(PerProcess(start), seconds, lifetime)
+    if lazy:
+        return client
     try:
         client.call("ping", {})
     except BaseException:

@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 from ..background import STUCK, STUCK_SECONDS, WAITS_FOR_ITSELF, Background
 from ..calls import Call, Then, new_call
 from ..client import Client
-from ..clock import now
+from ..clock import Duration, as_seconds, now
 from ..dropping import Lifetime
 from ..errors import NotExecuted, QuorateError, Unknown
 from ..tasks import CLEANUP_SECONDS
@@ -90,9 +90,11 @@ class DirectClient(Client):
         self._session = background.client._session
         self._deadline = deadline
 
-    async def call(self, name: str, arguments: Arguments, deadline: float | None = None) -> Result:
+    async def call(
+        self, name: str, arguments: Arguments, deadline: Duration | None = None
+    ) -> Result:
         """Send a request, and block until it has ended."""
-        limit = self._deadline if deadline is None else deadline
+        limit = self._deadline if deadline is None else as_seconds(deadline)
         return self._call(BlockingAnswer(self._background, name, arguments, limit))
 
     async def _call_then(self, name: str, arguments: Arguments, then: Then) -> Result:
@@ -116,8 +118,9 @@ class DirectClient(Client):
         interrupt.__cause__ = interrupt.__cause__ or unknown
 
     def _submit(self, call: Call) -> None:
-        if not self._background.post(partial(self._session.submit, call)):
-            call.answer.set_exception(self._background.gone())
+        background = self._background
+        if background.is_closing or not background.post(partial(self._session.submit, call)):
+            call.answer.set_exception(background.gone())
 
     def _post(self, name: str, arguments: Arguments) -> Awaitable[Result]:
         answer = BlockingAnswer(self._background, name, arguments, self._deadline)

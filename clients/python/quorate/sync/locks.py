@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import contextlib
+import math
 import threading
-from collections.abc import Callable, Coroutine, Generator
+from collections.abc import Callable, Coroutine
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from ..background import STUCK_SECONDS, PerProcess
+from ..clock import Duration, as_limit, as_seconds, ends_within, now
 from ..election import Candidate
 from ..election import Election as AsyncElection
 from ..errors import Lost, NotExecuted
@@ -17,8 +19,9 @@ from ..line import Place
 from ..lock import Hold
 from ..lock import Lock as AsyncLock
 from ..txn import Committed, Txn
-from ..wire import Data, as_bytes
+from ..wire import Data, Value, as_value
 from .direct import complete
+from .streams import Leaders
 
 if TYPE_CHECKING:
     from .client import Client
@@ -30,9 +33,9 @@ class Lease:
     """A lease that is renewed in the background while its block is open. See `quorate.Lease`."""
 
     def __init__(
-        self, client: Client, ttl: float, make: Callable[[], AsyncLease] | None = None
+        self, client: Client, ttl: Duration, make: Callable[[], AsyncLease] | None = None
     ) -> None:
-        self.ttl: float = ttl
+        self.ttl: float = as_seconds(ttl)
         self._client = client
         self._leases: PerProcess[AsyncLease] = PerProcess(
             make or (lambda: client._client.lease(ttl))
@@ -48,17 +51,17 @@ class Lease:
         """Whether it has ended, or may end at any moment. This sends no request."""
         return self._leases.is_inherited or _has_failed(self._client) or self._leases.get().is_lost
 
-    def lost(self) -> None:
-        """Wait until it is lost or released."""
-        _wait_for_loss(self, lambda: self._leases.get().lost())
+    def lost(self, *, wait: Duration | None = None) -> bool:
+        """Wait until it is lost or released. Return false if `wait` has passed first."""
+        return _wait_for_loss(self, lambda: self._leases.get().lost(), wait)
 
-    def put(self, key: Data, value: Data) -> int:
+    def put(self, key: Data, value: Value) -> int:
         """Set a key that is removed when the lease ends. Return the revision."""
-        return self._client.put(key, value, lease=self._granted_number())
+        return self._client.put(key, value, lease=self._held_number())
 
-    def claim(self, key: Data, value: Data) -> bool:
+    def claim(self, key: Data, value: Value) -> bool:
         """Like `put`, but only if the key is absent. Return whether it was."""
-        return self._client.put_if(key, value, None, lease=self._granted_number())
+        return self._client.put_if(key, value, None, lease=self._held_number())
 
     def during(self, work: Callable[[], T]) -> T:
         """Call `work`, which is not interrupted. Raise `Lost` unless the lease outlasts it."""
@@ -68,10 +71,10 @@ class Lease:
                 return result
         raise Lost(f"lease {self.number} could not be renewed in time, or was revoked")
 
-    def _granted_number(self) -> int:
+    def _held_number(self) -> int:
         if self._leases.is_inherited:
             raise Lost("this lease belongs to the parent process: nothing was done")
-        return self._leases.get()._granted_number()
+        return self._leases.get()._held_number()
 
     def release(self) -> None:
         """End the lease and remove its keys. A forked child leaves its parent's lease alone."""
@@ -82,6 +85,7 @@ class Lease:
 
     def __enter__(self) -> Lease:
         self._client._run(self._leases.get().__aenter__(), AsyncLease.release)
+        self._leases.get()._used_by(threading.current_thread(), has_block=False)
         return self
 
     def __exit__(
@@ -144,17 +148,17 @@ class Lock:
         lease = self._hold.place.lease
         return Lease(self._client, lease.ttl, lambda: lease)
 
-    def acquire(self) -> None:
-        """Wait for the lock. Call `release` afterwards."""
-        self._take(has_block=False)
+    def acquire(self) -> bool:
+        """Wait for the lock, and return true. Call `release` afterwards."""
+        return self._take(has_block=False)
 
     def try_acquire(self) -> bool:
         """Take the lock only if it is free. Return whether it was taken."""
         return self._take(has_block=False, only_if_free=True)
 
-    def lost(self) -> None:
-        """Wait until the lock is lost or released."""
-        _wait_for_loss(self, lambda: self._hold.lost())
+    def lost(self, *, wait: Duration | None = None) -> bool:
+        """Wait until the lock is lost or released. Return false if `wait` has passed first."""
+        return _wait_for_loss(self, lambda: self._hold.lost(), wait)
 
     def release(self) -> None:
         """Pass the lock on. A forked child leaves its parent's lock alone."""
@@ -191,9 +195,9 @@ class Election:
         self._client = client
         self._elections = PerProcess(make)
 
-    def campaign(self, value: Data, *, wait: float | None = None) -> Lock:
+    def campaign(self, value: Value, *, wait: Duration | None = None) -> Lock:
         """Return the leadership as a lock, for `with`. Others can read `value`."""
-        label = as_bytes(value)
+        label = as_value(value)
         return Lock(self._client, lambda: self._elections.get().campaign(label, wait=wait))
 
     def leader(self) -> Candidate | None:
@@ -204,9 +208,9 @@ class Election:
         """Return the leader, then the waiting candidates in order."""
         return self._client._run(self._elections.get().candidates())
 
-    def leaders(self) -> Generator[Candidate | None, None, None]:
+    def leaders(self) -> Leaders:
         """Yield the current leader, then each new one. Short-lived leaders may be skipped."""
-        return self._client._background.iterate(self._elections.get().leaders())
+        return Leaders(self._client, self._elections.get().leaders())
 
 
 def _has_failed(client: Client) -> bool:
@@ -214,12 +218,19 @@ def _has_failed(client: Client) -> bool:
     return bool(client._background.failure)
 
 
-def _wait_for_loss(held: Lease | Lock, lost: Callable[[], Coroutine[Any, Any, None]]) -> None:
+def _wait_for_loss(
+    held: Lease | Lock, lost: Callable[[], Coroutine[Any, Any, object]], wait: Duration | None
+) -> bool:
     """Wait for a loss. Also poll `is_lost`: a blocked thread neither renews nor reports."""
+    seconds = as_limit(wait)
+    until = math.inf if seconds is None else now() + seconds
     while not held.is_lost:
+        if (left := until - now()) <= 0:
+            return False
         try:
-            held._client._background.run(lost(), limit=STUCK_SECONDS)
-            return
+            waiting = ends_within(lost(), as_limit(left))
+            return held._client._background.run(waiting, limit=STUCK_SECONDS)
         except NotExecuted as error:
             if not error.may_retry:
-                return
+                break
+    return True

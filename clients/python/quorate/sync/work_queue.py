@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import threading
 from typing import TYPE_CHECKING, Any, overload
 
 from .. import work_queue
 from ..background import PerProcess
+from ..clock import Duration
 from ..errors import Lost
 from ..txn import Committed, Txn
-from ..wire import Data
+from ..wire import Name, Value
 from ..work_queue import Queued
 from .direct import complete
 from .locks import Lease
@@ -64,6 +66,7 @@ class Item:
         self._lease.release()
 
     def __enter__(self) -> Item:
+        self._item.lease._used_by(threading.current_thread(), has_block=True)
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -73,23 +76,23 @@ class Item:
 class Queue:
     """A work queue. Threads and forked children may share it. See `quorate.Queue`."""
 
-    def __init__(self, client: Client, name: str, ttl: float) -> None:
+    def __init__(self, client: Client, name: Name, ttl: Duration) -> None:
         self._client = client
         self._queues = PerProcess(lambda: client._client.queue(name, ttl=ttl))
         self._directs = PerProcess(lambda: client._direct.queue(name, ttl=ttl))
 
     @overload
-    def put(self, value: Data, txn: None = None) -> int: ...
+    def put(self, value: Value, txn: None = None) -> int: ...
 
     @overload
-    def put(self, value: Data, txn: Txn) -> Queued: ...
+    def put(self, value: Value, txn: Txn) -> Queued: ...
 
-    def put(self, value: Data, txn: Txn | None = None) -> int | Queued:
+    def put(self, value: Value, txn: Txn | None = None) -> int | Queued:
         """Add an item, alone or as a part of `txn`. See `quorate.Queue.put`."""
         queue = self._directs.get()
         return complete(queue.put(value)) if txn is None else complete(queue.put(value, txn))
 
-    def take(self, *, wait: float | None = None) -> Item:
+    def take(self, *, wait: Duration | None = None) -> Item:
         """Wait for the first free item. `wait` limits the seconds until `TimeoutError`."""
         taking = self._queues.get().take(wait=wait)
         return Item(self._client, self._client._take(taking, _give_back, wait))
