@@ -1,7 +1,7 @@
 // Checks and converts the arguments of the client's methods.
 
+import { isBytes } from "./encode.js";
 import { checkOptions } from "./errors.js";
-import { checkTtl } from "./ttl.js";
 import { Txn } from "./txn.js";
 import { Entry, asBytes } from "./wire.js";
 
@@ -20,14 +20,18 @@ export function prefixOf(options, ...others) {
 }
 
 /**
- * @param {string} name of an election or a queue
- * @param {{ttl?: number}} options
+ * The name of a lock, an election or a queue. Bytes, such as `entry.key`, mean the same as their
+ * text, and so does a number.
+ * @param {unknown} name
  */
-export function checkNameAndTtl(name, options) {
-  if (typeof name !== "string") throw new TypeError(`a name must be text, not ${typeof name}`);
-  checkOptions(options, ["ttl"]);
-  checkTtl(options.ttl);
-  return options;
+export function nameOf(name) {
+  if (["string", "number", "bigint"].includes(typeof name)) return String(name);
+  if (!isBytes(name)) throw new TypeError(`a name must be text, not ${typeof name}`);
+  try {
+    return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(name);
+  } catch {
+    throw new TypeError("a name must be text, but these bytes are not UTF-8");
+  }
 }
 
 /**

@@ -4,6 +4,7 @@ import { encode } from "./encode.js";
 
 /**
  * @import { SharedDeadline } from "./deadlines.js"
+ * @import { Moment } from "./platform.js"
  * @import { Arguments } from "./wire.js"
  */
 
@@ -47,6 +48,8 @@ export class Call {
   isResolvable = false;
   /** @type {{minRevision: number, retries: number} | undefined} Set for a stale read. */
   stale;
+  /** @type {Moment | undefined} When the latest attempt was sent. */
+  sentAt;
   /** @type {SharedDeadline | undefined} */
   deadline;
   deadlineIndex = 0;
@@ -72,6 +75,11 @@ export class Call {
       this.#resolve = resolve;
       this.#reject = reject;
     });
+  }
+
+  /** Whether it renews the session. Other reads do not. */
+  get keepsSessionAlive() {
+    return this.isWrite || this.name === "ping";
   }
 
   /** @param {Arguments} ok */

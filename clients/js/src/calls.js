@@ -1,7 +1,7 @@
 // How the calls of a session end, and what is remembered of those that were given up.
 
 import { OPERATOR_COMMANDS } from "./call.js";
-import { NotExecuted, Unknown, errorFrom } from "./errors.js";
+import { NotExecuted, Unknown, closedError, errorFrom } from "./errors.js";
 import { Outbox } from "./outbox.js";
 import { Outcomes } from "./outcomes.js";
 
@@ -64,6 +64,15 @@ export class Calls extends Outbox {
   abandon(call, reason) {
     if (this.mayBeExecuted(call)) this.fail(call, this.#unknown(call, reason));
     else this.fail(call, new NotExecuted("unreachable", reason));
+  }
+
+  /**
+   * Ends a call because the client is closed.
+   * @param {Call} call
+   */
+  close(call) {
+    const isInDoubt = this.mayBeExecuted(call);
+    this.fail(call, isInDoubt ? this.#unknown(call, "this client was closed") : closedError());
   }
 
   /**

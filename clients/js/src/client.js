@@ -1,17 +1,19 @@
 // The client: a store with lists, watches, leases, locks, elections and queues.
 
-import { CALL_OPTIONS, checkNameAndTtl, deferErrors, prefixOf } from "./arguments.js";
+import { CALL_OPTIONS, deferErrors, nameOf, prefixOf } from "./arguments.js";
 import { closeWhenDropped } from "./dropped.js";
 import { Election } from "./election.js";
 import { checkOptions, closedError } from "./errors.js";
 import { Lease } from "./lease.js";
 import { RangeReader } from "./list.js";
 import { Contender, hold, watchForLoss } from "./lock.js";
+import { warnOfLoss, warnerOf } from "./loss.js";
 import { addDisposeFallback } from "./platform.js";
 import { Queue } from "./queue.js";
 import { Renewals, renewalsOf } from "./renewals.js";
 import { Store, openSession } from "./store.js";
 import { stream, withStart } from "./stream.js";
+import { checkTtl } from "./ttl.js";
 import { View } from "./view.js";
 import { Watch } from "./watch.js";
 import { WatchPool } from "./watch-pool.js";
@@ -38,8 +40,11 @@ export class Client extends Store {
   #closed = new AbortController();
   /** @type {Set<Lease>} */
   #leases = new Set();
+  /** @type {Promise<void> | undefined} */
+  #closing;
 
   /**
+   * Returns at once, and connects in the background. Unlike `connect`, this needs no cluster yet.
    * @param {string | Iterable<string>} [endpoints]
    * @param {Settings} [settings]
    */
@@ -52,6 +57,7 @@ export class Client extends Store {
     const { route, session, dialNode, log, warn } = opened;
     this.#watches = new WatchPool(route, session, dialNode, this.#closed.signal, log);
     renewalsOf.set(this, new Renewals(opened.openSecond));
+    warnerOf.set(this, warn);
     const isObserved = Boolean(settings.onState);
     const remains = { session, watches: this.#watches, closed: this.#closed, warn, isObserved };
     closeWhenDropped(this, remains);
@@ -84,9 +90,18 @@ export class Client extends Store {
     return this.#session.store;
   }
 
-  /** Ends the session with its calls, watches, leases and locks. It is safe to call this twice. */
-  async close() {
-    const releaseAll = () => Promise.all([...this.#leases].map((lease) => lease.release()));
+  /**
+   * Ends the session with its calls, watches, leases and locks. It is safe to call this twice.
+   * A function that runs under a lock sees its signal aborted, and has up to five seconds to end.
+   * If it does not, its lock is left to expire.
+   */
+  close() {
+    this.#closing ??= this.#close();
+    return this.#closing;
+  }
+
+  async #close() {
+    const releaseAll = () => Promise.all([...this.#leases].map((it) => it.releaseAfterWork()));
     this.#closed.abort(closedError());
     await releaseAll();
     await super.close();
@@ -181,7 +196,10 @@ export class Client extends Store {
   async lease(options = {}) {
     checkOptions(options, [...CALL_OPTIONS, "ttl"]);
     const { ttl = 10_000, deadline, signal } = options;
-    return new Lease(this, ttl).begin({ deadline, signal });
+    this.#closed.signal.throwIfAborted();
+    const lease = await new Lease(this, ttl).begin({ deadline, signal });
+    warnOfLoss(lease, `lease ${lease.number}`);
+    return lease;
   }
 
   /**
@@ -189,7 +207,7 @@ export class Client extends Store {
    * Throws an error named `TimeoutError` when `wait` is over.
    * If the lock is lost, aborts `lock.signal` and throws `Lost` without waiting for the work.
    * @template T
-   * @param {string} name
+   * @param {Data} name
    * @param {(lock: Lock) => Promise<T> | T} work
    * @param {LockOptions} [options]
    * @returns {Promise<T>}
@@ -197,32 +215,37 @@ export class Client extends Store {
   async lock(name, work, options = {}) {
     checkOptions(options, [...CALL_OPTIONS, "wait", "ttl", "holder"]);
     if (typeof work !== "function") throw new TypeError("`work` must be a function");
-    const contender = new Contender(this, this.#session, "lock", name, options);
+    const contender = new Contender(this, this.#session, "lock", nameOf(name), options);
     return hold(watchForLoss(await contender.acquire(options.signal, this.#closed.signal)), work);
   }
 
   /**
    * The election with this name, shared by all clients.
-   * @param {string} name
+   * @param {Data} name
    * @param {{ttl?: number}} [options] how long others wait for a dead leader; 10,000 ms by default
    * @returns {Election}
    */
   election(name, options = {}) {
-    const { ttl } = checkNameAndTtl(name, options);
-    return new Election(this, `election/${name}/`, (waiting) => {
-      const contender = new Contender(this, this.#session, "election", name, { ...waiting, ttl });
+    const text = nameOf(name);
+    checkOptions(options, ["ttl"]);
+    const { ttl } = options;
+    checkTtl(ttl);
+    return new Election(this, `election/${text}/`, (waiting) => {
+      const contender = new Contender(this, this.#session, "election", text, { ...waiting, ttl });
       return contender.acquire(waiting.signal, this.#closed.signal);
     });
   }
 
   /**
    * The work queue with this name, shared by all clients.
-   * @param {string} name
+   * @param {Data} name
    * @param {{ttl?: number}} [options] how soon a dead worker's item returns; 10,000 ms by default
    * @returns {Queue}
    */
   queue(name, options = {}) {
-    return new Queue(this, name, checkNameAndTtl(name, options).ttl, this.#closed.signal);
+    checkOptions(options, ["ttl"]);
+    checkTtl(options.ttl);
+    return new Queue(this, nameOf(name), options.ttl, this.#closed.signal);
   }
 
   /**

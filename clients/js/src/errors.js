@@ -109,6 +109,19 @@ export function closedError() {
 }
 
 /**
+ * Replaces `Unknown` for a write that the client undoes, or that is harmless by itself. A program
+ * that resolved such a write would draw the wrong conclusion.
+ * @param {unknown} error
+ * @param {{state: string}} client
+ * @param {string} consequence such as "no item was taken"
+ */
+export function withoutDoubt(error, client, consequence) {
+  if (!(error instanceof Unknown)) return error;
+  if (client.state === "closed") return error.cause ?? closedError();
+  return error.cause ?? new NotExecuted("unreachable", `no answer: ${consequence}`);
+}
+
+/**
  * @param {unknown} error
  * @param {string[]} codes
  */

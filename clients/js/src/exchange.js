@@ -3,11 +3,13 @@
 import { Call } from "./call.js";
 import { outcome } from "./errors.js";
 import { CHECK_MS } from "./monitor.js";
+import { Moment } from "./platform.js";
 import { SLOW } from "./trouble.js";
 import { sleep } from "./waiting.js";
 
 /**
  * @import { Calls } from "./calls.js"
+ * @import { Confirmation } from "./confirmation.js"
  * @import { Failure } from "./errors.js"
  * @import { Monitor } from "./monitor.js"
  * @import { Selector } from "./selector.js"
@@ -27,6 +29,7 @@ export class Exchange {
   /** When the pause after an overload ends. */
   #resendAt = Infinity;
   #socket;
+  #confirmation;
   #calls;
   #monitor;
   #selector;
@@ -35,14 +38,16 @@ export class Exchange {
 
   /**
    * @param {Socket} socket
+   * @param {Confirmation} confirmation
    * @param {Calls} calls
    * @param {Monitor} monitor
    * @param {Selector} selector
    * @param {StaleReads} stale
    * @param {Trouble} trouble
    */
-  constructor(socket, calls, monitor, selector, stale, trouble) {
+  constructor(socket, confirmation, calls, monitor, selector, stale, trouble) {
     this.#socket = socket;
+    this.#confirmation = confirmation;
     this.#calls = calls;
     this.#monitor = monitor;
     this.#selector = selector;
@@ -64,7 +69,10 @@ export class Exchange {
   /** Sends what may be sent now. Nothing holds back the renewal of a lease. */
   flush() {
     this.#send(this.#calls.admitRenewals());
-    if (!this.refusal) this.#send(this.#calls.admit(!this.isDraining));
+    if (this.refusal) return;
+    const { isValid } = this.#confirmation;
+    if (!isValid && !this.#confirmation.isUnderWay) this.ping();
+    this.#send(this.#calls.admit(!this.isDraining, !isValid));
   }
 
   ping() {
@@ -72,6 +80,7 @@ export class Exchange {
     const ping = new Call("ping", {});
     // Any reply shows that the node is alive.
     ping.answer.catch(() => {});
+    this.#confirmation.ping = ping;
     this.#send([this.#calls.dispatch(ping)]);
   }
 
@@ -119,6 +128,7 @@ export class Exchange {
     if (calls.length === 0) return;
     const wasIdle = this.#calls.inFlight.size === calls.length;
     const now = performance.now();
+    const sentAt = new Moment();
     const requests = [];
     for (const call of calls) {
       const tooLarge = !call.inDoubt && this.#socket.sizeError(call.name, call.op.length);
@@ -128,7 +138,8 @@ export class Exchange {
         continue;
       }
       requests.push(call);
-      if (call.isWrite || call.name === "ping") this.#monitor.keptAliveAt = now;
+      call.sentAt = sentAt;
+      if (call.keepsSessionAlive) this.#monitor.keptAliveAt = now;
     }
     this.#socket.send(requests, this.#calls.acked());
     if (wasIdle) this.#monitor.silentSince = performance.now();
@@ -140,6 +151,7 @@ export class Exchange {
    */
   #receiveResult(call, ok) {
     this.#calls.onResult(call, ok);
+    this.#confirmation.onResult(call);
     if (!call.isRenewal || !this.refusal) this.#selector.route.succeeded();
     this.#trouble.latest = SLOW;
     this.#stale.noteRevision(ok);

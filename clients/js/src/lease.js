@@ -1,7 +1,8 @@
 // Leases: keys that disappear when this program does.
 
 import { dismiss } from "./calls.js";
-import { Lost, NotExecuted, Unknown, hasCode, isTemporary } from "./errors.js";
+import { Lost, NotExecuted, Unknown, hasCode, isTemporary, withoutDoubt } from "./errors.js";
+import { reportLoss } from "./loss.js";
 import { Stopwatch, addDisposeFallback } from "./platform.js";
 import { Renewals, renewalsOf } from "./renewals.js";
 import { sleep, waitAtMost } from "./waiting.js";
@@ -23,6 +24,8 @@ export const RETRY_MS = 100;
 
 /** @type {WeakSet<Lease>} Leases that had no keys left when they were released in good time. */
 export const foundEmpty = new WeakSet();
+/** @type {WeakMap<Lease, Promise<unknown>>} The function that runs under a lock, until it ends. */
+export const workOf = new WeakMap();
 
 /**
  * A lease that renews itself until it is released. Its keys are deleted when it ends.
@@ -36,6 +39,8 @@ export class Lease {
   #sinceRenewal;
   /** @type {Promise<void> | undefined} */
   #releasing;
+  /** @type {Promise<void> | undefined} */
+  #awaitingWork;
   #renewals;
 
   /**
@@ -90,11 +95,13 @@ export class Lease {
 
   /**
    * Sets a key that is deleted when the lease ends. Returns the revision.
+   * Like `claim`, throws `NotExecuted` with the code `not_found` if the lease is lost or released.
    * @param {Data} key
    * @param {Data} value
    * @param {Options} [options]
    */
-  put(key, value, options) {
+  async put(key, value, options) {
+    this.#refuseIfLost();
     return this.client.put(key, value, { ...options, lease: this.number });
   }
 
@@ -105,7 +112,8 @@ export class Lease {
    * @param {Options} [options]
    * @returns {Promise<boolean>}
    */
-  claim(key, value, options) {
+  async claim(key, value, options) {
+    this.#refuseIfLost();
     return this.client.putIf(key, value, null, { ...options, lease: this.number });
   }
 
@@ -114,15 +122,35 @@ export class Lease {
    * During an outage this returns after five seconds at most, and keeps trying in the background.
    */
   async release() {
-    this.#markLost();
+    this.#stop();
     const limitMs = Math.min(this.ttl, RELEASE_WAIT_MS);
     this.#releasing ??= waitAtMost(limitMs, this.#revoke(this.number));
     await this.#releasing;
     this.client.leases.delete(this);
   }
 
+  /**
+   * Aborts the signal, and releases the lease once the function of its lock has ended. If that
+   * takes too long, the lease is left to expire. `Client.lock` and `Client.close` call this.
+   */
+  async releaseAfterWork() {
+    const work = workOf.get(this);
+    if (work && !this.#releasing) {
+      const limitMs = this.isLost ? 0 : Math.min(this.#leftMs(), RELEASE_WAIT_MS);
+      this.#awaitingWork ??= waitAtMost(limitMs, work);
+      this.#stop();
+      await this.#awaitingWork;
+    }
+    if (this.#releasing || !workOf.has(this)) await this.release();
+    this.client.leases.delete(this);
+  }
+
   [Symbol.asyncDispose]() {
     return this.release();
+  }
+
+  #refuseIfLost() {
+    if (this.isLost) throw new NotExecuted("not_found", `lease ${this.number} is lost or released`);
   }
 
   #ageMs() {
@@ -141,7 +169,7 @@ export class Lease {
     } catch (error) {
       // If this fails, the unused lease expires by itself.
       if (error instanceof Unknown) this.#undoGrant(error).catch(() => dismiss(error));
-      throw error;
+      throw withoutDoubt(error, this.client, "no lease was taken");
     }
   }
 
@@ -179,7 +207,7 @@ export class Lease {
       if (renewal) await waitAtMost(Math.min(CLOCK_MS, this.#leftMs()), renewal);
       else await sleep(Math.min(CLOCK_MS, dueInMs), this.signal);
     }
-    this.#markLost();
+    this.#stop();
   }
 
   /** Needs no deadline, because the loss of the lease aborts it. */
@@ -189,12 +217,14 @@ export class Lease {
       // The program may already have seen `isLost`, which must not become false again.
       if (!this.isLost) this.#sinceRenewal = sinceSent;
     } catch (error) {
-      if (hasCode(error, "not_found")) this.#markLost();
+      if (hasCode(error, "not_found")) this.#stop(true);
       await sleep(Math.min(this.ttl / 30, CLOCK_MS), this.signal);
     }
   }
 
-  #markLost() {
+  /** Stops the renewals, and aborts the signal. */
+  #stop(isLost = this.#leftMs() <= 0) {
+    if (isLost && !this.signal.aborted) reportLoss(this);
     const reason = "could not be renewed in time, or was ended by somebody else";
     this.#lost.abort(new Lost(`lease ${this.number} ${reason}`));
     this.#renewals.forget(this);

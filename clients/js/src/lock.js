@@ -1,12 +1,13 @@
 // Locks, shared with the clients in other languages and with the command line.
 
 import { dismiss } from "./calls.js";
-import { Compacted, Lost, hasCode, isTemporary } from "./errors.js";
-import { Lease, RETRY_MS, foundEmpty } from "./lease.js";
+import { Compacted, Lost, hasCode, isTemporary, withoutDoubt } from "./errors.js";
+import { Lease, RETRY_MS, foundEmpty, workOf } from "./lease.js";
 import { placeKey, readLine, repairPlace } from "./line.js";
+import { reportLoss, warnOfLoss } from "./loss.js";
 import { addDisposeFallback } from "./platform.js";
 import { Txn } from "./txn.js";
-import { link, onAbort, sleep, startTimer, unlessAborted, waitAtMost } from "./waiting.js";
+import { Wakeup, link, onAbort, sleep, startTimer, unlessAborted, waitAtMost } from "./waiting.js";
 import { asBytes, sameBytes } from "./wire.js";
 
 /**
@@ -71,6 +72,7 @@ export class Lock {
     const { isLost } = this;
     await this.lease.release();
     this.wasLost = isLost || foundEmpty.has(this.lease);
+    if (foundEmpty.has(this.lease)) reportLoss(this.lease);
   }
 
   [Symbol.asyncDispose]() {
@@ -84,9 +86,10 @@ export class Lock {
    * @returns {Promise<Committed>}
    */
   async transaction(txn, options) {
+    if (this.isLost) throw notHeld();
     const guarded = new Txn().ifHeld(this).transaction(txn);
     const outer = await this.lease.client.transaction(guarded, options);
-    if (!outer.succeeded) throw new Lost("the lock is not held any more: nothing was done");
+    if (!outer.succeeded) throw notHeld();
     const { succeeded, results } = outer.results[0];
     return { succeeded, revision: outer.revision, results };
   }
@@ -150,7 +153,9 @@ export class Contender {
         } catch (error) {
           signal.throwIfAborted();
           const lostPlace = error instanceof Lost || hasCode(error, "not_found");
-          if (this.#wait === 0 || !(lostPlace || isTemporary(error))) throw error;
+          if (this.#wait === 0 || !(lostPlace || isTemporary(error))) {
+            throw withoutDoubt(error, this.#client, `${this.#title} was not acquired`);
+          }
         }
         await sleep(RETRY_MS, signal);
       }
@@ -190,6 +195,7 @@ export class Contender {
       await this.#waitForTurn(key, fence, signal);
       signal.throwIfAborted();
       if (lease.isLost) throw placeLost();
+      warnOfLoss(lease, this.#title);
       return new Lock(lease, key, fence);
     } catch (error) {
       const leaving = granting.then(() => lease.release(), () => {});
@@ -259,16 +265,37 @@ export async function hold(lock, work) {
   try {
     result = await new Promise((resolve, reject) => {
       stopListening = onAbort(lease.signal, () => reject(lockLost()));
-      if (!lease.signal.aborted) Promise.resolve(work(lock)).then(resolve, reject);
+      if (!lease.signal.aborted) startWork(lock, work).then(resolve, reject);
     });
     // While the work blocks the event loop, no timer and no watch can report a loss.
     if (lease.isLost) throw lockLost();
   } finally {
     stopListening();
-    await lock.release();
+    if (workOf.has(lease)) {
+      workOf.get(lease)?.then(() => lock.release());
+      await lease.releaseAfterWork();
+    }
+    if (!workOf.has(lease)) await lock.release();
   }
   if (foundEmpty.has(lease)) throw lockLost();
   return result;
+}
+
+/**
+ * Records the work before it starts, because its first statement may close the client.
+ * @template T
+ * @param {Lock} lock
+ * @param {(lock: Lock) => Promise<T> | T} work
+ */
+async function startWork(lock, work) {
+  const ended = new Wakeup();
+  workOf.set(lock.lease, ended.wait());
+  try {
+    return await work(lock);
+  } finally {
+    workOf.delete(lock.lease);
+    ended.wake();
+  }
 }
 
 /**
@@ -291,6 +318,7 @@ async function releaseWhenDeleted({ lease, key, fence, signal }) {
     if (entry?.create_revision !== fence) break;
     heldAt = revision;
   }
+  if (!signal.aborted) reportLoss(lease);
   await lease.release();
 }
 
@@ -311,6 +339,10 @@ async function waitForDeletion(client, key, revision, signal) {
     if (!(error instanceof Compacted)) throw error;
   }
   return false;
+}
+
+function notHeld() {
+  return new Lost("the lock is not held any more: nothing was done");
 }
 
 function placeLost() {

@@ -127,18 +127,20 @@ export class Outbox {
   /**
    * Dispatches and returns the calls that fit the limits: first retried writes, then new calls.
    * @param {boolean} takesNewCalls
+   * @param {boolean} holdsWrites
    */
-  admit(takesNewCalls) {
+  admit(takesNewCalls, holdsWrites) {
     const admitted = [];
     for (const call of this.#retries) {
-      if (!this.#hasRoomFor(call)) return admitted;
+      if (holdsWrites || !this.#hasRoomFor(call)) return admitted;
       admitted.push(this.dispatch(call));
     }
     if (!takesNewCalls) return admitted;
     let [oldestWrite = Infinity] = this.#writeIds;
     for (const call of this.#queued) {
       if (Math.max(this.#lastId + 1 - oldestWrite, this.#ordinary) >= this.window) break;
-      if (call.isWrite && (this.#barriers.size > 0 || !this.#hasRoomFor(call))) break;
+      if (call.isWrite && (holdsWrites || this.#barriers.size > 0)) break;
+      if (call.isWrite && !this.#hasRoomFor(call)) break;
       this.#queued.delete(call);
       admitted.push(this.dispatch(call));
       if (call.isWrite) oldestWrite = Math.min(oldestWrite, call.id);

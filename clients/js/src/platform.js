@@ -41,18 +41,59 @@ export async function readText(path) {
   return text;
 }
 
+/** A program that imports `index.js` by its path finds `ws` only while it runs. */
+let loadWs = () => load("ws");
+
+/** @param {() => Promise<any>} loader */
+export function provideWs(loader) {
+  loadWs = loader;
+}
+
 /**
- * Opens websockets with the platform's own class if it can, or else with the package `ws`.
+ * Opens websockets with the package `ws` in Node.js and for certificates, and otherwise with the
+ * platform's own class. That of Node.js cannot drop a silent peer, which keeps the process alive.
  * @param {Certificates} [certificates]
  * @returns {Promise<(url: string) => any>}
  */
 export async function webSocketOpener(certificates) {
-  if (globalThis.WebSocket && !certificates) return (url) => new WebSocket(url);
-  const ws = await load("ws").catch(() => {
-    const lack = certificates ? "WebSocket that takes certificates" : "WebSocket";
-    throw new SetupError(`this platform has no ${lack}: install the package "ws"`);
-  });
-  return (url) => new ws.WebSocket(url, { maxPayload: MAX_MESSAGE_BYTES, ...certificates });
+  const { node, bun, deno } = /** @type {any} */ (globalThis).process?.versions ?? {};
+  const isOwnUsable = globalThis.WebSocket && !certificates;
+  const openOwn = (/** @type {string} */ url) => new WebSocket(url);
+  if (isOwnUsable && (!node || bun || deno)) return openOwn;
+  try {
+    const { WebSocket: Ws } = await loadWs();
+    if (!Ws) throw new Error("it is the version for browsers");
+    return (url) => new Ws(url, { maxPayload: MAX_MESSAGE_BYTES, ...certificates });
+  } catch (error) {
+    if (isOwnUsable) return openOwn;
+    const advice = "install it, and see the client's README on bundles";
+    throw new SetupError(`the package "ws" cannot be loaded (${error}): ${advice}`);
+  }
+}
+
+/**
+ * The origin of the web page that runs this code, unless the node itself has served the page.
+ * @param {string} address of a node
+ */
+export function foreignOrigin(address) {
+  const { origin, host } = globalThis.location ?? {};
+  return address.split("/")[0].replace(/:(80|443)$/, "") === host ? undefined : origin;
+}
+
+/** A point in time. Cheaper than `Stopwatch`, but setting the clock forward makes it older. */
+export class Moment {
+  #monotonic = performance.now();
+  #timeOfDay = Date.now();
+
+  /** Includes the machine's sleep. */
+  get ageMs() {
+    return Math.max(performance.now() - this.#monotonic, Date.now() - this.#timeOfDay);
+  }
+
+  /** @param {Moment} other */
+  isAfter(other) {
+    return this.#monotonic >= other.#monotonic;
+  }
 }
 
 /** The system's uptime, which nobody can set. Without it, the time of day. */

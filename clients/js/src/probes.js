@@ -109,7 +109,9 @@ export class Probes {
    */
   async #probe(addresses, test) {
     if (addresses.length === 0) return undefined;
-    const socket = await dialNearest(this.#dial, addresses, this.#signal);
+    /** @type {Dial} */
+    const dialPatiently = (address, signal, limitMs) => this.#dial(address, signal, limitMs, true);
+    const socket = await dialNearest(dialPatiently, addresses, this.#signal);
     if (!socket) return undefined;
     const hasPassed = await test(socket).catch(() => false);
     socket.close();

@@ -4,10 +4,13 @@
 // key `queue/NAME/NUMBER/taker`, which belongs to the worker's lease.
 
 import { dismiss } from "./calls.js";
-import { Compacted, NotExecuted, Unknown, checkOptions, hasCode, isTemporary } from "./errors.js";
+import {
+  Compacted, Lost, NotExecuted, checkOptions, hasCode, isTemporary, withoutDoubt,
+} from "./errors.js";
 import { RETRY_MS } from "./lease.js";
 import { RangeReader } from "./list.js";
 import { DEFAULT_HOLDER, JOIN_MS, Lock, checkWait, watchForLoss } from "./lock.js";
+import { expectEnd, warnOfLoss } from "./loss.js";
 import { Txn } from "./txn.js";
 import { link, sleep, startTimer } from "./waiting.js";
 import { Entry, asBytes } from "./wire.js";
@@ -61,12 +64,17 @@ export class Taken extends Lock {
    * @returns {Promise<Committed>}
    */
   async acknowledge(txn = new Txn(), options) {
+    const reportLoss = expectEnd(this.lease);
+    const wasReleased = this.signal.aborted;
     let isDone = false;
     try {
       const both = new Txn().delete(this.entry.key).delete(this.key).transaction(txn);
       const { revision, results: [, , inner] } = await this.transaction(both, options);
       isDone = true;
       return { succeeded: inner.succeeded, revision, results: inner.results };
+    } catch (error) {
+      if (error instanceof Lost && !wasReleased) reportLoss();
+      throw error;
     } finally {
       await this.release();
       // The claim is gone because this call has deleted it.
@@ -148,10 +156,7 @@ export class Queue {
   /** @param {Options} [options] */
   async #nextItem(options) {
     const number = await this.#client.increment(this.#counter, 1, options).catch((error) => {
-      if (!(error instanceof Unknown)) throw error;
-      dismiss(error);
-      // Hide `Unknown`: resolving the increment would wrongly suggest that the item was added.
-      throw error.cause ?? new NotExecuted("unreachable", "no answer: the item was not added");
+      throw withoutDoubt(dismiss(error), this.#client, "the item was not added");
     });
     if (number < 0) {
       throw new NotExecuted("bad_request", `the counter ${this.#counter} is negative`);
@@ -258,10 +263,8 @@ export class Queue {
       }
       return { taken, revision: reader.firstRevision };
     } catch (error) {
-      if (!(error instanceof Unknown)) throw error;
       // The release below undoes a claim that may have been executed.
-      if (lease) dismiss(error);
-      throw error.cause ?? new NotExecuted("unreachable", "no answer: no item was taken");
+      throw withoutDoubt(dismiss(error), this.#client, "no item was taken");
     } finally {
       if (!taken) lease?.release();
     }
@@ -301,6 +304,7 @@ export class Queue {
     if (lease.isLost) {
       throw new NotExecuted("timeout", "the lease ended while an item was being claimed");
     }
+    warnOfLoss(lease, `the claim on ${item}`);
     return watchForLoss(new Taken(lease, new Entry(results[0].entry), revision));
   }
 

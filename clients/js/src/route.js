@@ -126,6 +126,15 @@ export class Route {
   }
 
   /**
+   * Puts an address that has just failed after all others.
+   * @param {string} address
+   */
+  postpone(address) {
+    this.#tried.add(address);
+    this.#nextIndex = this.endpoints.indexOf(address) + 1;
+  }
+
+  /**
    * The other addresses to dial in a race with this one. Nodes of another cluster are left out,
    * because a near one would always win.
    * @param {string} address

@@ -81,7 +81,7 @@ export class Scout {
   /** @param {string} address */
   async #isMember(address) {
     const dial = await this.#dialer(this.#closed);
-    const socket = await dial(address, this.#closed);
+    const socket = await dial(address, this.#closed, undefined, true);
     const { error } = await socket.hello(0).finally(() => socket.close());
     if (error) this.refusal = `${address}: ${error.code}: ${error.message}`;
     return !error;

@@ -5,11 +5,13 @@
 
 import { Call } from "./call.js";
 import { Calls } from "./calls.js";
+import { Confirmation } from "./confirmation.js";
 import { SharedDeadline } from "./deadlines.js";
 import { SetupError, closedError } from "./errors.js";
 import { Exchange } from "./exchange.js";
 import { FINAL_CODES } from "./home.js";
 import { Monitor, Silence } from "./monitor.js";
+import { Moment } from "./platform.js";
 import { Probes } from "./probes.js";
 import { Refusal } from "./refusal.js";
 import { Rotation } from "./rotation.js";
@@ -154,7 +156,7 @@ export class Session {
       if (this.#calls.session && this.#socket && !this.#exchange?.mustLeave) await this.#sayBye();
       this.#setState("closed");
       this.#closed.abort();
-      for (const call of this.#calls.all()) this.#calls.abandon(call, "this client was closed");
+      for (const call of this.#calls.all()) this.#calls.close(call);
     }
     await this.#running;
   }
@@ -165,7 +167,7 @@ export class Session {
     if (await bye()) return;
     // A backlog must keep neither the session nor its locks alive.
     const backlog = this.#calls.all().filter(({ id, name }) => !id && name !== "lease_revoke");
-    for (const call of backlog) this.#calls.abandon(call, "this client was closed");
+    for (const call of backlog) this.#calls.close(call);
     if (backlog.length > 0) await bye();
   }
 
@@ -205,7 +207,8 @@ export class Session {
   async #use(socket, dial) {
     let problem;
     try {
-      const move = (await this.#greet(socket)) && (await this.#serve(socket, dial));
+      const greetedAt = new Moment();
+      const move = (await this.#greet(socket)) && (await this.#serve(socket, dial, greetedAt));
       if (move) {
         this.#selector.onMove(move.address);
         return this.#report(socket.address, move.reason);
@@ -266,14 +269,16 @@ export class Session {
    * Sends and receives until the connection ends or another node must be tried.
    * @param {Socket} socket
    * @param {Dial} dial
+   * @param {Moment} greetedAt
    * @returns {Promise<{address: string, reason: string} | undefined>} set for a planned move
    */
-  async #serve(socket, dial) {
+  async #serve(socket, dial, greetedAt) {
     this.#log(withoutCredentials(`connected to ${this.#route.current}`));
     const calls = this.#calls;
     const monitor = this.#monitor;
+    const alive = new Confirmation(greetedAt, socket.limits.session_ttl_ms);
     const exchange =
-      new Exchange(socket, calls, monitor, this.#selector, this.#stale, this.#trouble);
+      new Exchange(socket, alive, calls, monitor, this.#selector, this.#stale, this.#trouble);
     this.#exchange = exchange;
     this.#setState("connected");
     const { signal } = this.connection;

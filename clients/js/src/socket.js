@@ -3,15 +3,12 @@
 import { decode } from "./decode.js";
 import { Writer, encode } from "./encode.js";
 import { NotExecuted } from "./errors.js";
-import { webSocketOpener } from "./platform.js";
-import { connectionProblem, refusalAt, refusalIn } from "./refusal.js";
+import { foreignOrigin } from "./platform.js";
+import { connectionProblem, refusalIn } from "./refusal.js";
 import { Wakeup, onAbort, waitAtMost } from "./waiting.js";
 
 /**
  * @import { Failure } from "./errors.js"
- * @import { Home } from "./home.js"
- * @import { Security } from "./settings.js"
- * @import { SlowDials } from "./slow-dials.js"
  * @import { Token, Tokens } from "./tokens.js"
  */
 /** @typedef {{ok?: any, error?: Failure, event?: any}} Result */
@@ -32,41 +29,11 @@ const NOT_A_NODE = "the answer is not Quorate's protocol: does another program u
 const batch = new Writer();
 
 /**
- * Reads the token and the certificates in advance, so that a dial's duration depends only on the
- * node.
- * @param {Security} security
- * @param {Tokens} tokens
- * @param {Home} home
- * @param {SlowDials} slowDials
- * @param {AbortSignal} stop
- * @returns {Promise<Dial>}
- */
-export async function dialer(security, tokens, home, slowDials, stop) {
-  await tokens.read(stop);
-  const open = await webSocketOpener(await security.certificates());
-  /** @type {Judge} */
-  const judge = async (socket, result, isNew) => {
-    // The token may have been replaced and revoked since it was read.
-    if (result.error?.code === "unauthenticated") await tokens.poll(stop);
-    return home.judge(socket, result, isNew, dial, stop);
-  };
-  /** @type {Dial} */
-  const dial = async (address, signal, limitMs = PATIENCE_MS) => {
-    signal.throwIfAborted();
-    const url = `${security.encrypted ? "wss" : "ws"}://${address}/v1/session`;
-    const socket = new Socket(open(url), address, tokens, judge);
-    try {
-      return await slowDials.opened(socket, limitMs, signal, stop);
-    } catch (error) {
-      throw (socket.mayBeRefused && (await refusalAt(url, limitMs, signal))) || error;
-    }
-  };
-  return dial;
-}
-
-/**
- * Connects to a node. The signal closes the socket, also after it has opened.
- * @typedef {(address: string, signal: AbortSignal, limitMs?: number) => Promise<Socket>} Dial
+ * Connects to a node. The signal closes the socket, also after it has opened. A caller that delays
+ * no other dial passes `isPatient`, and so waits even for an address that has never answered.
+ * @typedef {(
+ *   address: string, signal: AbortSignal, limitMs?: number, isPatient?: boolean
+ * ) => Promise<Socket>} Dial
  */
 /** @typedef {(signal: AbortSignal) => Promise<Dial>} Dialer */
 /** @typedef {(socket: Socket, result: Result, isNewSession: boolean) => Promise<Result>} Judge */
@@ -134,7 +101,10 @@ export class Socket {
       const { message, error } = /** @type {ErrorEvent} */ (event);
       // Errors of the network and of TLS have a code.
       this.mayBeRefused ||= !this.#closeReason && message !== undefined && !error?.code;
-      this.close(connectionProblem(message, error?.code));
+      // A browser hides whether the node has refused the page's origin.
+      const origin = message === undefined && this.openingMs === 0 && foreignOrigin(address);
+      const hint = origin ? `: the node is down, or its http.allowed_origins lacks ${origin}` : "";
+      this.close(connectionProblem(message, error?.code) + hint);
     };
   }
 

@@ -134,7 +134,7 @@ export class StaleReads {
   /** @param {Call} call */
   #giveBack(call) {
     if (call.hasEnded || this.#calls.find(call.id)) return;
-    if (this.#closed.aborted) return this.#calls.abandon(call, "this client was closed");
+    if (this.#closed.aborted) return this.#calls.close(call);
     this.#calls.add(call);
     this.#calls.onChange();
   }

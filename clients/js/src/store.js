@@ -2,13 +2,12 @@
 
 import { AddressBook } from "./address-book.js";
 import { CALL_OPTIONS, expectation, onlyIf } from "./arguments.js";
+import { Connector } from "./connector.js";
 import { NotExecuted, Unknown, checkOptions, errorFrom } from "./errors.js";
 import { Home } from "./home.js";
 import { Route } from "./route.js";
 import { Session } from "./session.js";
 import { configure } from "./settings.js";
-import { SlowDials } from "./slow-dials.js";
-import { dialer } from "./socket.js";
 import { Tokens } from "./tokens.js";
 import { writeWithTtl } from "./ttl.js";
 import { asBytes, asField, entryOrNull, keysOf } from "./wire.js";
@@ -45,11 +44,11 @@ export function openSession(endpoints, settings) {
   const book = new AddressBook(checked.found, checked.learnMembers);
   const home = new Home(checked.cluster, book, checked.deadline, checked.warn);
   const route = new Route(book, (address) => home.isForeign(address));
-  const slowDials = new SlowDials();
   const tokens = new Tokens(checked.security, checked.warn);
+  const connector = new Connector(checked.security, tokens, home, checked.found);
   const options = { ...checked, tokens };
   /** @param {AbortSignal} signal */
-  const prepare = (signal) => dialer(checked.security, tokens, home, slowDials, signal);
+  const prepare = (signal) => connector.prepare(signal);
   /** @type {Dial} */
   const dialNode = async (address, signal) => (await prepare(signal))(address, signal);
   /** A sessionless connection with its own route, which starts at the session's node. */

@@ -1,9 +1,9 @@
 // A local copy of the keys with a prefix, kept current in the background.
 
-import { Compacted, NotExecuted, isTemporary } from "./errors.js";
+import { Compacted, NotExecuted, checkOptions, isTemporary } from "./errors.js";
 import { apply, difference, idOf, inKeyOrder } from "./list.js";
 import { addDisposeFallback } from "./platform.js";
-import { link, sleep } from "./waiting.js";
+import { link, onAbort, sleep } from "./waiting.js";
 import { asBytes } from "./wire.js";
 
 /**
@@ -14,6 +14,8 @@ import { asBytes } from "./wire.js";
 /** @typedef {(signal: AbortSignal) => Promise<{listing: Listing, watch: Watch}>} Load */
 
 const RELOAD_PAUSE_MS = 200;
+/** How many promises may lie between `changed` and the code that awaits it. */
+const MAX_PROMISE_DEPTH = 32;
 
 /** Holds the keys exactly as they were at `revision`. Reading it sends no request. */
 export class View {
@@ -23,8 +25,10 @@ export class View {
   #entries = new Map();
   #confirmedAt = 0;
   #hasUnseenChanges = false;
-  /** @type {{resolve: (value: void) => void, reject: (error: unknown) => void}[]} */
-  #waiters = [];
+  /** Waiters have just been woken, so code that uses the view now has seen its changes. */
+  #isWaking = false;
+  /** @type {Set<{resolve: (value: void) => void, reject: (error: unknown) => void}>} */
+  #waiters = new Set();
   #closed = new AbortController();
 
   /**
@@ -48,6 +52,7 @@ export class View {
 
   /** The number of keys. */
   get size() {
+    this.#noteUse();
     return this.#entries.size;
   }
 
@@ -61,25 +66,42 @@ export class View {
    * @returns {Entry | null}
    */
   get(key) {
+    this.#noteUse();
     return this.#entries.get(idOf({ key: asBytes(key) })) ?? null;
   }
 
   /** All entries in the order of their keys. Later changes do not affect the array. */
   entries() {
+    this.#noteUse();
     return inKeyOrder(this.#entries);
   }
 
   /**
    * Waits until entries have changed since this last returned, or since the view was opened.
    * Throws if the view is closed, or if the cluster refuses to update it.
+   * A wait that is given up swallows no change: the next call reports it.
+   * @param {{signal?: AbortSignal}} [options] the signal ends this wait, but not the view
    * @returns {Promise<void>}
    */
-  async changed() {
+  async changed(options = {}) {
+    checkOptions(options, ["signal"]);
+    const { signal } = options;
+    signal?.throwIfAborted();
     this.#closed.signal.throwIfAborted();
-    if (!this.#hasUnseenChanges) {
-      await new Promise((resolve, reject) => this.#waiters.push({ resolve, reject }));
+    this.#noteUse();
+    if (this.#hasUnseenChanges) {
+      this.#hasUnseenChanges = false;
+      return;
     }
-    this.#hasUnseenChanges = false;
+    let stopListening = () => {};
+    await new Promise((resolve, reject) => {
+      const waiter = { resolve, reject };
+      this.#waiters.add(waiter);
+      stopListening = onAbort(signal, () => {
+        this.#waiters.delete(waiter);
+        reject(signal?.reason);
+      });
+    }).finally(() => stopListening());
   }
 
   /** Stops the updates. The last entries stay readable. */
@@ -129,12 +151,30 @@ export class View {
     this.#confirmedAt = Math.max(this.#confirmedAt, confirmedAt);
     if (changes.length === 0) return;
     this.#hasUnseenChanges = true;
-    for (const { resolve } of this.#waiters.splice(0)) resolve();
+    this.#isWaking = false;
+    if (this.#waiters.size > 0) this.#wakeWaiters();
+  }
+
+  /**
+   * A wait that has lost a `Promise.race` looks like any other. So the changes count as seen only
+   * if the woken code reads the view or waits again, before the event loop runs anything else.
+   */
+  async #wakeWaiters() {
+    for (const { resolve } of this.#waiters) resolve();
+    this.#waiters.clear();
+    this.#isWaking = true;
+    for (let depth = 0; depth < MAX_PROMISE_DEPTH; depth += 1) await undefined;
+    this.#isWaking = false;
+  }
+
+  #noteUse() {
+    if (this.#isWaking) this.#hasUnseenChanges = false;
   }
 
   /** @param {unknown} error */
   #failWaiters(error) {
-    for (const { reject } of this.#waiters.splice(0)) reject(error);
+    for (const { reject } of this.#waiters) reject(error);
+    this.#waiters.clear();
   }
 }
 

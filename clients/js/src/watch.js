@@ -4,7 +4,7 @@
 // and later continues from the history of the nodes.
 
 import { encode } from "./encode.js";
-import { Compacted, NotExecuted, hasCode } from "./errors.js";
+import { Compacted, NotExecuted, SetupError, hasCode } from "./errors.js";
 import { withoutCredentials } from "./route.js";
 import { Wakeup, onAbort, sleep, startTimer } from "./waiting.js";
 import { Entry, entryOrNull } from "./wire.js";
@@ -158,6 +158,7 @@ export class Watch {
         this.#route.prefer(address);
       } else {
         this.#handleFailure(address, error);
+        this.#route.postpone(address);
         if (!signal.aborted) await this.#considerLearnedMembers();
         await sleep(this.#route.pause(true), signal);
       }
@@ -225,6 +226,9 @@ export class Watch {
    */
   #handleFailure(address, error) {
     this.#lastProblem = withoutCredentials(`${address}: ${error.message}`);
+    if (error instanceof SetupError && !this.#isAccepted) {
+      return this.end(new NotExecuted("bad_request", error.message));
+    }
     const dependsOnNode = hasCode(error, "compacted", "unsupported", ...TEMPORARY_CODES);
     if (error instanceof NotExecuted && !dependsOnNode) return this.end(error);
     // With revision 1, a node says that its events may have been wrong.

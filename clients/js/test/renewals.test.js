@@ -50,7 +50,8 @@ test("a slow grant is renewed until an answer is quick, or replaced", async (t) 
 
 test("a lease that cannot be kept is revoked instead of returned", async (t) => {
   const suspend = suspender(t);
-  const { db, nth } = await scripted(t, () => void suspend(ttl));
+  const sleepsAtLeases = ({ name }) => void (name.startsWith("lease_") && suspend(ttl));
+  const { db, nth } = await scripted(t, sleepsAtLeases);
   await assert.rejects(db.lease({ ttl }), { code: "timeout" });
   await nth("lease_revoke", 1);
 });

@@ -11,6 +11,8 @@ import { decode } from "../src/decode.js";
 import { encode } from "../src/encode.js";
 import { startCluster } from "../src/testing.js";
 
+export { collect, together } from "./helpers.js";
+
 /** Starts a cluster and a client that end with the test. `config` is added to `[storage]`. */
 export async function setUp(t, { nodes = 1, config = "", ...settings } = {}) {
   const more = `[storage]\npreallocate_bytes = 1_048_576\n${config}\n`;
@@ -29,17 +31,6 @@ export async function eventually(condition) {
     assert.ok(performance.now() < limit, `never true: ${condition}`);
     await sleep(10);
   }
-}
-
-export async function collect(items) {
-  const all = [];
-  for await (const item of items) all.push(item);
-  return all;
-}
-
-/** Runs `count` tasks at once, each with its index. */
-export function together(count, task) {
-  return Promise.all(Array.from({ length: count }, (_, index) => task(index)));
 }
 
 /** The number of watches on a node. */
