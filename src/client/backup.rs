@@ -17,7 +17,7 @@ use crate::download::{NotCopied, NotSent, Request, copy_verified};
 use crate::error::stopped;
 use crate::link::Credentials;
 use crate::token_file::TokenFile;
-use crate::{Client, Consistency, Error, ErrorCode, runtime};
+use crate::{Client, Consistency, Error, ErrorCode};
 
 /// What a saved backup holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,7 +90,7 @@ impl Client {
         // Short enough that a dead member delays the backup little, but long enough for a slow link.
         let limit = (config.silence / 2).max(6 * began.elapsed());
         let (report, found) = oneshot::channel();
-        runtime::spawn(async move {
+        self.runtime().spawn(async move {
             let Credentials { cluster_check, security, .. } = &credentials;
             let asking = members.into_iter().map(|member| {
                 let question = Question::like(hello.clone(), security.clone());

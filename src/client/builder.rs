@@ -17,6 +17,7 @@ use crate::cluster_check::SharedClusterCheck;
 use crate::driver::Driver;
 use crate::early_hello::EarlyHello;
 use crate::link::{Credentials, Link};
+use crate::runtime::Home;
 use crate::stale::StaleReads;
 use crate::tls::{TlsOptions, refuse_secret};
 use crate::token_file::TokenFile;
@@ -307,7 +308,8 @@ impl Builder {
         Ok(client)
     }
 
-    /// Starts the client's task and returns at once. Calls wait until the client is connected.
+    /// Starts the client's task and returns at once, so that a program can start while the cluster is
+    /// down. Calls wait until the client is connected, or until their deadline.
     ///
     /// # Errors
     /// If there is no valid endpoint, the cluster's name is invalid, or a certificate or token file
@@ -335,7 +337,7 @@ impl Builder {
             self.config.learning = self.config.learning.min(Learning::WhenAsked);
         }
         let hello = self.is_short_lived.then(|| EarlyHello::new(&self.config)).flatten();
-        Ok(spawn(self.config, credentials, hello, self.deadline))
+        Ok(spawn(Home::of_caller(), self.config, credentials, hello, self.deadline))
     }
 
     /// The endpoints as `host:port`, and the TLS settings for them.
@@ -366,6 +368,7 @@ impl Builder {
 
 /// Starts the task of a client whose settings have been checked.
 pub(crate) fn spawn(
+    home: Home,
     config: Config,
     credentials: Credentials,
     hello: Option<EarlyHello>,
@@ -377,8 +380,8 @@ pub(crate) fn spawn(
     let link = Link::new("connection", credentials).with_early_hello(hello);
     let follows_members = config.learns(Learning::Always);
     let session = Session::new(config, Moment(0));
-    runtime::spawn(Driver::new(session, link, stale, follows_members, receiver).run());
-    Client::new(sender, deadline, watches)
+    home.handle().spawn(Driver::new(session, link, stale, follows_members, receiver).run());
+    Client::new(home, sender, deadline, watches)
 }
 
 /// The last error, if every endpoint refuses a connection.

@@ -13,6 +13,7 @@ use quorate_protocol::wire::client::{Limits, Op, Success};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
+use crate::clock::Suspends;
 use crate::deliver_outcomes::Reply;
 use crate::error::FORGOTTEN;
 use crate::give_up_in_outage::Outage;
@@ -71,6 +72,7 @@ pub(crate) struct Driver {
     commands: mpsc::Receiver<Command>,
     waiting: HashMap<u64, Reply>,
     origin: Instant,
+    suspends: Suspends,
 }
 
 enum Wake {
@@ -104,6 +106,7 @@ impl Driver {
             commands,
             waiting,
             origin: Instant::now(),
+            suspends: Suspends::new(),
         }
     }
 
@@ -123,6 +126,9 @@ impl Driver {
                 event = self.stale.side_event() => Wake::Side(event),
                 () = sleep_until(wake_at) => Wake::Due,
             };
+            if self.suspends.has_woken_up() {
+                self.session.woke_up();
+            }
             let mut frame = None;
             match wake {
                 Wake::Command(None) => handles = false,
@@ -281,6 +287,10 @@ impl Driver {
                 Action::EndProbe => self.probe.finish(),
                 Action::Disconnect if self.session.has_moved() => {
                     self.link.leave("another node is faster");
+                }
+                Action::Disconnect if self.session.has_lapsed() => {
+                    self.link
+                        .leave("the client has not run for a while, so it confirms its session");
                 }
                 Action::Disconnect => self.link.leave(&reason_to_leave(frame)),
                 Action::Send(message) => self.link.send(message),

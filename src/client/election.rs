@@ -1,14 +1,16 @@
 //! Leader election among client programs.
 
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::Stream;
 use futures_util::stream::{BoxStream, StreamExt, unfold};
 
 use crate::lock_guard::{Held, LockError};
+use crate::runtime::sleep;
+use crate::store::copied;
+use crate::wait_limits::PAUSE;
 use crate::wait_queue::{Contender, WaitQueue, contenders, in_order};
 use crate::{Client, Error, View};
 
@@ -58,12 +60,12 @@ impl Election {
 
     /// Waits until this program is the leader. Other clients can read `value`, which is typically
     /// an address. To resign, release or drop the result. Dropping the future withdraws the
-    /// candidate.
+    /// candidate, so in a loop with `select!`, pin one future and poll it each time.
     ///
     /// # Errors
     /// If the candidate could not be registered. See [`Client::call`].
-    pub async fn campaign(&self, value: impl Into<Bytes>) -> Result<Held, Error> {
-        self.queue.acquire(&value.into()).await
+    pub async fn campaign(&self, value: impl AsRef<[u8]>) -> Result<Held, Error> {
+        self.queue.acquire(&copied(value)).await
     }
 
     /// Waits until this program is the leader, runs `work`, and resigns. If the leadership is lost
@@ -73,7 +75,7 @@ impl Election {
     /// [`LockError::Lost`] if the role was lost; [`LockError::Client`] if the work never started.
     pub async fn run<T>(
         &self,
-        value: impl Into<Bytes>,
+        value: impl AsRef<[u8]>,
         work: impl AsyncFnOnce(&Held) -> T,
     ) -> Result<T, LockError> {
         Ok(self.campaign(value).await?.run(work).await?)
@@ -86,9 +88,22 @@ impl Election {
     /// The error of `work`, or else see [`run`](Self::run).
     pub async fn run_fallible<T>(
         &self,
-        value: impl Into<Bytes>,
+        value: impl AsRef<[u8]>,
         work: impl AsyncFnOnce(&Held) -> Result<T, LockError>,
     ) -> Result<T, LockError> {
+        self.run(value, work).await?
+    }
+
+    /// Like [`run_fallible`](Self::run_fallible), for work that fails with the program's own error, so
+    /// that `?` works on any call.
+    ///
+    /// # Errors
+    /// The error of `work`, or else that of [`run`](Self::run), converted.
+    pub async fn try_run<T, E: From<LockError>>(
+        &self,
+        value: impl AsRef<[u8]>,
+        work: impl AsyncFnOnce(&Held) -> Result<T, E>,
+    ) -> Result<T, E> {
         self.run(value, work).await?
     }
 
@@ -110,17 +125,22 @@ impl Election {
 
     /// Returns a stream of the current leader and its successors.
     pub fn leaders(&self) -> Leaders {
-        let state = (self.client.view(self.prefix.as_str()), self.prefix.clone(), None);
-        let leaders = unfold(state, async |(mut view, prefix, before)| {
-            loop {
-                view.changed().await;
-                let leader = first(&view, &prefix);
-                if before.as_ref() != Some(&leader) {
-                    return Some((leader.clone(), (view, prefix, Some(leader))));
+        let view = self.client.view(self.prefix.as_str());
+        let changes =
+            unfold((view, self.prefix.clone(), None), async |(mut view, prefix, before)| {
+                loop {
+                    if let Err(error) = view.next_change().await {
+                        // The stream of leaders skips errors, and must not spin.
+                        sleep(PAUSE).await;
+                        return Some((Err(error), (view, prefix, before)));
+                    }
+                    let leader = first(&view, &prefix);
+                    if before.as_ref() != Some(&leader) {
+                        return Some((Ok(leader.clone()), (view, prefix, Some(leader))));
+                    }
                 }
-            }
-        });
-        Leaders(leaders.boxed())
+            });
+        Leaders(changes.boxed())
     }
 }
 
@@ -132,8 +152,20 @@ fn first(view: &View, prefix: &str) -> Option<Contender> {
 /// An endless stream that yields the current leader, then each change of the leader or its value.
 /// `None` means that there is no leader. The stream is silent while the client is disconnected, and
 /// may skip short-lived leaders.
+///
+/// ```no_run
+/// # async fn example(client: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+/// let mut leaders = client.election("scheduler").leaders();
+/// loop {
+///     match leaders.changed().await? {
+///         Some(leader) => println!("{:?} leads", leader.value),
+///         None => println!("nobody leads"),
+///     }
+/// }
+/// # }
+/// ```
 #[must_use = "a stream does nothing unless it is read"]
-pub struct Leaders(BoxStream<'static, Option<Contender>>);
+pub struct Leaders(BoxStream<'static, Result<Option<Contender>, Error>>);
 
 impl std::fmt::Debug for Leaders {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -142,9 +174,22 @@ impl std::fmt::Debug for Leaders {
 }
 
 impl Leaders {
-    /// Waits for the next item of the stream.
+    /// Returns the current leader the first time, and then waits for each change. Dropping the future
+    /// loses no change.
+    ///
+    /// # Errors
+    /// If the election cannot be read and retrying would not help, as without the right to.
+    pub async fn changed(&mut self) -> Result<Option<Contender>, Error> {
+        self.0.next().await.unwrap_or_else(|| Err(crate::error::stopped(false)))
+    }
+
+    /// Waits for the next item of the stream. `None` means that nobody leads, and is not the end.
+    #[deprecated(
+        since = "0.8.0",
+        note = "a `while let Some(..)` loop ends when nobody leads: use `changed`"
+    )]
     pub async fn next(&mut self) -> Option<Contender> {
-        self.0.next().await.flatten()
+        StreamExt::next(self).await.flatten()
     }
 }
 
@@ -152,6 +197,10 @@ impl Stream for Leaders {
     type Item = Option<Contender>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.0.poll_next_unpin(context)
+        loop {
+            if let Ok(leader) = ready!(self.0.poll_next_unpin(context)).transpose() {
+                return Poll::Ready(leader);
+            }
+        }
     }
 }

@@ -114,12 +114,13 @@ pub(crate) fn result(outcome: Outcome) -> Result<Success, Error> {
     }
 }
 
-/// The error for a call whose outcome was lost because the client's runtime shut down.
+/// The error for a call of a client whose runtime has shut down. No retry can succeed.
 pub(crate) fn stopped(may_be_executed: bool) -> Error {
-    let reason = "the client's task has been stopped".to_owned();
+    let reason = "the client has stopped with the tokio runtime that it was started in: start it \
+                  in a runtime that lasts, or outside of tokio";
     if may_be_executed {
-        Error::Unknown { session: 0, id: 0, reason }
+        Error::Unknown { session: 0, id: 0, reason: reason.to_owned() }
     } else {
-        Error::Unreachable { reason }
+        Error::refused(ErrorCode::Internal, reason)
     }
 }

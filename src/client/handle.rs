@@ -13,6 +13,7 @@ use quorate_protocol::wire::client::{
     Append, Begin, CompareAndSwap, Consistency, Delete, DeleteRange, ErrorCode, Expect, Get,
     Increment, KeyRange, MemberInfo, Op, Put, Range, Status, Success, Transaction, Watch,
 };
+use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -20,8 +21,11 @@ use crate::deliver_outcomes::{Outcomes, Reply};
 use crate::driver::{Command, Connection};
 use crate::error::{result, stopped};
 use crate::give_up_in_outage::GIVEN_UP;
+use crate::last_resort::LastResort;
 use crate::link::Credentials;
 use crate::renewal::Spare;
+use crate::runtime::Home;
+use crate::translations::Translations;
 use crate::watching::{BURST_BYTES, Watches, Watching};
 use crate::{
     Appended, Builder, Committed, Deleted, DeletedRange, Error, Found, Incremented, Read, Store,
@@ -38,8 +42,17 @@ const LONGEST_DEADLINE: Duration = Duration::from_secs(10 * 365 * 86_400);
 pub struct Client {
     commands: mpsc::Sender<Command>,
     deadline: Duration,
-    watches: Arc<Watches>,
-    pub(crate) spare: Arc<Spare>,
+    pub(crate) shared: Arc<Shared>,
+}
+
+/// What all handles of a client have in common.
+#[derive(Debug)]
+pub(crate) struct Shared {
+    pub(crate) home: Home,
+    watches: Watches,
+    pub(crate) spare: Spare,
+    pub(crate) last_resort: LastResort,
+    pub(crate) translations: Translations,
 }
 
 impl Client {
@@ -50,11 +63,24 @@ impl Client {
     }
 
     pub(crate) fn new(
+        home: Home,
         commands: mpsc::Sender<Command>,
         deadline: Duration,
-        watches: Arc<Watches>,
+        watches: Watches,
     ) -> Self {
-        Self { commands, deadline, watches, spare: Arc::default() }
+        let shared = Shared {
+            home,
+            watches,
+            spare: Spare::default(),
+            last_resort: LastResort::default(),
+            translations: Translations::default(),
+        };
+        Self { commands, deadline, shared: Arc::new(shared) }
+    }
+
+    /// The runtime of all this client's tasks, whichever runtime calls it.
+    pub(crate) fn runtime(&self) -> &Handle {
+        self.shared.home.handle()
     }
 
     /// Returns a handle to the same client whose calls have another time limit.
@@ -63,13 +89,18 @@ impl Client {
         Self { deadline, ..self.clone() }
     }
 
+    /// Whether the client's task has ended with its runtime.
+    pub(crate) fn has_stopped(&self) -> bool {
+        self.commands.is_closed()
+    }
+
     pub(crate) fn deadline(&self) -> Duration {
         self.deadline.min(LONGEST_DEADLINE)
     }
 
     /// The settings and credentials that the client was built with.
     pub(crate) fn settings(&self) -> (&Config, &Credentials) {
-        self.watches.settings()
+        self.shared.watches.settings()
     }
 
     /// Returns the simpler interface that suits most programs. It borrows keys and values, scans
@@ -79,7 +110,8 @@ impl Client {
         self.clone().into()
     }
 
-    /// Sets a key.
+    /// Sets a key. The methods of `Client` take their keys and values without copying them; those of
+    /// [`Store`] also take a borrowed `&str`.
     ///
     /// # Errors
     /// See [`Client::call`].
@@ -227,13 +259,13 @@ impl Client {
     }
 
     async fn begin_watch(&self, begin: Begin) -> Result<Watching, Error> {
-        self.watches.begin(begin, 0, self.deadline()).await
+        self.shared.watches.begin(self.runtime(), begin, 0, self.deadline()).await
     }
 
     /// A watch that buffers bursts of events, instead of fetching them from the history again.
     pub(crate) async fn watch_bursts(&self, watch: Watch) -> Result<Watching, Error> {
         let begin = Begin { omit_long_previous: watch.return_previous, watch };
-        self.watches.begin(begin, BURST_BYTES, self.deadline()).await
+        self.shared.watches.begin(self.runtime(), begin, BURST_BYTES, self.deadline()).await
     }
 
     /// The state of the connected node.
@@ -307,8 +339,9 @@ impl Client {
         let id = *id;
         let reply = Reply::one(reply);
         let asked = Command::Resolve { session, id, deadline, reply };
+        let translate = self.shared.translations.of(id);
         self.commands.send(asked).await.map_err(|_| stopped(true))?;
-        outcome.await.map_or_else(|_| Err(stopped(true)), result)
+        outcome.await.map_or_else(|_| Err(stopped(true)), result).map(translate)
     }
 
     /// Like [`Client::call`], but starts the operation at once, so that you can submit many and

@@ -7,17 +7,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_protocol::wire::client::{ErrorCode, Event, EventKind, LeaseOp, Op, Put};
-use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::clock::{self, sleep_until};
 use crate::error::stopped;
 use crate::give_up_in_outage::GIVEN_UP;
+use crate::last_resort::{OwedRevocation, may_exit_unnoticed};
 use crate::lease_deadline::LeaseDeadline;
 use crate::owned_task::Task;
 use crate::renewal::Renewer;
-use crate::runtime::{self, sleep};
+use crate::runtime::sleep;
 use crate::store::copied;
 use crate::wait_limits::is_temporary;
 use crate::{Client, Error, Expect, LeaseInfo, Txn, Written, results};
@@ -44,18 +44,20 @@ pub struct Lost;
 /// ```no_run
 /// # async fn example(client: &quorate_client::Client) -> Result<(), quorate_client::Error> {
 /// let lease = client.lease().await?;
-/// lease.put("services/mail/10.0.0.7", "10.0.0.7:25").await?;
-/// lease.lost().await; // the service stays registered while this waits
+/// lease.put("shards/7", "10.0.0.7:25").await?;
+/// lease.lost().await; // the key stays while this waits
 /// # Ok(())
 /// # }
 /// ```
+///
+/// For a key that should come back after an outage, use [`Client::register`].
 ///
 /// # Guarantees
 /// * The lease never expires until its time to live has passed since the last renewal, whatever
 ///   happens to nodes, leaders and their clocks.
 /// * The client reports the lease as lost **before** the cluster can expire it. The client counts
 ///   nine tenths of the time to live on its own clock, from when it *sent* the last successful
-///   renewal. A lost lease stays lost.
+///   renewal. A lost lease stays lost: it logs one warning, and refuses further writes.
 /// * The lease survives a lost connection or a failover, because it is renewed after each third of
 ///   its time to live. Renewals do not wait for the client's other calls.
 /// * A new lease is alive, however long the cluster took to grant it.
@@ -76,25 +78,16 @@ pub struct Lease {
     validity: LeaseDeadline,
     renewing: Task,
     released: bool,
-    /// A lease may be dropped outside of any runtime.
-    runtime: Handle,
 }
 
 impl Lease {
     pub(crate) async fn begin(client: &Client, ttl: Duration) -> Result<Self, Error> {
-        let (renewer, sent) = grant(client, ttl).await?;
+        let (renewer, sent) = grant(client, ttl).await.map_err(Error::before_main_write)?;
         let Renewer { number, ttl, .. } = renewer;
         let validity = LeaseDeadline::new(sent + safe_ttl(ttl));
-        let renewing = Task::spawn(keep_alive(renewer, validity.clone(), sent));
-        Ok(Self {
-            client: client.clone(),
-            number,
-            ttl,
-            validity,
-            renewing,
-            released: false,
-            runtime: runtime::handle(),
-        })
+        let renewing =
+            Task::spawn(client.runtime(), keep_until_lost(renewer, validity.clone(), sent));
+        Ok(Self { client: client.clone(), number, ttl, validity, renewing, released: false })
     }
 
     /// The lease's number, used to attach keys with [`Put::lease`](crate::Put::lease) or
@@ -152,13 +145,22 @@ impl Lease {
     /// Sets a key that is deleted when the lease ends.
     ///
     /// # Errors
-    /// See [`Client::call`]. `not_found` if the lease has ended.
+    /// See [`Client::call`]. `not_found` if the lease is lost or has ended.
     pub async fn put(
         &self,
-        key: impl Into<Bytes>,
-        value: impl Into<Bytes>,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
     ) -> Result<Written, Error> {
-        self.client.put_on(self.number, key, value).await
+        self.client.put_on(self.number_unless_lost()?, copied(key), copied(value)).await
+    }
+
+    /// The cluster may still have a lost lease, but would soon delete whatever is attached to it.
+    fn number_unless_lost(&self) -> Result<u64, Error> {
+        if self.is_lost() {
+            let text = format!("lease {} is lost: take a new one", self.number);
+            return Err(Error::refused(ErrorCode::NotFound, &text));
+        }
+        Ok(self.number)
     }
 
     /// Like [`put`](Self::put), but only if the key matches `expect`. Returns whether it did. With
@@ -172,13 +174,8 @@ impl Lease {
         expect: Expect,
         value: impl AsRef<[u8]>,
     ) -> Result<bool, Error> {
-        let key = copied(key);
-        let txn = match expect {
-            Expect::Absent => Txn::new().if_absent(key.clone()),
-            Expect::Value(value) => Txn::new().if_value(key.clone(), value),
-            Expect::ModRevision(revision) => Txn::new().if_mod_revision(key.clone(), revision),
-        };
-        Ok(self.client.transaction(txn.put_on(self.number, key, copied(value))).await?.succeeded)
+        let txn = Txn::expecting(&key, expect).put_on(self.number_unless_lost()?, key, value);
+        Ok(self.client.transaction(txn).await?.succeeded)
     }
 
     /// Revokes the lease and deletes its keys. Dropping the lease does the same without waiting.
@@ -193,7 +190,7 @@ impl Lease {
 
     /// Like [`release`](Self::release), and returns the number of deleted keys.
     pub(crate) async fn revoke(mut self) -> Result<u64, Error> {
-        let first_attempt = self.end();
+        let first_attempt = self.end(None);
         match self.client.unless_out_of_service(first_attempt).await {
             Some(outcome) => outcome.unwrap_or_else(|_| Err(stopped(true))),
             None => Err(Error::Unknown { session: 0, id: 0, reason: GIVEN_UP.to_owned() }),
@@ -203,17 +200,25 @@ impl Lease {
     /// Submits the revocation and returns the outcome of the first attempt. Retries continue
     /// through an outage: leases do not age during one, so the keys would block other clients
     /// afterwards.
-    fn end(&mut self) -> oneshot::Receiver<Result<u64, Error>> {
+    fn end(&mut self, owed: Option<OwedRevocation>) -> oneshot::Receiver<Result<u64, Error>> {
         self.released = true;
         self.renewing.end();
-        self.validity.end();
+        if self.is_lost() {
+            self.validity.warn_of_loss(self.number);
+        }
+        self.validity.release();
         let client = self.client.clone();
         let revoke = Op::Lease(LeaseOp::Revoke(self.number));
         let first = client.submit(revoke.clone(), None);
         let (report, reported) = oneshot::channel();
-        self.runtime.spawn(async move {
+        self.client.runtime().spawn(async move {
             let began = Instant::now();
             let mut outcome = revoked(first).await;
+            // A task that has stopped with its runtime has not tried.
+            match owed {
+                Some(owed) if !client.has_stopped() => owed.settle(),
+                owed => drop(owed),
+            }
             let _ = report.send(outcome.clone());
             while outcome.as_ref().is_err_and(is_temporary) && began.elapsed() < LONGEST_OUTAGE {
                 sleep(LONGEST_PAUSE).await;
@@ -226,8 +231,15 @@ impl Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        if !self.released {
-            drop(self.end());
+        if self.released {
+            return;
+        }
+        let owed = OwedRevocation::new(self.client.clone(), self.number);
+        if may_exit_unnoticed(&self.client) {
+            drop(self.end(None));
+            drop(owed);
+        } else {
+            drop(self.end(Some(owed)));
         }
     }
 }
@@ -388,8 +400,18 @@ pub(crate) fn too_slow() -> Error {
     Error::refused(ErrorCode::Timeout, text)
 }
 
+/// Renews a lease, and warns when it is lost.
+async fn keep_until_lost(renewer: Renewer, validity: LeaseDeadline, granted: Duration) {
+    let number = renewer.number;
+    tokio::select! {
+        () = keep_alive(renewer, &validity, granted) => {}
+        () = validity.clone().over() => {}
+    }
+    validity.warn_of_loss(number);
+}
+
 /// Renews a lease until it is lost.
-async fn keep_alive(mut renewer: Renewer, validity: LeaseDeadline, granted: Duration) {
+async fn keep_alive(mut renewer: Renewer, validity: &LeaseDeadline, granted: Duration) {
     let ttl = renewer.ttl;
     let mut renewed = granted;
     loop {

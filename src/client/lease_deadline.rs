@@ -1,23 +1,31 @@
 //! A holder's own deadline for its lease, which passes before the cluster's does.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::sync::watch;
 
 use crate::clock::{self, sleep_until};
 
+/// Users filter the messages about leases by this name.
+const LOG_TARGET: &str = "quorate_client::lease";
+
 /// The [`clock`] time until which a lease is certainly held. It cannot be extended once it has passed.
 #[derive(Clone, Debug)]
-pub(crate) struct LeaseDeadline(Arc<watch::Sender<Duration>>);
+pub(crate) struct LeaseDeadline {
+    until: Arc<watch::Sender<Duration>>,
+    /// Whether the end is news, because the holder has neither caused it nor been warned.
+    is_news: Arc<AtomicBool>,
+}
 
 impl LeaseDeadline {
     pub(crate) fn new(until: Duration) -> Self {
-        Self(Arc::new(watch::Sender::new(until)))
+        Self { until: Arc::new(watch::Sender::new(until)), is_news: Arc::new(true.into()) }
     }
 
     pub(crate) fn until(&self) -> Duration {
-        *self.0.borrow()
+        *self.until.borrow()
     }
 
     pub(crate) fn is_over(&self) -> bool {
@@ -25,7 +33,7 @@ impl LeaseDeadline {
     }
 
     pub(crate) fn extend(&self, to: Duration) {
-        self.0.send_if_modified(|until| {
+        self.until.send_if_modified(|until| {
             let lasts = *until > clock::now();
             if lasts {
                 *until = to;
@@ -35,11 +43,28 @@ impl LeaseDeadline {
     }
 
     pub(crate) fn end(&self) {
-        self.0.send_modify(|until| *until = (*until).min(clock::now()));
+        self.until.send_modify(|until| *until = (*until).min(clock::now()));
+    }
+
+    /// Ends the lease at its holder's wish.
+    pub(crate) fn release(&self) {
+        self.is_news.store(false, Ordering::SeqCst);
+        self.end();
+    }
+
+    /// Logs the loss, once.
+    pub(crate) fn warn_of_loss(&self, lease: u64) {
+        if self.is_news.swap(false, Ordering::SeqCst) {
+            log::warn!(
+                target: LOG_TARGET,
+                "lease {lease} is lost, with its keys and any lock on it: it could not be renewed \
+                 in time, or was ended by somebody else"
+            );
+        }
     }
 
     pub(crate) async fn over(self) {
-        let mut until = self.0.subscribe();
+        let mut until = self.until.subscribe();
         while !self.is_over() {
             let at = *until.borrow_and_update();
             tokio::select! {

@@ -54,6 +54,7 @@
 //! | use | for |
 //! |---|---|
 //! | [`Client::lease`] | keys that are deleted when the program that wrote them ends |
+//! | [`Client::register`] | such a key that also comes back after an outage |
 //! | [`Client::lock`] | locks and semaphores, with writes that succeed only for the holder |
 //! | [`Client::election`] | electing a leader that all clients can observe |
 //! | [`Client::queue`] | work items that return to the queue if their worker dies |
@@ -63,9 +64,10 @@
 //! [`Client::transfer_leadership`] and [`Client::save_backup`] do what the `quorate` command does.
 //!
 //! # Executors
-//! A client runs its tasks on the tokio runtime in which it was started, which must have time and
-//! I/O enabled. Outside tokio it uses a background thread that all such clients share, so its
-//! futures also work with any other executor.
+//! A client runs all its tasks on the tokio runtime in which it was started, whichever runtime calls
+//! it. That runtime must have time and I/O enabled, and the client stops with it. Outside tokio it
+//! uses a background thread that all such clients share, so its futures also work with any other
+//! executor.
 //!
 //! # Security
 //! [`Builder::token_file`] names the access token, and [`Builder::ca`] turns TLS on. Both files may
@@ -98,6 +100,8 @@ mod error;
 mod give_up_in_outage;
 mod handle;
 mod history;
+mod json;
+mod last_resort;
 mod lease;
 mod lease_deadline;
 mod link;
@@ -109,8 +113,11 @@ mod members;
 mod metered_stream;
 mod owned_task;
 mod pages;
+mod payments;
 mod queue;
+mod queue_item;
 mod range_mirror;
+mod registration;
 mod renewal;
 mod runtime;
 mod slow_dials;
@@ -122,6 +129,7 @@ mod tests;
 mod tls;
 mod token_file;
 mod token_rotation;
+mod translations;
 mod ttl_keys;
 mod txn;
 mod view;
@@ -140,13 +148,16 @@ pub use driver::Connection;
 pub use election::{Election, Leaders};
 pub use error::Error;
 pub use handle::{Client, Pending};
+pub use json::JsonError;
 pub use lease::{LEASE_TTL, Lease, Lost, expired};
 pub use list_watch::Present;
 pub use lock::Lock;
 pub use lock_guard::{Held, LockError};
 pub use members::{Addresses, ReplaceError, Safety, Transferred};
 pub use pages::Pages;
-pub use queue::{Queue, Queued, Taken};
+pub use payments::Spent;
+pub use queue::{Queue, Queued};
+pub use queue_item::Taken;
 pub use quorate_net::tls::Security;
 pub use quorate_protocol::client::Resume;
 pub use quorate_protocol::types::NodeId;
@@ -158,6 +169,7 @@ pub use quorate_protocol::wire::client::{
     Success, Successor, Target, Token, TokenHash, Tokens, Transaction, Watch, Watched, Welcome,
 };
 pub use range_mirror::Following;
+pub use registration::Registration;
 pub use results::{Appended, Deleted, DeletedRange, Found, Incremented, Read, Swapped, Written};
 pub use store::{Scan, Store};
 pub use wait_queue::Contender;

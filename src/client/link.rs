@@ -11,6 +11,7 @@ use quorate_protocol::client::{Dial, HelloDecision};
 use quorate_protocol::wire::client::{
     Hello, Introduction, Op, Replies, Success, decode_success, encode_answer, encode_request,
 };
+use tokio::runtime::Handle;
 use tokio_tungstenite::tungstenite::http::HeaderValue;
 
 use crate::cluster_check::{Question, SharedClusterCheck};
@@ -92,7 +93,10 @@ impl Link {
     /// If the token file has a new token, begins to try it at this link's node.
     pub(crate) fn check_new_token(&self) -> Option<Task> {
         let Credentials { token_file, security, .. } = &self.credentials;
-        token_file.as_ref()?.check(&self.address, security).map(Task::spawn)
+        token_file
+            .as_ref()?
+            .check(&self.address, security)
+            .map(|it| Task::spawn(&Handle::current(), it))
     }
 
     /// An unconnected link with this link's current credentials.
@@ -111,10 +115,6 @@ impl Link {
             Socket::Open(.., remote) => remote.opening,
             Socket::Closed | Socket::Opening(_) => Duration::ZERO,
         }
-    }
-
-    pub(crate) fn connect(&mut self, address: String) {
-        self.race(Dial::race(address, &[]));
     }
 
     pub(crate) fn race(&mut self, mut dial: Dial) {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::lock_guard::{Held, LockError};
+use crate::store::copied;
 use crate::wait_limits::Limit;
 use crate::wait_queue::{Contender, WaitQueue};
 use crate::{Client, Error};
@@ -16,10 +17,11 @@ use crate::{Client, Error};
 /// # async fn example(client: &quorate_client::Client) -> Result<(), quorate_client::LockError> {
 /// use quorate_client::Txn;
 ///
-/// client.lock("nightly").run_fallible(async |held| {
+/// let written = client.lock("nightly").run_fallible(async |held| {
 ///     // Cancelled if the lock is lost.
 ///     held.transaction(Txn::new().put("report", "done")).await
 /// }).await?;
+/// println!("at revision {}", written.revision);
 /// # Ok(())
 /// # }
 /// ```
@@ -85,8 +87,8 @@ impl Client {
 
 impl Lock {
     /// Sets the holder's name that other clients see. Default: the process id.
-    pub fn holder(mut self, name: impl Into<Bytes>) -> Self {
-        self.holder = name.into();
+    pub fn holder(mut self, name: impl AsRef<[u8]>) -> Self {
+        self.holder = copied(name);
         self
     }
 
@@ -125,11 +127,24 @@ impl Lock {
         self.run(work).await?
     }
 
-    /// Waits for the lock without a time limit. Dropping the future leaves the queue.
+    /// Like [`run_fallible`](Self::run_fallible), for work that fails with the program's own error, so
+    /// that `?` works on any call.
+    ///
+    /// # Errors
+    /// The error of `work`, or else that of [`run`](Self::run), converted.
+    pub async fn try_run<T, E: From<LockError>>(
+        &self,
+        work: impl AsyncFnOnce(&Held) -> Result<T, E>,
+    ) -> Result<T, E> {
+        self.run(work).await?
+    }
+
+    /// Waits for the lock without a time limit. Dropping the future leaves the queue, so in a loop
+    /// with `select!`, pin one future and poll it each time.
     ///
     /// # Errors
     /// If joining the queue fails; see [`Client::call`]. After joining, the call waits through
-    /// outages.
+    /// outages. The error is never [`Error::Unknown`].
     pub async fn acquire(&self) -> Result<Held, Error> {
         self.queue.acquire(&self.holder).await
     }

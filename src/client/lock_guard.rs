@@ -28,7 +28,8 @@ pub enum LockError {
 }
 
 /// A guard for a lock, a semaphore slot or a leadership. Dropping the guard releases the lock. If
-/// the program dies, the lock is released after the lease's time to live.
+/// the program dies, the lock is released after the lease's time to live. If the guard is dropped as the
+/// program ends, that end waits up to a second for the release.
 ///
 /// # Guarantees
 /// * Every earlier holder has a lower [`fence`](Self::fence). A semaphore's holders are ordered by
@@ -59,12 +60,17 @@ impl Held {
         Self { client, lease, key, fence, _key_watch: None }
     }
 
+    pub(crate) fn client(&self) -> &Client {
+        &self.client
+    }
+
     /// Watches the lock's key, so that its removal is noticed before the next renewal.
     pub(crate) fn with_key_watch(mut self) -> Self {
         let client = self.client.clone();
         let key = self.key.clone();
         let validity = self.lease.validity().clone();
-        self._key_watch = Some(Task::spawn(watch_key(client, key, self.fence, validity)));
+        self._key_watch =
+            Some(Task::spawn(self.client.runtime(), watch_key(client, key, self.fence, validity)));
         self
     }
 
@@ -85,8 +91,8 @@ impl Held {
     ///
     /// # Errors
     /// See [`transaction`](Self::transaction).
-    pub async fn announce(&self, value: impl Into<Bytes>) -> Result<(), LockError> {
-        let put = Txn::new().put_on(self.lease.number(), self.key.clone(), value);
+    pub async fn announce(&self, value: impl AsRef<[u8]>) -> Result<(), LockError> {
+        let put = Txn::new().put_on(self.lease.number(), &self.key, value);
         self.transaction(put).await.map(drop)
     }
 
@@ -119,7 +125,8 @@ impl Held {
     /// ```no_run
     /// # use quorate_client::{Held, LockError, Txn};
     /// # async fn example(held: &Held) -> Result<(), LockError> {
-    /// held.transaction(Txn::new().put("report", "done").increment("reports", 1)).await?;
+    /// let first = Txn::new().if_absent("report").put("report", "done");
+    /// println!("written: {}", held.transaction(first).await?.succeeded);
     /// # Ok(())
     /// # }
     /// ```
@@ -129,6 +136,9 @@ impl Held {
     /// outcome, `succeeded` in the result of [`Client::resolve`] says whether the lock was still
     /// held.
     pub async fn transaction(&self, txn: Txn) -> Result<Committed, LockError> {
+        if self.is_lost() {
+            return Err(Lost.into());
+        }
         let guarded = self.client.transaction(self.guard(txn)).await?;
         guarded.nested().ok_or_else(|| {
             // The key may have been deleted while the lease is still alive.

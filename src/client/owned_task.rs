@@ -2,6 +2,7 @@
 
 use std::future::Future;
 
+use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 
 /// A handle that aborts its task when dropped.
@@ -9,8 +10,8 @@ use tokio::task::AbortHandle;
 pub(crate) struct Task(AbortHandle);
 
 impl Task {
-    pub(crate) fn spawn(work: impl Future<Output = ()> + Send + 'static) -> Self {
-        Self(crate::runtime::spawn(work).abort_handle())
+    pub(crate) fn spawn(runtime: &Handle, work: impl Future<Output = ()> + Send + 'static) -> Self {
+        Self(runtime.spawn(work).abort_handle())
     }
 
     pub(crate) fn has_ended(&self) -> bool {

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_protocol::wire::client::{KeyRange, KeyValue, Range, Watch};
+use quorate_protocol::wire::client::{KeyRange, KeyValue, Range, Relation, Target, Watch};
 
 use crate::lease::{is_gone, too_slow};
-use crate::lock_guard::{Held, LockError};
+use crate::lock_guard::Held;
 use crate::pages::Pages;
+use crate::queue_item::{DELAYED, Taken, delaying_ttl};
 use crate::runtime::sleep;
 use crate::wait_limits::{LEASE_ATTEMPTS, Limit, PAUSE, is_temporary};
 use crate::watching::watched;
@@ -23,15 +24,16 @@ const TAKER: &str = "/taker";
 ///
 /// ```no_run
 /// # async fn example(client: &quorate_client::Client) -> Result<(), quorate_client::LockError> {
+/// use std::time::Duration;
 /// use quorate_client::Txn;
 ///
-/// let queue = client.queue("mails");
+/// let queue = client.queue("mails").retry_delay(Duration::from_secs(5)).max_attempts(5);
 /// queue.put("ann@example.org").await?;
 /// loop {
 ///     let mail = queue.take().await?;
-///     println!("to {:?}", mail.value());
+///     println!("to {:?}, attempt {}", mail.value(), mail.attempts());
 ///     // Remove the item and record the result atomically.
-///     mail.acknowledge_with(Txn::new().increment("mails sent", 1)).await?;
+///     let _ = mail.acknowledge_with(Txn::new().increment("mails sent", 1)).await?;
 /// }
 /// # }
 /// ```
@@ -47,6 +49,7 @@ const TAKER: &str = "/taker";
 ///   twice.
 /// * This is not a message broker. Each item costs several writes and wakes all waiting workers. It
 ///   suits substantial jobs and tens of workers.
+/// * Each `take` reads past the items that wait for a delay, so those should be at most thousands.
 ///
 /// Items are taken in the order in which they were put; concurrent puts have no defined order. The
 /// queue `mails` is stored under `queue/mails/…`, and its last item's number in `queue/mails`.
@@ -55,6 +58,9 @@ pub struct Queue {
     client: Client,
     name: String,
     ttl: Duration,
+    retry_delay: Duration,
+    max_attempts: Option<u64>,
+    dead: Option<String>,
 }
 
 impl Client {
@@ -62,7 +68,14 @@ impl Client {
     #[must_use]
     pub fn queue(&self, name: impl AsRef<str>) -> Queue {
         let name = format!("queue/{}", name.as_ref());
-        Queue { client: self.clone(), name, ttl: crate::LEASE_TTL }
+        Queue {
+            client: self.clone(),
+            name,
+            ttl: crate::LEASE_TTL,
+            retry_delay: Duration::ZERO,
+            max_attempts: None,
+            dead: None,
+        }
     }
 }
 
@@ -75,14 +88,56 @@ impl Queue {
         self
     }
 
+    /// Sets how long an item waits after this worker has given it back or dropped it, so that the
+    /// items behind it run first. It is at least a second, and does not pass during an outage.
+    /// Default: no delay.
+    #[must_use]
+    pub fn retry_delay(mut self, delay: Duration) -> Self {
+        self.retry_delay = delay;
+        self
+    }
+
+    /// Sets how often an item is taken. After that, `take` moves it to the queue [`dead`](Self::dead).
+    /// An attempt also counts if its worker died. Default: no limit.
+    #[must_use]
+    pub fn max_attempts(mut self, count: u64) -> Self {
+        self.max_attempts = Some(count);
+        self
+    }
+
+    /// Names the queue for the items that have used up their [attempts](Self::max_attempts). It is an
+    /// ordinary queue. Default: this queue's name, followed by `/dead`.
+    #[must_use]
+    pub fn dead(mut self, name: impl AsRef<str>) -> Self {
+        self.dead = Some(format!("queue/{}", name.as_ref()));
+        self
+    }
+
     /// Appends an item and returns its number.
     ///
     /// # Errors
     /// See [`Client::call`]. After an unknown outcome, [`Client::resolve`] adds the item exactly
     /// once.
-    pub async fn put(&self, value: impl Into<Bytes>) -> Result<u64, Error> {
+    pub async fn put(&self, value: impl AsRef<[u8]>) -> Result<u64, Error> {
         let (number, key) = self.next_item().await?;
-        self.client.put(key, value).await?;
+        self.client.store().put(key, value).await?;
+        Ok(number)
+    }
+
+    /// Like [`put`](Self::put), for an item that no worker takes before `delay` has passed. Zero is no
+    /// delay, and any other lasts at least a second.
+    ///
+    /// # Errors
+    /// See [`put`](Self::put).
+    pub async fn put_after(&self, value: impl AsRef<[u8]>, delay: Duration) -> Result<u64, Error> {
+        if delay.is_zero() {
+            return self.put(value).await;
+        }
+        let (number, key) = self.next_item().await?;
+        let both = |lease| {
+            Txn::new().put(&key, value).put_on(lease, taker_of(key.as_ref()), DELAYED).into()
+        };
+        self.client.write_expiring(delaying_ttl(delay), both).await?;
         Ok(number)
     }
 
@@ -107,7 +162,7 @@ impl Queue {
     /// # Errors
     /// See [`Client::transaction`]. After an unknown outcome, `succeeded` in the result of
     /// [`Client::resolve`] says whether the item was added.
-    pub async fn put_if(&self, value: impl Into<Bytes>, txn: Txn) -> Result<Queued, Error> {
+    pub async fn put_if(&self, value: impl AsRef<[u8]>, txn: Txn) -> Result<Queued, Error> {
         let (number, key) = self.next_item().await?;
         let mut committed = self.client.transaction(txn.on_success().put(key, value)).await?;
         if committed.succeeded {
@@ -185,7 +240,7 @@ impl Queue {
         Ok(self.take_first_free(&mut None).await?.0)
     }
 
-    /// How many items there are, and how many of them are taken.
+    /// How many items there are, and how many of them are taken or wait for a delay.
     ///
     /// # Errors
     /// See [`Client::call`].
@@ -210,77 +265,135 @@ impl Queue {
         &self,
         lease: &mut Option<Lease>,
     ) -> Result<(Option<Taken>, u64), Error> {
+        self.check_options()?;
+        // After an unknown outcome the claim's lease is dropped, so no item stays taken.
+        self.scan_and_claim(lease).await.map_err(Error::before_main_write)
+    }
+
+    fn check_options(&self) -> Result<(), Error> {
+        let mistake = match (self.max_attempts, &self.dead) {
+            (Some(0), _) => "max_attempts must be at least 1",
+            (None, Some(_)) => "no item would ever move to the dead queue: set max_attempts too",
+            (_, Some(dead)) if *dead == self.name => "the dead queue must be another queue",
+            (_, _) => return Ok(()),
+        };
+        Err(Error::refused(ErrorCode::BadRequest, &format!("{}: {mistake}", self.name)))
+    }
+
+    async fn scan_and_claim(
+        &self,
+        lease: &mut Option<Lease>,
+    ) -> Result<(Option<Taken>, u64), Error> {
         let mut pages = Pages::new(self.client.clone(), self.range());
         let mut free = None;
         while let Some(entries) = pages.next().await? {
-            for KeyValue { key, lease: owner, mod_revision, .. } in entries {
+            for entry in entries {
                 // An item is free unless the next key is its taker's.
-                let before = match Part::of(&self.name, &key) {
-                    Part::Item => free.replace(key),
+                let before = match Part::of(&self.name, &entry.key) {
+                    Part::Item => free.replace(entry),
                     // Older nodes accepted claims without a lease, which would never end.
-                    Part::Taker if owner == 0 => {
-                        let remove =
-                            Txn::new().if_mod_revision(key.clone(), mod_revision).delete(key);
-                        self.client.transaction(remove).await?;
+                    Part::Taker if entry.lease == 0 => {
+                        let unchanged = Txn::new().if_mod_revision(&entry.key, entry.mod_revision);
+                        let _ = self.client.transaction(unchanged.delete(&entry.key)).await?;
                         free.take()
                     }
                     Part::Taker => free.take().and(None),
                     Part::Other => None,
                 };
                 if let Some(item) = before
-                    && let Some(taken) = self.claim(item, lease).await?
+                    && let Some(taken) = self.claim(&item, lease).await?
                 {
                     return Ok((Some(taken), pages.revision()));
                 }
             }
         }
         let taken = match free {
-            Some(item) => self.claim(item, lease).await?,
+            Some(item) => self.claim(&item, lease).await?,
             None => None,
         };
         Ok((taken, pages.revision()))
     }
 
     /// Claims an item. If another worker was faster, leaves the lease in `kept` for the next claim.
-    async fn claim(&self, item: Bytes, kept: &mut Option<Lease>) -> Result<Option<Taken>, Error> {
+    async fn claim(
+        &self,
+        item: &KeyValue,
+        kept: &mut Option<Lease>,
+    ) -> Result<Option<Taken>, Error> {
+        if self.is_exhausted(item) {
+            self.move_to_dead(&item.key).await?;
+            return Ok(None);
+        }
         for _ in 0..LEASE_ATTEMPTS {
-            match self.claim_once(item.clone(), kept).await {
-                // Dropping the item gives it back before the next claim, as writes keep their order.
-                Ok(Some(taken)) if taken.held.is_lost() => {}
+            match self.claim_once(&item.key, kept).await {
+                // Dropping the guard gives the item back before the next claim, as writes keep their order.
+                Ok(Some((held, _))) if held.is_lost() => {}
+                Ok(Some((held, entry))) => {
+                    let delay =
+                        if self.is_exhausted(&entry) { Duration::ZERO } else { self.retry_delay };
+                    return Ok(Some(Taken::new(held, entry, delay)));
+                }
+                Ok(None) => return Ok(None),
                 Err(error) if is_gone(&error) => {}
-                claimed => return claimed,
+                Err(error) => return Err(error),
             }
         }
         Err(too_slow())
     }
 
+    /// Each claim appends nothing to its item, so the item's version counts the attempts.
     async fn claim_once(
         &self,
-        item: Bytes,
+        item: &[u8],
         kept: &mut Option<Lease>,
-    ) -> Result<Option<Taken>, Error> {
+    ) -> Result<Option<(Held, KeyValue)>, Error> {
         let lease = match kept.take().filter(|lease| !lease.is_lost()) {
             Some(lease) => lease,
             None => self.client.lease_of(self.ttl).await?,
         };
-        let taker = Bytes::from([&item[..], TAKER.as_bytes()].concat());
-        let claim = Txn::new().if_exists(item.clone()).if_absent(taker.clone()).get(item).put_on(
-            lease.number(),
-            taker.clone(),
-            format!("process {}", std::process::id()),
-        );
+        let taker = taker_of(item);
+        let mut claim = Txn::new().if_exists(item).if_absent(&taker);
+        if let Some(most) = self.max_attempts {
+            claim = claim.when(item, Relation::Less, Target::Version(most.saturating_add(1)));
+        }
+        let process = format!("process {}", std::process::id());
+        let claim = claim.append(item, "").get(item).put_on(lease.number(), &taker, process);
         let claimed = self.client.transaction(claim).await?;
-        let Some(entry) = claimed.entry(0).cloned() else {
+        let Some(entry) = claimed.entry(1).cloned() else {
             *kept = Some(lease);
             return Ok(None);
         };
-        let held = Held::new(self.client.clone(), lease, taker, claimed.revision);
-        Ok(Some(Taken { held, entry }))
+        Ok(Some((Held::new(self.client.clone(), lease, taker, claimed.revision), entry)))
     }
 
-    fn range(&self) -> Range {
-        Range { keys_only: true, ..Range::of(KeyRange::prefix(format!("{}/", self.name))) }
+    fn is_exhausted(&self, item: &KeyValue) -> bool {
+        self.max_attempts.is_some_and(|most| item.version > most)
     }
+
+    /// Moves an item in one step, unless another worker has moved or taken it.
+    async fn move_to_dead(&self, item: &[u8]) -> Result<(), Error> {
+        let Some(entry) = self.client.store().get(item).await? else { return Ok(()) };
+        let name = self.dead.clone().unwrap_or_else(|| format!("{}/dead", self.name));
+        let (_, key) = Self { name, ..self.clone() }.next_item().await?;
+        let is_free =
+            Txn::new().if_mod_revision(item, entry.mod_revision).if_absent(taker_of(item));
+        if self.client.transaction(is_free.delete(item).put(&key, &entry.value)).await?.succeeded {
+            let attempts = entry.version - 1;
+            log::warn!("{} has moved to {key} after {attempts} attempts", item.escape_ascii());
+        }
+        Ok(())
+    }
+
+    /// The items and their takers. The colon follows the digits, so most nested queues are left out.
+    fn range(&self) -> Range {
+        let start = format!("{}/0", self.name).into();
+        let end = format!("{}/:", self.name).into();
+        Range { keys_only: true, ..Range::of(KeyRange::Between { start, end }) }
+    }
+}
+
+fn taker_of(item: &[u8]) -> Bytes {
+    [item, TAKER.as_bytes()].concat().into()
 }
 
 /// The result of [`Queue::put_if`].
@@ -322,79 +435,9 @@ fn frees_item(name: &str, events: &[Event]) -> bool {
             |event: &&Event| event.kind == kind && Part::of(name, &event.entry.key) == part;
         events.iter().filter(is_such).count()
     };
-    // An acknowledged item is deleted together with its taker's key.
-    count(EventKind::Put, Part::Item) > 0
+    // A claim writes the item and its taker's key, and an acknowledgement deletes both.
+    count(EventKind::Put, Part::Item) > count(EventKind::Put, Part::Taker)
         || count(EventKind::Delete, Part::Taker) > count(EventKind::Delete, Part::Item)
-}
-
-/// An item that this program has taken. Dropping it unacknowledged returns it to the queue.
-#[derive(Debug)]
-#[must_use = "dropping the item returns it to the queue"]
-pub struct Taken {
-    held: Held,
-    entry: KeyValue,
-}
-
-impl Taken {
-    /// The item's value.
-    #[must_use]
-    pub fn value(&self) -> &Bytes {
-        &self.entry.value
-    }
-
-    /// The guard that reserves the item. Use it to detect that the item is lost, and to cancel
-    /// work.
-    pub fn held(&self) -> &Held {
-        &self.held
-    }
-
-    /// Marks the item as done and removes it from the queue.
-    ///
-    /// # Errors
-    /// [`LockError::Lost`] if the claim was lost, so that another worker may have the item.
-    pub async fn acknowledge(self) -> Result<(), LockError> {
-        self.acknowledge_with(Txn::new()).await.map(drop)
-    }
-
-    /// Removes the item and executes `txn` atomically, and returns the result of `txn`. The item is
-    /// removed even if the conditions of `txn` are false; see [`Taken::acknowledge_if`].
-    ///
-    /// # Errors
-    /// See [`acknowledge`](Self::acknowledge); nothing was written then.
-    pub async fn acknowledge_with(self, txn: Txn) -> Result<Committed, LockError> {
-        let item = self.entry.key.clone();
-        let taker = self.held.key().clone();
-        let both = Txn::new().delete(item).delete(taker).transaction(txn);
-        let done = self.held.transaction(both).await?;
-        Ok(done.nested().unwrap_or(done))
-    }
-
-    /// Executes `txn`, and removes the item in the same step only if the conditions of `txn` hold.
-    /// Otherwise the item returns to the queue. Use this with [`Held::guard`] to record a result
-    /// under a lock.
-    ///
-    /// # Errors
-    /// See [`acknowledge_with`](Self::acknowledge_with). A false condition is not an error: check
-    /// [`Committed::succeeded`].
-    pub async fn acknowledge_if(self, txn: Txn) -> Result<Committed, LockError> {
-        let txn = txn.on_success().delete(self.entry.key.clone()).delete(self.held.key().clone());
-        let mut done = self.held.transaction(txn).await?;
-        if done.succeeded {
-            // The two deletes are not the caller's operations.
-            done.results.truncate(done.results.len().saturating_sub(2));
-        } else {
-            self.held.leave().await;
-        }
-        Ok(done)
-    }
-
-    /// Returns the item to the queue. Dropping it does the same without waiting.
-    ///
-    /// # Errors
-    /// See [`Client::call`]. The item then returns when its lease expires.
-    pub async fn give_back(self) -> Result<(), Error> {
-        self.held.release().await
-    }
 }
 
 #[cfg(test)]
@@ -417,7 +460,7 @@ mod tests {
         let put = EventKind::Put;
         let delete = EventKind::Delete;
         assert!(frees_item(&[event(put, item)]));
-        assert!(!frees_item(&[event(put, taker)]), "somebody was faster");
+        assert!(!frees_item(&[event(put, item), event(put, taker)]), "somebody was faster");
         assert!(frees_item(&[event(delete, taker)]), "its taker died");
         assert!(!frees_item(&[event(delete, item), event(delete, taker)]), "it is done");
         assert!(!frees_item(&[event(put, "queue/a/b/0000000000000000007")]), "another queue");

@@ -11,7 +11,7 @@ use quorate_protocol::client::Config;
 use quorate_protocol::wire::client::{LeaseOp, Op};
 use tokio::sync::Mutex;
 
-use crate::runtime::sleep;
+use crate::runtime::{Home, sleep};
 use crate::{Client, Error, builder, clock};
 
 /// The second connection, which all leases of a client share.
@@ -56,19 +56,24 @@ impl Renewer {
 }
 
 impl Client {
-    /// A sessionless client with this one's settings, which tries the same node first.
+    /// The second connection, which tries the same node first.
     async fn spare(&self) -> Arc<Client> {
-        let mut shared = self.spare.lock().await;
+        let mut shared = self.shared.spare.lock().await;
         if let Some(spare) = shared.upgrade() {
             return spare;
         }
         let here = self.connection().await.ok().and_then(|connection| connection.address);
-        let (config, credentials) = self.settings();
-        let others = config.endpoints.iter().filter(|it| Some(*it) != here.as_ref());
-        let endpoints = here.iter().chain(others).cloned().collect();
-        let config = Config { endpoints, sessionless: true, resume: None, ..config.clone() };
-        let spare = Arc::new(builder::spawn(config, credentials.clone(), None, self.deadline()));
+        let spare = Arc::new(self.sessionless_twin(self.shared.home.clone(), here));
         *shared = Arc::downgrade(&spare);
         spare
+    }
+
+    /// Starts a sessionless client with this one's settings, which tries the address `first` first.
+    pub(crate) fn sessionless_twin(&self, home: Home, first: Option<String>) -> Client {
+        let (config, credentials) = self.settings();
+        let others = config.endpoints.iter().filter(|it| Some(*it) != first.as_ref());
+        let endpoints = first.iter().chain(others).cloned().collect();
+        let config = Config { endpoints, sessionless: true, resume: None, ..config.clone() };
+        builder::spawn(home, config, credentials.clone(), None, self.deadline())
     }
 }

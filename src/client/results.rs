@@ -52,6 +52,7 @@ pub struct Deleted {
 
 /// The result of `compare_and_swap`.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[must_use = "a mismatch is not an error: check `swapped`"]
 pub struct Swapped {
     /// The store's revision afterwards.
     pub revision: u64,

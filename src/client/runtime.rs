@@ -1,5 +1,7 @@
-//! Tasks and timers that work under any executor. They use the caller's tokio runtime. Callers
-//! without one share a background thread, which starts on first use.
+//! Timers that work under any executor. They use the caller's tokio runtime. Callers without one
+//! share a background thread, which starts on first use.
+//!
+//! Tasks do not belong here: each runs on [its client's runtime](crate::Client::runtime).
 
 use std::future::{pending, poll_fn};
 use std::pin::pin;
@@ -7,7 +9,6 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle};
-use tokio::task::JoinHandle;
 use tokio::time::{Instant, Sleep, Timeout};
 
 static BACKGROUND: LazyLock<Handle> = LazyLock::new(|| {
@@ -19,8 +20,30 @@ static BACKGROUND: LazyLock<Handle> = LazyLock::new(|| {
     handle
 });
 
-pub(crate) fn handle() -> Handle {
-    Handle::try_current().unwrap_or_else(|_| BACKGROUND.clone())
+/// The runtime of the background thread. It lasts until the process exits, which does not wait for it.
+pub(crate) fn background() -> &'static Handle {
+    &BACKGROUND
+}
+
+/// Where a client's tasks run.
+#[derive(Clone, Debug)]
+pub(crate) enum Home {
+    Program(Handle),
+    Background,
+}
+
+impl Home {
+    /// The caller's runtime, if it has one.
+    pub(crate) fn of_caller() -> Self {
+        Handle::try_current().map_or(Self::Background, Self::Program)
+    }
+
+    pub(crate) fn handle(&self) -> &Handle {
+        match self {
+            Self::Program(handle) => handle,
+            Self::Background => background(),
+        }
+    }
 }
 
 /// Runs `act` in the caller's tokio runtime, or else in the background one. A timer or socket keeps
@@ -28,13 +51,6 @@ pub(crate) fn handle() -> Handle {
 fn within<T>(act: impl FnOnce() -> T) -> T {
     let _entered = Handle::try_current().is_err().then(|| BACKGROUND.enter());
     act()
-}
-
-pub(crate) fn spawn<F>(work: F) -> JoinHandle<F::Output>
-where
-    F: Future<Output: Send + 'static> + Send + 'static,
-{
-    handle().spawn(work)
 }
 
 pub(crate) fn sleep(time: Duration) -> Sleep {

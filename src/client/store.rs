@@ -122,17 +122,29 @@ impl Store {
         self.client.compare_and_swap(copied(key), expect, Some(copied(value))).await
     }
 
+    /// Like [`put_if`](Self::put_if), for a key that is deleted after `ttl`.
+    ///
+    /// # Errors
+    /// See [`put_if`](Self::put_if) and [`put_with_ttl`](Self::put_with_ttl).
+    pub async fn put_if_with_ttl(
+        &self,
+        key: impl AsRef<[u8]>,
+        expect: Expect,
+        value: impl AsRef<[u8]>,
+        ttl: Duration,
+    ) -> Result<Swapped, Error> {
+        self.client.swap_expiring(key.as_ref(), expect, value.as_ref(), ttl).await
+    }
+
     /// Sets a key to the value that `change` computes from its entry; `None` leaves the key
     /// unchanged. If another client writes first, `change` is called again with the newer entry.
     /// Returns the resulting entry.
     ///
     /// ```no_run
     /// # async fn example(store: &quorate_client::Store) -> Result<(), quorate_client::Error> {
-    /// let mut paid = false;
-    /// store.update("balance/ann", |entry| {
-    ///     let balance = entry.and_then(|entry| entry.number()).unwrap_or(0);
-    ///     paid = balance >= 30;
-    ///     paid.then(|| (balance - 30).to_string())
+    /// store.update("highest", |entry| {
+    ///     let highest = entry.and_then(|entry| entry.number()).unwrap_or(0);
+    ///     (highest < 30).then_some("30")
     /// }).await?;
     /// # Ok(())
     /// # }
@@ -190,6 +202,20 @@ impl Store {
     /// See [`Client::increment`].
     pub async fn increment(&self, key: impl AsRef<[u8]>, by: i64) -> Result<i64, Error> {
         Ok(self.client.increment(copied(key), by).await?.number)
+    }
+
+    /// Like [`increment`](Self::increment), for a counter that is deleted `ttl` after it was created.
+    /// Later increments do not extend that time, and give none to a counter that has none.
+    ///
+    /// # Errors
+    /// See [`increment`](Self::increment) and [`put_with_ttl`](Self::put_with_ttl).
+    pub async fn increment_with_ttl(
+        &self,
+        key: impl AsRef<[u8]>,
+        by: i64,
+        ttl: Duration,
+    ) -> Result<i64, Error> {
+        Ok(self.client.increment_with_ttl(key, by, ttl).await?.number)
     }
 
     /// Another name for [`increment`](Self::increment).

@@ -349,8 +349,14 @@ fn a_stopped_client_says_so_in_the_queue() {
     client.submit_to(&outcomes, 3, put(), None);
     let (all, _) = second.block_on(take(&mut outcomes, 3));
     assert!(matches!(all[0], (1, Err(Error::Unknown { .. }))), "a write may be executed: {all:?}");
-    assert!(matches!(all[1], (2, Err(Error::Unreachable { .. }))), "{all:?}");
-    assert!(matches!(all[2], (3, Err(Error::Unreachable { .. }))), "never handed over: {all:?}");
+    assert!(
+        matches!(all[1], (2, Err(Error::NotExecuted { code: ErrorCode::Internal, .. }))),
+        "{all:?}"
+    );
+    assert!(
+        matches!(all[2], (3, Err(Error::NotExecuted { code: ErrorCode::Internal, .. }))),
+        "never handed over: {all:?}"
+    );
 }
 
 #[test]

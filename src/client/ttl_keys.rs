@@ -1,22 +1,22 @@
-//! Writes a key with a time to live, so that it costs one lease however often it is written.
+//! Keys that expire. Each costs one lease, however often it is written.
 
 use std::time::Duration;
 
-use quorate_protocol::wire::client::{LeaseOp, Op, Put, Success};
+use quorate_protocol::wire::client::{Expect, LeaseOp, Op, Put, Success};
 
-use crate::{Client, Error};
+use crate::{Client, Error, Incremented, Swapped, Txn, results};
 
 impl Client {
-    /// Executes `put` with a new lease. The lease is never renewed, and ends once the key is no
-    /// longer attached to it.
-    ///
-    /// # Errors
-    /// See [`Store::put_with_ttl`](crate::Store::put_with_ttl).
-    #[doc(hidden)]
-    pub async fn put_expiring(&self, put: Put, ttl: Duration) -> Result<Success, Error> {
+    /// Executes the write that `attach` makes for a new lease. The lease is never renewed, and ends
+    /// once no key is attached to it.
+    pub(crate) async fn write_expiring(
+        &self,
+        ttl: Duration,
+        attach: impl FnOnce(u64) -> Op,
+    ) -> Result<Success, Error> {
         let lease = self.lease_grant(ttl).await.map_err(Error::before_main_write)?.lease;
         // Writes keep their order, so both are sent at once, which saves a round trip.
-        let writing = self.submit(Op::Put(Put { lease, ..put }), None);
+        let writing = self.submit(attach(lease), None);
         let marking = self.submit(Op::Lease(LeaseOp::EndWhenEmpty(lease)), None);
         let written = writing.await;
         // Older nodes refuse `EndWhenEmpty`. The lease then stays until it expires.
@@ -25,4 +25,61 @@ impl Client {
         }
         written
     }
+
+    /// Executes `put` with a new lease.
+    ///
+    /// # Errors
+    /// See [`Store::put_with_ttl`](crate::Store::put_with_ttl).
+    #[doc(hidden)]
+    pub async fn put_expiring(&self, put: Put, ttl: Duration) -> Result<Success, Error> {
+        self.write_expiring(ttl, |lease| Op::Put(Put { lease, ..put })).await
+    }
+
+    /// Like [`Store::increment_with_ttl`](crate::Store::increment_with_ttl), with the full reply.
+    ///
+    /// # Errors
+    /// See there.
+    pub async fn increment_with_ttl(
+        &self,
+        key: impl AsRef<[u8]>,
+        by: i64,
+        ttl: Duration,
+    ) -> Result<Incremented, Error> {
+        let count = |lease| {
+            let create = Txn::new().if_absent(&key).put_on(lease, &key, "0").increment(&key, by);
+            create.otherwise().increment(&key, by).into()
+        };
+        let counted = self.resolved_by(last_result, self.write_expiring(ttl, count).await)?;
+        Ok(results::incremented(last_result(counted)))
+    }
+
+    pub(crate) async fn swap_expiring(
+        &self,
+        key: &[u8],
+        expect: Expect,
+        value: &[u8],
+        ttl: Duration,
+    ) -> Result<Swapped, Error> {
+        let swap = |lease| {
+            Txn::expecting(key, expect)
+                .put_on(lease, key, value)
+                .get(key)
+                .otherwise()
+                .get(key)
+                .into()
+        };
+        let swapped = self.resolved_by(as_swap, self.write_expiring(ttl, swap).await)?;
+        Ok(results::swapped(as_swap(swapped)))
+    }
+}
+
+fn last_result(transaction: Success) -> Success {
+    results::committed(transaction).results.pop().expect("both branches have an operation")
+}
+
+fn as_swap(transaction: Success) -> Success {
+    let mut committed = results::committed(transaction);
+    let entry = committed.results.pop().and_then(|get| results::read(get).entry);
+    let crate::Committed { revision, index, succeeded, .. } = committed;
+    Success::CompareAndSwap { revision, index, swapped: succeeded, entry }
 }

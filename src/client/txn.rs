@@ -1,12 +1,12 @@
 //! A builder for transactions.
 
-use bytes::Bytes;
 use quorate_protocol::wire::client::{
     Append, Compare, Delete, DeleteRange, Get, Increment, KeyRange, KeyValue, Op, Put, Range,
     Relation, Success, Target, Transaction,
 };
 
-use crate::Held;
+use crate::store::copied;
+use crate::{Expect, Held};
 
 /// A transaction builder. Add conditions, then the operations to run if all conditions hold.
 /// Operations after [`otherwise`](Self::otherwise) run if any condition fails. Without conditions,
@@ -48,36 +48,46 @@ impl Txn {
         Self::default()
     }
 
-    /// Adds any condition on a key.
-    pub fn when(mut self, key: impl Into<Bytes>, relation: Relation, target: Target) -> Self {
-        self.transaction.compare.push(Compare { key: key.into(), relation, target });
+    /// A transaction whose condition is that the key matches `expect`.
+    pub(crate) fn expecting(key: impl AsRef<[u8]>, expect: Expect) -> Self {
+        match expect {
+            Expect::Absent => Self::new().if_absent(key),
+            Expect::Value(value) => Self::new().when(key, Relation::Equal, Target::Value(value)),
+            Expect::ModRevision(revision) => Self::new().if_mod_revision(key, revision),
+        }
+    }
+
+    /// Adds any condition on a key. Values compare as bytes, so `"9"` is greater than `"50"`; to check
+    /// a balance, use [`Store::spend`](crate::Store::spend).
+    pub fn when(mut self, key: impl AsRef<[u8]>, relation: Relation, target: Target) -> Self {
+        self.transaction.compare.push(Compare { key: copied(key), relation, target });
         self
     }
 
     /// Requires that the key has this value.
-    pub fn if_value(self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Self {
-        self.when(key, Relation::Equal, Target::Value(value.into()))
+    pub fn if_value(self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Self {
+        self.when(key, Relation::Equal, Target::Value(copied(value)))
     }
 
     /// Requires that the key was last written at this revision, or is absent if `revision` is 0.
-    pub fn if_mod_revision(self, key: impl Into<Bytes>, revision: u64) -> Self {
+    pub fn if_mod_revision(self, key: impl AsRef<[u8]>, revision: u64) -> Self {
         self.when(key, Relation::Equal, Target::ModRevision(revision))
     }
 
     /// Requires that the key exists.
-    pub fn if_exists(self, key: impl Into<Bytes>) -> Self {
+    pub fn if_exists(self, key: impl AsRef<[u8]>) -> Self {
         self.when(key, Relation::Greater, Target::Version(0))
     }
 
     /// Requires that the key does not exist.
-    pub fn if_absent(self, key: impl Into<Bytes>) -> Self {
+    pub fn if_absent(self, key: impl AsRef<[u8]>) -> Self {
         self.when(key, Relation::Equal, Target::Version(0))
     }
 
     /// Requires that a lock is still held. If it is not, the [`otherwise`](Self::otherwise) branch
     /// runs; use [`Held::guard`] to skip that branch too.
     pub fn if_held(self, held: &Held) -> Self {
-        self.when(held.key().clone(), Relation::Equal, Target::CreateRevision(held.fence()))
+        self.when(held.key(), Relation::Equal, Target::CreateRevision(held.fence()))
     }
 
     /// Starts the branch that runs if a condition fails.
@@ -98,28 +108,28 @@ impl Txn {
     }
 
     /// Sets a key.
-    pub fn put(self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Self {
-        self.op(Op::Put(Put { key: key.into(), value: value.into(), ..Put::default() }))
+    pub fn put(self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Self {
+        self.op(Op::Put(Put { key: copied(key), value: copied(value), ..Put::default() }))
     }
 
     /// Sets a key that is deleted when the lease ends.
-    pub fn put_on(self, lease: u64, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Self {
-        self.op(Op::Put(Put { key: key.into(), value: value.into(), lease, ..Put::default() }))
+    pub fn put_on(self, lease: u64, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Self {
+        self.op(Op::Put(Put { key: copied(key), value: copied(value), lease, ..Put::default() }))
     }
 
     /// Adds bytes at the end of a key's value.
-    pub fn append(self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Self {
-        self.op(Op::Append(Append { key: key.into(), value: value.into() }))
+    pub fn append(self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Self {
+        self.op(Op::Append(Append { key: copied(key), value: copied(value) }))
     }
 
     /// Adds to a decimal number.
-    pub fn increment(self, key: impl Into<Bytes>, by: i64) -> Self {
-        self.op(Op::Increment(Increment { key: key.into(), by }))
+    pub fn increment(self, key: impl AsRef<[u8]>, by: i64) -> Self {
+        self.op(Op::Increment(Increment { key: copied(key), by }))
     }
 
     /// Removes a key.
-    pub fn delete(self, key: impl Into<Bytes>) -> Self {
-        self.op(Op::Delete(Delete { key: key.into(), ..Delete::default() }))
+    pub fn delete(self, key: impl AsRef<[u8]>) -> Self {
+        self.op(Op::Delete(Delete { key: copied(key), ..Delete::default() }))
     }
 
     /// Removes the keys of a range.
@@ -128,8 +138,8 @@ impl Txn {
     }
 
     /// Reads a key, as the operations before this one left it.
-    pub fn get(self, key: impl Into<Bytes>) -> Self {
-        self.op(Op::Get(Get { key: key.into(), ..Get::default() }))
+    pub fn get(self, key: impl AsRef<[u8]>) -> Self {
+        self.op(Op::Get(Get { key: copied(key), ..Get::default() }))
     }
 
     /// Reads a range, as the operations before this one left it.
@@ -143,8 +153,18 @@ impl Txn {
     }
 }
 
-/// The result of `transaction`.
+/// The result of `transaction`. The compiler warns if a program ignores it:
+///
+/// ```compile_fail
+/// # #![deny(unused_must_use)]
+/// # use quorate_client::{Client, Error, Txn};
+/// # async fn example(client: &Client) -> Result<(), Error> {
+/// client.transaction(Txn::new().if_absent("owner").put("owner", "ann")).await?;
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[must_use = "a false condition is not an error: check `succeeded`"]
 pub struct Committed {
     /// The store's revision afterwards.
     pub revision: u64,

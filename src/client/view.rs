@@ -70,7 +70,7 @@ impl Client {
     #[must_use]
     pub fn view(&self, keys: impl Into<KeyRange>) -> View {
         let (sender, state) = watch::channel(ViewState::default());
-        let task = Task::spawn(keep_current(self.clone(), keys.into(), sender));
+        let task = Task::spawn(self.runtime(), keep_current(self.clone(), keys.into(), sender));
         View { state, _task: Arc::new(task) }
     }
 }
@@ -99,7 +99,7 @@ impl View {
         Arc::clone(&self.state.borrow().entries)
     }
 
-    /// The entry of a key.
+    /// The entry of a key. The view is empty until it is [ready](Self::ready).
     #[must_use]
     pub fn get(&self, key: impl AsRef<[u8]>) -> Option<KeyValue> {
         self.state.borrow().entries.get(key.as_ref()).cloned()
@@ -116,6 +116,12 @@ impl View {
     #[must_use]
     pub fn age(&self) -> Option<Duration> {
         self.state.borrow().current.map(|at| at.elapsed())
+    }
+
+    /// Waits for the next change, or fails if no change can come because the client has stopped.
+    pub(crate) async fn next_change(&mut self) -> Result<(), Error> {
+        self.ready().await?;
+        self.state.changed().await.map_err(|_| crate::error::stopped(false))
     }
 
     /// Waits until entries have changed since this was last called, or since the view was made.

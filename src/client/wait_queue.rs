@@ -132,10 +132,12 @@ impl WaitQueue {
         for _ in 0..LEASE_ATTEMPTS {
             let lease = self.client.lease_of(self.ttl).await?;
             let key = Bytes::from(format!("{}{:0NUMBER$x}", self.prefix, lease.number()));
-            match lease.put(key.clone(), value.clone()).await {
+            match lease.put(&key, value).await {
                 Err(error) if is_gone(&error) => {}
                 written => {
-                    return Ok(Held::new(self.client.clone(), lease, key, written?.revision));
+                    // After an unknown outcome the lease is dropped, which removes the key.
+                    let fence = written.map_err(Error::before_main_write)?.revision;
+                    return Ok(Held::new(self.client.clone(), lease, key, fence));
                 }
             }
         }
@@ -206,7 +208,7 @@ impl WaitQueue {
                     && is_wait_queue_key(&entry.key)
             };
             match entries.iter().find(lacks_lease) {
-                Some(place) => self.repair(place).await?,
+                Some(place) => self.repair(place).await.map_err(Error::before_main_write)?,
                 None => return Ok((in_order(&self.prefix, entries), revision)),
             }
         }
@@ -220,16 +222,16 @@ impl WaitQueue {
     /// lock, so the key is attached to the lease in its name, and deleted only if that lease is
     /// gone.
     async fn repair(&self, place: &KeyValue) -> Result<(), Error> {
-        let unchanged = Txn::new().if_mod_revision(place.key.clone(), place.mod_revision);
+        let unchanged = Txn::new().if_mod_revision(&place.key, place.mod_revision);
         let digits = String::from_utf8_lossy(&place.key[self.prefix.len()..]);
         if let Ok(lease @ 1..) = u64::from_str_radix(&digits, 16) {
-            let attach = unchanged.clone().put_on(lease, place.key.clone(), place.value.clone());
+            let attach = unchanged.clone().put_on(lease, &place.key, &place.value);
             match self.client.transaction(attach).await {
                 Err(error) if is_gone(&error) => {}
                 attached => return attached.map(drop),
             }
         }
-        self.client.transaction(unchanged.delete(place.key.clone())).await.map(drop)
+        self.client.transaction(unchanged.delete(&place.key)).await.map(drop)
     }
 }
 

@@ -5,7 +5,7 @@ use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,6 +14,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use quorate_protocol::client::{Config, Watcher, WatcherAction};
 use quorate_protocol::types::Moment;
 use quorate_protocol::wire::client::{Begin, Events, KeyRange, Watched};
+use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -22,7 +23,7 @@ use crate::driver::sleep_until;
 use crate::error::stopped;
 use crate::link::{Credentials, Link, reason_to_leave};
 use crate::results::memory_of;
-use crate::runtime::{self, timeout};
+use crate::runtime::timeout;
 use crate::socket::Event;
 
 /// The most replies buffered for one watch. When the buffer is full, the watch pauses until the
@@ -52,6 +53,8 @@ pub struct Watching {
     events: mpsc::Receiver<Item>,
     waiting_bytes: Arc<AtomicUsize>,
     revision: u64,
+    /// The error that has ended the watch.
+    error: Option<Error>,
     _ending: CancelOnDrop,
 }
 
@@ -70,7 +73,7 @@ impl Watching {
     pub async fn next(&mut self) -> Result<Events, Error> {
         poll_fn(|context| self.poll_next_unpin(context))
             .await
-            .unwrap_or_else(|| Err(stopped(false)))
+            .unwrap_or_else(|| Err(self.error.clone().unwrap_or_else(|| stopped(false))))
     }
 }
 
@@ -78,11 +81,17 @@ impl Stream for Watching {
     type Item = Item;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Item>> {
-        let polled = self.events.poll_recv(context);
-        if let Poll::Ready(Some(Ok(events))) = &polled {
-            self.waiting_bytes.fetch_sub(bytes_of(events), Ordering::Relaxed);
+        let item = match ready!(self.events.poll_recv(context)) {
+            None if self.error.is_some() => return Poll::Ready(None),
+            // The client's runtime has ended. The stream must not end without an error.
+            None => Err(stopped(false)),
+            Some(item) => item,
+        };
+        match &item {
+            Ok(events) => _ = self.waiting_bytes.fetch_sub(bytes_of(events), Ordering::Relaxed),
+            Err(error) => self.error = Some(error.clone()),
         }
-        polled
+        Poll::Ready(Some(item))
     }
 }
 
@@ -141,8 +150,8 @@ pub(crate) struct Watches {
 }
 
 impl Watches {
-    pub(crate) fn new(config: Config, credentials: Credentials) -> Arc<Self> {
-        Arc::new(Self { config, credentials, next: AtomicU64::new(1), commands: OnceLock::new() })
+    pub(crate) fn new(config: Config, credentials: Credentials) -> Self {
+        Self { config, credentials, next: AtomicU64::new(1), commands: OnceLock::new() }
     }
 
     pub(crate) fn settings(&self) -> (&Config, &Credentials) {
@@ -151,15 +160,15 @@ impl Watches {
 
     pub(crate) async fn begin(
         &self,
+        runtime: &Handle,
         begin: Begin,
         burst_bytes: usize,
         within: Duration,
     ) -> Result<Watching, Error> {
         let commands = self.commands.get_or_init(|| {
             let (sender, receiver) = mpsc::unbounded_channel();
-            runtime::spawn(
-                Driver::new(self.config.clone(), self.credentials.clone(), receiver).run(),
-            );
+            runtime
+                .spawn(Driver::new(self.config.clone(), self.credentials.clone(), receiver).run());
             sender
         });
         let token = self.next.fetch_add(1, Ordering::Relaxed);
@@ -175,9 +184,13 @@ impl Watches {
         let ending = CancelOnDrop { token, commands: commands.clone() };
         drop(commands.send(Command::Follow { token, begin, to }));
         match timeout(within, beginning).await {
-            Ok(Ok(revision)) => {
-                Ok(Watching { events, waiting_bytes, revision: revision?, _ending: ending })
-            }
+            Ok(Ok(revision)) => Ok(Watching {
+                events,
+                waiting_bytes,
+                revision: revision?,
+                error: None,
+                _ending: ending,
+            }),
             Ok(Err(_)) => Err(stopped(false)),
             Err(_) => {
                 let (to, refusal) = oneshot::channel();
@@ -247,7 +260,7 @@ impl Driver {
                 Wake::Room(token) => self.watcher.resume(token),
                 Wake::Due => self.watcher.tick(now),
                 Wake::Socket(Event::Connected) => {
-                    self.watcher.connected_after(now, self.link.opening());
+                    self.watcher.connected_after(now, self.link.address(), self.link.opening());
                 }
                 Wake::Socket(Event::Frame(bytes)) => self.watcher.frame(now, frame.insert(bytes)),
                 Wake::Socket(Event::Arriving) => self.watcher.frame(now, &Bytes::new()),
@@ -285,10 +298,10 @@ impl Driver {
     fn carry_out(&mut self, frame: Option<&Bytes>) {
         while let Some(action) = self.watcher.poll() {
             match action {
-                WatcherAction::Connect { address } => {
+                WatcherAction::Connect { .. } => {
                     // Watches have no session, so any connection may use a new token.
                     self.link.update_token();
-                    self.link.connect(address);
+                    self.link.race(self.watcher.race());
                 }
                 WatcherAction::Disconnect if self.listeners.is_empty() => {
                     self.link.leave("no watch is left");
@@ -333,7 +346,7 @@ impl Driver {
         let Some(listener) = self.listeners.remove(&token) else { return };
         match listener.began {
             Some(to) => drop(to.send(Err(error))),
-            None => drop(runtime::spawn(async move { listener.events.send(Err(error)).await })),
+            None => drop(tokio::spawn(async move { listener.events.send(Err(error)).await })),
         }
     }
 }

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_client::{
-    Builder, Client, Error, Expect, Held, KeyRange, KeyValue, Lease, LockError, Txn, Watch, Watched,
+    Builder, Client, Error, Expect, Held, KeyRange, KeyValue, Lease, LockError, Registration,
+    Store, Success, Txn, Watch, Watched,
 };
 use quorate_harness::wait_for;
 use serde_json::{Value, json};
@@ -14,7 +15,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use super::TIMEOUT;
 use super::driver::Came;
 use super::rust_coordination::Coordination;
-use super::rust_process::LOG;
+use super::rust_process::{LOG, WARNINGS};
 
 /// A client and its open watches, leases and locks.
 #[derive(Clone)]
@@ -31,6 +32,7 @@ struct State {
     unknown: Option<Error>,
     lease: Option<Lease>,
     held: Option<Arc<Held>>,
+    registration: Option<Registration>,
     watching: Option<JoinHandle<()>>,
 }
 
@@ -108,6 +110,15 @@ impl Rust {
                 store.increment(word(1), by).await.map(|sum| json!(sum.to_string()))
             }
             "increment within" => increment_within(&client, what).await.ok_or("timeout")?,
+            "increment for" => {
+                let ttl = Duration::from_millis(what[2].as_u64().unwrap());
+                store.increment_with_ttl(word(1), 1, ttl).await.map(|sum| json!(sum.to_string()))
+            }
+            "spend" => spend(&client, what).await,
+            "end lease of" => {
+                let entry = store.get(word(1)).await.map_err(|error| how(&error))?;
+                client.lease_revoke(entry.unwrap().lease).await.map(|_| Value::Null)
+            }
             "burst" => burst(&client, word(1), number(2)).await,
             "delete" => store.delete(word(1)).await.map(|entry| json!(entry.is_some())),
             "delete prefix" => {
@@ -165,6 +176,7 @@ impl Rust {
             match client.resolve(&unknown).await {
                 // The scenario's short deadline may end before the client has found the leader.
                 Err(error) if error.may_resolve() && began.elapsed().as_secs() < 10 => {}
+                Ok(Success::Transaction { succeeded: false, .. }) => return Ok(json!("not paid")),
                 Ok(_) => return Ok(json!("executed")),
                 Err(error) if error.may_retry() => return Ok(json!("not executed")),
                 Err(error) => return Err(how(&error)),
@@ -215,6 +227,25 @@ impl Rust {
                 let client = builder.connect().await;
                 self.state.lock().await.client = Some(client.ok()?);
                 Ok(Value::Null)
+            }
+            "open lazily" => {
+                self.state.lock().await.client =
+                    Client::builder().endpoint(&self.endpoints).start().ok();
+                Ok(Value::Null)
+            }
+            "warnings" => Ok(json!(WARNINGS.update(std::mem::take))),
+            "register" => {
+                let ttl = Duration::from_millis(what[3].as_u64()?);
+                let client = self.client().await.ok()?;
+                match client.register(what[1].as_str()?, what[2].as_str()?, ttl).await {
+                    Ok(registration) => self.state.lock().await.registration = Some(registration),
+                    Err(error) => return Some(Err(how(&error))),
+                }
+                Ok(Value::Null)
+            }
+            "unregister" => {
+                let registration = self.state.lock().await.registration.take()?;
+                registration.release().await.map(|()| Value::Null).map_err(|error| how(&error))
             }
             "open from environment" => {
                 self.state.lock().await.client = Some(Builder::from_env().connect().await.unwrap());
@@ -324,9 +355,20 @@ impl Rust {
                 done.map(|_| Value::Null).map_err(|error| how(&error))
             }
             "put under lock" => {
-                let txn =
-                    Txn::new().put(what[1].as_str()?.to_owned(), what[2].as_str()?.to_owned());
+                let txn = Txn::new().put(what[1].as_str()?, what[2].as_str()?);
                 held?.transaction(txn).await.map(|done| json!(done.succeeded)).map_err(lost)
+            }
+            "put on lease" => {
+                let state = self.state.lock().await;
+                let written = state.lease.as_ref()?.put(what[1].as_str()?, what[2].as_str()?).await;
+                written.map(|_| Value::Null).map_err(|error| how(&error))
+            }
+            "end lease" => {
+                let (number, lost) =
+                    self.state.lock().await.lease.as_ref().map(|it| (it.number(), it.lost()))?;
+                self.client().await.ok()?.lease_revoke(number).await.unwrap();
+                lost.await;
+                Ok(Value::Null)
             }
             "take lease" => self.take_lease(what).await,
             "is lost" if what[1] == "lock" => Ok(json!(held?.is_lost())),
@@ -379,14 +421,36 @@ async fn burst(client: &Client, key: String, count: i64) -> Result<Value, Error>
 async fn increment_within(client: &Client, step: &Value) -> Option<Result<Value, Error>> {
     let key = step[1].as_str().unwrap();
     let time = Duration::from_millis(step[2].as_u64().unwrap());
+    let increment = async |store: Store| match step[4].as_str() {
+        Some("expiring") => store.increment_with_ttl(key, 1, Duration::from_secs(3_600)).await,
+        Some("spend") => {
+            let spent = store.spend(step[5].as_str().unwrap(), 1, Txn::new().increment(key, 1));
+            Ok(i64::from(spent.await?.succeeded))
+        }
+        _ => store.increment(key, 1).await,
+    };
     let sum = if step[3] == true {
         // Dropping the future does not end the call, so its deadline follows soon.
         let store = client.with_deadline(time + time / 10).store();
-        tokio::time::timeout(time, store.increment(key, 1)).await.ok()?
+        tokio::time::timeout(time, increment(store)).await.ok()?
     } else {
-        client.with_deadline(time).store().increment(key, 1).await
+        increment(client.with_deadline(time).store()).await
     };
     Some(sum.map(|sum| json!(sum.to_string())))
+}
+
+async fn spend(client: &Client, step: &Value) -> Result<Value, Error> {
+    let amount = step[2].as_i64().unwrap();
+    let mut txn = Txn::new().increment(step[3].as_str().unwrap(), amount);
+    if let Some(receipt) = step[4].as_str() {
+        txn = txn.if_absent(receipt).put(receipt, "");
+    }
+    let spent = client.store().spend(step[1].as_str().unwrap(), amount, txn).await?;
+    Ok(json!(match (spent.succeeded, spent.is_short) {
+        (true, _) => "paid",
+        (false, true) => "short",
+        (false, false) => "condition failed",
+    }))
 }
 
 /// Begins a watch, and returns a task that reports each change in the format that scenarios expect.

@@ -1,6 +1,8 @@
 //! The Rust driver's steps for elections, queues and views.
 
-use quorate_client::{Client, Contender, Held, Leaders, LockError, Taken, Txn, View};
+use std::time::Duration;
+
+use quorate_client::{Client, Contender, Held, Leaders, LockError, Queue, Taken, Txn, View};
 use serde_json::{Value, json};
 
 use super::rust::{pair, text};
@@ -10,6 +12,7 @@ use super::rust::{pair, text};
 pub(crate) struct Coordination {
     leading: Option<Held>,
     leaders: Option<Leaders>,
+    queue_options: Value,
     item: Option<Taken>,
     view: Option<View>,
 }
@@ -22,31 +25,47 @@ fn value_of(leader: Option<Contender>) -> Value {
     json!(leader.map(|leader| string(&leader.value)))
 }
 
+fn time(milliseconds: &Value) -> Duration {
+    Duration::from_millis(milliseconds.as_u64().unwrap_or(0))
+}
+
+fn with_options(mut queue: Queue, options: &Value) -> Queue {
+    if let Some(count) = options["max_attempts"].as_u64() {
+        queue = queue.max_attempts(count);
+    }
+    if let Some(name) = options["dead"].as_str() {
+        queue = queue.dead(name);
+    }
+    queue.retry_delay(time(&options["retry_delay"]))
+}
+
 impl Coordination {
     pub(crate) async fn run(&mut self, client: &Client, step: &Value) -> Result<Value, LockError> {
         let word = |place: usize| step[place].as_str().unwrap().to_owned();
         let election = || client.election(word(1));
-        let queue = || client.queue(word(1));
+        let options = self.queue_options.clone();
+        let queue = || with_options(client.queue(word(1)), &options);
         match word(0).as_str() {
             "campaign" => self.leading = Some(election().campaign(word(2)).await?),
             "resign" => self.leading.take().unwrap().release().await?,
             "leader" => return Ok(value_of(election().leader().await?)),
             "observe" => self.leaders = Some(election().leaders()),
-            "next leader" => return Ok(value_of(self.leaders.as_mut().unwrap().next().await)),
+            "next leader" => return Ok(value_of(self.leaders.as_mut().unwrap().changed().await?)),
             "unobserve" => self.leaders = None,
-            "enqueue" => return Ok(json!(queue().put(word(2)).await?)),
+            "queue options" => self.queue_options = step[1].clone(),
+            "enqueue" => return Ok(json!(queue().put_after(word(2), time(&step[3])).await?)),
+            "attempts" => return Ok(json!(self.item.as_ref().unwrap().attempts())),
+            "fail" => self.fail(client).await?,
             "take" => return Ok(self.keep(queue().take().await?)),
             "try take" => return Ok(json!(queue().try_take().await?.map(|item| self.keep(item)))),
             "queue count" => return Ok(json!(queue().count().await?)),
             "acknowledge" if step[1].is_null() => self.item.take().unwrap().acknowledge().await?,
             "acknowledge" => {
-                self.item
-                    .take()
-                    .unwrap()
-                    .acknowledge_with(Txn::new().increment(word(1), 1))
-                    .await?;
+                let count = Txn::new().increment(word(1), 1);
+                let _ = self.item.take().unwrap().acknowledge_with(count).await?;
             }
-            "give back" => self.item.take().unwrap().give_back().await?,
+            "give back" if step[1].is_null() => self.item.take().unwrap().give_back().await?,
+            "give back" => self.item.take().unwrap().give_back_after(time(&step[1])).await?,
             "view" => self.view.insert(client.view(word(1).as_str())).ready().await?,
             "view entries" => {
                 return Ok(self.view.as_ref().unwrap().entries().values().map(pair).collect());
@@ -61,6 +80,17 @@ impl Coordination {
             other => panic!("unknown step \"{other}\""),
         }
         Ok(Value::Null)
+    }
+
+    /// Drops the item, as `?` does. Other languages wait for the return, so this waits for it too.
+    async fn fail(&mut self, client: &Client) -> Result<(), LockError> {
+        let item = self.item.take().unwrap();
+        let is_held = Txn::new().if_held(item.held());
+        drop(item);
+        while client.transaction(is_held.clone()).await?.succeeded {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        Ok(())
     }
 
     fn keep(&mut self, item: Taken) -> Value {

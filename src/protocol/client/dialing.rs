@@ -38,7 +38,8 @@ pub enum Learning {
 pub struct Dial {
     /// The preferred address, which is dialed at once.
     pub address: String,
-    /// Further addresses, each with the delay after which it is dialed.
+    /// Further addresses, each with the delay after which it is dialed. One may appear again, for a
+    /// later attempt.
     pub others: Vec<(String, Duration)>,
 }
 
@@ -131,8 +132,9 @@ impl Dialing {
     pub(super) fn opened(&mut self, now: Moment, winner: &str) {
         let (dial, began) = std::mem::take(&mut self.latest);
         self.opening = dial.opening(winner, now.since(began));
-        let is_fallback = |(address, delay): &_| address == winner && *delay >= FALLBACK_DELAY;
-        if dial.others.iter().any(is_fallback) {
+        let delay =
+            dial.others.iter().find(|(address, _)| address == winner).map(|(_, delay)| delay);
+        if delay.is_some_and(|delay| *delay >= FALLBACK_DELAY) {
             // An address that failed before has won, so all better ones have been tried.
             if self.failed.contains(winner) {
                 self.failed.clear();
@@ -142,12 +144,24 @@ impl Dialing {
         }
     }
 
-    fn begin(&mut self, now: Moment, mut dial: Dial) -> Dial {
-        let fallback = FALLBACK_DELAY.max(4 * self.opening) * (1 << self.fallbacks);
+    /// How long an address waits in a race for each reason to prefer another.
+    fn fallback(&self) -> Duration {
+        FALLBACK_DELAY.max(4 * self.opening) * (1 << self.fallbacks)
+    }
+
+    /// Delays the less promising addresses of a race, and adds `further` attempts.
+    fn begin(&mut self, now: Moment, mut dial: Dial, further: Vec<(String, Duration)>) -> Dial {
+        let fallback = self.fallback();
         let is_redirected = std::mem::take(&mut self.is_redirected);
         for (address, delay) in &mut dial.others {
             let demerits = u32::from(is_redirected) + u32::from(self.failed.contains(address));
             *delay += fallback * demerits;
+        }
+        for (address, at) in further {
+            match dial.others.iter_mut().find(|(other, _)| *other == address) {
+                Some((_, first)) if *first >= at => *first = at,
+                Some(_) | None => dial.others.push((address, at)),
+            }
         }
         self.latest = (dial.clone(), now);
         dial
@@ -184,8 +198,14 @@ impl Session {
             self.dialing.failed.clear();
         }
         let address = self.route.next_except(&self.dialing.failed);
-        let others = if self.wish().is_some() { self.route.endpoints() } else { &[] };
-        let dial = Dial::race(address, others);
-        self.dialing.begin(self.now, dial)
+        if self.wish().is_none() {
+            return self.dialing.begin(self.now, Dial::race(address, &[]), Vec::new());
+        }
+        // A node that has just pointed to the leader would only do so again.
+        let earliest =
+            if self.dialing.is_redirected { self.dialing.fallback() } else { Duration::ZERO };
+        let further = self.route.attempts_beside(&address, earliest, &self.config);
+        let dial = Dial::race(address, self.route.endpoints());
+        self.dialing.begin(self.now, dial, further)
     }
 }

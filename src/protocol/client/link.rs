@@ -65,6 +65,7 @@ impl Session {
             return;
         }
         let dial = self.next_dial();
+        self.has_lapsed = false;
         self.heard = self.now;
         self.link = Link::Connecting { address: dial.address.clone() };
         self.actions.push_back(Action::Connect(dial));
@@ -74,6 +75,7 @@ impl Session {
     pub(super) fn greet(&mut self, address: &str, opening: Option<Duration>) {
         let Link::Connecting { .. } = &self.link else { return };
         self.link = Link::Greeting { address: address.to_owned() };
+        self.route.answered(address);
         self.dialing.opened(self.now, address);
         self.dialing.opening = opening.unwrap_or(self.dialing.opening);
         self.time_limit.has_signs = false;

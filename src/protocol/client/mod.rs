@@ -43,6 +43,7 @@
 //!   fewer writes are in doubt.
 //! * After an `overloaded` refusal, the client limits its bytes in flight to the amount that the
 //!   node accepted, then raises the limit slowly.
+//! * A program that has not run for half of its session's time to live connects again before it sends.
 //! * All calls share one backoff, so an overloaded or leaderless node gets no requests during it.
 //!   Only the first attempt to renew a lease passes it, as it passes the queue and the window.
 //! * The node still owes the reply to a call that timed out. Otherwise a client with short deadlines
@@ -72,6 +73,7 @@ mod cluster_check;
 mod config;
 mod dialing;
 mod known_store;
+mod lapses;
 mod link;
 mod pending_calls;
 mod probing;
@@ -161,6 +163,8 @@ pub struct Session {
     heard: Moment,
     /// When the client last sent something that keeps the session alive.
     alive: Moment,
+    /// Whether the latest connection was given up because the program had not run for a while.
+    has_lapsed: bool,
     /// Set after `bye` or a rejected `hello`. The client stays disconnected until the next call.
     ended: bool,
     /// Whether the last `hello` resumed the session while no call was waiting.
@@ -207,6 +211,7 @@ impl Session {
             pause_until: now,
             heard: now,
             alive: now,
+            has_lapsed: false,
             ended: false,
             resumed_idle: false,
             trouble: None,
@@ -256,7 +261,7 @@ impl Session {
 
     /// Handles a binary message from the node.
     pub fn frame(&mut self, now: Moment, frame: &Bytes) {
-        self.now = self.now.max(now);
+        self.set_time(now);
         self.hear();
         self.time_limit.has_signs |= frame.is_empty();
         self.receive(frame);
@@ -364,7 +369,7 @@ impl Session {
 
     /// Handles the deadlines, silence checks and pings that are due by `now`.
     fn advance(&mut self, now: Moment) {
-        self.now = self.now.max(now);
+        self.set_time(now);
         while let Some(token) = self.pending.due(self.now) {
             self.pending.abandon(token);
             self.expire_call(token);

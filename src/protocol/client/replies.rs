@@ -122,6 +122,9 @@ impl Session {
                 return self.depart(Some(leader.address));
             }
         }
+        if welcome.leader.is_some() {
+            self.route.end_search();
+        }
         self.dialing.welcomed(&address, welcome);
         self.link = Link::Open { address, leaving: None };
     }

@@ -1,6 +1,7 @@
 //! The addresses that a client knows, and which of them it tries next.
 
 use std::collections::BTreeSet;
+use std::iter::successors;
 use std::time::Duration;
 
 use super::backoff::Backoff;
@@ -8,6 +9,12 @@ use super::{Config, Learning};
 
 /// The client stops learning addresses once it knows this many.
 const MAX_ENDPOINTS: usize = 64;
+
+/// How long an address that has never answered may open alone, the first time.
+const HEAD_START: Duration = Duration::from_millis(100);
+
+/// The most attempts at a given address in one race.
+const MOST_ATTEMPTS: usize = 8;
 
 /// Where to connect next, and when.
 #[derive(Debug)]
@@ -26,6 +33,10 @@ pub(super) struct Route {
     tried: Vec<String>,
     /// The redirects followed without a pause since the last success.
     followed: Vec<String>,
+    /// The learned addresses at which a connection has opened.
+    answered: BTreeSet<String>,
+    /// How many times an address that has never answered was tried in this search for a node.
+    guesses: u32,
     backoff: Backoff,
 }
 
@@ -40,6 +51,8 @@ impl Route {
             hint: None,
             tried: vec![],
             followed: vec![],
+            answered: BTreeSet::new(),
+            guesses: 0,
             backoff: Backoff::new(config.seed),
         }
     }
@@ -58,6 +71,42 @@ impl Route {
             self.endpoints.truncate(self.given);
         }
         members.for_each(|address| self.learn(address));
+    }
+
+    /// Notes that a connection to `address` has opened.
+    pub(super) fn answered(&mut self, address: &str) {
+        self.answered.retain(|known| self.endpoints.contains(known));
+        self.answered.insert(address.to_owned());
+    }
+
+    /// Notes that a node has served the client, which ends the search for one.
+    pub(super) fn end_search(&mut self) {
+        self.guesses = 0;
+    }
+
+    /// When to dial each given address while `preferred` is opening, from `earliest` on.
+    ///
+    /// An address that has never answered may be behind a firewall, with only a load balancer in front
+    /// of it. So the given addresses keep their usual pace. Its head start grows with each attempt,
+    /// because it may instead be far away, while a near node answers and cannot serve.
+    pub(super) fn attempts_beside(
+        &mut self,
+        preferred: &str,
+        earliest: Duration,
+        config: &Config,
+    ) -> Vec<(String, Duration)> {
+        let given = self.endpoints.get(..self.given).unwrap_or_default();
+        if given.iter().chain(&self.answered).any(|address| address == preferred) {
+            return Vec::new();
+        }
+        self.guesses = self.guesses.saturating_add(1);
+        let first = earliest.max(HEAD_START.saturating_mul(self.guesses));
+        let longest = config.backoff_max.max(HEAD_START);
+        let next =
+            |(at, pause): &(Duration, Duration)| Some((*at + *pause, longest.min(2 * *pause)));
+        let times = successors(Some((first, HEAD_START)), next).map(|(at, _)| at);
+        let times = times.take_while(|at| *at < config.silence).take(MOST_ATTEMPTS);
+        times.flat_map(|at| given.iter().map(move |address| (address.clone(), at))).collect()
     }
 
     pub(super) fn endpoints(&self) -> &[String] {

@@ -324,9 +324,9 @@ async fn an_election_reports_its_leader_and_the_next_candidate_takes_over() {
     let client = cluster.client().await;
     let election = client.election("scheduler").ttl(LONG);
     let mut leaders = election.leaders();
-    assert_eq!(leaders.next().await, None);
+    assert_eq!(leaders.changed().await, Ok(None));
     let ann = election.campaign("ann").await.unwrap();
-    assert_eq!(leaders.next().await.unwrap().value, "ann");
+    assert_eq!(leaders.changed().await.unwrap().unwrap().value, "ann");
     let other = election.clone();
     let bob = tokio::spawn(async move { other.campaign("bob").await.unwrap() });
     // To the election, a pause of the Raft leader is an outage shorter than the lease.
@@ -338,7 +338,7 @@ async fn an_election_reports_its_leader_and_the_next_candidate_takes_over() {
     ann.release().await.unwrap();
     let bob = bob.await.unwrap();
     let told = wait_for("bob", TIMEOUT, async || {
-        leaders.next().await.filter(|leader| leader.value == "bob")
+        leaders.changed().await.unwrap().filter(|leader| leader.value == "bob")
     });
     assert_eq!(told.await.fence, bob.fence());
     assert_eq!(election.leader().await.unwrap().unwrap().value, "bob");

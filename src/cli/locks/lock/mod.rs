@@ -83,12 +83,12 @@ pub async fn elect(common: &Common, args: &ElectArgs) -> Result<(), Failed> {
 /// Runs `quorate observe`.
 ///
 /// # Errors
-/// If standard output cannot be written.
+/// If the election may not be read, or standard output cannot be written.
 pub async fn observe(common: &Common, name: &str) -> Result<(), Failed> {
     let client = builder(common)?.sessionless(true).connect().await?;
     let mut leaders = client.election(name).leaders();
     while is_read() {
-        match leaders.next().await {
+        match leaders.changed().await? {
             Some(leader) if common.json() => {
                 let mut map = Map::new();
                 map.insert("fence".to_owned(), leader.fence.into());

@@ -11,11 +11,13 @@ use crate::wire::client::{
     encode_result,
 };
 
+mod balancers;
 mod cluster_check;
 mod deadlines;
 mod distance;
 mod failover;
 mod given_up;
+mod lapses;
 mod operators;
 mod promises;
 mod renewals;

@@ -21,8 +21,8 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 
-use super::Config;
 use super::route::Route;
+use super::{Config, Dial};
 use crate::types::Moment;
 use crate::wire::client::{
     Begin, ErrorCode, Events, Failure, Hello, NO_RESUMING, Op, RawReply, Replies, Success, WatchOp,
@@ -190,8 +190,21 @@ impl Watcher {
         }
     }
 
-    /// Like [`Self::connected`], for a connection that took `opening`. A slow link gets more time.
-    pub fn connected_after(&mut self, now: Moment, opening: Duration) {
+    /// The race for the latest [`WatcherAction::Connect`], for a driver that can run one.
+    pub fn race(&mut self) -> Dial {
+        let address = self.address.clone();
+        // A watch that a node has refused must reach each of the others.
+        if self.watches.values().any(|followed| !followed.refusals.by.is_empty()) {
+            return Dial::race(address, &[]);
+        }
+        Dial { others: self.route.attempts_beside(&address, Duration::ZERO, &self.config), address }
+    }
+
+    /// Like [`Self::connected`], for the winner of a race, which took `opening`. A slow link gets more
+    /// time.
+    pub fn connected_after(&mut self, now: Moment, address: &str, opening: Duration) {
+        address.clone_into(&mut self.address);
+        self.route.answered(address);
         self.silence = self.config.silence.max(ROUND_TRIPS * opening);
         self.connected(now);
     }
@@ -214,6 +227,9 @@ impl Watcher {
     /// Reports that the connection was lost or could not be opened.
     pub fn disconnected(&mut self, now: Moment) {
         self.now = self.now.max(now);
+        if self.line == LinkState::Open {
+            self.route.end_search();
+        }
         self.lose();
     }
 
