@@ -13,10 +13,12 @@
 """
 
 from .client import Client, Connecting, Consistency, connect
+from .composed import Spent
 from .election import Candidate, Election, Leaders
 from .errors import Compacted, Lost, NotExecuted, QuorateError, Unknown
 from .lease import Lease
 from .lock import Lock
+from .registration import Registration
 from .session import State
 from .streams import Follow, Watch
 from .txn import Committed, Txn
@@ -46,6 +48,8 @@ __all__ = [
     "Queue",
     "Queued",
     "QuorateError",
+    "Registration",
+    "Spent",
     "State",
     "Txn",
     "Unknown",

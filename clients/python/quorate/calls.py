@@ -20,7 +20,7 @@ from .deadlines import Deadlines
 from .doubts import Doubts
 from .errors import NotExecuted, Unknown, failed, outcome
 from .room import Room
-from .wire import Arguments, Result, key_in, pack, request
+from .wire import Arguments, Composed, Result, key_in, pack, request
 
 READS = frozenset(
     {
@@ -115,12 +115,13 @@ class Call:
     """It was open when a connection ended."""
     stale: Staleness | None = None
     sent_at: float = 0.0
+    stands_for: tuple[str, bytes] | None = None
+    """The operation and the key of a `Composed` transaction."""
 
     def unknown(self, number: int, reason: str) -> Unknown:
         """Return the error for an unknown outcome. It names only a session that can resolve it."""
         unknown = Unknown(0 if self.name in OPERATOR_COMMANDS else self.session, number, reason)
-        unknown.operation = self.name
-        unknown.key = key_in(self.encoded)
+        unknown.operation, unknown.key = self.stands_for or (self.name, key_in(self.encoded))
         return unknown
 
 
@@ -129,6 +130,8 @@ def new_call(name: str, arguments: Arguments, answer: Answer, deadline: float) -
     if not deadline > 0:
         raise ValueError(f"a deadline must be more than 0 seconds, not {deadline}")
     call = Call(name, pack({name: arguments}), answer, float(deadline), name not in READS)
+    if isinstance(arguments, Composed):
+        call.stands_for = (arguments.operation, arguments.key)
     if not call.is_write and arguments and arguments.get("consistency") == "stale":
         call.stale = Staleness(bool(arguments.get("revision")))
     return call

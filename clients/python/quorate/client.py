@@ -17,6 +17,7 @@ from typing import Any, Literal, NoReturn, TypeAlias
 from . import listing
 from .calls import Then
 from .clock import Duration, as_seconds
+from .composed import Spent, expiring_increment, payment, result_of
 from .dropping import Lifetime, disconnect_soon
 from .election import Election
 from .errors import NotExecuted, QuorateError, Unknown, failed
@@ -24,7 +25,9 @@ from .home import Home
 from .lease import Lease, checked_ttl_ms
 from .line import Line
 from .lock import Lock
+from .registration import Registration
 from .renewal import Renewals
+from .retries import Retries
 from .route import Route
 from .secret import TokenSource
 from .session import Session, State
@@ -231,9 +234,22 @@ class Client:
             (await self.call("append", {"key": as_bytes(key), "value": as_value(value)}))["length"]
         )
 
-    async def increment(self, key: Data, by: int = 1) -> int:
-        """Add to a decimal number. Return the sum."""
-        return int((await self.call("increment", {"key": as_bytes(key), "by": by}))["number"])
+    async def increment(self, key: Data, by: int = 1, *, ttl: Duration | None = None) -> int:
+        """Add to a decimal number. Return the sum. A key that this creates ends after `ttl`."""
+        if ttl is None:
+            return int((await self.call("increment", {"key": as_bytes(key), "by": by}))["number"])
+        arguments = expiring_increment(as_bytes(key), by)
+        put = arguments["success"][0]["put"]
+        done = await self._call_with_ttl("transaction", arguments, put, ttl)
+        return int(result_of("increment", done)["number"])
+
+    async def spend(self, key: Data, amount: int, txn: Txn | None = None) -> Spent:
+        """Subtract from a decimal balance and execute `txn`, in one request.
+
+        Nothing is paid if the balance is too low or missing, or if a condition of `txn` fails.
+        """
+        done = await self.call("transaction", payment(as_bytes(key), amount, txn or Txn()))
+        return Spent(**result_of("spend", done))
 
     async def delete(self, key: Data) -> bool:
         """Remove a key. Return whether it existed."""
@@ -341,7 +357,7 @@ class Client:
             return None
         if "error" in answer["reply"]:
             raise failed(answer["reply"]["error"])
-        return dict(answer["reply"]["ok"])
+        return result_of(unknown.operation, answer["reply"]["ok"])
 
     # -- Watches, leases and locks
 
@@ -406,9 +422,31 @@ class Client:
         """Return an election. `ttl` is how many seconds others wait for a leader that died."""
         return Election(self, name, ttl)
 
-    def queue(self, name: Name, *, ttl: Duration = 10) -> Queue:
-        """Return a work queue. The item of a worker that died returns after `ttl` seconds."""
-        return Queue(self, name, ttl)
+    def queue(
+        self,
+        name: Name,
+        *,
+        ttl: Duration = 10,
+        retry_delay: Duration = 0,
+        max_attempts: int | None = None,
+        dead: Name | None = None,
+    ) -> Queue:
+        """Return a work queue. The item of a worker that died returns after `ttl` seconds.
+
+        An item that is given back waits for `retry_delay` seconds. After `max_attempts` it moves
+        to the queue `dead`, which by default is `NAME/dead`.
+        """
+        return Queue(self, name, ttl, Retries.of(name, retry_delay, max_attempts, dead))
+
+    def register(
+        self, key: Data, value: Value, *, ttl: Duration = 10, wait: Duration | None = None
+    ) -> Registration:
+        """Return a key that exists during a block, for `async with db.register(key, value)`.
+
+        `ttl` is how many seconds it outlives a program that died.
+        `wait` limits the seconds for writing it first, until `TimeoutError`.
+        """
+        return Registration(self, as_bytes(key), as_value(value), ttl, wait)
 
     # -- The cluster
 

@@ -63,7 +63,7 @@ class Unknown(QuorateError):  # noqa: N818
         self.session = session
         self.id = id
         self.operation: str | None = None
-        """The name of the write in the protocol, such as `put` or `transaction`."""
+        """The name of the write in the protocol, such as `put` or `transaction`, or `spend`."""
         self.key: bytes | None = None
         """The key of the write, if it names exactly one."""
 

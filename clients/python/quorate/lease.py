@@ -45,6 +45,7 @@ class Lease:
         self._held_until = 0.0
         self._ended = asyncio.Event()
         self._renewal: asyncio.Task[None] | None = None
+        self._revoking: asyncio.Task[None] | None = None
         self._was_emptied = False
         """Revoking it showed that it had no keys left, although its time had not run out."""
         self._is_plain = is_plain
@@ -79,7 +80,7 @@ class Lease:
 
     async def release(self) -> None:
         """End the lease and remove its keys."""
-        await self._release(min(self.ttl, RELEASE_SECONDS))
+        await self._release(RELEASE_SECONDS)
 
     async def during(self, work: Coroutine[Any, Any, T]) -> T:
         """Run `work`. If the lease is lost before it is done, cancel it and raise `Lost`."""
@@ -199,7 +200,7 @@ class Lease:
         if resources.closing:
             return
         if await poll(lambda: not resources.is_in_use(self), CLEANUP_SECONDS / 2):
-            await self._release(0)
+            self._begin_release()
 
     async def _wait_for_expiry(self) -> None:
         while not self._has_expired:
@@ -214,7 +215,17 @@ class Lease:
                 sent_at = await self._client._renewals.renew(number, self.ttl)
 
     async def _release(self, wait_seconds: float) -> None:
-        # The revocation gets its own task before any `await`, so cancellation cannot stop it.
+        if not self._is_released:
+            self._begin_release()
+            if wait_seconds:
+                await self._revoked(wait_seconds)
+
+    async def _revoked(self, wait_seconds: float = RELEASE_SECONDS) -> None:
+        if self._revoking:
+            await asyncio.wait({self._revoking}, timeout=min(self.ttl, wait_seconds))
+
+    def _begin_release(self) -> None:
+        """Revoke it in a task of its own, which the caller's cancellation cannot stop."""
         if self._renewal is None:
             return
         if self._has_expired:
@@ -226,9 +237,7 @@ class Lease:
         resources = self._client._resources
         resources.open.discard(self)
         resources.users.pop(self, None)
-        revoking = resources.spawn(self._revoke(self.number), REVOKING)
-        if wait_seconds:
-            await asyncio.wait({revoking}, timeout=wait_seconds)
+        self._revoking = resources.spawn(self._revoke(self.number), REVOKING)
 
     async def _revoke(self, number: int) -> None:
         """Keep trying through an outage, because the lease does not expire during one."""

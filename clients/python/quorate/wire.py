@@ -28,6 +28,15 @@ _idle_packers: list[Any] = []
 """A packer costs more to make than to use. Each is taken out while a thread uses it."""
 
 
+class Composed(dict[str, Any]):
+    """The arguments of a transaction that stands for another operation on one key."""
+
+    def __init__(self, operation: str, key: bytes, arguments: Arguments) -> None:
+        super().__init__(arguments)
+        self.operation = operation
+        self.key = key
+
+
 class ProtocolError(Exception):
     """The other side does not speak the protocol. Its bytes may echo a token, so none is shown."""
 

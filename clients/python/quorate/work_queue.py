@@ -2,6 +2,8 @@
 
 `queue/NAME` counts the items, and each item is the key `queue/NAME/NUMBER`.
 A worker claims an item with the key `queue/NAME/NUMBER/taker`, which ends with its lease.
+Each claim appends nothing to the item, so that its version counts the attempts.
+A delay is a taker on a lease that nobody renews.
 """
 
 from __future__ import annotations
@@ -9,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import copy
+import itertools
 import os
 import re
 from collections.abc import AsyncGenerator
@@ -16,21 +19,22 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, overload
 
 from .clock import Duration, WaitTimeoutError, as_limit, now, timeout
-from .errors import Compacted, Lost, NotExecuted, Unknown, closed
+from .errors import Compacted, NotExecuted, Unknown, closed
+from .item import DELAYED, NUMBER_DIGITS, TAKER
+from .item import Item as Item
 from .lease import Lease, checked_ttl_ms
-from .line import not_held, run_guarded
 from .listing import after_page
 from .lock import LEAVE_SECONDS, MIN_ASK_SECONDS
+from .retries import Retries, checked_delay
 from .route import MAX_PAUSE_SECONDS, Backoff
+from .transport import log
 from .txn import Committed, Txn
 from .watch import Change
-from .wire import Entry, Name, Result, Value, as_name, as_value
+from .wire import Arguments, Entry, Name, Result, Value, as_name, as_value
 
 if TYPE_CHECKING:
     from .client import Client
 
-NUMBER_DIGITS = 19
-TAKER = b"/taker"
 FIRST_PAGE_ENTRIES = 64
 """A free item is usually near the front, so a long queue is not read far."""
 
@@ -43,76 +47,6 @@ class Queued(Committed):
     """The item's number, or `None` if a condition did not hold."""
 
 
-class Item:
-    """An item that this program has taken. `async with` gives it back unless it is acknowledged."""
-
-    def __init__(self, client: Client, entry: Entry, lease: Lease, fence: int) -> None:
-        self._client = client
-        self._entry = entry
-        self._lease = lease
-        self._fence = fence
-        lease._subject = entry.key.decode()
-
-    @property
-    def number(self) -> int:
-        """The number that `Queue.put` returned."""
-        return int(self._entry.key[-NUMBER_DIGITS:])
-
-    @property
-    def value(self) -> bytes:
-        """The value."""
-        return self._entry.value
-
-    @property
-    def text(self) -> str:
-        """The value as text."""
-        return self._entry.text
-
-    def json(self) -> Any:
-        """Parse the value as JSON."""
-        return self._entry.json()
-
-    @property
-    def lease(self) -> Lease:
-        """The lease of the claim. Once it is lost, another worker may have the item."""
-        return self._lease
-
-    async def acknowledge(self, txn: Txn | None = None) -> Committed:
-        """Remove the item and execute `txn`, atomically. Raise `Lost` if the claim is gone.
-
-        The item is removed even if the conditions of `txn` do not hold. The claim always ends.
-        """
-        try:
-            return await self._remove(self._client, txn)
-        finally:
-            # Do not wait for the release: a cancellation during that wait would hide the outcome.
-            await self._lease._release(0)
-
-    async def give_back(self) -> None:
-        """Return the item to its place in the queue, unless it was acknowledged."""
-        await self._lease.release()
-
-    async def __aenter__(self) -> Item:
-        self._lease._used_by(asyncio.current_task(), has_block=True)
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        await self.give_back()
-
-    async def _remove(self, client: Client, txn: Txn | None) -> Committed:
-        key = self._entry.key
-        guard = Txn().if_created_at(key + TAKER, self._fence).delete(key).delete(key + TAKER)
-        if self._lease._has_expired:
-            raise not_held(key.decode())
-        try:
-            done = await run_guarded(client, guard, txn or Txn(), key.decode())
-        except Lost:
-            self._lease._report_loss()
-            raise
-        self._lease._subject = ""
-        return done
-
-
 class Queue:
     """A queue with a name. One worker at a time has an item, which stays until it is acknowledged.
 
@@ -120,42 +54,57 @@ class Queue:
     ...     await mail.acknowledge(Txn().increment("sent"))
     """
 
-    def __init__(self, client: Client, name: Name, ttl: Duration) -> None:
+    def __init__(self, client: Client, name: Name, ttl: Duration, retries: Retries) -> None:
         checked_ttl_ms(ttl)
         self._client = client
         self._ttl = ttl
+        self._retries = retries
         self._name = f"queue/{as_name(name)}"
         self._prefix = f"{self._name}/".encode()
-        self._keys = {"prefix": self._prefix, "keys_only": True}
-        # Other keys with this prefix belong to queues with longer names.
+        # Only keys that go on with a digit, which leaves out the default queue of failed items.
+        self._range = {"start": self._prefix + b"0", "end": self._prefix + b":"}
+        self._keys = {**self._range, "keys_only": True}
+        # Other keys in this range belong to queues with longer names.
         item = re.escape(self._prefix) + b"[0-9]{%d}" % NUMBER_DIGITS
         self._is_item = re.compile(item).fullmatch
         self._is_taker = re.compile(item + TAKER).fullmatch
 
     @overload
-    async def put(self, value: Value, txn: None = None) -> int: ...
+    async def put(self, value: Value, txn: None = None, *, delay: Duration = 0) -> int: ...
 
     @overload
-    async def put(self, value: Value, txn: Txn) -> Queued: ...
+    async def put(self, value: Value, txn: Txn, *, delay: Duration = 0) -> Queued: ...
 
-    async def put(self, value: Value, txn: Txn | None = None) -> int | Queued:
+    async def put(
+        self, value: Value, txn: Txn | None = None, *, delay: Duration = 0
+    ) -> int | Queued:
         """Add an item and return its number. After `Unknown`, `resolve` says if it was added.
 
         With `txn`, the item is added atomically with its operations, and only if its conditions
-        hold. The result is then a `Queued`.
+        hold. The result is then a `Queued`. No worker gets the item for `delay` seconds.
         """
         value = as_value(value)
-        if txn is None:
-            number = await self._next_number()
+        seconds = checked_delay(delay)
+        both = copy.deepcopy((txn or Txn()).arguments)
+        number = await self._next_number()
+        if txn is None and not seconds:
             await self._client.put(self._key_of(number), value)
             return number
-        both = copy.deepcopy(txn.arguments)
-        number = await self._next_number()
-        both["success"].append({"put": {"key": self._key_of(number), "value": value}})
-        done = await self._client.call("transaction", both)
+        given = len(both["success"])
+        done = await self._put_in(both, self._key_of(number), value, seconds)
+        if txn is None:
+            return number
         if not done["succeeded"]:
             return Queued(False, done["revision"], done["results"], None)
-        return Queued(True, done["revision"], done["results"][:-1], number)
+        return Queued(True, done["revision"], done["results"][:given], number)
+
+    async def _put_in(self, txn: Arguments, key: bytes, value: bytes, delay: float) -> Result:
+        txn["success"].append({"put": {"key": key, "value": value}})
+        if not delay:
+            return await self._client.call("transaction", txn)
+        taker = {"key": key + TAKER, "value": DELAYED}
+        txn["success"].append({"put": taker})
+        return await self._client._call_with_ttl("transaction", txn, taker, delay)
 
     async def take(self, *, wait: Duration | None = None) -> Item:
         """Wait for the first free item, even through an outage.
@@ -180,10 +129,12 @@ class Queue:
         return await self._take_first_free(await self._first_page())
 
     async def count(self) -> tuple[int, int]:
-        """Return how many items there are, and how many of them are taken."""
+        """Return how many items there are, and how many of them are taken or delayed."""
         items = 0
         taken = 0
-        async for entry in self._client.scan(self._prefix, keys_only=True):
+        async for entry in self._client.scan(
+            start=self._range["start"], end=self._range["end"], keys_only=True
+        ):
             items += bool(self._is_item(entry.key))
             taken += bool(self._is_taker(entry.key))
         return items, taken
@@ -234,7 +185,7 @@ class Queue:
 
     async def _wait_for_item(self, revision: int) -> None:
         try:
-            with self._client._watcher({"prefix": self._prefix}, revision + 1) as watcher:
+            with self._client._watcher(self._range, revision + 1) as watcher:
                 while not self._frees_item(await watcher.take_all()):
                     pass
         except NotExecuted as error:
@@ -244,28 +195,32 @@ class Queue:
             await asyncio.sleep(MAX_PAUSE_SECONDS)
 
     def _frees_item(self, changes: list[Change]) -> bool:
-        if any(change.kind == "put" and self._is_item(change.key) for change in changes):
-            return True
-        deleted = {change.key for change in changes if change.kind == "delete"}
-        return any(
+        revisions = itertools.groupby(changes, lambda change: change.revision)
+        return any(self._revision_frees_item(list(revision)) for _, revision in revisions)
+
+    def _revision_frees_item(self, changes: list[Change]) -> bool:
+        put = {change.key for change in changes if change.kind == "put"}
+        deleted = {change.key for change in changes if change.kind == "delete"} - put
+        return any(self._is_item(key) and key + TAKER not in put for key in put) or any(
             self._is_taker(key) and key.removesuffix(TAKER) not in deleted for key in deleted
         )
 
     async def _first_page(self) -> Result:
         return await self._client.call("range", {**self._keys, "limit": FIRST_PAGE_ENTRIES})
 
-    async def _free_items(self, page: Result) -> AsyncGenerator[bytes, None]:
-        """Yield the items that look free. Only a claim can tell for certain."""
+    async def _free_items(self, page: Result) -> AsyncGenerator[tuple[bytes, int], None]:
+        """Yield the key and version of each item that looks free. Only a claim is certain."""
         while True:
             rows = {row["key"]: row for row in page["entries"]}
             for key, row in rows.items():
                 if self._is_item(key) and key + TAKER not in rows:
-                    yield key
+                    yield key, row["version"]
                 elif self._is_taker(key) and not row.get("lease"):
                     # Older nodes accepted claims without a lease, which would never end.
                     remove = Txn().if_unchanged(key, row["mod_revision"]).delete(key)
                     await self._prepare("transaction", remove.arguments)
-                    yield key.removesuffix(TAKER)
+                    item = key.removesuffix(TAKER)
+                    yield item, rows.get(item, {}).get("version", 1)
             if not page["more"]:
                 return
             page = await self._client.call("range", after_page(page, self._keys))
@@ -273,18 +228,34 @@ class Queue:
     async def _take_first_free(self, page: Result) -> Item | None:
         lease = Lease(self._client, self._ttl, is_plain=False)
         try:
-            async with contextlib.aclosing(self._free_items(page)) as keys:
-                async for key in keys:
-                    if item := await self._claim(key, lease):
+            async with contextlib.aclosing(self._free_items(page)) as items:
+                async for key, version in items:
+                    if self._retries.are_used_up(version):
+                        await self._move_to_dead(key)
+                    elif item := await self._claim(key, lease):
                         return item
         except (Exception, asyncio.CancelledError, KeyboardInterrupt, SystemExit):
             await lease._release(LEAVE_SECONDS)
             raise
-        await lease._release(0)
+        lease._begin_release()
         return None
 
+    async def _move_to_dead(self, key: bytes) -> None:
+        entry = await self._client.get(key)
+        if entry is None or not self._retries.are_used_up(entry.version):
+            return
+        dead = self._client.queue(self._retries.dead)
+        dead_key = dead._key_of(await dead._next_number())
+        move = Txn().if_unchanged(key, entry.mod_revision).if_absent(key + TAKER)
+        move.delete(key).put(dead_key, entry.value)
+        if (await self._prepare("transaction", move.arguments))["succeeded"]:
+            message = "%s has failed %d times, and was moved to %s"
+            log.warning(message, key.decode(), entry.version - 1, dead_key.decode())
+
     async def _claim(self, key: bytes, lease: Lease) -> Item | None:
-        claim = Txn().if_present(key).if_absent(key + TAKER).get(key)
+        claim = Txn().if_present(key).if_absent(key + TAKER).append(key, b"").get(key)
+        if most := self._retries.max_attempts:
+            claim._if(key, "version", "<", most + 1)
         expired = NotExecuted("timeout", "the lease ended while an item was being claimed")
         try:
             if not lease.number:
@@ -301,4 +272,6 @@ class Queue:
             raise expired
         if not done["succeeded"]:
             return None
-        return Item(self._client, Entry.of(done["results"][0]["entry"]), lease, done["revision"])
+        entry = Entry.of(done["results"][1]["entry"])
+        retry_delay = 0 if self._retries.are_used_up(entry.version) else self._retries.delay
+        return Item(self._client, entry, lease, done["revision"], retry_delay)

@@ -45,6 +45,8 @@ class Driver:
         self.leaders = None
         self.item = None
         self.copy = None
+        self.registration = None
+        self.options = {}
         self.reconnect_log = Log(logging.INFO, "reconnecting")
         self.warning_log = Log(logging.WARNING)
 
@@ -112,10 +114,25 @@ class Driver:
         )
         return (await self.db.transaction(txn)).succeeded
 
-    async def increment_within(self, key, deadline, cancels):
+    async def increment_within(self, key, deadline, cancels, kind=None, account=None):
+        async def write(db):
+            if kind == "spend":
+                return int(bool(await db.spend(account, 1, quorate.Txn().increment(key))))
+            return await db.increment(key, ttl=3_600 if kind == "expiring" else None)
+
         if cancels:
-            return await asyncio.wait_for(self.increment(key), deadline / 1_000)
-        return str(await self.db.within(deadline / 1_000).increment(key))
+            return str(await asyncio.wait_for(write(self.db), deadline / 1_000))
+        return str(await write(self.db.within(deadline / 1_000)))
+
+    async def increment_for(self, key, ttl):
+        return str(await self.db.increment(key, ttl=ttl / 1_000))
+
+    async def spend(self, key, amount, target, receipt=None):
+        txn = quorate.Txn().increment(target, amount)
+        if receipt:
+            txn.if_absent(receipt).put(receipt, "")
+        spent = await self.db.spend(key, amount, txn)
+        return "paid" if spent else "short" if spent.is_short else "condition failed"
 
     async def burst(self, key, count):
         return await asyncio.gather(*[self.db.increment(key) for _ in range(count)])
@@ -136,9 +153,10 @@ class Driver:
         await asyncio.gather(*writes)
 
     async def resolve(self):
-        return (
-            "not executed" if await self.resolve_with_retries(self.unknown) is None else "executed"
-        )
+        done = await self.resolve_with_retries(self.unknown)
+        if done is None:
+            return "not executed"
+        return "executed" if done.get("succeeded", True) else "not paid"
 
     async def watch(self, prefix, from_revision=0):
         self.changes = self.db.watch(prefix=prefix, from_revision=from_revision)
@@ -266,26 +284,49 @@ class Driver:
     async def unobserve(self):
         await self.leaders.aclose()
 
-    async def enqueue(self, name, value):
-        return await self.db.queue(name).put(value)
+    def queue(self, name):
+        return self.db.queue(name, **self.options)
+
+    async def queue_options(self, options):
+        self.options = {**options, "retry_delay": options.get("retry_delay", 0) / 1_000}
+
+    async def enqueue(self, name, value, delay=0):
+        return await self.queue(name).put(value, delay=delay / 1_000)
 
     async def take(self, name):
-        self.item = await self.db.queue(name).take()
+        self.item = await self.queue(name).take()
         return self.item.text
 
     async def try_take(self, name):
-        item = await self.db.queue(name).try_take()
+        item = await self.queue(name).try_take()
         self.item = item or self.item
         return item and item.text
 
     async def queue_count(self, name):
-        return await self.db.queue(name).count()
+        return await self.queue(name).count()
 
     async def acknowledge(self, key=None):
         await self.item.acknowledge(key and quorate.Txn().increment(key))
 
-    async def give_back(self):
-        await self.item.give_back()
+    async def give_back(self, delay=None):
+        await self.item.give_back(delay and delay / 1_000)
+
+    async def attempts(self):
+        return self.item.attempts
+
+    async def fail(self):
+        with contextlib.suppress(ValueError):
+            async with self.item:
+                raise ValueError
+
+    async def register(self, key, value, ttl):
+        self.registration = await self.db.register(key, value, ttl=ttl / 1_000).__aenter__()
+
+    async def unregister(self):
+        await self.registration.__aexit__(None, None, None)
+
+    async def end_lease_of(self, key):
+        await self.db.call("lease_revoke", {"lease": (await self.db.get(key)).lease})
 
     async def view(self, prefix):
         self.copy = self.db.view(prefix)

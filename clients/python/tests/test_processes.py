@@ -223,9 +223,11 @@ def test_a_child_forked_in_an_outage_serves_its_parents_view_with_its_age():
 
 HOLDERS = {
     "blocking": "db.lock('left', ttl=600).acquire()",
+    "registration": "db.register('lock/left/a', '', ttl=600).ready()",
     "asyncio": """
         async def main():
             db = await quorate.connect(sys.argv[1])
+            await db.register("lock/left/a", "", ttl=600).ready()
             await db.lock("left", ttl=600).acquire()
         asyncio.run(main())
     """,

@@ -10,6 +10,7 @@ Threads may share a client. Its connection runs on a background thread.
 After a fork, the child opens its own connection at its first call.
 """
 
+from ..composed import Spent
 from ..errors import Lost, NotExecuted, Unknown
 from ..txn import Committed, Txn
 from ..watch import Change
@@ -17,6 +18,7 @@ from ..wire import Entry
 from ..work_queue import Queued
 from .client import Client, connect
 from .locks import Election, Lease, Lock
+from .registration import Registration
 from .streams import Follow, Leaders, View, Watch
 from .work_queue import Item, Queue
 
@@ -35,6 +37,8 @@ __all__ = [
     "NotExecuted",
     "Queue",
     "Queued",
+    "Registration",
+    "Spent",
     "Txn",
     "Unknown",
     "View",

@@ -12,14 +12,17 @@ from .. import client as asynchronous
 from ..background import Background, PerProcess, Undo, drop_soon
 from ..client import Consistency
 from ..clock import Duration, as_limit, as_seconds
+from ..composed import Spent
 from ..dropping import Lifetime
 from ..errors import Unknown
+from ..retries import Retries
 from ..session import State
 from ..transport import FileName
 from ..txn import Committed, Txn
 from ..wire import Data, Entry, Name, Value, as_bytes, as_name, as_value
 from .direct import DirectClient, complete, iterate
 from .locks import Election, Lease, Lock
+from .registration import Registration
 from .streams import Follow, View, Watch
 from .work_queue import Queue
 
@@ -99,9 +102,13 @@ class Client:
         """Add bytes at the end of a value. Return its new length."""
         return complete(self._direct.append(key, value))
 
-    def increment(self, key: Data, by: int = 1) -> int:
-        """Add to a decimal number. Return the sum."""
-        return complete(self._direct.increment(key, by))
+    def increment(self, key: Data, by: int = 1, *, ttl: Duration | None = None) -> int:
+        """Add to a decimal number. Return the sum. A key that this creates ends after `ttl`."""
+        return complete(self._direct.increment(key, by, ttl=ttl))
+
+    def spend(self, key: Data, amount: int, txn: Txn | None = None) -> Spent:
+        """Subtract from a balance that suffices, and execute `txn`. See `quorate.Client.spend`."""
+        return complete(self._direct.spend(key, amount, txn))
 
     def delete(self, key: Data) -> bool:
         """Remove a key. Return whether it existed."""
@@ -211,9 +218,23 @@ class Client:
         """Return an election. `ttl` is how many seconds others wait for a leader that died."""
         return Election(self, lambda: self._client.election(name, ttl=ttl))
 
-    def queue(self, name: Name, *, ttl: Duration = 10) -> Queue:
-        """Return a work queue. The item of a worker that died returns after `ttl` seconds."""
-        return Queue(self, name, ttl)
+    def queue(
+        self,
+        name: Name,
+        *,
+        ttl: Duration = 10,
+        retry_delay: Duration = 0,
+        max_attempts: int | None = None,
+        dead: Name | None = None,
+    ) -> Queue:
+        """Return a work queue. See `quorate.Client.queue`."""
+        return Queue(self, name, ttl, Retries.of(name, retry_delay, max_attempts, dead))
+
+    def register(
+        self, key: Data, value: Value, *, ttl: Duration = 10, wait: Duration | None = None
+    ) -> Registration:
+        """Return a key that exists during a block. See `quorate.Client.register`."""
+        return Registration(self, lambda: self._client.register(key, value, ttl=ttl, wait=wait))
 
     def members(self) -> list[dict[str, Any]]:
         """List the members: `id`, `peer`, `client` and `role`."""

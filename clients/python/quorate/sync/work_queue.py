@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
 import threading
 from typing import TYPE_CHECKING, Any, overload
 
 from .. import work_queue
 from ..background import PerProcess
 from ..clock import Duration
-from ..errors import Lost
+from ..errors import Lost, NotExecuted
+from ..retries import Retries
 from ..txn import Committed, Txn
 from ..wire import Name, Value
 from ..work_queue import Queued
@@ -32,6 +34,11 @@ class Item:
     def number(self) -> int:
         """The number that `Queue.put` returned."""
         return self._item.number
+
+    @property
+    def attempts(self) -> int:
+        """How many times it was taken, including this time."""
+        return self._item.attempts
 
     @property
     def value(self) -> bytes:
@@ -61,9 +68,12 @@ class Item:
         finally:
             self._background.clean_up(self._item.give_back(), 0)
 
-    def give_back(self) -> None:
-        """Return the item to its place in the queue, unless it was acknowledged."""
-        self._lease.release()
+    def give_back(self, delay: Duration | None = None) -> None:
+        """Return the item to its place in the queue. See `quorate.Item.give_back`."""
+        if not self._background.is_inherited:
+            # A client that was closed has given it back already.
+            with contextlib.suppress(NotExecuted):
+                self._client._run(self._item.give_back(delay))
 
     def __enter__(self) -> Item:
         self._item.lease._used_by(threading.current_thread(), has_block=True)
@@ -76,21 +86,23 @@ class Item:
 class Queue:
     """A work queue. Threads and forked children may share it. See `quorate.Queue`."""
 
-    def __init__(self, client: Client, name: Name, ttl: Duration) -> None:
+    def __init__(self, client: Client, name: Name, ttl: Duration, retries: Retries) -> None:
         self._client = client
-        self._queues = PerProcess(lambda: client._client.queue(name, ttl=ttl))
-        self._directs = PerProcess(lambda: client._direct.queue(name, ttl=ttl))
+        self._queues = PerProcess(lambda: work_queue.Queue(client._client, name, ttl, retries))
+        self._directs = PerProcess(lambda: work_queue.Queue(client._direct, name, ttl, retries))
 
     @overload
-    def put(self, value: Value, txn: None = None) -> int: ...
+    def put(self, value: Value, txn: None = None, *, delay: Duration = 0) -> int: ...
 
     @overload
-    def put(self, value: Value, txn: Txn) -> Queued: ...
+    def put(self, value: Value, txn: Txn, *, delay: Duration = 0) -> Queued: ...
 
-    def put(self, value: Value, txn: Txn | None = None) -> int | Queued:
+    def put(self, value: Value, txn: Txn | None = None, *, delay: Duration = 0) -> int | Queued:
         """Add an item, alone or as a part of `txn`. See `quorate.Queue.put`."""
         queue = self._directs.get()
-        return complete(queue.put(value)) if txn is None else complete(queue.put(value, txn))
+        if txn is None:
+            return complete(queue.put(value, delay=delay))
+        return complete(queue.put(value, txn, delay=delay))
 
     def take(self, *, wait: Duration | None = None) -> Item:
         """Wait for the first free item. `wait` limits the seconds until `TimeoutError`."""
@@ -103,10 +115,10 @@ class Queue:
         return Item(self._client, item) if item else None
 
     def count(self) -> tuple[int, int]:
-        """Return how many items there are, and how many of them are taken."""
+        """Return how many items there are, and how many of them are taken or delayed."""
         return complete(self._directs.get().count())
 
 
 async def _give_back(item: work_queue.Item | None) -> None:
     if item:
-        await item.give_back()
+        await item.give_back(0)

@@ -1,0 +1,137 @@
+"""A failing item waits and finally moves, and workers of a released version share its queue."""
+
+import asyncio
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from manual_node import until
+
+import quorate
+from quorate import Txn, sync
+
+RELEASED = "27c23041"
+OLD_WORKER = """
+import sys
+from quorate import sync
+with sync.connect(sys.argv[1]) as db:
+    queue = db.queue("shared")
+    for _ in range(2):
+        item = queue.take(wait=50)
+        assert not hasattr(item, "attempts")
+        print(item.text)
+        item.acknowledge()
+    assert queue.try_take() is None
+    queue.put("from the old one")
+"""
+
+
+@pytest.mark.parametrize(
+    "options",
+    [{"dead": "b"}, {"max_attempts": 0}, {"max_attempts": 1, "dead": b"a"}, {"retry_delay": -1}],
+)
+def test_options_that_make_no_sense_are_refused(unused_address, options):
+    with sync.connect(unused_address, lazy=True) as db, pytest.raises((TypeError, ValueError)):
+        db.queue("a", **options)
+
+
+async def test_racing_workers_move_an_item_once_after_its_attempts(endpoints, caplog):
+    async def work():
+        while item := await queue.try_take():
+            attempts.append(item.attempts)
+            await item.give_back()
+
+    attempts = []
+    async with quorate.connect(endpoints) as db:
+        queue = db.queue("race", max_attempts=3)
+        await queue.put("bad")
+        await asyncio.gather(*[work() for _ in range(5)])
+        await work()
+        assert attempts == [1, 2, 3]
+        assert (await queue.count(), await db.queue("race/dead").count()) == ((0, 0), (1, 0))
+        assert ["moved" in text for text in caplog.messages] == [True]
+
+
+async def test_a_worker_that_is_cancelled_twice_delays_its_item(endpoints, caplog):
+    async def work():
+        async with await queue.take() as item:
+            taken.append(item)
+            await asyncio.Event().wait()
+
+    taken = []
+    async with quorate.connect(endpoints) as db:
+        queue = db.queue("cancelled", retry_delay=600)
+        await queue.put("")
+        working = asyncio.create_task(work())
+        await until(lambda: taken)
+        while working.cancel():
+            await asyncio.sleep(0)
+    async with quorate.connect(endpoints) as db:
+        assert await db.queue("cancelled").count() == (1, 1)
+        assert [entry.text async for entry in db.scan("queue/cancelled/")] == ["", "delayed"]
+    assert caplog.messages == []
+
+
+def test_an_item_whose_acknowledgement_is_refused_waits(endpoints):
+    with sync.connect(endpoints) as db:
+        queue = db.queue("refused", retry_delay=600)
+        queue.put("")
+        db.put("word", "no number")
+        with pytest.raises(quorate.NotExecuted), queue.take() as item:
+            item.acknowledge(Txn().increment("word"))
+        assert queue.try_take() is None
+        with pytest.raises(quorate.Lost):
+            item.acknowledge()
+
+
+async def test_a_worker_that_lost_its_claim_delays_nobody(endpoints):
+    async with quorate.connect(endpoints) as db:
+        queue = db.queue("stale", ttl=600)
+        await queue.put("")
+        first = await queue.take()
+        await db.call("lease_revoke", {"lease": first.lease.number})
+        second = await queue.take()
+        await first.give_back(600)
+        assert await second.acknowledge()
+
+
+async def test_claims_and_delays_wake_no_waiter(endpoints):
+    async with quorate.connect(endpoints) as db:
+        queue = db.queue("quiet")
+        await queue.put("")
+        async with db.watch("queue/quiet/") as changes:
+            await (await queue.take()).give_back(600)
+            queued = await queue.put("", Txn().get("a"), delay=600)
+            assert (queued.number, len(queued.results)) == (2, 1)
+            await queue.put("free")
+            seen = []
+            while (change := await anext(changes)).value != b"free":
+                seen.append(change)
+        assert not queue._frees_item(seen)
+        assert queue._frees_item([*seen, change])
+
+
+def test_a_released_worker_shares_the_queue(endpoints, tmp_path):
+    package = Path(__file__).parents[1]
+    command = ["git", "archive", RELEASED, "quorate"]
+    archive = subprocess.run(command, cwd=package, capture_output=True, check=False)
+    if archive.returncode:
+        pytest.skip("this needs the repository's history")
+    subprocess.run(["tar", "x"], cwd=tmp_path, input=archive.stdout, check=True)
+    with sync.connect(endpoints) as db:
+        queue = db.queue("shared", retry_delay=1, max_attempts=2)
+        queue.put("much later", delay=600)
+        queue.put("failed once")
+        queue.take().give_back()
+        queue.put("later", delay=1)
+        printed = subprocess.check_output(
+            [sys.executable, "-c", OLD_WORKER, endpoints],
+            cwd=tmp_path,
+            env={**os.environ, "PYTHONPATH": str(tmp_path)},
+            text=True,
+        )
+        assert sorted(printed.splitlines()) == ["failed once", "later"]
+        item = queue.take()
+        assert (item.text, item.attempts) == ("from the old one", 1)
