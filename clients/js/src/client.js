@@ -8,12 +8,16 @@ import { Lease } from "./lease.js";
 import { RangeReader } from "./list.js";
 import { Contender, hold, watchForLoss } from "./lock.js";
 import { warnOfLoss, warnerOf } from "./loss.js";
+import { payment } from "./payment.js";
 import { addDisposeFallback } from "./platform.js";
 import { Queue } from "./queue.js";
+import { Registration } from "./registration.js";
 import { Renewals, renewalsOf } from "./renewals.js";
+import { committed, spent, withForm } from "./results.js";
 import { Store, openSession } from "./store.js";
 import { stream, withStart } from "./stream.js";
 import { checkTtl } from "./ttl.js";
+import { Txn, isTxn } from "./txn.js";
 import { View } from "./view.js";
 import { Watch } from "./watch.js";
 import { WatchPool } from "./watch-pool.js";
@@ -22,6 +26,9 @@ import { keysOf, rangeOf } from "./wire.js";
 /**
  * @import { Listing } from "./list.js"
  * @import { Lock, LockOptions } from "./lock.js"
+ * @import { QueueOptions } from "./queue.js"
+ * @import { RegisterOptions } from "./registration.js"
+ * @import { Spent } from "./results.js"
  * @import { Settings } from "./settings.js"
  * @import { Options } from "./store.js"
  * @import { Changes } from "./watch.js"
@@ -114,6 +121,40 @@ export class Client extends Store {
   }
 
   /**
+   * Subtracts an amount from a decimal number and executes a transaction, both or neither, in one
+   * request. Pays nothing if the key is missing, its number is too small, or a condition fails.
+   * @overload
+   * @param {Data} key
+   * @param {number | bigint} amount
+   * @param {Txn} [txn]
+   * @param {Options} [options]
+   * @returns {Promise<Spent>}
+   */
+  /**
+   * @overload
+   * @param {Data} key
+   * @param {number | bigint} amount
+   * @param {Options} options
+   * @returns {Promise<Spent>}
+   */
+  /**
+   * @param {Data} key
+   * @param {number | bigint} amount
+   * @param {Txn | Options} [txnOrOptions]
+   * @param {Options} [options]
+   * @returns {Promise<Spent>}
+   */
+  async spend(key, amount, txnOrOptions, options) {
+    if (!isTxn(txnOrOptions)) return this.spend(key, amount, new Txn(), txnOrOptions ?? options);
+    const request = payment(key, amount, txnOrOptions);
+    try {
+      return spent(committed(await this.call("transaction", request, options)));
+    } catch (error) {
+      throw withForm(error, "spend");
+    }
+  }
+
+  /**
    * Reads a range of any size, page by page, at the revision of the first page.
    * If that revision is compacted meanwhile, the scan continues at the current one.
    * With `revision`, it reads at exactly that revision or throws `Compacted`.
@@ -203,6 +244,18 @@ export class Client extends Store {
   }
 
   /**
+   * Keeps a key until the result is closed, and writes it again after an outage.
+   * Waits for the first write, and throws an error named `TimeoutError` when `wait` is over.
+   * @param {Data} key must be unique to this process
+   * @param {Data} value
+   * @param {RegisterOptions} [options]
+   * @returns {Promise<Registration>}
+   */
+  register(key, value, options = {}) {
+    return Registration.open(this, key, value, options, this.#closed.signal);
+  }
+
+  /**
    * Waits for a lock, runs the work while holding it, and releases it.
    * Throws an error named `TimeoutError` when `wait` is over.
    * If the lock is lost, aborts `lock.signal` and throws `Lost` without waiting for the work.
@@ -239,13 +292,11 @@ export class Client extends Store {
   /**
    * The work queue with this name, shared by all clients.
    * @param {Data} name
-   * @param {{ttl?: number}} [options] how soon a dead worker's item returns; 10,000 ms by default
+   * @param {QueueOptions} [options]
    * @returns {Queue}
    */
   queue(name, options = {}) {
-    checkOptions(options, ["ttl"]);
-    checkTtl(options.ttl);
-    return new Queue(this, nameOf(name), options.ttl, this.#closed.signal);
+    return new Queue(this, nameOf(name), options, this.#closed.signal);
   }
 
   /**

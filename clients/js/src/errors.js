@@ -75,6 +75,8 @@ export class Unknown extends QuorateError {
     super(`outcome unknown (session ${session}, id ${id}): ${reason}`);
     this.session = session;
     this.id = id;
+    /** @type {"increment" | "spend" | undefined} Set if the call was sent as a transaction. */
+    this.form = undefined;
   }
 }
 

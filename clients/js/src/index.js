@@ -6,7 +6,9 @@ export { Election } from "./election.js";
 export { Compacted, Lost, NotExecuted, QuorateError, Unknown } from "./errors.js";
 export { Lease } from "./lease.js";
 export { Lock } from "./lock.js";
-export { Queue, Taken } from "./queue.js";
+export { Queue } from "./queue.js";
+export { Registration } from "./registration.js";
+export { Taken } from "./taken.js";
 export { Txn } from "./txn.js";
 export { View } from "./view.js";
 export { Entry } from "./wire.js";
@@ -23,5 +25,9 @@ export { Entry } from "./wire.js";
 /** @typedef {import("./store.js").Options} Options */
 /** @typedef {import("./store.js").PutOptions} PutOptions */
 /** @typedef {import("./queue.js").Queued} Queued */
+/** @typedef {import("./queue.js").QueueOptions} QueueOptions */
+/** @typedef {import("./registration.js").RegisterOptions} RegisterOptions */
+/** @typedef {import("./results.js").Result} Result */
 /** @typedef {import("./settings.js").Settings} Settings */
+/** @typedef {import("./results.js").Spent} Spent */
 /** @typedef {import("./session.js").State} State */

@@ -16,7 +16,7 @@ import { sleep, waitAtMost } from "./waiting.js";
 /** The share of its time to live for which a lease is trusted. The rest allows for clock drift. */
 const TRUSTED_SHARE = 0.9;
 /** The longest that `release` waits for the cluster. */
-const RELEASE_WAIT_MS = 5000;
+export const RELEASE_WAIT_MS = 5000;
 /** The longest wait without reading the clock: timers stop while the machine sleeps. */
 const CLOCK_MS = 500;
 /** The pause before a failed request is made again. */

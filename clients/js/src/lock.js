@@ -29,7 +29,7 @@ import { asBytes, sameBytes } from "./wire.js";
 /** The least time allowed for joining the line, so that a short `wait` still gets a free lock. */
 export const JOIN_MS = 1000;
 /** How long a contender that gives up waits for the cluster to confirm that it has left. */
-const LEAVE_MS = 1000;
+export const LEAVE_MS = 1000;
 export const DEFAULT_HOLDER = "a program in JavaScript";
 
 /** A lock, a leadership or an item of a queue, while this program holds it. */

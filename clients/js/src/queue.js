@@ -1,17 +1,23 @@
 // Work queues, shared with the clients in other languages.
 //
 // `queue/NAME` counts the items, and `queue/NAME/NUMBER` is an item. A worker claims it with the
-// key `queue/NAME/NUMBER/taker`, which belongs to the worker's lease.
+// key `queue/NAME/NUMBER/taker`, which belongs to the worker's lease. Each claim also appends
+// nothing to the item, whose version so counts the attempts. A delay is a claim on a lease that
+// nobody renews.
 
+import { nameOf } from "./arguments.js";
 import { dismiss } from "./calls.js";
 import {
-  Compacted, Lost, NotExecuted, checkOptions, hasCode, isTemporary, withoutDoubt,
+  Compacted, NotExecuted, checkOptions, hasCode, isTemporary, withoutDoubt,
 } from "./errors.js";
 import { RETRY_MS } from "./lease.js";
 import { RangeReader } from "./list.js";
-import { DEFAULT_HOLDER, JOIN_MS, Lock, checkWait, watchForLoss } from "./lock.js";
-import { expectEnd, warnOfLoss } from "./loss.js";
-import { Txn } from "./txn.js";
+import { DEFAULT_HOLDER, JOIN_MS, checkWait, watchForLoss } from "./lock.js";
+import { warnOfLoss, warnerOf } from "./loss.js";
+import { committed } from "./results.js";
+import { DELAYED, NUMBER_DIGITS, TAKER, Taken } from "./taken.js";
+import { checkTtl, transactWithTtl, ttlOfDelay } from "./ttl.js";
+import { Txn, isTxn } from "./txn.js";
 import { link, sleep, startTimer } from "./waiting.js";
 import { Entry, asBytes } from "./wire.js";
 
@@ -23,86 +29,41 @@ import { Entry, asBytes } from "./wire.js";
  * @import { Data } from "./wire.js"
  */
 /** @typedef {Committed & {number: number | null}} Queued `number` is null if nothing was added. */
+/** @typedef {Options & {delay?: number}} ItemOptions Nobody takes the item for `delay` ms. */
+/**
+ * @typedef {object} QueueOptions All times are in milliseconds.
+ * @property {number} [ttl] how soon a dead worker's item returns; 10,000 by default
+ * @property {number} [retryDelay] how long an item that was given back waits; 0 by default
+ * @property {number} [maxAttempts] how often an item is taken before it moves to `dead`
+ * @property {Data} [dead] the name of the queue for such items; `NAME/dead` by default
+ */
 
-const NUMBER_DIGITS = 19;
-const TAKER = "/taker";
 /** Small pages keep the cost of `take` independent of the backlog. */
 const PAGE_KEYS = 128;
-
-/** An item that this program has taken. It returns to the queue unless it is acknowledged. */
-export class Taken extends Lock {
-  /**
-   * @param {Lease} lease
-   * @param {Entry} entry
-   * @param {number} fence
-   */
-  constructor(lease, entry, fence) {
-    super(lease, asBytes(entry.name + TAKER), fence);
-    this.entry = entry;
-    /** The number that `Queue.put` returned. */
-    this.number = Number(entry.name.slice(-NUMBER_DIGITS));
-  }
-
-  /** @returns {Uint8Array} */
-  get value() {
-    return this.entry.value;
-  }
-
-  get text() {
-    return this.entry.text;
-  }
-
-  json() {
-    return this.entry.json();
-  }
-
-  /**
-   * Removes the item and executes the transaction, both or neither. Throws `Lost` if the claim has
-   * ended. After any error the item is either done or back in the queue.
-   * @param {Txn} [txn] the item is removed even if its conditions are false
-   * @param {Options} [options]
-   * @returns {Promise<Committed>}
-   */
-  async acknowledge(txn = new Txn(), options) {
-    const reportLoss = expectEnd(this.lease);
-    const wasReleased = this.signal.aborted;
-    let isDone = false;
-    try {
-      const both = new Txn().delete(this.entry.key).delete(this.key).transaction(txn);
-      const { revision, results: [, , inner] } = await this.transaction(both, options);
-      isDone = true;
-      return { succeeded: inner.succeeded, revision, results: inner.results };
-    } catch (error) {
-      if (error instanceof Lost && !wasReleased) reportLoss();
-      throw error;
-    } finally {
-      await this.release();
-      // The claim is gone because this call has deleted it.
-      if (isDone) this.wasLost = false;
-    }
-  }
-}
 
 /** One worker at a time has an item. Items are taken in the order in which they were put. */
 export class Queue {
   #client;
   #counter;
   #prefix;
-  #ttl;
+  /** The range of the items and their claims. It leaves out nested queues, such as `NAME/dead`. */
+  #keys;
+  #options;
   #closed;
 
   /**
    * `Client.queue` calls this.
    * @param {Client} client
    * @param {string} name
-   * @param {number | undefined} ttl
+   * @param {QueueOptions} options
    * @param {AbortSignal} closed
    */
-  constructor(client, name, ttl, closed) {
+  constructor(client, name, options, closed) {
     this.#client = client;
     this.#counter = `queue/${name}`;
     this.#prefix = `queue/${name}/`;
-    this.#ttl = ttl;
+    this.#keys = { start: asBytes(`${this.#prefix}0`), end: asBytes(`${this.#prefix}:`) };
+    this.#options = checkedOptions(name, options);
     this.#closed = closed;
   }
 
@@ -110,7 +71,7 @@ export class Queue {
    * Appends an item, and returns its number.
    * @overload
    * @param {Data} value
-   * @param {Options} [options]
+   * @param {ItemOptions} [options]
    * @returns {Promise<number>}
    */
   /**
@@ -118,39 +79,48 @@ export class Queue {
    * @overload
    * @param {Data} value
    * @param {Txn} txn
-   * @param {Options} [options]
+   * @param {ItemOptions} [options]
    * @returns {Promise<Queued>}
    */
   /**
    * @param {Data} value
-   * @param {Txn | Options} [txnOrOptions]
-   * @param {Options} [options]
+   * @param {Txn | ItemOptions} [txnOrOptions]
+   * @param {ItemOptions} [options]
    * @returns {Promise<number | Queued>}
    */
   async put(value, txnOrOptions, options) {
     const bytes = asBytes(value);
-    // Not `instanceof`: a `Txn` from another copy of this package must not pass for options.
-    if (txnOrOptions instanceof Object && "given" in txnOrOptions) {
-      return this.#putWith(bytes, txnOrOptions, options);
+    if (isTxn(txnOrOptions)) return this.#putWith(bytes, txnOrOptions, options);
+    const { delay = 0, ...rest } = checkedItemOptions(txnOrOptions ?? options);
+    if (delay !== 0) {
+      return Number((await this.#putWith(bytes, new Txn(), { ...rest, delay })).number);
     }
-    const { number, key } = await this.#nextItem(txnOrOptions ?? options);
-    await this.#client.put(key, bytes, txnOrOptions ?? options);
+    const { number, key } = await this.#nextItem(rest);
+    await this.#client.put(key, bytes, rest);
     return number;
   }
 
   /**
    * @param {Uint8Array} value
    * @param {Txn} txn
-   * @param {Options} [options]
+   * @param {ItemOptions} [itemOptions]
    * @returns {Promise<Queued>}
    */
-  async #putWith(value, txn, options) {
-    const both = structuredClone(txn.given);
+  async #putWith(value, txn, itemOptions) {
+    const { delay = 0, ...options } = checkedItemOptions(itemOptions);
+    const ttl = ttlOfDelay(delay);
+    const given = structuredClone(txn.given);
     const { number, key } = await this.#nextItem(options);
-    both.success.push({ put: { key: asBytes(key), value } });
-    const { succeeded, revision, results } = await this.#client.call("transaction", both, options);
+    const request = (/** @type {number | undefined} */ lease) => {
+      const adding = new Txn().put(key, value);
+      if (lease) adding.put(key + TAKER, DELAYED, { lease });
+      return { ...given, success: [...given.success, ...adding.given.success] };
+    };
+    const { succeeded, revision, results } = ttl === 0
+      ? committed(await this.#client.call("transaction", request(undefined), options))
+      : await transactWithTtl(this.#client, { ...options, ttl }, request);
     if (!succeeded) return { succeeded, revision, results, number: null };
-    return { succeeded, revision, results: results.slice(0, -1), number };
+    return { succeeded, revision, results: results.slice(0, given.success.length), number };
   }
 
   /** @param {Options} [options] */
@@ -203,12 +173,12 @@ export class Queue {
   }
 
   /**
-   * How many items there are, and how many of them are taken.
+   * How many items there are, and how many of them are taken or delayed.
    * @param {Options} [options]
    */
   async count(options) {
     const counts = { item: 0, taker: 0, other: 0 };
-    const keys = this.#client.scan({ ...options, prefix: this.#prefix, keysOnly: true });
+    const keys = this.#client.scan({ ...options, ...this.#keys, keysOnly: true });
     for await (const { name } of keys) counts[this.#kindOf(name)] += 1;
     return { items: counts.item, taken: counts.taker };
   }
@@ -238,27 +208,32 @@ export class Queue {
    * @param {AbortSignal} signal
    */
   async #waitForItem(after, signal) {
-    const changes = this.#client.watch({ prefix: this.#prefix, fromRevision: after + 1, signal });
-    let previous = "";
-    for await (const { kind, entry: { name } } of changes) {
+    const changes = this.#client.watch({ ...this.#keys, fromRevision: after + 1, signal });
+    let deleted = "";
+    for await (const { kind, entry: { name, version } } of changes) {
       // An acknowledged item is deleted just before its claim.
-      const isGivenBack = this.#kindOf(name) === "taker" && name !== previous + TAKER;
-      if (kind === "put" ? this.#kindOf(name) === "item" : isGivenBack) return;
-      previous = name;
+      const isGivenBack = this.#kindOf(name) === "taker" && name !== deleted + TAKER;
+      // A claim writes its item too, which leaves a higher version.
+      const isNew = this.#kindOf(name) === "item" && version === 1;
+      if (kind === "put" ? isNew : isGivenBack) return;
+      deleted = kind === "delete" ? name : "";
     }
   }
 
   /** @param {Options} options */
   async #takeFirstFree(options) {
-    const keys = { prefix: asBytes(this.#prefix) };
     const paging = { ...options, keysOnly: true, pageKeys: PAGE_KEYS };
-    const reader = new RangeReader(this.#client, keys, paging);
+    const reader = new RangeReader(this.#client, this.#keys, paging);
     let lease;
     let taken = null;
     try {
       for await (const item of this.#freeItems(reader.scan(), options)) {
-        lease ??= await this.#client.lease({ ...options, ttl: this.#ttl });
-        taken = await this.#claim(item, lease, options);
+        if (item.version > this.#options.maxAttempts) {
+          await this.#moveToDead(item.name, options);
+          continue;
+        }
+        lease ??= await this.#client.lease({ ...options, ttl: this.#options.ttl });
+        taken = await this.#claim(item.name, lease, options);
         if (taken) break;
       }
       return { taken, revision: reader.firstRevision };
@@ -271,7 +246,7 @@ export class Queue {
   }
 
   /**
-   * Yields the keys of the items that are not followed by a claim.
+   * Yields the items that are not followed by a claim.
    * @param {AsyncIterable<Entry>} entries
    * @param {Options} options
    */
@@ -281,8 +256,8 @@ export class Queue {
       const { name } = entry;
       if (this.#kindOf(name) === "item") {
         if (free) yield free;
-        free = name;
-      } else if (name === free + TAKER) {
+        free = entry;
+      } else if (name === free?.name + TAKER) {
         // Older nodes accepted claims without a lease, which would never end.
         if (entry.lease === 0) await this.#client.deleteIf(name, entry, options);
         else free = undefined;
@@ -297,15 +272,42 @@ export class Queue {
    * @param {Options} options
    */
   async #claim(item, lease, options) {
-    const claim = new Txn().ifPresent(item).ifAbsent(item + TAKER).get(item);
-    claim.put(item + TAKER, DEFAULT_HOLDER, { lease: lease.number });
-    const { succeeded, revision, results } = await this.#client.transaction(claim, options);
+    const { maxAttempts, retryDelay } = this.#options;
+    const { given } = new Txn()
+      .ifPresent(item)
+      .ifAbsent(item + TAKER)
+      .append(item, "")
+      .get(item)
+      .put(item + TAKER, DEFAULT_HOLDER, { lease: lease.number });
+    if (maxAttempts < Infinity) {
+      const version = maxAttempts + 1;
+      given.compare.push({ key: asBytes(item), target: "version", op: "<", version });
+    }
+    const { succeeded, revision, results } = await this.#client.call("transaction", given, options);
     if (!succeeded) return null;
     if (lease.isLost) {
       throw new NotExecuted("timeout", "the lease ended while an item was being claimed");
     }
     warnOfLoss(lease, `the claim on ${item}`);
-    return watchForLoss(new Taken(lease, new Entry(results[0].entry), revision));
+    const entry = new Entry(results[1].entry);
+    const isLastAttempt = entry.version > maxAttempts;
+    return watchForLoss(new Taken(lease, entry, revision, isLastAttempt ? 0 : retryDelay));
+  }
+
+  /**
+   * Moves an item whose attempts are used up, unless another worker is quicker.
+   * @param {string} item
+   * @param {Options} options
+   */
+  async #moveToDead(item, options) {
+    const entry = await this.#client.get(item, options);
+    if (!entry) return;
+    const { dead } = this.#options;
+    const removal = new Txn().ifUnchanged(item, entry.modRevision).ifAbsent(item + TAKER);
+    const queue = this.#client.queue(dead);
+    if (!(await queue.put(entry.value, removal.delete(item), options)).succeeded) return;
+    const message = `${item} moved to the queue "${dead}" after ${entry.version - 1} attempts`;
+    warnerOf.get(this.#client)?.(message);
   }
 
   /** @param {string} key may belong to a queue with a longer name, such as `a/b` below `a` */
@@ -314,4 +316,29 @@ export class Queue {
     if (!match) return "other";
     return match[1] ? "taker" : "item";
   }
+}
+
+/**
+ * @param {string} name
+ * @param {QueueOptions} options
+ */
+function checkedOptions(name, options) {
+  checkOptions(options, ["ttl", "retryDelay", "maxAttempts", "dead"]);
+  const { ttl, retryDelay = 0, maxAttempts = Infinity } = options;
+  const dead = nameOf(options.dead ?? `${name}/dead`);
+  checkTtl(ttl);
+  if (maxAttempts !== Infinity && !(Number.isSafeInteger(maxAttempts + 1) && maxAttempts >= 1)) {
+    throw new RangeError(`maxAttempts must be a whole number, 1 or more, not ${maxAttempts}`);
+  }
+  if (options.dead !== undefined && options.maxAttempts === undefined) {
+    throw new TypeError("`dead` needs `maxAttempts`");
+  }
+  if (dead === name) throw new TypeError("`dead` must name another queue");
+  return { ttl, retryDelay: ttlOfDelay(retryDelay), maxAttempts, dead };
+}
+
+/** @param {ItemOptions} [options] */
+function checkedItemOptions(options = {}) {
+  checkOptions(options, ["deadline", "signal", "delay"]);
+  return options;
 }

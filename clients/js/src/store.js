@@ -5,17 +5,19 @@ import { CALL_OPTIONS, expectation, onlyIf } from "./arguments.js";
 import { Connector } from "./connector.js";
 import { NotExecuted, Unknown, checkOptions, errorFrom } from "./errors.js";
 import { Home } from "./home.js";
+import { committed, resolved, withForm } from "./results.js";
 import { Route } from "./route.js";
 import { Session } from "./session.js";
 import { configure } from "./settings.js";
 import { Tokens } from "./tokens.js";
-import { writeWithTtl } from "./ttl.js";
+import { transactWithTtl, writeWithTtl } from "./ttl.js";
+import { Txn } from "./txn.js";
 import { asBytes, asField, entryOrNull, keysOf } from "./wire.js";
 
 /**
  * @import { Settings } from "./settings.js"
  * @import { Dial } from "./socket.js"
- * @import { Committed, Txn } from "./txn.js"
+ * @import { Committed } from "./txn.js"
  * @import { Arguments, Data, Entry, Keys } from "./wire.js"
  */
 /** @typedef {"linearizable" | "lease" | "stale"} Consistency */
@@ -32,6 +34,7 @@ import { asBytes, asField, entryOrNull, keysOf } from "./wire.js";
 /** @typedef {Options & Lifetime} PutOptions */
 
 const GET_OPTIONS = [...CALL_OPTIONS, "consistency", "revision"];
+const INCREMENT_OPTIONS = [...CALL_OPTIONS, "ttl"];
 const PUT_OPTIONS = [...CALL_OPTIONS, "lease", "ttl"];
 
 /**
@@ -139,11 +142,22 @@ export class Store {
    * Adds to a decimal number.
    * @param {Data} key
    * @param {number | bigint} [by]
-   * @param {Options} [options]
+   * @param {Options & {ttl?: number}} [options] if this call creates the key, the key is deleted
+   *   after `ttl` milliseconds
    * @returns {Promise<number | bigint>} the sum; a `bigint` if a number would not be exact
    */
-  async increment(key, by = 1, options) {
-    return (await this.call("increment", { key: asField(key), by }, options)).number;
+  async increment(key, by = 1, options = {}) {
+    checkOptions(options, INCREMENT_OPTIONS);
+    const { ttl, deadline = this.deadline, signal } = options;
+    if (ttl === undefined) {
+      const args = { key: asField(key), by };
+      return (await this.#session.call("increment", args, deadline, signal)).number;
+    }
+    const { results } = await transactWithTtl(this, options, (lease) => {
+      const create = new Txn().ifAbsent(key).put(key, "0", { lease }).increment(key, by);
+      return create.otherwise().increment(key, by).given;
+    }).catch((error) => Promise.reject(withForm(error, "increment")));
+    return results[results.length - 1].number;
   }
 
   /**
@@ -202,8 +216,7 @@ export class Store {
    * @returns {Promise<Committed>}
    */
   async transaction(txn, options) {
-    const { succeeded, revision, results } = await this.call("transaction", txn.given, options);
-    return { succeeded, revision, results };
+    return committed(await this.call("transaction", txn.given, options));
   }
 
   /**
@@ -213,13 +226,13 @@ export class Store {
    * @param {Options} [options]
    * @returns {Promise<Arguments | null>} its result, or null if it will never be executed
    */
-  async resolve({ session, id }, options = {}) {
+  async resolve({ session, id, form }, options = {}) {
     checkOptions(options, CALL_OPTIONS);
     if (session === 0) throw new Unknown(0, id, "no session has recorded the outcome");
     const ask = () => this.call("resolve", { session, id }, options).catch((error) => {
       if (!(error instanceof NotExecuted) || error.mayRetry) throw error;
       // The caller would take this for the write's own refusal, and repeat the write.
-      throw new Unknown(session, id, `cannot ask: ${error.message}`);
+      throw withForm(new Unknown(session, id, `cannot ask: ${error.message}`), form);
     });
     const { state, reply } = await this.#session.resolve(session, id, ask);
     if (state === "forgotten") {
@@ -227,7 +240,7 @@ export class Store {
     }
     if (state === "not_executed") return null;
     if (reply.error) throw errorFrom(reply.error);
-    return reply.ok;
+    return resolved(reply.ok, form);
   }
 
   /**

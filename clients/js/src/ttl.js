@@ -2,8 +2,12 @@
 
 import { dismiss } from "./calls.js";
 import { NotExecuted, Unknown, hasCode } from "./errors.js";
+import { committed } from "./results.js";
 
-/** @import { PutOptions, Store } from "./store.js" */
+/**
+ * @import { PutOptions, Store } from "./store.js"
+ * @import { Arguments } from "./wire.js"
+ */
 
 const MIN_TTL_MS = 1000;
 
@@ -12,6 +16,33 @@ export function checkTtl(ttl) {
   if (ttl === undefined || (Number.isSafeInteger(ttl) && ttl >= MIN_TTL_MS)) return;
   const limit = ttl > Number.MAX_SAFE_INTEGER ? "below 2^53" : `at least ${MIN_TTL_MS}`;
   throw new RangeError(`ttl must be a whole number of milliseconds, ${limit}, not ${ttl}`);
+}
+
+/**
+ * The time to live of a lease that stands for a delay, or 0 for no delay.
+ * @param {number} delay
+ */
+export function ttlOfDelay(delay) {
+  if (!(typeof delay === "number" && delay >= 0 && delay <= Number.MAX_SAFE_INTEGER)) {
+    throw new RangeError(`a delay must be a number of milliseconds, 0 or more, not ${delay}`);
+  }
+  return delay === 0 ? 0 : Math.max(Math.ceil(delay), MIN_TTL_MS);
+}
+
+/**
+ * Like `writeWithTtl`, for a transaction that uses the lease only if its conditions hold.
+ * @param {Store} client
+ * @param {PutOptions} options
+ * @param {(lease: number | undefined) => Arguments} request
+ */
+export async function transactWithTtl(client, options, request) {
+  /** @type {Arguments} */
+  let ok = {};
+  await writeWithTtl(client, options, async ({ lease, ...rest }) => {
+    ok = await client.call("transaction", request(lease), rest);
+    return ok.succeeded;
+  });
+  return committed(ok);
 }
 
 /**

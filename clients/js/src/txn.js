@@ -3,13 +3,25 @@
 import { checkOptions } from "./errors.js";
 import { asBytes, keysOf } from "./wire.js";
 
-/** @import { Arguments, Data, Keys } from "./wire.js" */
+/**
+ * @import { Result } from "./results.js"
+ * @import { Arguments, Data, Keys } from "./wire.js"
+ */
 /**
  * @typedef {object} Committed The result of a transaction.
  * @property {boolean} succeeded whether all conditions held
  * @property {number} revision
- * @property {Arguments[]} results the result of each operation, as in docs/reference/protocol.md
+ * @property {Result[]} results the result of each operation that was executed
  */
+
+/**
+ * Not `instanceof`: a `Txn` from another copy of this package must not pass for options.
+ * @param {unknown} value
+ * @returns {value is Txn}
+ */
+export function isTxn(value) {
+  return typeof value === "object" && value !== null && "given" in value;
+}
 
 /**
  * Conditions, the operations to execute if all of them hold, and those to execute `otherwise`.
@@ -54,7 +66,7 @@ export class Txn {
   }
 
   /**
-   * Only if the key has that value.
+   * Only if the key has that value. Values compare as bytes, so "9" is greater than "50".
    * @param {Data} key
    * @param {Data} value
    * @param {"=" | "!=" | "<" | ">"} [op]

@@ -20,10 +20,13 @@ let leading;
 let leaders;
 let item;
 let view;
+let registration;
+let queueOptions = {};
 const logged = [];
 const warnings = [];
 
 const log = (line) => (ROUTINE.test(line) ? logged : warnings).push(line);
+const queue = (name) => db.queue(name, queueOptions);
 const sleep = (delayMs) => new Promise((resolve) => setTimeout(resolve, delayMs));
 const aborted = (signal) => new Promise((resolve) => {
   if (signal.aborted) resolve();
@@ -101,15 +104,31 @@ const steps = {
       .increment(target, amount);
     return (await db.transaction(txn)).succeeded;
   },
-  "increment within": async (key, deadline, cancels) => {
+  "increment within": async (key, deadline, cancels, kind, account) => {
     const options = cancels ? { signal: AbortSignal.timeout(deadline) } : { deadline };
-    return String(await db.increment(key, 1, options));
+    if (kind === "spend") {
+      return (await db.spend(account, 1, new Txn().increment(key), options)).succeeded ? "1" : "0";
+    }
+    const ttl = kind === "expiring" ? 3_600_000 : undefined;
+    return String(await db.increment(key, 1, { ...options, ttl }));
+  },
+  "increment for": async (key, ttl) => String(await db.increment(key, 1, { ttl })),
+  spend: async (key, amount, to, receipt) => {
+    const txn = new Txn().increment(to, amount);
+    if (receipt) txn.ifAbsent(receipt).put(receipt, "");
+    const { succeeded, isShort } = await db.spend(key, amount, txn);
+    if (succeeded) return "paid";
+    return isShort ? "short" : "condition failed";
   },
   burst: (key, count) => together(count, () => db.increment(key).then(Number)),
   order: async (key, count) => {
     await together(count, (index) => db.append(key, `${index},`));
   },
-  resolve: async () => ((await resolveUnknown(unknown)) === null ? "not executed" : "executed"),
+  resolve: async () => {
+    const result = await resolveUnknown(unknown);
+    if (result === null) return "not executed";
+    return result.succeeded === false ? "not paid" : "executed";
+  },
   watch: async (prefix, fromRevision) => {
     changes = db.watch({ prefix, fromRevision });
     await changes.started.catch(() => {}); // `next` reports the failure
@@ -169,21 +188,33 @@ const steps = {
   unobserve: async () => {
     await leaders.return();
   },
-  enqueue: (name, value) => db.queue(name).put(value),
+  "queue options": ({ retry_delay: retryDelay, max_attempts: maxAttempts, dead }) => {
+    queueOptions = { retryDelay, maxAttempts, dead };
+  },
+  enqueue: (name, value, delay) => queue(name).put(value, { delay }),
   take: async (name) => {
-    item = await db.queue(name).take();
+    item = await queue(name).take();
     return item.text;
   },
   "try take": async (name) => {
-    const taken = await db.queue(name).take({ wait: 0 });
+    const taken = await queue(name).take({ wait: 0 });
     item = taken ?? item;
     return taken?.text;
   },
-  "queue count": async (name) => Object.values(await db.queue(name).count()),
+  "queue count": async (name) => Object.values(await queue(name).count()),
   acknowledge: async (key) => {
     await item.acknowledge(key ? new Txn().increment(key) : undefined);
   },
-  "give back": () => item.release(),
+  attempts: () => item.attempts,
+  "give back": (delay) => item.release({ delay }),
+  fail: () => item[Symbol.asyncDispose ?? Symbol.for("Symbol.asyncDispose")](),
+  register: async (key, value, ttl) => {
+    registration = await db.register(key, value, { ttl });
+  },
+  unregister: () => registration.close(),
+  "end lease of": async (key) => {
+    await db.call("lease_revoke", { lease: (await db.get(key)).lease });
+  },
   view: async (prefix) => {
     view = await db.view({ prefix });
   },

@@ -27,3 +27,15 @@ export const queued: Queued = await db.queue("a").put("job", new Txn().ifHeld(le
 (await db.queue("a").take({ wait: 0 })).text;
 // @ts-expect-error: `put` has no such option.
 await db.put("a", "1", { expire: 1000 });
+
+const { results } = await db.transaction(new Txn().get("a").increment("n"));
+export const read: [string | undefined, number] = [results[0].entry?.text, results[1].number];
+export const raw: [Uint8Array, number] = [results[0].entry.value, results[0].entry.mod_revision];
+// @ts-expect-error: an entry has no such field.
+results[0].entry.txet;
+
+export const isShort: boolean = (await db.spend("a", 5, new Txn().increment("b", 5))).isShort;
+await db.spend("a", 5n, { deadline: 1000 });
+await using registration = await db.register("a", "1", { ttl: 5000 });
+await db.queue("a", { retryDelay: 5000, maxAttempts: 3 }).put("job", { delay: 1000 });
+await item.release({ delay: 1000 * item.attempts });
