@@ -1,0 +1,148 @@
+// The manual's six jobs in TypeScript. `main` runs each against QUORATE_ENDPOINTS, and checks it.
+
+import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
+import { setTimeout as sleep } from "node:timers/promises";
+
+import { Client, NotExecuted, Txn, Unknown } from "quorate-client";
+
+// begin: configuration
+type Config = { limit: number };
+
+/** Returns a function that gives the current configuration without a request, also in an outage. */
+async function followConfig(db: Client): Promise<() => Config> {
+  const view = await db.view({ prefix: "config/", deadline: Infinity });
+  return () => view.get("config/app")?.json() ?? { limit: 10 };
+}
+// end: configuration
+
+// begin: rate-limit
+/** Allows each user 100 requests in the 60 seconds from their first. */
+async function isAllowed(db: Client, user: string): Promise<boolean> {
+  const requests = await db.increment(`rate/${user}`, 1, { ttl: 60_000 });
+  return requests <= 100;
+}
+// end: rate-limit
+
+// begin: ledger
+/** Pays at most once for each id. Returns false if the balance is too small. */
+async function pay(db: Client, id: string, from: string, to: string, amount: number) {
+  const receipt = `payment/${id}`;
+  const credit = new Txn().ifAbsent(receipt).put(receipt, "").increment(`account/${to}`, amount);
+  for (;;) {
+    try {
+      // A payment that is neither made nor short has found its receipt: it was made earlier.
+      return !(await db.spend(`account/${from}`, amount, credit)).isShort;
+    } catch (error) {
+      // The receipt makes it safe to repeat a payment whose outcome is unknown.
+      const isOutage = error instanceof Unknown || (error instanceof NotExecuted && error.mayRetry);
+      if (!isOutage) throw error;
+      await sleep(100);
+    }
+  }
+}
+// end: ledger
+
+// begin: worker
+/** Sends mails until the signal is aborted, and then throws its reason. */
+async function work(db: Client, send: (mail: string) => Promise<void>, signal: AbortSignal) {
+  const mails = db.queue("mails", { retryDelay: 5000, maxAttempts: 5, dead: "mails-failed" });
+  for (;;) {
+    const item = await mails.take({ signal });
+    try {
+      await send(item.text);
+      await item.acknowledge(new Txn().increment("mails-sent"));
+    } catch (error) {
+      console.error(`mail ${item.number}, attempt ${item.attempts}: ${error}`);
+    } finally {
+      await item.release(); // does nothing after `acknowledge`
+    }
+  }
+}
+// end: worker
+
+// begin: registration
+/** Lists this server while `serve` runs, and gives it the addresses of all that are listed. */
+async function listed(db: Client, address: string, serve: (all: () => string[]) => Promise<void>) {
+  await using _entry = await db.register(`services/mail/${address}`, address, { ttl: 10_000 });
+  await using servers = await db.view({ prefix: "services/mail/", deadline: Infinity });
+  await serve(() => servers.entries().map((entry) => entry.text));
+}
+// end: registration
+
+// begin: election
+/** Queues a mail each minute while it leads, until the signal is aborted. Then it throws. */
+async function schedule(db: Client, me: string, signal: AbortSignal) {
+  for (;;) {
+    await using leading = await db.election("scheduler").campaign(me, { signal });
+    while (!leading.isLost) {
+      // `ifHeld` stops a leader that was deposed and has not noticed yet.
+      const whileLeading = new Txn().ifHeld(leading);
+      await db.queue("mails").put("digest", whileLeading).catch(console.error);
+      const either = AbortSignal.any([signal, leading.signal]);
+      await sleep(60_000, undefined, { signal: either }).catch(() => signal.throwIfAborted());
+    }
+  }
+}
+// end: election
+
+async function until(condition: () => boolean | Promise<boolean>) {
+  const limit = performance.now() + 60_000;
+  while (!(await condition())) {
+    assert.ok(performance.now() < limit, `never true: ${condition}`);
+    await sleep(20);
+  }
+}
+
+/** Runs a task until the check has passed. */
+async function during(task: (signal: AbortSignal) => Promise<unknown>, check: () => Promise<void>) {
+  const stop = new AbortController();
+  const running = assert.rejects(task(stop.signal), { name: "AbortError" });
+  await check().finally(() => stop.abort());
+  await running;
+}
+
+async function main() {
+  await using db = new Client();
+  const id = randomUUID();
+  const numberAt = async (key: string) => Number((await db.get(key))?.text ?? 0);
+
+  const config = await followConfig(db);
+  await db.put("config/app", JSON.stringify({ limit: 20 }));
+  await until(() => config().limit === 20);
+
+  const answers = await Promise.all(Array.from({ length: 120 }, () => isAllowed(db, id)));
+  assert.equal(answers.filter(Boolean).length, 100);
+  assert.notEqual((await db.get(`rate/${id}`))?.lease, 0);
+
+  const [ann, bob] = [`ann-${id}`, `bob-${id}`];
+  await db.put(`account/${ann}`, "59");
+  const payFifty = (number: number) => pay(db, `${id}-${number}`, ann, bob, 50);
+  assert.deepEqual(await Promise.all([1, 1, 2].map(payFifty)), [true, true, false]);
+  assert.deepEqual([await numberAt(`account/${ann}`), await numberAt(`account/${bob}`)], [9, 50]);
+
+  const mails = db.queue("mails");
+  const { items } = await mails.count();
+  const onlyOneQueues = async () => {
+    await until(async () => (await db.election("scheduler").candidates()).length === 2);
+    await until(async () => (await mails.count()).items > items);
+    assert.equal((await mails.count()).items, items + 1);
+  };
+  const withRival = () => during((signal) => schedule(db, "b", signal), onlyOneQueues);
+  await during((signal) => schedule(db, "a", signal), withRival);
+
+  const sent: string[] = [];
+  const send = async (mail: string) => {
+    if (mail === "bad") throw new Error("no such address");
+    sent.push(mail);
+  };
+  await mails.put("bad");
+  await mails.put(id);
+  await during((signal) => work(db, send, signal), () => until(() => sent.includes(id)));
+
+  await listed(db, id, (all) => until(() => all().includes(id)));
+  assert.equal(await db.get(`services/mail/${id}`), null);
+  console.log("all six recipes hold");
+}
+
+await main();
