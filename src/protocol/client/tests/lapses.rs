@@ -26,7 +26,8 @@ fn the_first_write_after_a_pause_waits_for_a_confirmed_session() {
 #[test]
 fn a_reply_that_waited_in_the_socket_counts_but_confirms_nothing() {
     let mut rig = Rig::greeted(|_| {});
-    let earlier = rig.call(put());
+    let earlier = rig.session.submit(rig.now, put(), rig.now + Duration::from_secs(100));
+    rig.run();
     rig.clear();
     pause(&mut rig);
     rig.submit(put());
