@@ -1,0 +1,217 @@
+"""Six jobs in a few lines each, for the manual. Running this file checks their promises.
+
+It finds the cluster in QUORATE_ENDPOINTS, and overwrites the keys that the recipes use.
+"""
+
+import asyncio
+import contextlib
+import json
+import logging
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
+from typing import Any
+
+import quorate
+from quorate import Txn
+
+
+# begin: configuration
+async def follow_config(db: quorate.Client, apply: Callable[[Any], None]) -> None:
+    """Call `apply` with the configuration, and again after each change."""
+    async with db.view("config/") as config:  # Keeps its contents during an outage.
+        while True:
+            entry = config.get("config/app")
+            try:
+                apply(entry.json() if entry else {})
+            except ValueError:
+                logging.exception("keeping the previous configuration")
+            await config.changed()
+
+
+# end: configuration
+
+
+# begin: rate-limit
+async def is_allowed(db: quorate.Client, user: str) -> bool:
+    """Allow 100 requests in the 60 seconds after a user's first one."""
+    try:
+        return await db.within(3).increment(f"rate/{user}", ttl=60) <= 100
+    except quorate.QuorateError:
+        logging.exception("refusing a request that could not be counted")
+        return False
+
+
+# end: rate-limit
+
+
+# begin: ledger
+async def pay(db: quorate.Client, payment: str, payer: str, payee: str, amount: int) -> bool:
+    """Move an amount once, however often this is called. Return false if the balance is too low."""
+    receipt = f"payment/{payment}"
+    txn = Txn().if_absent(receipt).put(receipt, "").increment(f"account/{payee}", amount)
+    while True:
+        try:
+            # If the condition fails, an earlier attempt has paid.
+            return not (await db.spend(f"account/{payer}", amount, txn)).is_short
+        except quorate.Unknown:
+            pass  # The receipt makes it safe to try again.
+        except quorate.NotExecuted as error:
+            if not error.may_retry:
+                raise
+        await asyncio.sleep(0.1)
+
+
+# end: ledger
+
+
+# begin: worker
+async def work(db: quorate.Client, send: Callable[[str], Awaitable[None]]) -> None:
+    """Send each mail. One that fails waits 5 seconds, and is put aside after 5 attempts."""
+    mails = db.queue("mails", retry_delay=5, max_attempts=5, dead="mails-failed")
+    while True:
+        mail = await mails.take()  # Waits through an outage.
+        try:
+            async with mail:  # Gives it back unless it is acknowledged.
+                await send(mail.text)  # This may happen twice.
+                await mail.acknowledge(Txn().increment("sent"))  # This happens once.
+        except Exception:
+            logging.exception("attempt %d at mail %d failed", mail.attempts, mail.number)
+
+
+# end: worker
+
+
+# begin: registration
+async def serve(db: quorate.Client, address: str, stopping: asyncio.Event) -> None:
+    """Be listed until `stopping` is set. After an outage the key comes back by itself."""
+    async with db.register(f"services/mail/{address}", address, ttl=10):
+        await stopping.wait()
+
+
+async def follow_servers(db: quorate.Client, use: Callable[[list[str]], None]) -> None:
+    """Call `use` with the registered addresses, and again after each change."""
+    async with db.view("services/mail/") as servers:
+        while True:
+            use([entry.text for entry in servers.entries().values()])
+            await servers.changed()
+
+
+# end: registration
+
+
+# begin: election
+async def schedule(db: quorate.Client, name: str) -> None:
+    """Queue one mail a minute, however many programs run this."""
+    while True:
+        try:
+            async with db.election("scheduler").campaign(name) as leading:  # Cancelled if lost.
+                await db.put_if("scheduled", "", None)
+                while True:
+                    minute = time.strftime("%Y-%m-%d %H:%M", time.gmtime())  # Sorts as text.
+                    once = Txn().if_held(leading).if_value("scheduled", minute, "<")
+                    await db.queue("mails").put(f"report {minute}", once.put("scheduled", minute))
+                    await asyncio.sleep(60 - time.time() % 60)
+        except quorate.QuorateError as error:
+            if isinstance(error, quorate.NotExecuted) and not error.may_retry:
+                raise
+            logging.warning("campaigning again: %s", error)
+
+
+# end: election
+
+
+@contextlib.asynccontextmanager
+async def running(*jobs: Coroutine[Any, Any, None]) -> AsyncIterator[None]:
+    """Run jobs for the length of a block."""
+    tasks = [asyncio.create_task(job) for job in jobs]
+    try:
+        yield
+    finally:
+        for task in tasks:
+            task.cancel()
+        for task in tasks:
+            with contextlib.suppress(asyncio.CancelledError):
+                await task
+
+
+async def until(condition: Callable[[], object]) -> None:
+    """Wait for a condition."""
+    while not condition():  # noqa: ASYNC110 - the recipes report to plain functions
+        await asyncio.sleep(0.01)
+
+
+async def check_configuration(db: quorate.Client) -> None:
+    """A change arrives."""
+    seen: list[Any] = []
+    async with running(follow_config(db, seen.append)):
+        for limit in (1, 2):
+            await db.put("config/app", json.dumps({"limit": limit}))
+            await until(lambda: seen and seen[-1] == {"limit": limit})  # noqa: B023
+
+
+async def check_rate_limit(db: quorate.Client) -> None:
+    """Exactly the limit is allowed."""
+    await db.delete("rate/ann")
+    assert sum([await is_allowed(db, "ann") for _ in range(110)]) == 100
+
+
+async def check_ledger(db: quorate.Client) -> None:
+    """Of 20 payments that are each made twice, the 10 affordable ones are paid once."""
+    reset = Txn().delete_range(prefix="payment/").put("account/ann", 100).put("account/bob", 0)
+    await db.transaction(reset)
+    paid = await asyncio.gather(*[pay(db, str(n // 2), "ann", "bob", 10) for n in range(40)])
+    assert sum(paid) == 20
+    assert [entry.text for entry in (await db.read_all("account/"))[0]][:2] == ["0", "100"]
+
+
+async def check_worker(db: quorate.Client) -> None:
+    """A bad mail holds up no other."""
+
+    async def send(address: str) -> None:
+        if "@" not in address:
+            raise ValueError(f"{address!r} is not an address")
+
+    await db.transaction(Txn().delete_range(prefix="queue/mails/").delete("sent"))
+    for address in ("nobody", "ann@example.org", "bob@example.org"):
+        await db.queue("mails").put(address)
+    async with db.view("sent") as sent, running(work(db, send)):
+        await until(lambda: (entry := sent.get("sent")) and entry.text == "2")
+    assert (await db.queue("mails").count())[0] == 1
+
+
+async def check_registration(db: quorate.Client) -> None:
+    """A server is listed while it runs."""
+    seen: list[list[str]] = []
+    stopping = asyncio.Event()
+    async with running(serve(db, "10.0.0.7:25", stopping), follow_servers(db, seen.append)):
+        await until(lambda: seen and "10.0.0.7:25" in seen[-1])
+        stopping.set()
+        await until(lambda: "10.0.0.7:25" not in seen[-1])
+
+
+async def check_election(db: quorate.Client) -> None:
+    """Two schedulers queue no report twice."""
+    await db.transaction(Txn().delete_range(prefix="queue/mails/").delete("scheduled"))
+    async with db.view("queue/mails/") as mails, running(schedule(db, "a"), schedule(db, "b")):
+        await until(mails.entries)
+    reports = [entry.text async for entry in db.scan("queue/mails/")]
+    assert len(reports) == len(set(reports))
+
+
+async def main() -> None:
+    """Check each recipe."""
+    async with quorate.connect(deadline=30) as db:
+        for check in (
+            check_configuration,
+            check_rate_limit,
+            check_ledger,
+            check_worker,
+            check_registration,
+            check_election,
+        ):
+            await asyncio.wait_for(check(db), 120)
+            print(check.__name__.removeprefix("check_"), "ok")
+
+
+if __name__ == "__main__":
+    asyncio.run(main())
