@@ -63,7 +63,9 @@ export async function webSocketOpener(certificates) {
   try {
     const { WebSocket: Ws } = await loadWs();
     if (!Ws) throw new Error("it is the version for browsers");
-    return (url) => new Ws(url, { maxPayload: MAX_MESSAGE_BYTES, ...certificates });
+    // Bun replaces `ws` with a class of its own, which reads the certificates from `tls`.
+    const options = bun ? { tls: certificates } : certificates;
+    return (url) => new Ws(url, { maxPayload: MAX_MESSAGE_BYTES, ...options });
   } catch (error) {
     if (isOwnUsable) return openOwn;
     const advice = "install it, and see the client's README on bundles";

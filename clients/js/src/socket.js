@@ -85,8 +85,8 @@ export class Socket {
     this.#tokens = tokens;
     this.#judge = judge;
     this.#socket.binaryType = "arraybuffer";
-    // Only `ws` has this event.
-    socket.on?.("unexpected-response", this.#readRefusal.bind(this));
+    // Only `ws` has this event. Bun's replacement for it prints a warning instead.
+    if (!("Bun" in globalThis)) socket.on?.("unexpected-response", this.#readRefusal.bind(this));
     /** @type {Promise<unknown>} Resolves once the connection has opened or failed. */
     this.settled = this.#changed.wait();
     this.#socket.onopen = () => {

@@ -10,7 +10,8 @@ import { createInterface } from "node:readline";
 const [bundle, profiles, endpoints] = process.argv.slice(2);
 const flags = [
   "--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-sync",
-  "--disable-background-networking", "--disable-component-update",
+  "--disable-background-networking", "--disable-component-update", "--disable-extensions",
+  "--no-startup-window",
   "--disable-background-timer-throttling", "--remote-debugging-pipe",
   "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*",
   `--user-data-dir=${mkdtempSync(join(profiles, "profile-"))}`,
@@ -52,7 +53,8 @@ const evaluate = async (expression) => {
 // A page with a member's origin needs no entry in `http.allowed_origins`.
 await send("Page.setBypassCSP", { enabled: true }, sessionId);
 await send("Page.navigate", { url: `http://${endpoints.split(",")[0]}/healthz` }, sessionId);
-await evaluate(`${readFileSync(bundle)}; run = steps.startDriver(${JSON.stringify(endpoints)})`);
+const start = `globalThis.run = steps.startDriver(${JSON.stringify(endpoints)})`;
+await evaluate(`${readFileSync(bundle)}; ${start}`);
 
 createInterface({ input: process.stdin })
   .on("line", async (line) => console.log(await evaluate(`run(${JSON.stringify(line)})`)))

@@ -8,6 +8,7 @@ import { test } from "node:test";
 import { promisify } from "node:util";
 
 import { Client, connect } from "../src/index.js";
+import { Socket } from "../src/socket.js";
 import { eventually, mockNode, scripted } from "./support.js";
 
 for (const sessionless of [false, true]) {
@@ -109,4 +110,18 @@ test("a bug while dialing is not reported as an outage", async (t) => {
   t.mock.method(http, "request", () => null.property);
   const refusal = { code: "bad_request", mayRetry: false, message: /TypeError/ };
   await assert.rejects(connect(address), refusal);
+});
+
+test("a page whose connection fails is told that its origin may be forbidden", (t) => {
+  globalThis.location = new URL("https://app.example");
+  t.after(() => delete globalThis.location);
+  const reasonAt = (address) => {
+    const webSocket = { close() {} };
+    const socket = new Socket(webSocket, address);
+    // A browser's event has no message.
+    webSocket.onerror(new Event("error"));
+    return socket.closeReason.message;
+  };
+  assert.match(reasonAt("db1:7101"), /http.allowed_origins lacks https:..app.example/);
+  assert.equal(reasonAt("app.example:443/quorate"), "no connection");
 });
