@@ -38,7 +38,9 @@ impl FastPath {
         }
         match *request.method() {
             Method::PUT => Ok(self.call("put", request, writes::put_key)),
-            Method::POST => Ok(self.call("append", request, writes::post_key)),
+            Method::POST => {
+                Ok(self.call(writes::post_name(request.head()), request, writes::post_key))
+            }
             Method::DELETE => Ok(self.call("delete", request, writes::delete_key)),
             Method::GET if !is_conditional(request.head()) => {
                 Ok(self.call("get", request, keys::get_key))

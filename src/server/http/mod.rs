@@ -24,6 +24,7 @@ pub(crate) mod events;
 mod fast_path;
 pub(crate) mod force_move_member;
 pub(crate) mod idempotency;
+mod increments;
 mod keys;
 mod large_bodies;
 pub(crate) mod metrics;

@@ -1,9 +1,9 @@
-//! The lease that a put with `ttl_ms` gets.
+//! The lease that a write with `ttl_ms` gets.
 
 use actix_http::RequestHead;
 use quorate_actors::gateway::{Client, WriteId};
 use quorate_actors::shared::node_status::level_exchange;
-use quorate_protocol::wire::client::{ErrorCode, Failure, LeaseOp, Put};
+use quorate_protocol::wire::client::{ErrorCode, Failure, LeaseOp};
 use quorate_state::kv::{WriteOp, is_reused_id, lease_of_attempt};
 
 use super::idempotency::bytes_for;
@@ -12,18 +12,15 @@ use super::params::{bad_request, idempotency};
 /// How many numbers are tried. An earlier attempt under the same key may have drawn the same one.
 const DRAWS: usize = 8;
 
-/// Grants a lease for a put with `ttl_ms`. Each attempt gets a new lease, so that the key gets its
-/// full time to live.
+/// Grants a lease for a write with `ttl_ms`, unless the write would be refused. Each attempt gets a
+/// new lease, so that the key gets its full time to live.
 pub(super) async fn grant(
     client: &Client,
     request: &RequestHead,
-    put: &Put,
+    write: &WriteOp,
     ttl_ms: u64,
 ) -> Result<u64, Failure> {
-    let Put { key, value, .. } = put.clone();
-    client
-        .check_write(&WriteOp::Put { key, value, return_previous: false, lease: u64::MAX })
-        .await?;
+    client.check_write(write).await?;
     LeaseOp::check_ttl(ttl_ms).map_err(bad_request)?;
     let key = idempotency(request.headers())?;
     for _ in 0..DRAWS {
@@ -37,8 +34,8 @@ pub(super) async fn grant(
     Err(Failure::new(ErrorCode::Overloaded, text))
 }
 
-/// Makes the lease of a put with `ttl_ms` end when its key is gone, or at once if the put was not
-/// executed. If this write fails, the lease just expires.
+/// Makes the lease of a write with `ttl_ms` end when its key is gone, or at once if that write was
+/// not executed. If this fails, the lease just expires.
 pub(super) async fn give_up(client: &Client, lease: u64, failure: Option<&Failure>) {
     use ErrorCode::{BadRequest, SessionExpired, StaleRequest, TooLarge};
     let op = match failure.map(|failure| failure.code) {
@@ -49,14 +46,14 @@ pub(super) async fn give_up(client: &Client, lease: u64, failure: Option<&Failur
         None | Some(BadRequest | SessionExpired | StaleRequest | TooLarge) => {
             WriteOp::EndLeaseWhenEmpty { lease }
         }
-        // The put may still be executed, or the cluster would refuse this write too.
+        // The first write may still be executed, or the cluster would refuse this write too.
         Some(_) => return,
     };
     drop(client.write(op, WriteId::default()).await);
 }
 
 /// A lease number derived from the `Idempotency-Key` and the time to live, so that the session
-/// recognizes a repeated put.
+/// recognizes a repeated write.
 pub(super) fn lease_for(key: (u64, u64), ttl_ms: u64) -> u64 {
     let bits = bytes_for(key).first_chunk().copied().map_or(0, u64::from_le_bytes);
     // The lease number ignores the lowest and the highest twelve bits, so `ttl_ms` is shifted.

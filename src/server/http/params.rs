@@ -2,6 +2,7 @@
 //! because ignoring a misspelt condition could lose data.
 
 use std::num::{IntErrorKind, ParseIntError};
+use std::str::FromStr;
 
 use actix_http::RequestHead;
 use actix_web::HttpRequest;
@@ -19,10 +20,7 @@ impl Params {
     /// Parses the query. Refuses a parameter that is repeated or not in `known`.
     pub(super) fn of(request: &RequestHead, known: &[&str]) -> Result<Self, Failure> {
         let mut params = Self(Vec::new());
-        for pair in
-            request.uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty())
-        {
-            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+        for (name, value) in pairs(request) {
             let name = String::from_utf8_lossy(&form_decode(name)?).into_owned();
             if !known.contains(&&name[..]) {
                 return Err(unknown(&name, known));
@@ -33,6 +31,13 @@ impl Params {
             params.0.push((name, form_decode(value)?));
         }
         Ok(params)
+    }
+
+    /// Whether the query has this parameter with this value, whatever else it has.
+    pub(super) fn has(request: &RequestHead, name: &str, value: &str) -> bool {
+        let means =
+            |encoded, text: &str| form_decode(encoded).is_ok_and(|it| it == text.as_bytes());
+        pairs(request).any(|pair| means(pair.0, name) && means(pair.1, value))
     }
 
     pub(super) fn bytes(&self, name: &str) -> Option<Bytes> {
@@ -47,11 +52,25 @@ impl Params {
     }
 
     pub(super) fn number(&self, name: &str) -> Result<Option<u64>, Failure> {
+        self.integer(name, "an unsigned integer")
+    }
+
+    pub(super) fn signed(&self, name: &str) -> Result<Option<i64>, Failure> {
+        self.integer(name, "an integer")
+    }
+
+    fn integer<T: FromStr<Err = ParseIntError>>(
+        &self,
+        name: &str,
+        kind: &str,
+    ) -> Result<Option<T>, Failure> {
         let Some(text) = self.text(name) else { return Ok(None) };
         text.parse().map(Some).map_err(|error: ParseIntError| {
             bad_request(match error.kind() {
-                IntErrorKind::PosOverflow => format!("`{name}` is {text}, which is too large"),
-                _ => format!("`{name}` must be an unsigned integer, not \"{text}\""),
+                IntErrorKind::PosOverflow | IntErrorKind::NegOverflow => {
+                    format!("`{name}` is {text}, which is too large")
+                }
+                _ => format!("`{name}` must be {kind}, not \"{text}\""),
             })
         })
     }
@@ -66,6 +85,12 @@ impl Params {
             ))),
         }
     }
+}
+
+/// The names and values of the query, still encoded.
+fn pairs(request: &RequestHead) -> impl Iterator<Item = (&str, &str)> {
+    let pairs = request.uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty());
+    pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")))
 }
 
 fn unknown(name: &str, known: &[&str]) -> Failure {

@@ -1,5 +1,5 @@
-//! Writes over HTTP: put, append, delete. Each may have a condition, and a put with `ttl_ms` gets its
-//! own lease.
+//! Writes over HTTP: put, append, delete, and what they share with increments. Each may have a
+//! condition, and a write with `ttl_ms` gets its own lease.
 
 use actix_http::{Payload, RequestHead};
 use actix_web::http::header::{
@@ -18,14 +18,15 @@ use serde_json::json;
 use super::body::no_body;
 use super::conditional_writes::{Guarded, Revisions, unwrap};
 use super::etags::{Conditions, entry_tag};
+use super::increments::increment_key;
 use super::own_lease::{give_up, grant, lease_for};
 use super::params::{Params, acked, bad_request, idempotency};
 use super::{Answer, Web, respond};
 
 /// The query parameter that makes a write conditional.
-const IF_MOD_REVISION: &str = "if_mod_revision";
+pub(super) const IF_MOD_REVISION: &str = "if_mod_revision";
 
-const EMPTY: &str = "; it must have at least 1 byte";
+pub(super) const EMPTY: &str = "; it must have at least 1 byte";
 
 /// The body of a put's response. It needs fewer allocations than `json!`.
 #[derive(Serialize)]
@@ -58,7 +59,10 @@ pub(super) async fn put_key(request: &RequestHead, web: &Web, body: Payload) -> 
     }
     let put = Put { key: key.clone(), value, lease: lease.unwrap_or(0), ..Put::default() };
     let outcome = match ttl_ms {
-        Some(ttl_ms) => Box::pin(web.put_with_ttl(&client, request, &params, put, ttl_ms)).await?,
+        Some(ttl_ms) => {
+            let put = |lease| Op::Put(Put { lease, ..put.clone() });
+            Box::pin(web.write_expiring(&client, request, &params, &key, ttl_ms, put)).await?
+        }
         None => web.write(&client, request, &params, &key, Op::Put(put)).await?,
     };
     if client.way() == Way::RelayedHttp {
@@ -81,15 +85,27 @@ pub(super) async fn post(
     body: web::Payload,
 ) -> HttpResponse {
     let answer = post_key(request.head(), &web, body.into_inner());
-    respond(&request, web.gateway.metrics.measure("append", answer).await)
+    respond(&request, web.gateway.metrics.measure(post_name(request.head()), answer).await)
+}
+
+/// The name of a POST's operation in the metrics.
+pub(super) fn post_name(request: &RequestHead) -> &'static str {
+    if is_increment(request) { "increment" } else { "append" }
+}
+
+fn is_increment(request: &RequestHead) -> bool {
+    Params::has(request, "op", "increment")
 }
 
 pub(super) async fn post_key(request: &RequestHead, web: &Web, body: Payload) -> Answer {
+    if is_increment(request) {
+        return Box::pin(increment_key(request, web, body)).await;
+    }
     let client = web.client(request).await?;
     let value = web.body(&client, body).await?;
     let params = Params::of(request, &["op", IF_MOD_REVISION])?;
     if params.text("op").as_deref() != Some("append") {
-        return Err(bad_request("POST needs ?op=append; use PUT to set a key"));
+        return Err(bad_request("POST needs ?op=append or ?op=increment; use PUT to set a key"));
     }
     if let Some(refused) = encoded(request) {
         return Ok(refused);
@@ -127,7 +143,7 @@ pub(super) async fn delete_key(request: &RequestHead, web: &Web, body: Payload) 
 
 /// The response for a write that was not executed: either its condition was false, or another
 /// request had already used its `Idempotency-Key`.
-fn refused(request: &RequestHead, outcome: &Guarded) -> Answer {
+pub(super) fn refused(request: &RequestHead, outcome: &Guarded) -> Answer {
     let Guarded::Refused { revision, index, found } = outcome else {
         let (session, id) = idempotency(request.headers())?;
         return Err(bad_request(format!(
@@ -155,9 +171,13 @@ fn encoded(request: &RequestHead) -> Option<HttpResponse> {
     )
 }
 
+fn as_write(op: &Op) -> Result<WriteOp, Failure> {
+    WriteOp::from_op(op).ok_or_else(|| Failure::new(ErrorCode::Internal, "not a write"))
+}
+
 impl Web {
     /// Executes a write to `key` if the request's conditions hold.
-    async fn write(
+    pub(super) async fn write(
         &self,
         client: &Client,
         request: &RequestHead,
@@ -169,28 +189,26 @@ impl Web {
         client.write(op, id).await.map(unwrap)
     }
 
-    /// Executes a put on a lease of its own. A retry gets its first reply even if no lease can be
-    /// granted now.
-    async fn put_with_ttl(
+    /// Executes the write that `attach` makes for a lease of its own. A retry gets its first reply
+    /// even if no lease can be granted now.
+    pub(super) async fn write_expiring(
         &self,
         client: &Client,
         request: &RequestHead,
         params: &Params,
-        put: Put,
+        key: &Bytes,
         ttl_ms: u64,
+        attach: impl Fn(u64) -> Op,
     ) -> Result<Guarded, Failure> {
-        let key = put.key.clone();
-        match grant(client, request, &put, ttl_ms).await {
+        match grant(client, request, &as_write(&attach(u64::MAX))?, ttl_ms).await {
             Ok(lease) => {
-                let put = Op::Put(Put { lease, ..put });
-                let outcome = self.write(client, request, params, &key, put).await;
+                let outcome = self.write(client, request, params, key, attach(lease)).await;
                 give_up(client, lease, outcome.as_ref().err()).await;
                 outcome
             }
             Err(refusal) if is_lack_of_space_or_level(&refusal) => {
                 let lease = lease_for(idempotency(request.headers())?, ttl_ms);
-                let put = Op::Put(Put { lease, ..put });
-                let (op, id) = self.guarded(client, request, params, &key, put).await?;
+                let (op, id) = self.guarded(client, request, params, key, attach(lease)).await?;
                 client.first_reply(op, id, refusal).await.map(unwrap)
             }
             Err(failure) => Err(failure),
@@ -212,9 +230,7 @@ impl Web {
         }
         let revisions = self.revisions(request, params, &conditions)?;
         let (session, id) = idempotency(request.headers())?;
-        let Some(op) = WriteOp::from_op(&revisions.guard(key, op)) else {
-            return Err(Failure::new(ErrorCode::Internal, "not a write"));
-        };
+        let op = as_write(&revisions.guard(key, op))?;
         Ok((op, WriteId { session, id, acked: acked(request.headers())? }))
     }
 

@@ -15,6 +15,7 @@ mod balancers;
 mod closing;
 mod conditions;
 mod fast_path;
+mod increments;
 mod monitoring;
 mod raw_client;
 mod routes;
