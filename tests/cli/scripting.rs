@@ -60,6 +60,35 @@ async fn each_verb_prints_its_result_and_sets_its_code() {
 }
 
 #[tokio::test]
+async fn a_counter_expires_counted_from_its_creation() {
+    let cluster = Cluster::start(quorate(), 1, "");
+    let store = cluster.client().await.store();
+    assert_eq!(cluster.quorate(&["incr", "n", "5", "--ttl", "1s"]).out, "5\n");
+    let starts_again =
+        async || (cluster.quorate(&["incr", "n", "--ttl", "1h"]).out == "1\n").then_some(());
+    wait_for("a new counter", TIMEOUT, starts_again).await;
+    assert_ne!(store.get("n").await.unwrap().unwrap().lease, 0);
+    let short = cluster.quorate(&["incr", "n", "--ttl", "5ms"]);
+    assert_eq!(short.code, Some(2));
+    assert!(!short.err.contains("current value"), "{}", short.err);
+}
+
+#[tokio::test]
+async fn a_swap_gives_its_time_to_live_only_if_it_succeeds() {
+    let cluster = Cluster::start(quorate(), 1, "");
+    let store = cluster.client().await.store();
+    let cas = |words: &[&str]| cluster.quorate(&[&["cas", "seat"], words].concat());
+    assert_eq!(cas(&["ann", "--expect-absent"]).code, Some(0));
+    let late = cas(&["bob", "--expect-absent", "--ttl", "1s"]);
+    assert!(late.code == Some(1) && late.err.contains("seat is \"ann\""), "{}", late.err);
+    assert_eq!(store.get("seat").await.unwrap().unwrap().lease, 0);
+    assert_eq!(cas(&["--delete", "--expect", "ann", "--ttl", "1s"]).code, Some(2));
+    assert_eq!(cas(&["bob", "--expect", "ann", "--ttl", "1s"]).code, Some(0));
+    let is_gone = async || store.get("seat").await.unwrap().is_none().then_some(());
+    wait_for("the key's expiry", TIMEOUT, is_gone).await;
+}
+
+#[tokio::test]
 async fn binary_keys_and_values_survive_a_round_trip() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;

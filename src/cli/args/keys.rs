@@ -131,6 +131,9 @@ pub struct CasArgs {
     /// Expect that the key does not exist
     #[arg(long, group = "expected")]
     pub expect_absent: bool,
+    /// Remove the key after this time, such as 30s, 5m or 2h
+    #[arg(long, value_name = "TIME", value_parser = milliseconds, conflicts_with = "delete")]
+    pub ttl: Option<u64>,
     /// Whether to decode escape sequences
     #[command(flatten)]
     pub escapes: Escapes,
@@ -144,6 +147,10 @@ pub struct IncrArgs {
     /// The amount to add; may be negative
     #[arg(default_value_t = 1, allow_negative_numbers = true)]
     pub by: i64,
+    /// If this creates the key, remove it after this time, such as 30s, 5m or 2h. A key that exists
+    /// keeps its own time, or has none
+    #[arg(long, value_name = "TIME", value_parser = milliseconds)]
+    pub ttl: Option<u64>,
     /// Whether to decode escape sequences
     #[command(flatten)]
     pub escapes: Escapes,

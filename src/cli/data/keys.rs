@@ -3,9 +3,9 @@
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
-use quorate_client::Client;
+use quorate_client::{Client, Incremented, Swapped};
 use quorate_protocol::wire::client::{
-    Append, CompareAndSwap, Consistency, Delete, Expect, Get, Increment, KeyValue, Op, Put, Success,
+    Append, Consistency, Delete, Expect, Get, KeyValue, LeaseOp, Op, Put, Success,
 };
 use quorate_tools::text::escape;
 use serde_json::{Value, json};
@@ -231,10 +231,12 @@ pub async fn cas(common: &Common, args: &CasArgs) -> Result<(), Failed> {
         _ => None,
     };
     let session = Session::open(common).await?;
-    let op = CompareAndSwap { key: key.clone(), expect, value };
-    let answer = session.call(Op::CompareAndSwap(op)).await?;
-    let Success::CompareAndSwap { swapped, entry, revision, index } = answer else {
-        return Err(Failed::surprised(&answer));
+    let Swapped { swapped, entry, revision, index } = match (value, args.ttl) {
+        (Some(value), Some(ttl_ms)) => {
+            let ttl = Duration::from_millis(ttl_ms);
+            session.client.store().put_if_with_ttl(&key, expect, value, ttl).await?
+        }
+        (value, _) => session.client.compare_and_swap(key.clone(), expect, value).await?,
     };
     if common.json() || swapped {
         let entry = entry.as_ref().map_or(Value::Null, |entry| entry_json(entry).into());
@@ -268,25 +270,28 @@ pub async fn cas(common: &Common, args: &CasArgs) -> Result<(), Failed> {
 /// If the request fails.
 pub async fn incr(common: &Common, args: &IncrArgs) -> Result<(), Failed> {
     let key = connect::key(&args.key, &args.escapes)?;
+    // Checked here, so that a later refusal is about the key's value.
+    args.ttl.map_or(Ok(()), LeaseOp::check_ttl).map_err(Failed::usage)?;
     let session = Session::open(common).await?;
-    let increment = Op::Increment(Increment { key: key.clone(), by: args.by });
-    let answer = match session.call(increment).await {
+    let answer = match args.ttl.map(Duration::from_millis) {
+        Some(ttl) => session.client.increment_with_ttl(&key, args.by, ttl).await,
+        None => session.client.increment(key.clone(), args.by).await,
+    };
+    let Incremented { revision, index, number } = match answer.map_err(Failed::from) {
         Err(failed) if failed.exit == exit::USAGE => {
             return Err(session.with_current_value(key, failed).await);
         }
         answer => answer?,
     };
-    match answer {
-        Success::Increment { revision, index, number } if common.json() => {
-            let mut map = serde_json::Map::new();
-            insert_bytes(&mut map, "key", &key);
-            map.insert("number".into(), number.into());
-            map.insert("revision".into(), revision.into());
-            map.insert("index".into(), index.into());
-            print_line(Value::from(map))?;
-        }
-        Success::Increment { number, .. } => print_line(number)?,
-        other => return Err(Failed::surprised(&other)),
+    if common.json() {
+        let mut map = serde_json::Map::new();
+        insert_bytes(&mut map, "key", &key);
+        map.insert("number".into(), number.into());
+        map.insert("revision".into(), revision.into());
+        map.insert("index".into(), index.into());
+        print_line(Value::from(map))?;
+    } else {
+        print_line(number)?;
     }
     session.close().await;
     Ok(())
