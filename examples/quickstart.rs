@@ -2,32 +2,17 @@
 //!
 //! `cargo run --example quickstart`
 
-use std::process::ExitCode;
+use std::time::Duration;
 
-use quorate_client::{Client, Error, Expect};
+use quorate_client::{Client, Expect};
+use quorate_node::{Config, Node};
 
-mod support;
-
-fn main() -> ExitCode {
-    if let Some(code) = support::be_a_node_if_asked() {
-        return code;
-    }
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    match runtime.expect("a runtime").block_on(quickstart()) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("{error}");
-            ExitCode::FAILURE
-        }
-    }
-}
-
-async fn quickstart() -> Result<(), Error> {
-    // A single-node cluster. The addresses of a running `quorate cluster` would work too.
-    let cluster = quorate_harness::Cluster::of_this_program(1, "");
-
-    let client = Client::builder().endpoints(cluster.endpoints()).connect().await?;
-
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    // A node inside this program. The addresses of a running `quorate cluster` would work too.
+    let node = Node::start(Config::temporary()?).await?;
+    node.ready().await?;
+    let client = Client::builder().endpoint(node.address()).connect().await?;
     let store = client.store();
 
     store.put("greeting", "hello").await?;
@@ -35,18 +20,19 @@ async fn quickstart() -> Result<(), Error> {
     assert_eq!(greeting.text(), Some("hello"));
     println!("greeting = hello, written at revision {}", greeting.mod_revision);
 
-    // If several clients try this, only one succeeds.
-    assert!(store.put_if("lock", Expect::Absent, "me").await?.swapped);
-    let lost = store.put_if("lock", Expect::Absent, "you").await?;
-    assert!(!lost.swapped);
-    println!("the lock is held by {:?}", lost.entry.map(|entry| entry.value));
-    assert!(store.delete_if("lock", Expect::value("me")).await?.swapped);
+    // If several clients try this, only one succeeds. The key is deleted after an hour.
+    let hour = Duration::from_secs(3600);
+    assert!(store.put_if_with_ttl("seat/7", Expect::Absent, "ann", hour).await?.swapped);
+    let late = store.put_if_with_ttl("seat/7", Expect::Absent, "bob", hour).await?;
+    assert!(!late.swapped);
+    println!("seat 7 belongs to {:?}", late.entry.expect("ann was first").value);
 
+    let mut visits = store.watch("visits/").await?;
     for name in ["ann", "bob"] {
-        assert_eq!(store.add(format!("visits/{name}"), 41).await?, 41);
+        assert_eq!(store.increment(format!("visits/{name}"), 41).await?, 41);
     }
     assert_eq!(store.scan("visits/").all().await?.len(), 2);
-    client.close().await?;
-    println!("done");
-    Ok(())
+    println!("the watch first reports {:?}", visits.next().await?.events[0].entry.key);
+
+    Ok(client.close().await?)
 }
