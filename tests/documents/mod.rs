@@ -16,6 +16,7 @@ mod commands;
 mod deploying;
 mod links;
 mod readme;
+mod recipes;
 
 /// `quorate etcd` parses its flags itself. Another test compares this page with the flags it knows.
 const ETCD_FLAGS: &str = include_str!("../../docs/from-etcd/flags.md");
