@@ -1,7 +1,7 @@
 //! Chooses which of the steps that few commits can break run for this commit.
 
 use crate::shell;
-use crate::steps::{LONGER_SLOW, SHORTER_SLOW, Step};
+use crate::steps::{ALL_EXAMPLES, LONGER_SLOW, SHORTER_SLOW, Step};
 
 /// Each of these steps runs when a path with one of its prefixes has changed, and otherwise in turn.
 /// For `slow`, that concerns only its longest tests.
@@ -86,6 +86,7 @@ pub(crate) fn keep_due(steps: &mut Vec<&Step>) {
 /// Makes the steps run all their tests, also those that otherwise take turns.
 pub(crate) fn make_all_due(steps: &mut [&Step]) {
     replace(steps, &LONGER_SLOW);
+    replace(steps, &ALL_EXAMPLES);
 }
 
 fn replace(steps: &mut [&Step], variant: &'static Step) {

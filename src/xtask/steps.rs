@@ -90,19 +90,7 @@ pub(crate) static CI: [Step; 12] = [
         needs: &[prerequisites::C, prerequisites::ETCD],
         work: Work::Line(".ci/go"),
     },
-    Step {
-        name: "examples",
-        summary: "the tutorial, the Rust examples, PostgreSQL under Patroni, and the benchmark's plot",
-        needs: &[
-            prerequisites::C,
-            prerequisites::NODE,
-            prerequisites::PYTHON,
-            prerequisites::CLIENT_TOOLS,
-            prerequisites::ETCD,
-            prerequisites::PATRONI,
-        ],
-        work: Work::Line(".ci/examples"),
-    },
+    EXAMPLES,
     Step {
         name: "kubernetes",
         summary: "the Helm chart, kubeadm, and a control plane through failovers and a move from etcd",
@@ -155,6 +143,25 @@ pub(crate) static SHORTER_SLOW: Step =
 /// Runs in place of `slow` with `--all`. Otherwise the clients' runtimes take turns.
 pub(crate) static LONGER_SLOW: Step =
     Step { work: Work::Line("QUORATE_RUNTIMES=all .ci/slow"), ..SLOW };
+
+const EXAMPLES: Step = Step {
+    name: "examples",
+    summary: "the tutorial, the examples and applications, PostgreSQL under Patroni, the benchmark's plot",
+    needs: &[
+        prerequisites::C,
+        prerequisites::CLIPPY,
+        prerequisites::NODE,
+        prerequisites::PYTHON,
+        prerequisites::CLIENT_TOOLS,
+        prerequisites::ETCD,
+        prerequisites::PATRONI,
+    ],
+    work: Work::Line(".ci/examples"),
+};
+
+/// Runs in place of `examples` with `--all`. Otherwise the applications take turns.
+pub(crate) static ALL_EXAMPLES: Step =
+    Step { work: Work::Line("QUORATE_APPLICATIONS=all .ci/examples"), ..EXAMPLES };
 
 /// A debug build does without the release's tools.
 const PACKAGING: &[Need] = PACKAGING_A_RELEASE.split_last().expect("it is not empty").1;
