@@ -1,13 +1,12 @@
 // Checks and converts the arguments of the client's methods.
 
+import { CALL_OPTIONS } from "./caller.js";
 import { isBytes } from "./encode.js";
 import { checkOptions } from "./errors.js";
 import { Txn } from "./txn.js";
 import { Entry, asBytes } from "./wire.js";
 
 /** @import { Arguments, Data } from "./wire.js" */
-
-export const CALL_OPTIONS = ["deadline", "signal"];
 
 /**
  * @param {{prefix: Data}} options

@@ -1,6 +1,7 @@
 // The client: a store with lists, watches, leases, locks, elections and queues.
 
-import { CALL_OPTIONS, deferErrors, nameOf, prefixOf } from "./arguments.js";
+import { deferErrors, nameOf, prefixOf } from "./arguments.js";
+import { CALL_OPTIONS, openSession } from "./caller.js";
 import { closeWhenDropped } from "./dropped.js";
 import { Election } from "./election.js";
 import { checkOptions, closedError } from "./errors.js";
@@ -14,7 +15,7 @@ import { Queue } from "./queue.js";
 import { Registration } from "./registration.js";
 import { Renewals, renewalsOf } from "./renewals.js";
 import { committed, spent, withForm } from "./results.js";
-import { Store, openSession } from "./store.js";
+import { Store } from "./store.js";
 import { stream, withStart } from "./stream.js";
 import { checkTtl } from "./ttl.js";
 import { Txn, isTxn } from "./txn.js";

@@ -1,8 +1,8 @@
 // The Keys view's access to the cluster, through the ordinary JavaScript client.
 
+import { Caller, openSession } from "./client/caller.js";
 import { encode } from "./client/encode.js";
 import { Compacted, errorFrom, hasCode } from "./client/errors.js";
-import { openSession, Store } from "./client/store.js";
 import { sleep } from "./client/waiting.js";
 import { entryOrNull, sameBytes } from "./client/wire.js";
 
@@ -26,7 +26,7 @@ export class Conflict extends Error {
 }
 
 export class KeyStore {
-  /** @type {{store: Store, host: string, token: string | null} | undefined} */
+  /** @type {{store: Caller, host: string, token: string | null} | undefined} */
   #reader;
   #written = { revision: 0, until: 0 };
 
@@ -62,7 +62,7 @@ export class KeyStore {
   async read(name, args) {
     const { host, token } = this.nodes;
     if (this.#reader?.host !== host || this.#reader.token !== token) this.close();
-    this.#reader ??= { store: new Store(this.#open(true)), host, token };
+    this.#reader ??= { store: new Caller(this.#open(true)), host, token };
     const { store } = this.#reader;
     for (;;) {
       const reply = await store.call(name, { ...args, consistency: "stale" });
@@ -86,7 +86,7 @@ export class KeyStore {
    */
   async change(key, seen, wanted) {
     // With a session of its own, the write finishes even if the user leaves the view.
-    const writer = new Store(this.#open(false));
+    const writer = new Caller(this.#open(false));
     try {
       const before = await writer.get(key);
       if (!isAsSeen(before, seen)) throw new Conflict(before);
@@ -132,7 +132,7 @@ function isAsSeen(entry, seen) {
 
 /**
  * A compare-and-swap that keeps a deleted key's lease alive, so that an undo can reattach it.
- * @param {Store} writer
+ * @param {Caller} writer
  * @param {Uint8Array} key
  * @param {Entry | null} before
  * @param {{value: Uint8Array, lease?: number} | null} wanted
