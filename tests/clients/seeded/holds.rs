@@ -110,13 +110,17 @@ impl Program<'_> {
     }
 
     /// The key exists, although a lease from before the fault may have ended. Then it is deleted.
-    pub(super) async fn check_and_end_registration(&self) {
+    pub(super) async fn check_and_end_registration(&self, phase: &Phase) {
         if !self.holds.is_registered.take() {
             return;
         }
         let is_stored = async || !self.stored("services").await.is_empty();
-        if !self.becomes_true(SOON, &is_stored).await {
-            self.report("its registration has not come back");
+        let since = Instant::now();
+        let is_back = self.becomes_true(SOON, &is_stored).await;
+        // No lease can be kept while a single write takes much of its time to live.
+        let gap = self.baseline.longest_gap(since);
+        if !is_back && gap < Duration::from_millis(phase.ttl_ms) / 3 {
+            self.report(&format!("its registration is not back, although writes took {gap:.1?}"));
         }
         let began = Instant::now();
         let ended = self.does(json!(["unregister"])).await;

@@ -170,7 +170,7 @@ async fn suffer_fault(phase: &Phase, began: Instant, faults: &mut Faults, all: &
         let since = if phase.fault == Fault::Outage { recovery } else { began };
         sleep(Duration::from_millis(phase.ttl_ms).saturating_sub(recovery.elapsed())).await;
         each(all, |it| it.check_and_release_hold(phase, since)).await;
-        each(all, Program::check_and_end_registration).await;
+        each(all, |it| it.check_and_end_registration(phase)).await;
     }
 }
 
