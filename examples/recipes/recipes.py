@@ -49,12 +49,16 @@ async def pay(db: quorate.Client, payment: str, payer: str, payee: str, amount: 
     """Move an amount once, however often this is called. Return false if the balance is too low."""
     receipt = f"payment/{payment}"
     txn = Txn().if_absent(receipt).put(receipt, "").increment(f"account/{payee}", amount)
+    unsettled = None
     while True:
         try:
+            if unsettled:  # It must not pay after the next attempt was refused.
+                await db.resolve(unsettled)
+                unsettled = None
             # If the condition fails, an earlier attempt has paid.
             return not (await db.spend(f"account/{payer}", amount, txn)).is_short
-        except quorate.Unknown:
-            pass  # The receipt makes it safe to try again.
+        except quorate.Unknown as unknown:  # From `resolve`, it means that there is no record.
+            unsettled = None if unsettled else unknown
         except quorate.NotExecuted as error:
             if not error.may_retry:
                 raise

@@ -29,14 +29,18 @@ async function isAllowed(db: Client, user: string): Promise<boolean> {
 async function pay(db: Client, id: string, from: string, to: string, amount: number) {
   const receipt = `payment/${id}`;
   const credit = new Txn().ifAbsent(receipt).put(receipt, "").increment(`account/${to}`, amount);
+  let unsettled: Unknown | null = null;
   for (;;) {
     try {
+      // An earlier attempt must not pay after the next one was refused.
+      if (unsettled) await db.resolve(unsettled);
+      unsettled = null;
       // A payment that is neither made nor short has found its receipt: it was made earlier.
       return !(await db.spend(`account/${from}`, amount, credit)).isShort;
     } catch (error) {
-      // The receipt makes it safe to repeat a payment whose outcome is unknown.
-      const isOutage = error instanceof Unknown || (error instanceof NotExecuted && error.mayRetry);
-      if (!isOutage) throw error;
+      // From `resolve`, an unknown outcome means that the cluster has no record.
+      if (error instanceof Unknown) unsettled = unsettled ? null : error;
+      else if (!(error instanceof NotExecuted && error.mayRetry)) throw error;
       await sleep(100);
     }
   }
