@@ -79,8 +79,15 @@ class BlockingDriver(Driver):
         return sorted(await super().burst(key, count))
 
     async def order(self, key, count):
-        for number in range(count):
-            await self.db.append(key, f"{number},")
+        """Queue all writes before waiting, because a slow machine needs long for each answer."""
+
+        def append_all():
+            post = self.db.blocking._direct._post
+            writes = [post("append", {"key": key, "value": f"{n},"}) for n in range(count)]
+            for write in writes:
+                write.wait()
+
+        await on_thread(append_all)
 
     async def watch(self, prefix, from_revision=0):
         self.changes = await on_thread(self.db.blocking.watch, prefix, from_revision=from_revision)

@@ -27,7 +27,7 @@ COMMAND = rf"\b(?:{TOOL}{WORDS} +(?:b?install|add|i|pull)|npx|uvx|pipx run)"
 FROM_A_REGISTRY = re.compile(
     "|".join(
         [
-            rf"{COMMAND}{WORDS}(?<!--bin)\s+['\"]?{NAME}",
+            rf"{COMMAND}{WORDS}(?<!--bin)\s+['\"]?{NAME}(?! +--(?:git|path)\b)",
             rf"^{NAME} *= *\"[\d^~*]",
             r"(?:pypi\.org/project|npmjs\.com/package|crates\.io/crates|docs\.rs)/quorate",
         ]
