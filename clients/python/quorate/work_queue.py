@@ -12,6 +12,7 @@ import asyncio
 import contextlib
 import copy
 import itertools
+import math
 import os
 import re
 from collections.abc import AsyncGenerator
@@ -37,6 +38,8 @@ if TYPE_CHECKING:
 
 FIRST_PAGE_ENTRIES = 64
 """A free item is usually near the front, so a long queue is not read far."""
+MIN_CLAIM_SECONDS = 1.0
+"""The least time for a claim, even at the end of `wait`. Giving one up would cost an attempt."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,11 +116,10 @@ class Queue:
         """
         wait = as_limit(wait)
         if wait is None:
-            return await self._take_until(None)
+            return await self._take_until(math.inf, math.inf)
+        patience = max(wait, MIN_ASK_SECONDS) if wait > 0 else self._client._deadline
         try:
-            # This limit is for a cluster that is down.
-            async with timeout(max(wait, MIN_ASK_SECONDS) if wait > 0 else self._client._deadline):
-                return await self._take_until(now() + wait)
+            return await self._take_until(now() + wait, now() + patience)
         except asyncio.TimeoutError:
             message = f"no item of {self._name} was taken within {wait:g} s"
             if self._client.state != "connected":
@@ -166,22 +168,26 @@ class Queue:
             closed() if session.state == "closed" else NotExecuted("unreachable", session.trouble)
         )
 
-    async def _take_until(self, until: float | None) -> Item:
+    async def _take_until(self, until: float, give_up_at: float) -> Item:
+        """Wait for an item until the first moment, and for the cluster until the second."""
         backoff = Backoff()
-        while True:
+        while now() < give_up_at:
             try:
-                page = await self._first_page()
-                if item := await self._take_first_free(page):
-                    return item
-                if until is not None and now() >= until:
-                    raise asyncio.TimeoutError
-                async with timeout(None if until is None else until - now()):
+                async with timeout(as_limit(give_up_at - now())):
+                    page = await self._first_page()
+                async with timeout(as_limit(max(give_up_at - now(), MIN_CLAIM_SECONDS))):
+                    if item := await self._take_first_free(page):
+                        return item
+                if now() >= until:
+                    break
+                async with timeout(as_limit(until - now())):
                     await self._wait_for_item(page["revision"])
             except NotExecuted as error:
                 # A watch that fell behind may have missed an item, so the queue is read again.
                 if not error.may_retry and not isinstance(error, Compacted):
                     raise
-                await asyncio.sleep(backoff.next())
+                await asyncio.sleep(min(backoff.next(), give_up_at - now()))
+        raise asyncio.TimeoutError
 
     async def _wait_for_item(self, revision: int) -> None:
         try:

@@ -10,7 +10,7 @@ import pytest
 from manual_node import until
 
 import quorate
-from quorate import Txn, sync
+from quorate import Txn, sync, work_queue
 
 RELEASED = "27c23041"
 OLD_WORKER = """
@@ -52,6 +52,37 @@ async def test_racing_workers_move_an_item_once_after_its_attempts(endpoints, ca
         assert attempts == [1, 2, 3]
         assert (await queue.count(), await db.queue("race/dead").count()) == ((0, 0), (1, 0))
         assert ["moved" in text for text in caplog.messages] == [True]
+
+
+async def test_the_end_of_a_wait_does_not_use_up_an_attempt(endpoints, monkeypatch):
+    async def first_page_at_once():
+        return page
+
+    async def claim_until_after_the_wait(*arguments):
+        item = await claim(*arguments)
+        await asyncio.sleep(work_queue.MIN_ASK_SECONDS + 0.1)
+        return item
+
+    async with quorate.connect(endpoints) as db:
+        queue = db.queue("polled", max_attempts=1)
+        await queue.put("job")
+        page = await queue._first_page()
+        claim = queue._claim
+        monkeypatch.setattr(queue, "_first_page", first_page_at_once)
+        monkeypatch.setattr(queue, "_claim", claim_until_after_the_wait)
+        monkeypatch.setattr(work_queue, "MIN_CLAIM_SECONDS", 60)
+        assert (await queue.take(wait=0.05)).attempts == 1
+
+
+@pytest.mark.parametrize("wait", [0, 0.05])
+async def test_a_wait_ends_although_a_claim_is_never_answered(endpoints, monkeypatch, wait):
+    async with quorate.connect(endpoints) as db:
+        queue = db.queue("unanswered")
+        await queue.put("job")
+        hasty = db.within(0.5).queue("unanswered")
+        monkeypatch.setattr(hasty, "_claim", lambda *_: asyncio.Event().wait())
+        with pytest.raises(TimeoutError):
+            await hasty.take(wait=wait)
 
 
 async def test_a_worker_that_is_cancelled_twice_delays_its_item(endpoints, caplog):
