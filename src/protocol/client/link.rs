@@ -344,7 +344,7 @@ impl Session {
             }
         }
         self.pending.renew();
-        self.unfinished.clear();
+        self.unfinished.forget_unanswered();
         if !self.config.sessionless {
             self.session = None;
         }

@@ -22,9 +22,7 @@ impl Session {
         if !self.is_open() || self.pending.has_effects_in_flight() {
             return false;
         }
-        let unfinished = std::mem::take(&mut self.unfinished);
         self.part(None, true);
-        self.unfinished = unfinished;
         true
     }
 }

@@ -61,9 +61,10 @@ impl Unfinished {
         is_final
     }
 
-    /// Forgets all writes, because the cluster's record of them ended with the session.
-    pub(super) fn clear(&mut self) {
-        *self = Self::default();
+    /// Forgets the writes without a reply, because the cluster's record of them ended with the session.
+    pub(super) fn forget_unanswered(&mut self) {
+        self.writes.retain(|_, write| write.answer.is_some());
+        self.bytes = self.writes.values().map(|write| payload_bytes(&write.op)).sum();
     }
 }
 

@@ -38,6 +38,22 @@ fn a_reply_that_waited_in_the_socket_counts_but_confirms_nothing() {
 }
 
 #[test]
+fn a_reply_that_waited_beyond_its_deadline_resolves_its_write_in_the_next_session() {
+    let mut rig = Rig::greeted(|_| {});
+    let token = rig.call(put());
+    pause(&mut rig);
+    rig.after(0);
+    assert!(matches!(rig.outcome(token), Outcome::Unknown { session: 9, id: 1, .. }));
+    rig.reply(1, &Ok(put_ok()));
+    rig.session.connected(rig.now);
+    rig.run();
+    rig.refuse(0, ErrorCode::SessionExpired);
+    let token = rig.session.resolve(rig.now, 9, 1, rig.now + Duration::from_secs(1)).unwrap();
+    rig.run();
+    assert_eq!(rig.outcome(token), Outcome::Done(put_ok()));
+}
+
+#[test]
 fn a_welcome_that_waited_in_the_socket_confirms_nothing() {
     let mut rig = Rig::new(|_| {});
     rig.session.connected(rig.now);
