@@ -114,7 +114,7 @@ impl Session {
         let largest = usize::try_from(self.largest(&limits)).unwrap_or(usize::MAX);
         let mut acked = self.pending.acked();
         let mut out = BytesMut::new();
-        let owed = self.pending.owes();
+        let owed = std::mem::take(&mut self.was_owed) || self.pending.owes();
         while let Some((id, token)) = self.next_request(limits.window.max(1), is_paused) {
             if let Some(failure) = self.pending.too_late(token, self.now) {
                 let message = format!("too little time is left to try again; {failure}");

@@ -161,6 +161,8 @@ pub struct Session {
     pause_until: Moment,
     /// When the current silence began: at the node's last message, or at the first request since.
     heard: Moment,
+    /// Whether the node owed a reply to a write that is about to be resent, so that its silence goes on.
+    was_owed: bool,
     /// When the client last sent something that keeps the session alive.
     alive: Moment,
     /// Whether the latest connection was given up because the program had not run for a while.
@@ -210,6 +212,7 @@ impl Session {
             inherits: config.resume.is_some(),
             pause_until: now,
             heard: now,
+            was_owed: false,
             alive: now,
             has_lapsed: false,
             ended: false,

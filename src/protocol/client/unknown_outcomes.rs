@@ -90,6 +90,7 @@ impl Session {
         }
         let Write { op, answer, .. } = self.unfinished.take(id)?;
         let Some(answer) = answer else {
+            self.was_owed |= self.pending.owes();
             let token = self.pending.take_up(id, op, self.now, deadline)?;
             self.ended = false;
             return Some(token);

@@ -109,3 +109,17 @@ fn resolve_fails_after_the_session_ends() {
     let token = rig.session.resolve(rig.now, 10, 1, rig.now + Duration::from_secs(10));
     assert_eq!(token, None, "the id belongs to another write now");
 }
+
+#[test]
+fn a_loop_that_resolves_with_a_short_deadline_leaves_a_silent_node() {
+    let mut rig = Rig::greeted(|_| {});
+    let soon = |rig: &Rig| rig.now + Duration::from_millis(200);
+    rig.session.submit(rig.now, put(), soon(&rig));
+    rig.run();
+    for _ in 0..10 {
+        rig.after(200);
+        rig.session.resolve(rig.now, 9, 1, soon(&rig)).unwrap();
+        rig.run();
+    }
+    assert_eq!(rig.disconnects, 1);
+}
