@@ -135,7 +135,7 @@ impl Queue {
         }
         let (number, key) = self.next_item().await?;
         let both = |lease| {
-            Txn::new().put(&key, value).put_on(lease, taker_of(key.as_ref()), DELAYED).into()
+            Txn::new().put(&key, &value).put_on(lease, taker_of(key.as_ref()), DELAYED).into()
         };
         self.client.write_expiring(delaying_ttl(delay), both).await?;
         Ok(number)

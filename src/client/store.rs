@@ -82,8 +82,8 @@ impl Store {
     /// new revision.
     ///
     /// # Errors
-    /// See [`Client::call`]. `bad_request` if `ttl` is less than a second, and `not_found` if it
-    /// ran out before the key could be written.
+    /// See [`Client::call`]. `bad_request` if `ttl` is less than a second, and `timeout` if it
+    /// repeatedly ran out before the key could be written.
     pub async fn put_with_ttl(
         &self,
         key: impl AsRef<[u8]>,

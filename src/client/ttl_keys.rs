@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use quorate_protocol::wire::client::{Expect, LeaseOp, Op, Put, Success};
 
+use crate::lease::{is_gone, too_slow};
+use crate::wait_limits::LEASE_ATTEMPTS;
 use crate::{Client, Error, Incremented, Swapped, Txn, results};
 
 impl Client {
@@ -12,18 +14,40 @@ impl Client {
     pub(crate) async fn write_expiring(
         &self,
         ttl: Duration,
-        attach: impl FnOnce(u64) -> Op,
+        attach: impl Fn(u64) -> Op,
     ) -> Result<Success, Error> {
-        let lease = self.lease_grant(ttl).await.map_err(Error::before_main_write)?.lease;
-        // Writes keep their order, so both are sent at once, which saves a round trip.
+        for _ in 0..LEASE_ATTEMPTS {
+            if let Some(written) = self.write_on_new_lease(ttl, &attach).await? {
+                return Ok(written);
+            }
+        }
+        Err(too_slow())
+    }
+
+    /// Returns `None` if the lease had expired when the write arrived, as after a failover.
+    async fn write_on_new_lease(
+        &self,
+        ttl: Duration,
+        attach: impl Fn(u64) -> Op,
+    ) -> Result<Option<Success>, Error> {
+        // The client chooses the number, and writes keep their order. So all three are sent at once,
+        // and no other call gets between them.
+        let lease = new_lease_number();
+        let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
+        let granting = self.submit(Op::Lease(LeaseOp::Grant { lease, ttl_ms }), None);
         let writing = self.submit(attach(lease), None);
         let marking = self.submit(Op::Lease(LeaseOp::EndWhenEmpty(lease)), None);
-        let written = writing.await;
+        let (granted, written, marked) = tokio::join!(granting, writing, marking);
         // Older nodes refuse `EndWhenEmpty`. The lease then stays until it expires.
-        if marking.await.is_err() && written.as_ref().is_err_and(Error::is_certain) {
+        if granted.is_ok() && marked.is_err() && written.as_ref().is_err_and(Error::is_certain) {
             drop(self.submit(Op::Lease(LeaseOp::Revoke(lease)), None));
         }
-        written
+        match written {
+            Err(error) if is_gone(&error) => {
+                granted.map(|_| None).map_err(Error::before_main_write)
+            }
+            written => written.map(Some),
+        }
     }
 
     /// Executes `put` with a new lease.
@@ -32,7 +56,7 @@ impl Client {
     /// See [`Store::put_with_ttl`](crate::Store::put_with_ttl).
     #[doc(hidden)]
     pub async fn put_expiring(&self, put: Put, ttl: Duration) -> Result<Success, Error> {
-        self.write_expiring(ttl, |lease| Op::Put(Put { lease, ..put })).await
+        self.write_expiring(ttl, |lease| Op::Put(Put { lease, ..put.clone() })).await
     }
 
     /// Like [`Store::increment_with_ttl`](crate::Store::increment_with_ttl), with the full reply.
@@ -61,7 +85,7 @@ impl Client {
         ttl: Duration,
     ) -> Result<Swapped, Error> {
         let swap = |lease| {
-            Txn::expecting(key, expect)
+            Txn::expecting(key, expect.clone())
                 .put_on(lease, key, value)
                 .get(key)
                 .otherwise()
@@ -71,6 +95,12 @@ impl Client {
         let swapped = self.resolved_by(as_swap, self.write_expiring(ttl, swap).await)?;
         Ok(results::swapped(as_swap(swapped)))
     }
+}
+
+/// A random number far above those that nodes choose, which JavaScript can still represent.
+fn new_lease_number() -> u64 {
+    const FIRST: u64 = 1 << 52;
+    FIRST | (getrandom::u64().expect("the system has a source of randomness") % FIRST)
 }
 
 fn last_result(transaction: Success) -> Success {
