@@ -189,29 +189,50 @@ impl Queue {
     /// If the first read of the queue fails; see [`Client::call`]. After that, the call waits
     /// through outages.
     pub async fn take(&self) -> Result<Taken, Error> {
-        match self.take_first_free(&mut None).await? {
-            (Some(taken), _) => Ok(taken),
-            (None, revision) => self.take_after(revision).await,
+        loop {
+            let taken = match self.take_first_free(&mut None).await? {
+                (None, revision) => self.take_after(revision, Limit::default()).await?,
+                (taken, _) => taken,
+            };
+            if let Some(taken) = taken {
+                return Ok(taken);
+            }
         }
     }
 
     /// Waits for an item and takes it; the queue had none at that revision.
-    async fn take_after(&self, mut revision: u64) -> Result<Taken, Error> {
+    async fn take_after(&self, mut revision: u64, limit: Limit) -> Result<Option<Taken>, Error> {
         let mut lease = None;
-        loop {
+        while let Some(waited) = limit.run(self.wait(revision)).await {
             // A watch that failed may have missed an item, so the queue is read in any case.
-            if let Err(error) = self.wait(revision).await {
+            if let Err(error) = waited {
                 log::info!("{}: still waiting: {error}", self.name);
                 sleep(PAUSE).await;
             }
-            revision = loop {
-                match self.take_first_free(&mut lease).await {
-                    Ok((Some(taken), _)) => return Ok(taken),
-                    Ok((None, revision)) => break revision,
-                    Err(error) if is_temporary(&error) => sleep(PAUSE).await,
-                    Err(error) => return Err(error),
-                }
-            };
+            // A claim that is given up has used an attempt, so it may end after the limit.
+            match limit
+                .for_first_attempt()
+                .run(self.take_through_outage(&mut lease))
+                .await
+                .transpose()?
+            {
+                Some((None, newer)) if !limit.has_passed() => revision = newer,
+                Some((taken, _)) => return Ok(taken),
+                None => break,
+            }
+        }
+        Ok(None)
+    }
+
+    async fn take_through_outage(
+        &self,
+        lease: &mut Option<Lease>,
+    ) -> Result<(Option<Taken>, u64), Error> {
+        loop {
+            match self.take_first_free(lease).await {
+                Err(error) if is_temporary(&error) => sleep(PAUSE).await,
+                ended => return ended,
+            }
         }
     }
 
@@ -226,7 +247,7 @@ impl Queue {
         }
         let limit = Limit::after(time);
         match limit.for_first_attempt().run(self.take_first_free(&mut None)).await.transpose()? {
-            Some((None, revision)) => limit.run(self.take_after(revision)).await.transpose(),
+            Some((None, revision)) => self.take_after(revision, limit).await,
             Some((taken, _)) => Ok(taken),
             None => Ok(None),
         }

@@ -33,6 +33,10 @@ impl Limit {
         Self(self.0.map(|end| end.max(Instant::now() + FIRST_ATTEMPT)))
     }
 
+    pub(crate) fn has_passed(self) -> bool {
+        self.0.is_some_and(|end| end <= Instant::now())
+    }
+
     /// The result of the work; `None` if the limit came first.
     pub(crate) async fn run<T>(self, work: impl Future<Output = T>) -> Option<T> {
         match self.0 {
