@@ -112,7 +112,14 @@ fn advice_without_data(dial: &Dial, Refused { why, reason }: &Refused) -> Option
     let peer = dial.peer;
     let (_, members) = dial.node_status.membership();
     let own = members.member(id)?;
-    let join = format!("quorate node --id {id} --join {}", members.member(peer)?.client);
+    let address = &members.member(peer)?.client;
+    // A node that is started by hand would run beside its service, and as another user.
+    let join = match std::env::var_os("NOTIFY_SOCKET") {
+        Some(_) => {
+            format!("set cluster.join = [\"{address}\"] and run `systemctl restart quorate`")
+        }
+        None => format!("run `quorate node --id {id} --join {address}`"),
+    };
     match why {
         RefusedWhy::Cluster | RefusedWhy::Incarnation
             if !dial.settings.web.etcd_name.is_empty() =>
@@ -127,12 +134,12 @@ fn advice_without_data(dial: &Dial, Refused { why, reason }: &Refused) -> Option
         RefusedWhy::Cluster => Some(format!(
             "{reason}. This node has no data, and does not begin a second cluster. To add it to \
              the cluster of node {peer}: `quorate member add {id} --peer {} --client {}` (or \
-             `quorate member replace {id}` if it is a member), then `{join}`. If all nodes are \
+             `quorate member replace {id}` if it is a member), then {join}. If all nodes are \
              new, give them the same cluster.name and [[node]] list and start them again",
             own.peer, own.client
         )),
         RefusedWhy::Incarnation => Some(format!(
-            "{reason} (run `{join}`; you need not empty this directory first). If a majority of \
+            "{reason} ({join}; you need not empty this directory first). If a majority of \
              the disks is lost, keep the directory of node {peer} and see `quorate recover --help`"
         )),
         RefusedWhy::Removed

@@ -119,6 +119,7 @@ mod queue_item;
 mod range_mirror;
 mod registration;
 mod renewal;
+mod replacement;
 mod runtime;
 mod slow_dials;
 mod socket;
@@ -170,6 +171,8 @@ pub use quorate_protocol::wire::client::{
 };
 pub use range_mirror::Following;
 pub use registration::Registration;
+#[doc(hidden)]
+pub use replacement::Replacement;
 pub use results::{Appended, Deleted, DeletedRange, Found, Incremented, Read, Swapped, Written};
 pub use store::{Scan, Store};
 pub use wait_queue::Contender;

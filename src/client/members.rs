@@ -5,6 +5,7 @@ use std::time::Duration;
 use quorate_protocol::wire::client::{Admin, Op};
 use tokio::time::Instant;
 
+use crate::replacement::Replacement;
 use crate::runtime::sleep;
 use crate::wait_limits::PAUSE;
 use crate::{Client, Error, ErrorCode, Leader, MemberInfo, NodeId, results};
@@ -34,7 +35,7 @@ pub struct Addresses {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReplaceError {
-    /// Finding or removing the old member failed.
+    /// A check failed, or the removal of the old member.
     #[error(transparent)]
     Removing(Error),
     /// The old member is removed. Call [`Client::add_member`] to finish.
@@ -46,6 +47,19 @@ pub enum ReplaceError {
         /// The new member's address for other nodes.
         peer: String,
         /// The new member's address for clients.
+        client: String,
+        /// Why adding it failed.
+        error: Box<Error>,
+    },
+    /// The old member was a standby, and is removed. Call [`Client::add_standby`] to finish.
+    #[error(
+        "the standby is removed, and {}not added again (peer {peer}, client {client}): {error}",
+        if error.is_certain() { "" } else { "perhaps " }
+    )]
+    AddingStandby {
+        /// The new standby's address for other nodes.
+        peer: String,
+        /// The new standby's address for clients.
         client: String,
         /// Why adding it failed.
         error: Box<Error>,
@@ -72,7 +86,8 @@ impl Client {
     /// data directory and `cluster.join`. Other nodes reach it at `peer`, and clients at `client`.
     ///
     /// # Errors
-    /// See [`Client::call`]. `bad_request` if the id is taken, or an address is invalid.
+    /// See [`Client::call`]. `bad_request` if the id is taken, or an address is invalid or another
+    /// member's.
     pub async fn add_member(
         &self,
         id: NodeId,
@@ -131,8 +146,10 @@ impl Client {
     }
 
     /// Removes a member that has lost its data, and adds it again under the same id. Start it
-    /// afterwards as after [`add_member`](Self::add_member). It becomes a voter, even if it was a
-    /// standby.
+    /// afterwards as after [`add_member`](Self::add_member). A standby stays a standby.
+    ///
+    /// With [`Safety::Checked`], a voter is replaced only once no other member is a learner. This
+    /// waits for that until the client's deadline, and then fails with `bad_request`.
     ///
     /// # Errors
     /// The error says which of the two steps failed. `not_found` if there is no such member.
@@ -143,13 +160,12 @@ impl Client {
         safety: Safety,
     ) -> Result<Vec<MemberInfo>, ReplaceError> {
         let members = self.members().await.map_err(ReplaceError::Removing)?;
-        let old = members.into_iter().find(|member| member.id == id);
-        let old = old.ok_or_else(|| ReplaceError::Removing(no_member(id)))?;
-        let peer = at.peer.unwrap_or(old.peer);
-        let client = at.client.unwrap_or(old.client);
+        let plan = Replacement::plan(&members, id, at).map_err(ReplaceError::Removing)?;
+        if safety == Safety::Checked {
+            plan.await_turn(self, self.deadline()).await.map_err(ReplaceError::Removing)?;
+        }
         self.remove_member(id, safety).await.map_err(ReplaceError::Removing)?;
-        let added = self.add_member(id, &peer, &client).await;
-        added.map_err(|error| ReplaceError::Adding { peer, client, error: error.into() })
+        plan.add(self).await.map_err(|error| plan.unfinished(error))
     }
 
     /// Waits until a new member has caught up and votes, so that the next change can begin.
@@ -157,6 +173,19 @@ impl Client {
     /// # Errors
     /// See [`Client::call`]. `not_found` if it is not a member, and `timeout` after `time`.
     pub async fn await_voter(&self, id: NodeId, time: Duration) -> Result<(), Error> {
+        if self.await_vote(id, time).await? {
+            return Ok(());
+        }
+        let text = format!(
+            "n{id} has not caught up within {} s: is it running with cluster.join, and can the \
+             leader reach its peer address?",
+            time.as_secs()
+        );
+        Err(Error::refused(ErrorCode::Timeout, &text))
+    }
+
+    /// Whether the member votes within `time`.
+    pub(crate) async fn await_vote(&self, id: NodeId, time: Duration) -> Result<bool, Error> {
         let began = Instant::now();
         let mut end_of_change = None;
         loop {
@@ -169,7 +198,7 @@ impl Client {
                     if status.outgoing.is_empty()
                         && status.commit_index >= *end_of_change.get_or_insert(status.last_index)
                     {
-                        return Ok(());
+                        return Ok(true);
                     }
                 }
                 // A node that is still joining knows no members.
@@ -177,12 +206,7 @@ impl Client {
                 Some(_) | None => {}
             }
             if began.elapsed() >= time {
-                let text = format!(
-                    "n{id} has not caught up within {} s: is it running with cluster.join, and can \
-                     the leader reach its peer address?",
-                    time.as_secs()
-                );
-                return Err(Error::refused(ErrorCode::Timeout, &text));
+                return Ok(false);
             }
             sleep(PAUSE).await;
         }
@@ -225,6 +249,6 @@ impl Client {
     }
 }
 
-fn no_member(id: NodeId) -> Error {
+pub(crate) fn no_member(id: NodeId) -> Error {
     Error::refused(ErrorCode::NotFound, &format!("n{id} is not a member"))
 }

@@ -158,6 +158,8 @@ pub enum ChangeRefusal {
     WouldCutVoter(NodeId),
     /// This node leads, and does not advertise its new peer address.
     WouldCutLeader(NodeId),
+    /// This member has an address that the change would give to another one.
+    AddressTaken(NodeId),
     /// The id is not between 1 and 65,535.
     BadId,
 }
@@ -197,9 +199,22 @@ impl fmt::Display for ChangeRefusal {
                  quorum. Check the id, and run `quorate leader transfer` first. --force skips this \
                  check"
             ),
+            ChangeRefusal::AddressTaken(id) => write!(
+                f,
+                "node {id} has that address: each member needs its own. If node {id} is gone for \
+                 good, remove it first"
+            ),
             ChangeRefusal::BadId => f.write_str("a node's id is from 1 to 65535"),
         }
     }
+}
+
+/// Whether two members cannot both have these peer and client addresses. They may share the address
+/// for clients, which can be a load balancer's.
+#[must_use]
+pub fn addresses_collide([peer, client]: [&str; 2], [other_peer, other_client]: [&str; 2]) -> bool {
+    let pairs = [(peer, other_peer), (peer, other_client), (client, other_peer)];
+    pairs.iter().any(|(one, other)| !one.is_empty() && one.eq_ignore_ascii_case(other))
 }
 
 impl Member {

@@ -10,6 +10,7 @@ use super::leader::progress::Progress;
 use super::node::{Node, Role};
 use crate::types::{
     Change, ChangeRefusal, Index, MemberRole, Membership, Moment, NodeId, Payload, Ticket,
+    addresses_collide,
 };
 
 impl Node {
@@ -63,6 +64,7 @@ impl Node {
         }
         // `force` skips these checks: the unreachable members may be the ones to remove.
         if !force {
+            self.check_addresses(&new).map_err(Refusal::Change)?;
             self.check_links(now, &new).map_err(Refusal::Change)?;
         }
         if !force && new.is_joint() {
@@ -97,6 +99,22 @@ impl Node {
         }
         if !new.completed().reached(|id| self.is_reachable(now, id)) {
             return Err(ChangeRefusal::WouldLoseQuorum);
+        }
+        Ok(())
+    }
+
+    /// Checks that no member is added or moved to the address of another one. A member that
+    /// advertises its new peer address does listen there, so the other one's record is outdated.
+    fn check_addresses(&self, new: &Membership) -> Result<(), ChangeRefusal> {
+        let moved = self.cut_off_by(new);
+        let is_placed = |id| self.membership.member(id).is_none() || moved.contains(&id);
+        for member in new.members.iter().filter(|it| is_placed(it.id)) {
+            let mut others = new.members.iter().filter(|it| it.id != member.id);
+            let addresses = [member.peer.as_str(), &member.client];
+            if let Some(it) = others.find(|it| addresses_collide(addresses, [&it.peer, &it.client]))
+            {
+                return Err(ChangeRefusal::AddressTaken(it.id));
+            }
         }
         Ok(())
     }

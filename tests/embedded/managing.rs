@@ -94,7 +94,7 @@ async fn the_leader_of_two_removes_itself_through_its_own_client() {
 }
 
 #[tokio::test]
-async fn a_replacement_that_fails_says_at_which_step() {
+async fn a_replacement_that_cannot_succeed_removes_nobody() {
     let nodes = start_all(&Config::temporary_cluster(3).unwrap()).await;
     let client = nodes[0].client().await.unwrap().with_deadline(TIMEOUT);
     let error = client.replace_member(NEW, Addresses::default(), Safety::Checked).await;
@@ -102,8 +102,8 @@ async fn a_replacement_that_fails_says_at_which_step() {
     assert_eq!(code(&error), ErrorCode::NotFound);
     let invalid = Addresses { peer: Some("no address".to_owned()), client: None };
     let error = client.replace_member(NodeId(3), invalid, Safety::Forced).await;
-    assert!(matches!(error, Err(ReplaceError::Adding { .. })), "{error:?}");
-    assert_eq!(client.members().await.unwrap().len(), 2);
+    assert!(matches!(error, Err(ReplaceError::Removing(_))), "{error:?}");
+    assert_eq!(client.remove_member(NodeId(3), Safety::Forced).await.unwrap().len(), 2);
     client.transfer_leadership(Some(NodeId(3))).await.unwrap_err();
 }
 

@@ -52,7 +52,7 @@ pub enum MemberCommand {
         /// The node's new address for clients, as host:port
         #[arg(long, value_parser = address)]
         client: Option<String>,
-        /// Proceed even if the cluster would lose its quorum should the address be wrong
+        /// Proceed even if the address is another member's, or a wrong one would end the quorum
         #[arg(long)]
         force: bool,
     },
@@ -90,7 +90,7 @@ pub struct ReplaceArgs {
     /// The node's new address for clients, as host:port
     #[arg(long, value_parser = address)]
     pub client: Option<String>,
-    /// Proceed even if a quorum of the remaining voters may be unreachable
+    /// Proceed even if another new member does not vote yet, or a quorum may be unreachable
     #[arg(long)]
     pub force: bool,
     /// Do not ask for confirmation

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use comfy_table::Table;
 use comfy_table::presets::NOTHING;
-use quorate_client::{Addresses, Client, Error, Failure, Leader, Safety};
+use quorate_client::{Addresses, Client, Error, Failure, Leader, Replacement, Safety};
 use quorate_core::health::{Condition, Health, Verdict, quorum};
 use quorate_core::replica::refusals::is_change_refusal;
-use quorate_protocol::types::{ChangeRefusal, NodeId};
+use quorate_protocol::types::{ChangeRefusal, NodeId, addresses_collide};
 use quorate_protocol::wire::client::{Admin, MemberInfo, Op};
 use serde_json::json;
 use ureq::http::Method;
@@ -21,8 +21,10 @@ use crate::cli::shared::config_file::load;
 use crate::cli::shared::confirm::confirm;
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
 use crate::cli::shared::connect::http::{Nodes, percent};
+use crate::cli::shared::connect::rival_sources::require_chosen;
 use crate::cli::shared::connect::{client, short_lived};
 use crate::cli::shared::output::{Failed, exit, print_line, without_all_clear};
+use crate::cli::shared::start_hint::join_command;
 use crate::cli::shared::stderr::say;
 
 /// Runs `quorate members`.
@@ -95,6 +97,9 @@ pub async fn member(common: &Common, command: &MemberCommand) -> Result<(), Fail
         return members(common).await;
     }
     let client = for_changes(common).await?;
+    if matches!(command, MemberCommand::Remove { .. } | MemberCommand::Replace(_)) {
+        require_chosen(common, &client.connection().await?.cluster)?;
+    }
     match command {
         MemberCommand::List => members(common).await,
         MemberCommand::Add(add) => self::add(common, &client, add).await,
@@ -121,16 +126,21 @@ async fn set(
     to: &Addresses,
     force: bool,
 ) -> Result<Vec<MemberInfo>, Failed> {
+    let members = if force { client.members().await? } else { Vec::new() };
     match client.move_member(id, to.clone()).await {
-        Err(error) if force && would_cut(&error, id) => set_by_force(common, id, to),
+        Err(error) if force && yields_to_force(&error, id, &members) => {
+            set_by_force(common, id, to)
+        }
         moved => moved.map_err(of_change),
     }
 }
 
-fn would_cut(error: &Error, id: NodeId) -> bool {
+fn yields_to_force(error: &Error, id: NodeId, members: &[MemberInfo]) -> bool {
     let Error::NotExecuted { code, message, .. } = error else { return false };
-    let causes = [ChangeRefusal::WouldCutVoter(id), ChangeRefusal::WouldCutLeader(id)];
-    causes.into_iter().any(|why| is_change_refusal(&Failure::new(*code, message), why))
+    let taken = members.iter().map(|member| ChangeRefusal::AddressTaken(member.id));
+    let mut causes =
+        taken.chain([ChangeRefusal::WouldCutVoter(id), ChangeRefusal::WouldCutLeader(id)]);
+    causes.any(|why| is_change_refusal(&Failure::new(*code, message), why))
 }
 
 fn set_by_force(common: &Common, id: NodeId, to: &Addresses) -> Result<Vec<MemberInfo>, Failed> {
@@ -173,7 +183,9 @@ async fn add(common: &Common, client: &Client, args: &AddArgs) -> Result<(), Fai
     let AddArgs { id, peer, client: address, standby, wait } = args;
     let id = NodeId(*id);
     let health = Survey::take_now(common).await?.health;
-    let before = count_voters(&newest_members(client.members().await?, &health));
+    let known = newest_members(client.members().await?, &health);
+    require_own_addresses(&known, args)?;
+    let before = count_voters(&known);
     let members = match standby {
         true => client.add_standby(id, peer, address).await,
         false => client.add_member(id, peer, address).await,
@@ -208,6 +220,20 @@ async fn add(common: &Common, client: &Client, args: &AddArgs) -> Result<(), Fai
     Ok(())
 }
 
+/// A leader up to 0.7.0 checks no address. No leader checks the client address, because all members
+/// may have a load balancer's. If only one member has it, it was probably copied.
+fn require_own_addresses(members: &[MemberInfo], new: &AddArgs) -> Result<(), Failed> {
+    let others = || members.iter().filter(|it| it.id.0 != new.id);
+    let sharing: Vec<_> =
+        others().filter(|it| it.client.eq_ignore_ascii_case(&new.client)).collect();
+    let collides =
+        |it: &&MemberInfo| addresses_collide([&new.peer, &new.client], [&it.peer, &it.client]);
+    let only = <[_; 1]>::try_from(sharing).ok().map(|[member]| member);
+    let Some(other) = others().find(collides).or(only) else { return Ok(()) };
+    let why = ChangeRefusal::AddressTaken(other.id);
+    Err(Failed::new(exit::USAGE, "bad_request", format!("nothing was changed: {why}")))
+}
+
 async fn remove(
     common: &Common,
     client: &Client,
@@ -227,36 +253,39 @@ async fn replace(common: &Common, client: &Client, args: &ReplaceArgs) -> Result
     let id = NodeId(args.id);
     let health = Survey::take_now(common).await?.health;
     let members = newest_members(client.members().await?, &health);
-    let old = members.iter().find(|member| member.id == id);
-    let old = old.ok_or_else(|| {
+    if members.iter().all(|member| member.id != id) {
         let (peer, client) = addresses_of(common, args);
         let text = format!(
             "node {id} is not a member: see `quorate members`. If its replacement was interrupted, \
-             it is already removed, so add it again: {}",
+             it is already removed, so add it again, with --standby if it was one: {}",
             add_line(id, &peer, &client)
         );
-        Failed::new(exit::NO, "not_found", text)
-    })?;
-    let peer = args.peer.clone().unwrap_or_else(|| old.peer.clone());
-    let address = args.client.clone().unwrap_or_else(|| old.client.clone());
+        return Err(Failed::new(exit::NO, "not_found", text));
+    }
+    let at = Addresses { peer: args.peer.clone(), client: args.client.clone() };
+    let plan = Replacement::plan(&members, id, at)?;
+    if !args.force {
+        plan.await_turn(client, Duration::from_millis(common.timeout_ms)).await?;
+    }
     preview(common, id).await?;
     confirm(
         &format!("replace n{id}? Its data directory must be empty when it starts again."),
         args.yes,
     )?;
     client.remove_member(id, safety(args.force)).await.map_err(of_change)?;
-    let line = add_line(id, &peer, &address);
+    let role = if plan.is_standby { " --standby" } else { "" };
+    let line = add_line(id, &plan.peer, &plan.client) + role;
     if !common.json() {
         say(format_args!(
             "n{id} is removed. If this command stops before the node is added again: run {line}"
         ));
     }
-    let added = client.add_member(id, peer, address).await;
+    let added = plan.add(client).await;
     let members = added.map_err(|error| only_removed(of_change(error), id, &line))?;
     if !common.json() {
         print_line(format_args!(
-            "n{id} is a new member now. Start it with an empty data directory: quorate node --id {id} --join {}",
-            old_clients(&members, id)
+            "n{id} is a new member now. Start it with an empty data directory: {}",
+            join_command(common, id, &plan.client, &old_clients(&members, id))
         ))?;
     }
     changed(common, &members).await

@@ -13,7 +13,7 @@ use crate::config::{Config, Warning, shipped};
 /// The data directory of the built-in configuration, relative to the current directory.
 pub(crate) const BUILT_IN_DATA: &str = "quorate-data";
 /// The configuration file of an installed node.
-const SYSTEM_CONFIG: &str = "/etc/quorate/config.toml";
+pub(crate) const SYSTEM_CONFIG: &str = "/etc/quorate/config.toml";
 
 /// The configuration that `quorate etcd` has saved in one of etcd's usual data directories.
 fn of_etcd() -> Option<PathBuf> {

@@ -12,6 +12,7 @@ pub mod records;
 pub(crate) mod revision_at_time;
 pub(crate) mod signal_cleanup;
 pub(crate) mod signals;
+pub(crate) mod start_hint;
 pub mod stderr;
 pub mod suggestions;
 pub(crate) mod this_machine;

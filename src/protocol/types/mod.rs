@@ -12,7 +12,9 @@ use serde::{Deserialize, Serialize};
 
 pub use self::identities::{ClusterId, StoreId};
 pub use self::unloaded_entries::Unloaded;
-pub use crate::membership::{Change, ChangeRefusal, Member, MemberRole, Membership};
+pub use crate::membership::{
+    Change, ChangeRefusal, Member, MemberRole, Membership, addresses_collide,
+};
 
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident($inner:ty)) => {

@@ -47,7 +47,7 @@ fn voters(solo: &Solo) -> Vec<u64> {
 }
 
 pub(super) fn member(id: u64) -> Member {
-    Member::voter(NodeId(id), "p", "c")
+    Member::voter(NodeId(id), format!("p{id}"), format!("c{id}"))
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::members::{accept, change, member, settled_leader};
 use super::solo::Solo;
-use crate::types::{Change, ChangeRefusal, NodeId, Ticket};
+use crate::types::{Change, ChangeRefusal, Member, NodeId, Ticket};
 use crate::{Input, Refusal};
 
 fn move_of(id: u64) -> Vec<Change> {
@@ -88,4 +88,23 @@ fn a_learner_is_not_promoted_over_a_link_that_was_just_cut() {
         let promote = vec![Change::Promote(NodeId(2))];
         assert_refused(&mut solo, promote, ChangeRefusal::NotCaughtUp(NodeId(2)));
     }
+}
+
+#[test]
+fn a_member_is_not_added_or_moved_to_another_members_address() {
+    let mut solo = settled_leader(1);
+    assert_eq!(change(&mut solo, 1, vec![Change::Add(member(2))]), None);
+    solo.sync();
+    let taken = ChangeRefusal::AddressTaken(NodeId(2));
+    let add = |peer, client| vec![Change::Add(Member::voter(NodeId(3), peer, client))];
+    for (peer, client) in [("p2", "c3"), ("P2", "c3"), ("c2", "c3"), ("p3", "p2")] {
+        assert_refused(&mut solo, add(peer, client), taken);
+    }
+    // The address for clients may be a load balancer's.
+    assert_eq!(change(&mut solo, 2, add("p3", "c2")), None);
+    solo.sync();
+    let to_p2 = || vec![Change::Move { id: NodeId(3), peer: Some("p2".to_owned()), client: None }];
+    assert_refused(&mut solo, to_p2(), taken);
+    advertise(&mut solo, 3, "p2");
+    assert_eq!(change(&mut solo, 3, to_p2()), None);
 }
