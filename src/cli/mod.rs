@@ -65,6 +65,9 @@ pub fn run(cli: Cli) -> Result<(), Failed> {
     if tls_and_token::is_needed(&command) {
         tls_and_token::prepare(&common)?;
     }
+    if uses_endpoints(&command) {
+        connect::rival_sources::warn_of_ignored(&common);
+    }
     if frees_resources(&command) {
         connect::use_reserved_slots();
     }
@@ -72,6 +75,19 @@ pub fn run(cli: Cli) -> Result<(), Failed> {
         data::pattern_hints::check_watch(&common, args);
     }
     execute(&common, command).map_err(|failed| connect::explained(&common, failed))
+}
+
+/// Whether a command goes to the cluster at the endpoints, and not to files or to nodes of its own.
+fn uses_endpoints(command: &Command) -> bool {
+    let is_local = match command {
+        Command::Cluster => true,
+        Command::Backup { command } => {
+            matches!(command, BackupCommand::Verify { .. } | BackupCommand::Show { .. })
+        }
+        Command::Export(args) => args.from.is_some(),
+        _ => false,
+    };
+    !is_local && tls_and_token::is_needed(command)
 }
 
 /// Whether an operator may need a command when clients have used something up.

@@ -1,17 +1,14 @@
 //! Adds the next step to a failure to reach or enter the cluster.
 
-use std::net::SocketAddr;
 use std::path::Path;
 
 use quorate_tools::files::LOCAL_CONFIG;
 
+use super::rival_sources::UNREAD;
 use crate::cli::args::Common;
 use crate::cli::shared::config_file::is_there;
 use crate::cli::shared::output::{Failed, exit};
 use crate::cli::shared::tls_and_token;
-
-/// The variables that people set in place of `QUORATE_ENDPOINTS`.
-const UNREAD: [&str; 3] = ["ETCDCTL_ENDPOINTS", "QUORATE_ENDPOINT", "QUORATE_ADDR"];
 
 /// Adds a hint if a failure is probably caused by a missing token, by wrong endpoints, or by nodes
 /// that were not started.
@@ -61,11 +58,7 @@ fn check_addresses(place: &str) -> String {
 }
 
 fn is_on_loopback(common: &Common) -> bool {
-    let is_loopback = |address: &String| {
-        address.starts_with("localhost:")
-            || address.parse::<SocketAddr>().is_ok_and(|it| it.ip().is_loopback())
-    };
-    super::endpoints(common).is_ok_and(|all| all.iter().all(is_loopback))
+    super::endpoints(common).is_ok_and(|all| all.iter().all(|it| super::is_loopback(it)))
 }
 
 fn is_set(variable: &str) -> bool {

@@ -1,0 +1,152 @@
+//! Notices when a command may reach another cluster than its user means.
+//!
+//! The endpoints have several sources, of which one wins. Scripts rely on that order, so a source
+//! that loses and names other nodes is a warning. Only the winner's nodes are ever contacted: the
+//! token must not go anywhere else.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use quorate_tools::files::LOCAL_CONFIG;
+
+use super::cluster_filter::ask_members;
+use super::{DEFAULT_ENDPOINTS, DEFAULT_NAME, target};
+use crate::cli::args::Common;
+use crate::cli::shared::config_file::found_config;
+use crate::cli::shared::output::{Failed, warn};
+use crate::config::Config;
+
+/// The variables that people set in place of `QUORATE_ENDPOINTS`.
+pub(super) const UNREAD: [&str; 3] = ["ETCDCTL_ENDPOINTS", "QUORATE_ENDPOINT", "QUORATE_ADDR"];
+/// How long a node may take to list its members. Without a list, the warning is printed.
+const ANSWER_TIME: Duration = Duration::from_secs(2);
+/// The clusters that exist only for trying things out.
+const TRIAL_NAMES: [&str; 2] = [DEFAULT_NAME, "playground"];
+/// The hosts besides `localhost` that reach a node on this machine.
+const THIS_MACHINE: [&str; 4] = ["127.0.0.1", "::1", "0.0.0.0", "::"];
+
+/// A source of endpoints.
+struct Source {
+    name: String,
+    addresses: Vec<String>,
+}
+
+impl Source {
+    fn of_variable(name: &str) -> Option<Self> {
+        let value = std::env::var(name).ok()?;
+        let addresses = value.split([',', ' ']).filter(|it| !it.is_empty()).map(str::to_owned);
+        let source = Self { name: name.to_owned(), addresses: addresses.collect() };
+        (!source.addresses.is_empty()).then_some(source)
+    }
+
+    /// The shipped file stands for no cluster in particular.
+    fn of_config(config: &Config) -> Option<Self> {
+        let advertised = || config.nodes.iter().map(|node| node.client_advertise.clone());
+        let is_shipped = config.cluster.name == DEFAULT_NAME && advertised().eq(DEFAULT_ENDPOINTS);
+        let addresses = advertised().chain(config.nodes.iter().map(|node| node.client.clone()));
+        (!is_shipped)
+            .then(|| Self { name: config.name().to_owned(), addresses: addresses.collect() })
+    }
+
+    fn shares_a_node_with(&self, addresses: &[String]) -> bool {
+        self.addresses.iter().any(|own| addresses.iter().any(|it| normal(it) == normal(own)))
+    }
+}
+
+/// Warns of each ignored source that has no node in common with the cluster in use.
+pub(crate) fn warn_of_ignored(common: &Common) {
+    // A cluster's name is checked at each node, which settles the question.
+    if common.named_cluster().is_some() {
+        return;
+    }
+    let Some((used, mut ignored)) = sources(common) else { return };
+    ignored.retain(|it| !it.shares_a_node_with(&used.addresses));
+    if ignored.is_empty() {
+        return;
+    }
+    let Ok((endpoints, _)) = target(common) else { return };
+    // One of the two may be a load balancer, or list only some of the nodes.
+    let time = ANSWER_TIME.min(Duration::from_millis(common.timeout_ms));
+    let members = endpoints.iter().find_map(|address| ask_members(address, time).ok());
+    let members = members.unwrap_or_default();
+    for source in ignored.iter().filter(|it| !it.shares_a_node_with(&members)) {
+        let text = format!(
+            "{} names other nodes, and is ignored: this command uses {} from {}. Choose with \
+             --endpoints, or name the cluster with --cluster",
+            source.name,
+            endpoints.join(","),
+            used.name
+        );
+        warn(common.json(), &text);
+    }
+}
+
+/// The source that wins, and the others. `None` if there is no doubt, as with `--endpoints`.
+fn sources(common: &Common) -> Option<(Source, Vec<Source>)> {
+    let mut ignored: Vec<_> = UNREAD.into_iter().filter_map(Source::of_variable).collect();
+    if !common.endpoints.is_empty() {
+        let name = "QUORATE_ENDPOINTS";
+        std::env::var(name).ok().filter(|value| *value == common.endpoints.join(","))?;
+        ignored.extend(configured(common));
+        return Some((Source::of_variable(name)?, ignored));
+    }
+    let variable = std::env::var_os("QUORATE_CONFIG");
+    if variable.is_some_and(|path| common.config_file().starts_with(path)) {
+        let local = Config::load(Path::new(LOCAL_CONFIG), &BTreeMap::new(), &[], None);
+        ignored.extend(local.ok().and_then(|(config, _)| Source::of_config(&config)));
+    }
+    // Most commands end here, without reading the configuration once more.
+    ignored.first()?;
+    let used = configured(common).unwrap_or_else(|| Source {
+        name: "the defaults".to_owned(),
+        addresses: DEFAULT_ENDPOINTS.map(str::to_owned).to_vec(),
+    });
+    Some((used, ignored))
+}
+
+/// A pipe is left unread, because it can be read only once.
+fn configured(common: &Common) -> Option<Source> {
+    Source::of_config(&common.config_file().is_file().then(|| found_config(common))??)
+}
+
+/// One spelling of an address.
+fn normal(address: &str) -> String {
+    let address = address.split_once("://").map_or(address, |(_, rest)| rest);
+    let address = address.trim_end_matches('/').to_ascii_lowercase();
+    match address.parse::<SocketAddr>() {
+        Ok(it) if THIS_MACHINE.contains(&it.ip().to_string().as_str()) => {
+            format!("localhost:{}", it.port())
+        }
+        _ => address,
+    }
+}
+
+/// Refuses a step that cannot be undone in a real cluster that nothing has named: it was only found
+/// at the default addresses.
+pub(crate) fn require_chosen(common: &Common, found: &str) -> Result<(), Failed> {
+    let (endpoints, name) = target(common)?;
+    if name.is_some() || !common.endpoints.is_empty() || TRIAL_NAMES.contains(&found) {
+        return Ok(());
+    }
+    Err(Failed::usage(format!(
+        "no configuration here names a cluster, and \"{found}\" answers at the default addresses \
+         {}. Nothing was changed. If you mean that cluster, add --cluster {found}. Otherwise use \
+         --config or --endpoints",
+        endpoints.join(",")
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn spellings_of_one_address_are_one_node() {
+        let same = ["https://LocalHost:2379/", "127.0.0.1:2379", "[::1]:2379", "0.0.0.0:2379"];
+        assert!(same.iter().all(|it| normal(it) == "localhost:2379"));
+        let others = ["localhost:2380", "db1:2379", "10.0.0.2:2379"];
+        assert!(others.iter().all(|it| normal(it) != "localhost:2379"));
+    }
+}
