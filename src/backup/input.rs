@@ -65,7 +65,22 @@ pub(crate) fn open(source: &Source<'_>) -> Result<Opened, Error> {
         let what = format!("it is {kind}: unpack it, as in `{command} FILE | quorate restore -`");
         return Err(damaged(path, &what));
     }
+    if is_text(&start) {
+        let text = format!(
+            "{} is text, not a backup: check the path. For the output of `quorate export`, use \
+             `quorate import`",
+            shown(path)
+        );
+        return Err(Error::new(Cause::Damaged, text));
+    }
     Ok(Opened { from, file, is_etcds: is_etcds(&start) })
+}
+
+/// Both kinds of backup have zero bytes near their start, unless they are cut short there.
+fn is_text(start: &[u8]) -> bool {
+    let is_control = |byte: &u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
+    let may_be_cut = MAGIC.iter().zip(start).all(|(one, other)| one == other);
+    !may_be_cut && !start.iter().any(is_control)
 }
 
 /// Returns the first bytes, and a reader of the whole input, including those bytes.

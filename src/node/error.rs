@@ -114,7 +114,7 @@ impl From<DataDirError> for Error {
         let kind = match error {
             DataDirError::Refused(refusal) => return refusal.into(),
             DataDirError::InUse { .. } => ErrorKind::DataInUse,
-            DataDirError::NotEmpty { .. } => ErrorKind::WrongData,
+            DataDirError::NotEmpty { .. } | DataDirError::WrongPath { .. } => ErrorKind::WrongData,
             DataDirError::Damaged { .. } => ErrorKind::Damaged,
             DataDirError::Io { .. } => ErrorKind::Disk,
         };

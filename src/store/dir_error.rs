@@ -29,6 +29,14 @@ pub enum DataDirError {
         /// The directory.
         path: String,
     },
+    /// The path of a directory to read leads to something else.
+    #[error("{path} is not a node's data directory: {why}")]
+    WrongPath {
+        /// The path.
+        path: String,
+        /// What is there instead, and what to do.
+        why: String,
+    },
     /// The directory's contents are inconsistent.
     #[error("{}", Refusal::damaged(path, what))]
     Damaged {
@@ -74,7 +82,7 @@ impl DataDirError {
                 Cause::Unreadable => 74,
                 Cause::OtherEngine | Cause::OtherCluster => 78,
             },
-            DataDirError::NotEmpty { .. } => 65,
+            DataDirError::NotEmpty { .. } | DataDirError::WrongPath { .. } => 65,
             DataDirError::Damaged { .. } => 76,
             DataDirError::Io { .. } => 74,
         }

@@ -22,6 +22,7 @@ pub mod layout;
 pub mod locks;
 pub mod log_engines;
 pub mod open_file_check;
+pub mod ownership;
 pub mod permissions;
 pub mod quarantine;
 pub mod replacing;

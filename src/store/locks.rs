@@ -2,7 +2,7 @@
 
 use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, fchown};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -10,6 +10,7 @@ use quorate_core::start::Holder;
 
 use super::dir_error::{DataDirError, failed};
 use super::layout::{self, Property};
+use super::ownership::Owner;
 
 /// How long sled's threads may hold the lock of a database that was closed.
 const RELEASE_TIME: Duration = Duration::from_secs(5);
@@ -77,8 +78,8 @@ pub(super) fn lock_to_read(dir: &Path) -> Result<Lock, DataDirError> {
         }
         Ok(lock) => {
             // A file that root has created would keep the node's own user from starting.
-            if is_created && let Ok(owner) = dir.metadata() {
-                drop(fchown(&lock.0, Some(owner.uid()), Some(owner.gid())));
+            if is_created && let Some(Owner { user, group }) = Owner::of_new_files(dir) {
+                drop(fchown(&lock.0, Some(user), Some(group)));
             }
             Ok(lock)
         }

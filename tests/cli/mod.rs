@@ -11,3 +11,5 @@ mod leases;
 mod playground;
 mod scripting;
 mod top;
+mod which_cluster;
+mod wrong_paths;

@@ -5,6 +5,7 @@
 pub(crate) mod files;
 mod peers;
 mod survey;
+mod wrong_path;
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -22,6 +23,7 @@ pub use self::files::write;
 use self::files::{parse, read, toml_of};
 use self::peers::read_peers;
 pub use self::survey::{survey, survey_unlocked};
+pub use self::wrong_path::require_data_dir;
 pub use super::dir_error::DataDirError;
 use super::dir_error::failed;
 use super::locks::{self, Lock, lock_to_read, take};
@@ -280,19 +282,14 @@ impl DataDir {
     /// # Errors
     /// If it is not a data directory, or is damaged, in use or unreadable.
     pub fn look(path: &Path) -> Result<Self, DataDirError> {
+        require_data_dir(path)?;
         let restore = restoring::interrupted(path).map_err(|error| failed("read", path, error))?;
         if let Some(restore) = restore {
             return Err(DataDirError::Refused(Refusal::interrupted(&restore)));
         }
         let identity: Identity = match read(&path.join("identity.toml"))? {
             Some(text) => parse(path, "identity.toml", &text)?,
-            None => {
-                return Err(DataDirError::Damaged {
-                    path: path.display().to_string(),
-                    what: "there is no identity.toml in it: it is not a node's data directory"
-                        .to_owned(),
-                });
-            }
+            None => return Err(wrong_path::without_identity(path)),
         };
         start::check_format(&path.to_string_lossy(), identity.format)
             .map_err(DataDirError::Refused)?;

@@ -11,7 +11,9 @@ use quorate_node::settings::{membership, quota_bytes};
 use quorate_protocol::types::ClusterId;
 use quorate_state::kv::{Jump, Outline, longest_jump};
 use quorate_store::data_dir::{DataDir, DataDirError, Wanted};
+use quorate_store::ownership::{Owner, act_as_owner};
 use quorate_store::restoring::{self, Restoring};
+use rustix::process::geteuid;
 
 use self::check_members::Evidence;
 use self::write_data_dir::{fill, new_cluster_id, nothing_restored};
@@ -63,6 +65,7 @@ pub fn restore(
     mut nodes: Vec<&Node>,
     options: &Options<'_>,
 ) -> Result<Restored, Error> {
+    act_as_their_owner(frontend, &nodes)?;
     let again = nodes.iter().any(|node| restoring::is_marked(&node.data_dir));
     if !again {
         nodes.iter().try_for_each(|node| must_be_free(node))?;
@@ -105,6 +108,24 @@ pub fn restore(
         fill_all(config, &nodes, cluster, backup, &state)?;
     }
     Ok(Restored { cluster, state, has_history: history.is_some(), jump })
+}
+
+/// sled's threads serve all directories, so one process can write as one user only.
+fn act_as_their_owner(frontend: &dyn Frontend, nodes: &[&Node]) -> Result<(), Error> {
+    let Some((first, others)) = nodes.split_first() else { return Ok(()) };
+    let user = |node: &Node| Owner::of_new_files(&node.data_dir).map(|it| it.user);
+    if geteuid().is_root()
+        && let Some(other) = others.iter().find(|it| user(it) != user(first))
+    {
+        return Err(Error::usage(format!(
+            "{} and {} belong to different users: restore one node at a time, with --id. Nothing \
+             was written",
+            first.data_dir.display(),
+            other.data_dir.display()
+        )));
+    }
+    act_as_owner(&first.data_dir).inspect(|text| frontend.warn(text));
+    Ok(())
 }
 
 fn check_members(

@@ -1,8 +1,8 @@
 //! `certs`: creates a private CA for the cluster, and certificates or signing requests for nodes and clients.
 
-use std::fs::Permissions;
+use std::fs::{File, Permissions};
 use std::io::Write;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -17,6 +17,7 @@ use rcgen::{
 use self::authority::{Ca, Key};
 use crate::cli::args::{CertsCommand, Common, Signing, Validity};
 use crate::cli::shared::config_file::load;
+use crate::cli::shared::file_modes::keep_owner;
 use crate::cli::shared::output::{Failed, exit, print_line};
 use crate::config::{Config, Node, host_fault};
 
@@ -281,10 +282,22 @@ fn write_one(file: &Path, text: &str, mode: u32, renew: bool) -> std::io::Result
     let mut builder = tempfile::Builder::new();
     builder.prefix(".quorate-").suffix(".partial").permissions(Permissions::from_mode(mode));
     let mut new = builder.tempfile_in(folder)?;
+    keep_access(new.as_file(), file)?;
     new.write_all(text.as_bytes())?;
     new.as_file().sync_all()?;
     let kept = if renew { new.persist(file) } else { new.persist_noclobber(file) };
     kept.map(drop).map_err(|error| error.error)
+}
+
+/// Lets the node read a renewed file as it could the old one: as its owner, or through its group.
+fn keep_access(new: &File, replaced: &Path) -> std::io::Result<()> {
+    let Some(old) = keep_owner(new, replaced) else { return Ok(()) };
+    let own = new.metadata()?;
+    let lacking = old.mode() & !own.mode() & 0o040;
+    if lacking == 0 || own.gid() != old.gid() {
+        return Ok(());
+    }
+    new.set_permissions(Permissions::from_mode(own.mode() | lacking))
 }
 
 fn read(file: &Path, content: Content) -> Result<String, Failed> {

@@ -11,6 +11,7 @@ use quorate_node::start::{self, Launcher};
 use quorate_node::{boot, exposure, founding, join, tls};
 use quorate_protocol::types::{ClusterId, NodeId};
 use quorate_server::run::{Listeners, Probe};
+use quorate_store::ownership::act_as_owner;
 use quorate_tools::etcd_launcher::{FromFlags, bitnami};
 use quorate_tools::playground::attach::attach_to_playground;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -32,6 +33,7 @@ mod health_check;
 mod library_logs;
 mod logging;
 mod reload;
+mod repeated_warnings;
 pub(crate) mod systemd;
 
 /// Runs `quorate node`.
@@ -94,6 +96,10 @@ pub(super) fn serve(common: &Common, args: &NodeArgs, launch: Launch) -> Result<
     // `quorate cluster` is run by hand, and should report a wrong address at once.
     if !args.with_parent {
         boot_wait::wait(node)?;
+    }
+    // With etcd's flags, the launcher has done this before its first write.
+    if etcd.is_none() {
+        act_as_owner(&node.data_dir).inspect(|text| log::warn!("disk: {text}"));
     }
     exposure::check(&config, node)?;
     crate::config::this_machine::warn_of_loopback(&config, node);

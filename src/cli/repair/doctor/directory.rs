@@ -13,9 +13,9 @@ use serde_json::json;
 use super::findings::Findings;
 use crate::cli::args::Common;
 use crate::cli::shared::output::{Failed, exit};
-use crate::store::data_dir::{DataDir, survey, survey_unlocked};
+use crate::store::data_dir::{DataDir, require_data_dir, survey, survey_unlocked};
 use crate::store::startup_check::Examined;
-use crate::store::{permissions, quarantine};
+use crate::store::{ownership, permissions, quarantine};
 
 /// Runs `quorate doctor DIRECTORY`.
 ///
@@ -23,6 +23,7 @@ use crate::store::{permissions, quarantine};
 /// Exit code 76 if the directory is damaged, 73 if a node is using it, and 65 if a start would not
 /// go on with its store. Also any other error that would prevent a node from starting on it.
 pub fn directory(common: &Common, path: &Path) -> Result<(), Failed> {
+    require_data_dir(path).map_err(|error| unusable(&error))?;
     refuse_during_takeover(path)?;
     // etcd's flags add rules only for a directory that has had such a node, or etcd.
     let flags = Flags { etcd: Some(EtcdFlags::default()), ..Flags::default() };
@@ -83,6 +84,9 @@ fn own_data(common: &Common, path: &Path, flags: &Flags) -> Result<(), Failed> {
     let decision = decide(&files, flags, &Answers::default());
     findings.problems.extend(problem(common, &data, &found, &decision, &files)?);
     findings.problems.extend(quarantine::objection(path));
+    // Another user's files are not damage: a start that cannot open them ends with a disk error.
+    let code = if findings.problems.is_empty() { exit::DISK } else { exit::DAMAGED };
+    findings.problems.extend(ownership::foreign_files(path));
     let exposed = permissions::exposed(path);
     for path in &exposed {
         findings.note(format_args!("access      other users can read {}", path.display()))?;
@@ -97,7 +101,7 @@ fn own_data(common: &Common, path: &Path, flags: &Flags) -> Result<(), Failed> {
     } else {
         "its data is whole, but not private: the next start corrects that"
     };
-    findings.finish(details, fine, exit::DAMAGED)
+    findings.finish(details, fine, code)
 }
 
 fn describe_log(found: &Examined) -> String {

@@ -26,6 +26,7 @@ use quorate_node::founding::record_fenced;
 use quorate_protocol::types::{Member, Membership, NodeId};
 use quorate_store::data_dir::survey_unlocked;
 use quorate_store::layout::FENCED;
+use quorate_store::ownership::act_as_owner;
 use quorate_store::replacing::Replacing;
 
 use self::peers::Peers;
@@ -75,6 +76,7 @@ impl Preparation {
     /// Reads the data directory. It changes it only to finish what was begun there.
     pub(super) fn find(frontend: &dyn Frontend, flag_set: &FlagSet) -> Result<Self, Error> {
         let dir = &data_dir(flag_set)?;
+        act_as_owner(dir).inspect(|text| frontend.warn_at_start(text));
         let wal = flag_set.text("wal-dir").map(PathBuf::from);
         // No other member can know a port that the system chooses, or reach the default address.
         let is_reachable = urls(flag_set, "listen-peer-urls")?.iter().any(|url| !url.is_any_port());
