@@ -7,7 +7,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use quorate_etcd::file::{EtcdFile, ReadAt, Scan};
-use quorate_protocol::types::ClusterId;
+use quorate_protocol::types::{ClusterId, StoreId};
 use quorate_state::kv::Outline;
 use quorate_state::kv::backup::Head;
 use quorate_state::kv::copy::Version;
@@ -150,6 +150,7 @@ impl Snapshot {
             records: 1 + summary.keys + summary.leases,
             hash: self.keys_hash.wrapping_add(summary.revision),
             archives: self.file.archives.clone(),
+            store: StoreId::UNKNOWN,
         };
         self.file.own.as_ref().map_or_else(of_etcd, |own| own.head.clone())
     }

@@ -15,7 +15,7 @@ pub enum BackupCommand {
     Save {
         /// The file to write; `-` is standard output
         file: PathBuf,
-        /// Treat FILE as a directory: name the backup by its time, and remove backups older than this
+        /// Treat FILE as a directory: name the backup by its time, and remove this store's older ones
         #[arg(long, value_name = "TIME", value_parser = span)]
         keep: Option<u64>,
         /// The format, which decides what tools can restore the backup
@@ -168,7 +168,8 @@ pub struct RecoverArgs {
     /// and running nodes of the configuration are compared too, if they can be read
     #[arg(long, value_name = "DIRECTORY")]
     pub compare: Vec<PathBuf>,
-    /// Write the backup even if another node has a longer log, and exit 0 even if data is missing
+    /// Write the backup even if another node or the old file has more data, and exit 0 even if data is
+    /// missing
     #[arg(long)]
     pub force: bool,
 }

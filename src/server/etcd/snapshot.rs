@@ -26,7 +26,7 @@ async fn backup(call: Call, encoding: Encoding) -> Result<Responses, Error> {
              has no password that etcd can check"
         );
     }
-    let head = view.backup_head(&state.clone().nameless());
+    let head = view.backup_head(&state.clone().nameless(), state.store());
     let revision = head.revision;
     let copy = state.point_in_time();
     let planned = tasks::spawn_blocking(move || (file::snapshot(state, head), download));

@@ -8,7 +8,7 @@
 //! zero length, so a truncated file is detected.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use quorate_protocol::types::{ClusterId, Position};
+use quorate_protocol::types::{ClusterId, Position, StoreId};
 use quorate_protocol::wire::deserialize;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3Default;
@@ -50,6 +50,10 @@ pub struct Head {
     /// The cluster's continuous backups. A restored cluster raises an alarm unless they go on.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub archives: Vec<KnownArchive>,
+    /// The store that the backup was taken from, although its state may be nameless. Versions up to
+    /// 0.7.0 do not record it.
+    #[serde(default)]
+    pub store: StoreId,
 }
 
 /// An archive of `quorate backup follow`, as its cluster knows it.
@@ -79,6 +83,7 @@ impl Head {
             records: state.record_count(),
             hash: summary.hash,
             archives: Vec::new(),
+            store: state.store(),
         }
     }
 }
