@@ -40,6 +40,7 @@ fn swapped_columns_and_a_title_are_refused_before_any_write() {
     }
     for (table, cause) in [
         ("value\tkey\n1\ta\n", "values would become keys"),
+        ("Settings\t\nof May\t\nkey\tvalue\nb\t1\n", "tail -n +3 FILE | quorate import --header"),
         ("b\t1\n\u{feff}c\t2\n", "JOINED:2: the line begins with a byte order mark"),
     ] {
         shell.write("JOINED", table);
@@ -58,7 +59,8 @@ fn a_doubtful_header_gets_a_warning() {
         ("--header --plain", "id\tkey\tvalue\n1\ta\tb\n", "3 columns"),
         ("--header --quoted", "\"the\nkey\"\tvalue\na\t1\n", "the\\nkey"),
         ("--header", "key\tvalue\na\t1\nkey\tvalue\n", "FILE:3: \"key\" is treated"),
-        ("", "Settings\t\nkey\tvalue\n", "any title above"),
+        ("--plain", "Settings\t\nkey\tvalue\n", "any title above"),
+        ("", "Towns\t\nBern\t3000\n", "remove it if it is a title"),
         ("", "\nkey\tvalue\n", "--header skips"),
         ("--plain", "value\tkey\n", "ordinary record"),
         ("", "a \t1\n", "spaces around a key"),
@@ -69,6 +71,16 @@ fn a_doubtful_header_gets_a_warning() {
     }
     shell.write("FILE", "key\tvalue\nname\tAda\n");
     assert!(!shell.ok("quorate import --header FILE").contains("FILE:"));
+}
+
+#[test]
+fn a_repeated_key_gets_one_warning_and_its_last_value() {
+    let shell = Shell::new();
+    shell.write("FILE", "a\t1\nb\t2\na\t3\nb\t4\n");
+    let said = shell.ok("quorate import FILE");
+    assert!(said.contains("FILE:3: the key \"a\" is repeated"), "{said}");
+    assert_eq!(said.matches("is repeated").count(), 1, "{said}");
+    assert_eq!(shell.ok("quorate range"), "a\t3\nb\t4\n");
 }
 
 #[test]

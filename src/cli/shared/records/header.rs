@@ -23,6 +23,8 @@ pub(super) struct Header {
     may_be_title: bool,
     /// The rows checked so far, including a skipped one.
     rows: u64,
+    /// How many of them have no value. A spreadsheet ends a title in a tab.
+    rows_without_value: u64,
 }
 
 impl Header {
@@ -57,8 +59,22 @@ impl Header {
                  out: tail -n +{line} FILE | quorate import --header"
             ));
         }
+        let titles = self.rows_without_value;
+        let follows_title = (1..=TITLE_ROWS).contains(&titles) && titles + 1 == self.rows;
+        if is_header && follows_title && cells != Cells::Plain {
+            return Err(format!(
+                "this line names the columns, so what is above it is a title. Leave the title \
+                 out: tail -n +{line} FILE | quorate import --header. If all lines are records, \
+                 use --plain"
+            ));
+        }
+        let has_no_value = value.trim_ascii().is_empty();
+        self.rows_without_value += u64::from(has_no_value);
         let advice = match self.rows {
             1 if has_a_name(key, value) => "--header skips the line",
+            1 if has_no_value && cells != Cells::Plain => {
+                "it has no value, so remove it if it is a title"
+            }
             _ if is_header => "if it names the columns, remove the line and any title above it",
             _ => return Ok(None),
         };

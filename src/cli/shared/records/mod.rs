@@ -17,6 +17,7 @@ pub(crate) mod detect_format;
 mod header;
 mod json;
 mod json_stream;
+mod repeated_keys;
 mod tsv;
 
 pub use tsv::Cells;
@@ -53,6 +54,7 @@ pub struct Records {
     /// The next line that is not blank names the columns.
     skip_header: bool,
     header: Header,
+    repeated: RepeatedKeys,
     /// Whether to leave out keys that had a lease.
     skip_leased: bool,
     /// Whether the latest record had a lease.
@@ -118,6 +120,7 @@ impl Records {
             origin: Origin::default(),
             skip_header: false,
             header: Header::default(),
+            repeated: RepeatedKeys::default(),
             skip_leased: false,
             had_lease: false,
             only_keys: None,
@@ -311,7 +314,7 @@ impl Iterator for Records {
         while let Some(next) = self.next_record() {
             match next.as_ref().ok().and_then(|record| self.reason_to_skip(record)) {
                 Some(reason) => self.remark(reason),
-                None => return Some(next),
+                None => return Some(next.inspect(|record| self.remark_on_repeated(record))),
             }
         }
         self.remark_on_whole_input();
@@ -328,6 +331,14 @@ impl Records {
             "the keys of clients that hold or wait for locks, elections and queues are left out: \
              without their owners they would block other clients for ever",
         )
+    }
+
+    fn remark_on_repeated(&mut self, record: &Record) {
+        if !self.quiet
+            && let Some(warning) = self.repeated.check(&record.key)
+        {
+            self.remark(&warning);
+        }
     }
 
     /// Warns about input that is valid, but probably not what the user meant to export.
@@ -384,3 +395,4 @@ use detect_format::Form;
 use header::{Header, HeaderCheck};
 use json::Lost;
 use json_stream::Objects;
+use repeated_keys::RepeatedKeys;
