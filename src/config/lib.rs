@@ -28,6 +28,7 @@ mod environment;
 mod hosts;
 pub mod keys;
 pub mod multi_machine;
+mod odd_spaces;
 mod print;
 mod read;
 mod secrets;
@@ -294,6 +295,11 @@ impl Config {
         let source = Source { name, text };
         if let Some(problem) = source.unquotable() {
             return Err(ConfigErrors { file: name.to_owned(), problems: vec![problem] });
+        }
+        // Each of these causes several misleading problems, so they are reported alone.
+        let problems = odd_spaces::problems(&source);
+        if !problems.is_empty() {
+            return Err(ConfigErrors { file: name.to_owned(), problems });
         }
         let mut read = RawConfig::default();
         read.file(&source);
