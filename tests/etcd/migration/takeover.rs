@@ -3,7 +3,7 @@
 use std::os::unix::net::UnixDatagram;
 use std::process::Command;
 
-use quorate_harness::{TIMEOUT, run, wait_until};
+use quorate_harness::{Finished, TIMEOUT, run, wait_until};
 use serde_json::json;
 
 use super::etcd::restore_tool;
@@ -69,6 +69,28 @@ fn the_undo_moves_nothing_unless_it_can_bring_etcds_files_back() {
     for harm in ["mkdir data/replaced-2", "rm -r data/replaced-*", "mv data elsewhere"] {
         hosts[0].shell(harm);
         assert_refused(&hosts[0]);
+    }
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn the_undo_can_be_interrupted_and_repeated() {
+    let mut hosts = etcd(1, "");
+    let doctor = format!("{} doctor data", crate::etcd::quorate().display());
+    for moved in ["in-place-of-etcd identity.toml", "in-place-of-etcd i*.toml ap* log state member"]
+    {
+        stop(&mut hosts);
+        serve(&mut hosts, Quorate);
+        stop(&mut hosts);
+        let host = &hosts[0];
+        host.shell(&format!("cd data; mv {moved} $(mktemp -d quorate-XXXX)"));
+        let Finished { code, err, .. } = host.paste(&doctor);
+        assert!(code == Some(65) && !err.contains("damaged"), "{err}");
+        assert_eq!(host.paste(&undo()).success(), "");
+        assert!(host.paste(&undo()).success().contains("undone already"));
+        host.paste(&doctor).success();
+        serve(&mut hosts, Etcd);
+        assert_eq!(hosts[0].entries().len(), 1);
     }
 }
 
