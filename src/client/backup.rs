@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use futures_util::future::join_all;
+use quorate_net::retry::{Rounds, asks_to_retry};
 use quorate_net::tls;
 use quorate_protocol::client::Learning;
 use quorate_protocol::wire::client::Hello;
@@ -13,7 +14,7 @@ use quorate_state::kv::backup::Head;
 use tokio::sync::oneshot;
 
 use crate::cluster_check::Question;
-use crate::download::{NotCopied, NotSent, Request, copy_verified};
+use crate::download::{NotCopied, NotSent, Request, copy_verified, lacks_store};
 use crate::error::stopped;
 use crate::link::Credentials;
 use crate::token_file::TokenFile;
@@ -51,7 +52,8 @@ pub enum BackupError {
 /// Backups.
 impl Client {
     /// Saves all keys, leases and tokens, with every write that was acknowledged before the call.
-    /// If the connected node fails to send them, the other members are asked in turn.
+    /// If the connected node fails to send them, the other members are asked in turn. While a node
+    /// asks for a retry, they are asked again until the client's deadline.
     ///
     /// The backup is verified and synced before it replaces `file`, and only its owner may read it.
     /// The client's deadline applies to each step, not to the whole download. Dropping the future
@@ -169,31 +171,56 @@ impl Saving {
     }
 
     fn ask_in_turn(&self, file: &mut File) -> io::Result<Result<Head, Error>> {
-        let mut reasons = Vec::new();
-        let mut refusal = None;
-        for address in &self.addresses {
-            file.set_len(0)?;
-            file.rewind()?;
-            let copy = |body| copy_verified(body, &mut *file, |_, _| ());
-            let why = match self.request.send(address).map(copy) {
-                Ok(Ok((head, _))) if head.cluster == self.cluster => return Ok(Ok(head)),
-                Ok(Ok((head, _))) => format!("it belongs to cluster \"{}\"", head.cluster),
-                Ok(Err(NotCopied::File(error))) => return Err(error),
-                Ok(Err(NotCopied::Damaged(what))) => {
-                    format!("the backup did not arrive whole: {what}")
+        let mut rounds = Rounds::within(self.request.patience);
+        loop {
+            let mut misses = Misses::default();
+            for address in &self.addresses {
+                if let Some(head) = self.ask(address, file, &mut misses)? {
+                    return Ok(Ok(head));
                 }
-                Err(NotSent::Unreachable(error)) => tls::plain(&error),
-                Err(NotSent::Refused(status, why)) => {
-                    let why = why.unwrap_or_else(|| format!("HTTP {status}"));
-                    refusal = refusal.or_else(|| Some(Error::refused(lasting(status)?, &why)));
-                    why
-                }
-            };
-            reasons.push(format!("{address}: {why}"));
+            }
+            if misses.refusal.is_some() || !misses.may_pass || !rounds.wait() {
+                let reason = format!("no node provided a backup ({})", misses.reasons.join("; "));
+                return Ok(Err(misses.refusal.unwrap_or(Error::Unreachable { reason })));
+            }
         }
-        let reason = format!("no node provided a backup ({})", reasons.join("; "));
-        Ok(Err(refusal.unwrap_or(Error::Unreachable { reason })))
     }
+
+    fn ask(&self, address: &str, file: &mut File, misses: &mut Misses) -> io::Result<Option<Head>> {
+        file.set_len(0)?;
+        file.rewind()?;
+        let copy = |body| copy_verified(body, &mut *file, |_, _| ());
+        let why = match self.request.send(address).map(copy) {
+            Ok(Ok((head, _))) if lacks_store(&head) => {
+                misses.may_pass = true;
+                "it does not have the cluster's data".to_owned()
+            }
+            Ok(Ok((head, _))) if head.cluster == self.cluster => return Ok(Some(head)),
+            Ok(Ok((head, _))) => format!("it belongs to cluster \"{}\"", head.cluster),
+            Ok(Err(NotCopied::File(error))) => return Err(error),
+            Ok(Err(NotCopied::Damaged(what))) => format!("the backup did not arrive whole: {what}"),
+            Err(NotSent::Unreachable(error)) => tls::plain(&error),
+            Err(NotSent::Refused(status, why)) => {
+                let why = why.unwrap_or_else(|| format!("HTTP {status}"));
+                let refusal = || Some(Error::refused(lasting(status)?, &why));
+                misses.refusal = misses.refusal.take().or_else(refusal);
+                misses.may_pass |= asks_to_retry(status);
+                why
+            }
+        };
+        misses.reasons.push(format!("{address}: {why}"));
+        Ok(None)
+    }
+}
+
+/// Why the nodes of one round sent no backup.
+#[derive(Default)]
+struct Misses {
+    reasons: Vec<String>,
+    /// The first refusal that a retry cannot change.
+    refusal: Option<Error>,
+    /// Whether some node may send a backup after a pause.
+    may_pass: bool,
 }
 
 /// The error code for an HTTP status, if a retry cannot change that refusal.

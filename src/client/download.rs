@@ -129,6 +129,13 @@ pub fn copy_verified(
     verified.map_err(NotCopied::Damaged)
 }
 
+/// Whether a backup comes from a node that has never received a store. Up to version 0.7.0, such a
+/// node sends an empty backup instead of refusing.
+#[must_use]
+pub fn lacks_store(head: &Head) -> bool {
+    head.position.index.0 <= 1 && head.revision <= 1 && head.keys == 0
+}
+
 /// Adapts a reader to the callback that the backup decoder reads from.
 pub fn exact_reader(mut from: impl Read) -> impl FnMut(&mut [u8]) -> Result<(), String> {
     move |buffer| {

@@ -1,9 +1,11 @@
 //! Backups of running clusters, recovery from a surviving node, and restores into new clusters.
 
 mod archive;
+mod empty_nodes;
 mod encrypted;
 mod identity;
 mod private;
+mod rotation;
 mod s3;
 mod streaming;
 

@@ -154,7 +154,7 @@ fn stamps(common: &Common, key: &[u8]) -> Result<BTreeMap<u64, Stamp>, Failed> {
     loop {
         let before = all.keys().next().copied().unwrap_or(u64::MAX);
         let query = format!("/v1/history?key={}&limit=10000&before={before}", percent(key));
-        let Stamps { changes, more } = nodes.try_each(&query)?;
+        let Stamps { changes, more } = nodes.retry_refusals(&query)?;
         all.extend(changes.into_iter().map(|stamp| (stamp.revision, stamp)));
         if !more {
             return Ok(all);

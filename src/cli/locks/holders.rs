@@ -20,9 +20,8 @@ impl Holders {
     /// With 0, this asks for all leases.
     pub(super) fn of(common: &Common, lease: u64) -> Self {
         let query = format!("/v1/holders?lease={lease}");
-        let Ok(answer) = Nodes::new(common).and_then(|mut it| it.try_each::<Value>(&query)) else {
-            return Self::default();
-        };
+        let answer = Nodes::new(common).and_then(|mut it| it.retry_refusals::<Value>(&query));
+        let Ok(answer) = answer else { return Self::default() };
         // Open connections are listed first. Reverse the rows, so that those overwrite the others.
         let rows = answer["holders"].as_array().into_iter().flatten().rev();
         let by_lease = rows.map(|row| (text(&row["lease"]), row.clone())).collect();

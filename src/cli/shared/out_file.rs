@@ -7,7 +7,7 @@
 //! ```
 
 use std::fs::{File, Metadata};
-use std::io::{self, ErrorKind, Seek, Write};
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -72,6 +72,11 @@ impl OutFile {
         matches!(self, Self::Direct { is_stdout: true, .. })
     }
 
+    /// Whether [`OutFile::finish`] will replace a file that exists.
+    pub(crate) fn replaces_a_file(&self) -> bool {
+        matches!(self, Self::Beside { target, .. } if target.exists())
+    }
+
     /// Empties the temporary file and returns it; `None` if the output is written directly.
     ///
     /// # Errors
@@ -92,6 +97,7 @@ impl OutFile {
             Self::Direct { file, .. } => return sync_if_stored(&file),
             Self::Beside { file, target, json, .. } => (file, target, json),
         };
+        file_modes::keep_owner(file.as_file(), &target);
         file.as_file().sync_all()?;
         match file.persist(&target) {
             Ok(_) => File::open(dir(&target))?.sync_all(),
@@ -142,10 +148,20 @@ fn sync_if_stored(file: &File) -> io::Result<()> {
     }
 }
 
+/// Copies a file over `target`. The part beyond the old end is written first, so that a full disk
+/// leaves the old content as it was.
 fn write_over(mut from: File, target: &Path, json: bool) -> io::Result<()> {
-    let mut file = File::options().write(true).truncate(true).open(target)?;
+    let mut file = File::options().write(true).open(target)?;
     file_modes::restrict_or_warn(&file, &target.to_string_lossy(), json);
-    io::copy(&mut from, &mut file)?;
+    let old_bytes = file.seek(SeekFrom::End(0))?;
+    from.seek(SeekFrom::Start(old_bytes))?;
+    if let Err(error) = io::copy(&mut from, &mut file).and_then(|_| file.sync_all()) {
+        return file.set_len(old_bytes).and(Err(error));
+    }
+    from.rewind()?;
+    file.rewind()?;
+    io::copy(&mut (&from).take(old_bytes), &mut file)?;
+    file.set_len(from.metadata()?.len())?;
     file.sync_all()
 }
 
@@ -161,5 +177,25 @@ mod tests {
         target.as_file().set_permissions(PermissionsExt::from_mode(0o644)).unwrap();
         write_over(tempfile::tempfile().unwrap(), target.path(), false).unwrap();
         assert_eq!(target.path().metadata().unwrap().mode() & 0o777, 0o600);
+    }
+
+    #[test]
+    fn a_file_that_cannot_be_replaced_gets_longer_and_shorter_content() {
+        let [source, target] = [(); 2].map(|()| NamedTempFile::new().unwrap());
+        for text in ["first", "a longer one", "short"] {
+            std::fs::write(&source, text).unwrap();
+            write_over(source.reopen().unwrap(), target.path(), false).unwrap();
+            assert_eq!(std::fs::read_to_string(&target).unwrap(), text);
+        }
+    }
+
+    #[test]
+    fn a_copy_that_fails_leaves_a_file_that_cannot_be_replaced_as_it_was() {
+        let [source, target] = [(); 2].map(|()| NamedTempFile::new().unwrap());
+        std::fs::write(&source, "a longer one").unwrap();
+        std::fs::write(&target, "first").unwrap();
+        let unreadable = File::options().write(true).open(&source).unwrap();
+        assert!(write_over(unreadable, target.path(), false).is_err());
+        assert_eq!(std::fs::read_to_string(&target).unwrap(), "first");
     }
 }

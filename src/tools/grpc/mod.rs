@@ -173,7 +173,7 @@ impl GrpcClient {
     }
 
     /// Closes the connection. The next call goes to the next endpoint, and logs in again.
-    pub(crate) fn leave(&self) {
+    pub fn leave(&self) {
         self.connection.take();
         self.turn.set(self.turn.get() + 1);
     }

@@ -29,7 +29,7 @@ impl Refused {
     }
 
     /// Whether another attempt may succeed. A new connection also logs in again.
-    pub(crate) fn is_retryable(&self) -> bool {
+    pub fn is_retryable(&self) -> bool {
         use Code::{
             Canceled, DeadlineExceeded, ResourceExhausted, Unauthenticated, Unavailable, Unknown,
         };

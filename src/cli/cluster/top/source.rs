@@ -10,7 +10,8 @@ use ureq::{Agent, Error, RequestBuilder};
 
 use crate::cli::args::Common;
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
-use crate::cli::shared::connect::{http_agent, refused, shows_token};
+use crate::cli::shared::connect::in_turn::{Attempt, ask_in_turn, because};
+use crate::cli::shared::connect::{http_agent, shows_token};
 use crate::cli::shared::output::{Failed, exit};
 use crate::cli::shared::tls_and_token;
 
@@ -24,9 +25,6 @@ pub(super) struct Source {
     timeout: Duration,
 }
 
-/// A node's answer, or why the next node should be asked.
-type Attempt<T> = Result<T, String>;
-
 impl Source {
     pub(super) fn new(common: &Common) -> Result<Self, Failed> {
         let timeout = Duration::from_millis(common.timeout_ms);
@@ -39,12 +37,18 @@ impl Source {
             let answer = source.prepared(source.agent.get(url)).call();
             let body = match answer.and_then(|mut answer| answer.body_mut().read_to_vec()) {
                 Ok(body) => body,
-                Err(error) => return pass_over(&error),
+                Err(error) => return Ok(Err(pass_over(error))),
             };
-            match serde_json::from_slice::<ClusterTop>(&body) {
-                Ok(top) => Ok(source.filter.admit_by_http(address, &top.cluster)?.map(|()| top)),
-                Err(error) => Ok(Err(error.to_string())),
+            let top = match serde_json::from_slice::<ClusterTop>(&body) {
+                Ok(top) => top,
+                Err(error) => return Ok(Err(because(error.to_string()))),
+            };
+            // A node without a store knows only itself. Others are spared the request for their
+            // status, which would show in the next report.
+            if top.nodes.len() == 1 && source.filter.endpoints.len() > 1 {
+                return Ok(source.filter.ask_and_admit(address)?.map(|()| top));
             }
+            Ok(source.filter.admit_by_http(address, &top.cluster)?.map(|()| top).map_err(because))
         })
     }
 
@@ -63,7 +67,7 @@ impl Source {
                 Some(404) if !is_older(&error) => (exit::NO, "not_found"),
                 Some(501) => (exit::USAGE, "unsupported"),
                 _ if leaves_doubt(&error) => (exit::UNKNOWN, "unknown_outcome"),
-                _ => return pass_over(&error),
+                _ => return Ok(Err(pass_over(error))),
             };
             Err(Failed::new(exit, code, plain(&error)))
         })
@@ -71,26 +75,17 @@ impl Source {
 
     fn try_each<T>(
         &mut self,
-        attempt: impl Fn(&mut Self, &str) -> Result<Attempt<T>, Failed>,
+        attempt: impl Fn(&mut Self, &str) -> Attempt<T>,
     ) -> Result<T, Failed> {
-        let mut reasons = Vec::new();
-        let mut refusal = None;
-        for (place, address) in self.filter.endpoints.clone().iter().enumerate() {
-            match attempt(self, address) {
-                Ok(Ok(answer)) => {
-                    self.filter.endpoints.rotate_left(place);
-                    return Ok(answer);
-                }
-                Ok(Err(reason)) => reasons.push(format!("{address}: {reason}")),
-                // The node that refuses may belong to another cluster, so the others are asked too.
-                Err(failed) if failed.exit == exit::NOT_PERMITTED => {
-                    refusal.get_or_insert(failed);
-                }
-                Err(failed) => return Err(failed),
-            }
-        }
-        let text = format!("no node answers: {}", reasons.join("; "));
-        Err(refusal.unwrap_or_else(|| Failed::new(exit::UNREACHABLE, "unreachable", text)))
+        let endpoints = self.filter.endpoints.clone();
+        let asked = ask_in_turn(&endpoints, self.timeout, |address| {
+            let place = endpoints.iter().position(|it| it == address).unwrap_or_default();
+            Ok(attempt(self, address)?.map(|answer| (place, answer)))
+        });
+        let (place, answer) =
+            asked?.map_err(|it| it.failure(|reasons| format!("no node answers: {reasons}")))?;
+        self.filter.endpoints.rotate_left(place);
+        Ok(answer)
     }
 
     fn prepared<B>(&self, request: RequestBuilder<B>) -> RequestBuilder<B> {
@@ -108,10 +103,6 @@ fn is_older(error: &Error) -> bool {
     matches!(error, Error::StatusCode(404)) || Refusal::of(error).is_some_and(lacks_path)
 }
 
-fn pass_over<T>(error: &Error) -> Result<Attempt<T>, Failed> {
-    match refused(error) {
-        Some(failed) => Err(failed),
-        None if is_older(error) => Ok(Err("it runs an older version, without `top`".to_owned())),
-        None => Ok(Err(plain(error))),
-    }
+fn pass_over(error: Error) -> Error {
+    if is_older(&error) { because("it runs an older version, without `top`") } else { error }
 }

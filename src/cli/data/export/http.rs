@@ -32,7 +32,7 @@ pub(super) fn export(
     let mut nodes = Nodes::new(common)?;
     let at = if revision == 0 { String::new() } else { format!("&revision={revision}") };
     let query = format!("/v1/kv?limit=1000&prefix={}{at}", percent(prefix));
-    let mut page: Page = match nodes.try_each(&query) {
+    let mut page: Page = match nodes.retry_refusals(&query) {
         Err(failed) if failed.exit == exit::UNREACHABLE => return Err(unreachable),
         page => page?,
     };

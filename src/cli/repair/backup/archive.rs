@@ -1,18 +1,20 @@
 //! `backup show`, `backup verify` and `backup forget` for an archive.
 
+use std::slice;
+use std::time::Duration;
+
 use quorate_actors::runtime::clock::unix_ms;
 use quorate_backup::Source;
 use quorate_backup::archive::Moment;
 use quorate_backup::archive::inspect::{Covered, Summary, inspect};
-use quorate_protocol::wire::client::Status;
 use quorate_state::kv::in_words;
-use quorate_tools::http::refusal::plain;
 use serde_json::{Value, json};
 
 use super::nodes::{prepared, url};
 use crate::cli::args::Common;
-use crate::cli::cluster::status::{Survey, admitted};
-use crate::cli::shared::connect::{http_agent, refused, run};
+use crate::cli::cluster::status::{Answer, Survey, admitted};
+use crate::cli::shared::connect::in_turn::ask_in_turn;
+use crate::cli::shared::connect::{http_agent, run};
 use crate::cli::shared::output::{Failed, exit, print_line};
 
 /// Prints the moments that are covered. Fails if a file is missing, or if `verifies` and one is
@@ -75,20 +77,23 @@ pub(super) fn forget(common: &Common) -> Result<(), Failed> {
     let survey = run(Survey::take_now(common))?;
     admitted(&survey.answers)?;
     survey.one_cluster()?;
-    let forget_at = |address: &str, status: &Status| {
-        if status.archives.is_empty() {
-            return Ok(());
-        }
-        prepared(http_agent().delete(url(address, "/v1/archives"))).call().map(drop)
-    };
+    let timeout = Duration::from_millis(common.timeout_ms);
+    let forget_at =
+        |address: &str| Ok(prepared(http_agent().delete(url(address, "/v1/archives"))).call());
     let mut missed = Vec::new();
-    for answer in &survey.answers {
-        let why = match answer.status.as_deref().map(|status| forget_at(&answer.address, status)) {
-            Ok(Ok(())) => continue,
-            Ok(Err(error)) => refused(&error).map_or_else(|| Ok(plain(&error)), Err)?,
-            Err(why) => why.clone(),
-        };
-        missed.push(format!("{}: {why}", answer.address));
+    for Answer { address, status, .. } in &survey.answers {
+        match status {
+            Ok(status) if status.archives.is_empty() => {}
+            Ok(_) => {
+                if let Err(misses) = ask_in_turn(slice::from_ref(address), timeout, forget_at)? {
+                    match misses.failure(str::to_owned) {
+                        failed if failed.exit == exit::UNREACHABLE => missed.push(failed.message),
+                        failed => return Err(failed),
+                    }
+                }
+            }
+            Err(why) => missed.push(format!("{address}: {why}")),
+        }
     }
     if !missed.is_empty() {
         let text = format!(

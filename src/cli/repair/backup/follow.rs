@@ -8,7 +8,7 @@ use quorate_backup::archive::follow::{Archiver, Complaints, Contact, Host, Nodes
 use quorate_core::log_feed::StateStamp;
 use quorate_protocol::types::StoreId;
 use quorate_protocol::wire::client::Status;
-use quorate_tools::http::refusal::{Refusal, plain};
+use quorate_tools::http::refusal::Refusal;
 use quorate_tools::text::escape;
 use serde_json::json;
 use signal_hook::consts::{SIGINT, SIGTERM};
@@ -17,7 +17,8 @@ use signal_hook::flag;
 use super::retry_warnings::OnceAMinute;
 use super::{encryption_keys, nodes};
 use crate::cli::args::{Common, FollowArgs};
-use crate::cli::shared::connect::{endpoints, http, http_agent, refused};
+use crate::cli::shared::connect::in_turn::{ask_in_turn, because};
+use crate::cli::shared::connect::{endpoints, http, http_agent};
 use crate::cli::shared::output::{Failed, exit, warn};
 use crate::cli::shared::stderr::say;
 
@@ -32,6 +33,10 @@ pub(super) fn follow(common: &Common, args: &FollowArgs) -> Result<(), Failed> {
     };
     let host =
         Arc::new(Process { json: common.json(), is_quiet: common.quiet, started: Instant::now() });
+    // A new archive is not given away: its data would be open to the owner of the place.
+    if args.destination.is_dir() {
+        crate::store::ownership::act_as_owner(&args.destination).inspect(|text| host.warn(text));
+    }
     let archiver = Archiver::new(&args.destination, settings, host)?;
     let stops = stop_flag().map_err(|error| Failed::file("the signal handlers", &error))?;
     let is_temporary = |failed: &Failed| matches!(failed.exit, exit::UNREACHABLE | exit::DISK);
@@ -74,6 +79,7 @@ impl Host for Process {
     }
 }
 
+/// Takes the store from the first node that has one.
 fn contact(common: &Common) -> Result<Contact, Failed> {
     let status: Status = http::Nodes::new(common)?.try_each("/v1/status")?;
     let addresses = addresses(common, &status)?;
@@ -97,23 +103,19 @@ fn first_mark(
     addresses: &[String],
     store: StoreId,
 ) -> Result<(String, StateStamp), Failed> {
-    let mut reasons = Vec::new();
-    let mut refusal = None;
-    for address in addresses {
-        match nodes::mark(&http_agent(), address, Duration::from_millis(common.timeout_ms)) {
-            Ok((found, mark)) if found == store => return Ok((address.clone(), mark)),
-            Ok(_) => reasons.push(format!("{address}: it has another store")),
+    let patience = Duration::from_millis(common.timeout_ms);
+    // The archiver retries by itself, and looks for a signal in between.
+    let asked = ask_in_turn(addresses, Duration::ZERO, |address| {
+        Ok(match nodes::mark(&http_agent(), address, patience) {
+            Ok((found, mark)) if found == store => Ok((address.to_owned(), mark)),
+            Ok(_) => Err(because("it has another store")),
             Err(error) if Refusal::of(&error).is_some_and(|it| it.status == 404) => {
-                reasons.push(format!("{address}: it needs an upgrade to version 0.5.0"));
+                Err(because("it needs an upgrade to version 0.5.0"))
             }
-            Err(error) => {
-                refusal = refusal.or_else(|| refused(&error));
-                reasons.push(format!("{address}: {}", plain(&error)));
-            }
-        }
-    }
-    let text = format!("no node provides its log ({})", reasons.join("; "));
-    Err(refusal.unwrap_or_else(|| Failed::new(exit::UNREACHABLE, "unreachable", text)))
+            Err(error) => Err(error),
+        })
+    });
+    asked?.map_err(|it| it.failure(|reasons| format!("no node provides its log ({reasons})")))
 }
 
 /// A flag that the first signal sets. A second signal ends the process, which is safe for the

@@ -9,11 +9,14 @@ use quorate_backup::etcd_snapshot::{Input, Snapshot};
 use quorate_backup::spool::Spool;
 use quorate_etcd::file::{EtcdFile, locks_out_root};
 use quorate_etcd::messages::{Empty, SnapshotResponse};
+use quorate_net::retry::Rounds;
+use quorate_state::kv::backup::Head;
 use quorate_state::kv::users::ROOT;
-use quorate_tools::grpc::{Refused, silent};
-use tokio::time::timeout;
+use quorate_tools::grpc::{GrpcClient, Refused, Responses, silent};
+use tokio::time::{sleep, timeout};
 
-use super::{begin, finish, name};
+use super::earlier_file::{Origin, require_no_better};
+use super::{begin, name};
 use crate::cli::args::Common;
 use crate::cli::shared::connect::{copy_target, run};
 use crate::cli::shared::out_file::OutFile;
@@ -22,7 +25,11 @@ use crate::cli::shared::output::{Failed, warn};
 /// A node sorts its keys before it sends the first byte.
 const SILENCE: Duration = Duration::from_secs(60);
 
-pub(super) fn save(common: &Common, path: &Path, recipients: &Recipients) -> Result<(), Failed> {
+pub(super) fn save(
+    common: &Common,
+    path: &Path,
+    recipients: &Recipients,
+) -> Result<(OutFile, Head), Failed> {
     let mut out = begin(common, path)?;
     let failed = |error| Failed::file(&name(path), &error);
     let input = match out.emptied().map_err(failed)?.filter(|_| recipients.is_empty()) {
@@ -38,28 +45,46 @@ pub(super) fn save(common: &Common, path: &Path, recipients: &Recipients) -> Res
         }
     };
     let (snapshot, outline) = Snapshot::read(common, path, input, 0)?;
+    let head = snapshot.head(&outline);
+    require_no_better(common, (path, &out), &head, Origin::Quorum)?;
     unspool(snapshot.file.source(), &mut out, recipients).map_err(failed)?;
     for text in left_out(&snapshot.file) {
         warn(common.json(), &text);
     }
-    finish(common, (path, out), &snapshot.head(&outline))
+    Ok((out, head))
 }
 
 async fn download(common: &Common, path: &Path, to: &mut impl Write) -> Result<(), Failed> {
     let cluster = copy_target(common)?;
-    // This finds a node of the right cluster, and of a version that writes etcd's format.
-    cluster.report().await?;
     let failed = |refused: Refused| cluster.failed(&refused);
-    let call = cluster.client.open("/etcdserverpb.Maintenance/Snapshot", &Empty {}, true);
-    let mut responses = call.await.map_err(failed)?;
-    while let Some(SnapshotResponse { blob, .. }) = timeout(SILENCE, responses.next())
-        .await
-        .unwrap_or_else(|_| Err(silent()))
-        .map_err(failed)?
-    {
+    let mut rounds = Rounds::within(Duration::from_millis(common.timeout_ms));
+    let (mut piece, mut responses) = loop {
+        // This finds a node of the right cluster, and of a version that writes etcd's format.
+        cluster.report().await?;
+        let refused = match first_piece(&cluster.client).await {
+            Ok(begun) => break begun,
+            Err(refused) => refused,
+        };
+        let Some(pause) = rounds.next_pause().filter(|_| refused.is_retryable()) else {
+            return Err(failed(refused).into());
+        };
+        cluster.client.leave();
+        sleep(pause).await;
+    };
+    while let Some(SnapshotResponse { blob, .. }) = piece {
         to.write_all(&blob).map_err(|error| Failed::file(&name(path), &error))?;
+        piece = next_piece(&mut responses).await.map_err(failed)?;
     }
     Ok(())
+}
+
+async fn first_piece(node: &GrpcClient) -> Result<(Option<SnapshotResponse>, Responses), Refused> {
+    let mut responses = node.open("/etcdserverpb.Maintenance/Snapshot", &Empty {}, true).await?;
+    Ok((next_piece(&mut responses).await?, responses))
+}
+
+async fn next_piece(responses: &mut Responses) -> Result<Option<SnapshotResponse>, Refused> {
+    timeout(SILENCE, responses.next()).await.unwrap_or_else(|_| Err(silent()))
 }
 
 fn unspool(input: &Input, out: &mut OutFile, recipients: &Recipients) -> io::Result<()> {

@@ -2,11 +2,13 @@
 //! [`quorate_backup`] has the formats, archives, S3 and encryption.
 
 mod archive;
+pub(crate) mod earlier_file;
 mod encryption_keys;
 mod follow;
 mod for_etcd;
 mod nodes;
 mod retry_warnings;
+mod stale;
 
 use std::borrow::Cow;
 use std::fmt::Display;
@@ -14,24 +16,25 @@ use std::io::{self, BufWriter, IntoInnerError, Read, Write};
 use std::path::Path;
 use std::time::Duration;
 
+use quorate_backup::Source;
 use quorate_backup::archive::{Goal, is_archive};
 use quorate_backup::encryption::Recipients;
+use quorate_backup::rotation::Rotation;
 use quorate_backup::spool::Spool;
 use quorate_backup::verified_source::{copy_verified, read_head};
-use quorate_backup::{Source, rotation};
 use quorate_client::Consistency;
-use quorate_client::download::{NotCopied, NotSent, Request};
+use quorate_client::download::{NotCopied, NotSent, Request, lacks_store};
 use quorate_state::kv::StateMachine;
 use quorate_state::kv::backup::{Head, Writer};
-use quorate_tools::http::refusal::{of_status, plain};
+use quorate_tools::http::refusal::of_status;
 use serde_json::json;
 
+use self::earlier_file::{Origin, require_no_better};
 use crate::cli::args::{BackupCommand, BackupFormat, Common, Identity, Then};
-use crate::cli::cluster::status::{Survey, admitted};
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
-use crate::cli::shared::connect::refused;
+use crate::cli::shared::connect::in_turn::{NoStore, ask_in_turn, because};
 use crate::cli::shared::out_file::OutFile;
-use crate::cli::shared::output::{Failed, exit, print_line};
+use crate::cli::shared::output::{Failed, print_line};
 use crate::cli::shared::stderr::say;
 use crate::cli::shared::tls_and_token;
 
@@ -48,7 +51,12 @@ pub fn backup(common: &Common, command: &BackupCommand) -> Result<(), Failed> {
                 BackupFormat::Quorate => save(common, file, *stale, &recipients),
                 BackupFormat::Etcd => for_etcd::save(common, file, &recipients),
             };
-            keep.map_or_else(|| save(file), |keep_ms| rotation::save_in(file, keep_ms, save))
+            let Some(keep_ms) = *keep else {
+                let (out, head) = save(file)?;
+                return finish(common, (file, out), &head);
+            };
+            let shows_head = matches!(format, BackupFormat::Quorate) && recipients.is_empty();
+            rotate(common, &Rotation::begin(file, keep_ms)?, shows_head, save)
         }
         BackupCommand::Follow(args) => {
             tls_and_token::prepare_backup(common).and_then(|()| follow::follow(common, args))
@@ -61,6 +69,21 @@ pub fn backup(common: &Common, command: &BackupCommand) -> Result<(), Failed> {
             inspect(common, &source(file, identity, None, None), false)
         }
     }
+}
+
+/// Saves a backup in a directory, and only then removes the old ones.
+fn rotate(
+    common: &Common,
+    rotation: &Rotation<'_>,
+    shows_head: bool,
+    save: impl Fn(&Path) -> Result<(OutFile, Head), Failed>,
+) -> Result<(), Failed> {
+    let draft = rotation.draft();
+    let (out, head) = save(&draft)?;
+    out.finish().map_err(|error| Failed::file(&name(&draft), &error))?;
+    let file = rotation.name_draft(&head, shows_head)?;
+    print_saved(common, &file, &head, false)?;
+    Ok(rotation.remove_old(common, &file, &head)?)
 }
 
 /// Converts the arguments that name a backup.
@@ -136,50 +159,42 @@ fn save(
     file: &Path,
     is_stale: bool,
     recipients: &Recipients,
-) -> Result<(), Failed> {
-    let mut errors = Vec::new();
+) -> Result<(OutFile, Head), Failed> {
     let mut filter = ClusterFilter::new(common)?;
-    let mut refusal = None;
     // Open the file first, so that an unwritable path fails before the download.
     let mut out = begin(common, file)?;
-    let (addresses, consistency) = match is_stale {
-        true => (most_advanced(common)?, Consistency::Stale),
-        false => (filter.endpoints.clone(), Consistency::Linearizable),
+    let (addresses, consistency, origin) = match is_stale {
+        true => (vec![stale::most_advanced(common)?], Consistency::Stale, Origin::OneNode),
+        false => (filter.endpoints.clone(), Consistency::Linearizable, Origin::Quorum),
     };
-    for address in addresses {
-        let request = Request {
-            security: tls_and_token::security(),
-            token: tls_and_token::token_for(&address),
-            patience: Duration::from_millis(common.timeout_ms),
-            consistency,
-        };
-        let body = match request.send(&address).map_err(not_sent) {
+    let patience = Duration::from_millis(common.timeout_ms);
+    let received = ask_in_turn(&addresses, patience, |address| {
+        let security = tls_and_token::security();
+        let token = tls_and_token::token_for(address);
+        let body = match (Request { security, token, patience, consistency }).send(address) {
             Ok(body) => body,
-            Err(error) => {
-                // A node that refuses the token does not name its cluster, so the others are asked too.
-                refusal = refusal.or_else(|| refused(&error));
-                errors.push(format!("{address}: {}", plain(&error)));
-                continue;
-            }
+            Err(error) => return Ok(Err(not_sent(error))),
         };
         match receive(common, body, &mut out, recipients) {
-            Ok((head, spool)) => match filter.admit_by_http(&address, &head.cluster)? {
-                Ok(()) => {
-                    unspool(spool, &mut out).map_err(|error| Failed::file(&name(file), &error))?;
-                    return finish(common, (file, out), &head);
-                }
-                Err(reason) => errors.push(format!("{address}: {reason}")),
-            },
-            Err(NotCopied::File(error)) => return Err(Failed::file(&name(file), &error)),
+            Ok((head, _)) if lacks_store(&head) => Ok(Err(NoStore.into())),
+            Ok((head, spool)) => {
+                let admitted = filter.admit_by_http(address, &head.cluster)?;
+                Ok(admitted.map(|()| (head, spool)).map_err(because))
+            }
+            Err(NotCopied::File(error)) => Err(Failed::file(&name(file), &error)),
             Err(NotCopied::Damaged(what)) => {
-                errors.push(format!("{address}: the backup did not arrive whole: {what}"));
+                Ok(Err(because(format!("the backup did not arrive whole: {what}"))))
             }
         }
-    }
-    let errors = errors.join("; ");
+    });
     let advice = if is_stale { "" } else { ". Without a quorum, --stale saves what one node has" };
-    let text = format!("no backup, nothing was saved: no node provided one ({errors}){advice}");
-    Err(refusal.unwrap_or_else(|| Failed::new(exit::UNREACHABLE, "unreachable", text)))
+    let text = |reasons: &str| {
+        format!("no backup, nothing was saved: no node provided one ({reasons}){advice}")
+    };
+    let (head, spool) = received?.map_err(|misses| misses.failure(text))?;
+    require_no_better(common, (file, &out), &head, origin)?;
+    unspool(spool, &mut out).map_err(|error| Failed::file(&name(file), &error))?;
+    Ok((out, head))
 }
 
 /// Converts the error, so that it is explained as in the other commands that use HTTP.
@@ -188,26 +203,6 @@ fn not_sent(error: NotSent) -> ureq::Error {
         NotSent::Refused(status, message) => of_status(status, message),
         NotSent::Unreachable(error) => ureq::Error::Io(error),
     }
-}
-
-/// The address of the node with the highest applied index. Any other node might silently give an
-/// older state.
-fn most_advanced(common: &Common) -> Result<Vec<String>, Failed> {
-    let survey = crate::cli::shared::connect::run(Survey::take_now(common))?;
-    admitted(&survey.answers)?;
-    survey.one_cluster()?;
-    let answered =
-        survey.answers.iter().filter_map(|it| Some((it.status.as_ref().ok()?, &it.address)));
-    let best = answered.max_by_key(|(status, _)| status.applied_index);
-    let Some((status, address)) = best else {
-        return Err(Failed::new(exit::UNREACHABLE, "unreachable", "no backup: no node answers"));
-    };
-    let answering = survey.reports().count();
-    say(format_args!(
-        "saving the state of node {}, the most advanced of the {answering} that answer: it may lack acknowledged writes",
-        status.node
-    ));
-    Ok(vec![address.clone()])
 }
 
 /// Verifies a download and writes it to `out`, in place of any earlier attempt. Bytes in a pipe
@@ -265,6 +260,10 @@ pub(crate) fn write(
 fn finish(common: &Common, (file, out): (&Path, OutFile), head: &Head) -> Result<(), Failed> {
     let to_stderr = out.is_stdout();
     out.finish().map_err(|error| Failed::file(&name(file), &error))?;
+    print_saved(common, file, head, to_stderr)
+}
+
+fn print_saved(common: &Common, file: &Path, head: &Head, to_stderr: bool) -> Result<(), Failed> {
     // Print nothing with `--quiet`, because cron sends a mail for any output.
     if common.quiet && !common.json() {
         return Ok(());

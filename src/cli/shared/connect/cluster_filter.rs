@@ -6,8 +6,10 @@ use std::time::Duration;
 use quorate_protocol::client::{ClusterCheck, HelloDecision};
 use quorate_protocol::wire::client::{ErrorCode, Introduction, Status};
 use quorate_tools::http::refusal::{Refusal, plain};
+use serde::Deserialize;
 use serde_json::Value;
 
+use super::in_turn::{Attempt, NoStore, because};
 use super::{http_get, target};
 use crate::cli::args::Common;
 use crate::cli::shared::output::{Failed, warn};
@@ -83,21 +85,23 @@ impl ClusterFilter {
         self.judge(address, &naming(cluster))
     }
 
-    /// Like [`Self::admit_by_http`], for a node that has not named its cluster yet. At an address
-    /// that was not listed, it must also have the store of the listed nodes.
-    pub(crate) fn ask_and_admit(&mut self, address: &str) -> Result<Admitted, Failed> {
-        let reply = match ask(address, self.timeout) {
-            Ok(reply) => reply,
-            Err(error) => return Ok(Err(plain(&error))),
+    /// Like [`Self::admit_by_http`], for a node that has not named its cluster yet. It must have a
+    /// store, and at an address that was not listed, that of the listed nodes.
+    pub(crate) fn ask_and_admit(&mut self, address: &str) -> Attempt<()> {
+        let status = match ask_status(address, self.timeout) {
+            Ok(status) => status,
+            Err(error) => return Ok(Err(because(plain(&error)))),
         };
-        // The node that redirected has just been asked, so asking more nodes would not help.
-        match self.judge(address, &reply)? {
-            Ok(()) => {
-                let decision = self.check.judge_store(address, &reply);
-                self.follow(decision)
-            }
-            refused => Ok(refused),
+        let reply = introduction(&status);
+        if let Err(reason) = self.judge(address, &reply)? {
+            return Ok(Err(because(reason)));
         }
+        if Status::deserialize(&status).is_ok_and(|it| it.node != 0 && it.lacks_store()) {
+            return Ok(Err(NoStore.into()));
+        }
+        // The node that redirected has just been asked, so asking more nodes would not help.
+        let decision = self.check.judge_store(address, &reply);
+        Ok(self.follow(decision)?.map_err(because))
     }
 
     fn judge(&mut self, address: &str, reply: &Introduction) -> Result<Admitted, Failed> {
@@ -112,9 +116,11 @@ impl ClusterFilter {
     fn ask_all(&mut self, addresses: &[String], timeout: Duration) -> Vec<Introduction> {
         let mut answers = Vec::new();
         std::thread::scope(|scope| {
-            let asking = addresses.iter().map(|it| (it, scope.spawn(move || ask(it, timeout))));
+            let asking =
+                addresses.iter().map(|it| (it, scope.spawn(move || ask_status(it, timeout))));
             for (address, answer) in asking.collect::<Vec<_>>() {
-                if let Ok(Ok(reply)) = answer.join() {
+                if let Ok(Ok(status)) = answer.join() {
+                    let reply = introduction(&status);
                     self.check.hear(address, &reply);
                     answers.push(reply);
                 }
@@ -144,8 +150,13 @@ fn introduced(status: &Status) -> Introduction {
     Introduction { store: status.store, ..naming(&status.cluster) }
 }
 
-/// Reads the cluster, its store and its members from a node's status. A refusal names none.
-fn ask(address: &str, timeout: Duration) -> Result<Introduction, ureq::Error> {
+/// The client addresses of a node's members. A node that refuses the token lists none.
+pub(super) fn ask_members(address: &str, timeout: Duration) -> Result<Vec<String>, ureq::Error> {
+    ask_status(address, timeout).map(|status| introduction(&status).members)
+}
+
+/// A node's status, or null if it refuses.
+fn ask_status(address: &str, timeout: Duration) -> Result<Value, ureq::Error> {
     let request = http_get(address, "/v1/status").config().timeout_global(Some(timeout));
     let body = match request.build().call() {
         Ok(mut answer) => answer.body_mut().with_config().limit(STATUS_BYTES).read_to_vec()?,
@@ -153,15 +164,17 @@ fn ask(address: &str, timeout: Duration) -> Result<Introduction, ureq::Error> {
         Err(error) if Refusal::of(&error).is_some() => Vec::new(),
         Err(error) => return Err(error),
     };
-    let status: Value = serde_json::from_slice(&body).unwrap_or_default();
+    Ok(serde_json::from_slice(&body).unwrap_or_default())
+}
+
+/// Reads the cluster, its store and its members from a node's status. A refusal names none.
+fn introduction(status: &Value) -> Introduction {
     let Some(cluster) = status["cluster"].as_str() else {
-        return Ok(Introduction {
-            refusal: Some(ErrorCode::PermissionDenied),
-            ..Introduction::default()
-        });
+        let refusal = Some(ErrorCode::PermissionDenied);
+        return Introduction { refusal, ..Introduction::default() };
     };
     let members = status["members"].as_array().into_iter().flatten();
     let members = members.filter_map(|member| member["client"].as_str()).map(str::to_owned);
     let store = status["store"].as_u64().unwrap_or(0);
-    Ok(Introduction { members: members.collect(), store, ..naming(cluster) })
+    Introduction { members: members.collect(), store, ..naming(cluster) }
 }

@@ -1,9 +1,10 @@
 //! Asks the cluster for JSON over HTTP.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use quorate_net::retry::Rounds;
 use quorate_tools::http::refusal::{Refusal, leaves_doubt, plain};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -11,9 +12,9 @@ use ureq::http::{Method, Uri};
 use ureq::{Agent, RequestBuilder};
 
 use super::cluster_filter::ClusterFilter;
+use super::in_turn::{Attempt, ask_in_turn, because};
 use super::{http_agent, shows_token};
 use crate::cli::args::Common;
-use crate::cli::shared::connect::refused;
 use crate::cli::shared::output::{Failed, exit};
 use crate::cli::shared::tls_and_token;
 
@@ -47,12 +48,10 @@ impl Nodes {
 
     /// Asks until a node answers or the time is up.
     pub(crate) fn retry<T: DeserializeOwned>(&mut self, query: &str) -> Result<T, Failed> {
-        let started = Instant::now();
+        let mut rounds = Rounds::within(self.timeout);
         loop {
             match self.try_each(query) {
-                Err(it) if it.exit == exit::UNREACHABLE && started.elapsed() < self.timeout => {
-                    std::thread::sleep(Duration::from_millis(50));
-                }
+                Err(failed) if failed.exit == exit::UNREACHABLE && rounds.wait() => {}
                 page => return page,
             }
         }
@@ -70,45 +69,44 @@ impl Nodes {
         })
     }
 
-    /// Asks each node once.
+    /// Like [`retry`](Self::retry), but only while a node asks for that. This is for a caller that
+    /// can do without the answer, or has waited for the nodes already.
+    pub(crate) fn retry_refusals<T: DeserializeOwned>(&mut self, query: &str) -> Result<T, Failed> {
+        self.ask(query, self.timeout)
+    }
+
+    /// Asks each node once. This is for a caller that retries by itself.
     pub(crate) fn try_each<T: DeserializeOwned>(&mut self, query: &str) -> Result<T, Failed> {
-        let mut last = String::new();
-        let mut refusal = None;
-        let mut is_too_old = true;
-        for endpoint in self.filter.endpoints.clone() {
-            let url = format!("{}://{endpoint}{query}", tls_and_token::scheme(&endpoint));
-            last = match self.follow(url)?.map(|body| serde_json::from_slice(&body)) {
-                Ok(Ok(page)) => return Ok(page),
-                Ok(Err(error)) => {
-                    is_too_old = false;
-                    format!("{endpoint}: {error}")
-                }
-                Err(error) => {
-                    // A node that refuses does not name its cluster and may belong to another, so
-                    // ask the rest.
-                    refusal = refusal.or_else(|| refused(&error)).or_else(|| wrong_request(&error));
-                    let lacks_path = Refusal::of(&error).is_some_and(|it| it.status == 404);
-                    is_too_old &= lacks_path;
-                    self.has_met_older |= lacks_path;
-                    format!("{endpoint}: {}", plain(&error))
-                }
+        self.ask(query, Duration::ZERO)
+    }
+
+    fn ask<T: DeserializeOwned>(&mut self, query: &str, timeout: Duration) -> Result<T, Failed> {
+        let lacks_path =
+            |error: &ureq::Error| Refusal::of(error).is_some_and(|it| it.status == 404);
+        let parse =
+            |body: Vec<u8>| serde_json::from_slice(&body).map_err(|it| because(it.to_string()));
+        let asked = ask_in_turn(&self.filter.endpoints.clone(), timeout, |endpoint| {
+            let url = format!("{}://{endpoint}{query}", tls_and_token::scheme(endpoint));
+            let body = self.follow(url)?;
+            self.has_met_older |= body.as_ref().is_err_and(lacks_path);
+            Ok(body.and_then(parse))
+        });
+        asked?.map_err(|misses| {
+            if misses.errors().all(lacks_path) && !query.starts_with("/v1/kv") {
+                let text = "the nodes run an older version, which cannot answer this: upgrade them";
+                return Failed::new(exit::USAGE, "unsupported", text);
+            }
+            let outcome = match self.method {
+                Method::GET => "Nothing more was read",
+                _ => "Nothing was done",
             };
-        }
-        if is_too_old && !query.starts_with("/v1/kv") {
-            let text = "the nodes run an older version, which cannot answer this: upgrade them";
-            return Err(Failed::new(exit::USAGE, "unsupported", text));
-        }
-        let outcome = match self.method {
-            Method::GET => "Nothing more was read",
-            _ => "Nothing was done",
-        };
-        let text = format!("no node answers: {last}. {outcome}");
-        Err(refusal.unwrap_or_else(|| Failed::new(exit::UNREACHABLE, "unreachable", text)))
+            misses.failure(|reasons| format!("no node answers: {reasons}. {outcome}"))
+        })
     }
 
     /// Follows redirects to the leader, and returns the body. If ureq followed them, it would drop
-    /// the token. The outer error ends the command.
-    fn follow(&mut self, mut url: String) -> Result<Result<Vec<u8>, ureq::Error>, Failed> {
+    /// the token.
+    fn follow(&mut self, mut url: String) -> Attempt<Vec<u8>> {
         let first = url.clone();
         let mut is_relayed = false;
         let mut objection = None;
@@ -117,10 +115,10 @@ impl Nodes {
             let address = uri.authority().map_or("", |authority| authority.as_str());
             if let Err(reason) = self.filter.ask_and_admit(address)? {
                 if hop == 0 || is_relayed {
-                    return Ok(Err(ureq::Error::Other(objection.unwrap_or(reason).into())));
+                    return Ok(Err(objection.map_or(reason, because)));
                 }
                 // The leader cannot be used from here, so ask the first node to relay the request.
-                objection = Some(format!("the leader at {address}: {reason}"));
+                objection = Some(format!("the leader at {address}: {}", plain(&reason)));
                 is_relayed = true;
                 url.clone_from(&first);
                 continue;
@@ -150,13 +148,6 @@ impl Nodes {
         let request = if is_relayed { request.header("quorate-relay", "always") } else { request };
         request.config().max_redirects(0).timeout_global(Some(self.timeout)).build()
     }
-}
-
-/// Converts HTTP 400 and 501 to a failure. Every other node would give the same answer.
-fn wrong_request(error: &ureq::Error) -> Option<Failed> {
-    let refusal = Refusal::of(error).filter(|refusal| matches!(refusal.status, 400 | 501))?;
-    let code = if refusal.status == 400 { "bad_request" } else { "unsupported" };
-    Some(Failed::new(exit::USAGE, code, refusal.to_string()))
 }
 
 /// Decodes a field `NAME_base64`.

@@ -1,6 +1,7 @@
 //! Turns command-line arguments into endpoints, clients, keys and values.
 
 use std::io::{self, IsTerminal};
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -27,6 +28,8 @@ use crate::config::address_of;
 mod advice;
 pub(crate) mod cluster_filter;
 pub(crate) mod http;
+pub(crate) mod in_turn;
+pub(crate) mod rival_sources;
 pub(crate) mod short_lived;
 
 pub use advice::explained;
@@ -74,6 +77,12 @@ pub(crate) fn target(common: &Common) -> Result<(Vec<String>, Option<String>), F
     // directory also reach the playground.
     let is_shipped = endpoints == DEFAULT_ENDPOINTS && config.cluster.name == DEFAULT_NAME;
     Ok((endpoints, named.or((!is_shipped).then_some(config.cluster.name))))
+}
+
+/// Whether a `host:port` leads to this machine only.
+pub(crate) fn is_loopback(address: &str) -> bool {
+    address.starts_with("localhost:")
+        || address.parse::<SocketAddr>().is_ok_and(|it| it.ip().is_loopback())
 }
 
 /// Strips `http://` or `ws://` from an endpoint. Neither of them turns TLS off.

@@ -1,0 +1,266 @@
+//! Commands beside nodes that have no store, or that ask for a retry. The last copy of the data is
+//! saved, and then kept.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+use std::{fs, io, thread};
+
+use quorate_harness::{Cluster, Finished, Running, run, split, wait_until};
+use quorate_protocol::types::ClusterId;
+use quorate_state::kv::StateMachine;
+use quorate_state::kv::backup::Writer;
+use serde_json::json;
+
+use super::archive::Archive;
+use super::quorate;
+
+/// An HTTP status and a body.
+type Answer = (u16, Vec<u8>);
+
+/// Starts a server that gives the `answer` for a request's path, and passes the other connections
+/// on to `node`. Returns its address.
+fn front(node: &str, answer: impl Fn(&str) -> Option<Answer> + Send + 'static) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let node = node.to_owned();
+    let serve = move |mut stream: TcpStream| {
+        let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+        let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
+        let path = head.first().and_then(|line| line.split([' ', '?']).nth(1)).unwrap_or_default();
+        let Some((status, body)) = answer(path) else { return pass_on(stream, &head, &node) };
+        let length = body.len();
+        write!(stream, "HTTP/1.1 {status} X\r\nContent-Length: {length}\r\n")?;
+        stream.write_all(b"Connection: close\r\n\r\n")?;
+        stream.write_all(&body)
+    };
+    thread::spawn(move || listener.incoming().flatten().for_each(|stream| drop(serve(stream))));
+    address
+}
+
+fn pass_on(client: TcpStream, head: &[String], node: &str) -> io::Result<()> {
+    let mut node = TcpStream::connect(node)?;
+    write!(node, "{}\r\n\r\n", head.join("\r\n"))?;
+    for (mut from, mut to) in [(client.try_clone()?, node.try_clone()?), (node, client)] {
+        thread::spawn(move || io::copy(&mut from, &mut to).and(to.shutdown(Shutdown::Both)));
+    }
+    Ok(())
+}
+
+/// What a node of version 0.7.0 answers after it has lost its disk.
+fn old_empty_node(cluster: &Cluster) -> String {
+    let name = cluster.name.clone();
+    front(cluster.endpoint(1), move |path| {
+        let about = json!({"cluster": name, "node": 9, "revision": 1, "nodes": [{"node": 9}]});
+        Some(match path {
+            "/v1/status" | "/v1/events" | "/v1/top" => (200, about.to_string().into()),
+            "/v1/backup" => {
+                let pieces = Writer::new(StateMachine::new(), &name, ClusterId(1), "0.7.0");
+                (200, pieces.collect::<Vec<_>>().concat())
+            }
+            _ => (503, Vec::new()),
+        })
+    })
+}
+
+/// A command in the cluster's folder, which waits long enough on a busy machine.
+fn command(cluster: &Cluster, line: &str) -> Command {
+    let mut command = cluster.command(&split(&format!("--timeout-ms 60000 {line}")));
+    command.current_dir(cluster.dir.path());
+    command
+}
+
+fn typed(cluster: &Cluster, line: &str) -> Finished {
+    run(command(cluster, line))
+}
+
+async fn with_a_key(size: u64) -> Cluster {
+    let cluster = Cluster::start(quorate(), size, "");
+    cluster.client().await.put("only", "copy").await.unwrap();
+    cluster.settled().await;
+    cluster
+}
+
+/// Makes empty nodes join, as in docs/deploying.md.
+fn set_join(cluster: &Cluster) {
+    cluster.edit_config("[cluster]\n", &format!("[cluster]\njoin = {:?}\n", cluster.endpoints()));
+}
+
+/// Checks the commands that would believe an empty node at the first of the `endpoints`.
+async fn assert_passed_over(cluster: &Cluster, endpoints: &[String], healthy: u64) {
+    let at = format!("--endpoints {}", endpoints.join(","));
+    let events = typed(cluster, &format!("{at} events")).out;
+    assert!(events.contains(&format!("n{healthy} has started")), "{events}");
+    let top = typed(cluster, &format!("{at} top --json")).success();
+    assert!(top.contains(&format!("\"node\":{healthy}")), "{top}");
+    let saved = typed(cluster, &format!("{at} backup save all.backup")).success();
+    assert!(saved.contains("1 keys"), "{saved}");
+    let archive = Archive::beside(cluster);
+    let _archiver = archive.follow(cluster, &at);
+    archive.await_put(cluster, "archived").await;
+}
+
+#[tokio::test]
+async fn commands_and_the_archiver_pass_over_an_empty_node_of_an_old_version() {
+    let cluster = with_a_key(1).await;
+    let endpoints = [old_empty_node(&cluster), cluster.endpoint(1).to_owned()];
+    assert_passed_over(&cluster, &endpoints, 1).await;
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn commands_and_the_archiver_pass_over_a_node_that_has_lost_its_disk() {
+    let mut cluster = with_a_key(3).await;
+    set_join(&cluster);
+    cluster.kill(1);
+    cluster.wipe(1);
+    cluster.start_node(1);
+    wait_until("the empty node", || TcpStream::connect(cluster.endpoint(1)).is_ok());
+    cluster.leader_of(&[2, 3]).await;
+    assert_passed_over(&cluster, &cluster.endpoints(), 2).await;
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn the_only_copy_is_saved_from_memory_whatever_the_emptied_nodes_do() {
+    for joins in [true, false] {
+        let mut cluster = with_a_key(3).await;
+        if joins {
+            set_join(&cluster);
+        } else {
+            cluster.edit_config("[cluster]\n", "[cluster]\nfirst_start_wait_ms = 500\n");
+        }
+        // Node 3 is paused, so that without `join` the two others form a store of their own.
+        cluster.pause(3);
+        for id in [1, 2] {
+            cluster.kill(id);
+            cluster.wipe(id);
+        }
+        fs::remove_dir_all(cluster.data_dir(3)).unwrap();
+        if joins {
+            cluster.resume(3);
+        }
+        [1, 2].into_iter().for_each(|id| cluster.start_node(id));
+        if !joins {
+            cluster.leader_of(&[1, 2]).await;
+            cluster.resume(3);
+        }
+        wait_until("all reports", || {
+            let status = cluster.quorate(&["status", "--json"]).out;
+            status.contains("directory_lost") && !status.contains("\"error\"")
+        });
+        typed(&cluster, "backup save --stale rescued.backup").success();
+        cluster.kill(3);
+        let file = cluster.dir.path().join("rescued.backup");
+        let again = cluster.quorate(&["backup", "save", "--stale", file.to_str().unwrap()]);
+        assert_eq!(again.code, Some(if joins { 69 } else { 1 }), "{}", again.text());
+        assert!(typed(&cluster, "export --from rescued.backup").success().contains("only"));
+    }
+}
+
+#[tokio::test]
+async fn a_backup_of_an_earlier_or_empty_state_does_not_replace_a_better_one() {
+    let mut cluster = with_a_key(1).await;
+    let client = cluster.client().await;
+    client.put("later", "write").await.unwrap();
+    typed(&cluster, "backup save rescued.backup").success();
+    let file = cluster.dir.path().join("rescued.backup");
+    let rescued = fs::read(&file).unwrap();
+    cluster.kill(1);
+    cluster.wipe(1);
+    cluster.start_node(1);
+    cluster.leader().await;
+    let assert_refused = |cluster: &Cluster, line: &str| {
+        let (code, said) = typed(cluster, &format!("{line} rescued.backup")).code_and_text();
+        assert!(code == Some(1) && said.contains("choose another name"), "{line}: {said}");
+        assert!(fs::read(&file).unwrap() == rescued, "{line}");
+    };
+    for line in ["backup save", "backup save --stale", "backup save --format etcd"] {
+        assert_refused(&cluster, line);
+    }
+    typed(&cluster, "put new key").success();
+    assert_refused(&cluster, "backup save --stale");
+    // Deleting all keys makes a later state, which may replace an earlier one.
+    typed(&cluster, "backup save own.backup").success();
+    typed(&cluster, "del new").success();
+    assert!(typed(&cluster, "backup save own.backup").success().contains("0 keys"));
+    cluster.stop(1);
+    assert_refused(&cluster, "recover --from n1 --out");
+    typed(&cluster, "recover --force --from n1 --out rescued.backup").success();
+}
+
+#[tokio::test]
+async fn every_command_retries_a_refusal_that_asks_for_that() {
+    let cluster = with_a_key(1).await;
+    for (line, refused) in [
+        ("backup save all.backup", "/v1/backup"),
+        ("backup save --stale all.backup", "/v1/backup"),
+        ("top --once", "/v1/top"),
+        ("events", "/v1/events"),
+        ("history only --times", "/v1/history"),
+    ] {
+        let refusals = AtomicUsize::new(0);
+        let busy = front(cluster.endpoint(1), move |path| {
+            // Each request gets a connection of its own, so that this server sees it.
+            let status = json!({"cluster": "any", "node": 1, "applied_index": 9}).to_string();
+            match path {
+                "/v1/status" if !refused.contains("backup") => Some((200, status.into())),
+                _ => (path == refused && refusals.fetch_add(1, Ordering::Relaxed) < 3)
+                    .then(|| (503, Vec::new())),
+            }
+        });
+        typed(&cluster, &format!("--endpoints {busy} {line}")).success();
+    }
+    let busy = front(cluster.endpoint(1), |_| Some((503, Vec::new())));
+    let line = format!("--timeout-ms 200 --endpoints {busy} backup save -");
+    assert_eq!(cluster.quorate(&split(&line)).code, Some(69));
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn a_backup_waits_for_a_node_that_is_busy_with_other_backups() {
+    let cluster = with_a_key(1).await;
+    let client = cluster.client().await;
+    for number in 0..24 {
+        client.put(format!("large/{number}"), vec![7; 1 << 20]).await.unwrap();
+    }
+    let begin_download = || {
+        let mut stream = TcpStream::connect(cluster.endpoint(1)).unwrap();
+        write!(stream, "GET /v1/backup HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
+        let first = BufReader::new(&stream).lines().next().unwrap().unwrap();
+        first.contains("200").then_some(stream)
+    };
+    let unread: Vec<_> = std::iter::from_fn(begin_download).take(20).collect();
+    assert!(unread.len() < 20, "the node refuses no download");
+    let mut saving = ["backup save own.backup", "backup save --format etcd etcd.backup"]
+        .map(|line| Running::start(command(&cluster, line).stdout(Stdio::null())));
+    let release = async move {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        drop(unread);
+    };
+    let file = cluster.dir.path().join("client.backup");
+    let (saved, ()) = tokio::join!(client.save_backup(file), release);
+    assert_eq!(saved.unwrap().keys, 25);
+    assert!(saving.iter_mut().all(|it| it.wait().unwrap().success()));
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn recover_never_advises_stopping_a_node_that_may_have_the_last_copy() {
+    let mut cluster = with_a_key(3).await;
+    cluster.stop(3);
+    typed(&cluster, "auth init --out root.token").success();
+    let recover = |cluster: &Cluster, more: &str, advice: &str| {
+        let line = format!("{more} recover --from n3 --out n3.backup");
+        wait_until(advice, || {
+            let (code, said) = typed(cluster, &line).code_and_text();
+            assert!(code == Some(1) && !said.contains("Stop all"), "{said}");
+            said.contains(advice)
+        });
+    };
+    recover(&cluster, "", "Leave those nodes running");
+    fs::remove_dir_all(cluster.data_dir(1)).unwrap();
+    recover(&cluster, "--token-file root.token", "Stop no node");
+}
