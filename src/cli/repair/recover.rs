@@ -1,15 +1,18 @@
 //! `recover`: makes a backup from the data directory of a node that survived its cluster.
 
+use quorate_protocol::types::NodeId;
 use quorate_store::data_dir::DataDirError;
 use quorate_tools::offline::unusable;
 use quorate_tools::recover::{self, NodeReport, OtherNodes, Recovered};
 
 use crate::cli::args::{Common, RecoverArgs};
 use crate::cli::cluster::status::{Answer, Survey};
+use crate::cli::repair::backup::earlier_file::{Origin, require_no_better};
 use crate::cli::repair::backup::{begin, line, write};
 use crate::cli::shared::config_file::found_config;
 use crate::cli::shared::output::{Failed, exit, warn};
 use crate::cli::shared::{connect, tls_and_token};
+use crate::config::Config;
 
 /// Runs `quorate recover`.
 ///
@@ -22,11 +25,17 @@ pub fn recover(common: &Common, args: &RecoverArgs) -> Result<(), Failed> {
     let others = (!args.force).then(|| {
         let config = found_config(common).filter(|config| config.cluster.name == data.cluster());
         let has_addresses = config.is_some() || !common.endpoints.is_empty();
-        let ask = Box::new(move || if has_addresses { answers(common) } else { Vec::new() });
+        let own = config.clone().filter(|_| common.endpoints.is_empty()).zip(Some(data.node()));
+        let ask = Box::new(
+            move || if has_addresses { answers(common, own.as_ref()) } else { Vec::new() },
+        );
         OtherNodes { directories: &args.compare, config, ask }
     });
     let Recovered { state, head, entries, missing } =
         recover::recover(common, &args.from, &data, others.as_ref())?;
+    if !args.force {
+        require_no_better(common, (&args.out, &out), &head, Origin::OneNode)?;
+    }
     let to_stderr = out.is_stdout();
     write(common, (&args.out, out), state, &head)?;
     let from = format!(
@@ -51,9 +60,16 @@ pub fn recover(common: &Common, args: &RecoverArgs) -> Result<(), Failed> {
     Ok(())
 }
 
-fn answers(common: &Common) -> Vec<NodeReport> {
-    let survey =
-        tls_and_token::prepare(common).and_then(|()| connect::run(Survey::take_now(common)));
+/// Asks the running nodes. `own` has their configuration, and the node whose directory is read.
+fn answers(common: &Common, own: Option<&(Config, NodeId)>) -> Vec<NodeReport> {
+    let survey = tls_and_token::prepare(common).and_then(|()| {
+        // A node's machine usually has no other token, and any token may ask for a status.
+        if let Some(Err(failed)) = own.map(|(config, id)| tls_and_token::prepare_join(config, *id))
+        {
+            warn(common.json(), &failed.message);
+        }
+        connect::run(Survey::take_now(common))
+    });
     let report = |Answer { address, status, runs, .. }| NodeReport { address, status, runs };
     survey.map(|survey| survey.answers.into_iter().map(report).collect()).unwrap_or_else(|failed| {
         warn(common.json(), &format!("running nodes were not compared: {}", failed.message));
@@ -63,10 +79,16 @@ fn answers(common: &Common) -> Vec<NodeReport> {
 
 fn not_opened(error: &DataDirError) -> quorate_tools::Error {
     let mut failure = unusable(error);
+    if let DataDirError::Damaged { path, what } = error {
+        failure.message = format!(
+            "{path} cannot be recovered: {what}, and it has neither a log nor a checkpoint. Try \
+             another node's directory, or restore a backup"
+        );
+    }
     if let DataDirError::InUse { path, holder } = error {
         failure.message = format!(
-            "data directory {path} is in use by process {}. Stop that node first, or ask the running \
-             nodes: quorate backup save FILE --stale",
+            "data directory {path} is in use by process {}. Ask the running nodes instead: quorate \
+             backup save FILE --stale. Stop that node only after that",
             holder.process
         );
     }

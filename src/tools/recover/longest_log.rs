@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use quorate_config::Config;
-use quorate_core::health::names;
+use quorate_core::health::{end_of_copy, names};
 use quorate_protocol::types::{ClusterId, Membership, NodeId, Position, StoreId};
-use quorate_protocol::wire::client::Status;
-use quorate_store::data_dir::DataDir;
+use quorate_protocol::wire::client::{DIRECTORY_LOST, Status};
+use quorate_store::data_dir::{DataDir, DataDirError};
 use quorate_store::salvage::{Rebuilt, reach};
 
 use crate::offline::{offline, unusable};
@@ -33,6 +33,37 @@ pub struct NodeReport {
     pub runs: Option<String>,
 }
 
+/// Where more data is or may be, the most urgent first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Place {
+    /// In a node that has lost its directory.
+    Memory,
+    /// In a node that gives no status, and so may have lost its directory.
+    SilentNode,
+    RunningNode,
+    Directory,
+}
+
+impl Place {
+    fn advice(self) -> &'static str {
+        match self {
+            Self::Memory => {
+                "Stop no node, because some data is only in memory: run quorate backup save --stale \
+                 FILE. To save this directory too, pass --force and another name"
+            }
+            Self::SilentNode => {
+                "Leave those nodes running. To compare them, pass --token-file FILE. To save this \
+                 directory as it is, pass --force"
+            }
+            Self::RunningNode => {
+                "Save the running nodes' data with quorate backup save --stale FILE. To save this \
+                 directory too, pass --force and another name"
+            }
+            Self::Directory => "Recover from the longest log, or pass --force",
+        }
+    }
+}
+
 /// Compares the log that gave `rebuilt` with those of the named directories, and with the directories
 /// and running nodes of the configuration. The length of another store's log says nothing about this one.
 pub(super) fn require(
@@ -51,7 +82,7 @@ pub(super) fn require(
     let is_other = |dir: &&Path| dir.canonicalize().ok() != from.canonicalize().ok();
     let mut longer = Vec::new();
     for dir in others.directories.iter().map(AsRef::as_ref).filter(is_other) {
-        let other = DataDir::look(dir).map_err(|error| unusable(&error))?;
+        let other = DataDir::look(dir).map_err(|error| not_compared(&error))?;
         if !is_ours(other.cluster_id(), other.store()) {
             return Err(Error::usage(format!("{} belongs to another cluster", dir.display())));
         }
@@ -79,7 +110,7 @@ pub(super) fn require(
     let reports = answers.iter().filter_map(|answer| answer.status.as_ref().ok());
     compared.extend(reports.map(|it| NodeId(it.node)));
     longer.extend(answers.iter().filter_map(|answer| of_node(answer, own)));
-    if longer.is_empty() {
+    let Some(place) = longer.iter().map(|(place, _)| *place).min() else {
         let voters = rebuilt.state.membership().into_iter().flat_map(Membership::voters);
         let others = names(voters.filter(|id| !compared.contains(id)));
         if !others.is_empty() {
@@ -90,12 +121,12 @@ pub(super) fn require(
             frontend.warn(&text);
         }
         return Ok(());
-    }
+    };
     let text = format!(
-        "nothing was written, because writes could be lost: the log in {} ends at {own}, but {}. Stop all \
-         nodes and recover from the longest log, or pass --force",
+        "nothing was written, because writes could be lost: the log in {} ends at {own}, but {}. {}",
         from.display(),
-        longer.join(", and ")
+        longer.into_iter().map(|(_, text)| text).collect::<Vec<_>>().join(", and "),
+        place.advice()
     );
     Err(Error::new(Cause::ShorterLog, text))
 }
@@ -106,11 +137,11 @@ fn of_directory(
     dir: &Path,
     other: &DataDir,
     own: Position,
-) -> Result<Option<String>, Error> {
+) -> Result<Option<(Place, String)>, Error> {
     let name = dir.display();
     Ok(match offline(frontend, other, reach) {
         Ok(end) if (end.term, end.index) > (own.term, own.index) => {
-            Some(format!("the log in {name} ends at {end}"))
+            Some((Place::Directory, format!("the log in {name} ends at {end}")))
         }
         Ok(_) => None,
         Err(failed) if matches!(failed.cause, Cause::Disk) => return Err(failed),
@@ -121,17 +152,31 @@ fn of_directory(
     })
 }
 
-/// A node does not report the term of its last entry, so its current term is used instead.
-fn of_node(answer: &NodeReport, own: Position) -> Option<String> {
+fn of_node(answer: &NodeReport, own: Position) -> Option<(Place, String)> {
     let NodeReport { address, status, runs } = answer;
     match status {
-        Ok(it) if it.term > own.term.0 || it.last_index > own.index.0 => Some(format!(
-            "node {} runs at {address} and has {} entries in term {}",
-            it.node, it.last_index, it.term
-        )),
-        Ok(_) => None,
-        Err(_) => {
-            runs.as_ref().map(|why| format!("a node runs at {address} and gives no status ({why})"))
+        Ok(it) if !it.is_blank() && end_of_copy(it) > (own.term.0, own.index.0) => {
+            let place =
+                if it.has_alarm(DIRECTORY_LOST) { Place::Memory } else { Place::RunningNode };
+            let Status { node, last_index, term, .. } = **it;
+            let text = format!(
+                "node {node} runs at {address} and has {last_index} entries in term {term}"
+            );
+            Some((place, text))
         }
+        Ok(_) => None,
+        Err(_) => runs.as_ref().map(|why| {
+            (Place::SilentNode, format!("a node runs at {address} and gives no status ({why})"))
+        }),
     }
+}
+
+/// The usual advice for a damaged directory is the command that is running.
+fn not_compared(error: &DataDirError) -> Error {
+    let DataDirError::Damaged { path, what } = error else { return unusable(error) };
+    let message = format!(
+        "{path} cannot be compared: {what}. Make a backup from each directory, with --force, and \
+         use the one with the higher revision"
+    );
+    Error { message, ..unusable(error) }
 }

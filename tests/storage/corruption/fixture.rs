@@ -64,6 +64,8 @@ impl Stopped {
     }
 
     pub(super) fn recover(&self) -> Finished {
+        // A backup of a more damaged directory would not replace an earlier one.
+        drop(std::fs::remove_file(self.backup()));
         let dir = self.dir.to_str().unwrap();
         self.cluster.quorate(&["recover", "--from", dir, "--out", &self.backup()])
     }
