@@ -1,5 +1,5 @@
-//! Runs the commands of docs/deploying.md, docs/members/ and docs/backups/ on machines made of
-//! Linux namespaces.
+//! Runs the commands of docs/deploying.md, docs/members/, docs/backups/ and docs/incidents/ on
+//! machines made of Linux namespaces.
 
 use std::process::Command;
 
@@ -28,6 +28,12 @@ fn run(script: &str) {
 #[ignore = "needs root, iproute2, curl and dpkg-dev"]
 fn every_command_of_the_deployment_page_works_and_no_write_is_lost() {
     run("page.sh");
+}
+
+#[test]
+#[ignore = "needs root, iproute2, curl and dpkg-dev"]
+fn every_command_of_the_incident_pages_works_with_tls_tokens_and_a_service_user() {
+    run("incidents.sh");
 }
 
 #[test]
