@@ -284,7 +284,8 @@ async fn replace(common: &Common, client: &Client, args: &ReplaceArgs) -> Result
     let members = added.map_err(|error| only_removed(of_change(error), id, &line))?;
     if !common.json() {
         print_line(format_args!(
-            "n{id} is a new member now. Start it with an empty data directory: {}",
+            "n{id} is a new member now. Unless it runs already, start it with an empty data \
+             directory: {}",
             join_command(common, id, &plan.client, &old_clients(&members, id))
         ))?;
     }

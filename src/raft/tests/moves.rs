@@ -67,7 +67,8 @@ fn a_voter_may_move_to_the_address_that_it_advertises() {
 #[test]
 fn a_moved_voter_counts_only_after_it_has_answered_at_its_new_address() {
     let mut solo = settled_leader(3);
-    assert_eq!(change(&mut solo, 1, move_of(3)), None);
+    let elsewhere = Change::Move { id: NodeId(3), peer: Some("other".to_owned()), client: None };
+    assert_eq!(change(&mut solo, 1, vec![elsewhere]), None);
     solo.sync();
     accept(&mut solo, 2);
     assert_refused(&mut solo, move_of(2), ChangeRefusal::WouldCutVoter(NodeId(2)));
