@@ -45,6 +45,10 @@ impl ClientSessionActor {
         let caller = Caller::with_token(hello.token.as_deref());
         let client = Client::new(&self.gateway, Way::Native, caller, self.client.from);
         self.client = Rc::new(client.metered(self.client.meter().cloned()));
+        // This is how the client gets to the status of a node that cannot check its token.
+        if hello.session == Some(0) && !self.gateway.view.shared.has_store() {
+            return self.enter(hello.session, ctx);
+        }
         if self.client.caller().is_ok() {
             return self.bind(hello.session, ctx);
         }

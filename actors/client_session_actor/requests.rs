@@ -60,6 +60,11 @@ impl ClientSessionActor {
         batch: &mut Batch<'_>,
         ctx: &mut Context<Self>,
     ) {
+        if !self.gateway.view.shared.has_store()
+            && let Some(result) = self.without_store(id, &op)
+        {
+            return self.answer(id, result, ctx);
+        }
         // Tokens may have changed since the previous request.
         if let Some(failure) = self.token_refusal() {
             return self.answer(id, Err(failure), ctx);
@@ -115,6 +120,23 @@ impl ClientSessionActor {
             batch.session(command, Reply::nobody());
         }
         batch.read(read, session != 0, self.reply(id, ctx));
+    }
+
+    /// The answer of a node without a store; `None` if the store has just arrived.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "a new operation is refused too")]
+    fn without_store(&mut self, id: u64, op: &Op) -> Option<OpResult> {
+        let view = &self.gateway.view;
+        Some(match op {
+            Op::Status => Ok(Success::Status(Box::new(self.gateway.status_without_store()?))),
+            // The status has this list too, and the Rust client asks for it when it connects.
+            Op::Members => Ok(Success::Members(view.members())),
+            Op::Ping => Ok(Success::Empty),
+            Op::Bye => {
+                self.bye = Some(id);
+                Ok(Success::Empty)
+            }
+            _ => Err(view.shared.require_store().err()?),
+        })
     }
 
     /// Takes a request that is about the session, the node or the connection's watches.
@@ -192,7 +214,9 @@ impl ClientSessionActor {
     /// requests, so it cannot check them again. If its rights have shrunk, the client must repeat
     /// the pending reads and watches.
     pub(super) fn token_refusal(&mut self) -> Option<Failure> {
-        let Phase::Open(_) = self.phase else { return None };
+        if !matches!(self.phase, Phase::Open(_)) || !self.gateway.view.shared.has_store() {
+            return None;
+        }
         let narrowings = match self.client.caller() {
             Ok(caller) => caller.narrowings(),
             Err(failure) => return Some(failure),

@@ -102,6 +102,9 @@ impl Client {
     /// Checks the token. Before refusing it, this node catches up, because the token may be newer
     /// than the node's state.
     pub async fn authenticate(&self) -> Result<(), Failure> {
+        if !self.gateway.view.shared.has_store() {
+            Box::pin(self.await_store()).await?;
+        }
         if self.caller().is_ok() {
             self.identify();
             return Ok(());

@@ -61,6 +61,7 @@ mod token_limits;
 pub(crate) mod tunnel;
 mod usage_queries;
 mod watches;
+mod without_store;
 
 pub(crate) use client::Bound;
 pub use client::{Client, WriteId};
@@ -205,7 +206,14 @@ impl Gateway {
             return Ok(mark.summary.revision);
         }
         self.view.shared.require_trust()?;
+        self.view.shared.require_store()?;
         self.revision_by(ReadRoute::Here).await
+    }
+
+    /// Waits until the node's [figures](Self::figures) are as new as any that it has served. A node
+    /// without a store has served none.
+    pub async fn await_own_figures(&self) -> Result<(), Failure> {
+        if self.view.shared.has_store() { self.revision().await.map(drop) } else { Ok(()) }
     }
 
     /// The revision on this node, for a client that has just had an answer from its state.

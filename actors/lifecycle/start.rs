@@ -7,6 +7,7 @@ use actix::prelude::*;
 use quorate_core::applied_watermark::AppliedWatermark;
 use quorate_core::feature_levels::Levels;
 use quorate_core::handshake::StoreNumber;
+use quorate_core::store_presence::StoreBegins;
 use quorate_protocol::types::Index;
 use quorate_raft as raft;
 use quorate_raft::LogStore;
@@ -59,6 +60,7 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
     let awaited = newest_access(&start.boot.entries, start.state.applied())
         .or(start.boot.unloaded.newest_access());
     let watermark = AppliedWatermark::at_start(start.watermark.found(), &start.boot);
+    let store_begins = StoreBegins::at_start(start.watermark.found(), &start.state, &start.boot);
     let recorded = start.incarnations.store();
     let store = StoreNumber::at_start(recorded, start.state.store(), &start.boot);
     let mut node = raft::Node::new(settings.raft.clone(), start.boot, now);
@@ -70,6 +72,7 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
     let node_status =
         Arc::new(NodeStatus::new(clock, &settings, status, space, event_store, metadata));
     fill_node_status(&node_status, start.log_store.bytes(), start.incarnations.level(), store);
+    node_status.shared.set_store_begins(store_begins);
     node_status.shared.comparison.resume(start.state_files.quarantine_state().unwrap_or_default());
     let state = Arc::new(SharedState::default());
     state.access.wait_for(awaited);

@@ -9,6 +9,7 @@ use actix::prelude::*;
 use quorate_core::applied_watermark::{
     Applied, AppliedWatermark, SYNC_INTERVAL, Source, WAIT_TIMEOUT, WatermarkStore, below_watermark,
 };
+use quorate_core::replica::Shared;
 use quorate_protocol::types::{Moment, Position};
 use quorate_state::watch::Notice;
 
@@ -46,8 +47,8 @@ impl Gate {
     }
 
     /// Call it before the state advances to `entry`. Readers then never wait for the disk.
-    pub(super) fn record(&self, entry: Position, source: Source) {
-        if self.watermark.is_reached_by(entry) {
+    pub(super) fn record(&self, shared: &Shared, entry: Position, source: Source) {
+        if self.watermark.is_reached_by(entry) && shared.store_begins().may_record(entry.index) {
             self.store.record(Applied { entry, source }).unwrap_or_else(|error| fail(&error));
         }
     }
@@ -98,12 +99,9 @@ impl StateMachineActor {
             return self.release_held(ctx);
         }
         let now = self.node_status.clock.now();
-        let failure = self
-            .node_status
-            .shared
-            .require_state()
-            .err()
-            .unwrap_or_else(|| below_watermark(self.node_status.node()));
+        let shared = &self.node_status.shared;
+        let refusal = shared.require_state().and_then(|()| shared.require_store()).err();
+        let failure = refusal.unwrap_or_else(|| below_watermark(shared.node()));
         Question::refuse_all(self.reads.overdue(now), &failure);
         self.gate.watches.retain(|(deadline, message)| match &message.what {
             Attention::Asked(id, _, to) if *deadline <= now => {

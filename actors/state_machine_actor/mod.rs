@@ -91,7 +91,7 @@ impl StateMachineActor {
     ) -> Self {
         let watchers = Watchers::of(&mut state, queues, Arc::clone(&shared_state), metrics.clone());
         // The start has made the log agree with the checkpoint.
-        gate.record(state.position(), Source::Log);
+        gate.record(&node_status.shared, state.position(), Source::Log);
         let reads = Reads::default();
         let spill = Spill::new(Arc::clone(&node_status.space.values), RECENT_VALUES_BYTES).into();
         let actor = Self {
@@ -118,8 +118,11 @@ impl StateMachineActor {
 
     /// Publishes a new state's tokens and applied summary.
     fn show(&self, state: &StateMachine) {
-        self.state.access.show(state.access(), state.position());
-        self.node_status.shared.set_applied_summary(AppliedSummary::of(state, self.gate.watermark));
+        let shared = &self.node_status.shared;
+        if shared.store_begins().is_reached_by(state.applied()) {
+            self.state.access.show(state.access(), state.position());
+        }
+        shared.set_applied_summary(AppliedSummary::of(state, self.gate.watermark));
     }
 
     /// After the state has advanced, sends these answers, then the waiting reads and watch events.
@@ -161,7 +164,9 @@ impl Handler<Apply> for StateMachineActor {
     fn handle(&mut self, Apply { entries, waiting }: Apply, ctx: &mut Self::Context) {
         let started = self.node_status.clock.now();
         let Summary { clock_ms, revision, .. } = self.node_status.shared.applied_summary().summary;
-        entries.last().inspect(|last| self.gate.record(last.position(), Source::Log));
+        if let Some(last) = entries.last() {
+            self.gate.record(&self.node_status.shared, last.position(), Source::Log);
+        }
         let mut answers = Answers::default();
         let (replaced, copy) = self.apply(&entries, waiting, &mut answers);
         self.metrics.applied_entries.inc_by(entries.len() as u64);

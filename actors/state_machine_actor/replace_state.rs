@@ -42,7 +42,7 @@ impl Handler<Replace> for StateMachineActor {
         let old = self.node_status.shared.applied_summary().summary.applied;
         let position = state.position();
         assert!(position.index >= old, "a snapshot at {position} would move {old} back");
-        self.gate.record(position, Source::Snapshot);
+        self.gate.record(&self.node_status.shared, position, Source::Snapshot);
         let installed = Installed { position, timed: state.timed(), rest };
         self.replace(state, Comparison::note_snapshot, ctx);
         self.above.installed.iter().for_each(|to| to.do_send(installed.clone()));

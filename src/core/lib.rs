@@ -9,6 +9,7 @@
 //! * [`handshake`]: which peers may connect, so that two stores never mix.
 //! * [`file_consistency`]: whether the log and the checkpoint are whole.
 //! * [`applied_watermark`]: keeps a restarted node from answering from an older state.
+//! * [`store_presence`]: keeps a node without state from passing for an empty store.
 //! * [`corruption_check`]: how a node finds that its state differs from its peers', and what
 //!   follows.
 //! * [`state_rebuild`]: how a node replaces a state that is damaged in memory.
@@ -48,6 +49,7 @@ pub mod member_names;
 pub mod replica;
 pub mod start;
 pub mod state_rebuild;
+pub mod store_presence;
 pub mod tunnel;
 pub mod wal;
 pub mod wire;

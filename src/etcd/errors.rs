@@ -55,6 +55,8 @@ impl Error {
         Self::fixed(Code::DeadlineExceeded, "context deadline exceeded");
     pub const COMPRESSED: Self =
         Self::fixed(Code::Unimplemented, "quorate: requests can be compressed only with gzip");
+    pub const NO_STORE: Self =
+        Self::fixed(Code::Unavailable, "quorate: this member has no store yet: use another member");
     pub const EMPTY_KEY: Self =
         Self::fixed(Code::InvalidArgument, "etcdserver: key is not provided");
     pub const KEY_NOT_FOUND: Self = Self::fixed(Code::InvalidArgument, "etcdserver: key not found");

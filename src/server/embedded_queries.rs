@@ -93,6 +93,7 @@ impl Probe {
     pub fn metrics(&self) -> Option<String> {
         let Parts { actors, etcd, connections, .. } = self.0.get()?;
         let api = Api::new(Arc::clone(&actors.gateway), Arc::clone(etcd));
-        Some(metrics_formats::plain(&metrics::text(&actors.gateway, connections, &api)))
+        let status = actors.gateway.figures();
+        Some(metrics_formats::plain(&metrics::text(&actors.gateway, &status, connections, &api)))
     }
 }

@@ -14,7 +14,9 @@ mod operator_mistakes;
 mod priorities;
 mod removed;
 mod replaced_clusters;
+mod replacements;
 mod two_stores;
+mod without_store;
 
 /// A node logs this at `debug` level before each election.
 const ASKS: &str = "asks for pre-votes";

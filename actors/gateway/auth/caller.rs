@@ -126,7 +126,8 @@ impl Caller {
     /// Checks the token. The result is cached until the tokens change or this token expires.
     ///
     /// # Errors
-    /// If the token is not valid, or a token is required and none was presented.
+    /// If the token is not valid, a token is required and none was presented, or the node has no
+    /// store and so cannot tell.
     pub fn authenticate(&mut self, view: &View) -> Result<(), Failure> {
         let is_over = self.ends_at != 0 && now() >= self.ends_at;
         if self.seen == Some(view.state.access.changes()) && !is_over {
@@ -134,6 +135,7 @@ impl Caller {
         }
         let was_limited = self.is_limited();
         self.rights = None;
+        view.shared.require_store()?;
         // Read this before the tokens, which may otherwise be those from before the wait ended.
         let awaits_logins = view.awaits_logins();
         let Some((access, changes)) = view.state.access.get() else {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
-use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::{Registry, Unit};
@@ -19,7 +19,7 @@ use quorate_protocol::wire::client::{ALARMS, Status};
 use quorate_state::kv::Quota;
 
 use super::recent_rates::Sample;
-use super::{Metrics, registered};
+use super::{Labels, Metrics, registered};
 use crate::shared::applied_state::SharedState;
 use crate::shared::node_status::NodeStatus;
 use crate::shared::settings::ProcessUse;
@@ -108,7 +108,9 @@ impl Scrape<'_> {
         self.one("store_quota_bytes", help, self.status.quota_bytes);
         let parts = self.status.size_parts.iter().map(|(part, bytes)| (part, *bytes as f64));
         self.each("store_part_bytes", "The parts of that size", "part", parts);
-        let quotas = self.state.read_soon().map(|it| it.quotas().map(named).collect());
+        // Without a store the metrics need no token, so they must name no prefix.
+        let state = (!self.status.lacks_store()).then(|| self.state.read_soon()).flatten();
+        let quotas = state.map(|it| it.quotas().map(named).collect());
         let quotas: Vec<_> = quotas.unwrap_or_default();
         let sizes = quotas.iter().map(|(prefix, quota)| (prefix, quota.size_bytes as f64));
         self.each("prefix_size_bytes", "The size under a prefix with a quota", "prefix", sizes);
@@ -173,6 +175,13 @@ impl Scrape<'_> {
         self.each("recent_ratio", help, "of", recent.ratios(now));
         let help = "Changes of leader in the last 15 minutes";
         self.one("recent_leader_changes", help, recent.leader_changes(now));
+        let help = "Those of the changes in which no leader handed over";
+        self.one("recent_failovers", help, recent.failovers(now));
+        let help = "The events that recent_ratio counts, since the start";
+        let events: Family<Labels, Counter> = registered(self.registry, "bad_events", help);
+        for (label, count) in now.bad_events() {
+            events.get_or_create(&vec![("of", label)]).inc_by(count);
+        }
         if let Some(seconds) = recent.disk_lasts(now, self.node_status.space.least()) {
             let help = "When space runs out, at the rate of the last 15 minutes";
             self.one("recent_disk_full_in_seconds", help, seconds);

@@ -16,7 +16,8 @@ pub struct AppliedAccess {
 
 #[derive(Clone, Debug, Default)]
 struct Newest {
-    access: Arc<Access>,
+    /// `None` until the node has a store.
+    access: Option<Arc<Access>>,
     /// A log entry that changes the tokens and is not applied yet.
     awaited: Option<Position>,
     changes: u64,
@@ -28,13 +29,15 @@ impl AppliedAccess {
         self.newest.update(|newest| newest.awaited = entry);
     }
 
-    /// Publishes the applied tokens. Call it before answering any request from the new state.
+    /// Publishes the store's tokens. Call it before answering any request from the new state.
     pub(crate) fn show(&self, access: &Arc<Access>, applied: Position) {
         let old = self.newest.get();
         let awaited = old.awaited.filter(|awaited| *awaited > applied);
-        if awaited != old.awaited || !Arc::ptr_eq(&old.access, access) {
+        if awaited != old.awaited
+            || !old.access.as_ref().is_some_and(|old| Arc::ptr_eq(old, access))
+        {
             let changes = old.changes + 1;
-            self.newest.set(Newest { access: Arc::clone(access), awaited, changes });
+            self.newest.set(Newest { access: Some(Arc::clone(access)), awaited, changes });
             self.changes.store(changes, Ordering::SeqCst);
         }
     }
@@ -47,6 +50,7 @@ impl AppliedAccess {
     /// The tokens and their change counter; `None` if they are not known yet.
     pub fn get(&self) -> Option<(Arc<Access>, u64)> {
         let newest = self.newest.get();
-        newest.awaited.is_none().then(|| (Arc::clone(&newest.access), newest.changes))
+        let access = newest.access.as_ref().filter(|_| newest.awaited.is_none())?;
+        Some((Arc::clone(access), newest.changes))
     }
 }

@@ -40,6 +40,8 @@ pub enum Check {
     HasLogins,
     /// The node has caught up, and since then lags by a few seconds at most.
     CaughtUp,
+    /// The node has the cluster's keys and tokens.
+    HasStore,
     /// The node leads.
     Leads,
     /// The node is a voter.
@@ -48,7 +50,7 @@ pub enum Check {
 
 impl Check {
     /// What a node needs to serve clients.
-    pub const READY: [Self; 11] = [
+    pub const READY: [Self; 12] = [
         Self::NotStuck,
         Self::Started,
         Self::HasDirectory,
@@ -60,6 +62,7 @@ impl Check {
         Self::HasRevision,
         Self::HasLogins,
         Self::CaughtUp,
+        Self::HasStore,
     ];
 }
 
@@ -110,6 +113,7 @@ impl NodeStatus {
             ),
             Check::HasLogins => when(self.awaits_logins(), LOGINS_AWAITED),
             Check::CaughtUp => self.behind(raft),
+            Check::HasStore => when(!self.shared.has_store(), "the node has no store yet"),
             Check::Leads => when(!self.leads(), "this node does not lead"),
             Check::Votes => {
                 when(!self.membership().1.votes(self.node()), "this node is not a voter")

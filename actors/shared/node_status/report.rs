@@ -5,7 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorate_core::health::{report, widest_difference};
 use quorate_core::replica::AppliedSummary;
-use quorate_protocol::types::NodeId;
+use quorate_protocol::types::{NodeId, StoreId};
 use quorate_protocol::wire::client::{self, CopyStatus, PeerStatus, StateHash};
 use quorate_state::feature_levels::V0_5;
 use quorate_state::kv::StateMachine;
@@ -50,10 +50,11 @@ impl NodeStatus {
         }
     }
 
-    /// The head of this node's backup of a state.
-    pub fn backup_head(&self, state: &StateMachine) -> Head {
+    /// The head of this node's backup of a state, which is from `store` but may be nameless.
+    pub fn backup_head(&self, state: &StateMachine, store: StoreId) -> Head {
         let archives = self.findings.get().archives.listed();
-        Head { archives, ..Head::of(state, self.cluster(), self.cluster_id(), self.version()) }
+        let head = Head::of(state, self.cluster(), self.cluster_id(), self.version());
+        Head { archives, store, ..head }
     }
 
     /// See [`client::Status::data_level`].
@@ -65,6 +66,8 @@ impl NodeStatus {
 
     /// The complete answer to `status`.
     pub fn status(&self) -> client::Status {
+        // Read this first, so that the figures of a node with a store are the store's.
+        let has_store = self.shared.has_store();
         let mark @ AppliedSummary { summary, history, copy, .. } = self.shared.applied_summary();
         let mut raft = report(&self.raft(), self.clock.now());
         self.show_snapshots(&mut raft.peers);
@@ -85,6 +88,7 @@ impl NodeStatus {
         let archives = self.findings.get().archives.rows(unix_ms());
         client::Status {
             archives,
+            has_store: Some(has_store),
             data_level: Some(self.data_level(&mark)),
             cluster: self.cluster().to_owned(),
             cluster_id: self.cluster_id().0,

@@ -84,7 +84,7 @@ impl Freshness<'_> {
     /// a lagging follower gets heartbeats too, and they do not carry the leader's full commit
     /// index. A confirmed read does prove that everything committed before it is applied.
     fn stale_route(&self, max_age_ms: Option<u64>) -> ReadRoute {
-        // A node that has no state yet would report every key as missing.
+        // The node may not belong to the cluster, or waits for a snapshot in place of its state.
         if self.is_founding || self.raft.lacks_state {
             return ReadRoute::Elsewhere;
         }

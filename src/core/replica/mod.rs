@@ -18,10 +18,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_protocol::types::{Index, Moment};
+use quorate_protocol::types::{Index, Moment, Position};
 use quorate_protocol::wire::client::{ErrorCode, Failure, Success};
 use quorate_raft::{self as raft, Node};
 use quorate_state::kv::Claim;
+
+use crate::store_presence::StoreBegins;
 
 mod admission;
 mod clock_advances;
@@ -86,7 +88,7 @@ pub struct Replica<H: Host> {
     /// Whether new requests are refused.
     is_stopping: bool,
     /// Whether the store's number is committed in this node's log.
-    has_store: bool,
+    has_store_number: bool,
     /// Requests for a checkpoint, each with the last entry that it must cover.
     await_checkpoint: Vec<(Index, H::Reply)>,
     /// The answers that the inputs since the last drain have caused directly.
@@ -105,7 +107,7 @@ impl<H: Host> Replica<H> {
             reported: Reported::default(),
             replay: Replay::new(config.snapshot_entries),
             is_stopping: false,
-            has_store: false,
+            has_store_number: false,
             await_checkpoint: Vec::new(),
             out: Effects::default(),
         }
@@ -218,14 +220,23 @@ impl<H: Host> Replica<H> {
             self.advances.settled();
             self.admission.advance_settled(ticket, is_committed)
         });
-        self.has_store = self.has_store || self.raft.shared.keep_to_store(&mut out);
+        self.has_store_number = self.has_store_number || self.raft.shared.keep_to_store(&mut out);
         if let Some(last) = out.apply.as_ref().and_then(|apply| apply.entries.last()) {
             self.replay.handed = last.index;
+            self.learn_where_store_begins(last.position());
         }
         if out.capture {
             self.replay.restart();
         }
         out
+    }
+
+    /// Call it before the state advances to a committed entry.
+    fn learn_where_store_begins(&self, entry: Position) {
+        let Consensus { shared, node, .. } = &self.raft;
+        if !shared.has_store() && shared.store_begins() == StoreBegins::Unknown {
+            shared.set_store_begins(StoreBegins::told_by(entry, &node.status()));
+        }
     }
 
     fn tick(&mut self) {
@@ -261,6 +272,9 @@ impl<H: Host> Replica<H> {
             // This checkpoint may have begun before a request arrived.
             let done = self.await_checkpoint.extract_if(.., |(index, _)| *index <= position.index);
             self.out.answers.extend(done.map(|(_, reply)| (reply, Outcome::done())));
+        }
+        if let raft::Input::SnapshotReceived { position, .. } = input {
+            self.learn_where_store_begins(position);
         }
         if matches!(input, raft::Input::CaptureFailed | raft::Input::SnapshotFailed { .. }) {
             // Damaged memory must not be captured or sent again.

@@ -43,9 +43,11 @@ impl<Q: Asked> Reads<Q> {
     /// index that must be applied first, or with 0 if any state will do.
     pub fn ask(&mut self, shared: &Shared, now: Moment, questions: Vec<(Index, Q)>) -> Vec<Q> {
         let applied = shared.applied_summary();
-        // The status is how a node reports that its state is lost or wrong.
+        // The status is how a node reports that its state is missing or wrong.
         let is_lost = !applied.is_above_watermark
-            && (shared.status().lacks_state || shared.require_trust().is_err());
+            && (!shared.has_store()
+                || shared.status().lacks_state
+                || shared.require_trust().is_err());
         let term = shared.status().term;
         let mut ready = Vec::with_capacity(questions.len());
         for (index, question) in questions {

@@ -15,6 +15,7 @@ use crate::full_store::{Full, LeaseRoom};
 use crate::gateway::{Freshness, Upgrade};
 use crate::handshake::StoreNumber;
 use crate::member_names::Names;
+use crate::store_presence::{StoreBegins, StorePresence};
 use quorate_protocol::types::{Index, Moment, NodeId, StoreId};
 use quorate_protocol::wire::client::{ErrorCode, Failure, Leader};
 use quorate_raft::{Refusal, RoleKind, Status, Trust};
@@ -42,7 +43,8 @@ pub struct AppliedSummary {
     pub used_level: u64,
     /// See [`StateMachine::stored_level`].
     pub stored_level: u64,
-    /// Whether the state has reached the node's applied watermark.
+    /// Whether the state has reached the node's applied watermark. [`Shared`] clears it unless the
+    /// state is also the store, and is trusted.
     pub is_above_watermark: bool,
 }
 
@@ -85,6 +87,8 @@ pub struct Shared {
     status: Published<Status>,
     applied: Published<AppliedSummary>,
     store: Published<StoreNumber>,
+    store_begins: Published<StoreBegins>,
+    has_store: AtomicBool,
     levels: Published<Levels>,
     capacities: Published<Capacities>,
     /// On a leader, the highest index that any node may have applied.
@@ -106,6 +110,8 @@ impl Shared {
             status: Published::new(status),
             applied: Published::new(AppliedSummary { is_above_watermark: false, ..empty }),
             store: Published::new(StoreNumber::default()),
+            store_begins: Published::default(),
+            has_store: AtomicBool::new(false),
             levels: Published::new(levels),
             capacities: Published::new(capacities),
             read_index: AtomicU64::new(0),
@@ -200,6 +206,43 @@ impl Shared {
         store.is_committed()
     }
 
+    // ---- whether there is a store ----
+
+    /// What the node must apply before it has a store.
+    pub fn store_begins(&self) -> StoreBegins {
+        self.store_begins.copy()
+    }
+
+    /// Call it before the state gets that far: at the start, and when a leader has told it.
+    pub fn set_store_begins(&self, begins: StoreBegins) {
+        self.store_begins.set(begins);
+    }
+
+    /// Whether the node has a store. Once it has, it keeps it until the process ends.
+    pub fn has_store(&self) -> bool {
+        self.has_store.load(Ordering::Acquire)
+    }
+
+    /// Whether the node has a store, and why not.
+    pub fn store_presence(&self) -> StorePresence {
+        if self.has_store() {
+            StorePresence::Present
+        } else {
+            StorePresence::missing(&self.status())
+        }
+    }
+
+    /// Refuses whatever needs the cluster's keys or tokens, if the node does not have them.
+    ///
+    /// # Errors
+    /// If the node has no store.
+    pub fn require_store(&self) -> Result<(), Failure> {
+        if self.has_store() {
+            return Ok(());
+        }
+        self.store_presence().refusal(self.node(), self.leader()).map_or(Ok(()), Err)
+    }
+
     // ---- reads ----
 
     /// How far the state has got. A wrong state is new enough for no question.
@@ -218,12 +261,15 @@ impl Shared {
     pub fn set_applied_summary(&self, applied: AppliedSummary) {
         self.comparison.record(applied.summary.applied, applied.summary.hash);
         let known = self.applied.get();
+        let has_store = self.store_begins().is_reached_by(applied.summary.applied);
         // Keep the highest level seen, because a snapshot does not record which level its entries
         // needed.
         self.applied.set(AppliedSummary {
             used_level: applied.used_level.max(known.used_level),
+            is_above_watermark: applied.is_above_watermark && has_store,
             ..applied
         });
+        self.has_store.store(has_store, Ordering::Release);
     }
 
     pub(super) fn set_read_index(&self, index: Index) {
@@ -253,10 +299,10 @@ impl Shared {
         ask(&Freshness { now, raft: &self.status(), is_founding, confirmed })
     }
 
-    /// Whether a watch may begin. It may not on a new member, which is about to get all earlier
-    /// writes: the watch would report them as new. Nor may it in a restored store that is about to
-    /// skip revisions, which would look like a gap. Without its data directory, a node cannot read
-    /// the history.
+    /// Whether a watch may begin. It may not on a node without a store, which is about to get all
+    /// earlier writes: the watch would report them as new. Nor may it in a restored store that is
+    /// about to skip revisions, which would look like a gap. Without its data directory, a node
+    /// cannot read the history.
     pub fn admits_watches(&self) -> bool {
         let applied = self.applied_summary();
         applied.is_above_watermark && applied.answerable > Index(0) && !self.is_directory_lost()

@@ -36,7 +36,8 @@ impl Health {
         let own = api.gateway.figures();
         self.alarms(api, &own)?;
         if self.serializable {
-            api.gateway.revision().await.map_err(failed)?;
+            // This is kubeadm's liveness probe, so a node that is joining must pass it.
+            api.gateway.await_own_figures().await.map_err(failed)?;
             return passes(api, &[Check::Started]);
         }
         if own.leader.is_none() {

@@ -17,8 +17,7 @@ use super::members::is_learner;
 use super::{Api, Call};
 
 pub(super) async fn status(call: &Call, _: StatusRequest) -> Result<StatusResponse, Error> {
-    // This waits until the state is as new as any that this node has served.
-    call.gateway().revision().await?;
+    call.gateway().await_own_figures().await?;
     let status = call.gateway().figures();
     let header = call.header(status.revision);
     // Both sizes are reported as equal, because tools defragment when they differ. They are never
@@ -60,12 +59,16 @@ pub(super) async fn downgrade(call: &Call, _: DowngradeRequest) -> Result<Downgr
 
 fn errors(api: &Api, status: &Status) -> Vec<String> {
     let id = Api::member_id(NodeId(status.node));
-    let no_leader = status.leader.is_none().then(|| Error::NO_LEADER.message.into_owned());
+    let unable = match status.leader {
+        None => Some(Error::NO_LEADER),
+        Some(_) => status.lacks_store().then_some(Error::NO_STORE),
+    };
     let no_space = api.has_space_alarm(status).then_some("NOSPACE");
     let others = status.alarms.iter().map(String::as_str);
     let others = others.filter(|alarm| disables_node(alarm));
     let alarms = no_space.into_iter().chain(others);
-    no_leader
+    unable
+        .map(|error| error.message.into_owned())
         .into_iter()
         .chain(alarms.map(|alarm| format!("memberID:{id} alarm:{alarm} ")))
         .collect()

@@ -20,6 +20,7 @@ pub(super) async fn list(
     request: MemberListRequest,
 ) -> Result<MemberListResponse, Error> {
     if request.linearizable {
+        call.api.send_on_without_store()?;
         call.gateway().catch_up().await?;
     }
     let members = listed(call, &call.gateway().figures().members);

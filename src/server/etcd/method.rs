@@ -44,6 +44,8 @@ pub(super) struct Method {
     operation: &'static str,
     /// Whether the call needs no token.
     pub(super) is_open: bool,
+    /// Whether the call is about the node itself, so that a node without a store answers it too.
+    describes_node: bool,
     /// Whether the transport must notice a lost client: the call may wait without end, or must not
     /// take effect late.
     pub(super) waits: bool,
@@ -59,6 +61,7 @@ impl Method {
             handler,
             operation: "other",
             is_open: false,
+            describes_node: false,
             waits: false,
             refuses_inside: false,
         }
@@ -84,6 +87,10 @@ impl Method {
 
     pub(super) const fn open(self) -> Self {
         Self { is_open: true, ..self }
+    }
+
+    pub(super) const fn describing_node(self) -> Self {
+        Self { describes_node: true, ..self.open() }
     }
 
     pub(super) const fn waiting(self) -> Self {
@@ -138,6 +145,9 @@ impl Method {
     ) -> Result<Call, Error> {
         log::trace!("request {} came in from {}", self.grpc_path, or_unknown(credentials.from));
         self.check_key(credentials.idempotency.is_some())?;
+        if !self.describes_node {
+            api.send_on_without_store()?;
+        }
         if credentials.requires_leader {
             api.require_leader(matches!(self.handler, Handler::Stream(_))).await?;
         }
@@ -153,7 +163,9 @@ impl Method {
             Err(failure)
                 if !(self.refuses_inside && failure.code == ErrorCode::Unauthenticated) =>
             {
-                Err(call.error(failure))
+                // Clients give a watch up after `no leader`, but reopen it after this error.
+                let is_early = self.grpc_path == WATCH_PATH && !api.gateway.view.shared.has_store();
+                Err(if is_early { Error::NO_STORE } else { call.error(failure) })
             }
             Ok(()) | Err(_) => match call.client.charge_connection() {
                 Ok(()) => Ok(call),

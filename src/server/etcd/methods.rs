@@ -67,7 +67,7 @@ pub(super) static METHODS: &[Method] = &[
         .waiting(),
     unary!("/cluster/member/list", "/etcdserverpb.Cluster/MemberList", members::list)
         .counted("members")
-        .open(),
+        .describing_node(),
     unary!("/cluster/member/add", "/etcdserverpb.Cluster/MemberAdd", members::add)
         .counted("add_member"),
     unary!("/cluster/member/remove", "/etcdserverpb.Cluster/MemberRemove", members::remove)
@@ -78,9 +78,9 @@ pub(super) static METHODS: &[Method] = &[
         .counted("promote_member"),
     unary!("/maintenance/status", "/etcdserverpb.Maintenance/Status", maintenance::status)
         .counted("status")
-        .open(),
-    unary!("", "/grpc.health.v1.Health/Check", health::check).open(),
-    Method::stream("", "/grpc.health.v1.Health/Watch", health::watch).open().waiting(),
+        .describing_node(),
+    unary!("", "/grpc.health.v1.Health/Check", health::check).describing_node(),
+    Method::stream("", "/grpc.health.v1.Health/Watch", health::watch).describing_node().waiting(),
     unary!("/maintenance/alarm", "/etcdserverpb.Maintenance/Alarm", alarms::alarm),
     unary!("/maintenance/hash", "/etcdserverpb.Maintenance/Hash", maintenance::hash),
     unary!("/maintenance/hashkv", "/etcdserverpb.Maintenance/HashKV", maintenance::hash_kv),

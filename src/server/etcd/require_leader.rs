@@ -1,4 +1,4 @@
-//! Decides whether a call that requires a leader (`hasleader`) may go on.
+//! Decides whether a call that requires a store, or a leader (`hasleader`), may go on.
 
 use std::time::Duration;
 
@@ -16,6 +16,12 @@ const ELECTION_TIMEOUTS: u32 = 3;
 const AS_ON_ETCD: (u32, Duration) = (10, Duration::from_secs(5));
 
 impl Api {
+    /// Refuses a call at once if the store is on other nodes.
+    pub(super) fn send_on_without_store(&self) -> Result<(), Error> {
+        let is_elsewhere = self.gateway.view.shared.store_presence().sends_clients_on();
+        if is_elsewhere { Err(Error::NO_STORE) } else { Ok(()) }
+    }
+
     /// How long a stream stays open while no write reaches this node.
     pub(super) fn stream_patience(&self) -> Duration {
         let timeout = self.settings.raft.election_timeout;

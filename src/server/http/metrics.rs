@@ -10,7 +10,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use quorate_actors::gateway::Gateway;
 use quorate_actors::shared::budget::Kind;
-use quorate_protocol::wire::client::{ErrorCode, Failure, Op};
+use quorate_protocol::wire::client::{ErrorCode, Failure, Op, Status};
 
 use super::body::nothing;
 use super::{Web, metrics_formats, respond};
@@ -30,10 +30,12 @@ pub(super) async fn serve(
         if !web.gateway.settings.metrics {
             return Err(Failure::new(ErrorCode::NotFound, "metrics.enabled is false"));
         }
-        if !is_open {
+        let without_store = web.gateway.status_without_store();
+        if !is_open && without_store.is_none() {
             web.scraper(request.head()).await?.may(&Op::Status).await?;
         }
-        let text = text(&web.gateway, &web.connections, &api);
+        let status = without_store.unwrap_or_else(|| web.gateway.figures());
+        let text = text(&web.gateway, &status, &web.connections, &api);
         let (kind, text) = metrics_formats::negotiated(&request, text);
         Ok(HttpResponse::Ok().insert_header((CONTENT_TYPE, kind)).body(text))
     };
@@ -41,15 +43,19 @@ pub(super) async fn serve(
 }
 
 /// All metrics, as OpenMetrics.
-pub(crate) fn text(gateway: &Gateway, connections: &Connections, api: &Api) -> String {
+pub(crate) fn text(
+    gateway: &Gateway,
+    status: &Status,
+    connections: &Connections,
+    api: &Api,
+) -> String {
     let Gateway { metrics, view, settings, .. } = gateway;
-    let status = gateway.figures();
     let mut registry = Registry::default();
     register_limits(&mut registry, gateway, connections);
     if settings.web.etcd {
-        api.register_series(&mut registry, &status);
+        api.register_series(&mut registry, status);
     }
-    metrics.text(&status, view, &view.state, (settings.process)(), registry)
+    metrics.text(status, view, &view.state, (settings.process)(), registry)
 }
 
 fn register_limits(registry: &mut Registry, gateway: &Gateway, connections: &Connections) {

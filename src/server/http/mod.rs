@@ -129,7 +129,11 @@ impl Web {
 async fn status(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
     let answer = async {
         nothing(&request, body).await?;
-        Ok(HttpResponse::Ok().json(web.client(request.head()).await?.status().await?))
+        let status = match web.gateway.status_without_store() {
+            Some(status) => status,
+            None => web.client(request.head()).await?.status().await?,
+        };
+        Ok(HttpResponse::Ok().json(status))
     };
     respond(&request, web.gateway.metrics.measure("status", answer).await)
 }

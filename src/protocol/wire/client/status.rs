@@ -138,6 +138,12 @@ pub struct Status {
     pub first_index: u64,
     /// The last index in its log.
     pub last_index: u64,
+    /// The term of the entry at `last_index`. Nodes up to 0.7.0 omit it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_term: Option<u64>,
+    /// The term of the entry at `applied_index`, if the node knows it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub applied_term: Option<u64>,
     /// The log index of the node's newest checkpoint.
     pub snapshot_index: u64,
     /// The size of the node's log on disk.
@@ -219,6 +225,10 @@ pub struct Status {
     /// The archives whose `quorate backup follow` commands have reported to the node.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub archives: Vec<ArchiveStatus>,
+    /// Whether the node has the cluster's keys and tokens. Nodes up to 0.7.0 omit it, so ask
+    /// [`Self::lacks_store`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub has_store: Option<bool>,
 }
 
 /// How far `quorate backup follow` has got.
@@ -232,6 +242,10 @@ pub struct ArchiveStatus {
     pub revision: u64,
     /// How long ago the archive last had every write, in milliseconds.
     pub lag_ms: u64,
+    /// How long the node has not heard from the archiver, in milliseconds. `None` if no archiver
+    /// follows this store yet. Nodes up to 0.7.0 omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub silent_ms: Option<u64>,
 }
 
 /// How far `quorate migrate` has got.
@@ -309,6 +323,22 @@ impl Status {
     #[must_use]
     pub fn has_alarm(&self, name: &str) -> bool {
         self.alarms.iter().any(|alarm| alarm == name)
+    }
+
+    /// Whether the node has no store: it is new, is joining, or has lost its state. Its figures then
+    /// say nothing about the cluster's data.
+    #[must_use]
+    pub fn lacks_store(&self) -> bool {
+        // The first entry only lists the members, unless it is a restored backup.
+        let has_applied_nothing = self.applied_index <= 1 && self.revision <= 1 && self.keys == 0;
+        self.has_store.map_or(has_applied_nothing, |has_store| !has_store)
+    }
+
+    /// Whether the node has no store and has received no entry either, so that no data is lost with
+    /// it.
+    #[must_use]
+    pub fn is_blank(&self) -> bool {
+        self.lacks_store() && self.last_index <= 1
     }
 
     /// Whether the node refuses writes that add data while it leads.

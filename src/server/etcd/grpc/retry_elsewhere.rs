@@ -39,9 +39,11 @@ pub(super) struct Elsewhere {
 }
 
 impl Elsewhere {
-    /// The error for a call that was refused with `no leader`, and has had no effect.
+    /// The error for a call that was refused with `no leader` or for lack of a store, and has had no
+    /// effect.
     pub(super) async fn refusal(
         &self,
+        error: Error,
         view: &View,
         requires_leader: bool,
         is_stream: bool,
@@ -52,13 +54,15 @@ impl Elsewhere {
         };
         // A unary call fails when its attempts run out. But the client reopens a stream for ever,
         // so its program would never learn that there is no leader.
-        let is_sent_on = if requires_leader && !has_leader {
+        let is_sent_on = if error == Error::NO_STORE {
+            true
+        } else if requires_leader && !has_leader {
             view.others_may_serve() && !(is_stream && self.insists(Instant::now()))
         } else {
             is_unable || supervisor::refusal().is_some()
         };
         if !is_sent_on {
-            return Error::NO_LEADER;
+            return error;
         }
         sleep(PAUSE).await;
         TRY_ANOTHER

@@ -104,13 +104,15 @@ pub(super) async fn exchange(
             let mut handled = method.count(&client.api, metadata.credentials.version);
             let mut result = until(deadline, pin!(exchange.answer(metadata, body))).await;
             if let Err(error) = &mut result
-                && *error == Error::NO_LEADER
+                && [Error::NO_LEADER, Error::NO_STORE].contains(error)
                 && may_send_on
                 && (!exchange.has_begun || method.is_one_step())
             {
                 let view = &client.api.gateway.view;
                 let is_stream = matches!(method.handler, Handler::Stream(_));
-                *error = Box::pin(client.elsewhere.refusal(view, requires_leader, is_stream)).await;
+                let refusal =
+                    client.elsewhere.refusal(error.clone(), view, requires_leader, is_stream);
+                *error = Box::pin(refusal).await;
                 if *error == TRY_ANOTHER && method.is_never_repeated() {
                     exchange.responses.refuse_stream();
                 }

@@ -1,0 +1,35 @@
+//! What the gateway does on a node [without a store](quorate_core::store_presence). Such a node
+//! cannot check a token. It describes itself to anybody, and refuses all else.
+
+use quorate_core::gateway::Way;
+use quorate_core::store_presence::StorePresence;
+use quorate_protocol::wire::client::{ErrorCode, Failure, Status};
+
+use super::{Client, Gateway};
+
+impl Gateway {
+    /// The node's status if it has no store. That status needs no token.
+    pub fn status_without_store(&self) -> Option<Status> {
+        if self.view.shared.has_store() {
+            return None;
+        }
+        // The store may have arrived meanwhile.
+        Some(self.figures()).filter(Status::lacks_store)
+    }
+}
+
+impl Client {
+    /// Refuses the client if the node has no store. At a cluster's first start the store comes with
+    /// the first leader, so the client waits for it as it would for a read.
+    pub async fn await_store(&self) -> Result<(), Failure> {
+        let shared = &self.gateway.view.shared;
+        if shared.store_presence() == StorePresence::Founding {
+            self.catch_up().await?;
+        }
+        shared.require_store().map_err(|failure| match self.way() {
+            // This client may be unable to follow a redirect.
+            Way::RelayedHttp => Failure { code: ErrorCode::NoLeader, ..failure },
+            _ => failure,
+        })
+    }
+}
