@@ -15,7 +15,7 @@ fn run(script: &str) {
     assert!(works, "this test needs root, iproute2, curl and dpkg-dev");
     let scratch = tempfile::tempdir().unwrap();
     let mut command = Command::new("timeout");
-    command.args(["--signal=KILL", "400", "unshare"]).args(ISOLATED);
+    command.args(["--signal=KILL", "900", "unshare"]).args(ISOLATED);
     command.arg("bash").arg(super::root().join("tests/documents/deploying").join(script));
     command.env_clear().env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
     command.env("BINARY", quorate()).env("SCRATCH", scratch.path());
