@@ -1,7 +1,7 @@
 //! A cluster's health, as one node sees it.
 
 use quorate_client::Status;
-use quorate_core::health::{MemberHealth, Verdict, alarms, assess};
+use quorate_core::health::{MemberHealth, Verdict, all_alarms, assess};
 
 /// A cluster's health, by the rules of `quorate status`. It prints as one line.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,8 +21,9 @@ pub struct Health {
 
 impl Health {
     pub(crate) fn of(statuses: &[Status]) -> Self {
-        let health = assess(&statuses.iter().collect::<Vec<_>>());
-        let alarms: Vec<String> = statuses.iter().flat_map(alarms).collect();
+        let reports: Vec<&Status> = statuses.iter().collect();
+        let health = assess(&reports);
+        let alarms = all_alarms(&reports);
         let summary = health.split.clone().unwrap_or_else(|| health.summary());
         let line = [vec![summary], health.faults(), alarms.clone()].concat().join("; ");
         let quorate_core::health::Health { verdict, may_lose, members, .. } = health;

@@ -31,6 +31,10 @@ pub struct Status {
     pub first_index: Index,
     /// The last index in its log.
     pub last_index: Index,
+    /// The term of the last entry.
+    pub last_term: Term,
+    /// The term of the entry at the applied index, if the log still has it.
+    pub applied_term: Option<Term>,
     /// The terms of the newest entries in the log, in log order.
     pub newest_terms: Vec<Term>,
     /// Everything up to here is on its disk.
@@ -188,6 +192,8 @@ impl Status {
             caught_up: node.caught_up.is_reached_by(node.applied_index()),
             first_index: node.log.first_index(),
             last_index: node.log.last().index,
+            last_term: node.log.last().term,
+            applied_term: node.log.term_at(node.applied_index()),
             newest_terms: node.log.newest_terms(NEWEST),
             durable_index: node.log.durable(),
             disk_silent_since: node.disk.silent_since(),

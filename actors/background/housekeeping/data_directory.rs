@@ -102,7 +102,7 @@ impl DataDirectory {
             copies: node_status.shared.comparison.copies(),
         };
         let (saved, at) = &self.saved;
-        let is_news = notes.archives.ids() != saved.archives.ids()
+        let is_news = notes.archives.outline() != saved.archives.outline()
             || notes.names != saved.names
             || notes.copies != saved.copies;
         let is_due = is_last_time || is_news || at.elapsed() > ARCHIVES_INTERVAL;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::self_checks::{Findings, SLOW_ALARM};
 use super::stuck_threads::{Loss, Stuck};
-use super::{corruption, differing_clocks, election_timeout, names, too_far};
+use super::{all_alarms, corruption, differing_clocks, election_timeout, names, too_far};
 use crate::corruption_check::Comparison;
 use crate::full_store::way_out;
 use quorate_protocol::types::{Moment, NodeId};
@@ -152,7 +152,7 @@ const TABLE: [Alarm; 22] = [
                 "{path} is damaged. Keep the node running until it has trimmed that file and this \
                  alarm ends, or run quorate backup save FILE and replace the node"
             ));
-            let why = it.findings.restart.clone().or(damage)?;
+            let why = it.findings.restart.clone().or(it.findings.loopback.clone()).or(damage)?;
             Some(format!("would not come back after a restart: {why}"))
         },
         ..Alarm::named(CANNOT_RESTART)
@@ -220,18 +220,26 @@ pub fn disables_node(alarm: &str) -> bool {
 /// conditions that may become alarms.
 #[must_use]
 pub fn alarms(status: &Status) -> Vec<String> {
-    let dated = |name: &str, text: String| match status.alarms_since.get(name) {
-        Some(time) => format!("{text} (since {time})"),
+    all_alarms(&[status])
+}
+
+/// Like [`alarms`], for those whose names are wanted. The warnings have no name.
+pub(super) fn alarms_where(status: &Status, wants: impl Fn(Option<&str>) -> bool) -> Vec<String> {
+    let caused = status.causes.iter();
+    let caused = caused
+        .map(|(name, cause)| (Some(name.as_str()), Some(format!("n{} {cause}", status.node))));
+    let is_plain = |it: &&Alarm| status.has_alarm(it.name) && !status.causes.contains_key(it.name);
+    let plain = TABLE.iter().filter(is_plain).map(|it| (Some(it.name), (it.explain)(status)));
+    let of_store =
+        [(None, copy(status)), (Some(QUOTA_REACHED), quota(status)), (None, prefixes(status))];
+    let all = caused.chain(of_store).chain(plain).chain([(None, slow_link(status))]);
+    let dated = |(name, text): (Option<&str>, Option<String>)| match name
+        .and_then(|name| status.alarms_since.get(name))
+    {
+        Some(time) => Some(format!("{} (since {time})", text?)),
         None => text,
     };
-    let caused = status.causes.iter();
-    let caused = caused.map(|(name, cause)| dated(name, format!("n{} {cause}", status.node)));
-    let is_plain = |it: &&Alarm| status.has_alarm(it.name) && !status.causes.contains_key(it.name);
-    let plain = TABLE.iter().filter(is_plain).map(|it| Some(dated(it.name, (it.explain)(status)?)));
-    let full = quota(status).map(|text| dated(QUOTA_REACHED, text));
-    let others = [copy(status), full, prefixes(status)].into_iter();
-    let others = others.chain(plain).chain([slow_link(status)]);
-    caused.chain(others.flatten()).collect()
+    all.filter(|(name, _)| wants(*name)).filter_map(dated).collect()
 }
 
 /// The name of each of a node's alarms, with its explanation.

@@ -13,8 +13,9 @@ use quorate_state::kv::backup::KnownArchive;
 /// The most archives that a node knows. Beyond that, it drops the least recently reported one.
 const MOST: usize = 8;
 
-const SILENT: &str = "its archiver is silent: start quorate backup follow, or end this alarm with \
-                      quorate backup forget";
+const SILENT: &str = "its archiver is silent. If quorate backup follow runs, its log says why it \
+                      cannot reach the nodes, such as a changed CA or token. Otherwise start it, or \
+                      end this alarm with quorate backup forget";
 
 const NOT_RESUMED: &str = "its archiver has been silent since the restore: start quorate backup \
                            follow, or end this alarm with quorate backup forget";
@@ -117,10 +118,11 @@ impl Archives {
         }
     }
 
-    /// The number of each archive, in order.
+    /// The number of each archive, in order, and whether it has a base. A change of these should
+    /// survive a crash.
     #[must_use]
-    pub fn ids(&self) -> Vec<u64> {
-        self.rows(0).iter().map(|row| row.id).collect()
+    pub fn outline(&self) -> Vec<(u64, bool)> {
+        self.rows(0).iter().map(|row| (row.id, row.revision > 0)).collect()
     }
 
     /// The highest index up to `through` that may be trimmed. The log is already trimmed up to
@@ -136,11 +138,14 @@ impl Archives {
     /// The archives, for the status.
     #[must_use]
     pub fn rows(&self, now_ms: u64) -> Vec<ArchiveStatus> {
-        let row = |Known { report, complete_ms, .. }: &Known| ArchiveStatus {
+        let row = |Known { report, complete_ms, heard_ms }: &Known| ArchiveStatus {
             id: report.id,
             name: report.name.clone(),
             revision: report.revision,
             lag_ms: now_ms.saturating_sub(*complete_ms),
+            silent_ms: report
+                .has_begun()
+                .then(|| now_ms.saturating_sub(self.started_ms.max(*heard_ms))),
         };
         let mut rows: Vec<_> = self.known.iter().map(row).collect();
         rows.sort_by_key(|row| (row.id, row.name.clone()));
@@ -216,7 +221,7 @@ mod tests {
         assert!(archives.cause(2_061).unwrap().contains("since the restore"));
         assert_eq!(archives.may_trim(Index(100), Index(0)), Index(100));
         archives.hear(at("moved"), 2_061);
-        assert_eq!((archives.cause(2_062), archives.ids()), (None, vec![7]));
+        assert_eq!((archives.cause(2_062), archives.outline()), (None, vec![(7, false)]));
     }
 
     #[test]
@@ -227,7 +232,7 @@ mod tests {
         assert!(archives.cause(1_000).unwrap().ends_with("refused"));
         archives.hear(ArchiveReport { id: 7, ..report(5, Some(0)) }, 1_001);
         archives.hear(refused(7), 1_002);
-        assert_eq!((archives.cause(1_003), archives.ids()), (None, vec![7]));
+        assert_eq!((archives.cause(1_003), archives.outline()), (None, vec![(7, false)]));
     }
 
     #[test]
@@ -236,6 +241,7 @@ mod tests {
         archives.hear(report(5, Some(0)), 1_000);
         let archives = archives.resumed(9_000);
         assert_eq!(archives.rows(9_060)[0].lag_ms, 8_060);
+        assert_eq!(archives.rows(9_060)[0].silent_ms, Some(60));
         assert_eq!(archives.cause(9_060), None);
         assert!(archives.cause(9_061).is_some());
     }

@@ -25,6 +25,7 @@ impl Health {
     fn words(&self, it: &MemberHealth) -> &'static str {
         match it.member.id {
             id if self.stuck.contains(&id) => "is stuck",
+            id if self.lost_disks.contains(&id) => "has lost its disk: run quorate doctor",
             id if self.went_back.contains(&id) => "has a log that went back: run quorate doctor",
             _ => it.condition.words(),
         }

@@ -12,13 +12,15 @@ use serde::Serialize;
 
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{
-    DIRECTORY_LOST, DISK_HANGS, LACKS_STATE, MemberInfo, PeerStatus, STATE_WRONG, Status,
+    Conflict, DIRECTORY_LOST, DISK_HANGS, LACKS_STATE, MemberInfo, PeerStatus, STATE_WRONG, Status,
     THREAD_STUCK,
 };
 
+mod advice;
 mod alarms;
 mod archives;
 mod clock_skew;
+mod cluster_alarms;
 mod corruption;
 mod descriptions;
 mod greedy_clients;
@@ -31,9 +33,11 @@ pub mod stuck_threads;
 #[cfg(test)]
 mod tests;
 
+pub use advice::{Advice, Loss, Otherwise, Source, end_of_copy};
 pub use alarms::{AlarmInputs, alarms, disables_node, explained};
 pub use archives::{ArchiveReport, Archives};
 pub use clock_skew::{Offset, Offsets, TOLERANCE_MS, differing_clocks, widest_difference};
+pub use cluster_alarms::{all_alarms, lesser_alarms, memory_alarm};
 pub use descriptions::names;
 pub use greedy_clients::Greed;
 pub use report::{member_rows, report};
@@ -67,6 +71,9 @@ pub struct Health {
     /// The members that are behind because they have lost entries which they had acknowledged.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub went_back: Vec<NodeId>,
+    /// The members that have started again without the disks that the cluster knows.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub lost_disks: Vec<NodeId>,
 }
 
 /// A one-word summary of a cluster's health.
@@ -141,12 +148,17 @@ pub fn assess_with_stuck(reports: &[&Status], mut stuck: Vec<NodeId>) -> Health 
     let nobody = Status::default();
     let best = best_informed(reports).unwrap_or(&nobody);
     let leader = leads(best).then_some(best);
-    let report_of = |id: NodeId| {
-        reports.iter().copied().find(|it| it.node == id.0 && split_brain::same_cluster(it, best))
-    };
+    let belongs = |it: &Status| it.is_blank() || split_brain::same_cluster(it, best);
+    let report_of = |id: NodeId| reports.iter().copied().find(|it| it.node == id.0 && belongs(it));
     let sides = Sides::of(best);
+    let ids = best.members.iter().map(|member| member.id);
+    let lost_disks: Vec<NodeId> =
+        ids.filter(|id| split.is_none() && has_lost_disk(*id, report_of(*id), best)).collect();
     let judged = best.members.iter().map(|member| {
-        let found = condition(member.id, report_of(member.id), leader);
+        let found = match condition(member.id, report_of(member.id), leader) {
+            Condition::Well if lost_disks.contains(&member.id) => Condition::CutOff,
+            found => found,
+        };
         let is_stuck = stuck.contains(&member.id) && found != Condition::DirectoryLost;
         let condition = if is_stuck { Condition::Behind } else { found };
         MemberHealth { member: member.clone(), votes: sides.contains(member.id), condition }
@@ -156,7 +168,9 @@ pub fn assess_with_stuck(reports: &[&Status], mut stuck: Vec<NodeId>) -> Health 
     let up = members.iter().filter(|it| it.votes && it.condition == Condition::Well);
     let up: Vec<NodeId> = up.map(|it| it.member.id).collect();
     let broken_links = broken_links(&up, report_of);
-    let can_vote = |id| report_of(id).is_some_and(|it| !it.has_alarm(DIRECTORY_LOST));
+    let can_vote = |id| {
+        report_of(id).is_some_and(|it| !it.has_alarm(DIRECTORY_LOST)) && !lost_disks.contains(&id)
+    };
     // A stuck voter may still store entries, which is enough under a leader that is well.
     let stores = |id| condition(id, report_of(id), leader) == Condition::Well;
     let helps = |id| {
@@ -178,20 +192,18 @@ pub fn assess_with_stuck(reports: &[&Status], mut stuck: Vec<NodeId>) -> Health 
         Verdict::Unknown | Verdict::NoLeader | Verdict::NoQuorum | Verdict::Split => None,
     };
     let went_back = best.peers.iter().filter(|it| has_gone_back(it)).map(|it| NodeId(it.id));
-    let went_back = went_back.collect();
-    let leader = known_leader(best);
-    let voters_up = up.len();
     Health {
         verdict,
         split,
-        leader,
+        leader: known_leader(best),
         voters,
-        voters_up,
+        voters_up: up.len(),
         may_lose,
         members,
         broken_links,
         stuck,
-        went_back,
+        went_back: went_back.collect(),
+        lost_disks,
     }
 }
 
@@ -249,7 +261,10 @@ impl Sides {
 /// The report whose member list is used: the newest leader's, or else the most up-to-date one.
 fn best_informed<'a>(reports: &[&'a Status]) -> Option<&'a Status> {
     reports.iter().copied().max_by_key(|it| {
-        (known_leader(it).is_some(), it.term, leads(it), !it.members.is_empty(), it.last_index)
+        let is_led = known_leader(it).is_some();
+        // A blank node may have heard of a later term, but does not know the members.
+        let is_informed = is_led || !it.is_blank();
+        (is_led, is_informed, it.term, leads(it), !it.members.is_empty(), it.last_index)
     })
 }
 
@@ -279,6 +294,22 @@ fn condition(id: NodeId, own: Option<&Status>, leader: Option<&Status>) -> Condi
         _ if own.is_some() => Condition::Well,
         _ => Condition::Unreachable,
     }
+}
+
+/// Whether a member has started without its data. A new member is blank too, but it has no vote
+/// until it has a log, and no handshake fails because of it.
+fn has_lost_disk(id: NodeId, own: Option<&Status>, best: &Status) -> bool {
+    let is_heard = leads(best)
+        && !matches!(as_follower(id, own, best), Condition::CutOff | Condition::Unreachable);
+    let mut conflicts = best.conflicts.iter().filter(|it| it.id == id);
+    let is_missed = match own {
+        None => conflicts.any(|it| it.kind == Conflict::OTHER_DISK),
+        Some(own) if !own.is_blank() => false,
+        Some(own) => {
+            conflicts.next().is_some() || (own.last_index == 0 && Sides::of(best).contains(id))
+        }
+    };
+    is_missed && !is_heard && !best.is_blank()
 }
 
 fn has_gone_back(peer: &PeerStatus) -> bool {

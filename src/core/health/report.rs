@@ -26,6 +26,8 @@ pub fn report(raft: &raft::Status, now: Moment) -> Status {
         applied_index: raft.applied.0,
         first_index: raft.first_index.0,
         last_index: raft.last_index.0,
+        last_term: Some(raft.last_term.0),
+        applied_term: raft.applied_term.map(|term| term.0),
         snapshot_index: raft.checkpoint_index.0,
         alarms: hangs.into_iter().chain(lacks).collect(),
         peers: raft.followers.iter().map(|it| peer_row(&raft.membership, it, now)).collect(),

@@ -4,7 +4,7 @@
 use super::{Condition, Health, MemberHealth, Sides, Verdict, best_informed, condition};
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{
-    CANNOT_RECONNECT, CANNOT_RESTART, LOW_SPACE, Status, THREAD_STUCK,
+    CANNOT_RECONNECT, CANNOT_RESTART, DIRECTORY_LOST, LOW_SPACE, Status, THREAD_STUCK,
 };
 
 impl Health {
@@ -12,6 +12,10 @@ impl Health {
     /// that were assessed. A voter without a report does not count: it may just have died.
     #[must_use]
     pub fn why_not_stop(&self, id: NodeId, reports: &[&Status]) -> Option<String> {
+        let own = reports.iter().find(|it| it.node == id.0);
+        if own.is_some_and(|it| it.has_alarm(DIRECTORY_LOST)) {
+            return Some("its data is only in memory: run quorate doctor".into());
+        }
         let leader = match (self.verdict, best_informed(reports)) {
             (_, None) => return Some("no node answers".into()),
             (Verdict::Healthy | Verdict::Degraded | Verdict::Stalled, Some(leader)) => leader,
@@ -19,7 +23,6 @@ impl Health {
             (Verdict::Unknown, _) => return Some("the leading node does not answer".into()),
             (Verdict::Split, _) => return Some("the nodes form two clusters".into()),
         };
-        let own = reports.iter().find(|it| it.node == id.0);
         let mut causes =
             [CANNOT_RESTART, CANNOT_RECONNECT].iter().filter_map(|it| own?.causes.get(*it));
         if let Some(cause) = causes.next() {

@@ -20,6 +20,8 @@ const SLOW_TROUBLE: Duration = Duration::from_secs(60);
 pub struct Findings {
     /// Why the node would not come back after a restart.
     pub restart: Option<String>,
+    /// Why other machines could not reach the address at which the node would then listen.
+    pub loopback: Option<String>,
     /// The nodes in the configuration.
     pub listed: Vec<NodeId>,
     /// What is wrong with the checkpoint's database.

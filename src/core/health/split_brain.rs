@@ -3,6 +3,8 @@
 //! Clusters founded with different member lists have different ids. One that was founded or restored
 //! a second time has the same id, but another store number. The disks that the nodes remember show
 //! which came first. They are also the only evidence among nodes of 0.6.0 that have applied nothing.
+//!
+//! A blank node belongs to no store. Neither its report nor a failed handshake with it is evidence.
 
 use std::collections::BTreeSet;
 
@@ -11,16 +13,31 @@ use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{Conflict, OtherStore, Status};
 
 const KEEP_ALL: &str = "The two do not share their writes. Keep every data directory, and check \
-    the addresses. Stop the nodes that do not belong; quorate recover reads their data. To bring \
-    one in, run quorate member remove if it is listed, then quorate member add, and start it with \
-    an empty directory. After a restore, give all nodes the same file and options";
+    the addresses. If a node has lost its directory, leave it running until quorate backup save \
+    --stale has saved its data. Then stop only the nodes that do not belong; quorate recover reads \
+    their data. To bring one in, run quorate member remove if it is listed, then quorate member \
+    add, and start it with an empty directory. After a restore, give all nodes the same file and \
+    options";
 
 /// If there are two clusters, describes the evidence and the remedy.
-pub(super) fn find(reports: &[&Status]) -> Option<String> {
+pub(super) fn find(all: &[&Status]) -> Option<String> {
+    let evidence = without_blank_nodes(all);
+    let reports: &[&Status] = &evidence.iter().collect::<Vec<_>>();
     let sides = groups(reports).or_else(|| other_stores(reports)).or_else(|| refused(reports));
-    let remedy = sides.is_some().then(|| KEEP_ALL.to_owned());
-    let found: Vec<String> = [sides, earlier_life(reports), remedy].into_iter().flatten().collect();
-    (!found.is_empty()).then(|| format!("TWO CLUSTERS: {}", found.join(". ")))
+    let found: Vec<String> = [sides, earlier_life(reports)].into_iter().flatten().collect();
+    (!found.is_empty()).then(|| format!("TWO CLUSTERS: {}. {KEEP_ALL}", found.join(". ")))
+}
+
+/// Leaves out the reports of blank nodes, and what the others report about those nodes.
+fn without_blank_nodes(reports: &[&Status]) -> Vec<Status> {
+    let is_blank = |id: NodeId| reports.iter().any(|it| it.node == id.0 && it.is_blank());
+    let mut kept: Vec<Status> =
+        reports.iter().copied().filter(|it| !it.is_blank()).cloned().collect();
+    for report in &mut kept {
+        report.conflicts.retain(|it| !is_blank(it.id));
+        report.other_stores.retain(|it| !is_blank(it.id));
+    }
+    kept
 }
 
 /// The verdict on the part that a leader serves, for probes. Nodes of another store count only if
@@ -30,7 +47,9 @@ pub(super) fn find(reports: &[&Status]) -> Option<String> {
 pub fn serving_verdict(leader: &Status) -> Verdict {
     let alone = Status { conflicts: Vec::new(), other_stores: Vec::new(), ..leader.clone() };
     let Health { verdict, voters_up, .. } = assess(&[&alone]);
-    let others: BTreeSet<NodeId> = leader.conflicts.iter().map(|it| it.id).collect();
+    // A peer that only has another disk is usually blank.
+    let others = leader.conflicts.iter().filter(|it| it.kind != Conflict::OTHER_DISK);
+    let others: BTreeSet<NodeId> = others.map(|it| it.id).collect();
     if others.len() > voters_up { Verdict::Split } else { verdict }
 }
 
@@ -96,14 +115,16 @@ fn refused(reports: &[&Status]) -> Option<String> {
 }
 
 /// Finds nodes that remember different disks for the leader or for a quorum. A single lost disk
-/// does not cause this, because its node is refused and never leads.
+/// does not cause this, because its node is refused and never leads. A new disk counts only if its
+/// node has reported, because it may be blank.
 fn earlier_life(reports: &[&Status]) -> Option<String> {
     let mut earlier = BTreeSet::new();
     for report in reports {
         if leads(report) {
             earlier.extend(in_conflict(report, Conflict::REFUSES_DISK));
         }
-        let new_disks = in_conflict(report, Conflict::OTHER_DISK);
+        let mut new_disks = in_conflict(report, Conflict::OTHER_DISK);
+        new_disks.retain(|id| reports.iter().any(|it| it.node == id.0));
         let are_quorum = Sides::of(report).spare(|id| new_disks.contains(&id)).is_some();
         if are_quorum && known_leader(report).is_none() {
             earlier.insert(NodeId(report.node));
@@ -118,7 +139,7 @@ fn earlier_life(reports: &[&Status]) -> Option<String> {
     (!earlier.is_empty()).then(|| {
         format!(
             "{}. The others were restored, or restarted with empty disks, so that may be the only \
-             copy of its data: keep its directory, stop the node, and see quorate recover",
+             copy of its data: do not replace it",
             described.join(", ")
         )
     })

@@ -3,7 +3,7 @@
 use quorate_actors::gateway::View;
 use quorate_actors::runtime::clock::millis;
 use quorate_core::health::{
-    Condition, Health, Verdict, alarms, assess, election_timeout, names, quorum,
+    Condition, Health, Verdict, all_alarms, assess, election_timeout, names, quorum,
 };
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::Status;
@@ -21,13 +21,11 @@ const LONG_ELECTION_MS: u64 = 5_000;
 /// Adds the verdict, the alarms and each node's signs to the state that the page gets.
 pub(super) fn add_health(scene: &mut Value, states: &Nodes, view: &View) {
     let reports = reports(states, view);
-    let health = assess(&reports.iter().collect::<Vec<_>>());
-    let sight = VisibleCluster { states, health, own: view.node() };
-    let current = states.values().filter_map(NodeState::current);
-    let alarms: Vec<String> = current.flat_map(|report| alarms(&report.status)).collect();
+    let reports: Vec<&Status> = reports.iter().collect();
+    let sight = VisibleCluster { states, health: assess(&reports), own: view.node() };
     let crown = sight.leader().map(|leader| NodeId(leader.node));
     scene["health"] = sight.headline(view);
-    scene["alarms"] = json!(alarms);
+    scene["alarms"] = json!(all_alarms(&reports));
     scene["stalled"] = json!(sight.stalled_ms().map(node_badges::rounded));
     scene["missing"] = json!(sight.is_in_minority().then(|| sight.missing()));
     for id in states.keys() {
@@ -94,6 +92,11 @@ impl VisibleCluster<'_> {
         missing > 0 && (self.health.verdict == Verdict::NoQuorum || (are_few && !is_led))
     }
 
+    fn has_lost_data(&self) -> bool {
+        let mut conditions = self.health.members.iter().map(|it| it.condition);
+        !self.health.lost_disks.is_empty() || conditions.any(|it| it == Condition::DirectoryLost)
+    }
+
     /// Nodes count as down only if they refuse connections. Silent nodes may have a quorum of
     /// their own.
     fn are_missing_down(&self) -> bool {
@@ -131,13 +134,7 @@ impl VisibleCluster<'_> {
                 json!(["not a member", "warn", format!("n{own} is not a member of the cluster")])
             }
             _ if self.leader().is_some() => self.with_leader(),
-            Verdict::NoQuorum
-                if self
-                    .health
-                    .members
-                    .iter()
-                    .any(|it| it.condition == Condition::DirectoryLost) =>
-            {
+            Verdict::NoQuorum if self.has_lost_data() => {
                 json!(["no quorum", "bad", sentence(self.health.clone())])
             }
             _ if is_asking || self.status(own).is_none() => {
@@ -199,7 +196,9 @@ fn unknown(why: &str) -> Value {
 
 /// The headline must be short, so the members that do not answer are named together, at its end.
 fn sentence(mut health: Health) -> String {
-    let away = health.members.extract_if(.., |it| it.condition == Condition::Unreachable);
+    let away = health.members.extract_if(.., |it| {
+        it.condition == Condition::Unreachable && !health.lost_disks.contains(&it.member.id)
+    });
     let away = names(away.map(|it| it.member.id));
     let mut parts = vec![health.summary()];
     parts.extend(health.faults());

@@ -1,5 +1,6 @@
 //! Tests with reports that real nodes give only briefly, or only in other versions.
 
+mod advised;
 mod judged;
 mod raised;
 
@@ -33,6 +34,7 @@ fn follower(node: u64) -> Status {
         role: "follower".into(),
         leader: Some(Leader { id: NodeId(1), address: String::new() }),
         members: member_rows(&voters(3)),
+        has_store: Some(true),
         ..Status::default()
     }
 }
@@ -111,9 +113,10 @@ fn a_probe_fails_only_where_the_nodes_of_another_store_outnumber_the_healthy_vot
 fn a_quorum_of_new_disks_is_another_life_and_one_new_disk_is_not() {
     let new_disk = |id| Conflict { id: NodeId(id), kind: Conflict::OTHER_DISK.into() };
     let mut report = Status { leader: None, conflicts: vec![new_disk(2)], ..follower(1) };
-    assert_eq!(assess(&[&report]).split, None);
+    let split = |report: &Status| assess(&[report, &follower(2), &follower(3)]).split;
+    assert_eq!(split(&report), None);
     report.conflicts.push(new_disk(3));
-    assert!(assess(&[&report]).split.unwrap().contains("n1 has data from before this cluster"));
+    assert!(split(&report).unwrap().contains("n1 has data from before this cluster"));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Which sign raises which alarm, and what the operator reads about it.
 
-use quorate_protocol::types::{Index, Moment};
+use quorate_protocol::types::{Index, Moment, Term};
 use quorate_protocol::wire::client as wire;
 use quorate_protocol::wire::client::{
     CERTIFICATE_ENDS, CopyStatus, NOT_MEMBERS, QUOTA_REACHED, RoundTrip,
@@ -189,6 +189,8 @@ fn a_report_has_each_figure_of_raft() {
         applied: Index(5),
         commit: Index(6),
         last_index: Index(7),
+        last_term: Term(13),
+        applied_term: Some(Term(12)),
         membership: Membership { outgoing: vec![NodeId(1)], ..voters(3) },
         disconnected: vec![NodeId(3)],
         leader_contact: Some(Moment(1_000)),
@@ -215,6 +217,9 @@ fn a_report_has_each_figure_of_raft() {
         applied_index: 5,
         commit_index: 6,
         last_index: 7,
+        last_term: Some(13),
+        applied_term: Some(12),
+        has_store: None,
         outgoing: vec![NodeId(1)],
         disconnected: vec![NodeId(3)],
         leader_contact_ms: Some(10),
@@ -260,5 +265,5 @@ fn a_node_remembers_the_eight_archives_that_it_heard_last() {
     for id in (1..=8).chain([1, 9]) {
         archives.hear(ArchiveReport { id, ..ArchiveReport::default() }, 0);
     }
-    assert_eq!(archives.ids(), [1, 3, 4, 5, 6, 7, 8, 9]);
+    assert_eq!(archives.outline(), [1, 3, 4, 5, 6, 7, 8, 9].map(|id| (id, false)));
 }

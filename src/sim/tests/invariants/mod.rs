@@ -174,6 +174,8 @@ fn status(id: u64, role: RoleKind, term: u64, indexes: [u64; 4]) -> Status {
         caught_up: applied == commit,
         first_index: Index(1),
         last_index: last,
+        last_term: Term(0),
+        applied_term: None,
         newest_terms: vec![],
         durable_index: durable,
         disk_silent_since: None,

@@ -1,0 +1,110 @@
+//! What an operator is told to do, and in which order.
+
+use super::*;
+
+/// A node that has started again with an empty directory, and has joined.
+fn blank(node: u64) -> Status {
+    Status { node, role: "learner".into(), has_store: Some(false), ..Status::default() }
+}
+
+/// A node without a leader, whose log ends at this term and index.
+fn on_disk(node: u64, term: u64, index: u64) -> Status {
+    Status { leader: None, last_term: Some(term), last_index: index, ..follower(node) }
+}
+
+/// The same without its directory. It has applied all but the last entry.
+fn in_memory(node: u64, term: u64, applied_index: u64) -> Status {
+    Status {
+        alarms: vec![DIRECTORY_LOST.into()],
+        causes: [(DIRECTORY_LOST.into(), "is in memory".into())].into(),
+        applied_term: Some(term),
+        applied_index,
+        ..on_disk(node, term, applied_index + 1)
+    }
+}
+
+fn refusing(ids: &[u64], report: Status) -> Status {
+    let conflict = |id: &u64| Conflict { id: NodeId(*id), kind: Conflict::OTHER_DISK.into() };
+    Status { conflicts: ids.iter().map(conflict).collect(), ..report }
+}
+
+fn advice(reports: &[&Status]) -> Vec<Advice> {
+    assess(reports).advice(reports)
+}
+
+fn bring_back(id: u64, loss: Loss, otherwise: Otherwise) -> Advice {
+    Advice::BringBack { id: NodeId(id), loss, otherwise }
+}
+
+#[test]
+fn blank_nodes_are_no_second_cluster_and_the_copy_in_memory_is_saved_first() {
+    let last = refusing(&[1, 2], in_memory(3, 2, 9));
+    let expected = [
+        Advice::SaveMemory(NodeId(3)),
+        bring_back(1, Loss::Disk, Otherwise::Wait),
+        bring_back(2, Loss::Disk, Otherwise::Wait),
+        bring_back(3, Loss::Directory, Otherwise::Wait),
+        Advice::Rebuild(Source::Memory(NodeId(3))),
+    ];
+    assert_eq!(advice(&[&blank(1), &blank(2), &last]), expected);
+    assert_eq!(advice(&[&last]), expected, "as the node itself sees it");
+    let of_another_list = Status { cluster_id: 5, term: 9, ..blank(2) };
+    assert_eq!(advice(&[&blank(1), &of_another_list, &last]), expected);
+}
+
+#[test]
+fn voters_that_have_lost_their_disks_are_not_up() {
+    let health = assess(&[&blank(1), &blank(2), &on_disk(3, 2, 9)]);
+    assert_eq!((health.verdict, health.voters_up), (Verdict::NoQuorum, 1));
+    assert!(health.faults()[0].starts_with("n1 has lost its disk"));
+}
+
+#[test]
+fn a_split_does_not_hide_a_copy_in_memory() {
+    let old = Status { store: 7, ..in_memory(3, 2, 9) };
+    let reports = [&Status { store: 8, ..leader(&voters(3), &[2]) }, &old];
+    assert_eq!(advice(&reports), [Advice::SaveMemory(NodeId(3)), Advice::KeepBothClusters]);
+}
+
+#[test]
+fn the_cluster_is_rebuilt_from_the_newest_copy_that_can_be_saved() {
+    for (first, second, source) in [
+        (on_disk(1, 2, 9), in_memory(2, 2, 9), Source::Directory(NodeId(1))),
+        (on_disk(1, 2, 8), in_memory(2, 2, 9), Source::Memory(NodeId(2))),
+        (on_disk(1, 2, 50), in_memory(2, 3, 9), Source::Memory(NodeId(2))),
+        (in_memory(1, 2, 10), in_memory(2, 2, 9), Source::Memory(NodeId(1))),
+    ] {
+        assert_eq!(advice(&[&first, &second]).pop(), Some(Advice::Rebuild(source)));
+    }
+}
+
+#[test]
+fn a_wiped_learner_is_replaced_and_a_new_one_is_not() {
+    let mut members = voters(4);
+    members.members[3].role = MemberRole::Learner;
+    let first = leader(&members, &[2, 3]);
+    assert_eq!(advice(&[&first, &blank(4)]), []);
+    let expected = bring_back(4, Loss::Disk, Otherwise::Replace);
+    assert_eq!(advice(&[&refusing(&[4], first), &blank(4)]), [expected]);
+}
+
+#[test]
+fn a_node_without_its_directory_is_named_first_and_is_never_safe_to_stop() {
+    let mut lost = Status { leader: follower(3).leader, ..in_memory(3, 2, 9) };
+    lost.causes.insert("cannot_restart".into(), "would fail".into());
+    let first = Status { alarms: vec![LOW_SPACE.into()], ..leader(&voters(3), &[2]) };
+    let reports = [&first, &follower(2), &lost];
+    let said = all_alarms(&reports);
+    assert_eq!((said[0].as_str(), said.len()), ("n3 is in memory", 3));
+    assert!(assess(&reports).why_not_stop(NodeId(3), &reports).unwrap().contains("only in memory"));
+}
+
+#[test]
+fn unequal_election_timeouts_of_members_are_named() {
+    let with = |node, ms| Status { election_timeout_ms: ms, ..follower(node) };
+    let [first, equal, old, outsider] =
+        [with(1, Some(500)), with(2, Some(500)), with(3, None), with(9, Some(70))];
+    assert_eq!(all_alarms(&[&first, &equal, &old, &outsider]), [""; 0]);
+    let said = all_alarms(&[&first, &equal, &with(3, Some(900))]).concat();
+    assert!(said.contains("500 on n1, n2, but 900 on n3"), "{said}");
+}
