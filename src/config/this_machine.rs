@@ -38,19 +38,49 @@ pub fn mismatch(config: &Config, count: &str) -> String {
 /// Warns if other machines cannot reach a node because its name means loopback here. Debian's
 /// installer maps a machine's own name to 127.0.1.1.
 pub fn warn_of_loopback(config: &Config, node: &Node) {
-    for address in [&node.client, &node.peer] {
-        let host = host_of(address);
-        if config.nodes.len() == 1 || is_local(&host) {
-            continue;
-        }
-        let ips = resolve(address);
-        if !ips.is_empty() && ips.iter().all(IpAddr::is_loopback) {
-            log::warn!(
-                "node: {host} resolves to a loopback address, so other machines cannot reach \
-                 {address}. Give {host} its network address in /etc/hosts, and restart"
-            );
+    for address in [&node.client, &node.peer].into_iter().filter(|_| config.nodes.len() > 1) {
+        if let Some(why) = hidden(address, &resolve) {
+            log::warn!("node: {why}, and restart");
         }
     }
+}
+
+/// Why the members at these peer addresses could not reach the node after a restart, if its name
+/// means loopback here and one of them is on another machine. It may wait for a name server.
+#[must_use]
+pub fn loopback_fault(node: &Node, peers: &[&str]) -> Option<String> {
+    loopback_fault_with(
+        [(&node.peer, &node.peer_advertise), (&node.client, &node.client_advertise)],
+        peers,
+        &resolve,
+    )
+}
+
+/// `own` has each address that the node listens at, with the one that it advertises. If they differ,
+/// a proxy may forward to loopback.
+fn loopback_fault_with(
+    own: [(&String, &String); 2],
+    peers: &[&str],
+    resolve: Resolver<'_>,
+) -> Option<String> {
+    let mut direct = own.into_iter().filter(|(listens, advertised)| listens == advertised);
+    let why = direct.find_map(|(address, _)| hidden(address, resolve))?;
+    let is_remote = |peer: &&str| resolve(peer).iter().any(|ip| !ip.is_loopback());
+    peers.iter().any(is_remote).then_some(why)
+}
+
+type Resolver<'a> = &'a dyn Fn(&str) -> Vec<IpAddr>;
+
+/// Explains that an address means loopback here, although its name does not say so.
+fn hidden(address: &str, resolve: Resolver<'_>) -> Option<String> {
+    let host = host_of(address);
+    let ips = if is_local(&host) { Vec::new() } else { resolve(address) };
+    (!ips.is_empty() && ips.iter().all(IpAddr::is_loopback)).then(|| {
+        format!(
+            "{host} resolves to a loopback address, so other machines cannot reach {address}. Give \
+             {host} its network address in /etc/hosts"
+        )
+    })
 }
 
 /// This machine's name, or an empty string if it cannot be read.
@@ -75,4 +105,28 @@ fn is_own_address(address: &str) -> bool {
 
 fn resolve(address: &str) -> Vec<IpAddr> {
     address.to_socket_addrs().into_iter().flatten().map(|address| address.ip()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_that_means_loopback_is_a_fault_only_beside_another_machine() {
+        let resolve = |address: &str| {
+            vec![IpAddr::from(if address.starts_with("here") {
+                [127, 0, 1, 1]
+            } else {
+                [10, 0, 0, 2]
+            })]
+        };
+        let is_fault = |listens: &str, advertised: &str, peer| {
+            let own = (&listens.to_owned(), &advertised.to_owned());
+            loopback_fault_with([own, own], &[peer], &resolve).is_some()
+        };
+        assert!(is_fault("here:1", "here:1", "there:1"));
+        assert!(!is_fault("here:1", "here:1", "here:2"));
+        assert!(!is_fault("here:1", "proxy:1", "there:1"));
+        assert!(!is_fault("there:2", "there:2", "there:1"));
+    }
 }

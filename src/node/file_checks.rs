@@ -1,11 +1,11 @@
 //! Checks a running node's files with the same code as at startup.
 
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 
 use quorate_actors::background::housekeeping::{NodeFiles, Notes, Reloaded};
 use quorate_actors::monitoring::events::timeline::{Earlier, Unsaved};
 use quorate_actors::shared::settings::Settings;
-use quorate_config::{Config, Node};
+use quorate_config::{Config, Node, this_machine};
 use quorate_core::file_consistency::StartupCheck;
 use quorate_protocol::store::TokenRequest;
 use quorate_protocol::types::Membership;
@@ -106,6 +106,16 @@ impl NodeFiles for Files {
             listed: next.nodes.iter().map(|node| node.id).collect(),
             has_changed: has_new_secrets || taken == Ok(true),
         }
+    }
+
+    fn has_host_name(&self) -> bool {
+        [&self.node.peer, &self.node.client].iter().any(|it| it.parse::<SocketAddr>().is_err())
+    }
+
+    fn loopback_fault(&self, members: &Membership) -> Option<String> {
+        let others = members.members.iter().filter(|member| member.id != self.node.id);
+        let peers: Vec<&str> = others.map(|member| member.peer.as_str()).collect();
+        this_machine::loopback_fault(&self.node, &peers)
     }
 
     fn take_request(&self) -> Option<(TokenRequest, u32)> {

@@ -18,6 +18,7 @@ mod alarm_log;
 mod damaged_values;
 mod data_directory;
 mod node_files;
+mod own_names;
 mod reload;
 mod token_recovery;
 mod token_shares;
@@ -35,6 +36,7 @@ pub(crate) fn start(files: Arc<dyn NodeFiles>, gateway: &Arc<Gateway>) -> Finish
         Arc::clone(&view.node_status),
         Arc::clone(&view.state),
     );
+    tasks::spawn(own_names::watch(Arc::clone(&files), Arc::clone(&view.node_status)));
     let mut reloader = reload::Reloader::new(Arc::clone(&files));
     repeat("reload", gateway, move |gateway| reloader.reload(&gateway.settings, &gateway.view));
     repeat("recovery", gateway, move |gateway| token_recovery::answer_request(&*files, gateway));

@@ -24,6 +24,12 @@ pub trait NodeFiles: Send + Sync {
     /// Reads the configuration again, and puts usable certificates and secrets into `settings`.
     fn reload(&self, settings: &Settings, members: &Membership) -> Reloaded;
 
+    /// Whether the node listens at a host name, and not only at IP addresses.
+    fn has_host_name(&self) -> bool;
+
+    /// Looks up the node's own names. Returns why the members could not reach it after a restart.
+    fn loopback_fault(&self, members: &Membership) -> Option<String>;
+
     /// Takes a request for an admin token, with the id of the user that made it.
     fn take_request(&self) -> Option<(TokenRequest, u32)>;
 
