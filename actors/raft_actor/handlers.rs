@@ -79,6 +79,7 @@ impl Handler<Received> for RaftActor {
     fn handle(&mut self, Received { from, messages }: Received, ctx: &mut Self::Context) {
         self.recorder.received(from, &messages);
         for message in messages {
+            self.metrics.elections.hear(&message);
             self.absorb(raft::Input::Received { from, message }.into(), ctx);
         }
     }

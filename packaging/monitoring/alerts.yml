@@ -85,7 +85,7 @@ groups:
           runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratelinkdown'
 
       - alert: QuorateLeaderChanges
-        expr: max by (job) (quorate_recent_leader_changes) >= 4
+        expr: max by (job) (quorate_recent_failovers or quorate_recent_leader_changes) >= 4
         for: 5m
         labels: {severity: warning}
         annotations:

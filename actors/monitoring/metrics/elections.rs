@@ -7,7 +7,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
 use quorate_protocol::types::Term;
-use quorate_raft::{NoVote, Note};
+use quorate_raft::{Message, NoVote, Note};
 
 use super::{Labels, registered};
 
@@ -21,8 +21,15 @@ pub(crate) struct Elections {
     /// By kind and reason. All exist from the start, because adding one would wait for a scrape.
     refused: BTreeMap<(&'static str, &'static str), Counter>,
     pub(super) leader_changes: Counter,
+    /// The changes of leader in which this node was asked for its vote, or stood itself, although no
+    /// leader had handed over. A node without a vote cannot tell, and counts none.
+    pub(super) failovers: Counter,
     /// The latest term in which a leader was known; 0 for none.
     led_term: AtomicU64,
+    /// The latest term whose election a leader has asked for.
+    planned_term: AtomicU64,
+    /// The latest term of any other election.
+    unplanned_term: AtomicU64,
 }
 
 impl Elections {
@@ -35,7 +42,23 @@ impl Elections {
             step_downs: counter("raft_step_downs", "Times this node stopped leading"),
             leader_changes: counter("raft_leader_changes", "Leaders seen after the first one"),
             refused: refusals(registry),
+            failovers: Counter::default(),
             led_term: AtomicU64::new(0),
+            planned_term: AtomicU64::new(0),
+            unplanned_term: AtomicU64::new(0),
+        }
+    }
+
+    /// Notes whether a message belongs to an election that a leader has asked for.
+    pub(crate) fn hear(&self, message: &Message) {
+        match message {
+            Message::TimeoutNow { term } => {
+                self.planned_term.store(term.0.saturating_add(1), Ordering::Relaxed);
+            }
+            Message::RequestVote { term, transfer: false, .. } => {
+                self.unplanned_term.store(term.0, Ordering::Relaxed);
+            }
+            _ => {}
         }
     }
 
@@ -48,7 +71,12 @@ impl Elections {
             Note::Follows { term, leader: Some(_) } => self.saw_leader(*term),
             Note::SteppedDown { .. } => drop(self.step_downs.inc()),
             Note::AsksPreVotes { .. } => drop(self.pre_votes.inc()),
-            Note::Campaigns { .. } => drop(self.started.inc()),
+            Note::Campaigns { term } => {
+                self.started.inc();
+                if self.planned_term.load(Ordering::Relaxed) != term.0 {
+                    self.unplanned_term.store(term.0, Ordering::Relaxed);
+                }
+            }
             Note::NoVote { would, why, .. } => {
                 let kind = if *would { "pre_vote" } else { "vote" };
                 self.refused.get(&(kind, reason(why))).map(Counter::inc);
@@ -78,6 +106,8 @@ impl Elections {
         let previous = self.led_term.swap(term.0, Ordering::Relaxed);
         if previous != 0 && previous != term.0 {
             self.leader_changes.inc();
+            self.failovers
+                .inc_by(u64::from(self.unplanned_term.load(Ordering::Relaxed) > previous));
         }
     }
 }
@@ -102,5 +132,31 @@ fn reason(why: &NoVote) -> &'static str {
         NoVote::Lacks { .. } => log_behind,
         NoVote::Given => already_voted,
         NoVote::Promised => leader_lease,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_protocol::types::{Index, NodeId, Position};
+
+    use super::*;
+
+    #[test]
+    fn a_handover_is_a_change_of_leader_but_no_failover() {
+        let elections = Elections::new(&mut Registry::default());
+        let vote = |term, transfer| {
+            let term = Term(term);
+            elections.hear(&Message::RequestVote { term, last: Position::default(), transfer });
+            elections.count(&Note::Follows { term, leader: Some(NodeId(2)) });
+            elections.failovers.get()
+        };
+        let win = |term| {
+            elections.count(&Note::Campaigns { term: Term(term) });
+            elections.count(&Note::Leads { term: Term(term), from: Index(1) });
+            elections.failovers.get()
+        };
+        assert_eq!([vote(2, false), vote(3, true), vote(4, false)], [0, 0, 1]);
+        elections.hear(&Message::TimeoutNow { term: Term(4) });
+        assert_eq!([win(5), win(6), elections.leader_changes.get()], [1, 2, 4]);
     }
 }

@@ -199,6 +199,7 @@ impl Metrics {
             operations: self.requests.totals(),
             syncs: Totals { all: self.log_syncs.get(), slow, ..Totals::default() },
             leader_changes: self.elections.leader_changes.get(),
+            failovers: self.elections.failovers.get(),
             free_bytes: space.free_bytes(space.log_bytes.load(Ordering::Relaxed)),
         }
     }

@@ -32,7 +32,22 @@ pub(super) struct Sample {
     pub(super) operations: Vec<Totals>,
     pub(super) syncs: Totals,
     pub(super) leader_changes: u64,
+    pub(super) failovers: u64,
     pub(super) free_bytes: u64,
+}
+
+impl Sample {
+    /// How many of the events that the ratios count have happened. `doctor` compares two readings, to
+    /// see whether trouble goes on.
+    pub(super) fn bad_events(&self) -> [(&'static str, u64); 4] {
+        let sum = |bad: fn(&Totals) -> u64| self.operations.iter().map(bad).sum();
+        [
+            ("failed_requests", sum(|it| it.failed)),
+            ("unknown_outcomes", sum(|it| it.unknown)),
+            ("slow_requests", sum(|it| it.slow)),
+            ("slow_syncs", self.syncs.slow),
+        ]
+    }
 }
 
 /// The samples of the long window, oldest first.
@@ -67,6 +82,10 @@ impl Recent {
         now.leader_changes.saturating_sub(self.oldest(now, LONG).leader_changes)
     }
 
+    pub(super) fn failovers(&self, now: &Sample) -> u64 {
+        now.failovers.saturating_sub(self.oldest(now, LONG).failovers)
+    }
+
     /// The seconds until only `least` bytes are free, if free space has been shrinking.
     pub(super) fn disk_lasts(&self, now: &Sample, least: u64) -> Option<u64> {
         let old = self.oldest(now, LONG);
@@ -98,6 +117,7 @@ mod tests {
             operations: vec![Totals { all: minute * 100, failed: bad, ..Totals::default() }],
             syncs: Totals::default(),
             leader_changes: bad,
+            failovers: 0,
             free_bytes: 10_000 - minute * 60,
         }
     }
