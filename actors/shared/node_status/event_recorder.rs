@@ -16,6 +16,7 @@ use super::NodeStatus;
 use crate::monitoring::events::describe::sentence;
 use crate::monitoring::events::{Event, EventKind, timeline};
 use crate::runtime::log_target;
+use crate::runtime::logging::Repeated;
 
 /// A longer gap between two ticks means that the process did not run.
 const STANDSTILL: Duration = Duration::from_millis(500);
@@ -35,6 +36,8 @@ pub(crate) struct EventRecorder {
     disk_hangs: bool,
     /// The quota that was logged last, and whether it was logged as reached.
     quota: (u64, bool),
+    /// The recent notes about faulty peers, which Raft repeats for each of their messages.
+    complaints: Repeated,
 }
 
 #[derive(Clone, Copy)]
@@ -60,6 +63,7 @@ impl EventRecorder {
             followers: BTreeMap::new(),
             last_tick: None,
             disk_hangs: false,
+            complaints: Repeated::default(),
         }
     }
 
@@ -174,6 +178,9 @@ impl EventRecorder {
 
     /// Records a note of the core, together with what this node knew at the time.
     pub(crate) fn note(&mut self, note: &Note) {
+        if matches!(note, Note::Dropped { .. }) && !self.complaints.is_due(&note.to_string()) {
+            return;
+        }
         log_note(note);
         let now = self.node_status.clock.now();
         let mut event = Event::of(note);

@@ -4,16 +4,18 @@
 //! each writes through a logger of its own.
 
 use std::io::{self, Write};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
+use std::time::Instant;
 
 use env_logger::fmt::Formatter;
 use env_logger::{Logger, Target};
-use log::{LevelFilter, Log, Metadata, Record};
+use log::{Level, LevelFilter, Log, Metadata, Record};
 use quorate_net::secrets::redact;
 use quorate_sync::Published;
 use serde_json::json;
 
+use super::repeated_warnings::{RepeatedWarnings, Turn, WINDOW};
 use crate::cli::shared::file_modes;
 use crate::cli::shared::stderr::{self, Lines};
 use crate::config::Config;
@@ -22,6 +24,8 @@ use crate::config::Config;
 const HALT_TARGET: &str = "quorate_actors::runtime::fatal";
 
 static LAST_LINE: LastLine = LastLine(AtomicBool::new(false));
+static WARNINGS: LazyLock<RepeatedWarnings> =
+    LazyLock::new(|| RepeatedWarnings::new(Instant::now()));
 
 /// Keeps the reason for a halt as the log's last line, where operators look for it. Until the
 /// process exits, other threads would report its effects, such as actix-server's "No workers".
@@ -50,6 +54,16 @@ struct Settings {
     /// Decides what is logged. It never writes.
     filter: Logger,
     is_json: bool,
+}
+
+impl Settings {
+    fn write(&self, record: &Record<'_>) {
+        let own = if self.is_json { &JSON } else { &TEXT };
+        // A thread may still log after its locals are destroyed.
+        if own.try_with(|writer| writer.log(record)).is_err() {
+            writer(self.is_json).log(record);
+        }
+    }
 }
 
 impl NodeLog {
@@ -81,12 +95,23 @@ impl Log for NodeLog {
 
     fn log(&self, record: &Record<'_>) {
         let settings = self.0.get();
-        if settings.filter.matches(record) && LAST_LINE.admits(record.target()) {
-            let own = if settings.is_json { &JSON } else { &TEXT };
-            // A thread may still log after its locals are destroyed.
-            if own.try_with(|writer| writer.log(record)).is_err() {
-                writer(settings.is_json).log(record);
+        if !settings.filter.matches(record) || !LAST_LINE.admits(record.target()) {
+            return;
+        }
+        let turn = match record.level() {
+            Level::Warn => WARNINGS.count(Instant::now(), &record.args().to_string()),
+            Level::Error | Level::Info | Level::Debug | Level::Trace => Turn::Log,
+        };
+        match turn {
+            Turn::Log => settings.write(record),
+            Turn::LogLast => {
+                let (warning, seconds) = (record.args(), WINDOW.as_secs());
+                let text = format_args!("{warning} (repeats are left out for up to {seconds} s)");
+                settings.write(
+                    &Record::builder().metadata(record.metadata().clone()).args(text).build(),
+                );
             }
+            Turn::Skip => {}
         }
     }
 
