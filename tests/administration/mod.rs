@@ -14,8 +14,10 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::quorate;
 
+mod advice;
 mod certificates;
 mod clock_skew;
+mod owners;
 mod panic;
 mod recovery;
 mod self_checks;

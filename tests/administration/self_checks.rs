@@ -35,7 +35,7 @@ async fn await_other_leader(cluster: &Cluster, old: u64) {
         .await;
 }
 
-fn empty_directory(cluster: &Cluster, id: u64) {
+pub(super) fn empty_directory(cluster: &Cluster, id: u64) {
     let emptied =
         Command::new("find").arg(cluster.data_dir(id)).args(["-mindepth", "1", "-delete"]).status();
     assert!(emptied.unwrap().success());

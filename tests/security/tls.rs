@@ -241,6 +241,23 @@ fn install(cluster: &Cluster, node: u64, params: &CertificateParams) {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn doctor_finds_a_certificate_that_lacks_the_name_of_an_endpoint() {
+    let mut cluster = prepared_as(Setup::new(quorate(), 1), "\"require\"");
+    install(&cluster, 1, &CertificateParams::new(["127.0.0.1".to_owned()]).unwrap());
+    cluster.start_all();
+    cluster.leader().await;
+    let by_name = cluster.endpoint(1).replace("127.0.0.1", "localhost");
+    let endpoints = format!("{by_name},{}", cluster.endpoint(1));
+    let doctor = || cluster.quorate(&["--endpoints", &endpoints, "doctor"]);
+    let wanted = format!("clients cannot connect to {by_name}: ");
+    wait_until("the problem", || doctor().err.contains(&wanted));
+    assert!(doctor().err.contains("certs node N --renew --host"));
+    done(&cluster.config, &split("certs node 1 --renew --host localhost"));
+    wait_until("the cure", || doctor().code == Some(0));
+}
+
+#[tokio::test]
 async fn a_certificate_that_has_expired_or_is_of_another_name_is_refused() {
     let mut cluster = prepared("\"require\"");
     replace(&cluster, 1, "127.0.0.1", 2020);

@@ -43,7 +43,8 @@ impl Level {
 /// Uses the member's own report first, then the leader's, because the leader enforces the level.
 pub(super) fn level_of(id: NodeId, survey: &Survey) -> Option<u64> {
     let listed = |report: &Status| report.levels.iter().find(|it| it.id == id).map(|it| it.level);
-    if let Some(own) = survey.report_of(id) {
+    // A node that does not know the members lists no level, not even its own.
+    if let Some(own) = survey.report_of(id).filter(|own| !own.members.is_empty()) {
         // Only versions 0.1 and 0.2 do not report levels.
         let by_version = if own.version.starts_with("0.1.") { V0_1 } else { V0_2 };
         return listed(own).or(Some(by_version));

@@ -13,6 +13,11 @@ use crate::cli::shared::connect::http_get;
 const REFUSALS: [&str; 4] =
     ["its certificate", "asks for a certificate", "encrypted connections only", "speaks no TLS"];
 
+/// Whether a node has answered, but TLS has failed.
+pub(super) fn is_tls_failure(error: &str) -> bool {
+    REFUSALS.iter().any(|sign| error.contains(sign))
+}
+
 /// A request that is sent only if the status is late or fails.
 pub(super) struct LivenessProbe {
     /// Send on this to make the request at once. Drop it to cancel the request.
@@ -34,7 +39,7 @@ impl LivenessProbe {
 
     /// Why the node gave `error` instead of its status; `None` if it does not seem to run.
     pub(super) async fn explain(self, error: &str) -> Option<String> {
-        if REFUSALS.iter().any(|sign| error.contains(sign)) {
+        if is_tls_failure(error) {
             return Some(error.to_owned());
         }
         let _ = self.hurry.send(());

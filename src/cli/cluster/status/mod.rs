@@ -34,6 +34,10 @@ mod stuck_threads;
 pub use query_nodes::{Survey, ask_endpoints};
 pub use safe_to_stop::safe_to_stop;
 
+/// The failure of a command whose output has described a split.
+pub const SPLIT_ABOVE: &str =
+    "the nodes are not one cluster: follow the advice above, in its order";
+
 /// One node's answer to a status request.
 pub struct Answer {
     /// The address that was queried.
@@ -148,6 +152,7 @@ async fn ask(address: String, timeout: Duration, closed: ClosedPort) -> Answer {
         // Older versions do not report the members with the status.
         if let Ok(Success::Status(status)) = &mut answer
             && status.members.is_empty()
+            && status.has_store.is_none()
         {
             status.members = client.members().await?;
         }
@@ -200,7 +205,8 @@ pub async fn status(common: &Common) -> Result<(), Failed> {
     }
     match survey.health.verdict {
         Verdict::Healthy | Verdict::Degraded | Verdict::Unknown => Ok(()),
-        Verdict::Split => survey.one_cluster(),
+        Verdict::Split if common.json() => survey.one_cluster(),
+        Verdict::Split => Err(Failed::new(exit::NO, "two_clusters", SPLIT_ABOVE)),
         Verdict::Stalled => {
             let text =
                 "fewer than a quorum of the voters are healthy, so writes wait: run quorate doctor";
@@ -268,6 +274,9 @@ pub fn as_json(survey: &Survey) -> Value {
 }
 
 fn print_table(survey: &Survey) -> Result<(), Failed> {
+    if survey.health.split.is_some() {
+        survey.memory_alarms().into_iter().try_for_each(print_line)?;
+    }
     print_line(headline(survey))?;
     let leader = survey.leader();
     let mut table = Table::new();
@@ -424,7 +433,7 @@ fn headline(survey: &Survey) -> String {
 fn hashes(answers: &[Answer]) -> String {
     let mut by_index: BTreeMap<u64, BTreeMap<&str, u64>> = BTreeMap::new();
     let statuses = || answers.iter().filter_map(|answer| answer.status.as_deref().ok());
-    for status in statuses() {
+    for status in statuses().filter(|status| !status.is_blank()) {
         let hash = &status.state_hash;
         *by_index.entry(hash.index).or_default().entry(&hash.hash).or_default() += 1;
     }
@@ -451,12 +460,13 @@ fn hashes(answers: &[Answer]) -> String {
 
 fn warnings(survey: &Survey) -> Vec<String> {
     let Health { verdict, voters, voters_up, may_lose, .. } = survey.health;
-    let mut warnings = Vec::new();
+    let mut warnings = survey.memory_alarms();
     if verdict == Verdict::Degraded && may_lose == Some(0) {
         warnings.push(format!("{voters_up} of {voters} voters up: the next failure stops writes"));
     }
     warnings.extend(survey.health.faults());
-    warnings.extend(survey.alarms());
+    warnings.extend(survey.lesser_alarms());
+    warnings.extend(survey.tls_failures());
     let full = survey.answers.iter().filter(|answer| answer.is_full);
     warnings
         .extend(full.map(|it| format!("{} refuses new clients (limits.connections)", it.address)));

@@ -4,12 +4,14 @@
 use std::time::{Duration, Instant};
 
 use quorate_core::health::{
-    Condition, Health, Verdict, alarms, assess, assess_with_stuck, election_timeout,
+    Advice, Condition, Health, Verdict, assess, assess_with_stuck, election_timeout, lesser_alarms,
+    memory_alarm,
 };
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::Status;
 use quorate_raft::longest_lag;
 
+use super::liveness::is_tls_failure;
 use super::{Answer, ClosedPort, ask_each, filter_by_name, filter_by_store, leader, stuck_threads};
 use crate::cli::args::Common;
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
@@ -91,10 +93,51 @@ impl Survey {
         self.answers.iter().find(|it| it.address == address)?.runs.as_ref()
     }
 
-    /// Explains the alarms of all nodes.
-    pub fn alarms(&self) -> impl Iterator<Item = String> {
+    /// What to do about members that are gone, the most urgent step first.
+    #[must_use]
+    pub fn advice(&self) -> Vec<Advice> {
+        self.health.advice(&self.reports().collect::<Vec<_>>())
+    }
+
+    /// Explains which nodes must not be stopped, and how to save their data. Print this before any
+    /// other problem.
+    #[must_use]
+    pub fn memory_alarms(&self) -> Vec<String> {
+        let explain = |Answer { address, status, .. }: &Answer| {
+            let alarm = memory_alarm(status.as_ref().ok()?)?;
+            Some(match self.health.split {
+                None => alarm,
+                Some(_) => format!(
+                    "{alarm}. There are two clusters, so name the node: quorate --endpoints \
+                     {address} backup save --stale FILE"
+                ),
+            })
+        };
+        let mut advice = self.advice();
+        // Nodes of two clusters may have the same id.
+        advice.dedup();
+        let answers = advice.into_iter().flat_map(|advice| {
+            let is_meant = move |it: &Status| advice == Advice::SaveMemory(NodeId(it.node));
+            self.answers.iter().filter(move |it| it.status.as_deref().is_ok_and(is_meant))
+        });
+        answers.filter_map(explain).collect()
+    }
+
+    /// Explains the other alarms of all nodes.
+    pub fn lesser_alarms(&self) -> impl Iterator<Item = String> {
         let stuck = self.stuck.iter().map(|(id, cause)| format!("n{id} {cause}"));
-        self.reports().flat_map(alarms).chain(stuck)
+        lesser_alarms(&self.reports().collect::<Vec<_>>()).into_iter().chain(stuck)
+    }
+
+    /// The endpoints that are not members' addresses, and with which TLS fails, each with the reason.
+    /// Usually the certificates lack the name of a load balancer.
+    pub fn tls_failures(&self) -> impl Iterator<Item = String> {
+        let members = &self.health.members;
+        self.answers.iter().filter_map(move |Answer { address, runs, .. }| {
+            let why = runs.as_ref().filter(|why| is_tls_failure(why))?;
+            (!members.is_empty() && members.iter().all(|it| it.member.client != *address))
+                .then(|| format!("clients cannot connect to {address}: {why}"))
+        })
     }
 
     /// Examines the members that take part in Raft, but leave their clients without an answer.
@@ -162,7 +205,8 @@ impl Survey {
         if members.is_empty() || self.health.split.is_some() {
             return vec![];
         }
-        let describe = |Answer { address, status, .. }: &Answer| match status {
+        let describe = |Answer { address, status, runs, .. }: &Answer| match status {
+            Err(_) if runs.as_deref().is_some_and(is_tls_failure) => None,
             Ok(report) if members.iter().all(|it| it.member.id.0 != report.node) => {
                 Some(format!("n{} at {address} is not a member, and does not count", report.node))
             }

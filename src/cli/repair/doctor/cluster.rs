@@ -1,30 +1,24 @@
 //! `doctor` for a cluster: its health, with what to do about each fault.
 
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use quorate_actors::shared::node_status::STATE_HANGS;
-use quorate_core::health::{Condition, MemberHealth, Verdict, quorum};
+use quorate_core::health::{Advice, Condition, MemberHealth, Verdict};
 use quorate_protocol::client::OTHER_STORE;
 use quorate_protocol::wire::client::{MemberInfo, Status};
 
+use super::advice::{NO_DATA, NO_LEADER, bring_back, rebuild, too_few};
 use super::findings::Findings;
 use super::metrics::Scrapes;
-use super::{moved_members, other_clusters};
+use super::{archives, moved_members, other_clusters};
 use crate::cli::args::Common;
-use crate::cli::cluster::status::{Answer, Survey, admitted, as_json, role};
+use crate::cli::cluster::status::{Answer, SPLIT_ABOVE, Survey, admitted, as_json, role};
 use crate::cli::shared::config_file::found_config;
 use crate::cli::shared::connect::{client, endpoints};
 use crate::cli::shared::output::{Failed, exit};
-
-const NO_LEADER: &str =
-    "no node leads: a quorum of the voters must run and reach each other's peer addresses";
+use crate::cli::shared::start_hint::start_command;
 
 const NO_LEADER_SEEN: &str = "no node reports a leader: a quorum of the voters must run and reach each other's peer addresses";
-
-const RECOVER: &str = "If a majority of the disks is lost for good, and not just out of reach from \
-    here: stop the node with the longest log, keep its directory, and run quorate recover --from \
-    DIRECTORY --out FILE, then quorate restore FILE";
 
 const WARNED: &str = "see the warnings above: docs/monitoring.md explains them";
 
@@ -48,28 +42,38 @@ pub async fn cluster(common: &Common) -> Result<(), Failed> {
         survey.health.may_lose = None;
     }
     let mut findings = Findings::new(common);
+    let mut of_split =
+        survey.health.split.clone().map(|split| [survey.memory_alarms(), vec![split]].concat());
+    if let Some(lines) = of_split.as_mut().filter(|_| !common.json()) {
+        // Readers and scripts look for a split at the start of the output.
+        lines.drain(..).try_for_each(|line| findings.note(line))?;
+        lines.push(SPLIT_ABOVE.to_owned());
+    }
     notes(&survey).iter().try_for_each(|line| findings.note(line))?;
-    let scrapes = Scrapes::take(&survey).await;
+    let mut scrapes = Scrapes::take(&survey).await;
     scrapes.unchecked().try_for_each(|line| findings.note(line))?;
-    let mut warnings = scrapes.warnings();
-    findings.problems = match &survey.health.split {
-        // After a split, report only that: any other advice could destroy the only copy of the
-        // data.
-        Some(split) => vec![split.clone()],
+    let mut warnings = Vec::new();
+    findings.problems = match of_split {
+        Some(lines) => lines,
         None => problems(common, &survey, &scrapes).await?,
     };
     if findings.problems.is_empty() {
         if survey.answers.iter().any(|answer| answer.is_full) {
             warnings.push("no request was tried, because a node refuses new clients".to_owned());
         } else {
-            findings.problems.extend(try_request(common, &survey).await.err());
+            let failure = try_request(common, &survey).await.err();
             // The request may have succeeded only after a failover.
             survey = survey_when_ready(common).await?;
-            findings.problems.extend(problems(common, &survey, &scrapes).await?);
+            findings.problems = problems(common, &survey, &scrapes).await?;
+            findings.problems.extend(failure);
             warnings.extend(not_ready(&survey));
-            warnings.extend(empty_archives(&survey));
+            warnings.extend(archives::warnings(survey.reports()));
         }
     }
+    if findings.problems.is_empty() {
+        scrapes.drop_past_trouble(&survey).await.iter().try_for_each(|line| findings.note(line))?;
+    }
+    let warnings = [scrapes.warnings(), warnings].concat();
     warnings.iter().try_for_each(|line| findings.note(format_args!("warning: {line}")))?;
     let code = match survey.health.verdict {
         Verdict::Healthy | Verdict::Degraded | Verdict::Unknown | Verdict::Split => exit::NO,
@@ -114,18 +118,8 @@ fn not_ready(survey: &Survey) -> impl Iterator<Item = String> {
         .filter_map(|it| Some(format!("n{} is not ready: {}", it.node, it.not_ready.as_ref()?)))
 }
 
-/// The archives that cannot restore this store yet. The alarm gives their archivers some time.
-fn empty_archives(survey: &Survey) -> BTreeSet<String> {
-    let all = || survey.reports().flat_map(|report| &report.archives);
-    let empty = all().filter(|it| all().all(|other| other.name != it.name || other.revision == 0));
-    let warning = |name| {
-        format!("the archive {name} has no base of this store yet: does quorate backup follow run?")
-    };
-    empty.map(|it| warning(&it.name)).collect()
-}
-
 fn notes(survey: &Survey) -> Vec<String> {
-    let mut notes = Vec::from_iter(survey.health.split.clone());
+    let mut notes = Vec::new();
     notes.extend(survey.answers.iter().map(|Answer { address, status, .. }| match status {
         Ok(report) => {
             let Status { node, term, applied_index, .. } = **report;
@@ -144,6 +138,7 @@ fn notes(survey: &Survey) -> Vec<String> {
     notes
 }
 
+/// All problems. What prevents a loss of data comes first, and what may cost data comes last.
 async fn problems(
     common: &Common,
     survey: &Survey,
@@ -151,35 +146,47 @@ async fn problems(
 ) -> Result<Vec<String>, Failed> {
     let health = &survey.health;
     let named = endpoints(common)?;
-    let mut problems: Vec<String> =
-        health.members.iter().filter_map(|member| of_member(survey, member, &named)).collect();
+    let advice = survey.advice();
+    let mut problems = survey.memory_alarms();
+    let members = health.members.iter();
+    problems.extend(members.filter_map(|it| of_member(common, survey, it, &advice, &named)));
     if health.members.is_empty() {
         let silent = survey.answers.iter().filter(|answer| answer.status.is_err());
         problems.extend(silent.map(|Answer { address, runs, .. }| match runs {
             Some(why) => format!("{address} {}: {why}", Condition::NoReport.words()),
-            None => format!("{address} does not answer: start it (quorate node --id N)"),
+            None => format!(
+                "{address} does not answer: start it ({})",
+                start_command(common, "N", address)
+            ),
         }));
     }
+    problems.extend(survey.tls_failures());
     problems.extend(health.broken_links.iter().map(|[a, b]| {
         format!(
             "n{a} and n{b} do not reach each other: check the network between their peer addresses"
         )
     }));
-    problems.extend(survey.alarms());
+    problems.extend(survey.lesser_alarms());
     // A state machine that loops or waits for its disk is not a stuck thread, and raises no alarm.
     let hanging = survey.reports().filter(|it| it.not_ready.as_deref() == Some(STATE_HANGS));
     problems.extend(hanging.map(|it| {
         format!("n{} does not apply entries: check its disk and processor, or restart it", it.node)
     }));
     problems.extend(different_states(survey, scrapes));
-    problems.extend(of_quorum(survey));
     problems.extend(moves(common, survey).await);
+    problems.extend(of_quorum(survey, &advice));
     Ok(problems)
 }
 
 /// Describes a member's problem, if any. `named` lists the endpoints that the user expects to
 /// reach.
-fn of_member(survey: &Survey, it: &MemberHealth, named: &[String]) -> Option<String> {
+fn of_member(
+    common: &Common,
+    survey: &Survey,
+    it: &MemberHealth,
+    advice: &[Advice],
+    named: &[String],
+) -> Option<String> {
     let MemberInfo { id, client, peer, .. } = &it.member;
     let own = survey.report_of(*id);
     let mut answers = survey.answers.iter().filter(|answer| answer.address == *client);
@@ -189,9 +196,13 @@ fn of_member(survey: &Survey, it: &MemberHealth, named: &[String]) -> Option<Str
              keep the data directories of both clusters"
         ));
     }
-    let start = format!(
-        "n{id} at {client} does not answer: start it (quorate node --id {id}), or read in its log why it exits"
-    );
+    for step in advice {
+        if let Advice::BringBack { id: missing, loss, otherwise } = *step
+            && missing == *id
+        {
+            return bring_back(common, survey, &it.member, loss, otherwise);
+        }
+    }
     match it.condition {
         Condition::Well => {
             (own.is_none() && named.contains(client)).then(|| match survey.runs_at(client) {
@@ -204,33 +215,9 @@ fn of_member(survey: &Survey, it: &MemberHealth, named: &[String]) -> Option<Str
         Condition::NoReport => {
             Some(format!("n{id} {}: {}", it.condition.words(), survey.runs_at(client)?))
         }
-        Condition::Unreachable => match survey.health.verdict {
-            Verdict::Unknown | Verdict::Split => None,
-            // A replacement needs a quorum.
-            Verdict::NoQuorum | Verdict::Stalled => Some(start),
-            _ if survey.reports().all(|report| report.never_met.contains(id)) => Some(format!(
-                "{start}. The nodes that answer have never been in contact with it. If they were \
-                 restarted with empty disks, n{id} has the only copy of the data: keep its \
-                 directory"
-            )),
-            Verdict::Healthy | Verdict::Degraded | Verdict::NoLeader => {
-                Some(format!("{start}; if its disk is lost: quorate member replace {id}"))
-            }
-        },
-        // A voter always has a log, so an empty one has lost its disk.
-        Condition::CutOff if it.votes && own?.last_index == 0 => Some(format!(
-            "n{id} is a voter, but its data directory is empty: check its data_dir; if its disk is \
-             lost: quorate member replace {id}"
-        )),
         Condition::CutOff => Some(format!(
             "the leader cannot reach n{id} at {peer}: check that address and its network{}",
             compare_logs(own?, survey.leader()?)
-        )),
-        Condition::Behind if survey.health.went_back.contains(id) => Some(format!(
-            "n{id} has lost entries that it had acknowledged{}: its log went back, as on an older \
-             copy of its data directory. It may have forgotten votes too, so it counts in no quorum. \
-             Stop it, and run quorate member replace {id}",
-            own.map(|it| format!(", and has only {} left", it.last_index)).unwrap_or_default()
         )),
         // Its alarm names the cause.
         Condition::Behind if survey.health.stuck.contains(id) => None,
@@ -247,8 +234,11 @@ fn of_member(survey: &Survey, it: &MemberHealth, named: &[String]) -> Option<Str
         Condition::NeedsSnapshot if it.votes => Some(format!(
             "n{id} does not count until it has its snapshot: quorate status shows the progress; {MTU}"
         )),
-        // It is normal for a new learner to need a snapshot. The other two are reported as alarms.
-        Condition::NeedsSnapshot | Condition::DiskHangs | Condition::DirectoryLost => None,
+        // It is normal for a new learner to need a snapshot. The alarms and the advice cover the rest.
+        Condition::NeedsSnapshot
+        | Condition::DiskHangs
+        | Condition::DirectoryLost
+        | Condition::Unreachable => None,
     }
 }
 
@@ -266,36 +256,20 @@ fn compare_logs(own: &Status, leader: &Status) -> String {
     }
 }
 
-fn of_quorum(survey: &Survey) -> Option<String> {
+fn of_quorum(survey: &Survey, advice: &[Advice]) -> Option<String> {
     let health = &survey.health;
-    let needed = quorum(health.voters);
-    let is_new = survey.reports().map(|it| it.last_index).max().is_some_and(|last| last <= 1);
-    let lost = health
-        .members
-        .iter()
-        .filter(|it| it.votes && it.condition == Condition::DirectoryLost)
-        .count();
-    let too_few =
-        format!("{} of {} voters up, {needed} are needed", health.voters_up, health.voters);
-    match health.verdict {
-        Verdict::Healthy | Verdict::Degraded | Verdict::Split => None,
-        Verdict::Unknown => Some(format!("{}: name it with --endpoints", health.summary())),
-        Verdict::Stalled => Some(format!("writes wait: {too_few}")),
-        // The advice below is to stop a node, but these nodes have their data only in memory.
-        _ if lost > health.voters.saturating_sub(needed) => Some(format!(
-            "no node leads: {too_few}. If the lost data directories do not come back: start all \
-             other nodes, run quorate backup save --stale FILE, and only then stop the nodes and \
-             run quorate restore FILE"
-        )),
-        _ if lost > 0 => Some(NO_LEADER.to_owned()),
-        _ if survey.running() > survey.reports().count() => Some(NO_LEADER_SEEN.to_owned()),
-        Verdict::NoLeader | Verdict::NoQuorum if is_new => Some(format!(
-            "{NO_LEADER}. The nodes that answer have no data: their logs say what they wait for. If \
-             their disks were lost, keep the directories of the others and see quorate recover"
-        )),
-        Verdict::NoLeader => Some(NO_LEADER.to_owned()),
-        Verdict::NoQuorum if health.members.is_empty() => Some(format!("{NO_LEADER}. {RECOVER}")),
-        Verdict::NoQuorum => Some(format!("no node leads: {too_few}. {RECOVER}")),
+    let is_some_hidden = survey.running() > survey.reports().count();
+    match (health.verdict, advice.last()) {
+        (Verdict::Healthy | Verdict::Degraded | Verdict::Split, _) => None,
+        (Verdict::Unknown, _) => Some(format!("{}: name it with --endpoints", health.summary())),
+        (Verdict::Stalled, _) => Some(format!("writes wait: {}", too_few(health))),
+        // Without a member list, the core cannot know that such a node runs.
+        (_, Some(Advice::Rebuild(source))) if !(is_some_hidden && health.members.is_empty()) => {
+            Some(rebuild(survey, *source, advice))
+        }
+        _ if is_some_hidden => Some(NO_LEADER_SEEN.to_owned()),
+        _ if survey.reports().all(Status::is_blank) => Some(format!("{NO_LEADER}. {NO_DATA}")),
+        (Verdict::NoLeader | Verdict::NoQuorum, _) => Some(NO_LEADER.to_owned()),
     }
 }
 

@@ -12,6 +12,8 @@ const DISK_HORIZON_SECONDS: f64 = 4.0 * 3_600.0;
 const CERTIFICATE_HORIZON_SECONDS: f64 = 7.0 * 86_400.0;
 const NEARLY_FULL: f64 = 0.8;
 const MANY_LEADER_CHANGES: f64 = 4.0;
+/// How long trouble must stay away to count as over.
+const WATCH_TIME: Duration = Duration::from_secs(2);
 
 /// A label of `quorate_recent_ratio`, its threshold, and the rest of the warning.
 const RATIOS: [(&str, f64, &str); 4] = [
@@ -58,6 +60,31 @@ impl Scrapes {
             warnings(series).into_iter().map(move |text| format!("n{node}: {text}"))
         };
         self.checked().flat_map(of_node).collect()
+    }
+
+    /// Scrapes again if a node has had failed or slow work, and drops the warnings about what has
+    /// stopped, as it does after a cure. Returns a note for each instead.
+    pub(super) async fn drop_past_trouble(&mut self, survey: &Survey) -> Vec<String> {
+        if self.checked().all(|(_, series)| high_ratios(series).next().is_none()) {
+            return Vec::new();
+        }
+        tokio::time::sleep(WATCH_TIME).await;
+        self.drop_unchanged(&Self::take(survey).await)
+    }
+
+    fn drop_unchanged(&mut self, later: &Self) -> Vec<String> {
+        let mut notes = Vec::new();
+        for (node, now) in later.checked() {
+            let Some(Ok(series)) = self.0.get_mut(&node) else { continue };
+            for (label, _, text) in high_ratios(series).collect::<Vec<_>>() {
+                let count = format!("quorate_bad_events_total{{of=\"{label}\"}}");
+                if series.get(&count).is_some_and(|before| now.get(&count) == Some(before)) {
+                    notes.push(format!("n{node}: earlier, some {text}, but that has stopped"));
+                    series.remove(&ratio_name(label));
+                }
+            }
+        }
+        notes
     }
 
     /// Two nodes with different states, and the index at which they differ.
@@ -115,17 +142,28 @@ fn operations(series: &Series, ratio: &str) -> String {
     }
 }
 
+fn ratio_name(label: &str) -> String {
+    format!("quorate_recent_ratio{{of=\"{label}\"}}")
+}
+
+/// The label, the value and the text of each ratio that is above its threshold.
+fn high_ratios(series: &Series) -> impl Iterator<Item = (&'static str, f64, &'static str)> {
+    RATIOS.into_iter().filter_map(|(label, threshold, text)| {
+        let ratio = *series.get(&ratio_name(label))?;
+        (ratio > threshold).then_some((label, ratio, text))
+    })
+}
+
 fn warnings(series: &Series) -> Vec<String> {
     let value = |name: &str| series.get(&format!("quorate_{name}")).copied();
     let mut found = Vec::new();
-    for (label, threshold, text) in RATIOS {
-        let ratio = value(&format!("recent_ratio{{of=\"{label}\"}}"));
-        if let Some(ratio) = ratio.filter(|ratio| *ratio > threshold) {
-            let operations = operations(series, label);
-            found.push(format!("in the last 5 minutes, {:.1}% {text}{operations}", ratio * 100.0));
-        }
+    for (label, ratio, text) in high_ratios(series) {
+        let operations = operations(series, label);
+        found.push(format!("in the last 5 minutes, {:.1}% {text}{operations}", ratio * 100.0));
     }
-    if let Some(count) = value("recent_leader_changes").filter(|it| *it >= MANY_LEADER_CHANGES) {
+    // Older versions do not tell a failover from a planned change.
+    let changes = value("recent_failovers").or_else(|| value("recent_leader_changes"));
+    if let Some(count) = changes.filter(|it| *it >= MANY_LEADER_CHANGES) {
         found.push(format!("{count} changes of leader in 15 minutes (QuorateLeaderChanges)"));
     }
     let full_in = value("recent_disk_full_in_seconds");
@@ -158,6 +196,22 @@ fn warnings(series: &Series) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn failures_get_a_warning_only_while_they_go_on() {
+        let node = |count: u64| {
+            let text = format!(
+                "quorate_recent_ratio{{of=\"failed_requests\"}} 1.0\n\
+                 quorate_bad_events_total{{of=\"failed_requests\"}} {count}\n"
+            );
+            Scrapes([(1, Ok(parse(&text)))].into())
+        };
+        for (later, notes, warnings) in [(5, 1, 0), (6, 0, 1)] {
+            let mut scrapes = node(5);
+            assert_eq!(scrapes.drop_unchanged(&node(later)).len(), notes);
+            assert_eq!(scrapes.warnings().len(), warnings);
+        }
+    }
 
     #[test]
     fn hashes_are_compared_at_equal_indexes_only() {

@@ -1,6 +1,8 @@
 //! `doctor`: finds problems and suggests commands to fix them. It either inspects a data directory
 //! offline, without changing it, or queries a running cluster.
 
+mod advice;
+mod archives;
 mod cluster;
 mod directory;
 mod findings;

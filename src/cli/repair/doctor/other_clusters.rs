@@ -36,8 +36,8 @@ pub(super) async fn find(common: &Common, survey: &Survey) -> Option<String> {
         format!(
             "TWO CLUSTERS: n{}'s configuration or flags name addresses with different cluster ids. \
              It has {:016x}, but {}. They do not share their writes, so keep every data directory. \
-             If they should be one cluster, restore one backup on all, with the same members. \
-             Otherwise correct the addresses",
+             If they should be one cluster, save the data of each, and restore one backup on all, \
+             with the same members. Otherwise correct the addresses",
             own.node,
             own.cluster_id,
             others.join(", and ")

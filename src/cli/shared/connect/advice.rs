@@ -27,7 +27,8 @@ pub fn explained(common: &Common, failed: Failed) -> Failed {
 }
 
 fn for_unreachable(common: &Common, failed: &Failed) -> Option<String> {
-    let is_silent = ["no node answers", ": 0 of "].iter().any(|it| failed.message.contains(it));
+    let signs = ["no node answers", "no leader: 0 of "];
+    let is_silent = signs.iter().any(|it| failed.message.contains(it));
     if failed.code == "no_leader" && !is_silent {
         let is_advised = failed.message.contains("quorate doctor");
         return (!is_advised).then(|| "For the next steps, run `quorate doctor`".to_owned());

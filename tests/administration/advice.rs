@@ -1,0 +1,229 @@
+//! `doctor` names the cause, and its advice works: these tests run the commands that it prints.
+
+use std::process::Stdio;
+
+use quorate_harness::{Cluster, Finished, Running, TIMEOUT, run, split, wait_for, wait_until};
+
+use super::self_checks::{await_no_problem, await_problem, empty_directory};
+use crate::quorate;
+
+/// Three nodes that all have one key, and have all met.
+async fn with_key() -> Cluster {
+    let cluster = Cluster::start(quorate(), 3, "");
+    cluster.client().await.put("precious", "1").await.unwrap();
+    cluster.settled().await;
+    let have_met = async || {
+        let statuses = cluster.statuses().await;
+        (statuses.len() == 3 && statuses.iter().all(|it| it.never_met.is_empty())).then_some(())
+    };
+    wait_for("acquaintance", TIMEOUT, have_met).await;
+    cluster
+}
+
+/// Makes empty nodes join at that node, as on a deployment.
+fn join_at(cluster: &Cluster, id: u64) {
+    cluster
+        .edit_config("[cluster]\n", &format!("[cluster]\njoin = [\"{}\"]\n", cluster.endpoint(id)));
+}
+
+fn lose_disks(cluster: &mut Cluster, ids: &[u64]) {
+    ids.iter().for_each(|id| cluster.kill(*id));
+    ids.iter().for_each(|id| cluster.wipe(*id));
+}
+
+/// Waits until `doctor` prints all these texts.
+fn await_diagnosis(cluster: &Cluster, texts: &[&str]) -> Finished {
+    let mut found = None;
+    wait_until(&texts.join(" and "), || {
+        let said = found.insert(cluster.quorate(&["doctor"])).text();
+        eprintln!("{said}");
+        texts.iter().all(|text| said.contains(text))
+    });
+    found.unwrap()
+}
+
+/// Runs the last command in `said` that begins with these words. `DIRECTORY` is that of node 3.
+fn obey(cluster: &Cluster, said: &str, beginning: &str) -> String {
+    let place = said.rfind(&format!("quorate {beginning}")).unwrap_or_else(|| panic!("{said}"));
+    let clause = said[place..].split([',', ';', '\n']).next().unwrap();
+    let clause = clause.split(". ").next().unwrap().split(" with ").next().unwrap();
+    let mut command = cluster.command(&[]);
+    for word in &split(clause)[1..] {
+        match *word {
+            "FILE" => command.arg(cluster.dir.path().join("rescued.backup")),
+            "DIRECTORY" => command.arg(cluster.data_dir(3)),
+            word => command.arg(word),
+        };
+    }
+    run(command.args(beginning.starts_with("member").then_some("--yes"))).success()
+}
+
+fn stop_all(cluster: &mut Cluster) {
+    cluster.ids().into_iter().for_each(|id| assert_eq!(cluster.stop(id), Some(0)));
+}
+
+/// The last steps of a rebuild. Afterwards the cluster has the key.
+async fn restore_as_told(cluster: &mut Cluster, said: &str) {
+    cluster.ids().into_iter().for_each(|id| drop(cluster.move_aside(id)));
+    obey(cluster, said, "restore");
+    cluster.start_all();
+    assert!(cluster.client().await.get("precious").await.unwrap().entry.is_some());
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn the_only_copy_in_memory_is_saved_before_any_node_is_stopped() {
+    let mut cluster = with_key().await;
+    join_at(&cluster, 3);
+    lose_disks(&mut cluster, &[1, 2]);
+    empty_directory(&cluster, 3);
+    await_problem(&cluster, "n3 cannot use its data directory");
+    (1..=2).for_each(|id| cluster.start_node(id));
+    let doctor = await_diagnosis(&cluster, &["n1 is a voter, but", "n2 is a voter, but"]);
+    let (said, status) = (doctor.text(), cluster.quorate(&["status"]).text());
+    assert!(doctor.err.starts_with("quorate: n3 cannot use"), "{said}");
+    assert!(status.split("\n! ").nth(1).unwrap().starts_with("n3 cannot use"), "{status}");
+    for wrong in ["TWO CLUSTERS", "member replace", "quorate recover", "not running", "upgrade"] {
+        assert!(!said.contains(wrong) && !status.contains(wrong), "{said}{status}");
+    }
+    obey(&cluster, &said, "backup save");
+    obey(&cluster, &said, "backup verify");
+    stop_all(&mut cluster);
+    restore_as_told(&mut cluster, &said).await;
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn two_lost_disks_are_no_second_cluster_and_the_third_is_recovered() {
+    let mut cluster = with_key().await;
+    join_at(&cluster, 3);
+    lose_disks(&mut cluster, &[1, 2]);
+    (1..=2).for_each(|id| cluster.start_node(id));
+    let texts = ["n1 is a voter, but", "n2 is a voter, but", "1 of 3 voters up", "directory of n3"];
+    let (code, said) = await_diagnosis(&cluster, &texts).code_and_text();
+    assert!(code == Some(69) && !said.contains("TWO") && !said.contains("replace"), "{said}");
+    stop_all(&mut cluster);
+    obey(&cluster, &said, "recover");
+    restore_as_told(&mut cluster, &said).await;
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn a_split_comes_after_a_copy_in_memory_and_is_described_once() {
+    let mut cluster = with_key().await;
+    cluster.edit_config("[cluster]\n", "[cluster]\nfirst_start_wait_ms = 0\n");
+    lose_disks(&mut cluster, &[1, 2]);
+    empty_directory(&cluster, 3);
+    await_problem(&cluster, "n3 cannot use its data directory");
+    // Node 3 is silent for a while, so the others found a new store.
+    cluster.pause(3);
+    (1..=2).for_each(|id| cluster.start_node(id));
+    let put = ["--endpoints", cluster.endpoint(1), "put", "new", "1"];
+    wait_until("a new store", || cluster.quorate(&put).code == Some(0));
+    cluster.resume(3);
+    let said = await_diagnosis(&cluster, &["TWO CLUSTERS", "n3 cannot use"]).text();
+    for text in [&said, &cluster.quorate(&["status"]).text()] {
+        assert!(text.starts_with("n3 cannot use"), "{text}");
+        assert_eq!(text.matches("TWO CLUSTERS").count(), 1, "{text}");
+    }
+    obey(&cluster, &said, "--endpoints");
+    let file = cluster.dir.path().join("rescued.backup");
+    let keys = cluster.quorate(&["export", "--from", file.to_str().unwrap()]).success();
+    assert!(keys.contains("precious"), "{keys}");
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn a_wiped_standby_is_not_blamed_on_the_network() {
+    let mut cluster = Cluster::start_one_of(quorate(), 2, "");
+    cluster.leader().await;
+    let (peer, client) = cluster.addresses_of(2);
+    let add = format!("member add 2 --standby --peer {peer} --client {client}");
+    cluster.quorate(&split(&add)).success();
+    cluster.start_node(2);
+    await_no_problem(&cluster);
+    cluster.settled().await;
+    lose_disks(&mut cluster, &[2]);
+    cluster.start_node(2);
+    let said = await_diagnosis(&cluster, &["n2 is a standby, but its data directory is"]).text();
+    assert!(!said.contains("network") && !said.contains("MTU"), "{said}");
+    assert!(said.contains("stop it, and run quorate member replace 2"), "{said}");
+    cluster.kill(2);
+    obey(&cluster, &said, "member replace");
+    cluster.wipe(2);
+    cluster.start_node(2);
+    await_no_problem(&cluster);
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn a_voter_that_a_restore_left_empty_gets_one_warning_and_is_replaced() {
+    let mut cluster = with_key().await;
+    join_at(&cluster, 1);
+    let file = cluster.dir.path().join("rescued.backup");
+    cluster.quorate(&["backup", "save", file.to_str().unwrap()]).success();
+    lose_disks(&mut cluster, &[1, 2, 3]);
+    cluster.quorate(&["restore", file.to_str().unwrap()]).success();
+    cluster.wipe(3);
+    cluster.start_all();
+    let began = std::time::Instant::now();
+    let count = |id| cluster.log(id).matches("a voter without a log").count() as u64;
+    wait_until("the warning", || count(1) + count(2) > 0);
+    // Each run of doctor takes several of the leader's heartbeats.
+    let said = await_diagnosis(&cluster, &["n3 is a voter, but", "member replace 3"]).text();
+    assert!(count(1).max(count(2)) <= 1 + began.elapsed().as_secs() / 60);
+    cluster.kill(3);
+    obey(&cluster, &said, "member replace");
+    cluster.wipe(3);
+    cluster.start_node(3);
+    await_no_problem(&cluster);
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn unequal_election_timeouts_are_a_problem_until_they_are_equal() {
+    let mut cluster = with_key().await;
+    cluster.kill(3);
+    let mut command = cluster.command(&split("--set raft.election_timeout_ms=1700 node --id 3"));
+    let odd = Running::start(command.stderr(Stdio::null()));
+    await_problem(&cluster, "1700 on n3");
+    drop(odd);
+    cluster.start_node(3);
+    await_no_problem(&cluster);
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn neither_a_cured_outage_nor_planned_changes_of_leader_leave_a_warning() {
+    let mut cluster = Cluster::start(quorate(), 3, "[raft]\nelection_timeout_ms = 2000\n");
+    for _ in 0..5 {
+        let to = cluster.leader().await % 3 + 1;
+        let transfer = format!("leader transfer --to {to}");
+        wait_until("a transfer", || cluster.quorate(&split(&transfer)).code == Some(0));
+    }
+    (2..=3).for_each(|id| cluster.kill(id));
+    let has_no_leader = async || cluster.status(1).await.filter(|it| it.leader.is_none());
+    wait_for("the outage", TIMEOUT, has_no_leader).await;
+    std::thread::scope(|scope| {
+        let put = || quorate_harness::raw::http(cluster.endpoint(1), "PUT /v1/kv/a", b"1");
+        (0..4).for_each(|_| drop(scope.spawn(move || assert_ne!(put().unwrap().0, 200))));
+    });
+    (2..=3).for_each(|id| cluster.start_node(id));
+    let said = await_diagnosis(&cluster, &["nothing is wrong"]).text();
+    assert!(said.contains("failed (QuorateRequestsFailing), but that has stopped"), "{said}");
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn an_archiver_that_runs_and_does_not_report_gets_a_warning_before_the_alarm() {
+    let cluster = Cluster::start(quorate(), 1, "");
+    cluster.client().await.put("a", "1").await.unwrap();
+    let mut follow = cluster.command(&split("backup follow --within 1m"));
+    let archiver =
+        Running::start(follow.arg(cluster.dir.path().join("archive")).stderr(Stdio::null()));
+    wait_until("the archive", || cluster.quorate(&["status"]).text().contains("\narchive "));
+    assert!(!cluster.quorate(&["doctor"]).text().contains("no base"));
+    let pid = rustix::process::Pid::from_child(&archiver);
+    rustix::process::kill_process(pid, rustix::process::Signal::STOP).unwrap();
+    await_diagnosis(&cluster, &["has not reported for", "If quorate backup follow runs"]);
+}
