@@ -44,12 +44,13 @@ async fn backup(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
         let (state, slot) = client.backup(consistency == Consistency::Stale).await?;
         let view = &web.gateway.view;
         let revision = state.revision();
+        let store = state.store();
         let state = match base_of {
             None => state.nameless(),
-            Some(store) if store == state.store().0 => state,
+            Some(wanted) if wanted == store.0 => state,
             Some(_) => return Err(bad_request("this node has another store")),
         };
-        let head = view.backup_head(&state);
+        let head = view.backup_head(&state, store);
         let writer = Writer::with_head(state, &head);
         let pieces = stream::try_unfold(
             (writer, client, slot),
