@@ -34,6 +34,7 @@ mod requests;
 mod slow_replies;
 pub mod socket;
 pub mod unsent_bytes;
+mod without_store;
 
 use hello::Greeting;
 use output::Output;

@@ -122,23 +122,6 @@ impl ClientSessionActor {
         batch.read(read, session != 0, self.reply(id, ctx));
     }
 
-    /// The answer of a node without a store; `None` if the store has just arrived.
-    #[expect(clippy::wildcard_enum_match_arm, reason = "a new operation is refused too")]
-    fn without_store(&mut self, id: u64, op: &Op) -> Option<OpResult> {
-        let view = &self.gateway.view;
-        Some(match op {
-            Op::Status => Ok(Success::Status(Box::new(self.gateway.status_without_store()?))),
-            // The status has this list too, and the Rust client asks for it when it connects.
-            Op::Members => Ok(Success::Members(view.members())),
-            Op::Ping => Ok(Success::Empty),
-            Op::Bye => {
-                self.bye = Some(id);
-                Ok(Success::Empty)
-            }
-            _ => Err(view.shared.require_store().err()?),
-        })
-    }
-
     /// Takes a request that is about the session, the node or the connection's watches.
     #[expect(clippy::wildcard_enum_match_arm, reason = "`take` names all operations")]
     fn take_other(

@@ -163,10 +163,9 @@ impl Handler<Apply> for StateMachineActor {
     type Result = ();
     fn handle(&mut self, Apply { entries, waiting }: Apply, ctx: &mut Self::Context) {
         let started = self.node_status.clock.now();
-        let Summary { clock_ms, revision, .. } = self.node_status.shared.applied_summary().summary;
-        if let Some(last) = entries.last() {
-            self.gate.record(&self.node_status.shared, last.position(), Source::Log);
-        }
+        let shared = &self.node_status.shared;
+        let Summary { clock_ms, revision, .. } = shared.applied_summary().summary;
+        entries.last().inspect(|last| self.gate.record(shared, last.position(), Source::Log));
         let mut answers = Answers::default();
         let (replaced, copy) = self.apply(&entries, waiting, &mut answers);
         self.metrics.applied_entries.inc_by(entries.len() as u64);
