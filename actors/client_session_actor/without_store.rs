@@ -1,6 +1,6 @@
 //! The requests of a sessionless connection at a node [without a store](quorate_core::store_presence).
 
-use quorate_protocol::wire::client::{Op, OpResult, Success};
+use quorate_protocol::wire::client::{Admin, ErrorCode, Failure, Op, OpResult, Success};
 
 use super::ClientSessionActor;
 
@@ -16,6 +16,10 @@ impl ClientSessionActor {
             Op::Bye => {
                 self.bye = Some(id);
                 Ok(Success::Empty)
+            }
+            // The client must not retry, since no other node can do this.
+            Op::Admin(Admin::Snapshot) => {
+                Err(Failure { code: ErrorCode::Unsupported, ..view.shared.require_store().err()? })
             }
             _ => Err(view.shared.require_store().err()?),
         })

@@ -37,7 +37,13 @@ pub async fn members(common: &Common) -> Result<(), Failed> {
     let (members, survey) = tokio::join!(listing, Survey::take_now(common));
     let survey = survey?;
     let members = members.or_else(|failed| survey.one_cluster().and(Err(failed)))?;
-    print(common, &newest_members(members, &survey.health), &survey.health)?;
+    let members = newest_members(members, &survey.health);
+    if members.is_empty() {
+        let text = "only nodes without a store have answered, and they know no members: ask \
+                    another node, with a token if the cluster needs one";
+        return Err(Failed::new(exit::UNREACHABLE, "no_leader", text));
+    }
+    print(common, &members, &survey.health)?;
     survey.one_cluster()
 }
 

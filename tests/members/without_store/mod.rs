@@ -183,6 +183,8 @@ async fn a_wiped_node_denies_no_key_and_its_clients_read_elsewhere() {
     assert!(status_when(&cluster, |_| true).await.is_blank());
     assert_sends_on(&http(&cluster, None));
     assert_eq!(http(&cluster, None).get("/metrics").0, 200);
+    let members = cluster.quorate(&["--endpoints", &cluster.addresses[&EMPTY], "members"]);
+    assert!(!members.out.contains("0 voters"), "{}", members.text());
     let endpoints = [EMPTY, 2].map(|id| cluster.addresses[&id].clone());
     for is_sessionless in [true, false] {
         let client = Client::builder().endpoints(endpoints.clone()).sessionless(is_sessionless);

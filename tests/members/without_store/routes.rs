@@ -7,6 +7,7 @@ use quorate_harness::grpc::Grpc;
 use quorate_harness::json::Gateway;
 use quorate_harness::ops::{get, put};
 use quorate_harness::raw::Socket;
+use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{
     Admin, Consistency, ErrorCode, Get, Hello, KeyRange, LeaseOp, Op, Range, Success, Watch,
     WatchOp, Watched,
@@ -124,12 +125,14 @@ async fn walk_native(address: &str, token: Option<&str>) {
         Op::Lease(LeaseOp::List(0)),
         Op::Lease(LeaseOp::KeepAlive(7)),
         Op::Tokens,
-        Op::Admin(Admin::Snapshot),
+        Op::Admin(Admin::TransferLeadership { to: NodeId(1) }),
     ];
     for (id, op) in (1..).zip(refused) {
         let name = op.name();
         assert_eq!(socket.ask(id, op).await.unwrap_err().code, ErrorCode::NoLeader, "{name}");
     }
+    let checkpoint = socket.ask(99, Op::Admin(Admin::Snapshot)).await;
+    assert_eq!(checkpoint.unwrap_err().code, ErrorCode::Unsupported);
     assert_eq!(socket.ask(100, Op::Ping).await, Ok(Success::Empty));
     assert_eq!(socket.ask(102, Op::Members).await, Ok(Success::Members(Vec::new())));
     let status = socket.ask(101, Op::Status).await;
