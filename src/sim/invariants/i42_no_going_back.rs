@@ -14,8 +14,6 @@ use crate::facts::Fact;
 use crate::global_state::Known;
 
 const SECOND_US: u64 = 1_000_000;
-/// The first entry has only the initial members, so the store is as empty after it as before.
-const FIRST: Index = Index(1);
 
 /// A node's answers only go forward.
 #[derive(Debug, Default)]
@@ -51,7 +49,7 @@ impl Invariant for NoGoingBack {
                 let newest = served.last().map_or(Index(0), |(_, index)| *index);
                 if *index > newest {
                     served.push((known.now, *index));
-                } else if (*index).max(FIRST) < newest && !self.old.contains(node) {
+                } else if *index < newest && !self.old.contains(node) {
                     return Err(format!("node {node} serves index {index} after index {newest}"));
                 }
             }

@@ -40,6 +40,8 @@ pub(super) struct Directory {
     pub(super) base: Position,
     pub(super) entries: Vec<Entry>,
     pub(super) checkpoint: Option<Checkpoint>,
+    /// The last entry that is recorded as applied. No power failure loses it here.
+    pub(super) applied: Option<Position>,
     /// How many more operations succeed, if the power is about to fail.
     pub(super) power_for: Option<u64>,
     /// The commands that the node has removed since the last check.
@@ -69,6 +71,20 @@ impl Directory {
     pub(super) fn commands(&self) -> BTreeSet<Bytes> {
         let logged = self.entries.iter().filter_map(command_of);
         self.checkpoint.iter().flat_map(|it| &it.writes).chain(logged).cloned().collect()
+    }
+
+    /// The state after the whole log, as `recover` builds it. `None` if there is no entry.
+    pub(super) fn recovered(&self) -> Option<Checkpoint> {
+        let saved = self.checkpoint.as_ref();
+        let mut state = saved.map_or_else(StateMachine::new, |it| it.state.point_in_time());
+        let mut writes = saved.map(|it| it.writes.clone()).unwrap_or_default();
+        for entry in &self.entries {
+            if entry.index.0 == state.applied().0 + 1 {
+                state.apply(entry);
+                writes.extend(command_of(entry).cloned());
+            }
+        }
+        (state.applied() > Index(0)).then(|| Checkpoint { state: Rc::new(state), writes })
     }
 
     /// Writes in the order of [`Persist::stage`].
@@ -120,6 +136,7 @@ impl Directory {
         self.write(|it| it.disks.clear())?;
         self.write(|it| {
             it.hard_state = HardState::default();
+            it.applied = None;
             it.identity = None;
         })
     }

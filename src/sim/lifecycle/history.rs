@@ -11,6 +11,7 @@ use quorate_core::health::{assess, report};
 use quorate_protocol::types::{Index, NodeId, StoreId};
 use quorate_protocol::wire::client::{Conflict, OtherStore, Status};
 
+use super::empty_nodes::NewDisks;
 use super::node::{Ended, Node};
 use super::{HOSTS, Site};
 use crate::invariants::Violation;
@@ -20,6 +21,7 @@ pub(super) struct History {
     pub(super) violations: Vec<Violation>,
     /// The acknowledged writes, with their stores.
     pub(super) acknowledged: BTreeMap<Bytes, StoreId>,
+    pub(super) new_disks: NewDisks,
     hashes: BTreeMap<(u64, Index), u64>,
     /// Every disk so far, by its incarnation.
     disks: BTreeMap<u64, DiskHistory>,
@@ -61,6 +63,11 @@ impl History {
     fn merge(&mut self, one: u64, other: u64) {
         let (kept, merged) = (self.disks[&one].group, self.disks[&other].group);
         self.disks.values_mut().filter(|it| it.group == merged).for_each(|it| it.group = kept);
+    }
+
+    /// Whether every group [is sound](Self::is_sound).
+    pub(super) fn are_all_sound(&self) -> bool {
+        self.disks.keys().all(|incarnation| self.is_sound(*incarnation))
     }
 
     /// Whether no disk in this disk's group has broken its promises unnoticed.
@@ -144,12 +151,14 @@ impl Site {
         }
     }
 
-    fn status_of(&self, node: &Node) -> Status {
-        let conflict = |id: &NodeId| Conflict { id: *id, kind: Conflict::OTHER_CLUSTER.to_owned() };
+    pub(super) fn status_of(&self, node: &Node) -> Status {
+        let of_clusters = node.conflicts.keys().map(|id| (id, &Conflict::OTHER_CLUSTER));
+        let conflict =
+            |(id, kind): (&NodeId, &&str)| Conflict { id: *id, kind: (*kind).to_owned() };
         let named = node.conflicts.iter().filter(|(_, store)| store.is_known());
         Status {
             store: node.state.store().0,
-            conflicts: node.conflicts.keys().map(conflict).collect(),
+            conflicts: of_clusters.chain(&node.disk_conflicts).map(conflict).collect(),
             other_stores: named
                 .map(|(id, it)| OtherStore { id: *id, peer: String::new(), store: it.0 })
                 .collect(),

@@ -9,9 +9,9 @@ use quorate_core::start::{
     Owner, RunningCluster, Step, decide,
 };
 use quorate_protocol::types::{ClusterId, HardState, Index, NodeId, StoreId};
-use quorate_state::kv::{Jump, StateMachine};
+use quorate_state::kv::Jump;
 
-use super::directory::{Checkpoint, Directory, Identity, command_of};
+use super::directory::{Checkpoint, Directory, Identity};
 use super::node::{Ended, Node};
 use super::{Site, voters};
 
@@ -39,6 +39,7 @@ impl Site {
         let node = Node::new(id, directory, parts, (seed, self.snapshot_entries), self.now());
         self.history.add_disk(id, node.incarnation());
         self.nodes.insert(id, node);
+        self.check_new_disk(id);
     }
 
     fn prepare(&mut self, id: NodeId, directory: &mut Directory, flag: Flag) -> Result<(), Ended> {
@@ -99,20 +100,9 @@ impl Site {
 
     /// A cluster of one with a directory's data. The old directory stays until it is complete.
     fn forced(&mut self, id: NodeId, old: &mut Directory) -> Result<Directory, Ended> {
-        let saved = old.checkpoint.as_ref();
-        let mut state = saved.map_or_else(StateMachine::new, |it| it.state.point_in_time());
-        let mut writes = saved.map(|it| it.writes.clone()).unwrap_or_default();
-        for entry in &old.entries {
-            if entry.index.0 == state.applied().0 + 1 {
-                state.apply(entry);
-                writes.extend(command_of(entry).cloned());
-            }
-        }
-        if state.applied() == Index(0) {
-            return Err(Ended::Refused);
-        }
+        let recovered = old.recovered().ok_or(Ended::Refused)?;
         let mut new = Directory { power_for: old.power_for.take(), ..Directory::default() };
-        self.restore(&mut new, &Checkpoint { state: Rc::new(state), writes }, &[id])?;
+        self.restore(&mut new, &recovered, &[id])?;
         Ok(new)
     }
 }

@@ -6,6 +6,7 @@ use quorate_core::founding::Answer;
 use quorate_core::handshake::{Peer, judge_founder};
 use quorate_core::wire::peer::RefusedWhy;
 use quorate_protocol::types::{Index, NodeId, StoreId};
+use quorate_protocol::wire::client::Conflict;
 use quorate_raft::{Input, Message};
 
 use super::{HOSTS, Site};
@@ -89,6 +90,11 @@ impl Site {
             node.conflicts.remove(&to);
             if matches!(result, Some(Err((RefusedWhy::Cluster, _)))) {
                 node.conflicts.insert(to, store);
+            }
+            node.disk_conflicts.remove(&to);
+            if let Some(Err((RefusedWhy::Incarnation, is_refused))) = result {
+                let kind = if is_refused { Conflict::REFUSES_DISK } else { Conflict::OTHER_DISK };
+                node.disk_conflicts.insert(to, kind);
             }
             let answer = match result {
                 None => Answer::Silent,

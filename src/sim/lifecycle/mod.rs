@@ -13,6 +13,8 @@
 //! | `directory.rs`, `launch.rs` | a host's files, and how a node starts from them |
 //! | `node.rs`, `links.rs` | a running node, and the connections |
 //! | `history.rs` | what really happened, and the checks |
+//! | `advice.rs` | a second life, whose operator follows the diagnosis after accidents |
+//! | `empty_nodes.rs` | the check of nodes that have no store yet |
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -27,7 +29,9 @@ use history::History;
 use links::Links;
 use node::{Ended, Node};
 
+mod advice;
 mod directory;
+mod empty_nodes;
 mod history;
 mod launch;
 mod links;
@@ -35,11 +39,13 @@ mod node;
 mod operator;
 
 /// What [`run`] checks.
-pub const CLAIMS: [(&str, &str); 4] = [
+pub const CLAIMS: [(&str, &str); 6] = [
     ("O1", "members of different stores never form one group"),
     ("O2", "no node that knows its store destroys the last copy of an acknowledged write"),
     ("O3", "a node that finds another store at a member's address reports both stores"),
     ("O4", "whatever an operator did before, a correct procedure ends in a serving cluster"),
+    ("O5", "a joining, wiped or half-restored node answers nothing until it has the store"),
+    ("O6", "an operator who follows the diagnosis loses no write that some node still had"),
 ];
 
 const HOSTS: [NodeId; 4] = [NodeId(1), NodeId(2), NodeId(3), NodeId(4)];
@@ -76,23 +82,34 @@ struct Site {
 /// occurrence.
 #[must_use]
 pub fn run(seed: u64) -> Vec<Violation> {
-    let mut chance = Chance::stream(seed, "lifecycle", 0, 0);
-    let mut site = Site {
-        snapshot_entries: chance.between(4, 40),
-        chance,
-        round: 0,
-        stopped: HOSTS.into_iter().map(|id| (id, Directory::default())).collect(),
-        nodes: BTreeMap::new(),
-        links: Links::default(),
-        backup: None,
-        copies: BTreeMap::new(),
-        history: History::default(),
-    };
+    let mut site = Site::new(Chance::stream(seed, "lifecycle", 0, 0));
     site.live();
-    site.history.violations
+    let mut violations = site.history.violations;
+    let mut advised = Site::new(Chance::stream(seed, "advice", 0, 0));
+    advised.live_by_advice();
+    for new in advised.history.violations {
+        if violations.iter().all(|known| known.invariant != new.invariant) {
+            violations.push(new);
+        }
+    }
+    violations
 }
 
 impl Site {
+    fn new(mut chance: Chance) -> Self {
+        Self {
+            snapshot_entries: chance.between(4, 40),
+            chance,
+            round: 0,
+            stopped: HOSTS.into_iter().map(|id| (id, Directory::default())).collect(),
+            nodes: BTreeMap::new(),
+            links: Links::default(),
+            backup: None,
+            copies: BTreeMap::new(),
+            history: History::default(),
+        }
+    }
+
     fn now(&self) -> Moment {
         Moment(0) + ROUND * u32::try_from(self.round).expect("a run is short")
     }
@@ -135,12 +152,14 @@ impl Site {
         let result = result.unwrap_or_else(|it| Err(Ended::Broke(Violation::of_panic(&*it).what)));
         self.links.send(id, node.store(), std::mem::take(&mut node.sent));
         self.check_node(id, result.as_ref().err());
+        self.check_new_disk(id);
         result.inspect_err(|_| self.stop(id)).ok()
     }
 
     fn stop(&mut self, id: NodeId) {
         let Some(node) = self.nodes.remove(&id) else { return };
-        self.stopped.insert(id, node.directory);
+        let is_lost = node.shared.is_directory_lost();
+        self.stopped.insert(id, if is_lost { Directory::default() } else { node.directory });
         for other in HOSTS {
             self.disconnect(id, other);
             self.disconnect(other, id);

@@ -13,6 +13,7 @@ use quorate_core::handshake::{Disk, Own, Peer, StoreNumber};
 use quorate_core::replica::{
     self, Applied, AppliedSummary, Apply, Effects, Proposal, Replica, Shared,
 };
+use quorate_core::store_presence::StoreBegins;
 use quorate_core::wire::peer::Refused;
 use quorate_protocol::types::{ClusterId, Index, Moment, NodeId, StoreId};
 use quorate_raft::{self as raft, Boot, Message, Note};
@@ -63,6 +64,8 @@ pub(super) struct Node {
     pub(super) is_waiting: bool,
     /// The peers whose handshakes fail because of their cluster or store, with their numbers.
     pub(super) conflicts: BTreeMap<NodeId, StoreId>,
+    /// The peers whose handshakes fail because of a disk, each with the kind of its conflict.
+    pub(super) disk_conflicts: BTreeMap<NodeId, &'static str>,
     pub(super) needs_snapshot: Vec<NodeId>,
     received: Option<Checkpoint>,
     /// Whether the latest change of members has succeeded, once it is answered.
@@ -121,6 +124,7 @@ impl Node {
         let state = saved.map_or_else(StateMachine::new, |it| it.state.point_in_time());
         let recorded = directory.identity.map(|it| it.store).unwrap_or_default();
         let store = StoreNumber::at_start(recorded, state.store(), &boot);
+        let store_begins = StoreBegins::at_start(directory.applied, &state, &boot);
         let config = raft::Config {
             snapshot_entries,
             trailing_entries: 0,
@@ -133,7 +137,7 @@ impl Node {
         levels.restore_common(LEVEL);
         let shared = Arc::new(Shared::new(node.status(), levels, unlimited(id)));
         shared.start_store(store);
-        shared.set_applied_summary(AppliedSummary::of(&state, AppliedWatermark::default()));
+        shared.set_store_begins(store_begins);
         let config = replica::Config {
             history_bytes: 4_096,
             starts_times: false,
@@ -144,7 +148,7 @@ impl Node {
             tickets_after: 0,
         };
         let host = Host::new(Chance::stream(seed, "host", 0, 0));
-        Self {
+        let mut node = Self {
             id,
             replica: Replica::new(node, config, Arc::clone(&shared), host),
             writes: saved.map(|it| it.writes.clone()).unwrap_or_default(),
@@ -154,13 +158,25 @@ impl Node {
             state,
             founding,
             conflicts: BTreeMap::new(),
+            disk_conflicts: BTreeMap::new(),
             needs_snapshot: Vec::new(),
             received: None,
             changed: None,
             sent: Vec::new(),
             acknowledged: Vec::new(),
             hashes: Vec::new(),
+        };
+        node.show_state();
+        node
+    }
+
+    /// Records and publishes a new state.
+    fn show_state(&mut self) {
+        if self.shared.store_begins().may_record(self.state.applied()) {
+            self.directory.applied = self.directory.applied.max(Some(self.state.position()));
         }
+        self.shared
+            .set_applied_summary(AppliedSummary::of(&self.state, AppliedWatermark::default()));
     }
 
     pub(super) fn cluster_id(&self) -> ClusterId {
@@ -203,7 +219,7 @@ impl Node {
     pub(super) fn admit(&mut self, peer: Peer) -> Result<Result<(), Refused>, Ended> {
         let (judged, has_met) = self.judge(|own| (own.judge(peer), own.has_met(peer.disk)));
         let Ok(new_disk) = judged else { return Ok(judged.map(drop)) };
-        if self.is_waiting {
+        if self.is_waiting || self.shared.is_directory_lost() {
             return Ok(Ok(()));
         }
         if self.shared.adopt_store(peer.store, has_met)
@@ -254,7 +270,8 @@ impl Node {
         snapshot: Checkpoint,
     ) -> Result<bool, Ended> {
         let position = snapshot.state.position();
-        if self.is_waiting || self.shared.store_number().is_other(snapshot.state.store()) {
+        let is_closed = self.is_waiting || self.shared.is_directory_lost();
+        if is_closed || self.shared.store_number().is_other(snapshot.state.store()) {
             return Ok(false);
         }
         if position.index < self.replica.node().status().snapshot_floor {
@@ -314,8 +331,7 @@ impl Node {
             self.directory.save(snapshot.clone())?;
             self.state = snapshot.state.point_in_time();
             self.writes = snapshot.writes;
-            self.shared
-                .set_applied_summary(AppliedSummary::of(&self.state, AppliedWatermark::default()));
+            self.show_state();
             next.push(Input::Installed {
                 position: self.state.position(),
                 timed: self.state.timed(),
@@ -340,8 +356,7 @@ impl Node {
                 None => {}
             }
         }
-        self.shared
-            .set_applied_summary(AppliedSummary::of(&self.state, AppliedWatermark::default()));
+        self.show_state();
         Input::Applied(Applied::of(&self.state, clock_ms, Duration::ZERO))
     }
 }

@@ -10,7 +10,7 @@ use super::node::{Input, Request};
 use super::{FOUNDERS, HOSTS, Site};
 
 /// How many rounds a healthy cluster may need to elect a leader, or to complete a change.
-const TIMEOUT_ROUNDS: u64 = 750;
+pub(super) const TIMEOUT_ROUNDS: u64 = 750;
 /// How many rounds the operator waits for an answer, while faults go on.
 const ANSWER_TIMEOUT_ROUNDS: u64 = 60;
 /// How many choices [`Site::take_step`] has.
@@ -92,7 +92,7 @@ impl Site {
         running.or(self.stopped.get_mut(&id)).expect("a host runs or is stopped")
     }
 
-    fn start_all(&mut self, hosts: &[NodeId]) {
+    pub(super) fn start_all(&mut self, hosts: &[NodeId]) {
         hosts.iter().for_each(|id| self.start(*id, Flag::None));
     }
 
@@ -101,7 +101,7 @@ impl Site {
         self.start(host, flag);
     }
 
-    fn wipe(&mut self, host: NodeId) {
+    pub(super) fn wipe(&mut self, host: NodeId) {
         self.stop(host);
         self.stopped.insert(host, Directory::default());
     }
@@ -134,7 +134,7 @@ impl Site {
         self.start(host, Flag::None);
     }
 
-    fn some_leader(&mut self) -> Option<NodeId> {
+    pub(super) fn some_leader(&mut self) -> Option<NodeId> {
         let leaders =
             self.nodes.values().filter(|it| it.shared.leads() && it.state.store().is_known());
         let leaders: Vec<NodeId> = leaders.map(|node| node.id).collect();
@@ -172,7 +172,12 @@ impl Site {
     }
 
     /// Follows the advice of `doctor`: removes the host if it is listed, adds it, and starts it empty.
-    fn replace(&mut self, mut at: NodeId, id: NodeId, rounds: u64) -> Result<NodeId, String> {
+    pub(super) fn replace(
+        &mut self,
+        mut at: NodeId,
+        id: NodeId,
+        rounds: u64,
+    ) -> Result<NodeId, String> {
         if at == id {
             return Ok(at);
         }
@@ -210,7 +215,7 @@ impl Site {
     }
 
     /// Stops all nodes, and restores one backup on the founders. The fourth host returns afterwards.
-    fn restore_all(&mut self) -> Result<(), String> {
+    pub(super) fn restore_all(&mut self) -> Result<(), String> {
         HOSTS.into_iter().for_each(|id| self.stop(id));
         let backup = self.backup.take();
         for id in FOUNDERS {
@@ -226,7 +231,7 @@ impl Site {
     }
 
     /// Waits until all these hosts have applied one write that is acknowledged from now on.
-    fn await_service(&mut self, hosts: &[NodeId]) -> Result<(), String> {
+    pub(super) fn await_service(&mut self, hosts: &[NodeId]) -> Result<(), String> {
         let earlier = self.history.acknowledged.clone();
         let serves = |site: &Self| {
             let has = |id, write| site.nodes.get(id).is_some_and(|it| it.writes.contains(write));

@@ -9,6 +9,7 @@ use quorate_core::feature_levels::Levels;
 use quorate_core::file_consistency::{self, Evidence, StartupCheck};
 use quorate_core::fs::memory::{Crash, Faults, MemoryFs};
 use quorate_core::replica::{self, Reads, Replica, Shared};
+use quorate_core::store_presence::StoreBegins;
 use quorate_core::wal::{Identity, Keep, Options, Recovered, Wal, inspect, scan};
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{
@@ -332,9 +333,11 @@ impl Machine {
         wal.sync()?;
         let started = Started { recovered: all, state: state.position(), raised, reset };
         self.trimmed = boot.base.index.0 > boot.settled.entries;
-        let watermark =
-            AppliedWatermark::at_start(self.watermark_file.found().map(|it| it.entry), &boot);
+        let recorded = self.watermark_file.found().map(|it| it.entry);
+        let watermark = AppliedWatermark::at_start(recorded, &boot);
+        let store_begins = StoreBegins::at_start(recorded, &state, &boot);
         let (replica, shared) = self.replica(plan, boot, now);
+        shared.set_store_begins(store_begins);
         let spill_bytes = plan.storage.map_or(0, |storage| storage.spill_bytes);
         let publisher = Publisher::of(&mut state, bounds(plan), plan.upkeep.history_bytes);
         let timers = self.deadlines.map(|it| Timers::new(&self.config(plan), it, Moment(now)));

@@ -4,8 +4,9 @@
 use quorate_core::applied_watermark::{Applied, AppliedWatermark, SYNC_INTERVAL, Source};
 use quorate_core::fs::memory::Faults;
 use quorate_core::replica::{AppliedSummary, Shared};
+use quorate_core::store_presence::StoreBegins;
 use quorate_protocol::store::StoreError;
-use quorate_protocol::types::NodeId;
+use quorate_protocol::types::{Index, NodeId};
 use quorate_raft::Input;
 use quorate_state::feature_levels::V0_4;
 
@@ -282,13 +283,22 @@ impl Cluster {
         self.check_sizes(node);
         let Some(process) = &self.machine(node).process else { return };
         let record = (self.now, Applied { entry: process.state.position(), source });
-        if self.serves(node) && self.level(node) >= V0_4 {
+        let shared = &process.shared;
+        let may_record = self.watermark(node).is_reached_by(record.1.entry)
+            && shared.store_begins().may_record(record.1.entry.index)
+            && shared.require_trust().is_ok();
+        self.serves(node);
+        if may_record && self.level(node) >= V0_4 {
             self.machine_mut(node).watermark_file.0.push(record);
         }
     }
 
     /// Makes a starting node apply its log up to its applied watermark.
     pub(crate) fn replay_to_watermark(&mut self, node: NodeId) {
+        // Older versions take any state for the store.
+        if let Some(shared) = self.shared(node).filter(|_| self.level(node) < V0_4) {
+            shared.set_store_begins(StoreBegins::At(Index(0)));
+        }
         self.show_state(node, Source::Log);
         let Some(process) = &self.machine(node).process else { return };
         let watermark = self.watermark(node);
