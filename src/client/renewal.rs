@@ -63,16 +63,16 @@ impl Client {
             return spare;
         }
         let here = self.connection().await.ok().and_then(|connection| connection.address);
-        let spare = Arc::new(self.sessionless_twin(self.shared.home.clone(), here));
+        let spare = Arc::new(self.sessionless_twin(self.shared.home.clone(), here.as_ref()));
         *shared = Arc::downgrade(&spare);
         spare
     }
 
     /// Starts a sessionless client with this one's settings, which tries the address `first` first.
-    pub(crate) fn sessionless_twin(&self, home: Home, first: Option<String>) -> Client {
+    pub(crate) fn sessionless_twin(&self, home: Home, first: Option<&String>) -> Client {
         let (config, credentials) = self.settings();
-        let others = config.endpoints.iter().filter(|it| Some(*it) != first.as_ref());
-        let endpoints = first.iter().chain(others).cloned().collect();
+        let others = config.endpoints.iter().filter(|it| Some(*it) != first);
+        let endpoints = first.into_iter().chain(others).cloned().collect();
         let config = Config { endpoints, sessionless: true, resume: None, ..config.clone() };
         builder::spawn(home, config, credentials.clone(), None, self.deadline())
     }

@@ -18,8 +18,8 @@ use rustls::{
 
 use super::certificate;
 use super::chain::{self, Fault, Usage};
-use super::provider::provider;
 use super::pem::{self, Content};
+use super::provider::provider;
 use super::rules::{Revoked, Rules, read_revoked};
 
 /// A certificate and its key.

@@ -2,7 +2,12 @@
 //! or matches every type without `..` or `_`. Do not change it: whatever fails to compile or run
 //! here also breaks users' programs.
 
-#![allow(unused_must_use, deprecated, reason = "a later version may warn of a released program")]
+#![allow(
+    unused_must_use,
+    deprecated,
+    clippy::unnecessary_to_owned,
+    reason = "a later version may warn of a released program"
+)]
 
 use std::time::Duration;
 
