@@ -20,8 +20,8 @@ use clap::CommandFactory;
 
 use args::{BackupCommand, Cli, Command, Common, ConfigCommand, LeaseCommand, MigrateArgs, help};
 use cluster::{
-    certs, configuration, events, members, node, playground, run_all_nodes, run_as_etcd, status,
-    tokens, top,
+    certs, checkpoints, configuration, events, members, node, playground, run_all_nodes,
+    run_as_etcd, status, tokens, top,
 };
 use data::{export, history, import, keys, range, txn, watch};
 use locks::{lease, lock};
@@ -148,7 +148,7 @@ fn execute(common: &Common, command: Command) -> Result<(), Failed> {
         Command::Members => block_on(members::members(common)),
         Command::Member { command } => block_on(members::member(common, &command)),
         Command::Leader { command } => block_on(members::leadership(common, command.as_ref())),
-        Command::Snapshot => block_on(members::snapshot(common)),
+        Command::Snapshot => block_on(checkpoints::snapshot(common)),
         Command::Backup { command } => backup::backup(common, &command),
         Command::Restore(args) => restore::restore(common, &args),
         Command::Migrate(args) => block_on(migrate::migrate(common, &args)),

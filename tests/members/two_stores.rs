@@ -81,7 +81,7 @@ async fn a_member_of_an_earlier_restore_neither_joins_nor_stops_the_later_one() 
     let saved = site.path(3, ".backup").display().to_string();
     site.run(3, &format!("recover --from {} --out {saved}", site.path(3, "").display()));
     assert!(site.at(1, &format!("export --from {saved}")).success().contains("first"));
-    site.at(1, "member remove 3 --yes").success();
+    site.at(1, "member remove 3 --yes --force").success();
     site.at(1, &format!("member add 3 --peer {} --client {}", site.peers[3], site.clients[3]))
         .success();
     site.wipe(3);
@@ -130,4 +130,34 @@ async fn a_node_records_its_store_and_finds_it_again_if_an_older_version_drops_t
     std::fs::write(&file, text.replace(&line, "")).unwrap();
     site.start(1, &[1], &[]);
     wait_for("a new record", TIMEOUT, async || recorded()).await;
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn a_member_that_may_have_the_only_copy_of_a_store_is_removed_only_by_force() {
+    let mut site = Site::with_data(THREE).await;
+    let first = site.put(THREE, "first").await;
+    site.kill(3);
+    site.wipe(1);
+    site.wipe(2);
+    [1, 2].into_iter().for_each(|id| site.start(id, THREE, NO_WAIT));
+    let second = site.put(&[1, 2], "second").await;
+    let assert_refused = |site: &Site| {
+        for line in
+            ["member replace 3 --yes", "member remove 3 --yes", "member remove 3 --yes --json"]
+        {
+            let (code, said) = site.at(1, line).code_and_text();
+            assert!(
+                code == Some(2) && said.contains("n3 may have the only copy"),
+                "{line}: {said}"
+            );
+        }
+    };
+    assert_refused(&site);
+    site.start(3, THREE, &[]);
+    site.names_both(1, [first, second]).await;
+    assert_refused(&site);
+    site.kill(3);
+    assert_refused(&site);
+    site.at(1, "member replace 3 --yes --force").success();
 }

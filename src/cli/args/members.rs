@@ -32,7 +32,7 @@ pub enum MemberCommand {
         /// The node's id
         #[arg(value_parser = node_id)]
         id: u64,
-        /// Proceed even if a quorum of the remaining voters may be unreachable
+        /// Proceed even if a quorum may be unreachable, or the node may have another store
         #[arg(long)]
         force: bool,
         /// Do not ask for confirmation
@@ -90,7 +90,7 @@ pub struct ReplaceArgs {
     /// The node's new address for clients, as host:port
     #[arg(long, value_parser = address)]
     pub client: Option<String>,
-    /// Proceed even if another new member does not vote yet, or a quorum may be unreachable
+    /// Proceed despite another new member, an unreachable quorum, or another store on the node
     #[arg(long)]
     pub force: bool,
     /// Do not ask for confirmation

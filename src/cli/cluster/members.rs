@@ -1,4 +1,4 @@
-//! `members`, `member`, `leader` and `snapshot`: manage membership, leadership and checkpoints.
+//! `members`, `member` and `leader`: manage membership and leadership.
 //!
 //! Membership changes print their effect on the quorum. The leader refuses a change that would stop
 //! the cluster, unless `--force` is given.
@@ -11,18 +11,19 @@ use quorate_client::{Addresses, Client, Error, Failure, Leader, Replacement, Saf
 use quorate_core::health::{Condition, Health, Verdict, quorum};
 use quorate_core::replica::refusals::is_change_refusal;
 use quorate_protocol::types::{ChangeRefusal, NodeId, addresses_collide};
-use quorate_protocol::wire::client::{Admin, MemberInfo, Op};
+use quorate_protocol::wire::client::MemberInfo;
 use serde_json::json;
 use ureq::http::Method;
 
 use crate::cli::args::{AddArgs, Common, LeaderCommand, MemberCommand, ReplaceArgs};
+use crate::cli::cluster::only_copy::require_no_only_copy;
 use crate::cli::cluster::status::{Survey, ask_endpoints, filter_by_name};
 use crate::cli::shared::config_file::load;
 use crate::cli::shared::confirm::confirm;
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
 use crate::cli::shared::connect::http::{Nodes, percent};
 use crate::cli::shared::connect::rival_sources::require_chosen;
-use crate::cli::shared::connect::{client, short_lived};
+use crate::cli::shared::connect::short_lived;
 use crate::cli::shared::output::{Failed, exit, print_line, without_all_clear};
 use crate::cli::shared::start_hint::join_command;
 use crate::cli::shared::stderr::say;
@@ -37,19 +38,13 @@ pub async fn members(common: &Common) -> Result<(), Failed> {
     let (members, survey) = tokio::join!(listing, Survey::take_now(common));
     let survey = survey?;
     let members = members.or_else(|failed| survey.one_cluster().and(Err(failed)))?;
-    let members = newest_members(members, &survey.health);
-    if members.is_empty() {
-        let text = "only nodes without a store have answered, and they know no members: ask \
-                    another node, with a token if the cluster needs one";
-        return Err(Failed::new(exit::UNREACHABLE, "no_leader", text));
-    }
-    print(common, &members, &survey.health)?;
+    print(common, &newest_members(members, &survey.health)?, &survey.health)?;
     survey.one_cluster()
 }
 
 /// Chooses between the member lists of the connected node and of the best-informed node. The
 /// connected node may lag or still be joining, and a removed node still lists itself.
-fn newest_members(connected: Vec<MemberInfo>, health: &Health) -> Vec<MemberInfo> {
+fn newest_members(connected: Vec<MemberInfo>, health: &Health) -> Result<Vec<MemberInfo>, Failed> {
     let keeps_connected = match health.verdict {
         // The best-informed node may belong to the other cluster.
         Verdict::Split => true,
@@ -57,10 +52,18 @@ fn newest_members(connected: Vec<MemberInfo>, health: &Health) -> Vec<MemberInfo
         Verdict::NoQuorum => !connected.is_empty(),
         _ => health.members.is_empty(),
     };
-    if keeps_connected {
-        return connected;
-    }
-    health.members.iter().map(|it| it.member.clone()).collect()
+    let members = match keeps_connected {
+        true => connected,
+        false => health.members.iter().map(|it| it.member.clone()).collect(),
+    };
+    if members.is_empty() { Err(no_members()) } else { Ok(members) }
+}
+
+/// No cluster is without members, so an empty list is that of a blank node.
+fn no_members() -> Failed {
+    let text = "only nodes without a store have answered, and they know no members: ask another \
+                node, with a token if the cluster needs one";
+    Failed::new(exit::UNREACHABLE, "no_leader", text)
 }
 
 fn print(common: &Common, members: &[MemberInfo], health: &Health) -> Result<(), Failed> {
@@ -189,7 +192,7 @@ async fn add(common: &Common, client: &Client, args: &AddArgs) -> Result<(), Fai
     let AddArgs { id, peer, client: address, standby, wait } = args;
     let id = NodeId(*id);
     let health = Survey::take_now(common).await?.health;
-    let known = newest_members(client.members().await?, &health);
+    let known = newest_members(client.members().await?, &health)?;
     require_own_addresses(&known, args)?;
     let before = count_voters(&known);
     let members = match standby {
@@ -247,7 +250,7 @@ async fn remove(
     force: bool,
     yes: bool,
 ) -> Result<(), Failed> {
-    preview(common, id).await?;
+    check_removal(common, id, force).await?;
     confirm(&format!("remove n{id}?"), yes)?;
     changed(common, &client.remove_member(id, safety(force)).await.map_err(of_change)?).await
 }
@@ -258,7 +261,7 @@ async fn remove(
 async fn replace(common: &Common, client: &Client, args: &ReplaceArgs) -> Result<(), Failed> {
     let id = NodeId(args.id);
     let health = Survey::take_now(common).await?.health;
-    let members = newest_members(client.members().await?, &health);
+    let members = newest_members(client.members().await?, &health)?;
     if members.iter().all(|member| member.id != id) {
         let (peer, client) = addresses_of(common, args);
         let text = format!(
@@ -273,7 +276,7 @@ async fn replace(common: &Common, client: &Client, args: &ReplaceArgs) -> Result
     if !args.force {
         plan.await_turn(client, Duration::from_millis(common.timeout_ms)).await?;
     }
-    preview(common, id).await?;
+    check_removal(common, id, args.force).await?;
     confirm(
         &format!("replace n{id}? Its data directory must be empty when it starts again."),
         args.yes,
@@ -288,14 +291,18 @@ async fn replace(common: &Common, client: &Client, args: &ReplaceArgs) -> Result
     }
     let added = plan.add(client).await;
     let members = added.map_err(|error| only_removed(of_change(error), id, &line))?;
-    if !common.json() {
-        print_line(format_args!(
-            "n{id} is a new member now. Unless it runs already, start it with an empty data \
-             directory: {}",
-            join_command(common, id, &plan.client, &old_clients(&members, id))
-        ))?;
+    if common.json() {
+        return changed(common, &members).await;
     }
-    changed(common, &members).await
+    print_line(format_args!(
+        "n{id} is a new member now. Unless it runs already, start it with an empty data \
+         directory: {}",
+        join_command(common, id, &plan.client, &old_clients(&members, id))
+    ))?;
+    let mut health = Survey::take_now(common).await?.health;
+    // The disk that the others miss is that of the old member.
+    health.lost_disks.retain(|lost| *lost != id);
+    print(common, &members, &health)
 }
 
 /// The command that adds a node.
@@ -334,12 +341,23 @@ fn old_clients(members: &[MemberInfo], but: NodeId) -> String {
     others.map(|member| member.client.clone()).collect::<Vec<_>>().join(",")
 }
 
-/// Prints the quorum before and after a removal, and how many voters are healthy.
-async fn preview(common: &Common, id: NodeId) -> Result<(), Failed> {
-    if common.json() {
-        return Ok(());
+/// Refuses a removal that may cost data, or else shows its effect.
+async fn check_removal(common: &Common, id: NodeId, force: bool) -> Result<(), Failed> {
+    let survey = Survey::take_now(common).await?;
+    if !force {
+        if survey.health.members.is_empty() && survey.reports().next().is_some() {
+            return Err(no_members());
+        }
+        require_no_only_copy(&survey, id)?;
     }
-    let health = Survey::take_now(common).await?.health;
+    if !common.json() {
+        preview(&survey.health, id);
+    }
+    Ok(())
+}
+
+/// Prints the quorum before and after a removal, and how many voters are healthy.
+fn preview(health: &Health, id: NodeId) {
     if let Some(split) = &health.split {
         say(split);
     }
@@ -352,10 +370,9 @@ async fn preview(common: &Common, id: NodeId) -> Result<(), Failed> {
     let up = after().filter(|it| it.condition == Condition::Well).count();
     say(format_args!(
         "now: {}. Afterwards: a quorum is {needed} of {voters}, may lose {}, {up} of them reachable",
-        tolerance(health.voters, &health),
+        tolerance(health.voters, health),
         up.saturating_sub(needed)
     ));
-    Ok(())
 }
 
 /// Runs `quorate leader` or `quorate leader transfer`.
@@ -398,94 +415,6 @@ fn print_leader(common: &Common, leader: &Leader, term: u64) -> Result<(), Faile
         return print_line(json!({ "leader": leader, "term": term }));
     }
     print_line(format_args!("n{}  {}  term {term}", leader.id, leader.address))
-}
-
-/// Runs `quorate snapshot`: writes a checkpoint on every node that answers.
-///
-/// # Errors
-/// If a node has not confirmed its checkpoint.
-pub async fn snapshot(common: &Common) -> Result<(), Failed> {
-    let (mut done, mut failed) = (Vec::new(), Vec::new());
-    let mut last = String::from("no endpoint belongs to the cluster");
-    // A failure to print must not prevent checkpoints on the remaining nodes.
-    let mut printed = Ok(());
-    let mut is_in_doubt = false;
-    // Keep only one disk busy at a time.
-    for (address, client) in connect_to_each(common).await? {
-        let asked = match client {
-            Ok(client) => {
-                let time = Some(Duration::from_secs(60));
-                let answer = client.call(Op::Admin(Admin::Snapshot), time).await;
-                is_in_doubt |= answer.as_ref().is_err_and(|error| !error.is_certain());
-                answer.map(drop).map_err(|error| error.to_string())
-            }
-            Err(error) => Err(error),
-        };
-        match asked {
-            Ok(()) => {
-                if !common.json() {
-                    printed =
-                        printed.and(print_line(format_args!("{address}  checkpoint is durable")));
-                }
-                done.push(address);
-            }
-            Err(error) => {
-                last = error;
-                crate::cli::shared::output::warn(common.json(), &format!("{address}: {last}"));
-                failed.push(address);
-            }
-        }
-    }
-    if done.is_empty() && is_in_doubt {
-        return Err(Failed::unknown_change("no checkpoint is confirmed", "it is safe to repeat"));
-    }
-    if done.is_empty() {
-        return Err(Failed::new(
-            exit::UNREACHABLE,
-            "unreachable",
-            format!("no checkpoint: {last}"),
-        ));
-    }
-    if common.json() {
-        printed = print_line(json!({"checkpoints": done}));
-    }
-    if !failed.is_empty() {
-        let text = format!("no checkpoint is confirmed at {}", failed.join(", "));
-        return Err(Failed::new(exit::NO, "incomplete", text));
-    }
-    printed
-}
-
-/// A client for each endpoint that belongs to the cluster, or why it could not connect.
-async fn connect_to_each(common: &Common) -> Result<Vec<(String, Result<Client, String>)>, Failed> {
-    let mut filter = ClusterFilter::new(common)?;
-    let deadline = Duration::from_millis(common.timeout_ms);
-    let connect = |address: String| {
-        let builder = client().endpoint(&address).pinned(true).short_lived(true).deadline(deadline);
-        let connecting = async {
-            let client = builder.connect().await?;
-            Ok::<_, Error>((client.connection().await?.cluster, client))
-        };
-        (address, tokio::spawn(connecting))
-    };
-    let mut reached = Vec::new();
-    let mut clients = Vec::new();
-    for (address, connecting) in filter.endpoints.iter().cloned().map(connect).collect::<Vec<_>>() {
-        match connecting.await {
-            Ok(Ok((cluster, client))) => {
-                filter.hear(&address, &cluster);
-                reached.push((address, cluster, client));
-            }
-            Ok(Err(error)) => clients.push((address, Err(error.to_string()))),
-            Err(_) => {}
-        }
-    }
-    for (address, cluster, client) in reached {
-        if filter.admit(&address, &cluster)?.is_ok() {
-            clients.push((address, Ok(client)));
-        }
-    }
-    Ok(clients)
 }
 
 #[cfg(test)]

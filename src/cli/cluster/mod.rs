@@ -1,10 +1,12 @@
 //! The commands that run, show and manage a cluster.
 
 pub mod certs;
+pub mod checkpoints;
 pub mod configuration;
 pub mod events;
 pub mod members;
 pub mod node;
+mod only_copy;
 pub mod playground;
 pub mod run_all_nodes;
 pub mod run_as_etcd;

@@ -3,7 +3,7 @@
 use quorate_client::Client;
 use quorate_harness::json::Gateway;
 use quorate_harness::proxy::Way;
-use quorate_harness::{Cluster, Setup, TIMEOUT, wait_for};
+use quorate_harness::{Cluster, Setup, TIMEOUT, split, wait_for, wait_until};
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{Admin, Op, Status};
 use quorate_raft::Random;
@@ -191,4 +191,38 @@ async fn a_wiped_node_denies_no_key_and_its_clients_read_elsewhere() {
         let client = client.deadline(TIMEOUT).connect().await.unwrap();
         assert_eq!(client.get_stale(KEY).await.unwrap().entry.unwrap().value, "here");
     }
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn commands_neither_wait_for_a_wiped_node_nor_believe_it_nor_replace_it_twice() {
+    let mut cluster = filled(setup("").start(), 0).await;
+    wipe(&mut cluster).await;
+    cluster.start_node(EMPTY);
+    status_when(&cluster, Status::is_blank).await;
+    let typed = |cluster: &Cluster, line: &str| cluster.quorate(&split(line)).code_and_text();
+    wait_until("checkpoints of the other nodes", || {
+        let (code, said) = typed(&cluster, "--timeout-ms 1000 snapshot");
+        code == Some(0) && said.contains("has no store")
+    });
+    let only_there = format!("--endpoints {}", cluster.addresses[&EMPTY]);
+    for line in [
+        "members",
+        "member replace 3 --yes",
+        "member add 4 --peer 127.0.0.1:1 --client 127.0.0.1:2",
+    ] {
+        let (code, said) = typed(&cluster, &format!("--timeout-ms 30000 {only_there} {line}"));
+        assert!(code == Some(69) && said.contains("know no members"), "{line}: {said}");
+    }
+
+    let leader = cluster.leader_of(&[1, 2]).await;
+    wait_for("the refusal of its disk", TIMEOUT, async || {
+        cluster.status(leader).await.filter(|status| !status.conflicts.is_empty())
+    })
+    .await;
+    cluster.kill(EMPTY);
+    let (code, said) = typed(&cluster, "--timeout-ms 60000 member replace 3 --yes");
+    assert!(code == Some(0) && !said.contains("has lost its disk"), "{said}");
+    let (_, said) = typed(&cluster, "--timeout-ms 1000 doctor");
+    assert!(!said.contains("without the disk"), "{said}");
 }
