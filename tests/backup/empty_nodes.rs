@@ -3,6 +3,7 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
+use std::os::unix::fs::{MetadataExt, chown};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -263,4 +264,75 @@ async fn recover_never_advises_stopping_a_node_that_may_have_the_last_copy() {
     recover(&cluster, "", "Leave those nodes running");
     fs::remove_dir_all(cluster.data_dir(1)).unwrap();
     recover(&cluster, "--token-file root.token", "Stop no node");
+}
+
+#[tokio::test]
+async fn no_backup_of_a_restored_store_destroys_one_of_the_original_store() {
+    let mut cluster = with_a_key(1).await;
+    typed(&cluster, "backup save nightly.backup").success();
+    let folder = cluster.dir.path().to_owned();
+    let read = |name: &str| fs::read(folder.join(name)).ok();
+    let original = read("nightly.backup");
+    cluster.kill(1);
+    cluster.wipe(1);
+    typed(&cluster, "restore nightly.backup").success();
+    cluster.start_node(1);
+    typed(&cluster, "put new key").success();
+    let assert_refused = |cluster: &Cluster, line: &str| {
+        let (code, said) = typed(cluster, &format!("{line} nightly.backup")).code_and_text();
+        assert!(code == Some(1) && said.contains("of another store"), "{line}: {said}");
+        assert!(read("nightly.backup") == original, "{line}");
+    };
+    assert_refused(&cluster, "backup save --stale");
+    cluster.stop(1);
+    assert_refused(&cluster, "recover --from n1 --out");
+    cluster.start_node(1);
+    cluster.leader().await;
+
+    let saved = typed(&cluster, "backup save nightly.backup");
+    assert!(saved.err.contains("nightly.backup.earlier-1"), "{}", saved.text());
+    assert!(saved.success().contains("2 keys"));
+    assert!(read("nightly.backup.earlier-1") == original);
+    // The store's own backups replace each other, whatever has made them.
+    for line in ["backup save --format etcd", "backup save", "backup save --stale"] {
+        typed(&cluster, &format!("{line} nightly.backup")).success();
+    }
+    cluster.stop(1);
+    typed(&cluster, "recover --from n1 --out nightly.backup").success();
+    assert!(read("nightly.backup.earlier-2").is_none());
+}
+
+#[tokio::test]
+async fn a_stopped_standby_is_named_by_a_stale_backup_and_by_the_restore_that_makes_it_vote() {
+    let mut cluster = Cluster::start_one_of(quorate(), 2, "");
+    let (peer, client) = cluster.addresses_of(2);
+    typed(&cluster, &format!("member add 2 --standby --peer {peer} --client {client}")).success();
+    let said = typed(&cluster, "backup save --stale all.backup").text();
+    assert!(
+        said.contains(&format!("n2 at {client} does not answer, so it was not compared")),
+        "{said}"
+    );
+    assert!(!said.contains("n1 at"), "{said}");
+    cluster.kill(1);
+    cluster.wipe(1);
+    let nodes = [1, 2].map(|id| {
+        let (peer, client) = cluster.addresses_of(id);
+        format!("[[node]]\nid = {id}\npeer = '{peer}'\nclient = '{client}'\ndata_dir = 'new{id}'\n")
+    });
+    fs::write(&cluster.config, format!("[cluster]\nname = 'new'\n{}", nodes.concat())).unwrap();
+    let (code, said) = typed(&cluster, "restore all.backup").code_and_text();
+    assert!(code == Some(0) && said.contains("n2 was a standby, but is a voter"), "{said}");
+    assert!(!said.contains("n1 was"), "{said}");
+}
+
+#[tokio::test]
+async fn a_rotated_backup_belongs_to_the_owner_of_its_directory() {
+    let cluster = with_a_key(1).await;
+    let folder = cluster.dir.path().join("backups");
+    fs::create_dir(&folder).unwrap();
+    // Only root can give the directory away. For any other user, it stays that user's.
+    drop(chown(&folder, Some(65_534), Some(65_534)));
+    typed(&cluster, "backup save backups --keep 1d").success();
+    let owners = folder.read_dir().unwrap().map(|it| it.unwrap().metadata().unwrap().uid());
+    assert_eq!(owners.collect::<Vec<_>>(), [folder.metadata().unwrap().uid()]);
 }

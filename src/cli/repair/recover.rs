@@ -7,7 +7,7 @@ use quorate_tools::recover::{self, NodeReport, OtherNodes, Recovered};
 
 use crate::cli::args::{Common, RecoverArgs};
 use crate::cli::cluster::status::{Answer, Survey};
-use crate::cli::repair::backup::earlier_file::{Origin, require_no_better};
+use crate::cli::repair::backup::earlier_file::{self, Origin};
 use crate::cli::repair::backup::{begin, line, write};
 use crate::cli::shared::config_file::found_config;
 use crate::cli::shared::output::{Failed, exit, warn};
@@ -33,9 +33,8 @@ pub fn recover(common: &Common, args: &RecoverArgs) -> Result<(), Failed> {
     });
     let Recovered { state, head, entries, missing } =
         recover::recover(common, &args.from, &data, others.as_ref())?;
-    if !args.force {
-        require_no_better(common, (&args.out, &out), &head, Origin::OneNode)?;
-    }
+    let origin = if args.force { Origin::Forced } else { Origin::OneNode };
+    earlier_file::protect(common, (&args.out, &out), &head, origin)?;
     let to_stderr = out.is_stdout();
     write(common, (&args.out, out), state, &head)?;
     let from = format!(

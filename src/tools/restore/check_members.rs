@@ -8,7 +8,7 @@ use std::path::Path;
 
 use quorate_config::{Config, Node, without_scheme};
 use quorate_node::settings::membership;
-use quorate_protocol::types::{ClusterId, Index, Member, Membership};
+use quorate_protocol::types::{ClusterId, Index, Member, MemberRole, Membership};
 use quorate_state::kv::backup::Head;
 
 use crate::etcd_launcher::saved_config::{Origin, describe, restorable};
@@ -68,6 +68,25 @@ impl<'a> Evidence<'a> {
                 describe(&old)
             )
         })
+    }
+
+    /// A warning for each standby that becomes a voter, as all nodes of a configuration do.
+    pub(super) fn promoted_standbys(&self) -> Vec<String> {
+        let was_standby = |new: &&Member| {
+            let is_same =
+                |old: &Member| old.peer == new.peer || (self.has_old_name() && old.id == new.id);
+            self.old.members.iter().any(|old| old.role == MemberRole::Standby && is_same(old))
+        };
+        let warning = |Member { id, .. }: &Member| {
+            format!(
+                "n{id} was a standby, but is a voter of the new cluster, because the configuration \
+                 lists it. To make it a standby again once the cluster runs: quorate member remove \
+                 {id}, then quorate member add {id} --standby, and start it with an empty directory"
+            )
+        };
+        let new = membership(self.config).members;
+        // The only node of a cluster cannot be anything but a voter.
+        new.iter().filter(|_| new.len() > 1).filter(was_standby).map(warning).collect()
     }
 
     fn doubt(&self) -> Option<String> {

@@ -140,7 +140,8 @@ fn check_members(
     if !options.single_node {
         evidence.check()?;
     }
-    evidence.warning().iter().for_each(|text| frontend.warn(text));
+    let warnings = evidence.warning().into_iter().chain(evidence.promoted_standbys());
+    warnings.for_each(|text| frontend.warn(&text));
     Ok(())
 }
 

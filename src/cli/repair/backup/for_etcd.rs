@@ -15,7 +15,7 @@ use quorate_state::kv::users::ROOT;
 use quorate_tools::grpc::{GrpcClient, Refused, Responses, silent};
 use tokio::time::{sleep, timeout};
 
-use super::earlier_file::{Origin, require_no_better};
+use super::earlier_file::{self, Origin};
 use super::{begin, name};
 use crate::cli::args::Common;
 use crate::cli::shared::connect::{copy_target, run};
@@ -46,7 +46,7 @@ pub(super) fn save(
     };
     let (snapshot, outline) = Snapshot::read(common, path, input, 0)?;
     let head = snapshot.head(&outline);
-    require_no_better(common, (path, &out), &head, Origin::Quorum)?;
+    earlier_file::protect(common, (path, &out), &head, Origin::Quorum)?;
     unspool(snapshot.file.source(), &mut out, recipients).map_err(failed)?;
     for text in left_out(&snapshot.file) {
         warn(common.json(), &text);

@@ -16,20 +16,21 @@ use std::io::{self, BufWriter, IntoInnerError, Read, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use quorate_backup::Source;
 use quorate_backup::archive::{Goal, is_archive};
 use quorate_backup::encryption::Recipients;
 use quorate_backup::rotation::Rotation;
 use quorate_backup::spool::Spool;
 use quorate_backup::verified_source::{copy_verified, read_head};
+use quorate_backup::{Observer, Source};
 use quorate_client::Consistency;
 use quorate_client::download::{NotCopied, NotSent, Request, lacks_store};
 use quorate_state::kv::StateMachine;
 use quorate_state::kv::backup::{Head, Writer};
+use quorate_store::ownership::act_as_owner;
 use quorate_tools::http::refusal::of_status;
 use serde_json::json;
 
-use self::earlier_file::{Origin, require_no_better};
+use self::earlier_file::Origin;
 use crate::cli::args::{BackupCommand, BackupFormat, Common, Identity, Then};
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
 use crate::cli::shared::connect::in_turn::{NoStore, ask_in_turn, because};
@@ -56,7 +57,10 @@ pub fn backup(common: &Common, command: &BackupCommand) -> Result<(), Failed> {
                 return finish(common, (file, out), &head);
             };
             let shows_head = matches!(format, BackupFormat::Quorate) && recipients.is_empty();
-            rotate(common, &Rotation::begin(file, keep_ms)?, shows_head, save)
+            let rotation = Rotation::begin(file, keep_ms)?;
+            // The owner's own rotation must read a file to learn whether it may remove it.
+            act_as_owner(file).inspect(|text| common.note(text));
+            rotate(common, &rotation, shows_head, save)
         }
         BackupCommand::Follow(args) => {
             tls_and_token::prepare_backup(common).and_then(|()| follow::follow(common, args))
@@ -192,7 +196,7 @@ fn save(
         format!("no backup, nothing was saved: no node provided one ({reasons}){advice}")
     };
     let (head, spool) = received?.map_err(|misses| misses.failure(text))?;
-    require_no_better(common, (file, &out), &head, origin)?;
+    earlier_file::protect(common, (file, &out), &head, origin)?;
     unspool(spool, &mut out).map_err(|error| Failed::file(&name(file), &error))?;
     Ok((out, head))
 }

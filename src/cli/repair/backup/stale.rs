@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_core::health::{end_of_copy, names};
 use quorate_net::retry::Rounds;
 use quorate_protocol::types::NodeId;
-use quorate_protocol::wire::client::{DIRECTORY_LOST, STATE_WRONG, Status};
+use quorate_protocol::wire::client::{DIRECTORY_LOST, MemberInfo, STATE_WRONG, Status};
 
 use crate::cli::args::Common;
 use crate::cli::cluster::status::{Answer, Survey, admitted};
@@ -84,7 +84,7 @@ fn is_same_store(one: &Status, other: &Status) -> bool {
     one.cluster == other.cluster && one.cluster_id == other.cluster_id && has_same_number
 }
 
-/// Warnings about data that a running node may have, and the state of `saved` lacks.
+/// Warnings about data that another node may have, and the state of `saved` lacks.
 fn left_out(survey: &Survey, saved: &Status) -> Vec<String> {
     let end = (saved.applied_term.unwrap_or(saved.term), saved.applied_index);
     let warning = |Answer { address, status, runs, .. }: &Answer| {
@@ -111,7 +111,22 @@ fn left_out(survey: &Survey, saved: &Status) -> Vec<String> {
         Ok(_) => None,
     }
     };
-    survey.answers.iter().filter_map(warning).collect()
+    survey.answers.iter().filter_map(warning).chain(silent_members(survey, saved)).collect()
+}
+
+/// Warnings about the members that do not seem to run.
+fn silent_members(survey: &Survey, saved: &Status) -> Vec<String> {
+    let is_silent = |it: &&MemberInfo| {
+        survey.report_of(it.id).is_none() && survey.runs_at(&it.client).is_none()
+    };
+    let warning = |MemberInfo { id, client, .. }: &MemberInfo| {
+        format!(
+            "n{id} at {client} does not answer, so it was not compared, and may have more data. If \
+             it still has its directory, keep that: start the node and save again, or run `quorate \
+             recover` there"
+        )
+    };
+    saved.members.iter().filter(is_silent).map(warning).collect()
 }
 
 fn no_holder(mut answers: Vec<Answer>) -> Failed {
