@@ -51,6 +51,7 @@ fn obey(cluster: &Cluster, said: &str, beginning: &str) -> String {
     for word in &split(clause)[1..] {
         match *word {
             "FILE" => command.arg(cluster.dir.path().join("rescued.backup")),
+            "SPARE_FILE" => command.arg(cluster.dir.path().join("spare.backup")),
             "DIRECTORY" => command.arg(cluster.data_dir(3)),
             word => command.arg(word),
         };
@@ -105,6 +106,94 @@ async fn two_lost_disks_are_no_second_cluster_and_the_third_is_recovered() {
     stop_all(&mut cluster);
     obey(&cluster, &said, "recover");
     restore_as_told(&mut cluster, &said).await;
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn a_copy_in_memory_is_saved_first_even_if_a_directory_is_as_new() {
+    let mut cluster = with_key().await;
+    // The leader's directory has all that node 2 has applied.
+    let leads = async || {
+        drop(cluster.quorate(&split("leader transfer --to 3")));
+        (cluster.leader().await == 3).then_some(())
+    };
+    wait_for("node 3 as the leader", TIMEOUT, leads).await;
+    lose_disks(&mut cluster, &[1]);
+    empty_directory(&cluster, 2);
+    let texts = ["n2 cannot use", "directory of n3", "still has its directory (n1)"];
+    let said = await_diagnosis(&cluster, &texts).text();
+    let (before, _) = said.split_once("stop all nodes").unwrap();
+    assert!(before.ends_with("--stale SPARE_FILE, and keep that file. Only then "), "{said}");
+    obey(&cluster, &said, "backup save");
+    (2..=3).for_each(|id| cluster.kill(id));
+    obey(&cluster, &said, "recover");
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn a_missing_or_unknown_token_is_named_first_and_empty_nodes_do_not_hide_it() {
+    let mut cluster = with_key().await;
+    join_at(&cluster, 3);
+    lose_disks(&mut cluster, &[1]);
+    cluster.start_node(1);
+    await_diagnosis(&cluster, &["n1 is a voter, but"]);
+    let [root, unknown] = ["root.token", "unknown.token"].map(|it| cluster.dir.path().join(it));
+    let (root, unknown) = (root.to_str().unwrap(), unknown.to_str().unwrap());
+    cluster.quorate(&["auth", "init", "--out", root]).success();
+    wait_until("the token on both nodes", || {
+        cluster.quorate(&["--token-file", root, "status"]).out.contains("equal on 2")
+    });
+    let other = Cluster::start(quorate(), 1, "");
+    other.leader().await;
+    other.quorate(&["auth", "init", "--out", unknown]).success();
+    cluster.kill(2);
+    let first = format!("the token is missing, or unknown to {}.", cluster.endpoint(3));
+    for token in [&[][..], &["--token-file", unknown]] {
+        let ask = |command| cluster.quorate(&[token, &[command]].concat());
+        wait_until("the token in status", || {
+            ask("status").out.split("\n! ").nth(1).is_some_and(|it| it.starts_with(&first))
+        });
+        wait_until("the token in doctor, and no other advice", || {
+            let said = ask("doctor").err;
+            eprintln!("{said}");
+            said.starts_with(&format!("quorate: {first}"))
+                && ["recover", "restore", "peer addresses"].iter().all(|it| !said.contains(it))
+        });
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn a_wiped_voter_is_no_learner_and_its_status_is_no_admission() {
+    let mut cluster = with_key().await;
+    join_at(&cluster, 3);
+    lose_disks(&mut cluster, &[1]);
+    cluster.start_node(1);
+    await_diagnosis(&cluster, &["n1 is a voter, but", ": empty, term"]);
+    assert!(!cluster.quorate(&["status"]).out.contains("learner"));
+    let token = cluster.dir.path().join("root.token");
+    cluster.quorate(&["auth", "init", "--out", token.to_str().unwrap()]).success();
+    for command in ["doctor", "status"] {
+        wait_until("a refusal", || cluster.quorate(&[command]).code == Some(77));
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn nodes_without_data_count_nothing_and_are_sent_to_a_backup() {
+    let mut cluster = with_key().await;
+    join_at(&cluster, 3);
+    lose_disks(&mut cluster, &[1, 2]);
+    cluster.start_node(1);
+    await_diagnosis(&cluster, &["n1 is a voter, but"]);
+    lose_disks(&mut cluster, &[3]);
+    await_diagnosis(&cluster, &["have no data", "backup or archive"]);
+    wait_until("a status without counts", || {
+        let said = cluster.quorate(&["status"]).out;
+        said.contains("the members are unknown\n") && said.contains("\ndata  unknown")
+    });
+    cluster.kill(1);
+    await_diagnosis(&cluster, &["If none runs", "backup or archive"]);
 }
 
 #[tokio::test]

@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use comfy_table::presets::NOTHING;
 use comfy_table::{CellAlignment, Table};
-use quorate_core::health::{Health, Verdict};
+use quorate_core::health::{Advice, Health, Otherwise, Verdict};
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{
-    ArchiveStatus, ErrorCode, Op, PeerStatus, Status, Success, THREAD_STUCK,
+    ArchiveStatus, Op, PeerStatus, Status, Success, THREAD_STUCK,
 };
 use quorate_state::kv::in_words;
 use quorate_tools::http::refusal::TAKEOVER;
@@ -30,9 +30,11 @@ mod query_nodes;
 mod round_trips;
 mod safe_to_stop;
 mod stuck_threads;
+mod tokens;
 
 pub use query_nodes::{Survey, ask_endpoints};
 pub use safe_to_stop::safe_to_stop;
+pub use tokens::admitted;
 
 /// The failure of a command whose output has described a split.
 pub const SPLIT_ABOVE: &str =
@@ -50,30 +52,6 @@ pub struct Answer {
     pub is_full: bool,
     /// If the node gives no status although it is running, why.
     pub runs: Option<String>,
-}
-
-impl Answer {
-    /// Whether the node is running but requires a token.
-    #[must_use]
-    pub fn wants_token(&self) -> bool {
-        let wants = |why: &String| why.contains(ErrorCode::Unauthenticated.as_str());
-        self.status.as_ref().is_err_and(wants)
-    }
-}
-
-/// Checks that a missing token is not the reason why no node returned its status.
-///
-/// # Errors
-/// Exit code 77 if all nodes that answer require a token.
-pub fn admitted(answers: &[Answer]) -> Result<(), Failed> {
-    if answers.iter().any(|answer| answer.status.is_ok())
-        || !answers.iter().any(Answer::wants_token)
-    {
-        return Ok(());
-    }
-    let text = "the nodes are running, but they require a token: pass --token-file FILE or set \
-         QUORATE_TOKEN_FILE";
-    Err(Failed::new(exit::NOT_PERMITTED, ErrorCode::Unauthenticated.as_str(), text))
 }
 
 /// Replaces the reports of other clusters' nodes with the reason.
@@ -214,7 +192,11 @@ pub async fn status(common: &Common) -> Result<(), Failed> {
         }
         Verdict::NoLeader | Verdict::NoQuorum => {
             let up = survey.running();
-            let doubt = if up == 0 { " here, but they may still serve other clients" } else { "" };
+            let doubt = match survey.token_problem() {
+                Some(_) => ", but the token is missing, or unknown to some",
+                None if up == 0 => " here, but they may still serve other clients",
+                None => "",
+            };
             let text = format!("no leader: {up} of {} nodes answer{doubt}", survey.answers.len());
             Err(Failed::new(exit::UNREACHABLE, "no_leader", text))
         }
@@ -275,7 +257,7 @@ pub fn as_json(survey: &Survey) -> Value {
 
 fn print_table(survey: &Survey) -> Result<(), Failed> {
     if survey.health.split.is_some() {
-        survey.memory_alarms().into_iter().try_for_each(print_line)?;
+        survey.urgent_problems().into_iter().try_for_each(print_line)?;
     }
     print_line(headline(survey))?;
     let leader = survey.leader();
@@ -362,10 +344,17 @@ fn nodes(ids: &[NodeId]) -> String {
 
 /// A node's role. A standby is called "standby" rather than "learner", as in `quorate members`.
 #[must_use]
-pub fn role(status: &Status) -> &str {
+pub fn role<'a>(status: &'a Status, survey: &Survey) -> &'a str {
     // Its last known role may be out of date.
     if status.has_alarm(THREAD_STUCK) {
         return "stuck";
+    }
+    // A node without a log takes itself for a learner, whatever it is to the cluster.
+    let members = &survey.health.members;
+    let may_vote =
+        members.is_empty() || members.iter().any(|it| it.member.id.0 == status.node && it.votes);
+    if status.role == "learner" && status.is_blank() && may_vote {
+        return "empty";
     }
     let listed = status.members.iter().find(|member| member.id.0 == status.node);
     listed.filter(|_| status.role == "learner").map_or(&status.role, |member| &member.role)
@@ -393,7 +382,7 @@ fn row(answer: &Answer, survey: &Survey, followers: &BTreeMap<u64, &PeerStatus>)
     let contact = follower.map_or("-".into(), |peer| format!("{} ms", peer.last_contact_ms));
     vec![
         format!("n{}{}", status.node, if leads { "*" } else { "" }),
-        role(status).to_owned(),
+        role(status, survey).to_owned(),
         answer.address.clone(),
         status.term.to_string(),
         status.last_index.to_string(),
@@ -425,6 +414,9 @@ fn headline(survey: &Survey) -> String {
                 "cluster {cluster}   term {term}   leader n{id}   revision {revision}   {summary}"
             )
         }
+        None if survey.health.members.is_empty() => {
+            format!("cluster {cluster}   no leader   the members are unknown")
+        }
         None => format!("cluster {cluster}   no leader   {summary}"),
     }
 }
@@ -437,7 +429,12 @@ fn hashes(answers: &[Answer]) -> String {
         let hash = &status.state_hash;
         *by_index.entry(hash.index).or_default().entry(&hash.hash).or_default() += 1;
     }
-    let newest = statuses().max_by_key(|status| status.applied_index);
+    // The leader of a new cluster of older nodes only seems to lack a store.
+    let has_data = |status: &Status| !status.lacks_store() || status.role == "leader";
+    let newest = statuses().max_by_key(|status| (has_data(status), status.applied_index));
+    if newest.is_some_and(|status| !has_data(status)) {
+        return "data  unknown: no node that gives a status has the cluster's data".to_owned();
+    }
     let data = newest.map_or_else(String::new, |status| {
         let kib = status.state_bytes / 1_024;
         let log = status.log_bytes / (1 << 20);
@@ -460,11 +457,18 @@ fn hashes(answers: &[Answer]) -> String {
 
 fn warnings(survey: &Survey) -> Vec<String> {
     let Health { verdict, voters, voters_up, may_lose, .. } = survey.health;
-    let mut warnings = survey.memory_alarms();
+    let mut warnings = survey.urgent_problems();
     if verdict == Verdict::Degraded && may_lose == Some(0) {
         warnings.push(format!("{voters_up} of {voters} voters up: the next failure stops writes"));
     }
     warnings.extend(survey.health.faults());
+    warnings.extend(survey.advice().into_iter().filter_map(|advice| match advice {
+        Advice::BringBack { id, otherwise: Otherwise::KeepDirectory, .. } => Some(format!(
+            "the others have never met n{id}, which may have the only copy of the data: keep its \
+             directory, and run quorate doctor"
+        )),
+        _ => None,
+    }));
     warnings.extend(survey.lesser_alarms());
     warnings.extend(survey.tls_failures());
     let full = survey.answers.iter().filter(|answer| answer.is_full);

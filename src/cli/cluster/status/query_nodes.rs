@@ -8,7 +8,7 @@ use quorate_core::health::{
     memory_alarm,
 };
 use quorate_protocol::types::NodeId;
-use quorate_protocol::wire::client::Status;
+use quorate_protocol::wire::client::{Conflict, Status};
 use quorate_raft::longest_lag;
 
 use super::liveness::is_tls_failure;
@@ -64,6 +64,7 @@ impl Survey {
         let most = Duration::from_millis(common.timeout_ms);
         loop {
             let waits_for_entries = first.as_ref().is_some_and(|it| survey.mark_laggards(it));
+            survey.forget_replaced_disks();
             survey.health = assess(&survey.reports().collect::<Vec<_>>());
             let settle_time = if waits_for_entries { longest_lag(election) } else { election * 2 };
             if survey.is_settled() || started.elapsed() > settle_time.min(most) {
@@ -99,10 +100,14 @@ impl Survey {
         self.health.advice(&self.reports().collect::<Vec<_>>())
     }
 
-    /// Explains which nodes must not be stopped, and how to save their data. Print this before any
-    /// other problem.
+    /// The problems to print before any other, because they say which nodes must not be stopped.
     #[must_use]
-    pub fn memory_alarms(&self) -> Vec<String> {
+    pub fn urgent_problems(&self) -> Vec<String> {
+        self.token_problem().into_iter().chain(self.memory_alarms()).collect()
+    }
+
+    /// Explains which nodes have their data only in memory, and how to save it.
+    fn memory_alarms(&self) -> Vec<String> {
         let explain = |Answer { address, status, .. }: &Answer| {
             let alarm = memory_alarm(status.as_ref().ok()?)?;
             Some(match self.health.split {
@@ -157,6 +162,21 @@ impl Survey {
         }
         let stuck = self.stuck.iter().map(|(id, _)| *id).collect();
         self.health = assess_with_stuck(&self.reports().collect::<Vec<_>>(), stuck);
+    }
+
+    /// A node reports a refused disk for some seconds, even if its member has been replaced since.
+    /// So for a silent member without a vote, the next step is to start it, not to replace it again.
+    fn forget_replaced_disks(&mut self) {
+        let answering: Vec<_> = self.reports().map(|it| NodeId(it.node)).collect();
+        for report in self.answers.iter_mut().filter_map(|it| it.status.as_deref_mut().ok()) {
+            let Status { members, conflicts, .. } = report;
+            let may_be_new = |id| {
+                members.iter().any(|it| it.id == id && matches!(&*it.role, "learner" | "standby"))
+            };
+            conflicts.retain(|it| {
+                it.kind != Conflict::OTHER_DISK || answering.contains(&it.id) || !may_be_new(it.id)
+            });
+        }
     }
 
     fn mark_running(&mut self) {

@@ -11,13 +11,16 @@ use crate::cli::shared::start_hint::start_command;
 pub(super) const NO_LEADER: &str =
     "no node leads: a quorum of the voters must run and reach each other's peer addresses";
 
-pub(super) const NO_DATA: &str = "The nodes that answer have no data: their logs say what they wait \
+const NO_DATA: &str = "The nodes that answer have no data: their logs say what they wait \
     for. If their disks were lost, keep the directories of the others and see quorate recover";
 
 const RECOVER: &str = "If a majority of the disks is lost for good, and not just out of reach from \
     here: run quorate doctor where the nodes answer, before you stop any. If none runs, keep their \
     directories, and run quorate recover --from DIRECTORY --out FILE with the longest log, then \
-    quorate restore FILE";
+    quorate restore FILE. If no disk is left, restore a backup or an archive";
+
+const RESTORE: &str = "If no node has its data any more, restore the newest backup or archive: see \
+    docs/backups/restore.md and docs/backups/restore-archive.md";
 
 /// Says how to bring a member back. `None` if its alarm says all.
 pub(super) fn bring_back(
@@ -74,34 +77,51 @@ pub(super) fn bring_back(
 /// Says how to rebuild the cluster, if the rest of the `advice` does not help.
 pub(super) fn rebuild(survey: &Survey, source: Source, advice: &[Advice]) -> String {
     let steps = match source {
-        Source::Elsewhere if survey.reports().next().is_none() => {
-            return format!("{NO_LEADER}. {RECOVER}");
-        }
-        Source::Elsewhere => return format!("{NO_LEADER}. {NO_DATA}"),
+        Source::Elsewhere => return without_data(survey),
         Source::Memory(id) => format!(
             "run quorate backup save --stale FILE, which saves the memory of n{id}, and quorate \
              backup verify FILE. Only then stop all nodes, move their data directories aside, and \
              run quorate restore FILE"
         ),
         Source::Directory(id) => format!(
-            "stop all nodes, and run quorate recover --from DIRECTORY --out FILE with the directory \
-             of n{id}, which has the newest log. Then move all data directories aside, and run \
-             quorate restore FILE"
+            "{}stop all nodes, and run quorate recover --from DIRECTORY --out FILE with the \
+             directory of n{id}, which has the newest log. Then move all data directories aside, \
+             and run quorate restore FILE",
+            save_first(advice)
         ),
     };
+    let is_saved_first =
+        matches!((advice.first(), source), (Some(Advice::SaveMemory(_)), Source::Directory(_)));
+    let save = if is_saved_first { "save the backup that is named above. Then " } else { "" };
     let first = match missing(advice, |loss| loss == Loss::Contact) {
         silent if silent.is_empty() => silent,
         silent => format!(
-            " First start those of {silent} that still have their directories, and run quorate \
-             doctor again: they may have later writes."
+            " First start every stopped node that still has its directory ({silent}), and run \
+             quorate doctor again: it may have later writes."
         ),
     };
     format!(
         "no node leads: {}.{first} If the disks of {} are lost for good, and not just unmounted or \
-         out of reach from here: {steps}",
+         out of reach from here: {save}{steps}",
         too_few(&survey.health),
         missing(advice, |_| true)
     )
+}
+
+/// The step before nodes are stopped, if one of them has its data only in memory. The directory that
+/// is recovered afterwards may prove unreadable.
+fn save_first(advice: &[Advice]) -> &'static str {
+    if advice.iter().any(|it| matches!(it, Advice::SaveMemory(_))) {
+        "run quorate backup save --stale SPARE_FILE, and keep that file. Only then "
+    } else {
+        ""
+    }
+}
+
+/// Says where to look for the data, if no node that has reported has any.
+pub(super) fn without_data(survey: &Survey) -> String {
+    let directories = if survey.reports().next().is_none() { RECOVER } else { NO_DATA };
+    format!("{NO_LEADER}. {directories}. {RESTORE}")
 }
 
 pub(super) fn too_few(health: &Health) -> String {

@@ -7,7 +7,7 @@ use quorate_core::health::{Advice, Condition, MemberHealth, Verdict};
 use quorate_protocol::client::OTHER_STORE;
 use quorate_protocol::wire::client::{MemberInfo, Status};
 
-use super::advice::{NO_DATA, NO_LEADER, bring_back, rebuild, too_few};
+use super::advice::{NO_LEADER, bring_back, rebuild, too_few, without_data};
 use super::findings::Findings;
 use super::metrics::Scrapes;
 use super::{archives, moved_members, other_clusters};
@@ -18,7 +18,9 @@ use crate::cli::shared::connect::{client, endpoints};
 use crate::cli::shared::output::{Failed, exit};
 use crate::cli::shared::start_hint::start_command;
 
-const NO_LEADER_SEEN: &str = "no node reports a leader: a quorum of the voters must run and reach each other's peer addresses";
+const NO_LEADER_SEEN: &str = "no node reports a leader: a quorum of the voters must run and reach \
+    each other's peer addresses. Do not stop a node that gives no status, because its memory may \
+    hold the only copy of the data. If the cluster has tokens, pass a valid one with --token-file";
 
 const WARNED: &str = "see the warnings above: docs/monitoring.md explains them";
 
@@ -43,7 +45,7 @@ pub async fn cluster(common: &Common) -> Result<(), Failed> {
     }
     let mut findings = Findings::new(common);
     let mut of_split =
-        survey.health.split.clone().map(|split| [survey.memory_alarms(), vec![split]].concat());
+        survey.health.split.clone().map(|split| [survey.urgent_problems(), vec![split]].concat());
     if let Some(lines) = of_split.as_mut().filter(|_| !common.json()) {
         // Readers and scripts look for a split at the start of the output.
         lines.drain(..).try_for_each(|line| findings.note(line))?;
@@ -123,7 +125,8 @@ fn notes(survey: &Survey) -> Vec<String> {
     notes.extend(survey.answers.iter().map(|Answer { address, status, .. }| match status {
         Ok(report) => {
             let Status { node, term, applied_index, .. } = **report;
-            format!("n{node} at {address}: {}, term {term}, applied {applied_index}", role(report))
+            let role = role(report, survey);
+            format!("n{node} at {address}: {role}, term {term}, applied {applied_index}")
         }
         Err(error) => format!("{address}: {error}"),
     }));
@@ -147,7 +150,7 @@ async fn problems(
     let health = &survey.health;
     let named = endpoints(common)?;
     let advice = survey.advice();
-    let mut problems = survey.memory_alarms();
+    let mut problems = survey.urgent_problems();
     let members = health.members.iter();
     problems.extend(members.filter_map(|it| of_member(common, survey, it, &advice, &named)));
     if health.members.is_empty() {
@@ -263,12 +266,14 @@ fn of_quorum(survey: &Survey, advice: &[Advice]) -> Option<String> {
         (Verdict::Healthy | Verdict::Degraded | Verdict::Split, _) => None,
         (Verdict::Unknown, _) => Some(format!("{}: name it with --endpoints", health.summary())),
         (Verdict::Stalled, _) => Some(format!("writes wait: {}", too_few(health))),
+        // The nodes that have refused may be a quorum, or have the newest copy.
+        _ if survey.token_problem().is_some() => Some("no node reports a leader".to_owned()),
         // Without a member list, the core cannot know that such a node runs.
         (_, Some(Advice::Rebuild(source))) if !(is_some_hidden && health.members.is_empty()) => {
             Some(rebuild(survey, *source, advice))
         }
         _ if is_some_hidden => Some(NO_LEADER_SEEN.to_owned()),
-        _ if survey.reports().all(Status::is_blank) => Some(format!("{NO_LEADER}. {NO_DATA}")),
+        _ if survey.reports().all(Status::is_blank) => Some(without_data(survey)),
         (Verdict::NoLeader | Verdict::NoQuorum, _) => Some(NO_LEADER.to_owned()),
     }
 }

@@ -1,0 +1,57 @@
+//! Recognises the nodes that give no status because of the token. Nothing is known of their data.
+
+use quorate_protocol::wire::client::ErrorCode;
+
+use super::{Answer, Survey};
+use crate::cli::shared::output::{Failed, exit};
+
+impl Answer {
+    /// Whether the node is running but requires a token.
+    #[must_use]
+    pub fn wants_token(&self) -> bool {
+        self.is_refused_with(ErrorCode::Unauthenticated)
+    }
+
+    /// Whether the node has not accepted the token. A status needs no leader, but the refusal of a
+    /// token does, because the token may be newer than the node's state.
+    fn lacks_token(&self) -> bool {
+        self.wants_token() || (self.runs.is_some() && self.is_refused_with(ErrorCode::NoLeader))
+    }
+
+    fn is_refused_with(&self, code: ErrorCode) -> bool {
+        self.status.as_ref().is_err_and(|why| why.contains(code.as_str()))
+    }
+}
+
+impl Survey {
+    /// Names the nodes that have not accepted the token, and says what to do.
+    #[must_use]
+    pub fn token_problem(&self) -> Option<String> {
+        let refused = self.answers.iter().filter(|it| it.lacks_token());
+        let addresses: Vec<_> = refused.map(|it| it.address.as_str()).collect();
+        (!addresses.is_empty()).then(|| {
+            format!(
+                "the token is missing, or unknown to {}. Without a leader, a node knows only the \
+                 tokens that it has applied: pass one, if need be an older one, with --token-file \
+                 FILE or QUORATE_TOKEN_FILE, and run quorate doctor again. Until then, do not stop \
+                 or empty such a node: it may have the only copy of the data",
+                addresses.join(", ")
+            )
+        })
+    }
+}
+
+/// Checks that the token is not the reason why no node with a store returned its status. The other
+/// nodes answer everybody.
+///
+/// # Errors
+/// Exit code 77 if all nodes that have a store and answer require a token.
+pub fn admitted(answers: &[Answer]) -> Result<(), Failed> {
+    let admits = |answer: &Answer| answer.status.as_ref().is_ok_and(|it| !it.lacks_store());
+    if answers.iter().any(admits) || !answers.iter().any(Answer::wants_token) {
+        return Ok(());
+    }
+    let text = "the nodes are running, but they require a token: pass --token-file FILE or set \
+         QUORATE_TOKEN_FILE. If you did, they do not accept that token";
+    Err(Failed::new(exit::NOT_PERMITTED, ErrorCode::Unauthenticated.as_str(), text))
+}
