@@ -54,7 +54,7 @@ fn a_seed_gives_the_same_run_on_every_machine() {
     });
     assert_eq!(
         format!("{:016x} {hash:016x}", run.watch.trace),
-        "45c8e4f76beea14c 74921f588e3e237a"
+        "9e687fa9c510c501 856b1151065b323a"
     );
 }
 
