@@ -281,4 +281,7 @@ async fn doctor_does_not_advise_replacing_a_node_that_the_others_never_met() {
         assert!(!said.contains("member replace"), "{said}");
         said.contains("only copy of the data")
     });
+    wait_until("the same from status", || {
+        cluster.quorate(&["status"]).text().contains("only copy")
+    });
 }

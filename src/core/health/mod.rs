@@ -302,12 +302,12 @@ fn has_lost_disk(id: NodeId, own: Option<&Status>, best: &Status) -> bool {
     let is_heard = leads(best)
         && !matches!(as_follower(id, own, best), Condition::CutOff | Condition::Unreachable);
     let mut conflicts = best.conflicts.iter().filter(|it| it.id == id);
+    let votes = Sides::of(best).contains(id);
     let is_missed = match own {
-        None => conflicts.any(|it| it.kind == Conflict::OTHER_DISK),
+        // A conflict is still reported for a moment after its member was replaced by a learner.
+        None => votes && conflicts.any(|it| it.kind == Conflict::OTHER_DISK),
         Some(own) if !own.is_blank() => false,
-        Some(own) => {
-            conflicts.next().is_some() || (own.last_index == 0 && Sides::of(best).contains(id))
-        }
+        Some(own) => conflicts.next().is_some() || (own.last_index == 0 && votes),
     };
     is_missed && !is_heard && !best.is_blank()
 }

@@ -84,6 +84,8 @@ fn a_wiped_learner_is_replaced_and_a_new_one_is_not() {
     members.members[3].role = MemberRole::Learner;
     let first = leader(&members, &[2, 3]);
     assert_eq!(advice(&[&first, &blank(4)]), []);
+    let just_replaced = advice(&[&refusing(&[4], first.clone())]);
+    assert_eq!(just_replaced, [bring_back(4, Loss::Contact, Otherwise::Replace)]);
     let expected = bring_back(4, Loss::Disk, Otherwise::Replace);
     assert_eq!(advice(&[&refusing(&[4], first), &blank(4)]), [expected]);
 }
