@@ -235,8 +235,7 @@ impl Metrics {
         self.leases.set(node_status.shared.applied_summary().summary.leases.cast_signed());
         let mut out = String::new();
         encode(&mut out, &self.registry).expect("writes into memory cannot fail");
-        let end = out.rfind("# EOF").unwrap_or(out.len());
-        out.truncate(end);
+        out.truncate(out.rfind("# EOF").unwrap_or(out.len()));
         let own = now.sub_registry_with_prefix("quorate");
         own.register_collector(Box::new(Now(status.clone())));
         own.register_collector(Box::new(HealthGauges(assess(&[status]))));

@@ -5,7 +5,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::registry::Registry;
 use quorate_protocol::types::Moment;
+
+use super::{Labels, registered};
 
 const SAMPLE_EVERY: Duration = Duration::from_secs(15);
 /// The window for requests and syncs.
@@ -37,16 +42,20 @@ pub(super) struct Sample {
 }
 
 impl Sample {
-    /// How many of the events that the ratios count have happened. `doctor` compares two readings, to
-    /// see whether trouble goes on.
-    pub(super) fn bad_events(&self) -> [(&'static str, u64); 4] {
+    /// Exports how many of the events that the ratios count have happened. `doctor` compares two
+    /// readings, to see whether trouble goes on.
+    pub(super) fn register_bad_events(&self, registry: &mut Registry) {
+        let help = "The events that recent_ratio counts, since the start";
+        let events: Family<Labels, Counter> = registered(registry, "bad_events", help);
         let sum = |bad: fn(&Totals) -> u64| self.operations.iter().map(bad).sum();
-        [
+        for (label, count) in [
             ("failed_requests", sum(|it| it.failed)),
             ("unknown_outcomes", sum(|it| it.unknown)),
             ("slow_requests", sum(|it| it.slow)),
             ("slow_syncs", self.syncs.slow),
-        ]
+        ] {
+            events.get_or_create(&vec![("of", label)]).inc_by(count);
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
-use prometheus_client::metrics::counter::{ConstCounter, Counter};
+use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::{Registry, Unit};
@@ -19,7 +19,7 @@ use quorate_protocol::wire::client::{ALARMS, Status};
 use quorate_state::kv::Quota;
 
 use super::recent_rates::Sample;
-use super::{Labels, Metrics, registered};
+use super::{Metrics, registered};
 use crate::shared::applied_state::SharedState;
 use crate::shared::node_status::NodeStatus;
 use crate::shared::settings::ProcessUse;
@@ -173,15 +173,10 @@ impl Scrape<'_> {
         let recent = &self.metrics.history.get().recent;
         let help = "The share of bad events in the last 5 minutes";
         self.each("recent_ratio", help, "of", recent.ratios(now));
+        now.register_bad_events(self.registry);
         let help = "Changes of leader in the last 15 minutes";
         self.one("recent_leader_changes", help, recent.leader_changes(now));
-        let help = "Those of the changes in which no leader handed over";
-        self.one("recent_failovers", help, recent.failovers(now));
-        let help = "The events that recent_ratio counts, since the start";
-        let events: Family<Labels, Counter> = registered(self.registry, "bad_events", help);
-        for (label, count) in now.bad_events() {
-            events.get_or_create(&vec![("of", label)]).inc_by(count);
-        }
+        self.one("recent_failovers", "Those that no leader asked for", recent.failovers(now));
         if let Some(seconds) = recent.disk_lasts(now, self.node_status.space.least()) {
             let help = "When space runs out, at the rate of the last 15 minutes";
             self.one("recent_disk_full_in_seconds", help, seconds);
