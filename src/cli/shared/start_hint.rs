@@ -23,12 +23,12 @@ pub(crate) fn start_command(common: &Common, id: impl Display, address: &str) ->
 
 /// Like [`start_command`], for an empty node that joins the members at these client addresses.
 pub(crate) fn join_command(common: &Common, id: impl Display, address: &str, join: &str) -> String {
-    let by_hand = format!("quorate node --id {id} --join {join}");
-    command(
-        is_service(common, address),
-        &by_hand,
-        &format!("set cluster.join, and {START_SERVICE}"),
-    )
+    let service = format!("set cluster.join, and {START_SERVICE}");
+    if is_service(common, address) {
+        return service;
+    }
+    // Scripts run the rest of the line.
+    format!("quorate node --id {id} --join {join}\nAs a service: {service}")
 }
 
 /// Without a sign of the service both ways are named, since the node may be on another machine.
