@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use quorate_core::health::{Advice, Loss, Otherwise, Source, assess};
+use quorate_core::health::{Advice, Loss, Otherwise, Source, Verdict, assess};
 use quorate_protocol::types::{Index, NodeId, StoreId};
 use quorate_protocol::wire::client::{DIRECTORY_LOST, Status};
 
@@ -103,12 +103,15 @@ impl Site {
             self.pass(SETTLE_ROUNDS);
             let reports: Vec<Status> = self.nodes.values().map(|it| self.report_of(it)).collect();
             let reports: Vec<&Status> = reports.iter().collect();
-            let advice = assess(&reports).advice(&reports);
+            let health = assess(&reports);
+            let advice = health.advice(&reports);
+            // A new leader needs a moment to miss a member, and `doctor` is not satisfied meanwhile.
+            let is_cured = advice.is_empty() && health.verdict == Verdict::Healthy;
             let acknowledged = &self.history.acknowledged;
             desk.owed
                 .extend(self.on_hosts().into_iter().filter(|it| acknowledged.contains_key(it)));
             let has_all = |id: &NodeId| desk.owed.is_subset(&self.directory(*id).commands());
-            if advice.is_empty() && !HOSTS.iter().any(has_all) {
+            if is_cured && !HOSTS.iter().any(has_all) {
                 return Err("no advice is left, but no node has all writes".to_owned());
             }
             let mut next = Next::Step;
@@ -123,7 +126,7 @@ impl Site {
                     break;
                 }
             }
-            if next == Next::End || advice.is_empty() {
+            if next == Next::End || is_cured {
                 break;
             }
         }
