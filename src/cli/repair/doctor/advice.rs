@@ -17,7 +17,7 @@ const NO_DATA: &str = "The nodes that answer have no data: their logs say what t
 const RECOVER: &str = "If a majority of the disks is lost for good, and not just out of reach from \
     here: run quorate doctor where the nodes answer, before you stop any. If none runs, keep their \
     directories, and run quorate recover --from DIRECTORY --out FILE with the longest log, then \
-    quorate restore FILE. If no disk is left, restore a backup or an archive";
+    quorate restore FILE";
 
 const RESTORE: &str = "If no node has its data any more, restore the newest backup or archive: see \
     docs/backups/restore.md and docs/backups/restore-archive.md";
@@ -90,9 +90,6 @@ pub(super) fn rebuild(survey: &Survey, source: Source, advice: &[Advice]) -> Str
             save_first(advice)
         ),
     };
-    let is_saved_first =
-        matches!((advice.first(), source), (Some(Advice::SaveMemory(_)), Source::Directory(_)));
-    let save = if is_saved_first { "save the backup that is named above. Then " } else { "" };
     let first = match missing(advice, |loss| loss == Loss::Contact) {
         silent if silent.is_empty() => silent,
         silent => format!(
@@ -102,7 +99,7 @@ pub(super) fn rebuild(survey: &Survey, source: Source, advice: &[Advice]) -> Str
     };
     format!(
         "no node leads: {}.{first} If the disks of {} are lost for good, and not just unmounted or \
-         out of reach from here: {save}{steps}",
+         out of reach from here: {steps}",
         too_few(&survey.health),
         missing(advice, |_| true)
     )
