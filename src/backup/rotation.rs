@@ -96,7 +96,7 @@ impl<'a> Rotation<'a> {
                 Some(origin) if origin.is_same(own) => remove(path)?,
                 // An empty file is nobody's backup.
                 None if path.metadata().is_ok_and(|it| it.is_file() && it.len() == 0) => {
-                    remove(path)?
+                    remove(path)?;
                 }
                 _ => kept.push(path),
             }

@@ -155,10 +155,9 @@ pub fn assess_with_stuck(reports: &[&Status], mut stuck: Vec<NodeId>) -> Health 
     let lost_disks: Vec<NodeId> =
         ids.filter(|id| split.is_none() && has_lost_disk(*id, report_of(*id), best)).collect();
     let judged = best.members.iter().map(|member| {
-        let found = match condition(member.id, report_of(member.id), leader) {
-            Condition::Well if lost_disks.contains(&member.id) => Condition::CutOff,
-            found => found,
-        };
+        let found = condition(member.id, report_of(member.id), leader);
+        let is_empty = found == Condition::Well && lost_disks.contains(&member.id);
+        let found = if is_empty { Condition::CutOff } else { found };
         let is_stuck = stuck.contains(&member.id) && found != Condition::DirectoryLost;
         let condition = if is_stuck { Condition::Behind } else { found };
         MemberHealth { member: member.clone(), votes: sides.contains(member.id), condition }
