@@ -98,7 +98,7 @@ impl Taken {
     /// [`retry_delay`](crate::Queue::retry_delay). Dropping it does the same without waiting.
     ///
     /// # Errors
-    /// See [`Client::call`]. The item then returns when its lease expires.
+    /// See [`Client::call`](crate::Client::call). The item then returns when its lease expires.
     pub async fn give_back(self) -> Result<(), Error> {
         let delay = self.retry_delay;
         self.give_back_after(delay).await
