@@ -353,7 +353,8 @@ fn take_and_die(endpoints: Vec<String>) -> Bytes {
             client.queue("jobs").ttl(MEDIUM).take().await.unwrap()
         });
         drop(runtime);
-        taken.value().clone()
+        // A program that is killed drops nothing.
+        std::mem::ManuallyDrop::new(taken).value().clone()
     });
     taker.join().unwrap()
 }
