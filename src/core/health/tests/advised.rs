@@ -80,8 +80,9 @@ fn the_cluster_is_rebuilt_from_the_newest_copy_that_can_be_saved() {
 
 #[test]
 fn a_later_term_among_emptied_nodes_does_not_outrank_the_data() {
-    let emptied = Status { has_store: Some(false), applied_index: 0, ..on_disk(1, 3, 2) };
-    let with_data = Status { has_store: Some(true), applied_index: 33, ..on_disk(2, 2, 33) };
+    let of_five = |report| Status { members: member_rows(&voters(5)), ..report };
+    let emptied = of_five(Status { has_store: Some(false), ..on_disk(1, 3, 2) });
+    let with_data = of_five(Status { applied_index: 33, ..on_disk(2, 2, 33) });
     let last = advice(&[&emptied, &with_data]).pop();
     assert_eq!(last, Some(Advice::Rebuild(Source::Directory(NodeId(2)))));
 }
