@@ -74,12 +74,14 @@ async def test_another_client_resolves_counters_and_payments_after_a_failover():
         unknowns = await asyncio.gather(*writes, return_exceptions=True)
         for process in followers:
             process.send_signal(signal.SIGCONT)
-        was_paid = (await db.get("ann")).text == "0"
+        # The writes can commit before this read, after it, or never.
+        await db.get("ann")
         cluster.kill(leader)
         async with db, quorate.connect(cluster.endpoints, deadline=50) as other:
             first, second, counted = [
                 await other.resolve(pickle.loads(pickle.dumps(unknown))) for unknown in unknowns
             ]
+            was_paid = (await other.get("ann")).text == "0"
             assert bool(first and first["succeeded"]) == was_paid
             assert not (second and second["succeeded"])
             entry = await other.get("n")
