@@ -86,6 +86,15 @@ pub(crate) const ETCD: Need = Need {
     probe: "hash etcd etcdctl go gofmt; [ -d /usr/share/gocode/src/go.etcd.io/etcd/clientv3 ]",
     remedy: Remedy::Apt("etcd-server etcd-client golang-go golang-etcd-server-dev"),
 };
+pub(crate) const PROXIES: Need = Need {
+    name: "nginx and HAProxy",
+    probe: "PATH=$PATH:/usr/sbin; hash nginx haproxy",
+    remedy: Remedy::Apt("nginx haproxy"),
+};
+pub(crate) const JAVA: Need =
+    Need { name: "a JDK", probe: "hash java javac", remedy: Remedy::Apt("default-jdk-headless") };
+pub(crate) const CFSSL: Need =
+    Need { name: "cfssl", probe: "hash cfssl cfssljson", remedy: Remedy::Apt("golang-cfssl") };
 pub(crate) const PATRONI: Need = Need {
     name: "PostgreSQL and Patroni",
     probe: "hash patroni; compgen -G '/usr/lib/postgresql/*/bin/initdb'",

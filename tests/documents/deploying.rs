@@ -6,7 +6,7 @@ use std::process::Command;
 use crate::quorate;
 
 /// New network, mount, process and host name namespaces. Everything in them ends with the script.
-const ISOLATED: [&str; 3] = ["-nmpuf", "--mount-proc", "--kill-child"];
+pub(super) const ISOLATED: [&str; 3] = ["-nmpuf", "--mount-proc", "--kill-child"];
 
 fn run(script: &str) {
     let mut probe = Command::new("unshare");

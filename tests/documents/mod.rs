@@ -15,6 +15,7 @@ mod benchmark_tables;
 mod commands;
 mod deploying;
 mod links;
+mod proxy;
 mod readme;
 mod recipes;
 

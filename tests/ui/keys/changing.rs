@@ -109,3 +109,22 @@ async fn undo_and_restore_never_overwrite_a_later_write() {
     until_text(&mut browser, "Deleted when lease").await;
     assert!(browser.complaints.is_empty(), "{:#?}", browser.complaints);
 }
+
+/// The browser of `tests/documents/proxy`. Each line of input is a state of health. Once the page
+/// shows that state, the child writes it into the open key, and reports that.
+#[tokio::test]
+#[ignore = "the child process of another test"]
+async fn child_that_edits_a_key_behind_a_proxy() {
+    use std::io::Write;
+
+    let mut browser = Browser::start().await;
+    browser.call("Security.setIgnoreCertificateErrors", json!({"ignore": true})).await;
+    browser.open(&std::env::var("PAGE").unwrap()).await;
+    let next_line = || std::io::stdin().lines().next();
+    while let Some(Ok(health)) = tokio::task::spawn_blocking(next_line).await.unwrap() {
+        browser.until(&format!("{HEALTH} === '{health}'")).await;
+        write(&mut browser, &health).await;
+        // Unlike `println!`, this is not captured.
+        std::io::stdout().write_all(format!("\nwrote {health}\n").as_bytes()).unwrap();
+    }
+}
