@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix_http::error::DispatchError;
-use actix_http::{HttpService, Request, Response};
+use actix_http::{ConnectionType, HttpService, Request, Response};
 use actix_rt::net::TcpStream;
 use actix_server::{GracefulShutdownSignal, Server, ServerBuilder};
 use actix_service::{
@@ -19,6 +19,7 @@ use actix_service::{
 };
 use actix_web::body::BoxBody;
 use actix_web::dev::{AppConfig, Extensions};
+use actix_web::http::StatusCode;
 use actix_web::middleware::from_fn;
 use actix_web::{App, Error, HttpResponse};
 use futures_util::{FutureExt, TryFutureExt};
@@ -29,6 +30,7 @@ use quorate_net::Stream;
 
 use crate::accept::Connections;
 use crate::accept::hangup::Observed;
+use crate::accept::request_heads::RewrittenHeads;
 use crate::accept::tls_detection::TlsDetector;
 use crate::browsers::hosts;
 use crate::etcd::grpc::WebServer;
@@ -141,7 +143,7 @@ fn web_server(
 }
 
 /// A connection as the web server takes it.
-type ForHttp = (Observed, actix_http::Protocol, Option<SocketAddr>);
+type ForHttp = (RewrittenHeads<Observed>, actix_http::Protocol, Option<SocketAddr>);
 
 /// What a listener does with a connection before the web server gets it.
 #[derive(Clone)]
@@ -160,7 +162,7 @@ impl Entrance {
     /// Returns `None` if the connection has ended without the web server.
     async fn open(self, tcp: TcpStream) -> io::Result<Option<ForHttp>> {
         let mut data = Extensions::new();
-        let from = tcp.peer_addr().ok();
+        let from = tcp.peer_addr().ok().map(crate::sockets::unmapped);
         let stream = match self.detector {
             Some(detector) => {
                 let shows_certificate = detector.shows_certificate;
@@ -180,7 +182,7 @@ impl Entrance {
             Some((api, web)) => serve_http2(api, web, socket, from, &self.stops).await?,
             None => Some(socket),
         };
-        Ok(socket.map(|socket| (socket, actix_http::Protocol::Http1, from)))
+        Ok(socket.map(|socket| (RewrittenHeads::new(socket), actix_http::Protocol::Http1, from)))
     }
 }
 
@@ -255,6 +257,10 @@ fn http<A: Routing>(
     stops: GracefulShutdownSignal,
 ) -> impl ServiceFactory<ForHttp, Config = (), Response = (), Error = DispatchError, InitError = ()>
 + use<A> {
+    let app = apply_fn_factory(app, |request: Request, app: &A::Service| {
+        let is_offer = request.head().connection_type() == ConnectionType::Upgrade;
+        Service::call(app, request).map_ok(move |response| announce_close(response, is_offer))
+    });
     HttpService::build()
         .graceful_shutdown_signal(move || {
             let stops = stops.clone();
@@ -265,9 +271,18 @@ fn http<A: Routing>(
         .client_disconnect_timeout(DISCONNECT)
         .h1_allow_half_closed(true)
         .local_addr(local)
-        .on_connect_ext(move |observed: &Observed, kept| {
-            kept.insert(observed.hangup());
-            kept.extend(observed.data.take());
+        .on_connect_ext(move |heads: &RewrittenHeads<Observed>, kept| {
+            kept.insert(heads.socket.hangup());
+            kept.extend(heads.socket.data.take());
         })
         .finish(map_config(app, |()| AppConfig::default()))
+}
+
+/// Every response but 101 keeps its connection or announces the close. The web server would close
+/// it without notice after an offer to upgrade that [`RewrittenHeads`] has left in the request.
+fn announce_close(mut response: Response<BoxBody>, is_offer: bool) -> Response<BoxBody> {
+    if is_offer && response.status() != StatusCode::SWITCHING_PROTOCOLS {
+        response.head_mut().set_connection_type(ConnectionType::Close);
+    }
+    response
 }

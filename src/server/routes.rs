@@ -138,11 +138,13 @@ impl HttpServiceFactory for Routes {
                 .default_service(web::to(not_for_clients));
             return peers.wrap(from_fn(no_pages)).register(config);
         }
-        let is_open = self.address == Address::Probes;
         let probes = self.etcd.then(json::probes).into_iter().flatten();
-        for resource in probes.chain(http::health(is_open)) {
-            resource.wrap(from_fn(by_any_name)).wrap(from_fn(above_limit)).register(config);
+        for probe in probes.chain(http::health()) {
+            let probe = probe.wrap(from_fn(http::options_like_get));
+            probe.wrap(from_fn(by_any_name)).wrap(from_fn(above_limit)).register(config);
         }
+        let metrics = http::metrics_route(self.address == Address::Probes);
+        metrics.wrap(from_fn(by_any_name)).wrap(from_fn(above_limit)).register(config);
         if self.json && self.address.is_for_clients() {
             json::calls().wrap(from_fn(by_any_name)).wrap(from_fn(within_limit)).register(config);
         }
@@ -155,6 +157,9 @@ impl HttpServiceFactory for Routes {
         }
         if self.page {
             http::ui::front_page().wrap(from_fn(admitted)).register(config);
+            for file in http::ui::files::routes() {
+                file.wrap(from_fn(for_any_page)).wrap(from_fn(above_limit)).register(config);
+            }
         }
         if self.etcd {
             let signpost = http::signpost(self.keys, self.page);
@@ -242,6 +247,23 @@ async fn by_any_name(
     browsers::answered(request, next).await
 }
 
+/// Middleware for the web UI's files, which are the same on every node and hold no data. They load
+/// under any host name and origin, so that the page can explain why its other requests are refused.
+/// Only an allowed origin gets the CORS headers.
+async fn for_any_page(
+    parts: web::Data<Parts>,
+    request: ServiceRequest,
+    next: Next<BoxBody>,
+) -> Result<ServiceResponse, Error> {
+    if let Some(why) = browsers::refusal(request.path(), request.headers()) {
+        return Ok(request.into_response(origin::forbidden(why)));
+    }
+    match origin_fault(&parts, &request, false) {
+        Some(_) => next.call(request).await,
+        None => browsers::answered(request, next).await,
+    }
+}
+
 /// Middleware for etcd's calls: enforces the connection limit.
 async fn within_limit(
     parts: web::Data<Parts>,
@@ -260,12 +282,13 @@ fn surplus(parts: &Parts, request: &ServiceRequest) -> Option<String> {
     why.inspect(|why| parts.clients.log_refusal(request.request(), why))
 }
 
-fn origin_refusal(parts: &Parts, request: &ServiceRequest, nameless: bool) -> Option<HttpResponse> {
+fn origin_fault(parts: &Parts, request: &ServiceRequest, nameless: bool) -> Option<String> {
     let clients = || client_addresses(&parts.actors.gateway.view);
-    let uri = request.uri();
-    let headers = request.headers();
-    let web = &parts.settings.web;
-    let why = origin::refusal(uri, headers, web, nameless, clients);
-    let why = why.inspect(|why| parts.clients.log_refusal(request.request(), why));
-    why.map(|why| origin::forbidden(&why))
+    origin::refusal(request.uri(), request.headers(), &parts.settings.web, nameless, clients)
+}
+
+fn origin_refusal(parts: &Parts, request: &ServiceRequest, nameless: bool) -> Option<HttpResponse> {
+    let why = origin_fault(parts, request, nameless)?;
+    parts.clients.log_refusal(request.request(), &why);
+    Some(origin::forbidden(&why))
 }

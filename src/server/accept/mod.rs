@@ -24,6 +24,7 @@ use socket2::SockRef;
 
 pub(crate) mod hangup;
 mod input_throttle;
+pub(crate) mod request_heads;
 pub(crate) mod tls_detection;
 
 /// The most open peer connections. Each member needs a few, and one for each of its client threads.

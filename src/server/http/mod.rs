@@ -47,6 +47,7 @@ pub(crate) use fast_path::FastPath;
 pub(crate) use middleware::middleware;
 use params::bad_request;
 pub(crate) use params::{acked, idempotency, no_params};
+pub(crate) use probes::options_like_get;
 pub(crate) use responses::{overloaded, respond, signpost};
 
 /// The context shared by all HTTP handlers.
@@ -62,17 +63,21 @@ pub(crate) struct Web {
 
 type Answer = Result<HttpResponse, Failure>;
 
-/// The health checks and metrics. They answer under any host name, and even above the connection
-/// limit, so that a busy node is not restarted. If `is_open`, the metrics need no token.
-pub(crate) fn health(is_open: bool) -> [Resource; 5] {
+/// The health checks. They answer under any host name, and even above the connection limit, so that
+/// a busy node is not restarted.
+pub(crate) fn health() -> [Resource; 4] {
     [
         at("/healthz", READ).get(probes::healthz),
         at("/readyz", READ).get(probes::readyz),
         at("/leaderz", READ).get(probes::leaderz),
         at("/voterz", READ).get(probes::voterz),
-        at("/metrics", READ)
-            .get(move |request, web, api, body| metrics::serve(request, web, api, body, is_open)),
     ]
+}
+
+/// The metrics, which answer wherever the health checks do. If `is_open`, they need no token.
+pub(crate) fn metrics_route(is_open: bool) -> Resource {
+    at("/metrics", READ)
+        .get(move |request, web, api, body| metrics::serve(request, web, api, body, is_open))
 }
 
 /// The status route. It answers above the connection limit, and to requests without a `Host`.

@@ -1,11 +1,32 @@
 //! Health checks for supervisors and load balancers. They reveal no data, so they need no token.
 
-use actix_web::http::header::RETRY_AFTER;
-use actix_web::{HttpRequest, HttpResponse, web};
+use actix_web::body::BoxBody;
+use actix_web::dev::{ServiceRequest, ServiceResponse};
+use actix_web::http::Method;
+use actix_web::http::header::{ALLOW, RETRY_AFTER};
+use actix_web::middleware::Next;
+use actix_web::{Error, HttpRequest, HttpResponse, web};
 use quorate_actors::shared::node_status::Check;
 
 use super::body::nothing;
-use super::{Web, respond};
+use super::{READ, Web, respond};
+
+/// Middleware for every probe: OPTIONS succeeds only if GET does, because it is the method of
+/// HAProxy's checks. A browser's preflight is answered before it gets here.
+pub(crate) async fn options_like_get(
+    mut request: ServiceRequest,
+    next: Next<BoxBody>,
+) -> Result<ServiceResponse, Error> {
+    if request.method() != Method::OPTIONS {
+        return next.call(request).await;
+    }
+    request.head_mut().method = Method::GET;
+    let answer = next.call(request).await?;
+    if !answer.status().is_success() {
+        return Ok(answer);
+    }
+    Ok(answer.into_response(HttpResponse::NoContent().insert_header((ALLOW, READ)).finish()))
+}
 
 pub(super) async fn healthz(
     request: HttpRequest,

@@ -17,6 +17,7 @@ mod conditions;
 mod fast_path;
 mod increments;
 mod monitoring;
+mod other_software;
 mod raw_client;
 mod routes;
 

@@ -37,7 +37,7 @@ static FILES: [File; 3] = [
     built!("/ui/main.js", "main.js", "text/javascript"),
 ];
 
-pub(super) fn routes() -> impl Iterator<Item = Resource> {
+pub(crate) fn routes() -> impl Iterator<Item = Resource> {
     FILES.iter().map(|file| {
         at(file.path, READ).get(move |request: HttpRequest, web: web::Data<Web>| async move {
             file.response(&request, &web)

@@ -7,25 +7,25 @@ use quorate_protocol::wire::client::{ErrorCode, Failure};
 
 use super::{READ, at};
 
-mod files;
+pub(crate) mod files;
 mod live;
 mod requests;
 mod security_headers;
 
-/// The routes under `/ui/`.
+/// The routes under `/ui/`, apart from the files.
 pub(super) fn routes() -> Vec<Resource> {
     // Relative, because a proxy may serve the node below a path.
     let to_page =
         || async { HttpResponse::PermanentRedirect().insert_header((LOCATION, "ui/")).finish() };
-    let mut routes: Vec<Resource> = files::routes().collect();
-    routes.push(at("/ui", READ).get(to_page));
-    routes.push(at("/ui/live", READ).get(live::live));
-    routes.push(at("/ui/film", READ).get(requests::replay));
-    routes.push(at("/ui/held", READ).get(requests::held));
-    routes.push(at("/ui/rights", READ).get(requests::rights));
-    routes.push(at("/ui/operate", "POST, OPTIONS").post(requests::operate));
-    routes.push(at("/ui/do", "POST, OPTIONS").post(requests::act));
-    routes
+    vec![
+        at("/ui", READ).get(to_page),
+        at("/ui/live", READ).get(live::live),
+        at("/ui/film", READ).get(requests::replay),
+        at("/ui/held", READ).get(requests::held),
+        at("/ui/rights", READ).get(requests::rights),
+        at("/ui/operate", "POST, OPTIONS").post(requests::operate),
+        at("/ui/do", "POST, OPTIONS").post(requests::act),
+    ]
 }
 
 /// Sends a browser from `/` to the page. Clients of etcd also ask for `/`, and expect 404.

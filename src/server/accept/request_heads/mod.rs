@@ -1,0 +1,226 @@
+//! Rewrites the heads of ordinary HTTP/1 requests that the web server would treat badly, before it
+//! reads them. A handler cannot do that, because the server decides while it parses.
+//!
+//! * After `Connection: upgrade`, the server closes the connection, whatever the response says
+//!   (`actix-http:src/h1/codec.rs`, 3.20). Java offers an upgrade with every request, and so does a
+//!   usual configuration of nginx. The offer is removed, unless it is for a websocket.
+//! * It refuses a POST in HTTP/1.0 without a length (`actix-http:src/h1/decoder.rs`), as nginx
+//!   sends it for `curl -X POST`. It has no body (RFC 9112 §6.3), so it gets the length 0.
+//! * It refuses some bytes in a URL that curl sends as they were typed. They are percent-encoded.
+//!
+//! A body must never be mistaken for a head. So this follows only bodies with a `Content-Length`,
+//! and uses the server's own parser. After any other request, the connection's input stays as it is.
+
+use std::io::{Result, Write};
+use std::mem::MaybeUninit;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use bytes::{Buf, Bytes, BytesMut};
+use httparse::{Header, Request, Status};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+/// The web server refuses a head with more headers, or one that is still incomplete at this size.
+const HEADERS: usize = 96;
+const HEAD_BYTES: usize = 128 << 10;
+/// As a number of bytes: all that the connection will ever receive.
+const THE_REST: u64 = u64::MAX;
+
+/// A connection whose requests are rewritten.
+pub(crate) struct RewrittenHeads<S> {
+    pub(crate) socket: S,
+    /// The part of a rewritten head that was not yet passed on. It precedes `held`.
+    rewritten: Bytes,
+    /// Input that was read and not yet passed on.
+    held: BytesMut,
+    /// How many bytes of input remain before the next head.
+    cleared: u64,
+}
+
+/// What to do with the input at the start of a request.
+enum Verdict {
+    /// Wait for the rest of the head.
+    Incomplete,
+    /// Pass on this many bytes.
+    Unchanged(u64),
+    /// Replace the first `length` bytes, and then pass on the body.
+    Rewritten { length: usize, head: Bytes, body: u64 },
+}
+
+impl<S> RewrittenHeads<S> {
+    pub(crate) fn new(socket: S) -> Self {
+        Self { socket, rewritten: Bytes::new(), held: BytesMut::new(), cleared: 0 }
+    }
+
+    /// Takes up to `most` of the cleared bytes, and returns their number.
+    fn take_cleared(&mut self, most: usize) -> usize {
+        let count = usize::try_from(self.cleared).unwrap_or(usize::MAX).min(most);
+        self.cleared -= count as u64;
+        count
+    }
+
+    /// How many bytes at the start of new input can stay where they are, so that most need no copy.
+    fn unchanged(&mut self, input: &[u8]) -> usize {
+        let mut count = self.take_cleared(input.len());
+        while count < input.len()
+            && let Verdict::Unchanged(bytes) = judge(&input[count..])
+        {
+            self.cleared = bytes;
+            count += self.take_cleared(input.len() - count);
+        }
+        count
+    }
+
+    /// Up to `most` bytes that were read earlier. Empty if more input is needed.
+    fn take_held(&mut self, most: usize) -> Bytes {
+        if self.rewritten.is_empty() && self.cleared == 0 {
+            match judge(&self.held) {
+                Verdict::Incomplete => {}
+                Verdict::Unchanged(bytes) => self.cleared = bytes,
+                Verdict::Rewritten { length, head, body } => {
+                    self.held.advance(length);
+                    self.rewritten = head;
+                    self.cleared = body;
+                }
+            }
+        }
+        let taken = if self.rewritten.is_empty() {
+            let count = self.take_cleared(most.min(self.held.len()));
+            self.held.split_to(count).freeze()
+        } else {
+            self.rewritten.split_to(most.min(self.rewritten.len()))
+        };
+        if self.held.is_empty() {
+            // An idle connection keeps no buffer.
+            self.held = BytesMut::new();
+        }
+        taken
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for RewrittenHeads<S> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<Result<()>> {
+        let this = self.get_mut();
+        let start = buffer.filled().len();
+        while buffer.filled().len() == start {
+            if !this.held.is_empty() || !this.rewritten.is_empty() {
+                buffer.put_slice(&this.take_held(buffer.remaining()));
+                if buffer.filled().len() > start {
+                    break;
+                }
+            }
+            ready!(Pin::new(&mut this.socket).poll_read(context, buffer))?;
+            let input = &buffer.filled()[start..];
+            if input.is_empty() {
+                break;
+            }
+            let count = if this.held.is_empty() { this.unchanged(input) } else { 0 };
+            this.held.extend_from_slice(&input[count..]);
+            buffer.set_filled(start + count);
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for RewrittenHeads<S> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<Result<usize>> {
+        Pin::new(&mut self.socket).poll_write(context, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<()>> {
+        Pin::new(&mut self.socket).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<()>> {
+        Pin::new(&mut self.socket).poll_shutdown(context)
+    }
+}
+
+fn judge(input: &[u8]) -> Verdict {
+    let mut headers = [const { MaybeUninit::uninit() }; HEADERS];
+    let mut request = Request::new(&mut []);
+    let length = match request.parse_with_uninit_headers(input, &mut headers) {
+        Ok(Status::Complete(length)) => length,
+        Ok(Status::Partial) if input.len() < HEAD_BYTES => return Verdict::Incomplete,
+        Ok(Status::Partial) | Err(_) => return Verdict::Unchanged(THE_REST),
+    };
+    let mut declared = None;
+    let mut offers_upgrade = false;
+    for Header { name, value } in request.headers.iter() {
+        if name.eq_ignore_ascii_case("content-length") {
+            let bytes = str::from_utf8(value).ok().and_then(|text| text.parse().ok());
+            declared = bytes.filter(|_| declared.is_none()).or(Some(THE_REST));
+        } else if name.eq_ignore_ascii_case("transfer-encoding") {
+            declared = Some(THE_REST);
+        } else if name.eq_ignore_ascii_case("connection") {
+            offers_upgrade |= options(value).any(is_upgrade);
+        } else if name.eq_ignore_ascii_case("upgrade")
+            && value.trim_ascii().eq_ignore_ascii_case(b"websocket")
+        {
+            return Verdict::Unchanged(THE_REST);
+        }
+    }
+    let body = if request.method == Some("CONNECT") { THE_REST } else { declared.unwrap_or(0) };
+    let needs_length =
+        declared.is_none() && request.version == Some(0) && request.method == Some("POST");
+    if offers_upgrade || needs_length || request.path.unwrap_or_default().bytes().any(is_refused) {
+        let head = rewrite(&request, needs_length).expect("writing to memory cannot fail");
+        return Verdict::Rewritten { length, head: head.into(), body };
+    }
+    Verdict::Unchanged(body.saturating_add(length as u64))
+}
+
+fn rewrite(request: &Request<'_, '_>, needs_length: bool) -> Result<Vec<u8>> {
+    let mut head = Vec::new();
+    write!(head, "{} ", request.method.unwrap_or_default())?;
+    for byte in request.path.unwrap_or_default().bytes() {
+        if is_refused(byte) {
+            write!(head, "%{byte:02X}")?;
+        } else {
+            head.push(byte);
+        }
+    }
+    write!(head, " HTTP/1.{}\r\n", request.version.unwrap_or_default())?;
+    let mut add = |name: &str, value: &[u8]| {
+        for part in [name.as_bytes(), b": ", value, b"\r\n"] {
+            head.extend_from_slice(part);
+        }
+    };
+    for Header { name, value } in request.headers.iter() {
+        if name.eq_ignore_ascii_case("connection") {
+            options(value).filter(|it| !is_upgrade(it)).for_each(|option| add(name, option));
+        } else {
+            add(name, value);
+        }
+    }
+    if needs_length {
+        add("content-length", b"0");
+    }
+    head.extend_from_slice(b"\r\n");
+    Ok(head)
+}
+
+/// The items of a `Connection` header.
+fn options(value: &[u8]) -> impl Iterator<Item = &[u8]> {
+    value.split(|byte| *byte == b',').map(<[u8]>::trim_ascii)
+}
+
+fn is_upgrade(option: &[u8]) -> bool {
+    option.eq_ignore_ascii_case(b"upgrade")
+}
+
+/// Whether the server refuses this byte in a path or in a query (`http:src/uri/path.rs`, 0.2).
+fn is_refused(byte: u8) -> bool {
+    matches!(byte, b'"' | b'<' | b'>' | b'`' | 0x80..)
+}
+
+#[cfg(test)]
+mod tests;
