@@ -75,8 +75,8 @@ async fn status(address: &str, head: &str) -> u16 {
     std::str::from_utf8(&first[9..]).unwrap().parse().unwrap()
 }
 
-/// Starts a reverse proxy that serves a node under `path`.
-async fn serve_below(path: &'static str, node: String) -> String {
+/// Starts a reverse proxy that replaces a text in the head of each request.
+async fn proxy_to(node: String, text: &'static str, replacement: &'static str) -> String {
     use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -91,7 +91,7 @@ async fn serve_below(path: &'static str, node: String) -> String {
                 }
                 // Imitate a real proxy's delay, which makes a client look for a nearer node.
                 tokio::time::sleep(Duration::from_millis(20)).await;
-                let mut head = String::from_utf8(head).unwrap().replacen(path, "", 1);
+                let mut head = String::from_utf8(head).unwrap().replacen(text, replacement, 1);
                 if !head.contains("Upgrade: websocket") {
                     // Allow one request per connection, so that only the first path needs
                     // rewriting.
@@ -112,9 +112,27 @@ async fn a_proxy_may_serve_the_page_below_a_path() {
     let mut browser = Browser::start().await;
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.client().await.put("there", "it is").await.unwrap();
-    let proxy = serve_below("/stores/one", cluster.endpoint(1).to_owned()).await;
+    let proxy = proxy_to(cluster.endpoint(1).to_owned(), "/stores/one", "").await;
     browser.open(&format!("http://{proxy}/stores/one/ui/#keys")).await;
     browser.until(&format!("{HEALTH} === 'healthy'")).await;
     browser.until("document.querySelector('.keylist')?.innerText === 'there'").await;
     assert!(browser.complaints.is_empty(), "{:#?}", browser.complaints);
+}
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn the_page_explains_what_a_proxy_has_broken() {
+    let mut browser = Browser::start().await;
+    let cluster = Cluster::start(quorate(), 1, "");
+    cluster.leader().await;
+    for (text, replacement, remedy) in [
+        ("\r\nHost:", "\r\nHost: pool\r\nX-Forwarded-Host:", "http.allowed_hosts"),
+        ("\r\nHost:", "\r\nHost: 127.0.0.1\r\nX-Forwarded-Host:", "http.allowed_origins"),
+        ("Upgrade: websocket\r\n", "Connection: close\r\n", "not over a websocket"),
+    ] {
+        let proxy = proxy_to(cluster.endpoint(1).to_owned(), text, replacement).await;
+        browser.open(&format!("http://{proxy}/ui/")).await;
+        let said = "document.getElementById('say').textContent";
+        browser.until(&format!("{said}.includes('{remedy}')")).await;
+    }
 }

@@ -57,8 +57,11 @@ async fn a_foreign_page_reads_nothing_by_any_path() {
             assert_eq!(body, "withheld", "{path} with {mode}");
         }
         let rebound = "host: other.example\r\nuser-agent: Mozilla/5.0\r\naccept-language: en\r\n";
-        for headers in ["sec-fetch-site: cross-site\r\n", rebound] {
-            assert!(get(node, path, headers).starts_with("HTTP/1.1 403"), "{path}: {headers}");
+        // The page's own files hold no data, and load under any name.
+        let by_any_name = if ["/ui/", "/ui/main.js"].contains(&path) { 200 } else { 403 };
+        for (headers, status) in [("sec-fetch-site: cross-site\r\n", 403), (rebound, by_any_name)] {
+            let response = get(node, path, headers);
+            assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{path}: {headers}");
         }
         let unmarked = get(node, path, "");
         for header in ["nosniff", "resource-policy: same-origin", "x-frame-options: DENY"] {

@@ -102,3 +102,19 @@ async fn a_node_that_requires_tls_gives_a_browser_a_link() {
         assert!(response.starts_with("HTTP/1.1 426") && response.contains(expected), "{response}");
     }
 }
+
+#[tokio::test]
+async fn the_files_load_under_any_name_and_only_an_allowed_origin_may_read_them() {
+    let cluster = Cluster::start(quorate(), 1, "[http]\nallowed_hosts = ['listed']\n");
+    cluster.leader().await;
+    for (host, is_allowed) in [("listed:8080", true), ("listed", false), ("pool", false)] {
+        let headers = format!("host: {host}\r\norigin: http://listed:8080\r\n");
+        for path in ["/ui/", "/ui/main.js", "/ui/style.css"] {
+            let response = get(cluster.endpoint(1), path, &headers);
+            assert!(response.starts_with("HTTP/1.1 200"), "{host}{path}");
+            assert_eq!(response.contains("access-control-allow-origin"), is_allowed, "{host}");
+        }
+        let held = get(cluster.endpoint(1), "/ui/held", &headers);
+        assert_eq!(held.starts_with("HTTP/1.1 403"), !is_allowed, "{held}");
+    }
+}

@@ -30,13 +30,31 @@ export function merge(known, changes) {
   }
 }
 
-/** Whether a node answers this page over HTTP. @param {string} host */
-function probe(host) {
-  const request = { method: "HEAD", signal: AbortSignal.timeout(DEAD * TICK) };
-  return fetch(`${location.protocol}//${host}/ui/`, { ...request, cache: "no-store" }).then(
-    () => true,
-    () => false,
-  );
+/**
+ * A node's answer over HTTP, if this page gets one.
+ * @param {string} method
+ * @param {string} address
+ */
+function probe(method, address) {
+  const request = { method, signal: AbortSignal.timeout(DEAD * TICK) };
+  const url = `${location.protocol}//${address}`;
+  return fetch(url, { ...request, cache: "no-store" }).catch(() => undefined);
+}
+
+/**
+ * Why a websocket did not open, which browsers do not reveal. Unlike GET, OPTIONS carries the
+ * page's origin, so the node refuses it for the same reasons.
+ * @param {string} host
+ * @returns {Promise<string | undefined>}
+ */
+async function findObstacle(host) {
+  const answer = await probe("OPTIONS", `${host}/ui/live`);
+  if (answer?.ok)
+    return "a node answers, but not over a websocket: a proxy must pass on Upgrade and Connection";
+  const { message } = (await answer?.json().catch(() => undefined)) ?? {};
+  return message?.startsWith("Origin")
+    ? `${message}, or let the proxy keep the Host header with its port`
+    : message;
 }
 
 export class Channel {
@@ -46,11 +64,15 @@ export class Channel {
   events = [];
   /** Why the node has refused the page, if it has. @type {Failure | undefined} */
   refusal;
+  /** Why no websocket opens, although the node answers over HTTP. @type {string | undefined} */
+  obstacle;
   /** @type {WebSocket | undefined} */
   #socket;
   #quiet = 0;
   #hasFailed = false;
   #isClosed = false;
+  /** Whether the node has just answered over HTTP, and its websocket has sent nothing yet. */
+  #shouldOpen = false;
 
   /**
    * @param {string} host
@@ -106,9 +128,11 @@ export class Channel {
 
   /** Browsers delay all websockets by seconds once many have failed, so HTTP is tried first. */
   async #retry() {
-    const answers = await probe(this.host);
+    const answer = await probe("HEAD", `${this.host}/ui/`);
     this.#quiet = 0;
-    if (!answers) this.refusal = undefined;
+    this.#shouldOpen = Boolean(answer?.ok);
+    if (!this.#shouldOpen) this.obstacle = undefined;
+    if (!answer) this.refusal = undefined;
     else if (!this.#isClosed) this.#open();
   }
 
@@ -130,6 +154,8 @@ export class Channel {
   #receive(update) {
     const { refused, events = [], ...changes } = update;
     this.#quiet = 0;
+    this.#shouldOpen = false;
+    this.obstacle = undefined;
     this.refusal = refused;
     if (refused) return this.#fail();
     merge(this.state, changes);
@@ -142,6 +168,12 @@ export class Channel {
     this.#hasFailed = true;
     this.#quiet = 0;
     this.onChange(this);
+    if (this.#shouldOpen) this.#explain();
+  }
+
+  async #explain() {
+    const obstacle = await findObstacle(this.host);
+    if (this.#shouldOpen) this.obstacle = obstacle;
   }
 
   #disconnect() {

@@ -39,7 +39,8 @@ function withoutNode(scene, nodes) {
   }
   const refusal = nodes.channels.find((channel) => channel.refusal)?.refusal;
   if (refusal) return { line: ["not shown", "bad", refusal.message], isStuck: true };
-  const sentence = "no node answers; this page keeps trying";
+  const obstacle = nodes.channels.find((channel) => channel.obstacle)?.obstacle;
+  const sentence = obstacle ?? "no node answers; this page keeps trying";
   return { line: ["not connected", "bad", sentence], isStuck: true };
 }
 
