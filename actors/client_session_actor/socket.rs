@@ -74,7 +74,7 @@ pub enum Outgoing {
 
 /// How many answers to pings may wait for the socket.
 pub const PONGS: usize = 4;
-/// A client that sends nothing for this long, not even a pong, is disconnected.
+/// A client that sends no byte for this long, not even a pong, is disconnected.
 const SILENCE: Duration = Duration::from_secs(45);
 /// How long the socket stays open after the session ends, so the client can read the close frame.
 const LINGER: Duration = Duration::from_secs(3);
@@ -87,6 +87,8 @@ pub async fn read(
     pongs: mpsc::Sender<Bytes>,
     session: Addr<ClientSessionActor>,
 ) {
+    // The latest ping that found the queue full. It must be answered (RFC 6455 §5.5.3).
+    let mut unanswered: Option<Bytes> = None;
     let closed = loop {
         gate.open().await;
         let message = std::future::poll_fn(|context| {
@@ -98,17 +100,23 @@ pub async fn read(
             polled
         });
         let next = tokio::select! {
-            next = timeout(SILENCE, message) => next,
+            next = limit.unless_silent(SILENCE, message) => next,
+            Ok(room) = pongs.reserve(), if unanswered.is_some() => {
+                room.send(unanswered.take().unwrap_or_default());
+                continue;
+            }
             () = gate.ended() => return linger(stream).await,
         };
-        let Ok(next) = next else {
+        let Some(next) = next else {
             let text = "the client sent nothing, not even a pong";
             break SocketClosed::Refused(1001, text.to_owned());
         };
         match next {
             Some(Ok(AggregatedMessage::Binary(frame))) => session.do_send(Frame(frame)),
             // A client that pings and does not read gets no more than a few answers.
-            Some(Ok(AggregatedMessage::Ping(bytes))) => drop(pongs.try_send(bytes)),
+            Some(Ok(AggregatedMessage::Ping(bytes))) => {
+                unanswered = pongs.try_send(bytes).err().map(|full| full.into_inner());
+            }
             Some(Ok(AggregatedMessage::Pong(_))) => {}
             Some(Ok(AggregatedMessage::Text(_))) => {
                 let text = "text messages are not accepted: send MessagePack in binary messages";

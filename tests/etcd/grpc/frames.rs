@@ -99,6 +99,21 @@ fn a_list_of_addresses_is_accepted_as_the_authority_wherever_it_is() {
 }
 
 #[test]
+fn the_authority_may_be_empty() {
+    let cluster = start(1, "");
+    let path = b"\x04\x20/etcdserverpb.Maintenance/Status";
+    let rest = b"\x83\x86\x0f\x10\x10application/grpc";
+    let mut socket = connect(&cluster, []);
+    // From the static table, spelt out, and then from the client's table.
+    let authorities: [&[u8]; 3] = [b"\x81", b"\x40\x0a:authority\x00", b"\xbe"];
+    for (stream, authority) in (1..).step_by(2).zip(authorities) {
+        let head = frame(HEADERS, END_HEADERS, stream, &[&path[..], authority, rest].concat());
+        socket.write_all(&[head, frame(DATA, END_STREAM, stream, &[0; 5])].concat()).unwrap();
+        assert!(!next(&mut socket, DATA).is_empty());
+    }
+}
+
+#[test]
 fn the_first_bytes_may_arrive_one_by_one() {
     let cluster = start(1, "");
     let mut grpc = send(&cluster, b"P");

@@ -13,6 +13,7 @@ use tokio_tungstenite::tungstenite::Message;
 use crate::{STEADY, quorate};
 
 mod limits;
+mod other_libraries;
 mod unknown_peers;
 
 /// A socket with a new session at whichever of these nodes leads.

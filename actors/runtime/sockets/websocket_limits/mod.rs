@@ -5,16 +5,18 @@
 //! [`Arriving`] also limits the unfinished messages of all connections together.
 
 use std::cell::Cell;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use actix_web::error::PayloadError;
 use actix_web::{FromRequest, HttpRequest, dev, web};
 use bytes::Bytes;
 use futures_util::Stream;
+use tokio::time::{Instant, timeout};
 
 /// The limit of one connection, shared with its stream.
 #[derive(Clone, Debug)]
@@ -27,6 +29,8 @@ struct Inner {
     arriving: Option<Arriving>,
     crowded: Cell<bool>,
     partial_chunks: Cell<u64>,
+    /// When the latest of those arrived.
+    progressed: Cell<Option<Instant>>,
 }
 
 /// The limit on partly received messages, shared by all connections.
@@ -48,7 +52,7 @@ impl Arriving {
 const SHORT: u64 = 64 << 10;
 
 impl FrameLimit {
-    /// A limit on one frame's payload, in bytes.
+    /// A limit on one message's payload, in bytes.
     #[must_use]
     pub fn new(bytes: usize) -> Self {
         Self::of(bytes, None)
@@ -69,6 +73,7 @@ impl FrameLimit {
             arriving,
             crowded: Cell::new(false),
             partial_chunks: Cell::new(0),
+            progressed: Cell::new(None),
         }))
     }
 
@@ -78,10 +83,27 @@ impl FrameLimit {
         self.0.crowded.get()
     }
 
-    /// How many received chunks have ended in the middle of a frame.
+    /// How many received chunks have ended in the middle of a message.
     #[must_use]
     pub fn partial_chunks(&self) -> u64 {
         self.0.partial_chunks.get()
+    }
+
+    fn count_partial_chunk(&self) {
+        self.0.partial_chunks.update(|count| count + 1);
+        self.0.progressed.set(Some(Instant::now()));
+    }
+
+    /// Waits for a message of this connection. Returns `None` if no part of it arrives for `silence`.
+    pub async fn unless_silent<F: Future>(&self, silence: Duration, next: F) -> Option<F::Output> {
+        let mut next = pin!(next);
+        let mut left = silence;
+        loop {
+            if let Ok(message) = timeout(left, &mut next).await {
+                return Some(message);
+            }
+            left = silence.checked_sub(self.0.progressed.get()?.elapsed())?;
+        }
     }
 
     /// Changes the limit, as after a handshake.
@@ -95,7 +117,7 @@ impl FrameLimit {
         self.0.bytes.get()
     }
 
-    /// The length of the oversized frame, if there was one.
+    /// The length that an oversized message had announced so far, if there was one.
     #[must_use]
     pub fn exceeded(&self) -> Option<u64> {
         self.0.exceeded.get()
@@ -170,7 +192,7 @@ impl Drop for Reservation {
 /// Why a stream is ended early.
 #[derive(Debug, PartialEq, Eq)]
 enum Refused {
-    /// A frame announced this length, which exceeds the limit.
+    /// The frames of a message announced this length, which exceeds the limit.
     TooLong(u64),
     /// The limit shared by all connections was reached.
     Crowded,
@@ -193,7 +215,7 @@ impl Stream for Guarded {
         }
         if let Poll::Ready(Some(Ok(chunk))) = &polled {
             match headers.pass(chunk, limit.bytes() as u64, held) {
-                Ok(()) if headers.skip > 0 => limit.0.partial_chunks.update(|count| count + 1),
+                Ok(()) if headers.is_within_message() => limit.count_partial_chunk(),
                 Ok(()) => {}
                 Err(Refused::TooLong(announced)) => {
                     limit.0.exceeded.set(Some(announced));
@@ -218,9 +240,15 @@ struct Headers {
     skip: u64,
     /// Whether the current frame is the last of its message.
     ends: bool,
+    /// The length of the current message's frames so far, if more of them follow.
+    fragments: Option<u64>,
 }
 
 impl Headers {
+    fn is_within_message(&self) -> bool {
+        self.have > 0 || self.skip > 0 || self.fragments.is_some()
+    }
+
     /// Scans a chunk, and keeps each message's bytes reserved until the message is complete.
     fn pass(&mut self, chunk: &[u8], limit: u64, held: &mut Reservation) -> Result<(), Refused> {
         let mut rest = chunk;
@@ -238,12 +266,15 @@ impl Headers {
             self.have += 1;
             rest = after;
             if let Some(length) = self.announced() {
-                if length > limit {
-                    return Err(Refused::TooLong(length));
-                }
                 // Control frames come between the parts of a message (RFC 6455 §5.4).
-                if self.header[0] & 0x08 == 0 {
+                let is_data = self.header[0] & 0x08 == 0;
+                let total = length.saturating_add(self.fragments.filter(|_| is_data).unwrap_or(0));
+                if total > limit {
+                    return Err(Refused::TooLong(total));
+                }
+                if is_data {
                     self.ends = self.header[0] & 0x80 != 0;
+                    self.fragments = (!self.ends).then_some(total);
                     if !held.reserve(length) {
                         return Err(Refused::Crowded);
                     }

@@ -1,8 +1,9 @@
 //! Tests of header parsing across chunk boundaries, and of the shared limit.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
-use super::{Arriving, Headers, Refused, Reservation};
+use super::{Arriving, FrameLimit, Headers, Refused, Reservation};
 
 fn frame(length: usize, masked: bool) -> Vec<u8> {
     let mut out = vec![0x82];
@@ -75,4 +76,30 @@ fn what_is_not_whole_counts_together_until_it_is_or_its_connection_ends() {
     assert_eq!(arriving.held.load(Ordering::Relaxed), 100_000);
     drop(by_four);
     assert_eq!(arriving.held.load(Ordering::Relaxed), 0);
+}
+
+#[test]
+fn the_limit_is_on_all_fragments_of_a_message_together() {
+    let part = |first: u8| [&[first], &frame(60, true)[1..]].concat();
+    let mut headers = Headers::default();
+    let mut held = Reservation::default();
+    for (first, is_within) in [(0x02, true), (0x89, true), (0x80, false), (0x02, true), (0, true)] {
+        assert_eq!(headers.pass(&part(first), 120, &mut held), Ok(()));
+        assert_eq!(headers.is_within_message(), is_within);
+    }
+    assert_eq!(headers.pass(&part(0), 120, &mut held), Err(Refused::TooLong(180)));
+}
+
+#[actix_rt::test]
+async fn a_message_may_take_longer_than_the_silence_while_its_parts_arrive() {
+    let silence = Duration::from_millis(300);
+    let limit = FrameLimit::new(0);
+    // The parts are counted in each poll, so a late timer cannot look like silence.
+    let mut slow = std::pin::pin!(tokio::time::sleep(3 * silence));
+    let arriving = std::future::poll_fn(|context| {
+        limit.count_partial_chunk();
+        slow.as_mut().poll(context)
+    });
+    assert_eq!(limit.unless_silent(silence, arriving).await, Some(()));
+    assert_eq!(limit.unless_silent(silence, std::future::pending::<()>()).await, None);
 }

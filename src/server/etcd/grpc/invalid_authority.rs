@@ -5,6 +5,10 @@
 //! replaced by letters. The replacement has the same length, so that both sides' header tables keep
 //! the same size. Later requests of a connection are inspected only if its first request needed the
 //! change.
+//!
+//! An empty authority becomes one letter, because `h2` accepts nothing shorter. If the client adds it
+//! to its table, the node's table is one byte fuller, and may lose its oldest entry too early. A
+//! request that names this entry then ends the connection; it cannot be misread.
 
 use std::io::{IoSlice, Result};
 use std::ops::Range;
@@ -26,6 +30,10 @@ const PRIORITY: u8 = 0x20;
 const PRIORITY_BYTES: usize = 5;
 /// The number of `:authority` in the static table of headers (RFC 7541, appendix A).
 const AUTHORITY: usize = 1;
+/// That entry as a whole field, which has an empty value (RFC 7541 §6.1).
+const EMPTY_AUTHORITY: u8 = 0x81;
+/// The start of an authority whose value follows, and which no table keeps (RFC 7541 §6.2.2).
+const LITERAL_AUTHORITY: u8 = 0x01;
 
 /// An HTTP/2 client's socket, from which invalid authorities are removed.
 pub(crate) struct AnyAuthority<S> {
@@ -128,12 +136,16 @@ fn repaired(frame: &[u8], flags: u8) -> Option<Vec<u8>> {
     let has = |flag: u8| usize::from(flags & flag != 0);
     let first_field = FRAME_HEAD_BYTES + has(PADDED) + has(PRIORITY) * PRIORITY_BYTES;
     let (span, value) = find_authority(frame, first_field)?;
-    if value.is_empty() || Authority::try_from(&value[..]).is_ok() {
+    if Authority::try_from(&value[..]).is_ok() {
         return None;
     }
     let mut repaired = frame[..span.start].to_vec();
-    put_length(&mut repaired, value.len());
-    repaired.resize(repaired.len() + value.len(), b'x');
+    if frame[span.clone()] == [EMPTY_AUTHORITY] {
+        repaired.push(LITERAL_AUTHORITY);
+    }
+    let letters = value.len().max(1);
+    put_length(&mut repaired, letters);
+    repaired.resize(repaired.len() + letters, b'x');
     repaired.extend_from_slice(&frame[span.end..]);
     let length = u32::try_from(repaired.len() - FRAME_HEAD_BYTES).ok()?;
     repaired[..3].copy_from_slice(&length.to_be_bytes()[1..]);
@@ -145,6 +157,10 @@ fn find_authority(frame: &[u8], first_field: usize) -> Option<(Range<usize>, Vec
     let rest = &mut frame.get(first_field..)?;
     loop {
         let (mask, has_value) = match *rest.first()? {
+            EMPTY_AUTHORITY => {
+                let start = frame.len() - rest.len();
+                return Some((start..start + 1, Vec::new()));
+            }
             0x80.. => (0x7f, false),
             0x40..0x80 => (0x3f, true),
             0x20..0x40 => (0x1f, false),
@@ -219,7 +235,7 @@ mod tests {
             frame.extend((0..length).map(|_| u8::try_from(random.below(400)).unwrap_or(0xff)));
             let Some(valid) = repaired(&frame, 0) else { continue };
             let length_in = |frame| find_authority(frame, FRAME_HEAD_BYTES).unwrap().1.len();
-            assert_eq!(length_in(&valid), length_in(&frame));
+            assert_eq!(length_in(&valid), length_in(&frame).max(1));
             assert_eq!(repaired(&valid, 0), None);
             repairs += 1;
         }

@@ -15,7 +15,6 @@ use quorate_actors::runtime::sockets::websocket_limits::{FrameLimit, guarded};
 use quorate_actors::runtime::tasks;
 use quorate_etcd::{Code, Error, json};
 use tokio::sync::mpsc;
-use tokio::time::timeout;
 
 use super::{body, credentials, object_splitter, streams};
 use crate::etcd::call::nearest_code;
@@ -49,7 +48,7 @@ pub(super) async fn serve(
     let input = input.max_frame_size(most).aggregate_continuations().max_continuation_size(most);
     let (sender, mut receiver) = mpsc::channel(1);
     let requests = stream::poll_fn(move |context| receiver.poll_recv(context)).map(Ok);
-    let responses = responses(api, method.handler, call, timer, requests.boxed_local());
+    let responses = responses(api, method.handler, call, timer, requests.boxed_local(), &limit);
     let outbox = Outbox::default();
     let response = outbox.watch(response);
     tasks::spawn(async move {
@@ -81,6 +80,7 @@ fn responses(
     call: Result<Call, Error>,
     timer: Timer,
     mut requests: Messages,
+    limit: &FrameLimit,
 ) -> LocalBoxStream<'static, Outgoing> {
     match handler {
         Handler::Stream(handler) => {
@@ -92,14 +92,15 @@ fn responses(
             responses.map(move |response| streams::line(&api, response)).boxed_local()
         }
         Handler::Unary(handler) => {
+            let limit = limit.clone();
             let answer = async move {
                 let call = call?;
                 call.client.release_slot();
-                let request = timeout(body::IDLE_TIMEOUT, requests.try_next()).await;
-                let late = |_| Error::new(Code::InvalidArgument, "quorate: no request arrived");
+                let request = limit.unless_silent(body::IDLE_TIMEOUT, requests.try_next()).await;
+                let late = || Error::new(Code::InvalidArgument, "quorate: no request arrived");
                 // Further messages are discarded, so that the reader still notices a close.
                 drop(requests);
-                let request = request.map_err(late)??.unwrap_or_default();
+                let request = request.ok_or_else(late)??.unwrap_or_default();
                 call.client.take_slot().await?;
                 handler(call, Encoding::Json, request).await
             };

@@ -9,7 +9,8 @@
 //!
 //! Harmless variations are accepted. If a map key occurs twice, the last one counts. A `str` is
 //! accepted for bytes, and a UTF-8 `bin` for a string. Integers may have any width. Nil selects the
-//! default of an optional argument. Unknown arguments are refused.
+//! default of an optional argument. An empty array is accepted for an empty map of arguments, because
+//! PHP and Lua cannot tell the two apart. Unknown arguments are refused.
 
 use std::fmt;
 
@@ -166,7 +167,7 @@ fn operation(reader: &mut Reader<'_>, frame: &Bytes, limits: &Limits) -> Result<
     let Some(op) = Op::NAMES.iter().find(|known| known.as_bytes() == name) else {
         return Err(arguments::unknown_operation(name));
     };
-    let Token::Map(pairs) = reader.token().map_err(scan)? else {
+    let (Token::Map(pairs) | Token::Array(pairs @ 0)) = reader.token().map_err(scan)? else {
         return Err(bad(format!("{op}: the arguments must be a map")));
     };
     Arguments { op, pairs, reader, frame, limits }.decode()
