@@ -19,6 +19,7 @@ pub mod encryption;
 mod error;
 pub mod etcd_directory;
 pub mod etcd_snapshot;
+pub mod https;
 mod input;
 mod progress_callbacks;
 pub mod rotation;

@@ -179,11 +179,6 @@ async fn connect(
     hello: Option<&EarlyHello>,
     program: Option<&HeaderValue>,
 ) -> Result<(Remote, Ws), String> {
-    if let Security::Tls { keyring, .. } = security
-        && let Err(why) = keyring.refresh()
-    {
-        log::warn!("the changed certificates cannot be used, so the old ones stay in use: {why}");
-    }
     let started = Instant::now();
     let stream = tls::dial(address, turn, security).await.map_err(|error| error.to_string())?;
     let config = WebSocketConfig::default()

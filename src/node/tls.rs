@@ -1,15 +1,86 @@
 //! Loads and checks the certificates that the configuration names for a node.
+//!
+//! The start, the reload, the alarm, `config check` and a takeover share one [`Verdict`]. A start
+//! refuses only files that it cannot use, so that a node stays up to load better ones. A reload
+//! takes the same files, unless they are worse than those in use.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorate_actors::runtime::sockets::tls::{Keyrings, Tls};
 use quorate_config::{Config, Node};
 use quorate_net::tls::certificate::{day, judge_peer, names_host};
-use quorate_net::tls::chain::Fault;
-use quorate_net::tls::{Files, Keyring, Pair, Role, Rules, Security};
+use quorate_net::tls::chain::{Fault, Usage};
+use quorate_net::tls::pem::{self, Content};
+use quorate_net::tls::{Files, Keyring, Pair, Role, Rules, Security, certificates};
 
 use crate::{Error, ErrorKind};
+
+/// What others would think of certificates that a node can start with.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Verdict {
+    /// Why the peers or all clients would refuse them. Each raises the alarm `cannot_restart`.
+    pub faults: Vec<String>,
+    /// Those of the faults that concern the clients, and so matter to a node without peers too.
+    pub client_faults: Vec<String>,
+    /// Why some clients would refuse them, such as those that trust only `tls.ca`.
+    pub warnings: Vec<String>,
+}
+
+impl Verdict {
+    fn of(node: &Node, tls: &Keyrings) -> Self {
+        let peers = tls.peers.iter().flat_map(|it| check_peers(node, it)).flatten();
+        let clients = tls.clients.iter().flat_map(|it| check_clients(node, it)).flatten();
+        let (of_clients, warnings): (Vec<_>, Vec<_>) = clients.partition(|it| it.is_fault);
+        let reasons = |flaws: Vec<Flaw>| {
+            let mut reasons: Vec<String> = flaws.into_iter().map(|it| it.why).collect();
+            reasons.dedup();
+            reasons
+        };
+        let client_faults = reasons(of_clients);
+        let mut faults = [reasons(peers.collect()), client_faults.clone()].concat();
+        faults.dedup();
+        let mut warnings = reasons(warnings);
+        warnings.retain(|why| !faults.contains(why));
+        Self { faults, client_faults, warnings }
+    }
+
+    fn first_fault(&self) -> Result<(), String> {
+        self.faults.first().cloned().map_or(Ok(()), Err)
+    }
+}
+
+/// A check that a certificate fails.
+struct Flaw {
+    /// Whether it is one of [`Verdict::faults`], and not only a warning.
+    is_fault: bool,
+    why: String,
+}
+
+/// The results of the checks of one keyring, always in the same order.
+type Checks = Vec<Option<Flaw>>;
+
+/// Judges the certificates that a start with this configuration would load.
+///
+/// # Errors
+/// If the start would refuse them: see [`keyrings`].
+pub fn verdict(config: &Config, node: &Node) -> Result<Verdict, Error> {
+    Ok(open(config, node)?.map(|tls| Verdict::of(node, &tls)).unwrap_or_default())
+}
+
+/// Checks that the node would admit a client with this certificate. Its key is not needed.
+///
+/// # Errors
+/// A sentence that names the file, and says why it would be refused.
+pub fn judge_client(config: &Config, node: &Node, certificate: &Path) -> Result<(), String> {
+    let chain = certificates(pem::read(certificate, Content::Certificates)?.as_bytes());
+    let tls = open(config, node).map_err(|error| error.to_string())?;
+    let clients = tls.and_then(|it| it.clients).filter(|_| config.tls.client_certificates);
+    let Some(clients) = clients else { return Ok(()) };
+    let admitted = clients.admits(&chain, Usage::Client);
+    admitted.map_err(|fault| explain(&fault, certificate, &clients.files().ca))
+}
 
 /// Loads a node's certificates and its trusted CA. Returns `None` if TLS is off.
 ///
@@ -17,8 +88,8 @@ use crate::{Error, ErrorKind};
 /// If a file cannot be used, or the certificate belongs to another node.
 pub fn keyrings(config: &Config, node: &Node) -> Result<Tls, Error> {
     let keyrings = open(config, node)?;
-    let all = keyrings.iter().flat_map(Keyrings::all);
-    for why in all.filter_map(|(_, keyring)| verify(keyring, node).err()) {
+    let verdict = keyrings.as_ref().map(|tls| Verdict::of(node, tls)).unwrap_or_default();
+    for why in verdict.faults.iter().chain(&verdict.warnings) {
         log::warn!("tls: {why}");
     }
     Ok(keyrings)
@@ -34,7 +105,7 @@ fn open(config: &Config, node: &Node) -> Result<Tls, Error> {
             Pair { certificate: config.file(certificate, node.id), key: config.file(key, node.id) };
         let files = Files { ca: config.file(ca, node.id), own: Some(own) };
         Keyring::with_rules(files, role, rules).map(Arc::new).map_err(|why| {
-            if config.file(certificate, node.id).exists() {
+            if config.file(certificate, node.id).exists() || !config.etcd.name.is_empty() {
                 return unusable(why);
             }
             unusable(format!(
@@ -72,11 +143,11 @@ fn open(config: &Config, node: &Node) -> Result<Tls, Error> {
 fn rules(config: &Config, node: &Node, revoked: &str, hosts: &[String]) -> Rules {
     Rules {
         revoked: (!revoked.is_empty()).then(|| config.file(revoked, node.id)),
-        names: Vec::new(),
         hosts: hosts.to_vec(),
         suites: config.tls.cipher_suites.clone(),
         refuses_1_2: config.tls.versions == "1.3",
         refuses_1_3: config.tls.versions == "1.2",
+        ..Rules::default()
     }
 }
 
@@ -87,47 +158,56 @@ fn check_name(config: &Config, node: &Node, peers: &Keyring) -> Result<(), Strin
         .map_err(|why| format!("tls.peer_cert: {why}"))
 }
 
-/// Checks that the node could start with this peer keyring, and that the peers would accept it.
-fn judge_peers(config: &Config, node: &Node, peers: &Keyring) -> Result<(), String> {
-    check_name(config, node, peers)?;
-    verify(peers, node)
+/// The peers trust the same CAs as this node, so they would refuse whatever it refuses.
+fn check_peers(node: &Node, peers: &Keyring) -> Checks {
+    let flaw = |fault| Flaw { is_fault: true, why: explain_own(&fault, peers, node) };
+    vec![peers.verify_own_alone().err().map(flaw), peers.verify_own().err().map(flaw)]
 }
 
-/// Like [`judge_peers`], but clients may trust a different CA than the nodes do.
-fn judge_clients(node: &Node, clients: &Keyring) -> Result<(), String> {
-    if clients.verify_own() == Err(Fault::UnknownIssuer) { Ok(()) } else { verify(clients, node) }
-}
-
-/// Refuses a new client-facing certificate if it fails a check that the current one passes.
-fn judge_renewal(node: &Node, old: &Keyring, new: &Keyring) -> Result<(), String> {
-    judge_clients(node, new)?;
-    let faults = [verify, check_host]
-        .map(|check| check(old, node).ok().and_then(|()| check(new, node).err()));
-    let fault = faults.into_iter().flatten().next();
-    fault.map_or(Ok(()), |why| Err(format!("{why}. If that is intended, restart the node")))
-}
-
-fn check_host(clients: &Keyring, node: &Node) -> Result<(), String> {
+/// Clients may trust other CAs, be more lenient than a node, and dial another name.
+fn check_clients(node: &Node, clients: &Keyring) -> Checks {
+    let flaw = |is_fault, fault: &Fault| Flaw { is_fault, why: explain_own(fault, clients, node) };
     let address = &node.client_advertise;
     let is_named = clients.own().is_none_or(|own| names_host(&own, address));
-    if is_named {
-        Ok(())
-    } else {
-        Err(format!("tls.client_cert does not name the host of {address}"))
+    vec![
+        clients.verify_own_alone().err().map(|it| flaw(true, &it)),
+        clients.verify_own().err().map(|it| flaw(matches!(it, Fault::Time(_)), &it)),
+        (!is_named).then(|| Flaw {
+            is_fault: false,
+            why: format!("tls.client_cert does not name the host of {address}"),
+        }),
+    ]
+}
+
+/// Refuses new certificates that do worse in any check than those in use.
+fn no_worse(old: Checks, new: Checks) -> Result<(), String> {
+    let weight = |flaw: &Option<Flaw>| flaw.as_ref().map(|it| it.is_fault);
+    let worse = old.into_iter().zip(new).find(|(old, new)| weight(new) > weight(old));
+    match worse.and_then(|(_, new)| new) {
+        None => Ok(()),
+        Some(Flaw { is_fault: true, why }) => Err(why),
+        Some(Flaw { why, .. }) => Err(format!("{why}. If that is intended, restart the node")),
     }
 }
 
-/// Loads the changed certificates, unless the startup checks, a peer or a client would refuse them.
+/// Loads the changed certificates, unless a start would refuse them, or they are worse than the old.
 /// Returns for each purpose (client, peer) whether its files were new, or why they were refused.
 pub fn refresh(
     config: &Config,
     node: &Node,
     tls: &Keyrings,
 ) -> Vec<(&'static str, Result<bool, String>)> {
-    let clients =
-        tls.clients.iter().map(|it| ("client", it.refresh_if(|new| judge_renewal(node, it, new))));
-    let peers =
-        tls.peers.iter().map(|it| ("peer", it.refresh_if(|new| judge_peers(config, node, new))));
+    let clients = tls.clients.iter().map(|old| {
+        let judge = |new: &Keyring| no_worse(check_clients(node, old), check_clients(node, new));
+        ("client", old.refresh_if(judge))
+    });
+    let peers = tls.peers.iter().map(|old| {
+        let judge = |new: &Keyring| {
+            check_name(config, node, new)?;
+            no_worse(check_peers(node, old), check_peers(node, new))
+        };
+        ("peer", old.refresh_if(judge))
+    });
     clients.chain(peers).collect()
 }
 
@@ -145,14 +225,13 @@ pub(crate) fn reload(config: &Config, node: &Node, tls: &Keyrings) -> Result<boo
 
 /// Checks that the loaded certificates would be accepted now.
 pub(crate) fn judge(config: &Config, node: &Node, tls: &Keyrings) -> Result<(), String> {
-    tls.peers.iter().try_for_each(|peers| judge_peers(config, node, peers))?;
-    tls.clients.iter().try_for_each(|clients| judge_clients(node, clients))
+    tls.peers.iter().try_for_each(|peers| check_name(config, node, peers))?;
+    Verdict::of(node, tls).first_fault()
 }
 
 /// Checks the certificates that a start with this configuration would load.
 pub(crate) fn judge_files(config: &Config, node: &Node) -> Result<(), String> {
-    let tls = open(config, node).map_err(|error| error.to_string())?;
-    tls.map_or(Ok(()), |tls| judge(config, node, &tls))
+    verdict(config, node).map_err(|error| error.to_string())?.first_fault()
 }
 
 /// The TLS settings for clients that run inside a node's process.
@@ -197,32 +276,38 @@ fn check_node_certificates(config: &Config, node: &Node) -> Result<String, Error
              a new one"
         )));
     }
-    keyrings.iter().try_for_each(|tls| judge(config, node, tls)).map_err(unusable)?;
-    if let Some(why) = keyrings.as_ref().and_then(|tls| verify(tls.clients.as_ref()?, node).err()) {
-        return Ok(format!("n{id}: warning: clients that trust only tls.ca will refuse it: {why}"));
-    }
-    if let Some(why) =
-        keyrings.as_ref().and_then(|tls| check_host(tls.clients.as_ref()?, node).err())
-    {
-        return Ok(format!("n{id}: warning: {why}"));
-    }
-    Ok(format!("n{id}: its certificates are valid until {until}"))
+    let verdict = keyrings.as_ref().map(|tls| Verdict::of(node, tls)).unwrap_or_default();
+    verdict.first_fault().map_err(unusable)?;
+    let Some(why) = verdict.warnings.first() else {
+        return Ok(format!("n{id}: its certificates are valid until {until}"));
+    };
+    let is_distrusted =
+        keyrings.and_then(|it| it.clients).is_some_and(|it| it.verify_own().is_err());
+    let who = if is_distrusted { "clients that trust only tls.ca will refuse it: " } else { "" };
+    Ok(format!("n{id}: warning: {who}{why}"))
 }
 
-fn verify(keyring: &Keyring, node: &Node) -> Result<(), String> {
-    let Files { ca, own: Some(own) } = keyring.files() else { return Ok(()) };
-    let file = own.certificate.display();
-    keyring.verify_own().map_err(|fault| match fault {
+fn explain_own(fault: &Fault, keyring: &Keyring, node: &Node) -> String {
+    let Files { ca, own } = keyring.files();
+    let why = explain(fault, own.as_ref().map_or(ca, |own| &own.certificate), ca);
+    match fault {
+        Fault::Time(_) => {
+            format!("{why}. `quorate certs node {} --renew` makes a new one", node.id)
+        }
+        Fault::UnknownIssuer | Fault::Other(_) => why,
+    }
+}
+
+fn explain(fault: &Fault, file: &Path, ca: &Path) -> String {
+    let file = file.display();
+    match fault {
         Fault::UnknownIssuer => format!(
             "{file} is not signed by tls.ca ({}): append the intermediate certificate to it, as in \
              fullchain.pem, or add its CA to tls.ca",
             ca.display()
         ),
-        Fault::Time(why) => {
-            format!("{file} {why}. `quorate certs node {} --renew` makes a new one", node.id)
-        }
-        Fault::Other(why) => format!("{file} {why}"),
-    })
+        Fault::Time(_) | Fault::Other(_) => format!("{file} {fault}"),
+    }
 }
 
 fn unusable(why: impl AsRef<str>) -> Error {

@@ -8,8 +8,6 @@ use std::sync::{Arc, OnceLock};
 use quorate_client::{Builder, Security, TokenFile};
 use quorate_net::tls::{self, Files, Keyring, Pair, Role};
 use quorate_protocol::types::NodeId;
-use quorate_tools::http::http_tls_of;
-use ureq::tls::TlsConfig;
 
 use crate::cli::args::{AuthCommand, Command, Common, Trust};
 use crate::cli::shared::config_file::found_config;
@@ -111,6 +109,7 @@ pub(crate) fn prepare(common: &Common) -> Result<(), Failed> {
         Some(ca) => of_files(ca.clone(), own, false)?,
         None => match configured(common) {
             Some(config) => of_config(&config, own)?,
+            None if ONLY_TLS.load(Ordering::Relaxed) => of_system(own)?,
             None => Security::Clear,
         },
     };
@@ -188,17 +187,17 @@ fn of_config(config: &Config, own: Option<Pair>) -> Result<Security, Failed> {
     of_files(ca, own, config.tls.mode == "accept")
 }
 
+fn of_system(own: Option<Pair>) -> Result<Security, Failed> {
+    let keyring =
+        tls::system_keyring(own).map_err(|why| Failed::new(exit::CONFIG, "certificates", why))?;
+    Ok(Security::Tls { keyring: Arc::new(keyring), or_clear: false })
+}
+
 pub(crate) fn of_files(ca: PathBuf, own: Option<Pair>, or_clear: bool) -> Result<Security, Failed> {
     let hint = if ca.exists() { "" } else { ". Specify the file with the nodes' CA certificate" };
     let keyring = Keyring::open(Files { ca, own }, Role::Client)
         .map_err(|why| Failed::new(exit::CONFIG, "certificates", why + hint))?;
     Ok(Security::Tls { keyring: Arc::new(keyring), or_clear })
-}
-
-/// The TLS configuration for HTTP requests.
-pub(crate) fn http_tls() -> TlsConfig {
-    let Security::Tls { keyring, .. } = security() else { return TlsConfig::builder().build() };
-    http_tls_of(keyring.files())
 }
 
 /// Returns `https` or `http`. If both are allowed, probes the node to find out.

@@ -1,11 +1,17 @@
-//! Reads the parts of a certificate that rustls does not expose: its expiry, its common name, and
-//! the cluster member that it names.
+//! Reads the parts of a certificate that rustls does not expose: its dates, its purpose, its key,
+//! and the hosts and the cluster member that it names.
+
+use std::net::IpAddr;
 
 use rustls::pki_types::CertificateDer;
 use x509_parser::asn1_rs::{FromDer, Sequence};
 use x509_parser::certificate::{X509Certificate, X509CertificateParser};
+use x509_parser::extensions::GeneralName;
 use x509_parser::nom::Parser;
+use x509_parser::public_key::PublicKey;
 use x509_parser::time::ASN1Time;
+
+use super::chain::Usage;
 
 /// When a certificate expires, in seconds since 1970.
 #[must_use]
@@ -44,6 +50,51 @@ pub fn has_several_names(certificate: &CertificateDer<'_>) -> bool {
 fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>> {
     let mut parser = X509CertificateParser::new().with_deep_parse_extensions(false);
     parser.parse(certificate).ok().map(|(_, parsed)| parsed)
+}
+
+/// Whether a certificate may be used for this side of a connection, by Go's rule: it has no extended
+/// key usage, that one, or `anyExtendedKeyUsage`.
+pub(super) fn allows(certificate: &CertificateDer<'_>, usage: Usage) -> bool {
+    let Ok((_, parsed)) = X509Certificate::from_der(certificate) else { return false };
+    let Ok(extension) = parsed.extended_key_usage() else { return false };
+    extension.map(|it| it.value).is_none_or(|it| match usage {
+        Usage::Server => it.any || it.server_auth,
+        Usage::Client => it.any || it.client_auth,
+    })
+}
+
+/// Whether this build can verify what the certificate's key signs in a handshake.
+pub(super) fn has_usable_key(certificate: &CertificateDer<'_>) -> bool {
+    let Some(parsed) = parse(certificate) else { return false };
+    let key = parsed.public_key();
+    if let Ok(PublicKey::RSA(rsa)) = key.parsed() {
+        let bytes = rsa.modulus.iter().skip_while(|byte| **byte == 0).count();
+        if !(2_048..=8_192).contains(&(8 * bytes)) {
+            return false;
+        }
+    }
+    let Ok((_, info)) = Sequence::from_der(key.raw) else { return false };
+    let Ok((_, algorithm)) = Sequence::from_der(&info.content) else { return false };
+    let schemes = super::provider().signature_verification_algorithms.mapping;
+    let mut all = schemes.iter().flat_map(|(_, algorithms)| algorithms.iter());
+    all.any(|it| *it.public_key_alg_id() == *algorithm.content)
+}
+
+/// The host names and IP addresses in a certificate.
+#[must_use]
+pub fn hosts(certificate: &CertificateDer<'_>) -> Vec<String> {
+    let Ok((_, parsed)) = X509Certificate::from_der(certificate) else { return vec![] };
+    let Ok(Some(names)) = parsed.subject_alternative_name() else { return vec![] };
+    let host = |name: &GeneralName<'_>| match *name {
+        GeneralName::DNSName(name) => Some(name.to_owned()),
+        GeneralName::IPAddress(bytes) => {
+            let short = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+            let address = short.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
+            address.ok().map(|it| it.to_string())
+        }
+        _ => None,
+    };
+    names.value.general_names.iter().filter_map(host).collect()
 }
 
 /// The URI that identifies a member in its certificate.

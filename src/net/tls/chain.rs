@@ -1,9 +1,12 @@
 //! Verifies a chain of certificates without a connection, as the other side of one would.
 
 use rustls::pki_types::{CertificateDer, UnixTime};
-use webpki::{EndEntityCert, Error, KeyUsage};
+use rustls::{CertificateError, Error};
 
-use super::certificate::day;
+use super::certificate::{day, has_usable_key};
+use super::handshake_errors::{CRITICAL, NOT_A_CA, USAGES, of_webpki, other_signature};
+use super::provider::other_key;
+use super::verifier::{self, Verifier};
 
 /// The side of a connection that presents a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +29,16 @@ pub enum Fault {
     Other(String),
 }
 
+/// The text is printed after the name of the certificate's file.
+impl std::fmt::Display for Fault {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.write_str(match self {
+            Self::UnknownIssuer => "is not signed by a trusted CA",
+            Self::Time(why) | Self::Other(why) => why,
+        })
+    }
+}
+
 /// Verifies a certificate that is followed by its intermediates.
 ///
 /// # Errors
@@ -36,18 +49,17 @@ pub fn verify(
     usage: Usage,
 ) -> Result<(), Fault> {
     let Some((first, rest)) = chain.split_first() else { return Err(Fault::UnknownIssuer) };
-    let anchors = cas.iter().filter_map(|ca| webpki::anchor_from_trusted_cert(ca).ok());
-    let anchors: Vec<_> = anchors.collect();
-    let usage = match usage {
-        Usage::Server => KeyUsage::server_auth(),
-        Usage::Client => KeyUsage::client_auth(),
-    };
-    let algorithms = super::provider().signature_verification_algorithms.all;
-    let verified = EndEntityCert::try_from(first).and_then(|it| {
-        it.verify_for_usage(algorithms, &anchors, rest, UnixTime::now(), usage, None, None)
-            .map(drop)
-    });
-    verified.map_err(fault)
+    let verifier = Verifier::new(cas).ok_or(Fault::UnknownIssuer)?;
+    verifier.verify(first, rest, usage, UnixTime::now()).map_err(fault)?;
+    if has_usable_key(first) { Ok(()) } else { Err(Fault::Other(format!("has {}", other_key()))) }
+}
+
+/// Checks a certificate's dates and its purpose.
+///
+/// # Errors
+/// Why a party would refuse it now, whatever CAs it trusts.
+pub fn verify_alone(certificate: &CertificateDer<'_>, usage: Usage) -> Result<(), Fault> {
+    verifier::verify_alone(certificate, usage, UnixTime::now()).map_err(fault)
 }
 
 /// The CAs that a chain leads to; all of them if it leads to none.
@@ -64,25 +76,39 @@ pub(super) fn anchors_of<'a>(
 }
 
 fn fault(error: Error) -> Fault {
-    let reissue = |fault, remedy| Fault::Other(format!("{fault}: sign it again with {remedy}"));
-    match error {
+    use CertificateError as E;
+    let reissue =
+        |fault, remedy: &str| Fault::Other(format!("{fault}: sign it again with {remedy}"));
+    let Error::InvalidCertificate(why) = error else {
+        return Fault::Other(format!("would be refused ({error})"));
+    };
+    match &why {
         // A recreated CA has the same name as the old one.
-        Error::UnknownIssuer | Error::InvalidSignatureForPublicKey => Fault::UnknownIssuer,
-        Error::CertExpired { not_after, .. } => {
+        E::UnknownIssuer | E::BadSignature => Fault::UnknownIssuer,
+        E::ExpiredContext { not_after, .. } => {
             Fault::Time(format!("has a certificate that expired on {}", day(not_after.as_secs())))
         }
-        Error::CertNotValidYet { not_before, .. } => Fault::Time(format!(
+        E::NotValidYetContext { not_before, .. } => Fault::Time(format!(
             "has a certificate that is not valid until {}: is this machine's clock right?",
             day(not_before.as_secs())
         )),
-        Error::RequiredEkuNotFoundContext(_) => {
-            reissue("is not meant for this use", "`extendedKeyUsage = clientAuth, serverAuth`")
+        E::InvalidPurpose | E::InvalidPurposeContext { .. } => {
+            reissue("is not meant for this use", USAGES)
         }
-        Error::CaUsedAsEndEntity => reissue("is the certificate of a CA", "`CA:FALSE`"),
-        Error::UnsupportedSignatureAlgorithmContext(_)
-        | Error::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => {
-            reissue("is signed with an algorithm that is not supported", "`-sha256` or `-sha384`")
+        E::UnsupportedSignatureAlgorithmContext { .. }
+        | E::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+            reissue("is signed with an algorithm that is not supported", &other_signature())
         }
-        other => Fault::Other(format!("would be refused ({other})")),
+        _ => match of_webpki(&why) {
+            Some(webpki::Error::CaUsedAsEndEntity) => {
+                reissue("is the certificate of a CA", NOT_A_CA)
+            }
+            Some(webpki::Error::UnsupportedCertVersion) => {
+                reissue("is X.509 version 1", "any extension, such as a subjectAltName")
+            }
+            Some(webpki::Error::UnsupportedCriticalExtension) => reissue(CRITICAL[0], CRITICAL[1]),
+            Some(other) => Fault::Other(format!("would be refused ({other})")),
+            None => Fault::Other(format!("would be refused ({why})")),
+        },
     }
 }

@@ -4,6 +4,25 @@ use std::io;
 
 use rustls::{AlertDescription, CertificateError, Error};
 
+use super::provider::with_cure;
+
+/// What a certificate must be signed again with, if its purpose is wrong or it is a CA's.
+pub(super) const USAGES: &str =
+    "`extendedKeyUsage = clientAuth, serverAuth` (`anyExtendedKeyUsage` is not enough)";
+pub(super) const NOT_A_CA: &str =
+    "`basicConstraints = CA:FALSE`, or add the certificate itself to the file of trusted CAs";
+
+/// A fault and its remedy. Go also knows critical `certificatePolicies`, but webpki does not.
+pub(super) const CRITICAL: [&str; 2] = [
+    "has a critical extension that is not supported, such as `certificatePolicies`",
+    "that extension not marked `critical`",
+];
+
+/// What a certificate must be signed again with, if its signature cannot be verified.
+pub(super) fn other_signature() -> String {
+    with_cure("`-sha256` or `-sha384`")
+}
+
 /// Explains a TLS error in plain words. Other errors keep their own text.
 #[must_use]
 pub fn plain(error: &io::Error) -> String {
@@ -32,6 +51,8 @@ fn explained(error: &Error) -> String {
                 .to_owned()
         }
         Error::AlertReceived(alert) => alerted(*alert),
+        // A client withholds a certificate whose kind of key the server does not list.
+        Error::NoCertificatesPresented => with_cure(&format!("TLS failed: {error}")),
         other => format!("TLS failed: {other}"),
     }
 }
@@ -63,13 +84,10 @@ fn refused(why: &CertificateError) -> String {
             let command = "`quorate certs node N --renew --host NAME`";
             format!("its certificate is {names}: {command} adds the missing name")
         }
-        E::InvalidPurpose | E::InvalidPurposeContext { .. } => reissue(
-            "is not meant for this use",
-            "`extendedKeyUsage = clientAuth, serverAuth` (`anyExtendedKeyUsage` is not enough)",
-        ),
+        E::InvalidPurpose | E::InvalidPurposeContext { .. } => reissue("is not meant for this use", USAGES),
         E::UnsupportedSignatureAlgorithmContext { .. }
         | E::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
-            reissue("is signed with an algorithm that is not supported", "`-sha256` or `-sha384`")
+            reissue("is signed with an algorithm that is not supported", &other_signature())
         }
         other => match of_webpki(other) {
             Some(webpki::Error::UnsupportedCertVersion) => reissue(
@@ -77,8 +95,9 @@ fn refused(why: &CertificateError) -> String {
                 "any extension, such as `extendedKeyUsage = clientAuth` in openssl's -extfile",
             ),
             Some(webpki::Error::CaUsedAsEndEntity) => {
-                reissue("is a CA certificate", "`basicConstraints = CA:FALSE`")
+                reissue("is a CA certificate", NOT_A_CA)
             }
+            Some(webpki::Error::UnsupportedCriticalExtension) => reissue(CRITICAL[0], CRITICAL[1]),
             _ => format!("its certificate is refused: {other}"),
         },
     }
@@ -89,7 +108,7 @@ fn bare_name(name: &str) -> &str {
     name.split_once('(').map_or(name, |(_, inner)| inner.trim_matches(['"', ')']))
 }
 
-fn of_webpki(error: &CertificateError) -> Option<&webpki::Error> {
+pub(super) fn of_webpki(error: &CertificateError) -> Option<&webpki::Error> {
     let CertificateError::Other(other) = error else { return None };
     other.0.downcast_ref()
 }
@@ -101,11 +120,11 @@ fn reissue(fault: &str, remedy: &str) -> String {
 /// Explains the other side's alert about our certificate. With TLS 1.3 it arrives after the
 /// handshake.
 fn alerted(alert: AlertDescription) -> String {
+    const ASKS: &str = "it asks for a certificate: `quorate certs client NAME` makes one for a client (--cert FILE)";
     match alert {
-        AlertDescription::CertificateRequired | AlertDescription::HandshakeFailure => {
-            "it asks for a certificate: `quorate certs client NAME` makes one for a client (--cert FILE)"
-                .to_owned()
-        }
+        AlertDescription::CertificateRequired => ASKS.to_owned(),
+        // A server also sends this if the client cannot verify its kind of key.
+        AlertDescription::HandshakeFailure => with_cure(ASKS),
         AlertDescription::CertificateExpired => {
             "it says that this side's certificate has expired: `quorate certs` with --renew makes a new one".to_owned()
         }

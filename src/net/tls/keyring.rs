@@ -1,26 +1,30 @@
 //! Certificates and keys that can be reloaded from their files. New connections use the new files,
 //! and existing connections stay open.
+//!
+//! A client's keyring looks at its files before each connection, so no program has to. A node
+//! reloads its own with [`Keyring::refresh_if`], because it first judges them.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_sync::Published;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
-use rustls::sign::CertifiedKey;
-use rustls::{
-    ClientConfig, DigitallySignedStruct, Error, RootCertStore, ServerConfig, SignatureScheme,
-};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{ClientConfig, Error, RootCertStore, ServerConfig};
 
 use super::certificate;
 use super::chain::{self, Fault, Usage};
+use super::handshake_errors::CRITICAL;
 use super::pem::{self, Content};
-use super::provider::provider;
+use super::provider::{other_key, provider};
 use super::rules::{Revoked, Rules, read_revoked};
+use super::server_configs::ServerConfigs;
+use super::verifier::Verifier;
+
+/// Users filter the log by this name, so it does not follow the module's path.
+const LOG_TARGET: &str = "quorate_client::socket";
 
 /// A certificate and its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,6 +59,17 @@ pub enum Role {
     Member,
 }
 
+impl Role {
+    /// What this side's certificate is used for.
+    fn usages(self) -> &'static [Usage] {
+        match self {
+            Self::Client => &[Usage::Client],
+            Self::Server { .. } => &[Usage::Server],
+            Self::Member => &[Usage::Server, Usage::Client],
+        }
+    }
+}
+
 /// When a certificate expires.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct End {
@@ -78,8 +93,9 @@ pub struct Keyring {
 #[derive(Debug)]
 struct Loaded {
     read: PemFiles,
-    client: Arc<ClientConfig>,
-    server: Option<Arc<ServerConfig>>,
+    to_hosts: Arc<ClientConfig>,
+    to_members: Option<Arc<ClientConfig>>,
+    server: Option<ServerConfigs>,
     ends: Vec<End>,
 }
 
@@ -159,16 +175,56 @@ impl Keyring {
         &self.files
     }
 
-    /// The current TLS configuration for outgoing connections.
+    /// The TLS configuration for a new outgoing connection.
     #[must_use]
     pub fn client(&self) -> Arc<ClientConfig> {
-        self.loaded(|loaded| Arc::clone(&loaded.client))
+        self.loaded(|loaded| loaded.to_members.clone()).unwrap_or_else(|| self.to_hosts())
+    }
+
+    /// The same, but even a member's certificate must name its host.
+    pub(super) fn to_hosts(&self) -> Arc<ClientConfig> {
+        if self.role == Role::Client
+            && self.can_read_again()
+            && let Err(why) = self.refresh()
+        {
+            log::warn!(
+                target: LOG_TARGET,
+                "the changed certificates cannot be used, so the old ones stay in use: {why}"
+            );
+        }
+        self.loaded(|loaded| Arc::clone(&loaded.to_hosts))
+    }
+
+    /// A pipe can be read only once, and opening it again may block.
+    fn can_read_again(&self) -> bool {
+        let own = self.files.own.iter().flat_map(|pair| [&pair.certificate, &pair.key]);
+        !own.chain([&self.files.ca]).any(|file| file.metadata().is_ok_and(|it| !it.is_file()))
     }
 
     /// The current TLS configuration for incoming connections; `None` without a certificate.
     #[must_use]
     pub fn server(&self) -> Option<Arc<ServerConfig>> {
+        self.servers().map(|configs| configs.all)
+    }
+
+    /// The same, with the variant that spares most clients a second hello.
+    pub(super) fn servers(&self) -> Option<ServerConfigs> {
         self.loaded(|loaded| loaded.server.clone())
+    }
+
+    /// Begins a handshake with itself, in memory.
+    ///
+    /// # Errors
+    /// If a listener with this keyring could not answer a client that offers all that is allowed.
+    pub fn answer_own_hello(&self) -> Result<(), Error> {
+        let Some(config) = self.server() else { return Ok(()) };
+        let name = std::net::IpAddr::from([127, 0, 0, 1]).into();
+        let mut client = rustls::ClientConnection::new(self.client(), name)?;
+        let mut server = rustls::ServerConnection::new(config)?;
+        let mut hello = Vec::new();
+        let sent = client.write_tls(&mut hello).and_then(|_| server.read_tls(&mut &hello[..]));
+        sent.map_err(|error| Error::General(error.to_string()))?;
+        server.process_new_packets().map(drop)
     }
 
     /// The certificate that this side presents.
@@ -192,14 +248,27 @@ impl Keyring {
     pub fn verify_own(&self) -> Result<(), Fault> {
         self.loaded(|loaded| {
             let Some((own, _)) = &loaded.read.own else { return Ok(()) };
-            let usages = match self.role {
-                Role::Client => &[Usage::Client][..],
-                Role::Server { .. } => &[Usage::Server],
-                Role::Member => &[Usage::Server, Usage::Client],
-            };
-            let cas = certificates(&loaded.read.ca);
-            usages.iter().try_for_each(|usage| chain::verify(&certificates(own), &cas, *usage))
+            let (own, cas) = (certificates(own), certificates(&loaded.read.ca));
+            self.role.usages().iter().try_for_each(|usage| chain::verify(&own, &cas, *usage))
         })
+    }
+
+    /// Checks the dates and the purpose of this side's certificate.
+    ///
+    /// # Errors
+    /// The reason for which any party would refuse it, whatever CAs it trusts.
+    pub fn verify_own_alone(&self) -> Result<(), Fault> {
+        let Some(own) = self.own() else { return Ok(()) };
+        self.role.usages().iter().try_for_each(|usage| chain::verify_alone(&own, *usage))
+    }
+
+    /// Judges the other side's chain of certificates as a handshake would, but without its key.
+    ///
+    /// # Errors
+    /// The reason for which this side would refuse it.
+    pub fn admits(&self, chain: &[CertificateDer<'_>], usage: Usage) -> Result<(), Fault> {
+        chain::verify(chain, &self.loaded(|loaded| certificates(&loaded.read.ca)), usage)?;
+        self.judge(Some(chain)).map_err(|why| Fault::Other(format!("would be refused: {why}")))
     }
 
     /// Whether a listener with the same CAs and rules would accept this keyring's certificate.
@@ -234,7 +303,7 @@ impl Loaded {
             return Err("no supported cipher suite matches tls.cipher_suites and the TLS versions"
                 .to_owned());
         }
-        let roots = Arc::new(roots(&read.ca, &files.ca)?);
+        let verifier = verifier(&read.ca, &files.ca, rules)?;
         let own = match (&read.own, &files.own) {
             (Some((chain, key)), Some(pair)) => Some(identity(chain, key, pair)?),
             _ => None,
@@ -246,14 +315,15 @@ impl Loaded {
             None => format!("{}: {error}", files.ca.display()),
         };
         let ends = ends(&read, files);
-        let client = client(role, &provider, &roots, own.as_ref()).map_err(named)?;
-        let server = match (role, own) {
-            (Role::Client, _) | (_, None) => None,
-            (_, Some(own)) => {
-                Some(Arc::new(server(role, &provider, &roots, own, &files.ca, named)?))
-            }
-        };
-        Ok(Self { read, client: Arc::new(client), server, ends })
+        let client = |verifier| client(&provider, verifier, own.as_ref()).map_err(named);
+        let to_hosts = client(verifier.clone())?;
+        let to_members = (role == Role::Member).then(|| client(verifier.for_members()));
+        let to_members = to_members.transpose()?;
+        let server = own.as_ref().filter(|_| role != Role::Client).map(|own| {
+            ServerConfigs::new(&provider, |provider| server(role, provider, &verifier, own))
+        });
+        let server = server.transpose().map_err(named)?;
+        Ok(Self { read, to_hosts, to_members, server, ends })
     }
 }
 
@@ -278,7 +348,7 @@ fn versions(provider: &CryptoProvider) -> Vec<&'static rustls::SupportedProtocol
     versions
 }
 
-type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
+type Identity = Arc<SingleCertAndKey>;
 
 /// The certificates of a text that [`pem::read`] has checked.
 #[must_use]
@@ -286,32 +356,31 @@ pub fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
     CertificateDer::pem_slice_iter(pem).flatten().collect()
 }
 
-fn roots(pem: &[u8], file: &Path) -> Result<RootCertStore, String> {
-    let mut roots = RootCertStore::empty();
-    for (number, ca) in (1..).zip(certificates(pem)) {
-        let damaged =
-            |error| format!("{}: certificate {number} is damaged: {error}", file.display());
-        roots.add(ca).map_err(damaged)?;
+fn verifier(pem: &[u8], file: &Path, rules: &Rules) -> Result<Verifier, String> {
+    let file = file.display();
+    let cas = certificates(pem);
+    for (number, ca) in (1..).zip(&cas).filter(|_| !rules.skips_damaged_cas) {
+        let damaged = |error| format!("{file}: certificate {number} is damaged: {error}");
+        RootCertStore::empty().add(ca.clone()).map_err(damaged)?;
     }
-    Ok(roots)
+    Verifier::new(&cas).ok_or_else(|| format!("{file} holds no usable certificate"))
 }
 
 fn identity(chain: &[u8], key: &[u8], pair: &Pair) -> Result<Identity, String> {
     let chain_file = pair.certificate.display();
     let key_file = pair.key.display();
-    let unsupported = || {
-        format!(
-            "{key_file} holds a key of an unsupported type or size: use RSA of 2048 to 4096 bits, \
-             ECDSA P-256 or P-384, or Ed25519"
-        )
-    };
+    let unsupported = || format!("{key_file} holds {}", other_key());
     let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| unsupported())?;
-    let signer = provider().key_provider.load_private_key(key.clone_key());
+    let signer = provider().key_provider.load_private_key(key);
     let signer = signer.map_err(|_| unsupported())?;
     let chain = certificates(chain);
     match chain.first().and_then(|first| webpki::EndEntityCert::try_from(first).err()) {
         Some(webpki::Error::UnsupportedCertVersion) => {
             return Err(format!("{chain_file} is X.509 version 1: sign it with a subjectAltName"));
+        }
+        Some(webpki::Error::UnsupportedCriticalExtension) => {
+            let [fault, remedy] = CRITICAL;
+            return Err(format!("{chain_file} {fault}: sign it again with {remedy}"));
         }
         Some(error) => return Err(format!("{chain_file} is not a valid certificate: {error}")),
         None => {}
@@ -320,7 +389,7 @@ fn identity(chain: &[u8], key: &[u8], pair: &Pair) -> Result<Identity, String> {
         CertifiedKey::new(vec![certificate.clone()], Arc::clone(&signer)).keys_match().is_ok()
     };
     match chain.iter().position(fits) {
-        Some(0) => Ok((chain, key)),
+        Some(0) => Ok(Arc::new(CertifiedKey::new(chain, signer).into())),
         Some(_) => Err(format!(
             "{chain_file} is in the wrong order: put the certificate for {key_file} first, then \
              its CAs"
@@ -332,105 +401,38 @@ fn identity(chain: &[u8], key: &[u8], pair: &Pair) -> Result<Identity, String> {
 }
 
 fn client(
-    role: Role,
     provider: &Arc<CryptoProvider>,
-    roots: &Arc<RootCertStore>,
+    verifier: Verifier,
     own: Option<&Identity>,
-) -> Result<ClientConfig, Error> {
+) -> Result<Arc<ClientConfig>, Error> {
     let builder = ClientConfig::builder_with_provider(Arc::clone(provider));
     let builder = builder.with_protocol_versions(&versions(provider))?;
-    let builder = if role == Role::Member {
-        let roots = Arc::clone(roots);
-        let provider = Arc::clone(provider);
-        let members = Arc::new(MemberVerifier { roots, provider });
-        builder.dangerous().with_custom_certificate_verifier(members)
-    } else {
-        builder.with_root_certificates(Arc::clone(roots))
-    };
-    match own {
-        Some((chain, key)) => builder.with_client_auth_cert(chain.clone(), key.clone_key()),
-        None => Ok(builder.with_no_client_auth()),
-    }
+    // rustls calls every verifier but its own dangerous.
+    let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
+    Ok(Arc::new(match own {
+        Some(own) => builder.with_client_cert_resolver(Arc::<SingleCertAndKey>::clone(own)),
+        None => builder.with_no_client_auth(),
+    }))
 }
 
 fn server(
     role: Role,
-    provider: &Arc<CryptoProvider>,
-    roots: &Arc<RootCertStore>,
-    (chain, key): Identity,
-    ca: &Path,
-    name_files: impl FnOnce(Error) -> String,
-) -> Result<ServerConfig, String> {
-    let builder = ServerConfig::builder_with_provider(Arc::clone(provider));
-    let builder = builder.with_protocol_versions(&versions(provider)).map_err(|e| e.to_string())?;
+    provider: Arc<CryptoProvider>,
+    verifier: &Verifier,
+    own: &Identity,
+) -> Result<ServerConfig, Error> {
+    let versions = versions(&provider);
+    let builder =
+        ServerConfig::builder_with_provider(provider).with_protocol_versions(&versions)?;
     let builder = if role == (Role::Server { clients_prove: false }) {
         builder.with_no_client_auth()
     } else {
-        let roots = Arc::clone(roots);
-        let provider = Arc::clone(provider);
-        let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider).build();
-        let verifier = verifier.map_err(|error| format!("{}: {error}", ca.display()))?;
-        builder.with_client_cert_verifier(verifier)
+        builder.with_client_cert_verifier(Arc::new(verifier.clone()))
     };
-    let mut config = builder.with_single_cert(chain, key).map_err(name_files)?;
+    let mut config = builder.with_cert_resolver(Arc::<SingleCertAndKey>::clone(own));
     if matches!(role, Role::Server { .. }) {
         // The first of these that the client offers is chosen. `accept` may move `h2` to the front.
         config.alpn_protocols = ["http/1.1", "http/1.0", "h2"].map(Vec::from).into();
     }
     Ok(config)
-}
-
-/// Accepts any certificate signed by a trusted CA, without checking the host name, because members
-/// are reached through proxies and at changing addresses. rustls calls such a verifier dangerous.
-/// It is safe here because the member's name in the certificate is checked after the handshake.
-#[derive(Debug)]
-struct MemberVerifier {
-    roots: Arc<RootCertStore>,
-    provider: Arc<CryptoProvider>,
-}
-
-impl ServerCertVerifier for MemberVerifier {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        let certificate = ParsedCertificate::try_from(end_entity)?;
-        let algorithms = self.provider.signature_verification_algorithms.all;
-        verify_server_cert_signed_by_trust_anchor(
-            &certificate,
-            &self.roots,
-            intermediates,
-            now,
-            algorithms,
-        )?;
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls12_signature(message, certificate, signed, algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls13_signature(message, certificate, signed, algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
-    }
 }

@@ -5,10 +5,12 @@ use std::io;
 use std::sync::Arc;
 
 use rustls::pki_types::ServerName;
+use rustls::server::Acceptor;
+use rustls::{ClientConnection, StreamOwned};
 use tokio::net::TcpStream;
-use tokio_rustls::{TlsAcceptor, TlsConnector};
+use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 
-use crate::{Stream, connect};
+use crate::{Stream, connect, without_path};
 
 pub mod certificate;
 pub mod chain;
@@ -17,9 +19,12 @@ mod keyring;
 pub mod pem;
 mod provider;
 mod rules;
+mod server_configs;
 mod source_address;
+mod system_cas;
 #[cfg(test)]
 mod tests;
+mod verifier;
 
 pub use handshake_errors::{plain, speaks_no_tls};
 pub use keyring::{End, Files, Keyring, Pair, Role, certificates};
@@ -27,6 +32,7 @@ pub use provider::provider;
 pub use rules::Rules;
 pub use rustls::pki_types::CertificateDer;
 pub use source_address::names_source;
+pub use system_cas::{system_bundle, system_keyring};
 
 /// How outgoing connections are protected.
 #[derive(Clone, Debug, Default)]
@@ -92,8 +98,27 @@ async fn encrypt(
     Ok(Stream::Tls(Box::new(stream.into())))
 }
 
+/// A TLS connection over a blocking socket.
+pub type BlockingStream<S> = StreamOwned<ClientConnection, S>;
+
+/// Makes the handshake on a blocking socket. The certificate must name the host of `address`.
+///
+/// # Errors
+/// When the handshake fails; [`plain`] explains why.
+pub fn encrypt_blocking<S: io::Read + io::Write>(
+    mut socket: S,
+    address: &str,
+    keyring: &Keyring,
+) -> io::Result<BlockingStream<S>> {
+    let connection = ClientConnection::new(keyring.to_hosts(), name_of(address)?);
+    let mut connection = connection.map_err(io::Error::other)?;
+    connection.complete_io(&mut socket)?;
+    Ok(StreamOwned::new(connection, socket))
+}
+
 /// The host part of an address, which the certificate must name.
 pub(crate) fn name_of(address: &str) -> io::Result<ServerName<'static>> {
+    let address = without_path(address);
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
     ServerName::try_from(host).map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))
@@ -104,11 +129,13 @@ pub(crate) fn name_of(address: &str) -> io::Result<ServerName<'static>> {
 /// # Errors
 /// When the handshake fails, or the keyring has no certificate to show.
 pub async fn accept(tcp: TcpStream, keyring: &Keyring, prefers_http2: bool) -> io::Result<Stream> {
-    let mut config = keyring.server().ok_or_else(|| io::Error::other("no certificate to show"))?;
+    let configs = keyring.servers().ok_or_else(|| io::Error::other("no certificate to show"))?;
+    let started = LazyConfigAcceptor::new(Acceptor::default(), tcp).await?;
+    let mut config = configs.for_groups(started.client_hello().named_groups().unwrap_or_default());
     if prefers_http2 {
         Arc::make_mut(&mut config).alpn_protocols.sort_by_key(|protocol| protocol != b"h2");
     }
-    let stream = TlsAcceptor::from(config).accept(tcp).await?;
+    let stream = started.into_stream(config).await?;
     keyring.judge(stream.get_ref().1.peer_certificates())?;
     Ok(Stream::Tls(Box::new(stream.into())))
 }

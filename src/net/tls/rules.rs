@@ -27,6 +27,8 @@ pub struct Rules {
     pub refuses_1_2: bool,
     /// Whether TLS 1.3 is off.
     pub refuses_1_3: bool,
+    /// Whether unreadable CAs are skipped, because others maintain their file, as for the system's.
+    pub skips_damaged_cas: bool,
 }
 
 /// The serial numbers of revoked certificates.

@@ -3,13 +3,17 @@
 use std::path::Path;
 
 use rcgen::{
-    BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, SanType, date_time_ymd,
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    SanType, date_time_ymd,
 };
+use rustls::{HandshakeKind, NamedGroup};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
 use super::certificate::{judge_member, member_name};
 use super::*;
+
+type Change = fn(&mut CertificateParams);
 
 struct Ca(CertificateParams, KeyPair);
 
@@ -74,7 +78,8 @@ async fn only_a_client_without_http_1_gets_http_2() {
     let file = dir.path().join("ca.pem");
     let own = leaf(&ca(&file), dir.path(), "own", "127.0.0.1", 2090);
     let server = keyring(&file, Some(&own), Role::Server { clients_prove: false });
-    let acceptor = TlsAcceptor::from(server.server().expect("a certificate"));
+    let config = server.server().expect("a certificate");
+    let acceptor = tokio_rustls::TlsAcceptor::from(config);
     for (offered, chosen) in [("h2,http/1.1", "http/1.1"), ("h2", "h2"), ("http/1.0", "http/1.0")] {
         let mut config = Arc::unwrap_or_clone(keyring(&file, None, Role::Client).client());
         config.alpn_protocols = offered.split(',').map(Vec::from).collect();
@@ -134,6 +139,9 @@ async fn files_that_change_count_for_new_connections_once_they_fit() {
     let pair = leaf(&first, dir.path(), "n", "127.0.0.1", 2090);
     let server = keyring(&file, Some(&pair), Role::Server { clients_prove: false });
     let client = keyring(&file, None, Role::Client);
+    let old_file = dir.path().join("old.pem");
+    std::fs::copy(&file, &old_file).expect("copied");
+    let old_client = keyring(&old_file, None, Role::Client);
     assert_eq!(server.refresh(), Ok(false));
     let second = ca(&file);
     let key = std::fs::read(&pair.key).expect("a key");
@@ -141,12 +149,164 @@ async fn files_that_change_count_for_new_connections_once_they_fit() {
     let new = std::fs::read(&pair.key).expect("a key");
     std::fs::write(&pair.key, key).expect("written");
     assert!(server.refresh().expect_err("half of it is new").contains("n.key"));
-    echoed(&server, &client).await.expect("it goes on with what it had");
+    echoed(&server, &old_client).await.expect("it goes on with what it had");
     std::fs::write(&pair.key, new).expect("written");
-    assert_eq!((server.refresh(), client.refresh()), (Ok(true), Ok(true)));
-    echoed(&server, &client).await.expect("both have the new ones");
+    assert_eq!(server.refresh(), Ok(true));
+    echoed(&server, &old_client).await.expect_err("it has the new ones");
+    echoed(&server, &client).await.expect("a client reloads by itself");
+    std::fs::write(&file, "").expect("written");
+    echoed(&server, &client).await.expect("it keeps them while the file is unusable");
     assert_eq!(
         server.ends().first().map(|end| certificate::day(end.at)),
         Some("2091-01-01".into())
     );
+}
+
+/// A certificate like those of `openssl req -x509`: it is a CA, and signs itself.
+fn self_signed(dir: &Path, name: &str, change: impl FnOnce(&mut CertificateParams)) -> Pair {
+    let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).expect("a host");
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    change(&mut params);
+    let key = KeyPair::generate().expect("a key");
+    let pair = Pair { certificate: dir.join(name), key: dir.join(name).with_extension("key") };
+    let signed = params.self_signed(&key).expect("signed");
+    std::fs::write(&pair.certificate, signed.pem()).expect("written");
+    std::fs::write(&pair.key, key.serialize_pem()).expect("written");
+    pair
+}
+
+#[tokio::test]
+async fn a_certificate_in_the_trusted_file_passes_in_every_role() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let own = self_signed(dir.path(), "own", |_| {});
+    let twin = self_signed(dir.path(), "twin", |_| {});
+    let showing = |pair, role| keyring(&own.certificate, Some(pair), role);
+    let proving = Role::Server { clients_prove: true };
+    for (accepts, dials) in [(proving, Role::Client), (Role::Member, Role::Member)] {
+        let (server, client) = (showing(&own, accepts), showing(&own, dials));
+        echoed(&server, &client).await.expect("both are listed");
+        assert_eq!((server.verify_own(), client.verify_own()), (Ok(()), Ok(())));
+        echoed(&showing(&twin, accepts), &client).await.expect_err("the server is not listed");
+        echoed(&server, &showing(&twin, dials)).await.expect_err("the client is not listed");
+        let chain = [showing(&twin, dials).own().expect("a certificate")];
+        assert!(server.admits(&chain, chain::Usage::Client).is_err());
+    }
+}
+
+#[tokio::test]
+async fn a_certificate_in_the_trusted_file_still_needs_its_dates_name_and_purpose() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let cases: [(Change, &str); 4] = [
+        (|it| it.not_after = date_time_ymd(2020, 1, 1), "has expired"),
+        (|it| it.not_before = date_time_ymd(2090, 1, 1), "is not valid yet"),
+        (|it| it.subject_alt_names.clear(), "for another name"),
+        (|it| it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth], "for this use"),
+    ];
+    for (change, wanted) in cases {
+        let own = self_signed(dir.path(), "own", change);
+        let server = keyring(&own.certificate, Some(&own), Role::Server { clients_prove: false });
+        let client = keyring(&own.certificate, None, Role::Client);
+        let said = echoed(&server, &client).await.expect_err(wanted);
+        assert!(said.contains(wanted), "{said}");
+    }
+}
+
+/// Makes a handshake with `server`, and returns the client's side if the server accepts it.
+async fn handshake(
+    server: &Keyring,
+    config: rustls::ClientConfig,
+) -> io::Result<rustls::ClientConnection> {
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let near = TcpStream::connect(listener.local_addr()?).await?;
+    let (far, _) = listener.accept().await?;
+    let connecting = TlsConnector::from(Arc::new(config)).connect(name_of("127.0.0.1")?, near);
+    let (client, _) = tokio::try_join!(connecting, accept(far, server, false))?;
+    Ok(client.into_inner().1)
+}
+
+fn client_of(ca: &Path, provider: rustls::crypto::CryptoProvider) -> rustls::ClientConfig {
+    let trusted = certificates(&std::fs::read(ca).expect("a file"));
+    let verifier = Arc::new(verifier::Verifier::new(&trusted).expect("a certificate"));
+    let builder = rustls::ClientConfig::builder_with_provider(provider.into());
+    let builder = builder.with_safe_default_protocol_versions().expect("TLS 1.3");
+    builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth()
+}
+
+#[tokio::test]
+async fn a_certificate_in_the_trusted_file_is_useless_without_its_key() {
+    use rustls::pki_types::pem::PemObject;
+    use rustls::sign::{CertifiedKey, SingleCertAndKey};
+    let dir = tempfile::tempdir().expect("a directory");
+    let own = self_signed(dir.path(), "own", |_| {});
+    let other = self_signed(dir.path(), "other", |_| {});
+    let server = keyring(&own.certificate, Some(&own), Role::Server { clients_prove: true });
+    for (file, passes) in [(&own.key, true), (&other.key, false)] {
+        let key = PemObject::from_pem_file(file).expect("a key");
+        let key = provider().key_provider.load_private_key(key).expect("a usable key");
+        let shown = CertifiedKey::new(server.own().into_iter().collect(), key);
+        let mut config = client_of(&own.certificate, Arc::unwrap_or_clone(provider()));
+        config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(shown));
+        assert_eq!(handshake(&server, config).await.is_ok(), passes);
+    }
+}
+
+/// Like Go before 1.23, rustls sends a key only for its first group.
+#[tokio::test]
+async fn the_first_hello_is_accepted_whichever_group_it_prefers() {
+    use NamedGroup::{X25519, secp256r1, secp384r1};
+    let dir = tempfile::tempdir().expect("a directory");
+    let own = self_signed(dir.path(), "own", |_| {});
+    let server = keyring(&own.certificate, Some(&own), Role::Server { clients_prove: false });
+    let all = Arc::unwrap_or_clone(provider());
+    let group = |name: &NamedGroup| all.kx_groups.iter().copied().find(|it| it.name() == *name);
+    for names in [
+        &[X25519, secp256r1, secp384r1][..],
+        &[secp256r1, secp384r1, X25519],
+        &[secp384r1, X25519, secp256r1],
+        &[secp384r1],
+        &[secp256r1],
+    ] {
+        let mut offered = all.clone();
+        offered.kx_groups = names.iter().filter_map(group).collect();
+        let client = handshake(&server, client_of(&own.certificate, offered)).await.expect("TLS");
+        assert_eq!(client.handshake_kind(), Some(HandshakeKind::Full), "{names:?}");
+        assert_eq!(client.negotiated_key_exchange_group().map(|it| it.name()), Some(names[0]));
+    }
+}
+
+/// A hello with Go's groups since 1.24, and a key for the first two. ML-KEM's key may be all zeros.
+fn hello_of_new_go() -> Vec<u8> {
+    let sized =
+        |body: &[u8]| [&u16::try_from(body.len()).expect("short").to_be_bytes(), body].concat();
+    let point = [&[9][..], &[0; 31]].concat();
+    let hybrid = sized(&[&[0; 1_184][..], &point[..]].concat());
+    let shares = [vec![0x11, 0xec], hybrid, vec![0, 29], sized(&point)].concat();
+    let extensions = [
+        (43, vec![2, 3, 4]),
+        (10, sized(&[0x11, 0xec, 0, 29, 0, 23, 0, 24, 0, 25])),
+        (13, sized(&[4, 3])),
+        (51, sized(&shares)),
+    ];
+    let extensions = extensions.map(|(kind, body)| [vec![0, kind], sized(&body)].concat()).concat();
+    let body = [vec![3, 3], vec![7; 32], vec![0, 0, 2, 0x13, 1, 1, 0], sized(&extensions)].concat();
+    [vec![22, 3, 1], sized(&[vec![1, 0], sized(&body)].concat())].concat()
+}
+
+#[tokio::test]
+async fn the_post_quantum_hello_of_go_is_accepted_in_every_build() {
+    /// How the random bytes of a request for a second hello begin (RFC 8446 §4.1.3).
+    const RETRY: [u8; 8] = [0xcf, 0x21, 0xad, 0x74, 0xe5, 0x9a, 0x61, 0x11];
+    let dir = tempfile::tempdir().expect("a directory");
+    let own = self_signed(dir.path(), "own", |_| {});
+    let server = keyring(&own.certificate, Some(&own), Role::Server { clients_prove: false });
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let address = listener.local_addr().expect("its address");
+    let mut near = TcpStream::connect(address).await.expect("a connection");
+    let (far, _) = listener.accept().await.expect("a connection");
+    near.write_all(&hello_of_new_go()).await.expect("sent");
+    tokio::spawn(async move { accept(far, &server, false).await.map(drop) });
+    let mut answer = [0; 19];
+    near.read_exact(&mut answer).await.expect("an answer");
+    assert_eq!((answer[0], answer[5]), (22, 2), "a ServerHello");
+    assert_ne!(answer[11..], RETRY);
 }

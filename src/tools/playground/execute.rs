@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use quorate_protocol::wire::client::Status;
 use quorate_server::ui::PlaygroundReply;
-use ureq::tls::TlsConfig;
 
 use super::checker::Checker;
 use super::cluster::Cluster;
@@ -260,7 +259,7 @@ impl<'a> Playground<'a> {
         self.await_leader().await;
         for address in self.cluster.clients() {
             let asking = move || {
-                let agent = agent_with(TlsConfig::default(), false);
+                let agent = agent_with(None, false);
                 let mut answer = agent.get(format!("http://{address}/ui/film")).call().ok()?;
                 let text = answer.body_mut().read_to_string().ok()?;
                 serde_json::from_str::<serde_json::Value>(&text).ok()

@@ -3,12 +3,12 @@
 
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_net::tls::pem::{self, Content};
+use quorate_net::tls::{Files, Keyring, Role, Rules};
 use ureq::Agent;
 use ureq::http::Request;
-use ureq::tls::{PemItem, RootCerts, TlsConfig, parse_pem};
 
 use super::aws_settings::{Settings, invalid};
 use super::s3_response::Answer;
@@ -21,13 +21,6 @@ const ANSWER_BYTES: u64 = 64 << 20;
 const SLOW_BYTES_PER_SECOND: u64 = 32_000;
 /// The most bytes that must leave a full socket before the kernel wakes the writer.
 const WAKING_BYTES: u64 = 2 << 20;
-/// Where distributions keep the authorities that they trust.
-const BUNDLES: [&str; 4] = [
-    "/etc/ssl/certs/ca-certificates.crt",
-    "/etc/pki/tls/certs/ca-bundle.crt",
-    "/etc/ssl/ca-bundle.pem",
-    "/etc/ssl/cert.pem",
-];
 
 /// It follows no redirect, so data goes only to the configured server.
 pub(super) fn agent(settings: &Settings<'_>, has_tls: bool) -> io::Result<Agent> {
@@ -37,8 +30,8 @@ pub(super) fn agent(settings: &Settings<'_>, has_tls: bool) -> io::Result<Agent>
         .max_idle_connections(KEPT_CONNECTIONS)
         .max_idle_connections_per_host(KEPT_CONNECTIONS)
         .proxy(settings.environment.proxy.clone());
-    let config = if has_tls { config.tls_config(trust(settings)?) } else { config };
-    Ok(config.build().into())
+    let keyring = has_tls.then(|| trust(settings)).transpose()?;
+    Ok(crate::https::agent(config.build(), keyring))
 }
 
 /// `time_limit` is how long the server may be silent in the first attempt.
@@ -65,22 +58,15 @@ pub(super) fn exchange(
     Ok(Answer::from_parts(head, body))
 }
 
-fn trust(settings: &Settings<'_>) -> io::Result<TlsConfig> {
+fn trust(settings: &Settings<'_>) -> io::Result<Arc<Keyring>> {
     let named = settings.get(&["AWS_CA_BUNDLE", "SSL_CERT_FILE"], &["ca_bundle"]).map(Path::new);
-    let bundle = named.or_else(|| BUNDLES.iter().map(Path::new).find(|path| path.exists()));
+    let bundle = named.or(quorate_net::tls::system_bundle());
     let bundle = bundle.ok_or_else(|| {
         invalid("this machine trusts no authority: install ca-certificates, or set AWS_CA_BUNDLE")
     })?;
-    let text = pem::read(bundle, Content::Certificates).unwrap_or_default();
-    let certificate = |item| match item {
-        Ok(PemItem::Certificate(certificate)) => Some(certificate),
-        _ => None,
-    };
-    let roots: Vec<_> = parse_pem(text.as_bytes()).filter_map(certificate).collect();
-    if roots.is_empty() {
-        return Err(invalid(format!("{} has no certificates to trust", bundle.display())));
-    }
-    // ureq uses the process's default crypto provider (`ureq:tls/rustls.rs`).
-    let _ = (*quorate_net::tls::provider()).clone().install_default();
-    Ok(TlsConfig::builder().root_certs(RootCerts::new_with_certs(&roots)).build())
+    let files = Files { ca: bundle.to_owned(), own: None };
+    let rules = Rules { skips_damaged_cas: true, ..Rules::default() };
+    let keyring = Keyring::with_rules(files, Role::Client, rules).map(Arc::new);
+    keyring
+        .map_err(|why| invalid(format!("{} has no certificates to trust: {why}", bundle.display())))
 }

@@ -9,8 +9,6 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use quorate_protocol::wire::client::Status;
 use quorate_tools::etcd_launcher::{cluster_at, saved_config};
-use quorate_tools::http::http_tls_of;
-use ureq::tls::TlsConfig;
 
 use crate::cli::args::Common;
 use crate::cli::cluster::status::{Survey, ask_all};
@@ -61,8 +59,8 @@ async fn at_peers(common: &Common, config: &Config, own: &Status) -> Vec<(String
     let Some(node) = config.nodes.first().filter(|_| !named.is_empty()) else { return vec![] };
     let Ok(tls) = quorate_node::tls::keyrings(config, node) else { return vec![] };
     let (scheme, agent) = match tls.and_then(|keyrings| keyrings.peers) {
-        Some(keyring) => ("https", agent_with(http_tls_of(keyring.files()), true)),
-        None => ("http", agent_with(TlsConfig::default(), false)),
+        Some(keyring) => ("https", agent_with(Some(keyring), true)),
+        None => ("http", agent_with(None, false)),
     };
     let asked = named.into_iter().map(|address| {
         let agent = agent.clone();

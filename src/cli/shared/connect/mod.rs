@@ -3,18 +3,21 @@
 use std::io::{self, IsTerminal};
 use std::net::SocketAddr;
 use std::rc::Rc;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_client::{Builder, Client, Security};
+use quorate_net::tls::Keyring;
+use quorate_net::{EndpointUrl, endpoint_of, without_path};
 use quorate_protocol::wire::client::REPAIR_PROGRAM;
 use quorate_tools::files::read_bounded;
 use quorate_tools::grpc::{GrpcClient, Login};
-use quorate_tools::http::agent_config;
+use quorate_tools::http::named_agent;
 use quorate_tools::http::refusal::Refusal;
 use quorate_tools::migrate::Target;
 use ureq::config::AutoHeaderValue;
+use ureq::http::Uri;
 use ureq::typestate::WithoutBody;
 use ureq::{Agent, RequestBuilder};
 
@@ -66,7 +69,7 @@ pub(crate) fn target(common: &Common) -> Result<(Vec<String>, Option<String>), F
     if !common.endpoints.is_empty() {
         let written: Result<Vec<_>, _> =
             common.endpoints.iter().map(|it| without_http(it)).collect();
-        return Ok((addresses("--endpoints (or QUORATE_ENDPOINTS)", &written?)?, named));
+        return Ok((checked("--endpoints (or QUORATE_ENDPOINTS)", &written?, endpoint_of)?, named));
     }
     if common.config.is_none() && !is_there(common.config_file()) {
         return Ok((DEFAULT_ENDPOINTS.map(str::to_owned).to_vec(), named));
@@ -82,19 +85,19 @@ pub(crate) fn target(common: &Common) -> Result<(Vec<String>, Option<String>), F
 /// Whether a `host:port` leads to this machine only.
 pub(crate) fn is_loopback(address: &str) -> bool {
     address.starts_with("localhost:")
-        || address.parse::<SocketAddr>().is_ok_and(|it| it.ip().is_loopback())
+        || without_path(address).parse::<SocketAddr>().is_ok_and(|it| it.ip().is_loopback())
 }
 
 /// Strips `http://` or `ws://` from an endpoint. Neither of them turns TLS off.
 fn without_http(endpoint: &str) -> Result<String, Failed> {
-    let found = ["http://", "ws://"].iter().find_map(|scheme| endpoint.trim().strip_prefix(scheme));
-    let Some(address) = found else { return Ok(endpoint.to_owned()) };
+    let found = EndpointUrl::parse(endpoint.trim()).filter(|url| !url.is_encrypted);
+    let Some(url) = found else { return Ok(endpoint.to_owned()) };
     if matches!(tls_and_token::security(), Security::Tls { or_clear: false, .. }) {
         return Err(Failed::usage(
-            "an endpoint asks for plaintext, but --ca or the configuration requires TLS: write https://HOST:PORT",
+            "an endpoint asks for plaintext, but another one, --ca or the configuration requires TLS: write https://HOST:PORT",
         ));
     }
-    Ok(address.trim_end_matches('/').to_owned())
+    Ok(url.endpoint)
 }
 
 /// Parses the addresses that the user gave in the option `place`. Extra spaces, empty items and
@@ -103,6 +106,15 @@ fn without_http(endpoint: &str) -> Result<String, Failed> {
 /// # Errors
 /// If an address is not `host:port`, or the list is empty.
 pub fn addresses(place: &str, written: &[String]) -> Result<Vec<String>, Failed> {
+    checked(place, written, address_of)
+}
+
+/// Like [`addresses`], for the form that `check` accepts.
+fn checked(
+    place: &str,
+    written: &[String],
+    check: fn(&str) -> Result<(), &'static str>,
+) -> Result<Vec<String>, Failed> {
     let all = written.join(",");
     let secret = quorate_net::secrets::kind_in(&all);
     if let Some(kind) = secret.or(all.contains('@').then_some("a user or a password")) {
@@ -113,15 +125,16 @@ pub fn addresses(place: &str, written: &[String]) -> Result<Vec<String>, Failed>
     tls_and_token::respect_schemes(written);
     let mut addresses: Vec<String> = Vec::new();
     for address in written.iter().flat_map(|text| text.split_whitespace()) {
-        let (encrypted, address) = bare(address);
-        if encrypted && matches!(tls_and_token::security(), Security::Clear) {
+        let encrypted = EndpointUrl::parse(address).filter(|url| url.is_encrypted);
+        let address = encrypted.as_ref().map_or(address, |url| url.endpoint.as_str());
+        if encrypted.is_some() && matches!(tls_and_token::security(), Security::Clear) {
             let text = format!(
                 "{place}: https://{address} needs the CA of its certificate: pass --ca FILE or set \
                  QUORATE_CA"
             );
             return Err(Failed::usage(text));
         }
-        if let Err(why) = address_of(address) {
+        if let Err(why) = check(address) {
             let text = format!("{place}: \"{address}\" {why}: write HOST:PORT and nothing else");
             return Err(Failed::usage(text));
         }
@@ -135,10 +148,10 @@ pub fn addresses(place: &str, written: &[String]) -> Result<Vec<String>, Failed>
     Ok(addresses)
 }
 
-/// Strips `https://` or `wss://` from an address, and returns whether it was present.
-fn bare(address: &str) -> (bool, &str) {
-    let found = ["https://", "wss://"].iter().find_map(|scheme| address.strip_prefix(scheme));
-    (found.is_some(), found.map_or(address, |address| address.trim_end_matches('/')))
+/// The endpoint that a request's URL was made from.
+pub(crate) fn endpoint_in(uri: &Uri) -> Option<String> {
+    let (below, _) = uri.path().rsplit_once("/v1/").or_else(|| uri.path().rsplit_once('/'))?;
+    Some(format!("{}{below}", uri.authority()?))
 }
 
 /// A client builder with this process's TLS settings and token.
@@ -168,17 +181,16 @@ pub fn builder(common: &Common) -> Result<Builder, Failed> {
 /// rarely reach the nodes, and would see all data if it could.
 #[must_use]
 pub fn http_agent() -> Agent {
-    // A redirect must not downgrade the connection to plain HTTP.
-    let only_tls = matches!(tls_and_token::security(), Security::Tls { or_clear: false, .. });
-    agent_with(tls_and_token::http_tls(), only_tls)
+    match tls_and_token::security() {
+        // A redirect must not downgrade the connection to plain HTTP.
+        Security::Tls { keyring, or_clear } => agent_with(Some(keyring), !or_clear),
+        Security::Clear => agent_with(None, false),
+    }
 }
 
 /// Like `http_agent`, with other certificates.
-pub(crate) fn agent_with(tls: ureq::tls::TlsConfig, only_tls: bool) -> Agent {
-    agent_config(tls, only_tls)
-        .user_agent(REPAIR_NAME.get().map_or(AutoHeaderValue::Default, Into::into))
-        .build()
-        .into()
+pub(crate) fn agent_with(keyring: Option<Arc<Keyring>>, only_tls: bool) -> Agent {
+    named_agent(keyring, only_tls, REPAIR_NAME.get().map_or(AutoHeaderValue::Default, Into::into))
 }
 
 /// Builds an authenticated GET request to a node.
@@ -189,7 +201,7 @@ pub fn http_get(address: &str, page: &str) -> RequestBuilder<WithoutBody> {
 
 /// Adds this process's token to a request.
 pub fn shows_token<B>(request: RequestBuilder<B>) -> RequestBuilder<B> {
-    let address = request.uri_ref().and_then(|uri| uri.authority());
+    let address = request.uri_ref().and_then(endpoint_in);
     match address.and_then(|address| tls_and_token::token_for(address.as_str())) {
         Some(token) => request.header("authorization", format!("Bearer {token}")),
         None => request,
