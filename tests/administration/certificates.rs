@@ -5,6 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 use quorate_harness::{Cluster, Setup, run, split, wait_until};
+use quorate_net::tls::{certificate, certificates};
 
 use super::self_checks::{await_no_problem, await_problem};
 use crate::quorate;
@@ -216,4 +217,112 @@ fn a_secret_that_is_taken_out_of_the_file_stays_in_force() {
     wait_until("a refusal", || {
         cluster.last_lines(2, 50).contains("could not prove that it knows the shared secret")
     });
+}
+
+/// A script that makes `NAME.pem` and `NAME.key` with OpenSSL's defaults: a CA that signs itself.
+fn self_signed(name: &str, curve: &str) -> String {
+    format!(
+        "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:{curve} -nodes -days 300 -subj /CN=db \
+         -addext subjectAltName=IP:127.0.0.1 -keyout {name}.key -out {name}.pem"
+    )
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn one_self_signed_certificate_serves_clients_and_peers_and_is_renewed() {
+    let files = "ca = 'own.pem'\nclient_cert = 'own.pem'\nclient_key = 'own.key'\n\
+        peer_cert = 'own.pem'\npeer_key = 'own.key'\npeer_identity = 'host'\nclient_certificates = true\n";
+    let mut cluster = prepared(2, files);
+    sh(&cluster, &self_signed("own", "P-256"));
+    done(&cluster, "config check");
+    start_all(&mut cluster);
+    done(&cluster, "put a 1");
+    sh(
+        &cluster,
+        &format!("{}; mv new.key own.key; mv new.pem own.pem", self_signed("new", "P-256")),
+    );
+    // A command now trusts only the new certificate.
+    await_no_problem(&cluster);
+    assert!(done(&cluster, "export").contains("\"key\":\"a\""));
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn a_self_signed_certificate_beside_another_ca_raises_no_alarm_and_is_renewed() {
+    let mut cluster = prepared(1, "");
+    done(&cluster, "certs init");
+    done(&cluster, "certs node 1");
+    for round in 0..2 {
+        sh(&cluster, &self_signed("certs/node-1/client", "P-256"));
+        assert!(done(&cluster, "config check").contains("clients that trust only tls.ca"));
+        if round == 0 {
+            cluster.start_node(1);
+        }
+        let line =
+            format!("--ca DIR/certs/node-1/client.pem doctor --endpoints {}", cluster.endpoint(1));
+        let line = line.replace("DIR", cluster.dir.path().to_str().unwrap());
+        wait_until("no problem", || cluster.quorate(&split(&line)).code == Some(0));
+    }
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn a_client_certificate_is_judged_without_its_key() {
+    let cluster = prepared(1, "client_certificates = true\n");
+    for line in ["certs init", "certs node 1", "certs client ann"] {
+        done(&cluster, line);
+    }
+    for (name, curve) in [("listed", "P-256"), ("stranger", "P-256"), ("wide", "P-521")] {
+        sh(&cluster, &self_signed(name, curve));
+    }
+    sh(&cluster, "cat listed.pem wide.pem >> certs/ca.pem; rm *.key certs/client-ann.key");
+    let loaded = quorate_config::Config::load(&cluster.config, &Default::default(), &[], None);
+    let (config, _) = loaded.unwrap();
+    let judge = |file: &str| {
+        quorate_node::tls::judge_client(&config, &config.nodes[0], &cluster.dir.path().join(file))
+    };
+    assert_eq!((judge("certs/client-ann.pem"), judge("listed.pem")), (Ok(()), Ok(())));
+    assert!(judge("stranger.pem").unwrap_err().contains("stranger.pem is the certificate of a CA"));
+    let names_cure = judge("wide.pem").err().map(|why| why.contains("--features aws-lc-rs"));
+    assert_eq!(names_cure, (!cfg!(feature = "aws-lc-rs")).then_some(true));
+}
+
+#[test]
+fn a_renewal_keeps_the_old_names_until_they_are_dropped() {
+    let cluster = prepared(1, "");
+    let hosts = || {
+        let pem = fs::read(cluster.dir.path().join("certs/node-1/client.pem")).unwrap();
+        certificate::hosts(&certificates(&pem)[0]).join(" ")
+    };
+    done(&cluster, "certs init");
+    done(&cluster, "certs node 1 --host lb.example,*.db.example,fd00::7");
+    let first = hosts();
+    assert!(first.ends_with("localhost lb.example *.db.example fd00::7"), "{first}");
+    assert!(done(&cluster, "certs node 1 --renew").contains("lb.example, *.db.example, fd00::7"));
+    assert_eq!(hosts(), first);
+    let needed = cluster.quorate(&split("certs node 1 --renew --drop-host 127.0.0.1"));
+    assert!(needed.code != Some(0) && needed.err.contains("still name it"), "{}", needed.err);
+    done(&cluster, "certs node 1 --renew --host new.example --drop-host LB.example,fd00:0::7");
+    assert!(hosts().ends_with("localhost new.example *.db.example"), "{}", hosts());
+}
+
+#[test]
+fn the_archiver_follows_a_change_of_the_ca() {
+    let mut cluster = prepared(1, "");
+    done(&cluster, "certs init");
+    done(&cluster, "certs node 1");
+    start_all(&mut cluster);
+    let archive = cluster.dir.path().join("archive").to_str().unwrap().to_owned();
+    let mut follow = cluster.command(&["backup", "follow", &archive, "--within", "1s"]);
+    let _archiver = quorate_harness::Running::start(follow.stderr(std::process::Stdio::null()));
+    let archive_key = |cluster: &Cluster, key: &str| {
+        done(cluster, &format!("put {key} 1"));
+        wait_until(key, || cluster.quorate(&["export", "--from", &archive]).out.contains(key));
+    };
+    archive_key(&cluster, "before");
+    done(&cluster, "certs init --renew");
+    done(&cluster, "certs node 1 --renew");
+    cluster.kill(1);
+    cluster.start_node(1);
+    archive_key(&cluster, "later");
 }

@@ -57,6 +57,9 @@ pub enum CertsCommand {
         /// An additional name or address that clients connect to, such as a load balancer's
         #[arg(long, value_name = "HOST")]
         host: Vec<String>,
+        /// A name or address of the old certificates to leave out. A renewal keeps all others
+        #[arg(long, value_name = "HOST")]
+        drop_host: Vec<String>,
         /// Which CA signs
         #[command(flatten)]
         signing: Signing,

@@ -88,7 +88,7 @@ lose_the_admin_token() {
 }
 
 rotate_the_ca_and_upgrade() {
-    follow renew-certificates 3 4 5 1 2 6 5
+    follow renew-certificates 3 4 1 2 5
     [ "$(grep -c BEGIN certs/ca.pem)" = 1 ]
     voters_up
     follow upgrading 1 2 3

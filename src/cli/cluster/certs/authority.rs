@@ -1,4 +1,4 @@
-//! Signs certificates and signing requests with any key that a node could load.
+//! Signs certificates and signing requests with an RSA, P-256, P-384 or Ed25519 key.
 
 use std::path::{Path, PathBuf};
 
@@ -41,7 +41,7 @@ impl Key {
         parse().ok_or_else(|| {
             unusable(format!(
                 "{} holds a key of an unsupported type or size: use RSA of 2048 to 4096 bits, ECDSA \
-                 P-256 or P-384, or Ed25519",
+                 P-256 or P-384, or Ed25519. For a CA with another key, use --request",
                 file.display()
             ))
         })

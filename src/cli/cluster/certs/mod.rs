@@ -15,13 +15,15 @@ use rcgen::{
 };
 
 use self::authority::{Ca, Key};
+use self::hosts::HostOptions;
 use crate::cli::args::{CertsCommand, Common, Signing, Validity};
 use crate::cli::shared::config_file::load;
 use crate::cli::shared::file_modes::keep_owner;
 use crate::cli::shared::output::{Failed, exit, print_line};
-use crate::config::{Config, Node, host_fault};
+use crate::config::{Config, Node};
 
 mod authority;
+mod hosts;
 
 const DAY: u64 = 86_400;
 /// The default validity of the CA, and of the certificates it signs.
@@ -40,11 +42,11 @@ pub fn certs(common: &Common, command: &CertsCommand) -> Result<(), Failed> {
     let mut created = CreatedFiles::default();
     let done = match command {
         CertsCommand::Init { validity } => init(&config, *validity, &mut created),
-        CertsCommand::Node { ids, host, signing, validity } => {
+        CertsCommand::Node { ids, host, drop_host, signing, validity } => {
             let nodes = ids.iter().map(|id| config.node(NodeId(*id)));
             let nodes = nodes.collect::<Result<Vec<_>, _>>();
             let nodes = nodes.map_err(|text| Failed::new(exit::USAGE, "no_such_node", text))?;
-            let hosts = given_hosts(host)?;
+            let hosts = HostOptions::new(host, drop_host, &nodes)?;
             let ca = signer(&config, signing)?;
             nodes.into_iter().try_for_each(|one| {
                 node(&config, ca.as_ref(), one, &hosts, *validity, &mut created)
@@ -63,6 +65,8 @@ pub fn certs(common: &Common, command: &CertsCommand) -> Result<(), Failed> {
 #[derive(Default)]
 struct CreatedFiles {
     files: Vec<String>,
+    /// A line for each certificate that has kept hosts of the old one.
+    kept: Vec<String>,
     next: Option<String>,
 }
 
@@ -71,19 +75,8 @@ impl CreatedFiles {
         if common.json() && !self.files.is_empty() {
             return print_line(serde_json::json!({"files": self.files}));
         }
-        self.files.iter().chain(&self.next).try_for_each(print_line)
+        self.files.iter().chain(&self.kept).chain(&self.next).try_for_each(print_line)
     }
-}
-
-/// Validates the `--host` values, each of which may be a comma-separated list.
-fn given_hosts(words: &[String]) -> Result<Vec<String>, Failed> {
-    let checked = |host: &str| match host_fault(host.strip_prefix("*.").unwrap_or(host)) {
-        None => Ok(host.trim_matches(['[', ']']).trim_end_matches('.').to_owned()),
-        Some(fault) => Err(Failed::usage(format!(
-            "--host \"{host}\" {fault}: write a name or an IP address, such as db.example"
-        ))),
-    };
-    words.iter().flat_map(|word| word.split(',')).map(str::trim).map(checked).collect()
 }
 
 /// The path of the CA certificate. All nodes share one CA, so the first node's path is used.
@@ -162,7 +155,7 @@ fn node(
     config: &Config,
     ca: Option<&Ca>,
     node: &Node,
-    more: &[String],
+    hosts: &HostOptions,
     validity: Validity,
     created: &mut CreatedFiles,
 ) -> Result<(), Failed> {
@@ -171,43 +164,38 @@ fn node(
     let cluster = &config.cluster.name;
     let days = validity.days.unwrap_or(DAYS);
     let name = format!("node {id} of {cluster}");
-    let mut for_clients = params_valid_for(&name, days);
-    for host in hosts(node).iter().chain(more) {
-        let parsed = CertificateParams::new([host.clone()]);
-        let parsed =
-            parsed.map_err(|_| Failed::usage(format!("\"{host}\" is not a valid host name")))?;
-        for_clients.subject_alt_names.extend(parsed.subject_alt_names);
-    }
-    let mut for_peers = params_valid_for(&name, days);
+    let file = |written: &str| config.file(written, id);
+    let mut kept_lines = Vec::new();
+    let mut params = |certificate: &str, wanted: Vec<String>| {
+        let kept = hosts.kept(&file(certificate), &wanted);
+        if !kept.is_empty() {
+            let (file, kept) = (file(certificate), kept.join(", "));
+            kept_lines
+                .push(format!("Kept from {}: {kept}. --drop-host removes a name", file.display()));
+        }
+        params_for_hosts(&name, days, &[wanted, kept].concat())
+    };
+    let for_clients = params(&tls.client_cert, hosts.for_clients(node))?;
+    let mut for_peers = params(&tls.peer_cert, Vec::new())?;
     let uri = member_name(cluster, id.0).try_into().map_err(|error| failed(&error))?;
     for_peers.subject_alt_names.push(SanType::URI(uri));
-    let file = |written: &str| config.file(written, id);
     let mut files = issue(ca, for_clients, &file(&tls.client_cert), &file(&tls.client_key))?;
     files.extend(issue(ca, for_peers, &file(&tls.peer_cert), &file(&tls.peer_key))?);
     write(&files, validity.renew, created)?;
+    created.kept.extend(kept_lines);
     created.next = ca.is_none().then(|| AFTER_REQUEST.to_owned());
     Ok(())
 }
 
-/// The host names that clients may use for a node: those in its addresses, plus the loopback names
-/// if it listens on loopback.
-fn hosts(node: &Node) -> Vec<String> {
-    let host = |address: &str| {
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        host.trim_start_matches('[').trim_end_matches(']').to_owned()
-    };
-    let mut hosts = vec![host(&node.client_advertise)];
-    let listens = host(&node.client);
-    let ip = listens.parse::<std::net::IpAddr>().ok();
-    if listens == "localhost" || ip.is_some_and(|ip| ip.is_loopback() || ip.is_unspecified()) {
-        hosts.extend(["localhost", "127.0.0.1", "::1"].map(str::to_owned));
+fn params_for_hosts(name: &str, days: u32, hosts: &[String]) -> Result<CertificateParams, Failed> {
+    let mut params = params_valid_for(name, days);
+    for host in hosts {
+        let parsed = CertificateParams::new([host.clone()]);
+        let parsed =
+            parsed.map_err(|_| Failed::usage(format!("\"{host}\" is not a valid host name")))?;
+        params.subject_alt_names.extend(parsed.subject_alt_names);
     }
-    if !ip.is_some_and(|ip| ip.is_unspecified()) {
-        hosts.push(listens);
-    }
-    hosts.sort();
-    hosts.dedup();
-    hosts
+    Ok(params)
 }
 
 fn client(
