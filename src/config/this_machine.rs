@@ -35,14 +35,35 @@ pub fn mismatch(config: &Config, count: &str) -> String {
     )
 }
 
-/// Warns if other machines cannot reach a node because its name means loopback here. Debian's
-/// installer maps a machine's own name to 127.0.1.1.
-pub fn warn_of_loopback(config: &Config, node: &Node) {
+/// Warns if other machines cannot reach a node by its name. Debian's installer maps a machine's own
+/// name to 127.0.1.1. And a name may have only IPv6, which `0.0.0.0` does not cover.
+pub fn warn_of_unreachable(config: &Config, node: &Node) {
     for address in [&node.client, &node.peer].into_iter().filter(|_| config.nodes.len() > 1) {
         if let Some(why) = hidden(address, &resolve) {
             log::warn!("node: {why}, and restart");
         }
     }
+    for (key, listens, advertised, further) in [
+        ("client", &node.client, &node.client_advertise, &config.listen.clients),
+        ("peer", &node.peer, &node.peer_advertise, &config.listen.peers),
+    ] {
+        if let Some(port) = listens.strip_prefix("0.0.0.0:").filter(|_| further.is_empty())
+            && has_only_ipv6(advertised)
+            && is_own_address(advertised)
+        {
+            log::warn!(
+                "node: {advertised} leads only to IPv6, where {listens} does not listen. Write \
+                 {key} = \"[::]:{port}\", and restart"
+            );
+        }
+    }
+}
+
+/// Whether `host:port` can be reached only by IPv6. It may wait for a name server.
+#[must_use]
+pub fn has_only_ipv6(address: &str) -> bool {
+    let ips = resolve(address);
+    !ips.is_empty() && ips.iter().all(|ip| ip.to_canonical().is_ipv6())
 }
 
 /// Why the members at these peer addresses could not reach the node after a restart, if its name

@@ -1,6 +1,6 @@
 //! Checks a running node's files with the same code as at startup.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 
 use quorate_actors::background::housekeeping::{NodeFiles, Notes, Reloaded};
 use quorate_actors::monitoring::events::timeline::{Earlier, Unsaved};
@@ -9,6 +9,7 @@ use quorate_config::{Config, Node, this_machine};
 use quorate_core::file_consistency::StartupCheck;
 use quorate_protocol::store::TokenRequest;
 use quorate_protocol::types::Membership;
+use quorate_server::run::listen_on;
 use quorate_store::auth_recovery;
 use quorate_store::data_dir::{DataDir, Wanted};
 use quorate_store::open_file_check::Presence;
@@ -195,7 +196,7 @@ impl Files {
 fn can_listen(address: &str, own: &[&String]) -> Result<(), String> {
     let (host, port) = address.rsplit_once(':').unwrap_or((address, "0"));
     let is_held = own.iter().any(|it| it.rsplit_once(':').is_some_and(|(_, held)| held == port));
-    let bound = TcpListener::bind(format!("{host}:{}", if is_held { "0" } else { port }));
+    let bound = listen_on(&format!("{host}:{}", if is_held { "0" } else { port }), &[]);
     bound.map(drop).map_err(|error| format!("it cannot listen on {address}: {error}"))
 }
 

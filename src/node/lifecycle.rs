@@ -1,6 +1,6 @@
 //! The thread that starts a node, answers its owner while it runs, and cleans up after it.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -88,7 +88,7 @@ pub(crate) fn live(
 async fn prepare(resolved: &mut Resolved) -> Result<Prepared, Error> {
     let Resolved { config, node, listeners, layout, reread } = resolved;
     exposure::check(config, node)?;
-    this_machine::warn_of_loopback(config, node);
+    this_machine::warn_of_unreachable(config, node);
     let keyrings = tls::keyrings(config, node)?;
     let security = tls::client_security(config, node)?;
     let joins = cluster_to_join(config, node, &security).await?;
@@ -152,10 +152,11 @@ async fn cluster_to_join(
 
 /// Replaces the wildcard address with loopback.
 fn from_this_machine(mut address: SocketAddr) -> SocketAddr {
-    match address.ip() {
-        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => address.set_ip(Ipv4Addr::LOCALHOST.into()),
-        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => address.set_ip(Ipv6Addr::LOCALHOST.into()),
-        IpAddr::V4(_) | IpAddr::V6(_) => {}
+    if address.ip().is_unspecified() {
+        // `[::]` can be bound although IPv6 is turned off.
+        let has_ipv6 = address.is_ipv6() && UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok();
+        let ip = if has_ipv6 { Ipv6Addr::LOCALHOST.into() } else { Ipv4Addr::LOCALHOST.into() };
+        address.set_ip(ip);
     }
     address
 }

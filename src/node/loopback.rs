@@ -92,10 +92,12 @@ fn listen_avoiding(recent: &VecDeque<u16>) -> Result<Listeners, Error> {
     }
 }
 
-/// The address on which a socket listens.
-pub(crate) fn address_of(listener: &TcpListener) -> Result<SocketAddr, Error> {
+/// The address on which the first of an address's sockets listens.
+pub(crate) fn address_of(sockets: &[TcpListener]) -> Result<SocketAddr, Error> {
     let failed = |error| format!("cannot read the address of a socket: {error}");
-    listener.local_addr().map_err(|error| Error::new(ErrorKind::Internal, "server", failed(error)))
+    sockets[0]
+        .local_addr()
+        .map_err(|error| Error::new(ErrorKind::Internal, "server", failed(error)))
 }
 
 /// The sections before `[[node]]`.

@@ -20,8 +20,8 @@ use crate::accept::Connections;
 pub use crate::embedded_queries::{Alive, Probe};
 use crate::listen::{self, Worker};
 use crate::routes::Parts;
-pub use crate::sockets::Listeners;
 use crate::sockets::Sockets;
+pub use crate::sockets::{Listeners, listen as listen_on, separates_families, unmapped};
 
 /// The reason that a node failed to start or to keep serving.
 #[derive(Debug, thiserror::Error)]

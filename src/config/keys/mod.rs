@@ -5,6 +5,9 @@ mod table;
 
 pub use table::KEYS;
 
+/// The highest value of `limits.key_bytes`. Any node can store and pass on a key of this length.
+pub const LONGEST_KEY_BYTES: u64 = 64 << 10;
+
 /// One configuration key.
 #[derive(Debug)]
 pub struct Key {
@@ -57,7 +60,10 @@ pub const MOST_THREADS: u64 = 16;
 pub const NODE_KEYS: &[(&str, &str)] = &[
     ("id", "1 to 65_535, unique. Never changes."),
     ("client", "host:port where clients are served: websocket sessions and HTTP."),
-    ("peer", "host:port where the other nodes are served."),
+    (
+        "peer",
+        "host:port where the other nodes are served. In both, 0.0.0.0 is all of IPv4, and [::] adds IPv6.",
+    ),
     ("data_dir", "Where this node keeps its log; relative to this file. Never changes."),
     ("client_advertise", "The address that clients connect to, if it differs from `client`."),
     ("peer_advertise", "The address that other nodes connect to, if it differs from `peer`."),

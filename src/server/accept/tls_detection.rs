@@ -57,7 +57,7 @@ impl TlsDetector {
     /// `has_http2`, a client that offers HTTP/2 gets it, because it may be a proxy that forwards
     /// gRPC.
     pub(crate) async fn open(self, tcp: TcpStream, has_http2: bool) -> io::Result<Stream> {
-        let from = tcp.peer_addr().ok();
+        let from = tcp.peer_addr().ok().map(crate::sockets::unmapped);
         tcp.set_nodelay(true)?;
         let Some(keyring) = &self.keyring else { return Ok(Stream::Clear(tcp)) };
         // Connections count towards the limit even before they send anything.

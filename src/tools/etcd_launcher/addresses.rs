@@ -1,15 +1,22 @@
 //! etcd's lists of URLs: which address a node listens on first, and which one it advertises.
 
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs};
+use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 
 use quorate_config::address_of;
 use quorate_config::multi_machine::{host_of, is_local};
+use quorate_config::this_machine::has_only_ipv6;
+use quorate_server::run::separates_families;
 use tokio::net::TcpSocket;
 
 use super::flag_set::FlagSet;
 use super::refused;
 use crate::Error;
 use crate::text::escape;
+
+const ALL_IPV4: &str = "0.0.0.0";
+const ALL: &str = "[::]";
+const IPV6_LOOPBACK: &str = "[::1]";
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Url {
@@ -35,7 +42,7 @@ impl Url {
         };
         let (host, port) =
             address.trim_end_matches('/').rsplit_once(':').ok_or_else(|| wrong("has no port"))?;
-        let host = if host.is_empty() { "0.0.0.0" } else { host };
+        let host = if host.is_empty() { ALL_IPV4 } else { host };
         // Templates put brackets around an address that may be of either family.
         let inner = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
         let host = inner.filter(|inner| inner.parse::<Ipv4Addr>().is_ok()).unwrap_or(host);
@@ -50,6 +57,16 @@ impl Url {
 
     pub(super) fn text(&self) -> String {
         format!("{}://{}", if self.has_tls { "https" } else { "http" }, self.address())
+    }
+
+    /// The hosts that a certificate for this URL must name.
+    pub(super) fn hosts(&self) -> Vec<String> {
+        let covered: &[&str] = if self.host == ALL { &[ALL_IPV4, "::1"] } else { &[] };
+        covered.iter().map(|&it| it.to_owned()).chain([host_of(&self.address())]).collect()
+    }
+
+    fn at(&self, host: &str) -> Self {
+        Self { host: host.to_owned(), ..*self }
     }
 
     pub(super) fn is_any_port(&self) -> bool {
@@ -73,6 +90,16 @@ impl Url {
     /// Binds a free port without listening. The system then gives it to nobody else, but the node
     /// may bind it too (SO_REUSEADDR in socket(7)).
     fn reserve(&mut self) -> std::io::Result<TcpSocket> {
+        let socket = if [ALL_IPV4, ALL].contains(&&*self.host) {
+            self.at(ALL).bind().or_else(|_| self.at(ALL_IPV4).bind())
+        } else {
+            self.bind()
+        }?;
+        self.port = socket.local_addr()?.port();
+        Ok(socket)
+    }
+
+    fn bind(&self) -> std::io::Result<TcpSocket> {
         let address =
             self.address().to_socket_addrs()?.next().ok_or(std::io::ErrorKind::NotFound)?;
         let socket = if let SocketAddr::V4(_) = address {
@@ -82,7 +109,6 @@ impl Url {
         }?;
         socket.set_reuseaddr(true)?;
         socket.bind(address)?;
-        self.port = socket.local_addr()?.port();
         Ok(socket)
     }
 }
@@ -103,14 +129,55 @@ pub(super) fn best_address(urls: &[String]) -> Option<String> {
     preferred(&urls).map(Url::address)
 }
 
-/// A probe of `localhost` may use IPv6, where etcd's `0.0.0.0` listens too.
-fn add_ipv6_loopback(urls: &mut Vec<Url>) {
-    let has_ipv6 = |port| urls.iter().any(|url| url.port == port && url.host.starts_with('['));
-    let wildcards = urls.iter().filter(|url| url.host == "0.0.0.0" && !has_ipv6(url.port));
-    let more: Vec<_> =
-        wildcards.map(|url| Url { host: "[::1]".to_owned(), ..url.clone() }).collect();
-    if !more.is_empty() && TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok() {
-        urls.extend(more);
+/// Translates `0.0.0.0`, which in Go covers both IPv4 and IPv6.
+pub(super) struct Wildcards<'a> {
+    /// Where the member listened at its last start, as `host:port`.
+    pub(super) last: Vec<String>,
+    pub(super) notes: &'a mut Vec<String>,
+}
+
+impl Wildcards<'_> {
+    /// The hosts that `url`, which is one of `all`, stands for.
+    fn hosts(
+        &mut self,
+        url: &Url,
+        all: &[Url],
+        advertised: Option<&Url>,
+    ) -> &'static [&'static str] {
+        let is_ipv6 = |it: &Url| it.host.starts_with('[') && it.host != ALL;
+        if all.iter().any(|it| it.port == url.port && is_ipv6(it)) {
+            // The flag itself says which addresses of IPv6 are meant.
+            return &[ALL_IPV4];
+        }
+        // Up to 0.7.0, the wildcard left out IPv6, so the member's firewall may leave it out too.
+        let had = |host| self.last.contains(&url.at(host).address());
+        if had(ALL_IPV4) && !had(ALL) && !advertised.is_some_and(|it| has_only_ipv6(&it.address()))
+        {
+            let keeps_loopback =
+                had(IPV6_LOOPBACK) && UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok();
+            self.notes.push(format!(
+                "{} stays closed to other machines' IPv6, as at this member's last start. To open \
+                 it, write {}",
+                url.text(),
+                url.at(ALL).text()
+            ));
+            return if keeps_loopback { &[ALL_IPV4, IPV6_LOOPBACK] } else { &[ALL_IPV4] };
+        }
+        if separates_families() { &[ALL_IPV4, ALL] } else { &[ALL] }
+    }
+
+    fn expand(&mut self, urls: &[Url], advertised: Option<&Url>) -> Vec<Url> {
+        let mut expanded = Vec::new();
+        for url in urls {
+            if url.host == ALL_IPV4 {
+                expanded.extend(self.hosts(url, urls, advertised).iter().map(|host| url.at(host)));
+            } else {
+                expanded.push(url.clone());
+            }
+        }
+        let mut seen = BTreeSet::new();
+        expanded.retain(|url| seen.insert(url.clone()));
+        expanded
     }
 }
 
@@ -123,16 +190,16 @@ pub(super) struct Listening {
 }
 
 impl Listening {
-    pub(super) fn on(mut urls: Vec<Url>, advertised: Option<&Url>) -> Result<Self, Error> {
+    pub(super) fn on(
+        mut urls: Vec<Url>,
+        advertised: Option<&Url>,
+        wildcards: &mut Wildcards<'_>,
+    ) -> Result<Self, Error> {
         let mut reserved = Vec::new();
         for url in &mut urls {
-            // As in Go: `localhost` means IPv4, and `0.0.0.0` covers both IPv4 and IPv6.
-            match url.host.as_str() {
-                "localhost" => url.host = "127.0.0.1".to_owned(),
-                "0.0.0.0" if advertised.is_some_and(|it| it.host.starts_with('[')) => {
-                    url.host = "[::]".to_owned();
-                }
-                _ => {}
+            // As in Go.
+            if url.host == "localhost" {
+                *url = url.at("127.0.0.1");
             }
             if url.is_any_port() {
                 let socket = url.reserve();
@@ -141,10 +208,8 @@ impl Listening {
                 );
             }
         }
-        add_ipv6_loopback(&mut urls);
         urls.sort_by_key(|url| (!url.has_tls, url.is_local(), url.clone()));
-        urls.dedup();
-        Ok(Self { urls, _reserved: reserved })
+        Ok(Self { urls: wildcards.expand(&urls, advertised), _reserved: reserved })
     }
 
     pub(super) fn own(&self) -> &Url {

@@ -6,7 +6,6 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use jiff::{ToSpan, Zoned};
-use quorate_config::multi_machine::host_of;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, date_time_ymd};
 
 use super::addresses::Url;
@@ -35,8 +34,7 @@ pub(super) fn write(data_dir: &Path, side: &str, urls: &[Url], years: u64) -> Re
 }
 
 fn make(side: &str, urls: &[Url], years: u64) -> Result<[String; 3], rcgen::Error> {
-    let mut own =
-        CertificateParams::new(urls.iter().map(|url| host_of(&url.address())).collect::<Vec<_>>())?;
+    let mut own = CertificateParams::new(urls.iter().flat_map(Url::hosts).collect::<Vec<_>>())?;
     let end = Zoned::now().saturating_add(i64::try_from(years.min(1_000)).unwrap_or(1).years());
     own.not_after =
         date_time_ymd(end.year().into(), end.month().cast_unsigned(), end.day().cast_unsigned());

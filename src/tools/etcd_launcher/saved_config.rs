@@ -8,6 +8,7 @@ use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use quorate_config::without_scheme;
 use quorate_node::founding::{FROM_FLAGS, is_from_flags};
 use quorate_protocol::types::{ClusterId, Index, Member, MemberRole, Membership, NodeId};
 use quorate_server::run::Probe;
@@ -81,6 +82,17 @@ pub(super) fn heading(origin: &Origin, named: &[String]) -> String {
 /// The other peer addresses in the flags of the node that has saved this file.
 pub fn named_peers(file: &Path) -> Vec<String> {
     read(file).lines().filter_map(|line| line.strip_prefix(ALSO_NAMED)).map(Into::into).collect()
+}
+
+/// The addresses at which the member in this directory listened at its last start.
+pub(super) fn listening(data_dir: &Path) -> Vec<String> {
+    let saved: toml::Table = read(&data_dir.join(LOCAL_CONFIG)).parse().unwrap_or_default();
+    let node = saved.get("node").and_then(|nodes| nodes.get(0));
+    let own = ["client", "peer"].into_iter().filter_map(|key| node?.get(key));
+    let lists = saved.get("listen").and_then(toml::Value::as_table);
+    let further = lists.into_iter().flat_map(|it| it.values().filter_map(toml::Value::as_array));
+    let all = own.chain(further.flatten()).filter_map(toml::Value::as_str);
+    all.map(|address| without_scheme(address).1.to_owned()).collect()
 }
 
 /// Reading a pipe a second time could block forever.

@@ -102,7 +102,7 @@ pub(super) fn serve(common: &Common, args: &NodeArgs, launch: Launch) -> Result<
         act_as_owner(&node.data_dir).inspect(|text| log::warn!("disk: {text}"));
     }
     exposure::check(&config, node)?;
-    crate::config::this_machine::warn_of_loopback(&config, node);
+    crate::config::this_machine::warn_of_unreachable(&config, node);
     let tls = tls::keyrings(&config, node)?;
     let root_password = if etcd.is_some() { bitnami::root_password()? } else { None };
     let (launcher, joins, reread) = match &etcd {

@@ -23,7 +23,7 @@ use quorate_etcd::takeover::{Caller, Stage};
 use quorate_net::Stream;
 use quorate_net::tls::certificate::names_host;
 use quorate_net::tls::{accept, names_source};
-use quorate_server::run::Listeners;
+use quorate_server::run::{Listeners, listen_on, unmapped};
 use quorate_sync::Published;
 use subtle::ConstantTimeEq;
 use tokio::net::{TcpListener, TcpStream};
@@ -98,14 +98,17 @@ impl TakeoverServer {
     ) -> Result<Self, Error> {
         let Context { config, node, .. } = context;
         let main = Listeners::bind(&node.client, &node.peer).map_err(quorate_node::Error::from)?;
-        let mut sockets = vec![(main.peers, Side::Peers)];
-        sockets.extend(answers_clients.then_some((main.clients, Side::Clients)));
+        let mut peers = main.peers;
         for address in &config.listen.peers {
-            let socket = std::net::TcpListener::bind(address)
-                .and_then(|socket| socket.set_nonblocking(true).map(|()| socket));
-            let socket = socket.map_err(|it| refused(format!("cannot listen on {address}: {it}")));
-            sockets.push((socket?, Side::Peers));
+            let held: Vec<_> = peers.iter().filter_map(|it| it.local_addr().ok()).collect();
+            if !address.parse().is_ok_and(|named| held.contains(&named)) {
+                let failed = |error| refused(format!("cannot listen on {address}: {error}"));
+                peers.extend(listen_on(address, &held).map_err(failed)?);
+            }
         }
+        let clients = if answers_clients { main.clients } else { Vec::new() };
+        let clients = clients.into_iter().map(|socket| (socket, Side::Clients));
+        let sockets = peers.into_iter().map(|socket| (socket, Side::Peers)).chain(clients);
         let shared = Arc::new(Shared {
             stage: Published::new(stage),
             caller: Published::new(None),
@@ -169,7 +172,7 @@ async fn listen(socket: std::net::TcpListener, side: Side, shared: Arc<Shared>) 
             sleep(PAUSE).await;
             continue;
         };
-        let serving = serve(tcp, from, side, Arc::clone(&shared));
+        let serving = serve(tcp, unmapped(from), side, Arc::clone(&shared));
         actix_rt::spawn(async move {
             serving.await;
             drop(permit);
