@@ -68,12 +68,12 @@ data:
     allowed_hosts = ["client", "client.quorate", "client.quorate.svc", "client.quorate.svc.cluster.local"]
 
     [metrics]
-    address = "0.0.0.0:7301"
+    address = "[::]:7301"
 
     [[node]]
     id = 1
-    client = "0.0.0.0:7101"
-    peer = "0.0.0.0:7201"
+    client = "[::]:7101"
+    peer = "[::]:7201"
     client_advertise = "quorate-0.nodes.quorate.svc:7101"
     peer_advertise = "quorate-0.nodes.quorate.svc:7201"
     data_dir = "/var/lib/quorate"
@@ -81,8 +81,8 @@ data:
 
     [[node]]
     id = 2
-    client = "0.0.0.0:7101"
-    peer = "0.0.0.0:7201"
+    client = "[::]:7101"
+    peer = "[::]:7201"
     client_advertise = "quorate-1.nodes.quorate.svc:7101"
     peer_advertise = "quorate-1.nodes.quorate.svc:7201"
     data_dir = "/var/lib/quorate"
@@ -90,8 +90,8 @@ data:
 
     [[node]]
     id = 3
-    client = "0.0.0.0:7101"
-    peer = "0.0.0.0:7201"
+    client = "[::]:7101"
+    peer = "[::]:7201"
     client_advertise = "quorate-2.nodes.quorate.svc:7101"
     peer_advertise = "quorate-2.nodes.quorate.svc:7201"
     data_dir = "/var/lib/quorate"
@@ -105,6 +105,7 @@ metadata:
   name: nodes
   namespace: quorate
 spec:
+  ipFamilyPolicy: PreferDualStack
   clusterIP: None
   # The nodes must find each other before any of them can be ready.
   publishNotReadyAddresses: true
@@ -120,6 +121,7 @@ metadata:
   name: client
   namespace: quorate
 spec:
+  ipFamilyPolicy: PreferDualStack
   selector: {app.kubernetes.io/name: quorate}
   ports:
     - {name: client, port: 7101}

@@ -8,6 +8,9 @@ clusterName: ""
 # Comes before the name of each object, and may be a template such as "{{ .Release.Name }}". Empty gives a
 # namespace's first release none, and a later one its own name. It cannot be changed later.
 prefix: ""
+# all: the nodes and their services use IPv4, IPv6 or both, whichever the cluster has. ipv4: never IPv6.
+# Empty keeps an existing installation on IPv4 alone, and gives a new one all.
+listenOn: ""
 # Makes the nodes' shared secret. A peer.secret in your own secret `quorate` takes precedence.
 generateSecret: true
 # The quota follows the memory limit, or the machine's memory without one.

@@ -1,17 +1,35 @@
 {{- /*
+The namespace's ConfigMaps by name, and the prefix that follows from them. Each `lookup` is a request to
+the API server, so both are kept in the context, which all templates of the chart share.
+*/}}
+{{- define "quorate.lookUp" -}}
+{{- if not (hasKey . "ConfigMaps") }}
+  {{- $all := dict }}
+  {{- range (lookup "v1" "ConfigMap" .Release.Namespace "").items }}
+    {{- $_ := set $all .metadata.name . }}
+  {{- end }}
+  {{- $_ := set . "ConfigMaps" $all }}
+  {{- $_ := set . "Prefix" (include "quorate.choosePrefix" .) }}
+{{- end }}
+{{- end }}
+
+{{- define "quorate.prefix" -}}
+{{ include "quorate.lookUp" . }}{{ .Prefix }}
+{{- end }}
+
+{{- /*
 What comes before the name of each object. `helm template` cannot look anything up, and must give an
 existing installation its names. So only a namespace's second release gets a prefix without asking.
 */}}
-{{- define "quorate.prefix" -}}
-{{- $namespace := .Release.Namespace }}
+{{- define "quorate.choosePrefix" -}}
 {{- $chosen := tpl (default "" .Values.prefix) . }}
 {{- $prefix := $chosen }}
-{{- $owner := include "quorate.owner" (lookup "v1" "ConfigMap" $namespace "quorate") }}
+{{- $owner := include "quorate.owner" (default dict .ConfigMaps.quorate) }}
 {{- if and (not $chosen) $owner (ne $owner .Release.Name) }}
   {{- $prefix = .Release.Name }}
 {{- end }}
 {{- /* With another prefix, a release would leave its volumes for empty ones. */}}
-{{- range (lookup "v1" "ConfigMap" $namespace "").items }}
+{{- range .ConfigMaps }}
   {{- $isOwn := and (eq (include "quorate.owner" .) $.Release.Name) (eq (dig "data" "chart" $.Chart.Name .) $.Chart.Name) }}
   {{- if and $isOwn (hasSuffix "quorate-name" .metadata.name) }}
     {{- $prefix = .metadata.name | trimSuffix "quorate-name" | trimSuffix "-" }}
@@ -47,7 +65,7 @@ namespace: {{ .Release.Namespace }}
 {{- $namespace := .Release.Namespace }}
 {{- $prefix := include "quorate.prefix" . }}
 {{- $chosen := or (get .Values.settings "cluster.name") .Values.clusterName }}
-{{- $kept := lookup "v1" "ConfigMap" $namespace (printf "%squorate-name" $prefix) }}
+{{- $kept := default dict (get .ConfigMaps (printf "%squorate-name" $prefix)) }}
 {{- $secret := lookup "v1" "Secret" $namespace "quorate" }}
 {{- if and $chosen $kept (ne $chosen (($kept).data).name) }}
   {{- fail (printf "the volumes belong to cluster %s. To begin another, delete them and the ConfigMap %s" $kept.data.name $kept.metadata.name) }}
@@ -68,8 +86,31 @@ namespace: {{ .Release.Namespace }}
 {{- end }}
 
 {{- define "quorate.isInstalled" -}}
-{{- if lookup "v1" "ConfigMap" .Release.Namespace "quorate" }}yes{{ end }}
+{{- if .ConfigMaps.quorate }}yes{{ end }}
 {{- range (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "").items }}
   {{- if regexMatch "^data-quorate-[0-9]+$" .metadata.name }}yes{{ end }}
 {{- end }}
+{{- end }}
+
+{{- /*
+Where the nodes listen. An installation on IPv4 alone stays there, because its firewall may cover nothing
+else. That does not apply if its pods' names lead to IPv6, where nobody could reach it.
+*/}}
+{{- define "quorate.wildcard" -}}
+{{- $prefix := include "quorate.prefix" . }}
+{{- if not (hasKey . "Wildcard") }}
+  {{- $isIPv4 := eq (default "" .Values.listenOn) "ipv4" }}
+  {{- $last := dig (printf "%squorate" $prefix) "data" "config.toml" "" .ConfigMaps }}
+  {{- if and (not .Values.listenOn) (contains `peer = "0.0.0.0:` $last) }}
+    {{- $service := lookup "v1" "Service" .Release.Namespace (printf "%snodes" $prefix) }}
+    {{- $isIPv4 = ne (first (dig "spec" "ipFamilies" (list "IPv4") $service)) "IPv6" }}
+  {{- end }}
+  {{- $_ := set . "Wildcard" (ternary "0.0.0.0" "[::]" $isIPv4) }}
+{{- end }}
+{{- .Wildcard }}
+{{- end }}
+
+{{- /* A Service has the families on which the nodes listen. */}}
+{{- define "quorate.families" -}}
+ipFamilyPolicy: {{ ternary "PreferDualStack" "SingleStack" (eq (include "quorate.wildcard" .) "[::]") }}
 {{- end }}

@@ -2,6 +2,7 @@
 {{- $namespace := .Release.Namespace }}
 {{- $service := printf "%sclient.%s" $prefix $namespace }}
 {{- $name := include "quorate.clusterName" . }}
+{{- $wildcard := include "quorate.wildcard" . }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -31,7 +32,7 @@ data:
     allowed_hosts = ["{{ $prefix }}client", "{{ $service }}", "{{ $service }}.svc", "{{ $service }}.svc.cluster.local"]
 
     [metrics]
-    address = "0.0.0.0:7301"
+    address = "{{ $wildcard }}:7301"
     {{- if .Values.certManager.issuer }}
 
     [tls]
@@ -47,8 +48,8 @@ data:
 
     [[node]]
     id = {{ add1 . }}
-    client = "0.0.0.0:7101"
-    peer = "0.0.0.0:7201"
+    client = "{{ $wildcard }}:7101"
+    peer = "{{ $wildcard }}:7201"
     client_advertise = "{{ $prefix }}quorate-{{ . }}.{{ $prefix }}nodes.{{ $namespace }}.svc:7101"
     peer_advertise = "{{ $prefix }}quorate-{{ . }}.{{ $prefix }}nodes.{{ $namespace }}.svc:7201"
     data_dir = "/var/lib/quorate"

@@ -5,6 +5,7 @@ metadata:
   name: {{ $prefix }}nodes
   namespace: {{ .Release.Namespace }}
 spec:
+  {{- include "quorate.families" . | nindent 2 }}
   clusterIP: None
   # The nodes must find each other before any of them can be ready.
   publishNotReadyAddresses: true
@@ -19,6 +20,7 @@ metadata:
   name: {{ $prefix }}client
   namespace: {{ .Release.Namespace }}
 spec:
+  {{- include "quorate.families" . | nindent 2 }}
   selector: {app.kubernetes.io/name: {{ $prefix }}quorate}
   ports:
     - {name: client, port: 7101}
