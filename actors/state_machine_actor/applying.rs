@@ -105,6 +105,9 @@ impl StateMachineActor {
     pub(super) fn change<T>(&self, change: impl FnOnce(&mut StateMachine) -> T) -> T {
         let mut state = self.state.write();
         let result = change(&mut state);
+        let counts = state.take_change_counts();
+        self.metrics.written_keys.inc_by(counts.written);
+        self.metrics.removed_keys.inc_by(counts.removed);
         state.damage().inspect(|cause| self.node_status.note_damage(cause));
         self.show(&state);
         result

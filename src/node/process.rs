@@ -1,19 +1,33 @@
 //! This process's resource usage, as reported by the kernel.
 
+use std::fs::read_to_string;
+use std::sync::LazyLock;
+
 use quorate_actors::shared::settings::ProcessUse;
-use rustix::param::page_size;
+use rustix::param::{clock_ticks_per_second, page_size};
+use rustix::process::{Resource, getrlimit};
 use rustix::time::{ClockId, clock_gettime};
+
+/// Read once, because the kernel's time of boot moves when the clock is set.
+static STARTED_AT: LazyLock<Option<u64>> = LazyLock::new(|| {
+    let [machine, own] = ["/proc/stat", "/proc/self/stat"].map(|path| read_to_string(path).ok());
+    started_at(&machine?, &own?, clock_ticks_per_second())
+});
 
 /// Returns the current resource usage. Figures that the kernel does not report are `None`.
 #[must_use]
 pub fn used() -> ProcessUse {
-    let pages = std::fs::read_to_string("/proc/self/statm").ok().and_then(|text| resident(&text));
+    let statm = read_to_string("/proc/self/statm").unwrap_or_default();
+    let bytes = |field| Some(number(&statm, field)? * page_size() as u64);
     let files = std::fs::read_dir("/proc/self/fd").ok().map(|files| files.count() as u64);
     ProcessUse {
         cpu_seconds: cpu_seconds(),
-        resident_bytes: pages.map(|pages| pages * page_size() as u64),
+        virtual_bytes: bytes(0),
+        resident_bytes: bytes(1),
         // Do not count the descriptor that was opened to list the directory.
         open_files: files.map(|files| files.saturating_sub(1)),
+        most_files: getrlimit(Resource::Nofile).current,
+        started_at: *STARTED_AT,
     }
 }
 
@@ -27,9 +41,16 @@ pub fn cpu_seconds() -> f64 {
     seconds + nanos / 1e9
 }
 
-/// The second field of proc(5)'s `statm`: pages that are resident.
-fn resident(statm: &str) -> Option<u64> {
-    statm.split_whitespace().nth(1)?.parse().ok()
+/// Adds the process's `starttime`, which is field 22 in proc(5), to the time of boot.
+fn started_at(machine: &str, own: &str, ticks_per_second: u64) -> Option<u64> {
+    let boot = number(machine.lines().find(|line| line.starts_with("btime "))?, 1)?;
+    // The second field is the program's name, which may contain anything.
+    let ticks = number(own.rsplit_once(')')?.1, 19)?;
+    Some(boot + ticks.checked_div(ticks_per_second)?)
+}
+
+fn number(line: &str, field: usize) -> Option<u64> {
+    line.split_whitespace().nth(field)?.parse().ok()
 }
 
 #[cfg(test)]
@@ -37,9 +58,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn statm_has_the_resident_pages_second() {
-        assert_eq!(resident("5000 256 100 7 0 300 0\n"), Some(256));
-        assert_eq!(resident(""), None);
+    fn the_start_is_found_whatever_the_program_is_called() {
+        let own = "7 (a) 1 b) S 1 7 7 0 -1 4194560 90 0 0 0 3 1 0 0 20 0 9 0 4200 5000 256";
+        assert_eq!(started_at("cpu 1 2\nbtime 1000\n", own, 100), Some(1_042));
+        assert_eq!(started_at("", "", 100), None);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::net::TcpStream;
+use std::time::UNIX_EPOCH;
 
 use quorate_etcd::messages::{LockRequest, LockResponse};
 use quorate_harness::{free_addresses, wait_until};
@@ -75,13 +76,69 @@ async fn the_series_of_etcds_alerts_follow_a_lost_member_and_a_lost_quorum() {
     let failures =
         || sum(&node, "etcd_network_peer_sent_failures_total", &["To=\"1000000200000002\""]);
     let before = failures();
+    wait_until("two active peers", || sum(&node, "etcd_network_active_peers", &[]) == 2.0);
     cluster.kill(2);
     cluster.kill(3);
     wait_until("failed connections", || failures() > before + 1.0);
+    wait_until("no active peer", || sum(&node, "etcd_network_active_peers", &[]) == 0.0);
+    assert_eq!(sum(&node, "etcd_network_known_peers", &[]), 3.0);
     assert_eq!(grpc.put("key", 1).await.unwrap_err().0, 14);
     assert_eq!(puts("Unavailable"), 1.0);
     assert_eq!(sum(&node, "etcd_server_proposals_failed_total", &[]), 1.0);
     wait_until("no leader", || sum(&node, "etcd_server_has_leader", &[]) == 0.0);
+}
+
+#[tokio::test]
+async fn every_member_counts_the_changed_keys_and_only_the_one_that_answers_counts_calls() {
+    let cluster = steady::start("");
+    let leader = cluster.leader().await;
+    let [node, other] = [leader, leader % 3 + 1].map(|id| Gateway::at(cluster.endpoint(id)));
+    let grpc = Grpc::at(cluster.endpoint(leader)).await;
+    let _watch = grpc.watch("a").await.unwrap();
+    let reads = sum(&node, "etcd_mvcc_range_total", &[]);
+    let put = |key| json!({"request_put": {"key": b64(key)}});
+    node.ok("/kv/txn", &json!({"success": [put("a"), put("b"), put("c")]}));
+    node.ok("/kv/put", &json!({"key": b64("c")}));
+    node.ok("/kv/deleterange", &json!({"key": b64("a"), "range_end": b64("c")}));
+    node.ok("/kv/range", &json!({"key": b64("c")}));
+    assert_eq!(sum(&node, "etcd_debugging_mvcc_compact_revision", &[]), 0.0);
+    node.ok("/kv/compaction", &json!({"revision": 2}));
+    node.ok("/kv/compaction", &json!({"revision": 3}));
+    for (name, own, others) in [
+        ("etcd_mvcc_put_total", 4.0, 4.0),
+        ("etcd_mvcc_delete_total", 2.0, 2.0),
+        ("etcd_debugging_mvcc_keys_total", 1.0, 1.0),
+        ("etcd_debugging_mvcc_current_revision", 4.0, 4.0),
+        ("etcd_debugging_mvcc_compact_revision", 3.0, 3.0),
+        ("etcd_mvcc_txn_total", 1.0, 0.0),
+        ("etcd_debugging_mvcc_events_total", 2.0, 0.0),
+        ("grpc_server_msg_received_total", 1.0, 0.0),
+    ] {
+        wait_until(name, || (sum(&node, name, &[]), sum(&other, name, &[])) == (own, others));
+    }
+    assert_eq!(sum(&node, "etcd_mvcc_range_total", &[]), reads + 1.0);
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn a_member_names_itself_and_its_process_as_dashboards_expect() {
+    let now = || UNIX_EPOCH.elapsed().unwrap().as_secs_f64();
+    let before = now();
+    let cluster = start(1, "[etcd]\nversion = \"3.5.21\"\n");
+    let node = Gateway::at(cluster.endpoint(1));
+    let member = id(&node.ok("/maintenance/status", &json!({}))["header"]["member_id"]);
+    for (name, label) in [
+        ("etcd_server_id", format!("server_id=\"{member:x}\"")),
+        ("etcd_server_version", "server_version=\"3.5.21\"".to_owned()),
+        ("etcd_cluster_version", "cluster_version=\"3.5\"".to_owned()),
+    ] {
+        assert_eq!(sum(&node, name, &[&label]), 1.0, "{name}");
+    }
+    let process = |name| sum(&node, &format!("process_{name}"), &[]);
+    // Both the time of boot and the time since then are rounded down.
+    assert!((before - 3.0..=now()).contains(&process("start_time_seconds")));
+    assert!(process("max_fds") > process("open_fds"));
+    assert!(process("virtual_memory_bytes") > process("resident_memory_bytes"));
 }
 
 #[tokio::test]

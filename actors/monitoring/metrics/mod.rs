@@ -8,12 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
-use prometheus_client::collector::Collector;
 use prometheus_client::encoding::text::encode;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
+use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Metric, Registry, Unit};
 use quorate_core::health::assess;
 use quorate_protocol::types::Index;
@@ -31,12 +29,14 @@ mod past_samples;
 mod recent_rates;
 mod requests;
 mod scrape;
+mod status_gauges;
 
 use elections::Elections;
 use recent_rates::{Sample, Totals};
 
 pub use requests::{Requests, Timer, Timers};
 use scrape::{HealthGauges, Scrape};
+use status_gauges::StatusGauges;
 
 /// The threshold of the alert `QuorateSlowDisk`.
 const SLOW_SYNC: Duration = Duration::from_millis(500);
@@ -45,7 +45,7 @@ const SLOW_SYNC: Duration = Duration::from_millis(500);
 type Labels = Vec<(&'static str, &'static str)>;
 
 /// Handles to a node's counters, which clones share.
-/// A value that the node's status already has belongs in `Now` instead.
+/// A value that the node's status already has belongs in `StatusGauges` instead.
 #[derive(Clone, Debug)]
 pub struct Metrics {
     /// Syncs of the log.
@@ -66,6 +66,10 @@ pub struct Metrics {
     pub repack_seconds: Histogram,
     /// Entries applied.
     pub applied_entries: Counter,
+    /// Keys that those entries wrote. Only etcd's series have this count and the next.
+    pub written_keys: Counter,
+    /// Keys that they removed.
+    pub removed_keys: Counter,
     /// The time to apply a batch of entries.
     pub apply_seconds: Histogram,
     /// The time until a quorum has confirmed a batch of reads.
@@ -146,6 +150,8 @@ impl Default for Metrics {
             errors: registered(&mut all, "client_errors", "Requests that failed, by code"),
             elections: Arc::new(Elections::new(&mut all)),
             requests: Arc::new(Requests::new(&mut all)),
+            written_keys: Counter::default(),
+            removed_keys: Counter::default(),
             slow_syncs: Counter::default(),
             history: Arc::default(),
             hashes: Arc::default(),
@@ -237,7 +243,7 @@ impl Metrics {
         encode(&mut out, &self.registry).expect("writes into memory cannot fail");
         out.truncate(out.rfind("# EOF").unwrap_or(out.len()));
         let own = now.sub_registry_with_prefix("quorate");
-        own.register_collector(Box::new(Now(status.clone())));
+        own.register_collector(Box::new(StatusGauges(status.clone())));
         own.register_collector(Box::new(HealthGauges(assess(&[status]))));
         own.register_collector(Box::new(Ends(node_status.tls.clone())));
         let sample = self.sample(node_status);
@@ -264,40 +270,4 @@ fn registered<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, 
 /// A histogram from 0.25 ms to 8 s.
 fn latencies() -> Histogram {
     Histogram::doubling(0.000_25)
-}
-
-/// The gauges that are read from the node's status on each scrape.
-#[derive(Debug)]
-struct Now(Status);
-
-impl Collector for Now {
-    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), std::fmt::Error> {
-        let status = &self.0;
-        let leads = u64::from(status.role == "leader");
-        let known = u64::from(status.leader.is_some());
-        let connected = status.peers.iter().filter(|peer| peer.connected).count() as u64;
-        let gauges = [
-            ("raft_term", "The term", status.term),
-            ("raft_is_leader", "1 on the leader", leads),
-            ("raft_has_leader", "1 if a leader is known", known),
-            ("raft_commit_index", "The commit index", status.commit_index),
-            ("raft_applied_index", "The applied index", status.applied_index),
-            ("raft_last_index", "The index of the last entry", status.last_index),
-            ("raft_connected_followers", "Followers connected, on the leader", connected),
-            ("log_size_bytes", "Bytes of the log on disk", status.log_bytes),
-            ("disk_free_bytes", "Free bytes on the data disk", status.free_bytes),
-            ("alarms", "Number of active alarms", status.alarms.len() as u64),
-            ("state_size_bytes", "Bytes of the state in memory", status.state_bytes),
-            ("store_revision", "The store's revision", status.revision),
-            ("store_keys", "Keys", status.keys),
-            ("client_sessions", "Sessions in the state", status.sessions),
-            ("process_uptime_seconds", "How long the process has run", status.uptime_ms / 1_000),
-        ];
-        for (name, help, value) in gauges {
-            let gauge = ConstGauge::new(value);
-            let kind = gauge.metric_type();
-            gauge.encode(encoder.encode_descriptor(name, help, None, kind)?)?;
-        }
-        Ok(())
-    }
 }

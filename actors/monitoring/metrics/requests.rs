@@ -144,6 +144,13 @@ impl Requests {
         }
     }
 
+    /// How many requests of these operations were executed.
+    #[must_use]
+    pub fn executed(&self, names: &[&str]) -> u64 {
+        let named = self.operations.iter().filter(|operation| names.contains(&operation.name));
+        named.map(|operation| operation.outcomes[Outcome::Ok as usize].get()).sum()
+    }
+
     /// Each operation's counts since the node started.
     pub(super) fn totals(&self) -> Vec<Totals> {
         let totals = |operation: &Operation| {

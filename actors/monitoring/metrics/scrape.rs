@@ -223,6 +223,9 @@ impl Collector for ProcessUse {
         let gauges = [
             (memory, "Memory that is resident", self.resident_bytes),
             ("process_open_fds", "Files and sockets that are open", self.open_files),
+            ("process_max_fds", "How many may be open", self.most_files),
+            ("process_virtual_memory_bytes", "Memory that is mapped", self.virtual_bytes),
+            ("process_start_time_seconds", "When the process started", self.started_at),
         ];
         for (name, help, value) in gauges {
             let Some(value) = value else { continue };

@@ -163,6 +163,12 @@ pub struct ProcessUse {
     pub resident_bytes: Option<u64>,
     /// Open files and sockets, if the system reports them.
     pub open_files: Option<u64>,
+    /// The limit on those, if there is one.
+    pub most_files: Option<u64>,
+    /// Mapped memory in bytes, if the system reports it.
+    pub virtual_bytes: Option<u64>,
+    /// When the process started, in seconds since 1970, if the system reports it.
+    pub started_at: Option<u64>,
 }
 
 /// The bounds of a node's queues.

@@ -1,24 +1,15 @@
-//! The series that etcd's own alerts and dashboard read (`contrib/mixin` in its sources), as far as
-//! they have a true meaning here. docs/monitoring.md lists them.
+//! etcd's series about calls. `node_series.rs` has the others, and docs/monitoring.md lists all.
 
-use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
-use prometheus_client::metrics::MetricType;
-use prometheus_client::metrics::counter::{ConstCounter, Counter};
+use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 use quorate_actors::runtime::histogram::Histogram;
-use quorate_actors::shared::node_status::peer_traffic::PeerTraffic;
 use quorate_etcd::{Code, Error};
-use quorate_protocol::types::NodeId;
-use quorate_protocol::wire::client::{ErrorCode, Failure, Status};
+use quorate_protocol::wire::client::{ErrorCode, Failure};
 
-use super::Api;
 use super::method::{Handler, Method};
 use super::methods::METHODS;
 
@@ -49,8 +40,24 @@ pub(super) struct Series {
     /// The streams and the unary calls of each version, created on first use.
     by_version: [[OnceLock<Counter>; 2]; VERSIONS.len()],
     failed_writes: Counter,
-    pub(super) received_bytes: Counter,
-    pub(super) sent_bytes: Counter,
+    pub(super) received: Traffic,
+    pub(super) sent: Traffic,
+    /// The events in the responses of watches.
+    pub(super) events: Counter,
+}
+
+/// The messages of gRPC in one direction.
+#[derive(Default)]
+pub(super) struct Traffic {
+    messages: Counter,
+    bytes: Counter,
+}
+
+impl Traffic {
+    pub(super) fn add(&self, bytes: usize) {
+        self.messages.inc();
+        self.bytes.inc_by(bytes as u64);
+    }
 }
 
 struct MethodSeries {
@@ -90,8 +97,35 @@ impl Series {
             requests: Family::default(),
             by_version: Default::default(),
             failed_writes: Counter::default(),
-            received_bytes: Counter::default(),
-            sent_bytes: Counter::default(),
+            received: Traffic::default(),
+            sent: Traffic::default(),
+            events: Counter::default(),
+        }
+    }
+
+    pub(super) fn register(&self, registry: &mut Registry) {
+        let Self { started, handled, requests, received, sent, .. } = self;
+        registry.register(
+            "grpc_server_handling_seconds",
+            "How long a call took",
+            self.seconds.clone(),
+        );
+        for (name, help, family) in [
+            ("grpc_server_started", "Calls started", started),
+            ("grpc_server_handled", "Calls ended, by code", handled),
+            ("etcd_server_client_requests", "Calls by the client's version", requests),
+        ] {
+            registry.register(name, help, family.clone());
+        }
+        for (name, help, counter) in [
+            ("grpc_server_msg_received", "Messages received", &received.messages),
+            ("grpc_server_msg_sent", "Messages sent", &sent.messages),
+            ("etcd_network_client_grpc_received_bytes", "Bytes of requests", &received.bytes),
+            ("etcd_network_client_grpc_sent_bytes", "Bytes of responses", &sent.bytes),
+            ("etcd_server_proposals_failed", "Writes not committed in time", &self.failed_writes),
+            ("etcd_debugging_mvcc_events", "Events sent to etcd's watches", &self.events),
+        ] {
+            registry.register(name, help, counter.clone());
         }
     }
 
@@ -155,95 +189,4 @@ fn labels_of(method: &Method) -> Labels {
 
 fn with_code(labels: &Labels, code: &'static str) -> Labels {
     [&[("grpc_code", code)], &labels[..]].concat()
-}
-
-impl Api {
-    /// Adds the series to the registry of one scrape.
-    pub(crate) fn register_series(&self, registry: &mut Registry, status: &Status) {
-        let series = &self.shared.series;
-        registry.register("grpc_server_started", "Calls started", series.started.clone());
-        registry.register("grpc_server_handled", "Calls ended, by code", series.handled.clone());
-        let help = "How long a call took";
-        registry.register("grpc_server_handling_seconds", help, series.seconds.clone());
-        let etcd = registry.sub_registry_with_prefix("etcd");
-        let metrics = &self.gateway.metrics;
-        let help = "How long a sync of the log took";
-        etcd.register("disk_wal_fsync_duration_seconds", help, metrics.log_sync_seconds.clone());
-        etcd.register(
-            "server_client_requests",
-            "Calls by the client's version",
-            series.requests.clone(),
-        );
-        etcd.register(
-            "debugging_mvcc_watcher_total",
-            "Watches of clients",
-            metrics.watches.clone(),
-        );
-        for (name, help, count) in [
-            ("server_leader_changes_seen", "Leaders seen", metrics.leaders_seen()),
-            ("server_proposals_committed", "The commit index", status.commit_index),
-            ("server_proposals_applied", "The applied index", status.applied_index),
-            ("server_proposals_failed", "Writes not committed in time", series.failed_writes.get()),
-            (
-                "network_client_grpc_received_bytes",
-                "Bytes of requests",
-                series.received_bytes.get(),
-            ),
-            ("network_client_grpc_sent_bytes", "Bytes of responses", series.sent_bytes.get()),
-        ] {
-            etcd.register(name, help, ConstCounter::new(count));
-        }
-        let pending = status.last_index.saturating_sub(status.commit_index);
-        for (name, help, value) in [
-            ("server_has_leader", "1 if a leader is known", u64::from(status.leader.is_some())),
-            ("server_is_leader", "1 on the leader", u64::from(status.role == "leader")),
-            (
-                "server_is_learner",
-                "1 on a member without a vote",
-                u64::from(status.role == "learner"),
-            ),
-            ("server_proposals_pending", "Entries that are not committed yet", pending),
-            ("server_quota_backend_bytes", "The quota", status.quota_bytes),
-            ("mvcc_db_total_size_in_bytes", "The size of the data", status.size_bytes),
-            ("mvcc_db_total_size_in_use_in_bytes", "The size of the data", status.size_bytes),
-        ] {
-            etcd.register(name, help, ConstGauge::new(value));
-        }
-        let others = status.members.iter().map(|it| it.id).filter(|id| *id != NodeId(status.node));
-        let traffic =
-            |id| (format!("{:x}", Self::member_id(id)), self.gateway.view.peers.traffic.of(id));
-        etcd.register_collector(Box::new(Peers(others.map(traffic).collect())));
-    }
-}
-
-/// The other members, by their ids as etcd writes them.
-#[derive(Debug)]
-struct Peers(Vec<(String, PeerTraffic)>);
-
-impl Peers {
-    fn encode_each<M: EncodeMetric>(
-        &self,
-        encoder: &mut DescriptorEncoder<'_>,
-        (name, help, label): (&str, &str, &str),
-        kind: MetricType,
-        metric: fn(&PeerTraffic) -> &M,
-    ) -> fmt::Result {
-        let mut family = encoder.encode_descriptor(name, help, None, kind)?;
-        self.0.iter().try_for_each(|(id, traffic)| {
-            metric(traffic).encode(family.encode_family(&[(label, id.as_str())])?)
-        })
-    }
-}
-
-impl Collector for Peers {
-    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let sent = ("network_peer_sent_bytes", "Bytes of Raft messages sent", "To");
-        self.encode_each(&mut encoder, sent, MetricType::Counter, |it| &it.sent_bytes)?;
-        let received = ("network_peer_received_bytes", "Bytes of Raft messages received", "From");
-        self.encode_each(&mut encoder, received, MetricType::Counter, |it| &it.received_bytes)?;
-        let failures = ("network_peer_sent_failures", "Connections that broke or failed", "To");
-        self.encode_each(&mut encoder, failures, MetricType::Counter, |it| &it.failures)?;
-        let trips = ("network_peer_round_trip_time_seconds", "The round trips of pings", "To");
-        self.encode_each(&mut encoder, trips, MetricType::Histogram, |it| &it.round_trip_seconds)
-    }
 }

@@ -32,6 +32,7 @@ mod method;
 mod methods;
 mod metrics;
 mod migration;
+mod node_series;
 mod outgoing;
 mod range_stream;
 mod require_leader;

@@ -110,7 +110,7 @@ pub use data::ranges::Page;
 pub use dirty_records::Changes;
 pub use history::retention::Reach;
 pub use history::timestamps::{RevisionAt, Stamp, TICK_MS, due_time};
-pub use history::{History, KeyChange};
+pub use history::{ChangeCounts, History, KeyChange};
 pub use quotas::Quota;
 pub use read::Summary;
 pub use read::count_cache::{Counts, KnownCount};

@@ -69,8 +69,9 @@ fn each_alert_has_a_paragraph_and_is_tested_firing_and_silent() {
 async fn prometheus_accepts_the_alerts_its_configuration_and_the_metrics() {
     run(promtool("test rules alerts_test.yml long_alerts_test.yml")).success();
     run(promtool("check config --syntax-only prometheus.yml")).success();
-    // etcd uses this name for a gauge, although Prometheus reserves `_total` for counters.
+    // etcd uses these names for gauges, although Prometheus reserves `_total` for counters.
     let text = metrics_of_a_leader().await.replace("mvcc_watcher_total", "mvcc_watchers");
+    let text = text.replace("mvcc_keys_total", "mvcc_keys");
     run_with_input(promtool("check metrics"), text.as_bytes()).success();
 }
 

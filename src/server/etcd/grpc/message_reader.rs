@@ -167,7 +167,7 @@ impl Requests {
             message.extend_from_slice(&self.unread.split_to(count));
             self.intake.progress.made();
         }
-        self.intake.api.shared.series.received_bytes.inc_by(length as u64);
+        self.intake.api.shared.series.received.add(length);
         Ok(message.into())
     }
 

@@ -101,7 +101,7 @@ impl Backlog {
 
     /// Counts a message in the metrics.
     pub(super) fn count_sent(&self, bytes: usize) {
-        self.api.shared.series.sent_bytes.inc_by(bytes as u64);
+        self.api.shared.series.sent.add(bytes);
     }
 
     /// A connection may exceed its own limit for as long as the node has room.

@@ -147,6 +147,9 @@ impl Watching {
     async fn encode(&self, mut message: Message) -> Result<Outgoing, Error> {
         let header = message.response.header_mut();
         *header = self.open.call.header(header.revision.cast_unsigned());
+        let shared: usize = message.shared.iter().map(|it| it.changes.len()).sum();
+        let events = shared + message.response.events.len();
+        self.open.call.api.shared.series.events.inc_by(events as u64);
         Outgoing::events(&self.open.call, self.encoding, message).await
     }
 }

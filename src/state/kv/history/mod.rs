@@ -91,6 +91,15 @@ impl Chunk {
     }
 }
 
+/// How many times keys were changed. It is neither stored nor hashed.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ChangeCounts {
+    /// Keys that were written.
+    pub written: u64,
+    /// Keys that were deleted, or whose lease ended.
+    pub removed: u64,
+}
+
 /// The most recent changes, in order, up to a size limit.
 #[derive(Clone, Debug, Default)]
 pub struct History {
@@ -111,6 +120,7 @@ pub struct History {
     author: Option<Arc<str>>,
     forgotten: Forgotten,
     pub(super) replaced: Replaced,
+    pub(super) counts: ChangeCounts,
     /// Whether the history is the same on every node.
     is_shared: bool,
     chunks: VecDeque<Arc<Chunk>>,
@@ -268,6 +278,7 @@ impl History {
 
     /// Records a write to `key`.
     pub(super) fn written(&mut self, key: &SmallBytes, now: &Item, before: Option<Item>) {
+        self.counts.written += 1;
         let revision = now.mod_revision;
         let kind = EventKind::Put;
         let ended = 0;
@@ -294,6 +305,7 @@ impl History {
     }
 
     fn add_removal(&mut self, key: &SmallBytes, revision: u64, before: Option<&Item>, ended: u64) {
+        self.counts.removed += 1;
         if self.bound == 0 {
             return self.passed(revision);
         }

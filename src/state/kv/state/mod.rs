@@ -185,6 +185,11 @@ impl StateMachine {
         std::mem::take(&mut self.changes.history.replaced)
     }
 
+    /// Counts the changes of keys since the last call.
+    pub fn take_change_counts(&mut self) -> super::ChangeCounts {
+        std::mem::take(&mut self.changes.history.counts)
+    }
+
     fn has_replaced_much(&self) -> bool {
         self.changes.history.replaced.bytes() > REPLACED_BYTES
     }
