@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorate_net::tls::{Pair, Security};
+use quorate_net::without_path;
 use quorate_protocol::client::{ClusterCheck, Config, Learning, Resume, Session};
 use quorate_protocol::types::Moment;
 use quorate_protocol::wire::client::{ErrorCode, Op, Relay};
@@ -89,8 +90,8 @@ impl Builder {
         }
     }
 
-    /// Adds a node's client address, `host:port`. The prefix `https://` or `wss://` is optional:
-    /// [`Builder::ca`] turns TLS on without it.
+    /// Adds a node's client address, `host:port`, or a proxy's URL such as `https://db.example/a`.
+    /// `https://` and `wss://` turn TLS on, with the system's CAs unless [`Builder::ca`] names one.
     #[must_use]
     pub fn endpoint(mut self, address: impl Into<String>) -> Self {
         self.config.endpoints.push(address.into());
@@ -388,7 +389,7 @@ pub(crate) fn spawn(
 async fn refusal_by_all(endpoints: &[String]) -> Option<String> {
     let mut reason = None;
     for endpoint in endpoints {
-        match runtime::with_io(TcpStream::connect(endpoint)).await {
+        match runtime::with_io(TcpStream::connect(without_path(endpoint))).await {
             Err(error) if error.kind() == ErrorKind::ConnectionRefused => {
                 reason = Some(format!("{endpoint}: {error}"));
             }
@@ -405,7 +406,7 @@ fn is_cluster_name(name: &str) -> bool {
 }
 
 fn is_address(endpoint: &str) -> bool {
-    endpoint.rsplit_once(':').is_some_and(|(host, port)| {
+    without_path(endpoint).rsplit_once(':').is_some_and(|(host, port)| {
         let lacks_brackets = host.contains(':') && !host.starts_with('[');
         !host.is_empty() && !lacks_brackets && port.parse::<u16>().is_ok()
     })

@@ -94,7 +94,9 @@ impl Request {
     }
 
     fn text(&self, address: &str, query: &str) -> io::Result<String> {
-        let mut lines = vec![format!("GET /v1/backup{query} HTTP/1.1"), format!("Host: {address}")];
+        let (host, path) = address.split_at(quorate_net::without_path(address).len());
+        let first = format!("GET {path}/v1/backup{query} HTTP/1.1");
+        let mut lines = vec![first, format!("Host: {host}")];
         lines.extend(self.token.iter().map(|token| format!("Authorization: Bearer {token}")));
         if lines.iter().any(|line| line.contains(char::is_control)) {
             return Err(io::Error::other("the address or the token has a control character"));

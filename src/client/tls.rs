@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use quorate_net::secrets;
-use quorate_net::tls::{Files, Keyring, Pair, Role, Security};
+use quorate_net::tls::{Files, Keyring, Pair, Role, Security, system_keyring};
+use quorate_net::{EndpointUrl, secrets};
 use quorate_protocol::wire::client::ErrorCode;
 
 use crate::Error;
@@ -40,38 +40,37 @@ impl TlsOptions {
         let refused = |text: &str| Error::refused(ErrorCode::BadRequest, text);
         let mut encrypted = false;
         let mut clear = false;
-        for endpoint in endpoints {
-            let Some((scheme, address)) = endpoint.split_once("://") else { continue };
-            match scheme {
-                "https" | "wss" => encrypted = true,
-                "http" | "ws" => clear = true,
-                _ => {
-                    return Err(refused(&format!(
-                        "{endpoint}: write HOST:PORT or https://HOST:PORT"
-                    )));
-                }
-            }
-            *endpoint = address.trim_end_matches('/').to_owned();
+        for endpoint in endpoints.iter_mut().filter(|endpoint| endpoint.contains("://")) {
+            let unknown = || refused(&format!("{endpoint}: write HOST:PORT or https://HOST:PORT"));
+            let url = EndpointUrl::parse(endpoint).ok_or_else(unknown)?;
+            encrypted |= url.is_encrypted;
+            clear |= !url.is_encrypted;
+            *endpoint = url.endpoint;
         }
         match &self.security {
             Some(Security::Tls { keyring, .. }) if encrypted => {
                 return Ok(Security::Tls { keyring: Arc::clone(keyring), or_clear: false });
             }
             Some(security) if !encrypted => return Ok(security.clone()),
+            Some(_) if self.ca.is_none() => {
+                return Err(refused("an https:// endpoint needs TLS: pass a CA to Builder::ca"));
+            }
             Some(_) | None => {}
         }
-        let Some(ca) = &self.ca else {
-            let text = "an https:// endpoint needs the file of the CA that signed its certificate: \
-                        pass it to Builder::ca";
-            return if encrypted { Err(refused(text)) } else { Ok(Security::Clear) };
-        };
-        if clear {
-            return Err(refused(
-                "an http:// endpoint is not encrypted, but a CA is given: leave out one of them",
-            ));
+        if self.ca.is_none() && !encrypted {
+            return Ok(Security::Clear);
         }
-        let files = Files { ca: ca.clone(), own: self.own.clone() };
-        let keyring = Keyring::open(files, Role::Client).map_err(|why| refused(&why))?;
+        if clear {
+            let text = "an http:// endpoint is not encrypted, but a CA or an https:// endpoint is \
+                        given: leave out one of them";
+            return Err(refused(text));
+        }
+        let own = self.own.clone();
+        let keyring = match &self.ca {
+            Some(ca) => Keyring::open(Files { ca: ca.clone(), own }, Role::Client),
+            None => system_keyring(own),
+        };
+        let keyring = keyring.map_err(|why| refused(&why))?;
         Ok(Security::Tls { keyring: Arc::new(keyring), or_clear: false })
     }
 }
@@ -89,10 +88,11 @@ mod tests {
     #[test]
     fn an_endpoint_may_say_how_it_is_dialled() {
         assert_eq!(
-            addresses(&["a:1", "http://b:2/", "ws://c:3"]),
-            Ok(vec!["a:1".into(), "b:2".into(), "c:3".into()])
+            addresses(&["a:1", "http://b:2/", "ws://c/d"]),
+            Ok(vec!["a:1".into(), "b:2".into(), "c:80/d".into()])
         );
-        assert!(addresses(&["https://a:1"]).expect_err("there is no CA").contains("Builder::ca"));
+        let mixed = addresses(&["https://a", "http://b"]).expect_err("one is in the clear");
+        assert!(mixed.contains("not encrypted"), "{mixed}");
         assert!(
             addresses(&["ftp://a:1"]).expect_err("no such thing").contains("https://HOST:PORT")
         );

@@ -21,13 +21,13 @@ pub mod secrets;
 mod stream;
 pub mod tls;
 
-pub use address::address_of;
+pub use address::{EndpointUrl, address_of, endpoint_of, without_path};
 pub use stream::Stream;
 
 /// How long to wait for one address before also trying the next (RFC 8305 §5).
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
-/// Connects to `host:port`, at the first of its addresses that answers.
+/// Connects to `host:port`, at the first of its addresses that answers. A path is ignored.
 ///
 /// `turn` is the caller's count of attempts. Each attempt starts with a different address, because
 /// the first address may belong to the wrong server.
@@ -35,7 +35,7 @@ const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 /// # Errors
 /// If the name has no address, or none answers. Returns the last error.
 pub async fn connect(address: &str, turn: usize) -> io::Result<TcpStream> {
-    connect_to(lookup_host(address).await?.collect(), turn).await
+    connect_to(lookup_host(without_path(address)).await?.collect(), turn).await
 }
 
 /// Tries the addresses in turn, starting the next when one fails or is slow. Earlier attempts keep

@@ -15,6 +15,9 @@ from .transport import Trust
 MIN_PAUSE_SECONDS = 0.02
 MAX_PAUSE_SECONDS = 0.5
 SCHEME = re.compile(r"^(http|ws)s?://", re.IGNORECASE)
+PORTLESS_URL = re.compile(
+    r"^(?:http|ws)(s?)://(?:[^/]*@)?(?:[^/:@?#]+|\[[^/]+\])(?=/|$)", re.IGNORECASE
+)
 
 
 class Backoff:
@@ -129,7 +132,8 @@ def addresses(endpoints: str | Iterable[str]) -> list[str]:
 
 
 def _address(endpoint: str) -> str:
-    address = SCHEME.sub("", endpoint).rstrip("/")
+    url = PORTLESS_URL.sub(lambda start: f"{start[0]}:{443 if start[1] else 80}", endpoint)
+    address = SCHEME.sub("", url).rstrip("/")
     # A proxy may serve a node below a path, and may ask for a password.
     authority = address.partition("/")[0].rpartition("@")[2]
     host, _, port = authority.rpartition(":")

@@ -59,6 +59,11 @@ def test_an_invalid_address_is_refused_before_anything_is_dialled(wrong):
         addresses(wrong)
 
 
+def test_a_url_without_a_port_has_that_of_its_scheme():
+    urls = "https://db.example, ws://[::1]/below/, WSS://me:word@db, http://db:7/a"
+    assert addresses(urls) == ["db.example:443", "[::1]:80/below", "me:word@db:443", "db:7/a"]
+
+
 def test_each_address_is_tried_before_there_is_a_pause():
     route = Route(addresses(" a:1, ws://b:2/,"), None)
     assert (route.next(), route.pause(True), route.next()) == ("a:1", 0, "b:2")

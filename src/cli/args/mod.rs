@@ -31,7 +31,7 @@ pub struct Common {
     /// Override a configuration key, as in `--set raft.heartbeat_ms=50`
     #[arg(long, global = true, value_name = "KEY=VALUE", value_parser = key_value)]
     pub set: Vec<(String, String)>,
-    /// Client addresses to use instead of those in the configuration
+    /// Client addresses or URLs to use instead of those in the configuration
     #[arg(
         long,
         global = true,
@@ -148,7 +148,7 @@ pub enum Command {
     /// Run a node with etcd's flags, as the binary does under the name etcd
     Etcd {
         /// etcd's flags; `quorate etcd --help` lists them. --print-config prints the equivalent
-        /// config.toml
+        /// config.toml, and --check-takeover checks a takeover while etcd runs
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         flags: Vec<String>,
     },

@@ -13,7 +13,7 @@ use ureq::{Agent, RequestBuilder};
 
 use super::cluster_filter::ClusterFilter;
 use super::in_turn::{Attempt, ask_in_turn, because};
-use super::{http_agent, shows_token};
+use super::{endpoint_in, http_agent, shows_token};
 use crate::cli::args::Common;
 use crate::cli::shared::output::{Failed, exit};
 use crate::cli::shared::tls_and_token;
@@ -112,8 +112,8 @@ impl Nodes {
         let mut objection = None;
         for hop in 0..MOST_HOPS {
             let uri = url.parse::<Uri>().unwrap_or_default();
-            let address = uri.authority().map_or("", |authority| authority.as_str());
-            if let Err(reason) = self.filter.ask_and_admit(address)? {
+            let address = endpoint_in(&uri).unwrap_or_default();
+            if let Err(reason) = self.filter.ask_and_admit(&address)? {
                 if hop == 0 || is_relayed {
                     return Ok(Err(objection.map_or(reason, because)));
                 }
