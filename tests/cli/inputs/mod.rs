@@ -13,6 +13,7 @@ mod certificates;
 mod commands;
 mod etcd;
 mod hints;
+mod proxies;
 mod secrets;
 
 /// A running node without TLS, and a folder to run commands in.

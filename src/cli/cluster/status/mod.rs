@@ -54,6 +54,12 @@ pub struct Answer {
     pub runs: Option<String>,
 }
 
+impl Answer {
+    fn is_of(&self, id: NodeId) -> bool {
+        self.status.as_ref().is_ok_and(|report| report.node == id.0)
+    }
+}
+
 /// Replaces the reports of other clusters' nodes with the reason.
 pub(crate) fn filter_by_name(
     filter: &mut ClusterFilter,
@@ -174,7 +180,7 @@ async fn ask_by_http(address: &str, timeout: Duration) -> Option<Box<Status>> {
 /// # Errors
 /// Exit code 69 without a leader or a quorum, and 1 if the nodes belong to different clusters.
 pub async fn status(common: &Common) -> Result<(), Failed> {
-    let survey = Survey::take(common).await?;
+    let survey = Survey::take_by_any_address(common).await?;
     admitted(&survey.answers)?;
     if common.json() {
         print_line(as_json(&survey))?;

@@ -1,6 +1,7 @@
 //! Collects the nodes' reports for `status`, `members` and `doctor`. It queries the endpoints
 //! first, then any other nodes in the member list.
 
+use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use quorate_core::health::{
@@ -21,8 +22,21 @@ use crate::cli::shared::output::{Failed, exit};
 const PAUSE: Duration = Duration::from_millis(100);
 /// How long a node may take to send its status, unless all nodes are slow.
 const BRIEF: Duration = Duration::from_secs(2);
+/// How long the members' own addresses may be silent before a load balancer is asked for them.
+const HEAD_START: Duration = Duration::from_millis(250);
+/// How many requests for each member a load balancer gets, because it may pick nodes at random.
+const DRAWS: usize = 4;
 /// Fragments of the error messages that a slow node causes.
 const LATE: [&str; 3] = ["without an answer", "no answer within", "no answer for"];
+
+/// Which address a member's report should come from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    /// Its own, because the command goes on to use that address, or reports that it fails.
+    OwnAddress,
+    /// Any, so a load balancer will do.
+    AnyAddress,
+}
 
 /// The nodes' answers, and the cluster health derived from them.
 pub struct Survey {
@@ -40,7 +54,12 @@ impl Survey {
     /// # Errors
     /// If the endpoints cannot be read.
     pub async fn take(common: &Common) -> Result<Self, Failed> {
-        Self::collect(common, ClosedPort::Retry).await
+        Self::collect(common, ClosedPort::Retry, Source::OwnAddress).await
+    }
+
+    /// Like [`Survey::take`], but a member may also report through a load balancer.
+    pub(super) async fn take_by_any_address(common: &Common) -> Result<Self, Failed> {
+        Self::collect(common, ClosedPort::Retry, Source::AnyAddress).await
     }
 
     /// Like [`Survey::take`], but does not wait for a stopped node to start.
@@ -48,15 +67,18 @@ impl Survey {
     /// # Errors
     /// If the endpoints cannot be read.
     pub async fn take_now(common: &Common) -> Result<Self, Failed> {
-        Self::collect(common, ClosedPort::GiveUp).await
+        Self::collect(common, ClosedPort::GiveUp, Source::OwnAddress).await
     }
 
-    async fn collect(common: &Common, closed: ClosedPort) -> Result<Self, Failed> {
+    async fn collect(common: &Common, closed: ClosedPort, source: Source) -> Result<Self, Failed> {
         let filter = ClusterFilter::new(common)?;
         let (mut answers, timeout) = ask_patiently(common, &filter.endpoints, closed).await;
         let mut filter = Filtering { by_name: filters_by_name(common, &filter, &answers), filter };
         filter.apply(&mut answers)?;
         let mut survey = Self { answers, health: assess(&[]), stuck: Vec::new() };
+        if source == Source::AnyAddress {
+            survey.ask_behind_balancers(timeout, closed, &mut filter).await?;
+        }
         survey.ask(survey.not_asked(), timeout, closed, &mut filter).await?;
         let started = Instant::now();
         let first = leader(&survey.answers).cloned();
@@ -68,6 +90,9 @@ impl Survey {
             survey.health = assess(&survey.reports().collect::<Vec<_>>());
             let settle_time = if waits_for_entries { longest_lag(election) } else { election * 2 };
             if survey.is_settled() || started.elapsed() > settle_time.min(most) {
+                if source == Source::AnyAddress {
+                    survey.forget_needless_failures(&filter.filter.endpoints);
+                }
                 survey.find_stuck().await;
                 survey.mark_running();
                 return Ok(survey);
@@ -263,6 +288,53 @@ impl Survey {
         }
         self.answers.sort_by_key(|it| it.status.as_ref().map_or(u64::MAX, |report| report.node));
         Ok(())
+    }
+
+    /// If an endpoint is not a member's address, it may be a load balancer, and the only way to the
+    /// nodes. Asks the missing members, and if they are slow, also asks that endpoint many times.
+    async fn ask_behind_balancers(
+        &mut self,
+        timeout: Duration,
+        closed: ClosedPort,
+        filter: &mut Filtering,
+    ) -> Result<(), Failed> {
+        let members = assess(&self.reports().collect::<Vec<_>>()).members;
+        let mut balancers = self.answering();
+        balancers.retain(|address| members.iter().all(|it| it.member.client != *address));
+        let missing = self.not_asked();
+        if balancers.is_empty() || missing.is_empty() {
+            return Ok(());
+        }
+        let mut direct = pin!(ask_each(&missing, timeout, closed));
+        let (mut new, mut drawn) = match tokio::time::timeout(HEAD_START, &mut direct).await {
+            Ok(answers) => (answers, Vec::new()),
+            Err(_) => {
+                let draws = vec![balancers; DRAWS * members.len()].concat();
+                let drawn = ask_each(&draws, timeout, ClosedPort::GiveUp).await;
+                let mut others = members.iter().filter(|it| missing.contains(&it.member.client));
+                let has_all = others.all(|it| drawn.iter().any(|draw| draw.is_of(it.member.id)));
+                (if has_all { Vec::new() } else { direct.await }, drawn)
+            }
+        };
+        filter.apply(&mut new)?;
+        filter.apply(&mut drawn)?;
+        self.answers.extend(new);
+        for id in members.iter().map(|it| it.member.id) {
+            let place = drawn.iter().position(|draw| draw.is_of(id));
+            if let Some(place) = place.filter(|_| self.report_of(id).is_none()) {
+                self.answers.push(drawn.swap_remove(place));
+            }
+        }
+        Ok(())
+    }
+
+    /// Forgets that a member's own address failed, if the member has reported through another one.
+    fn forget_needless_failures(&mut self, endpoints: &[String]) {
+        let members = self.health.members.iter().map(|it| &it.member);
+        let reported = members.filter(|member| self.report_of(member.id).is_some());
+        let mut needless: Vec<_> = reported.map(|member| member.client.clone()).collect();
+        needless.retain(|address| !endpoints.contains(address));
+        self.answers.retain(|it| it.status.is_ok() || !needless.contains(&it.address));
     }
 
     fn answering(&self) -> Vec<String> {
