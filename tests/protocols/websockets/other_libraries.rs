@@ -38,7 +38,7 @@ async fn the_last_of_many_pings_is_answered() {
 
 #[tokio::test]
 async fn a_message_that_is_too_long_in_fragments_gets_the_same_code() {
-    let limits = "[limits]\nvalue_bytes = 1_000\nrequest_bytes = 70_000\n";
+    let limits = "[limits]\nkey_bytes = 100\nvalue_bytes = 1_000\nrequest_bytes = 70_000\n";
     let cluster = Cluster::start(quorate(), 1, limits);
     let (mut socket, _) = at_leader(&cluster, &[1]).await;
     // The last byte is too much, so that the node leaves nothing unread.
