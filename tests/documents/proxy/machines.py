@@ -22,6 +22,7 @@ TIMEOUT = 60
 """Only ends a test that hangs."""
 
 NETWORK = """
+# The nodes' data goes here too, so that the syncs of other tests do not stall them.
 mount -t tmpfs none /run
 printf '127.0.0.1 localhost\n10.0.1.1 db.example.com\n' > hosts
 ip netns add inside
@@ -139,7 +140,7 @@ class Cluster:
         self.scheme = "https" if tls else "http"
         config = '[cluster]\nname = "prod"\n'
         for id in (1, 2, 3):
-            config += f'[[node]]\nid = {id}\ndata_dir = "n{id}"\n'
+            config += f'[[node]]\nid = {id}\ndata_dir = "/run/n{id}"\n'
             config += f'client = "db{id}:7101"\npeer = "db{id}:7201"\n'
         config += f'[tls]\nmode = "{"require" if tls else "off"}"\n'
         config += f"[raft]\nelection_timeout_ms = {election_timeout_ms}\n"
@@ -173,6 +174,10 @@ class Cluster:
 
         return wait_for("leader", agreed)
 
+    def signal(self, ids, number):
+        for id in ids:
+            self.nodes[id].send_signal(number)
+
     def kill(self, id):
         node = self.nodes.pop(id)
         node.kill()
@@ -180,4 +185,4 @@ class Cluster:
 
     def has_logged(self, id, key):
         """Whether a key is in a node's write-ahead log, committed or not."""
-        return succeeds("grep", "-rqF", key, f"n{id}")
+        return succeeds("grep", "-rqF", key, f"/run/n{id}")

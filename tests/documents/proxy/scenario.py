@@ -15,6 +15,7 @@ import signal
 import subprocess
 import sys
 import threading
+import time
 from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
@@ -59,7 +60,9 @@ class Java:
     def __init__(self, scheme, *options):
         self.url = f"{scheme}://{PROXY}"
         source = Path(__file__).with_name("Writer.java")
-        self.process = start("java", "java", "-XX:TieredStopAtLevel=1", *options, source, **PIPES)
+        # Java names its file of statistics by its process id, which other namespaces use too.
+        options = ("-XX:-UsePerfData", "-XX:TieredStopAtLevel=1", "-Xlog:disable", *options)
+        self.process = start("java", "java", *options, source, **PIPES)
         self.pending = {}
         self.writing = threading.Lock()
         threads.submit(self.read)
@@ -168,34 +171,50 @@ def leases(cluster, id):
     return {lease["ID"] for lease in cluster.ask(id, "/v3/lease/leases", "-d{}").get("leases", [])}
 
 
+def log_at(cluster, leader, begin, kinds, deadline):
+    """Begin writes until the leader has logged one of each kind. Return those, or None if late.
+
+    The proxy chooses a node for each new connection, so some of them reach the leader.
+    """
+    missing = {write: [] for write in kinds}
+    logged = []
+    while missing and time.monotonic() < deadline:
+        for write, keys in list(missing.items()):
+            if found := [key for key in keys if cluster.has_logged(leader, key)]:
+                logged.append(found[0])
+                del missing[write]
+            else:
+                keys.append(begin(write))
+        time.sleep(0.1)
+    return None if missing else logged
+
+
 def fail_over(cluster, clients, leader):
     """Kill the leader while it owes answers. Return writes that the followers then commit."""
     followers = cluster.nodes.keys() - {leader}
-    for id in followers:
-        cluster.nodes[id].send_signal(signal.SIGSTOP)
-    writes = [clients.begin(clients.command_line), clients.begin(clients.library)]
+    writes = []
+
+    def begin(write):
+        writes.append(clients.begin(write))
+        return writes[-1][0]
+
+    def hold_writes():
+        """A leader that commits nothing soon refuses writes, so a slow attempt starts over."""
+        wait_until_the_proxy_serves()
+        cluster.signal(followers, signal.SIGSTOP)
+        log = partial(log_at, cluster, leader, begin, deadline=time.monotonic() + 4)
+        begin(clients.command_line)
+        begin(clients.library)
+        logged = log([clients.etcdctl, clients.http, clients.http_in_session])
+        # The leader logs and sends in parallel. After one more write, it has sent the earlier ones.
+        is_held = logged and log([clients.http])
+        if is_held:
+            cluster.signal([leader], signal.SIGSTOP)
+        cluster.signal(followers, signal.SIGCONT)
+        return is_held and logged
+
     clients.keeps_connections = False
-
-    def log_at_the_leader(write):
-        """The proxy chooses a node for each new connection, so some write reaches the leader."""
-        keys = []
-
-        def one_more():
-            found = next((key for key in keys if cluster.has_logged(leader, key)), None)
-            if not found:
-                writes.append(clients.begin(write))
-                keys.append(writes[-1][0])
-            return found
-
-        return wait_for("write in the leader's log", one_more)
-
-    kinds = (clients.etcdctl, clients.http, clients.http_in_session)
-    logged = [log_at_the_leader(write) for write in kinds]
-    # The leader logs and sends in parallel. After one more write, it has sent the earlier ones.
-    log_at_the_leader(clients.http)
-    cluster.nodes[leader].send_signal(signal.SIGSTOP)
-    for id in followers:
-        cluster.nodes[id].send_signal(signal.SIGCONT)
+    logged = wait_for("unanswered writes in the leader's log", hold_writes)
     for id, key in itertools.product(followers, logged):
         wait_for(f"{key} at node {id}", partial(cluster.has_logged, id, key))
     cluster.kill(leader)
