@@ -47,6 +47,9 @@ const WRITE_BYTES: usize = 2 << 20;
 const PACK_BYTES: usize = 256 << 10;
 /// The size limit of a peer's report. A report about its clients may have several hundred rows.
 const REPORT_BYTES: usize = 2 << 20;
+/// The acknowledgement of a snapshot's piece contains a key. Another node may have admitted that
+/// key, so this is the highest `limits.key_bytes` of any node.
+const LONGEST_KEY_BYTES: usize = 64 << 10;
 const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 /// The longest pause at a first start, when the whole cluster waits for this connection.
@@ -165,13 +168,11 @@ async fn open(dial: &mut Dial) -> Result<(Socket, Response), NoConnection> {
         )
         .map_err(NoConnection::unverified)?;
     }
-    // Acknowledgements of snapshot pieces contain a key, which may have the maximum length.
-    let keys = usize::try_from(dial.settings.limits.key_bytes).unwrap_or(usize::MAX / 2);
     let has_answers = dial.path == FORWARD_PATH;
     let most = match dial.path {
         FORWARD_PATH => ANSWERS_BYTES,
         PICTURE_PATH => REPORT_BYTES,
-        _ => 4 * HANDSHAKE_BYTES + keys,
+        _ => 4 * HANDSHAKE_BYTES + LONGEST_KEY_BYTES,
     };
     let config = WebSocketConfig::default()
         .max_message_size(Some(most))

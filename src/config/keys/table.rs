@@ -187,7 +187,11 @@ pub const KEYS: &[Key] = &[
         Kind::Bool(false),
         "Applies to a small store that an older version created. If true, the store records the time and author of each change once all members are upgraded. After that, its nodes cannot go back to the older version. Other stores always record them.",
     ),
-    key("limits.key_bytes", int(4_096, 1, 64 * KIB, "bytes"), "The longest key."),
+    key(
+        "limits.key_bytes",
+        int(4_096, 1, super::LONGEST_KEY_BYTES, "bytes"),
+        "The longest key. With etcd.name, the default is 64 KiB, as far as limits.request_bytes leaves room for that.",
+    ),
     key(
         "limits.value_bytes",
         int(1_536 * KIB, 1, 64 * MIB, "bytes"),
