@@ -4,9 +4,10 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_etcd::file::{EtcdFile, ReadAt, Scan};
+use quorate_etcd::file::{EtcdFile, Frozen, ReadAt, Scan};
 use quorate_protocol::types::{ClusterId, StoreId};
 use quorate_state::kv::Outline;
 use quorate_state::kv::backup::Head;
@@ -24,6 +25,21 @@ pub enum Input {
     File(File, u64),
     /// The copy.
     Spool(Spool),
+    /// The database of an etcd that may be running.
+    Running(Arc<Frozen<Growing>>),
+}
+
+/// A file that another process may extend.
+pub struct Growing(pub(crate) File);
+
+impl ReadAt for Growing {
+    fn size(&self) -> u64 {
+        self.0.metadata().map_or(0, |file| file.len())
+    }
+
+    fn read_at(&self, buffer: &mut [u8], offset: u64) -> Result<(), String> {
+        self.0.read_exact_at(buffer, offset).map_err(|error| error.to_string())
+    }
 }
 
 impl Input {
@@ -60,6 +76,7 @@ impl ReadAt for Input {
         match self {
             Self::File(_, size) => *size,
             Self::Spool(spool) => spool.size(),
+            Self::Running(frozen) => frozen.size(),
         }
     }
 
@@ -67,6 +84,7 @@ impl ReadAt for Input {
         let read = match self {
             Self::File(file, _) => file.read_exact_at(buffer, offset),
             Self::Spool(spool) => spool.read_at(buffer, offset),
+            Self::Running(frozen) => return frozen.read_at(buffer, offset),
         };
         read.map_err(|error| error.to_string())
     }
@@ -128,6 +146,18 @@ impl Snapshot {
         xxhash_rust::xxh3::xxh3_64_with_seed(rest.as_bytes(), self.keys_hash)
     }
 
+    /// What it takes to hold this snapshot, whose state is `outline`.
+    #[must_use]
+    pub fn demands(&self, outline: &Outline) -> Demands {
+        let summary = outline.summary();
+        Demands {
+            longest: self.longest.clone(),
+            size_bytes: summary.size_bytes,
+            state_bytes: summary.state_bytes,
+            users_fit: self.file.access.users().fits(),
+        }
+    }
+
     /// Frees the list of keys.
     #[must_use]
     pub fn into_file(self) -> EtcdFile<Input> {
@@ -156,8 +186,20 @@ impl Snapshot {
     }
 }
 
+/// What a snapshot asks of a cluster's limits.
+pub struct Demands {
+    /// Its longest key and value.
+    pub longest: Longest,
+    /// What counts towards the quota.
+    pub size_bytes: u64,
+    /// The size of its checkpoint.
+    pub state_bytes: u64,
+    /// Whether its users and roles are within their limit.
+    pub users_fit: bool,
+}
+
 /// The longest key and value among some keys.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Longest {
     /// The longest key.
     pub key: Bytes,

@@ -45,6 +45,14 @@ pub(crate) fn is_unfinished(dir: &Path) -> bool {
     new.is_ok_and(|new| current.is_ok_and(|current| current == new) || is_moved())
 }
 
+/// Checks that the store in a directory could be moved aside. The directory may be in use.
+///
+/// # Errors
+/// If it could not.
+pub fn check_movable(dir: &Path) -> Result<(), DataDirError> {
+    refuse_mount_points(dir).map_err(|error| failed("replace the store in", dir, error))
+}
+
 #[expect(clippy::missing_errors_doc, reason = "each fails if the disk does")]
 impl Replacing {
     /// Locks a directory, unless it is in use.
@@ -62,7 +70,7 @@ impl Replacing {
     pub fn begin(&self) -> Result<PathBuf, DataDirError> {
         let incoming = self.dir.join(INCOMING);
         self.attempt(|| {
-            self.refuse_mount_points()?;
+            refuse_mount_points(&self.dir)?;
             if incoming.try_exists()? {
                 write(&incoming, NOTE, "")?;
                 fs::remove_dir_all(&incoming)?;
@@ -98,7 +106,7 @@ impl Replacing {
     /// Moves the node's files away, so that it starts without data. Returns their folder.
     pub fn reset(self) -> Result<PathBuf, DataDirError> {
         self.attempt(|| {
-            self.refuse_mount_points()?;
+            refuse_mount_points(&self.dir)?;
             let marker_copy = fs::read_to_string(self.dir.join(MARKER_COPY))?;
             write(&self.make_replacing()?, NAME, &marker_copy)?;
             self.move_old_files()?;
@@ -159,19 +167,6 @@ impl Replacing {
         sync(&self.dir).map(|()| replacing)
     }
 
-    fn refuse_mount_points(&self) -> io::Result<()> {
-        let device = self.dir.metadata()?.dev();
-        let is_mounted = |name: &&str| {
-            self.dir.join(name).symlink_metadata().is_ok_and(|it| it.dev() != device && it.is_dir())
-        };
-        match [NAME, "log", "state"].into_iter().find(is_mounted) {
-            Some(name) => {
-                Err(io::Error::other(format!("{name} is a mount point, and cannot be moved")))
-            }
-            None => Ok(()),
-        }
-    }
-
     fn last_number(&self) -> io::Result<u32> {
         let number = |name: String| name.strip_prefix("replaced-")?.parse().ok();
         Ok(names(&self.dir)?.into_iter().filter_map(number).max().unwrap_or(0))
@@ -205,4 +200,17 @@ fn names(dir: &Path) -> io::Result<Vec<String>> {
 
 fn sync(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
+}
+
+fn refuse_mount_points(dir: &Path) -> io::Result<()> {
+    let device = dir.metadata()?.dev();
+    let is_mounted = |name: &&str| {
+        dir.join(name).symlink_metadata().is_ok_and(|it| it.dev() != device && it.is_dir())
+    };
+    match [NAME, "log", "state"].into_iter().find(is_mounted) {
+        Some(name) => {
+            Err(io::Error::other(format!("{name} is a mount point, and cannot be moved")))
+        }
+        None => Ok(()),
+    }
 }

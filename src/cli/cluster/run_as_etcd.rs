@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::path::Path;
 
-use quorate_tools::etcd_launcher::{FlagSet, Launcher, help};
+use quorate_tools::etcd_launcher::{FlagSet, Launcher, Purpose, help};
 
 use super::node::{self, Launch, NodeLog, boot_wait};
 use crate::cli::args::{Common, NodeArgs};
@@ -41,12 +41,13 @@ pub fn etcd(common: &Common, flags: &[String]) -> Result<(), Failed> {
     if line.is_on("version") {
         return print_line(version());
     }
-    let prints = line.is_on("print-config");
-    let signals = (!prints).then(node::listen).transpose()?;
+    let purpose = Purpose::of(&line);
+    let signals = (purpose == Purpose::Start).then(node::listen).transpose()?;
     let launcher = Launcher::new(common, line, &common.set)?;
     let Some(signals) = signals else {
         launcher.notes.iter().for_each(|note| warn(false, note));
-        return print_bytes(launcher.config_text().as_bytes(), true);
+        launcher.security_warning().inspect(|text| warn(false, text));
+        return if purpose == Purpose::Check { check(&launcher) } else { print_config(&launcher) };
     };
     let log = NodeLog::install(&launcher.config, common.verbose);
     log::info!(target: LOG_TARGET, "node: Quorate {} runs in place of etcd", env!("CARGO_PKG_VERSION"));
@@ -54,6 +55,7 @@ pub fn etcd(common: &Common, flags: &[String]) -> Result<(), Failed> {
     if launcher.flag_set.is_on("enable-v2") {
         log::warn!(target: LOG_TARGET, "flags: despite --enable-v2, clients of version 2 of the API will fail");
     }
+    launcher.security_warning().inspect(|text| log::warn!(target: LOG_TARGET, "flags: {text}"));
     node::log_warnings(&launcher.warnings);
     if launcher.contacts_peers() {
         boot_wait::wait(&launcher.config.nodes[0])?;
@@ -63,6 +65,26 @@ pub fn etcd(common: &Common, flags: &[String]) -> Result<(), Failed> {
     let common = Common { config: Some(from_flags.config_file()), ..common.clone() };
     let launch = Launch { config, id: from_flags.id(), log, signals, etcd: Some(from_flags) };
     node::serve(&common, &NodeArgs::default(), launch)
+}
+
+fn print_config(launcher: &Launcher<'_>) -> Result<(), Failed> {
+    if launcher.has_etcds_data() {
+        let text = "this checks only the flags: before a takeover, use --check-takeover, which also \
+                    checks the certificates and the data";
+        warn(false, text);
+    }
+    print_bytes(launcher.config_text().as_bytes(), true)
+}
+
+fn check(launcher: &Launcher<'_>) -> Result<(), Failed> {
+    let mut findings = launcher.check();
+    findings.warnings.iter().for_each(|text| warn(false, &format!("warning: {text}")));
+    findings.passed.iter().try_for_each(print_line)?;
+    match findings.refusal() {
+        Some(refusal) => Err(refusal.into()),
+        None if findings.warnings.is_empty() => print_line("found no obstacle to a takeover"),
+        None => print_line("found no obstacle to a takeover, but read the warnings above"),
+    }
 }
 
 /// etcd's tools read the first line.

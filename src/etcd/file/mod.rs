@@ -24,7 +24,7 @@ mod tests;
 mod users;
 mod write;
 
-pub use bolt::{ReadAt, is_etcds};
+pub use bolt::{Frozen, ReadAt, is_etcds};
 pub use members::StoredMember;
 pub use read::{EtcdFile, ttl_ms};
 pub use scan::Scan;

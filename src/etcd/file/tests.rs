@@ -3,6 +3,8 @@
 
 #![expect(clippy::indexing_slicing, reason = "tests")]
 
+use std::cell::{Cell, RefCell};
+
 use bytes::Bytes;
 use quorate_protocol::types::{ClusterId, Entry, Payload, Term};
 use quorate_raft::Random;
@@ -11,7 +13,8 @@ use quorate_state::kv::copy::Version;
 use quorate_state::kv::{Command, StateMachine, WriteOp};
 
 use super::bolt::{self, Bolt, Rows};
-use super::{EtcdFile, snapshot};
+use super::schema::COMPACTIONS;
+use super::{EtcdFile, Frozen, ReadAt, snapshot};
 
 pub(super) fn apply(state: &mut StateMachine, command: &Command) {
     let index = state.position().index.next();
@@ -131,4 +134,77 @@ fn a_branch_that_points_to_itself_is_refused() {
     bytes.copy_within(branch..branch + 8, branch + 24);
     let bolt = Bolt::open(Bytes::from(bytes)).unwrap();
     assert!(bolt.rows("key").next().unwrap().unwrap_err().contains("is damaged"));
+}
+
+/// A file that a test replaces while it is read.
+#[derive(Default)]
+struct Changing {
+    now: RefCell<Bytes>,
+    /// Takes the place of `now` after the first read beyond the meta pages.
+    next: Cell<Option<Bytes>>,
+}
+
+impl ReadAt for &Changing {
+    fn size(&self) -> u64 {
+        self.now.borrow().size()
+    }
+
+    fn read_at(&self, buffer: &mut [u8], offset: u64) -> Result<(), String> {
+        let read = self.now.borrow().read_at(buffer, offset);
+        if offset >= 2 * 4_096
+            && let Some(next) = self.next.take()
+        {
+            self.now.replace(next);
+        }
+        read
+    }
+}
+
+/// Each row of `key` fills a leaf, so a further row takes the pages of the branches and of `meta`.
+fn database(transaction: u64, rows: u32, compactions: [u8; 2]) -> Bytes {
+    let value = Bytes::from(vec![7; 40_000]);
+    let keys = (0..rows).map(|row| (Bytes::from(row.to_be_bytes().to_vec()), value.clone()));
+    let meta = COMPACTIONS.into_iter().zip(compactions);
+    let mut meta: Vec<_> = meta.map(|(name, at)| (Bytes::from(name), vec![at].into())).collect();
+    meta.sort();
+    let [keys, meta] =
+        [keys.collect::<Vec<(Bytes, Bytes)>>(), meta].map(|rows| Box::new(rows) as Box<dyn Rows>);
+    let (_, pieces) = bolt::write(vec![("key", keys), ("meta", meta)], transaction);
+    pieces.collect::<Vec<_>>().concat().into()
+}
+
+fn count_rows(from: impl ReadAt) -> Result<usize, String> {
+    Bolt::open(from)?.rows("key").try_fold(0, |count, row| row.map(|_| count + 1))
+}
+
+#[test]
+fn a_frozen_file_shows_one_transaction_although_later_ones_reuse_its_pages() {
+    let file = Changing::default();
+    file.now.replace(database(10, 100, [1, 1]));
+    file.next.set(Some(database(20, 150, [1, 1])));
+    let frozen = Frozen::of(&file).unwrap().unwrap();
+    let mut later = database(30, 200, [1, 1]).to_vec();
+    // An append also frees the last leaf, which has ten pages.
+    let last_leaf = (3 + 149 * 10) * 4_096;
+    later[last_leaf..last_leaf + 4_096].fill(0);
+    file.now.replace(later.into());
+    assert!(count_rows(&file).is_err() && frozen.is_whole());
+    assert_eq!(count_rows(frozen), Ok(150));
+}
+
+#[test]
+fn a_frozen_file_is_not_whole_once_a_compaction_may_have_freed_its_leaves() {
+    for (before, after, is_whole) in [
+        ([1, 1], (20, [1, 1]), true),
+        ([1, 1], (20, [1, 2]), false),
+        ([1, 1], (20, [2, 2]), false),
+        ([1, 2], (20, [1, 2]), false),
+        ([1, 2], (10, [1, 2]), true),
+    ] {
+        let file = Changing::default();
+        file.now.replace(database(10, 3, before));
+        let frozen = Frozen::of(&file).unwrap().unwrap();
+        file.now.replace(database(after.0, 3, after.1));
+        assert_eq!(frozen.is_whole(), is_whole, "{before:?} {after:?}");
+    }
 }

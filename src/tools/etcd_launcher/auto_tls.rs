@@ -21,6 +21,12 @@ pub(super) fn paths(data_dir: &Path, side: &str) -> [PathBuf; 3] {
     ["cert.pem", "key.pem", "ca.pem"].map(|name| data_dir.join("fixtures").join(side).join(name))
 }
 
+/// Stands in for the data directory until a takeover has switched. etcd keeps its own generated
+/// certificates at the usual paths, and needs them if the takeover is refused.
+pub(super) fn in_takeover(data_dir: &Path) -> PathBuf {
+    data_dir.join("fixtures/takeover")
+}
+
 pub(super) fn write(data_dir: &Path, side: &str, urls: &[Url], years: u64) -> Result<(), Error> {
     let texts = make(side, urls, years)
         .map_err(|it| refused(format!("cannot make a certificate: {it}")))?;

@@ -86,8 +86,8 @@ impl FlagSet {
             };
             return Err(Error::usage(format!("--{name} takes {wanted}{cause}")));
         }
-        // Only this flag adds to its earlier values.
-        let earlier = self.text(flag).filter(|_| *flag == "feature-gates");
+        // Only these flags add to their earlier values.
+        let earlier = self.text(flag).filter(|_| ["feature-gates", "check-clients"].contains(flag));
         let value = earlier.map_or(value.to_owned(), |earlier| format!("{earlier},{value}"));
         self.values.insert(flag, value);
         Ok(true)
@@ -145,6 +145,11 @@ impl FlagSet {
     pub(super) fn list(&self, name: &str) -> Vec<&str> {
         let items = self.text(name).unwrap_or_default().split(',').map(str::trim);
         items.filter(|item| !item.is_empty()).collect()
+    }
+
+    /// Whether a check is asked for. An empty list of clients counts too, or the node would start.
+    pub(super) fn asks_for_check(&self) -> bool {
+        self.is_on("check-takeover") || self.values.contains_key("check-clients")
     }
 
     /// Whether a switch is set.

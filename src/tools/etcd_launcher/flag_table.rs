@@ -79,10 +79,15 @@ pub(super) const GROUPS: &[Group] = &[
     ),
     (
         Translated,
-        "`tls.peer_cert`, `tls.peer_key`, `tls.peer_ca`; all three are needed",
+        "`tls.peer_cert`, `tls.peer_key`, `tls.peer_ca`. Without a CA, those of the system or of \
+         `SSL_CERT_FILE` are trusted, with a warning",
         &[("peer-cert-file", Text), ("peer-key-file", Text), ("peer-trusted-ca-file", Text)],
     ),
-    (Translated, "peers always present their certificates", &[("peer-client-cert-auth", Switch)]),
+    (
+        Translated,
+        "peers always present their certificates; it needs `--peer-trusted-ca-file`",
+        &[("peer-client-cert-auth", Switch)],
+    ),
     (
         Translated,
         "`tls.peer_crl`, `tls.peer_names`, `tls.peer_hosts`",
@@ -149,6 +154,12 @@ pub(super) const GROUPS: &[Group] = &[
         Translated,
         "print this table, the versions, or the equivalent config.toml",
         &[("help", Switch), ("h", Switch), ("version", Switch), ("print-config", Switch)],
+    ),
+    (
+        Translated,
+        "instead of starting, check whether a takeover would work, and whether clients with the \
+         listed certificate files would get in. etcd can keep running",
+        &[("check-takeover", Switch), ("check-clients", Text)],
     ),
     (
         Refused,

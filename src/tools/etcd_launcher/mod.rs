@@ -24,8 +24,9 @@ mod tls_flags;
 mod translation;
 mod yaml;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use quorate_backup::etcd_directory::DATABASE;
 use quorate_config::{Config, Warning};
 
 use self::takeover::Preparation;
@@ -36,7 +37,32 @@ pub use self::bootstrap::cluster_at;
 pub use self::flag_set::FlagSet;
 pub use self::flag_support::help;
 pub use self::saved_config::FromFlags;
-pub use self::takeover::read_and_decide;
+pub use self::takeover::{Findings, read_and_decide};
+
+/// What a command line asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// Run the node.
+    Start,
+    /// `--print-config`. It needs none of the node's files, so it works on any machine.
+    Print,
+    /// `--check-takeover`. It reads what a start reads, but changes and locks nothing of it.
+    Check,
+}
+
+impl Purpose {
+    /// The purpose of a command line.
+    #[must_use]
+    pub fn of(line: &FlagSet) -> Self {
+        if line.asks_for_check() {
+            Self::Check
+        } else if line.is_on("print-config") {
+            Self::Print
+        } else {
+            Self::Start
+        }
+    }
+}
 
 /// A node with etcd's flags that has not started yet.
 pub struct Launcher<'a> {
@@ -51,11 +77,13 @@ pub struct Launcher<'a> {
     overrides: &'a [(String, String)],
     translation: Translation,
     preparation: Preparation,
+    /// The files of `--check-clients`.
+    clients: Vec<PathBuf>,
 }
 
 impl<'a> Launcher<'a> {
-    /// Translates the flags of a command line, and applies `overrides` to the configuration. With
-    /// `--print-config`, nothing is written.
+    /// Translates the flags of a command line, and applies `overrides` to the configuration. Only
+    /// for [`Purpose::Start`] does this write to the data directory.
     ///
     /// # Errors
     /// If a flag is wrong or refused, or the data directory cannot be used.
@@ -64,19 +92,35 @@ impl<'a> Launcher<'a> {
         line: FlagSet,
         overrides: &'a [(String, String)],
     ) -> Result<Self, Error> {
-        let prints = line.is_on("print-config");
+        let purpose = Purpose::of(&line);
+        let clients = line.list("check-clients").into_iter().map(PathBuf::from).collect();
         let flag_set = line.with_environment(&flag_set::environment()?)?;
+        if purpose == Purpose::Start && flag_set.asks_for_check() {
+            let text = "--check-takeover and --check-clients work only on the command line";
+            return Err(Error::usage(text));
+        }
         let explain = |failed| stray_characters::explain(&flag_set, failed);
         let mut notes = flag_support::check(&flag_set).map_err(explain)?;
-        let preparation = if prints {
-            Preparation::Nothing
-        } else {
-            Preparation::find(frontend, &flag_set).map_err(explain)?
-        };
-        let translation = Translation::of(&flag_set, preparation.bootstrap(), prints, &mut notes)
+        let preparation = Preparation::find(frontend, &flag_set, purpose).map_err(explain)?;
+        let translation = Translation::of(&flag_set, preparation.bootstrap(), purpose, &mut notes)
             .map_err(explain)?;
         let (config, warnings) = parse(overrides, &translation).map_err(explain)?;
-        Ok(Self { flag_set, config, warnings, notes, overrides, translation, preparation })
+        Ok(Self { flag_set, config, warnings, notes, overrides, translation, preparation, clients })
+    }
+
+    /// A warning if the node is less secure than its flags suggest.
+    pub fn security_warning(&self) -> Option<&str> {
+        self.translation.warning.as_deref()
+    }
+
+    /// Whether the data directory seems to be etcd's.
+    pub fn has_etcds_data(&self) -> bool {
+        self.translation.data_dir.join(DATABASE).exists()
+    }
+
+    /// Finds what would keep a takeover from working.
+    pub fn check(&self) -> Findings {
+        self.preparation.check(&self.translation, &self.config, &self.clients)
     }
 
     /// The equivalent `config.toml`.
@@ -96,7 +140,8 @@ impl<'a> Launcher<'a> {
     pub fn prepare(self, frontend: &dyn Frontend) -> Result<(Config, FromFlags), Error> {
         let Self { flag_set, mut config, overrides, mut translation, preparation, .. } = self;
         if preparation.run(frontend, &translation, &config)? {
-            translation = Translation::of(&flag_set, None, false, &mut Vec::new())?;
+            drop(std::fs::remove_dir_all(auto_tls::in_takeover(&translation.data_dir)));
+            translation = Translation::of(&flag_set, None, Purpose::Start, &mut Vec::new())?;
             (config, _) = parse(overrides, &translation)?;
         }
         Ok((config, FromFlags::new(translation, flag_set.is_on("force-new-cluster"))))
@@ -105,7 +150,6 @@ impl<'a> Launcher<'a> {
 
 fn parse(
     overrides: &[(String, String)],
-
     translation: &Translation,
 ) -> Result<(Config, Vec<Warning>), Error> {
     let name = "the configuration from etcd's flags";

@@ -10,7 +10,7 @@ use super::bootstrap::Bootstrap;
 use super::flag_set::FlagSet;
 use super::flag_table::GROUPS;
 use super::translation::Translation;
-use super::{flag_support, yaml};
+use super::{Purpose, flag_support, yaml};
 
 fn flag_set(line: &str, env: &[(&str, &str)]) -> Result<FlagSet, String> {
     let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
@@ -20,7 +20,9 @@ fn flag_set(line: &str, env: &[(&str, &str)]) -> Result<FlagSet, String> {
 
 fn translated(flag_set: &FlagSet) -> Result<Config, String> {
     let mut notes = flag_support::check(flag_set).map_err(|it| it.message)?;
-    let text = Translation::of(flag_set, None, true, &mut notes).map_err(|it| it.message)?.text();
+    let text = Translation::of(flag_set, None, Purpose::Print, &mut notes)
+        .map_err(|it| it.message)?
+        .text();
     let parsed = Config::parse("flags", &text, Path::new(""), &BTreeMap::new(), &[], None);
     parsed.map(|(config, _)| config).map_err(|errors| errors.to_string())
 }
@@ -92,9 +94,22 @@ fn a_file_may_repeat_a_key_and_write_a_number_with_an_exponent() {
 }
 
 #[test]
-fn the_wildcard_address_covers_ipv6s_loopback_if_the_machine_has_it() {
-    let further = config("--listen-client-urls http://0.0.0.0:1").unwrap().listen.clients;
-    assert_eq!(further == ["http://[::1]:1"], std::net::TcpListener::bind("[::1]:0").is_ok());
+fn the_wildcard_covers_ipv6_unless_the_members_last_start_left_it_out() {
+    let dir = tempfile::tempdir().unwrap();
+    let covers_ipv6 = |flags: &str| {
+        let config = config(&format!("--data-dir {} {flags}", dir.path().display())).unwrap();
+        let mut all = config.listen.clients.iter().chain([&config.nodes[0].client]);
+        all.any(|address| address.contains("[::]:"))
+    };
+    let wildcard = "--listen-client-urls http://0.0.0.0:1";
+    assert!(covers_ipv6(wildcard));
+    assert!(!covers_ipv6(&format!("{wildcard},http://[::1]:1")));
+
+    std::fs::write(dir.path().join("config.toml"), "[[node]]\nclient = '0.0.0.0:1'").unwrap();
+    assert!(!covers_ipv6(wildcard));
+    assert!(covers_ipv6(&format!("{wildcard} --advertise-client-urls http://[fd00::1]:1")));
+    assert!(covers_ipv6("--listen-client-urls http://[::]:1"));
+    assert!(covers_ipv6("--listen-client-urls http://0.0.0.0:2"));
 }
 
 #[test]
@@ -125,7 +140,11 @@ fn a_flag_that_protects_something_is_honoured_or_refused() {
             "only if no certificates",
         ),
         ("--listen-peer-urls https://a:1,http://b:1 --peer-auto-tls", "must all begin"),
-        ("--listen-metrics-urls https://a:1", "needs tls.mode"),
+        ("--listen-metrics-urls https://a:1", "serve the metrics at an http URL"),
+        (
+            "--listen-peer-urls https://a:1 --peer-cert-file c --peer-key-file k --peer-client-cert-auth",
+            "--peer-trusted-ca-file is needed",
+        ),
         ("--auth-token jwt,pub-key=k,sign-method=RS256", "others sign"),
         ("--auth-token jwt,priv-key=k,ttl=0s", "takes a time"),
         ("--auth-token jtw", "takes simple"),
@@ -148,6 +167,22 @@ fn a_flag_that_protects_something_is_honoured_or_refused() {
     let tls =
         config(&format!("{https} --trusted-ca-file ca --tls-min-version TLS1.3")).unwrap().tls;
     assert!(tls.client_certificates && !tls.certificate_logins && tls.versions == "1.3");
+}
+
+#[test]
+fn keys_may_be_long_unless_the_values_need_their_room() {
+    let key_bytes = |line: &str, variable: &str, value: &str| {
+        let flag_set = flag_set(line, &[]).unwrap();
+        let text =
+            Translation::of(&flag_set, None, Purpose::Print, &mut Vec::new()).unwrap().text();
+        let env = [(format!("QUORATE__LIMITS__{variable}"), value.to_owned())].into();
+        Config::parse("flags", &text, Path::new(""), &env, &[], None).unwrap().0.limits.key_bytes
+    };
+    assert_eq!(key_bytes("", "WINDOW", "1"), 65_536);
+    assert_eq!(key_bytes("--max-request-bytes 10485760", "WINDOW", "1"), 65_536);
+    assert_eq!(key_bytes("", "KEY_BYTES", "100"), 100);
+    assert_eq!(key_bytes("", "VALUE_BYTES", "2027520"), 4_096);
+    assert_eq!(key_bytes("", "REQUEST_BYTES", "1500000"), 4_096);
 }
 
 #[test]
@@ -177,7 +212,7 @@ fn discovery_is_refused_only_without_data() {
         assert!(translated(&flag_set).unwrap_err().starts_with(&format!("--{flag} is refused")));
         let mut notes = flag_support::check(&flag_set).unwrap();
         let bootstrap = Bootstrap::new("etcd-7".to_owned(), NodeId(1));
-        assert!(Translation::of(&flag_set, Some(bootstrap), true, &mut notes).is_ok());
+        assert!(Translation::of(&flag_set, Some(bootstrap), Purpose::Print, &mut notes).is_ok());
         assert_eq!(notes, [format!("--{flag} is ignored: this member has data")]);
     }
 }

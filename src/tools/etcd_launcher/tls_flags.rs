@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use quorate_net::tls::system_bundle;
+
 use super::flag_set::FlagSet;
 use super::settings::Settings;
 use super::translation::absolute;
@@ -15,21 +17,25 @@ pub(super) struct Side {
     pub(super) is_automatic: bool,
 }
 
-/// `prefix` is empty for clients, and `peer-` for peers.
+/// `prefix` is empty for clients, and `peer-` for peers. Generated files go below `data_dir`.
 pub(super) fn side(flag_set: &FlagSet, prefix: &str, data_dir: &Path) -> Result<Side, Error> {
     let file = |name: &str| flag_set.text(&format!("{prefix}{name}")).map(absolute).transpose();
     let ca = file("trusted-ca-file")?;
     let proves = flag_set.is_on(&format!("{prefix}client-cert-auth"));
-    let no_ca = || {
-        refused(format!(
-            "--{prefix}trusted-ca-file is needed: the system's CAs are not used, because anybody \
-             can get a certificate from them"
-        ))
-    };
     match (file("cert-file")?, file("key-file")?) {
         (Some(certificate), Some(key)) => {
-            let ca = ca.or((!proves && prefix.is_empty()).then(|| certificate.clone()));
-            Ok(Side { files: [certificate, key, ca.ok_or_else(no_ca)?], is_automatic: false })
+            let ca = match ca {
+                Some(ca) => ca,
+                None if proves => {
+                    return Err(refused(format!(
+                        "--{prefix}trusted-ca-file is needed with --{prefix}client-cert-auth: the \
+                         system's CAs prove nothing, because anybody can get a certificate from them"
+                    )));
+                }
+                None if prefix.is_empty() => certificate.clone(),
+                None => system_cas()?,
+            };
+            Ok(Side { files: [certificate, key, ca], is_automatic: false })
         }
         (None, None) if flag_set.is_on(&format!("{prefix}auto-tls")) && !proves && ca.is_none() => {
             let name = if prefix.is_empty() { "client" } else { "peer" };
@@ -40,6 +46,28 @@ pub(super) fn side(flag_set: &FlagSet, prefix: &str, data_dir: &Path) -> Result<
              replace them only if no certificates are checked"
         ))),
     }
+}
+
+/// The file with the CAs that etcd trusts by default (`go:src/crypto/x509/root_unix.go`).
+fn system_cas() -> Result<PathBuf, Error> {
+    let named = std::env::var("SSL_CERT_FILE").ok().filter(|file| !file.is_empty());
+    let found = named.map(|file| absolute(&file)).or_else(|| Some(Ok(system_bundle()?.into())));
+    found.unwrap_or_else(|| {
+        Err(refused(
+            "--peer-trusted-ca-file is needed, because this machine has no file of trusted CAs",
+        ))
+    })
+}
+
+/// The warning for peers that have certificates, but no CA of their own.
+pub(super) fn warning(flag_set: &FlagSet, peers: Option<&Side>) -> Option<String> {
+    let has_ca = flag_set.text("peer-trusted-ca-file").is_some();
+    let [_, _, ca] = &peers.filter(|side| !side.is_automatic && !has_ca)?.files;
+    Some(format!(
+        "without --peer-trusted-ca-file, whoever has a certificate from any CA in {} may pass as a \
+         member: set that flag to the members' own CA",
+        ca.display()
+    ))
 }
 
 /// The flags that decide who is let in. The first flag in each list names the CA.

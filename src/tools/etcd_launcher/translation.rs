@@ -2,23 +2,23 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use quorate_net::tls::{Files, Keyring, Pair, Role};
 use quorate_protocol::types::{ClusterId, Index, Membership};
+use tempfile::TempDir;
 use toml::{Table, Value};
 use ureq::Agent;
-use ureq::tls::TlsConfig;
 
-use super::addresses::{Listening, Url, preferred, urls};
+use super::addresses::{Listening, Url, Wildcards, preferred, urls};
 use super::bootstrap::{self, Bootstrap};
 use super::flag_set::FlagSet;
 use super::saved_config::{self, Origin};
 use super::settings::{self, Settings};
 use super::tls_flags::{self, Side};
-use super::{auto_tls, http_flags, refused};
+use super::{Purpose, auto_tls, http_flags, refused};
 use crate::Error;
-use crate::http::{agent_with, http_tls_of};
+use crate::http::agent_with;
 use crate::text::escape;
 
 /// How long founders wait for a missing member, which may already have data. It is short, because
@@ -33,6 +33,10 @@ pub(super) struct Translation {
     origin: Origin,
     /// The peer addresses of the other members in `--initial-cluster`.
     pub(super) named: Vec<String>,
+    /// What is less secure than the flags suggest.
+    pub(super) warning: Option<String>,
+    /// Has the generated certificates of a check.
+    _scratch: Option<TempDir>,
 }
 
 struct Addresses {
@@ -53,7 +57,7 @@ pub(super) fn absolute(path: &str) -> Result<PathBuf, Error> {
 }
 
 pub(super) fn data_dir(flag_set: &FlagSet) -> Result<PathBuf, Error> {
-    if flag_set.text("data-dir").is_none() && std::path::Path::new("/bitnami/etcd").is_dir() {
+    if flag_set.text("data-dir").is_none() && Path::new("/bitnami/etcd").is_dir() {
         return Err(refused(
             "/bitnami/etcd is mounted, but only Bitnami's scripts use it by default: set \
              ETCD_DATA_DIR=/bitnami/etcd/data and ETCD_LISTEN_CLIENT_URLS",
@@ -64,7 +68,15 @@ pub(super) fn data_dir(flag_set: &FlagSet) -> Result<PathBuf, Error> {
 
 impl Addresses {
     /// `listed` is the node's URL in `--initial-cluster`, by which the others know it.
-    fn of(flag_set: &FlagSet, listed: Option<&Url>) -> Result<Self, Error> {
+    fn of(
+        flag_set: &FlagSet,
+        listed: Option<&Url>,
+        notes: &mut Vec<String>,
+    ) -> Result<Self, Error> {
+        let last = saved_config::listening(&data_dir(flag_set)?);
+        let mut wildcards = Wildcards { last, notes };
+        let mut listening =
+            |urls, wanted: Option<&Url>| Listening::on(urls, wanted, &mut wildcards);
         let or_usual = |flag, usual| match urls(flag_set, flag)? {
             none if none.is_empty() => Url::parse(flag, usual).map(|url| vec![url]),
             urls => Ok(urls),
@@ -72,17 +84,43 @@ impl Addresses {
         let wanted = urls(flag_set, "advertise-client-urls")?;
         let wanted = preferred(&wanted);
         let mut clients = or_usual("listen-client-urls", "http://localhost:2379")?;
-        let http = Listening::on(http_flags::urls_beside(flag_set, &mut clients)?, wanted)?;
-        let clients = Listening::on(clients, wanted)?;
-        let probes = Listening::on(urls(flag_set, "listen-metrics-urls")?, wanted)?;
+        let http = listening(http_flags::urls_beside(flag_set, &mut clients)?, wanted)?;
+        let clients = listening(clients, wanted)?;
+        let probes = listening(urls(flag_set, "listen-metrics-urls")?, wanted)?;
         let of_peer = urls(flag_set, "initial-advertise-peer-urls")?;
         let of_peer = listed.or(preferred(&of_peer));
-        let peers = Listening::on(or_usual("listen-peer-urls", "http://localhost:2380")?, of_peer)?;
+        let peers = listening(or_usual("listen-peer-urls", "http://localhost:2380")?, of_peer)?;
         if peers.urls.iter().chain(of_peer).any(|url| url.has_tls != peers.own().has_tls) {
             return Err(mixed_peers());
         }
         let (client, peer) = (clients.advertised(wanted), peers.advertised(of_peer));
+        if !client.has_tls && probes.urls.iter().any(|url| url.has_tls) {
+            return Err(refused(
+                "--listen-metrics-urls has an https URL, but the clients' URLs are all plain, and \
+                 metrics have TLS only if clients do: serve the metrics at an http URL, or add an \
+                 https URL to --listen-client-urls",
+            ));
+        }
         Ok(Self { clients, http, peers, probes, client, peer })
+    }
+
+    /// Writes the certificates of `--auto-tls` and `--peer-auto-tls` below `dir`.
+    fn make_certificates(
+        &self,
+        flag_set: &FlagSet,
+        sides: &[Option<Side>; 2],
+        dir: &Path,
+    ) -> Result<(), Error> {
+        let [clients, peers] = [(&self.clients, &self.client), (&self.peers, &self.peer)]
+            .map(|(listening, own)| [&listening.urls[..], std::slice::from_ref(own)].concat());
+        let clients = [clients, self.http.urls.clone()].concat();
+        let years = flag_set.number("self-signed-cert-validity").unwrap_or(1);
+        for ((name, urls), side) in [("client", clients), ("peer", peers)].iter().zip(sides) {
+            if side.as_ref().is_some_and(|side| side.is_automatic) {
+                auto_tls::write(dir, name, urls, years)?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -141,15 +179,16 @@ fn mixed_peers() -> Error {
 }
 
 impl Translation {
-    /// If `prints` is set, nothing is written. A new member still asks the others for its id.
+    /// Only a start writes to the data directory. A new member always asks the others for its id.
     /// `taken` is the bootstrap of a member whose directory is still etcd's.
     pub(super) fn of(
         flag_set: &FlagSet,
         taken: Option<Bootstrap>,
-        prints: bool,
+        purpose: Purpose,
         notes: &mut Vec<String>,
     ) -> Result<Self, Error> {
         let (name, data_dir) = (name(flag_set), data_dir(flag_set)?);
+        let is_taken_over = purpose == Purpose::Start && taken.is_some();
         let stored =
             taken.map_or_else(|| Bootstrap::stored(&data_dir), |bootstrap| Ok(Some(bootstrap)))?;
         check_discovery(flag_set, stored.is_some(), notes)?;
@@ -160,9 +199,14 @@ impl Translation {
         let is_moved = stored.is_some() && flag_set.text("initial-advertise-peer-urls").is_some();
         let known = stored.as_ref().and_then(|it| last_advertised(flag_set, it.address.as_ref()?));
         let own = listed.get(name).or(known.as_ref());
-        let addresses = Addresses::of(flag_set, own.filter(|_| !is_moved))?;
+        let addresses = Addresses::of(flag_set, own.filter(|_| !is_moved), notes)?;
+        let generates = flag_set.is_on("auto-tls") || flag_set.is_on("peer-auto-tls");
+        let scratch = (purpose == Purpose::Check && generates).then(scratch).transpose()?;
+        let lasting =
+            if is_taken_over { auto_tls::in_takeover(&data_dir) } else { data_dir.clone() };
+        let generated = scratch.as_ref().map_or(&*lasting, TempDir::path);
         let side = |url: &Url, prefix| {
-            url.has_tls.then(|| tls_flags::side(flag_set, prefix, &data_dir)).transpose()
+            url.has_tls.then(|| tls_flags::side(flag_set, prefix, generated)).transpose()
         };
         let sides = [side(&addresses.client, "")?, side(&addresses.peer, "peer-")?];
         let mut settings = Settings::default();
@@ -174,24 +218,13 @@ impl Translation {
             &mut settings,
             notes,
         );
-        let is_listed = prints && stored.is_none() && !listed.is_empty();
+        let is_listed = purpose == Purpose::Print && stored.is_none() && !listed.is_empty();
         let mut bootstrap = match stored {
             Some(bootstrap) => bootstrap,
             None => first_bootstrap(flag_set, &listed, &addresses.peer, sides[1].as_ref())?,
         };
-        let [clients, peers] =
-            [(&addresses.clients, &addresses.client), (&addresses.peers, &addresses.peer)]
-                .map(|(listening, own)| [&listening.urls[..], std::slice::from_ref(own)].concat());
-        let clients = [clients, addresses.http.urls.clone()].concat();
-        for ((purpose, urls), side) in [("client", clients), ("peer", peers)].iter().zip(&sides) {
-            if !prints && side.as_ref().is_some_and(|side| side.is_automatic) {
-                auto_tls::write(
-                    &data_dir,
-                    purpose,
-                    urls,
-                    flag_set.number("self-signed-cert-validity").unwrap_or(1),
-                )?;
-            }
+        if purpose != Purpose::Print {
+            addresses.make_certificates(flag_set, &sides, generated)?;
         }
         settings.set("etcd.name", name);
         // This node may have moved to the original address of another member.
@@ -199,7 +232,17 @@ impl Translation {
         let origin = if is_listed { Origin::Listed } else { Origin::Unconfirmed };
         let others = listed.iter().filter(|(other, _)| *other != name);
         let named = others.map(|(_, url)| url.address()).collect();
-        Ok(Self { data_dir, bootstrap, settings, addresses, origin, named })
+        let warning = tls_flags::warning(flag_set, sides[1].as_ref());
+        Ok(Self {
+            data_dir,
+            bootstrap,
+            settings,
+            addresses,
+            origin,
+            named,
+            warning,
+            _scratch: scratch,
+        })
     }
 
     /// The configuration that the node starts with.
@@ -272,18 +315,21 @@ fn first_bootstrap(
     }
 }
 
+fn scratch() -> Result<TempDir, Error> {
+    tempfile::tempdir().map_err(|error| Error::file("a temporary directory", &error))
+}
+
 /// A client for the peer addresses of the other members.
 fn agent(tls: Option<&Side>, own: &Url) -> Result<Agent, Error> {
-    let Some(side) = tls else { return Ok(agent_with(TlsConfig::default(), false)) };
+    let Some(side) = tls else { return Ok(agent_with(None, false)) };
     // Use temporary certificates: the node's own are made only once it is certain to start.
-    let scratch = side.is_automatic.then(tempfile::tempdir).transpose();
-    let scratch = scratch.map_err(|error| Error::file("a temporary directory", &error))?;
+    let scratch = side.is_automatic.then(scratch).transpose()?;
     scratch
         .iter()
         .try_for_each(|dir| auto_tls::write(dir.path(), "peer", std::slice::from_ref(own), 1))?;
     let [certificate, key, ca] =
         scratch.as_ref().map_or(side.files.clone(), |it| auto_tls::paths(it.path(), "peer"));
-    let keyring = Keyring::open(Files { ca, own: Some(Pair { certificate, key }) }, Role::Client)
+    let keyring = Keyring::open(Files { ca, own: Some(Pair { certificate, key }) }, Role::Member)
         .map_err(refused)?;
-    Ok(agent_with(http_tls_of(keyring.files()), true))
+    Ok(agent_with(Some(keyring.into()), true))
 }

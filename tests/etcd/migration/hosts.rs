@@ -73,12 +73,22 @@ impl Host {
         }
     }
 
-    pub(super) fn start_as(&mut self, command: &mut Command) {
-        let Self { name, client, peer, initial, more, .. } = &*self;
-        let flags = format!(
+    fn flags(&self) -> String {
+        let Self { name, client, peer, initial, more, .. } = self;
+        format!(
             "--name {name} --data-dir data --listen-client-urls http://{client} \
              --advertise-client-urls http://{client} --listen-peer-urls {peer} {initial} {more}"
-        );
+        )
+    }
+
+    /// Runs Quorate to its end, with this member's flags and `more`.
+    pub(super) fn ask(&self, more: &str) -> Finished {
+        let flags = format!("etcd {} {more}", self.flags());
+        run(Command::new(quorate()).args(split(&flags)).current_dir(&self.dir))
+    }
+
+    pub(super) fn start_as(&mut self, command: &mut Command) {
+        let flags = self.flags();
         self.kill();
         let log = File::create(self.path("log")).unwrap();
         self.process =
@@ -200,10 +210,11 @@ fn first_flags(hosts: &[Host]) -> Vec<String> {
     hosts.iter().map(|it| format!("{shared} --initial-advertise-peer-urls {}", it.peer)).collect()
 }
 
-/// Founders that have not started. With `--peer-auto-tls` in `more`, their peer URLs have TLS.
+/// Founders that have not started. With a peer certificate in `more`, their peer URLs have TLS.
 pub(super) fn founders(size: usize, more: &str) -> Vec<Host> {
     let mut hosts: Vec<_> = (0..size).map(|at| Host::new(&format!("m{at}"))).collect();
-    for host in hosts.iter_mut().filter(|_| more.contains("--peer-auto-tls")) {
+    let has_tls = ["--peer-auto-tls", "--peer-cert-file"].iter().any(|flag| more.contains(flag));
+    for host in hosts.iter_mut().filter(|_| has_tls) {
         host.peer = host.peer.replace("http", "https");
     }
     for (flags, host) in first_flags(&hosts).into_iter().zip(&mut hosts) {

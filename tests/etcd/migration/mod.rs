@@ -5,6 +5,8 @@ use serde_json::{Value, json};
 
 use crate::etcd::{Gateway, b64, quorate};
 
+mod certificates;
+mod checks;
 mod etcd;
 mod files;
 mod hosts;

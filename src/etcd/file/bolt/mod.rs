@@ -12,9 +12,11 @@
 //! buckets. A bucket's value is its root page and 8 more bytes; if the root is 0, the bucket's only
 //! leaf follows. Numbers are in the machine's byte order, and only little-endian files are read.
 
+mod frozen;
 mod read;
 mod write;
 
+pub use frozen::Frozen;
 pub use read::ReadAt;
 pub(super) use read::{Bolt, FileRange, Row};
 pub(super) use write::{Rows, write};

@@ -75,10 +75,7 @@ enum Node {
 
 impl<R: ReadAt> Bolt<R> {
     pub(in crate::file) fn open(from: R) -> Result<Self, String> {
-        // Both meta pages must be valid. bbolt would silently fall back to the other one, and so to
-        // older data.
-        let first = Meta::read(&from, 0)?;
-        let second = Meta::read(&from, first.page_bytes)?;
+        let [first, second] = Meta::both(&from)?;
         let meta = if second.transaction > first.transaction { second } else { first };
         if meta.pages.checked_mul(meta.page_bytes).is_none_or(|bytes| bytes > from.size()) {
             return Err(CUT_SHORT.to_owned());
@@ -124,13 +121,44 @@ impl<R: ReadAt> Bolt<R> {
         Ok(bytes.into())
     }
 
+    /// Reads every node, except the leaves of `bucket` before its last one.
+    pub(super) fn read_all_but_early_leaves_of(&self, bucket: &str) -> Result<(), String> {
+        for (name, root) in &self.buckets {
+            let mut walk = self.walk(Some(*root));
+            // All leaves of a tree are on one level. A walk lists the last node first.
+            let mut level = std::mem::take(&mut walk.nodes);
+            while !level.is_empty() {
+                for node in level {
+                    walk.visit(node)?;
+                    walk.rows.clear();
+                    if walk.nodes.is_empty() && name == bucket.as_bytes() {
+                        break;
+                    }
+                }
+                level = std::mem::take(&mut walk.nodes);
+            }
+        }
+        Ok(())
+    }
+
     fn walk(&self, root: Option<Node>) -> Walk<'_, R> {
         let nodes = root.into_iter().collect();
         Walk { bolt: self, nodes, rows: Vec::new(), last: None, pages_left: self.meta.pages }
     }
 }
 
+/// The numbers of a file's last two transactions.
+pub(super) fn transactions(from: &impl ReadAt) -> Result<[u64; 2], String> {
+    Ok(Meta::both(from)?.map(|meta| meta.transaction))
+}
+
 impl Meta {
+    /// Both must be valid. bbolt would silently fall back to the other one, and so to older data.
+    fn both(from: &impl ReadAt) -> Result<[Self; 2], String> {
+        let first = Self::read(from, 0)?;
+        Ok([first, Self::read(from, first.page_bytes)?])
+    }
+
     fn read(from: &impl ReadAt, offset: u64) -> Result<Self, String> {
         let mut page = [0; HEADER_BYTES + META_BYTES + 8];
         if from.size() < offset + page.len() as u64 {

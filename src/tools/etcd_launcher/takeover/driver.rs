@@ -9,17 +9,17 @@ use std::time::Instant;
 use quorate_actors::shared::node_status::level_exchange::draw;
 use quorate_backup::etcd_directory::{DATABASE, EtcdDirectory};
 use quorate_backup::verified_source::Verified;
+use quorate_config::Config;
 use quorate_etcd::takeover::{Action, Conversion, Input, Report, Start, Takeover, cluster_name};
-use quorate_node::settings::quota_bytes;
 use quorate_protocol::types::Moment;
 use quorate_store::replacing::Replacing;
 
 use super::new_store::NewStore;
 use super::server::TakeoverServer;
-use super::{Context, LINGER, PAUSE, announce, not_changed};
+use super::{Context, LINGER, PAUSE, announce, not_changed, obstacles};
 use crate::Error;
 use crate::etcd_launcher::addresses::best_address;
-use crate::etcd_limits::check_fits;
+use crate::etcd_launcher::translation::Translation;
 use crate::offline::unusable;
 
 /// Users filter by this name, so it does not follow the module's path.
@@ -41,17 +41,10 @@ pub(super) fn take_over(
     found: &EtcdDirectory,
     is_forced: bool,
 ) -> Result<(), Error> {
-    let history_bytes = context.config.storage.history_bytes;
-    let EtcdDirectory { keys_hash, hash, .. } = *found;
-    let salt = if found.account.is_restored { draw() } else { 0 };
     let replacing = Replacing::lock(&context.node.data_dir).map_err(|error| unusable(&error))?;
     let start = Start {
-        own: Report { account: found.account.clone(), keys_hash, hash, history_bytes, salt },
         prepared: replacing.prepared().and_then(|note| serde_json::from_str(&note).ok()),
-        is_forced,
-        address: context.node.peer_advertise.clone(),
-        listed: context.translation.named.clone(),
-        address_of: best_address,
+        ..start(context.translation, context.config, found, is_forced)
     };
     let takeover = Takeover::new(start).map_err(|why| not_changed(&why))?;
     let server = TakeoverServer::open_to_clients(context, takeover.addresses(), takeover.stage())?;
@@ -61,6 +54,26 @@ pub(super) fn take_over(
     let kept = driver.replacing.switch().map_err(|error| unusable(&error))?;
     log::info!(target: LOG_TARGET, "takeover: done. etcd's files are kept in {}", kept.display());
     Ok(())
+}
+
+/// What a member knows at its first attempt.
+pub(super) fn start(
+    translation: &Translation,
+    config: &Config,
+    found: &EtcdDirectory,
+    is_forced: bool,
+) -> Start {
+    let history_bytes = config.storage.history_bytes;
+    let EtcdDirectory { keys_hash, hash, .. } = *found;
+    let salt = if found.account.is_restored { draw() } else { 0 };
+    Start {
+        own: Report { account: found.account.clone(), keys_hash, hash, history_bytes, salt },
+        prepared: None,
+        is_forced,
+        address: config.nodes[0].peer_advertise.clone(),
+        listed: translation.named.clone(),
+        address_of: best_address,
+    }
 }
 
 impl Driver<'_> {
@@ -151,8 +164,7 @@ impl Driver<'_> {
         let Some(snapshot) = backup.of_etcd().filter(|it| it.hash() == hash) else {
             return Ok(Input::NotCopied("the chosen database has changed".to_owned()));
         };
-        let limits = [config.limits.key_bytes, config.limits.value_bytes, quota_bytes(config)];
-        check_fits(snapshot, &state, limits)?;
+        obstacles::check_data(config, &snapshot.demands(&state))?;
         let members = if members.members.len() == 1 { self.context.alone(id) } else { members };
         let store = NewStore {
             name: cluster_name(&account),

@@ -2,13 +2,14 @@
 //!
 //! [`decide`] says what is to be done. This module reads the files for it, and carries that out: a
 //! takeover in [`driver`], `--force-new-cluster` in [`force_new_cluster`], and the question of a
-//! node without data in [`empty_member`].
+//! node without data in [`empty_member`]. [`obstacles`] has what a takeover refuses.
 
 mod announce;
 mod driver;
 mod empty_member;
 pub(super) mod force_new_cluster;
 mod new_store;
+mod obstacles;
 mod peers;
 mod server;
 
@@ -29,7 +30,9 @@ use quorate_store::layout::FENCED;
 use quorate_store::ownership::act_as_owner;
 use quorate_store::replacing::Replacing;
 
+pub use self::obstacles::Findings;
 use self::peers::Peers;
+use super::Purpose;
 use super::addresses::{best_address, urls};
 use super::bootstrap::Bootstrap;
 use super::flag_set::FlagSet;
@@ -73,10 +76,18 @@ impl Context<'_> {
 }
 
 impl Preparation {
-    /// Reads the data directory. It changes it only to finish what was begun there.
-    pub(super) fn find(frontend: &dyn Frontend, flag_set: &FlagSet) -> Result<Self, Error> {
+    /// Reads the data directory. Only a start changes it, to finish what was begun there.
+    pub(super) fn find(
+        frontend: &dyn Frontend,
+        flag_set: &FlagSet,
+        purpose: Purpose,
+    ) -> Result<Self, Error> {
         let dir = &data_dir(flag_set)?;
-        act_as_owner(dir).inspect(|text| frontend.warn_at_start(text));
+        match purpose {
+            Purpose::Print => return Ok(Self::Nothing),
+            Purpose::Check => {}
+            Purpose::Start => _ = act_as_owner(dir).inspect(|text| frontend.warn_at_start(text)),
+        }
         let wal = flag_set.text("wal-dir").map(PathBuf::from);
         // No other member can know a port that the system chooses, or reach the default address.
         let is_reachable = urls(flag_set, "listen-peer-urls")?.iter().any(|url| !url.is_any_port());
@@ -87,9 +98,12 @@ impl Preparation {
             etcd: Some(EtcdFlags { forces, has_wal_dir: wal.is_some(), is_reachable }),
         };
         loop {
-            let (decision, files, found) = read_and_decide(frontend, dir, wal.as_deref(), &flags)?;
+            let (decision, files, found) =
+                decide_for(purpose, frontend, dir, wal.as_deref(), &flags)?;
             match (decision, found) {
-                (Decision::Prepare(step), _) => prepare(frontend, dir, &step)?,
+                (Decision::Prepare(step), _) if purpose == Purpose::Start => {
+                    prepare(frontend, dir, &step)?;
+                }
                 (Decision::Refuse(refusal), _) => return Err(refused_start(refusal)),
                 (Decision::TakeOver { is_forced }, Some(found)) => {
                     return Ok(Self::TakeOver { found: found.into(), is_forced });
@@ -114,6 +128,20 @@ impl Preparation {
         Some(Bootstrap { address, ..Bootstrap::new(cluster_name(account), NodeId(1)) })
     }
 
+    /// Does instead of [`Self::run`] what can be done while etcd runs.
+    pub(super) fn check(
+        &self,
+        translation: &Translation,
+        config: &Config,
+        clients: &[PathBuf],
+    ) -> Findings {
+        let found = match self {
+            Self::TakeOver { found, is_forced } => Some((&**found, *is_forced)),
+            Self::Nothing | Self::CheckEmpty(..) | Self::Force | Self::IgnoreForce => None,
+        };
+        obstacles::predict(translation, config, found, clients)
+    }
+
     /// Returns whether the directory may now belong to another cluster.
     pub(super) fn run(
         self,
@@ -123,7 +151,6 @@ impl Preparation {
     ) -> Result<bool, Error> {
         let context = |is_empty| {
             let node = &config.nodes[0];
-
             let tls = quorate_node::tls::keyrings(config, node)?;
             let peers = Peers::new(config, &tls, is_empty);
             Ok::<_, Error>(Context { frontend, translation, config, node, tls, peers })
@@ -150,6 +177,7 @@ impl Preparation {
             }
             Self::Force => force_new_cluster::force(&context(false)?).map(|()| true),
             Self::TakeOver { found, is_forced } => {
+                obstacles::check_start(config, &found, is_forced)?;
                 driver::take_over(&context(false)?, &found, is_forced).map(|()| true)
             }
         }
@@ -161,6 +189,16 @@ impl Preparation {
 /// # Errors
 /// If the files cannot be read.
 pub fn read_and_decide(
+    frontend: &dyn Frontend,
+    dir: &Path,
+    wal: Option<&Path>,
+    flags: &Flags,
+) -> Result<(Decision, Files, Option<EtcdDirectory>), Error> {
+    decide_for(Purpose::Start, frontend, dir, wal, flags)
+}
+
+fn decide_for(
+    purpose: Purpose,
     frontend: &dyn Frontend,
     dir: &Path,
     wal: Option<&Path>,
@@ -178,7 +216,12 @@ pub fn read_and_decide(
                 files.etcd_log = Some(EtcdLog { path: wal.display().to_string(), first_file });
             }
             Decision::Read(Part::EtcdDatabase) => {
-                let etcd = found.insert(EtcdDirectory::read(frontend, dir, &logs)?);
+                let etcd = found.insert(match purpose {
+                    Purpose::Start => EtcdDirectory::read(frontend, dir, &logs)?,
+                    Purpose::Check | Purpose::Print => {
+                        EtcdDirectory::read_running(frontend, dir, &wal)?
+                    }
+                });
                 files.is_restored_by_etcd = Some(etcd.account.is_restored);
             }
             decision => return Ok((decision, files, found)),

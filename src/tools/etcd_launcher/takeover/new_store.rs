@@ -3,21 +3,19 @@
 use quorate_backup::verified_source::Verified;
 use quorate_etcd::takeover::salted;
 use quorate_protocol::types::{ClusterId, NodeId};
-use quorate_state::kv::{Outline, in_words};
+use quorate_state::kv::Outline;
 use quorate_store::data_dir::{DataDir, Wanted, write};
 use quorate_store::layout::FORCE_FLAG_SEEN;
 use quorate_store::replacing::Replacing;
 use quorate_store::restoring::Restoring;
 
 use super::Context;
+use super::obstacles::check_space;
+use crate::Error;
 use crate::etcd_launcher::bootstrap::Bootstrap;
 use crate::files::LOCAL_CONFIG;
 use crate::offline::unusable;
 use crate::restore::write_data_dir::{fill, new_cluster_id, nothing_restored};
-use crate::{Cause, Error};
-
-/// Room for the files that a node creates when it starts.
-const START_BYTES: u64 = 32 << 20;
 
 /// One node's part of a new cluster.
 pub(super) struct NewStore<'a> {
@@ -53,7 +51,7 @@ impl NewStore<'_> {
         let restoring = Restoring::begin(&[&dir]).map_err(failed)?;
         let mut data = DataDir::open_for(&restoring, &dir, &wanted).map_err(failed)?;
         fill(context.config, &mut data, &backup, &state)?;
-        check_space(context)?;
+        check_space(context.config, 0)?;
         if let Some(former) = former {
             data.set_former_cluster(former).map_err(failed)?;
         }
@@ -63,21 +61,4 @@ impl NewStore<'_> {
         let finished = write(&dir, LOCAL_CONFIG, &saved).and_then(|()| restoring.finish());
         finished.map(|()| cluster_id).map_err(|error| nothing_restored(&error))
     }
-}
-
-/// The old store stays in use if the new one would refuse every write.
-fn check_space(context: &Context<'_>) -> Result<(), Error> {
-    let Ok(disk) = rustix::fs::statvfs(&context.node.data_dir) else { return Ok(()) };
-    let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-    let needed = context.config.storage.min_free_bytes.saturating_add(START_BYTES);
-    if free >= needed {
-        return Ok(());
-    }
-    let text = format!(
-        "the new store would leave {} of the disk free, and needs {}. Free some space, or lower \
-         QUORATE__STORAGE__MIN_FREE_BYTES. No data was changed",
-        in_words(free),
-        in_words(needed)
-    );
-    Err(Error::new(Cause::Disk, text))
 }

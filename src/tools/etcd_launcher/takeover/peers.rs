@@ -1,6 +1,7 @@
 //! Asks the other members how far they are, and copies a database from one.
 
 use std::io::{self, Read};
+use std::path::Path;
 use std::time::Duration;
 
 use quorate_actors::runtime::sockets::tls::Tls;
@@ -9,13 +10,12 @@ use quorate_config::Config;
 use quorate_etcd::takeover::{Caller, Stage};
 use rustls::{AlertDescription, CertificateError};
 use sha2::{Digest, Sha256};
-use ureq::tls::TlsConfig;
 use ureq::typestate::WithoutBody;
 use ureq::{Agent, Body, RequestBuilder};
 
 use crate::etcd_launcher::auto_tls;
+use crate::http::agent_with;
 use crate::http::refusal::plain;
-use crate::http::{agent_with, http_tls_of};
 
 pub(super) const STAGE_PATH: &str = "/v1/takeover";
 pub(super) const DATABASE_PATH: &str = "/v1/takeover/database";
@@ -34,7 +34,9 @@ pub(super) fn pass(config: &Config) -> String {
 }
 
 pub(super) fn has_auto_tls(config: &Config) -> bool {
-    auto_tls::paths(&config.nodes[0].data_dir, "peer").contains(&config.tls.peer_ca.clone().into())
+    let dir = &config.nodes[0].data_dir;
+    let has_ca = |dir: &Path| auto_tls::paths(dir, "peer").contains(&(&config.tls.peer_ca).into());
+    has_ca(dir) || has_ca(&auto_tls::in_takeover(dir))
 }
 
 /// With `--peer-auto-tls`, nodes accept each other, but not the P-521 certificate that etcd makes.
@@ -61,8 +63,8 @@ pub(super) struct Peers {
 impl Peers {
     pub(super) fn new(config: &Config, tls: &Tls, is_empty: bool) -> Self {
         let (scheme, agent) = match tls.as_ref().and_then(|it| it.peers.as_ref()) {
-            Some(keyring) => ("https", agent_with(http_tls_of(keyring.files()), true)),
-            None => ("http", agent_with(TlsConfig::default(), false)),
+            Some(keyring) => ("https", agent_with(Some(keyring.clone()), true)),
+            None => ("http", agent_with(None, false)),
         };
         Self { agent, scheme, pass: pass(config), has_auto_tls: has_auto_tls(config), is_empty }
     }
