@@ -35,8 +35,8 @@ use elections::Elections;
 use recent_rates::{Sample, Totals};
 
 pub use requests::{Requests, Timer, Timers};
-use scrape::{HealthGauges, Scrape};
-use status_gauges::StatusGauges;
+use scrape::Scrape;
+use status_gauges::{HealthGauges, StatusGauges};
 
 /// The threshold of the alert `QuorateSlowDisk`.
 const SLOW_SYNC: Duration = Duration::from_millis(500);
