@@ -1,6 +1,8 @@
 """Counters expire and payments are exact, through cancellation, failover and `resolve`."""
 
 import asyncio
+import itertools
+import os
 import pickle
 import signal
 
@@ -61,28 +63,43 @@ async def test_a_late_reply_to_a_cancelled_payment_says_whether_it_was_paid(is_s
         assert (await db.resolve(unknown))["succeeded"] is not is_short
 
 
+async def write_without_followers(cluster, db, account, counter):
+    """Pay twice and count once while the followers are stopped. Return the leader and the ends."""
+    await db.put(account, 1)
+    leader = (await db.status())["node"]
+    followers = [process for node, process in cluster._processes.items() if node != leader]
+    for process in followers:
+        process.send_signal(signal.SIGSTOP)
+        # A process runs on until one of its threads has handled the signal.
+        await asyncio.to_thread(os.waitpid, process.pid, os.WUNTRACED)
+    hasty = db.within(0.2)
+    writes = [hasty.spend(account, 1), hasty.spend(account, 1)]
+    writes.append(hasty.increment(counter, 7, ttl=600))
+    ends = await asyncio.gather(*writes, return_exceptions=True)
+    for process in followers:
+        process.send_signal(signal.SIGCONT)
+    return leader, ends
+
+
 async def test_another_client_resolves_counters_and_payments_after_a_failover():
     with testing.Cluster(nodes=3) as cluster:
         db = await quorate.connect(cluster.endpoints, deadline=50, relay=False)
-        await db.put("ann", 1)
-        leader = (await db.status())["node"]
-        followers = [process for node, process in cluster._processes.items() if node != leader]
-        for process in followers:
-            process.send_signal(signal.SIGSTOP)
-        hasty = db.within(0.2)
-        writes = [hasty.spend("ann", 1), hasty.spend("ann", 1), hasty.increment("n", 7, ttl=600)]
-        unknowns = await asyncio.gather(*writes, return_exceptions=True)
-        for process in followers:
-            process.send_signal(signal.SIGCONT)
+        # A write is not executed if its deadline passes before it is sent, or the leader resigns.
+        for attempt in itertools.count():
+            account, counter = f"ann{attempt}", f"n{attempt}"
+            leader, unknowns = await write_without_followers(cluster, db, account, counter)
+            assert all(isinstance(end, quorate.QuorateError) for end in unknowns), unknowns
+            if all(isinstance(end, quorate.Unknown) for end in unknowns):
+                break
         # The writes can commit before this read, after it, or never.
-        await db.get("ann")
+        await db.get(account)
         cluster.kill(leader)
         async with db, quorate.connect(cluster.endpoints, deadline=50) as other:
             first, second, counted = [
                 await other.resolve(pickle.loads(pickle.dumps(unknown))) for unknown in unknowns
             ]
-            was_paid = (await other.get("ann")).text == "0"
+            was_paid = (await other.get(account)).text == "0"
             assert bool(first and first["succeeded"]) == was_paid
             assert not (second and second["succeeded"])
-            entry = await other.get("n")
+            entry = await other.get(counter)
             assert (counted and counted["number"]) == (entry and int(entry.value))

@@ -84,10 +84,12 @@ def test_a_second_loop_over_a_failed_watch_fails_too(endpoints):
 
 
 async def test_a_lost_lease_warns_once_and_sends_no_write(caplog):
-    async with manual_node("lease_keep_alive") as node, quorate.connect(node.address) as db:
+    async with manual_node() as node, quorate.connect(node.address) as db:
         async with db.lease(60) as released:
             pass
         async with db.lease(2) as lost:
+            # Only now, because a slow grant needs a renewal.
+            node.held.add("lease_keep_alive")
             assert await lost.lost()
         for write in (lost.put, lost.claim, released.put):
             with pytest.raises(quorate.NotExecuted, match="not_found"):
@@ -141,7 +143,8 @@ def test_close_leaves_the_lock_of_a_block_that_does_not_end(endpoints):
 
     inside = threading.Event()
     closed = threading.Event()
-    with sync.connect(endpoints, deadline=2) as db, ThreadPoolExecutor(1) as pool:
+    # The deadline is for `close`. A lazy connection and the lock may take longer.
+    with sync.connect(endpoints, deadline=2, lazy=True) as db, ThreadPoolExecutor(1) as pool:
         working = pool.submit(work)
         assert inside.wait(60)
         db.close()

@@ -25,8 +25,10 @@ async def test_watchers_see_no_delete_when_it_moves_to_a_new_lease(endpoints):
         assert (await db.call("leases", {}))["leases"] == []
 
 
-async def test_it_warns_and_comes_back_after_a_revocation(endpoints, caplog):
-    async with quorate.connect(endpoints) as db, db.register("back", "", ttl=3):
+async def test_it_warns_and_comes_back_after_a_revocation(endpoints, caplog, monkeypatch):
+    # A renewal soon finds the revocation, and the lease cannot expire before that.
+    monkeypatch.setattr("quorate.lease.RENEWAL_SHARE", 0.001)
+    async with quorate.connect(endpoints) as db, db.register("back", "", ttl=600):
         async with db.watch("back") as changes:
             await db.call("lease_revoke", {"lease": (await db.get("back")).lease})
             while (await anext(changes)).kind != "put":

@@ -85,12 +85,14 @@ async def test_a_wait_ends_although_a_claim_is_never_answered(endpoints, monkeyp
             await hasty.take(wait=wait)
 
 
-async def test_a_worker_that_is_cancelled_twice_delays_its_item(endpoints, caplog):
+async def test_a_worker_that_is_cancelled_twice_delays_its_item(endpoints, caplog, monkeypatch):
     async def work():
         async with await queue.take() as item:
             taken.append(item)
             await asyncio.Event().wait()
 
+    # If `close` stopped waiting for the delay, that could be written after the count.
+    monkeypatch.setattr("quorate.tasks.CLEANUP_SECONDS", 50)
     taken = []
     async with quorate.connect(endpoints) as db:
         queue = db.queue("cancelled", retry_delay=600)
