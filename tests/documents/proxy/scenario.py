@@ -99,6 +99,8 @@ class Clients:
         tests = [os.environ["TESTS"], "--ignored", "--exact", "--nocapture", child]
         page = {**os.environ, "PAGE": f"https://{PROXY}/ui/#keys/page"}
         self.browser = start("browser", *tests, env=page, **PIPES)
+        # On a busy machine, Java's first TLS handshake can take longer than a node waits.
+        wait_for("connection of Java", partial(is_answered, self.java.send, "GET", "/v1/status"))
         self.session = self.java.send("POST", "/v1/session")["session"]
         self.keeps_connections = True
         self.written = []
@@ -141,9 +143,9 @@ class Clients:
         assert f"wrote {health}\n" in self.browser.stdout, "the browser has failed"
 
 
-def is_answered(write, *arguments):
+def is_answered(send, *arguments):
     try:
-        write(*arguments)
+        send(*arguments)
     except Failed:
         return False
     return True
