@@ -35,7 +35,7 @@ fn frames_of_every_size_pass_however_they_are_cut() {
             assert_eq!(headers.pass(chunk, 65_536, &mut held), Ok(()), "cut into {cut}");
         }
         assert_eq!(arriving.held.load(Ordering::Relaxed), 0, "all are whole");
-        assert_eq!((headers.have, headers.skip), (0, 0));
+        assert!(!headers.is_within_message());
     }
 }
 
