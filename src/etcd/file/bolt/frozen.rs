@@ -59,6 +59,7 @@ impl<R: ReadAt> Frozen<R> {
     /// Whether all reads so far have seen the same transaction. If not, their results mean nothing,
     /// be they errors or data.
     pub fn is_whole(&self) -> bool {
+        #[expect(clippy::redundant_closure, reason = "the function must suit every lifetime")]
         let Some(Ok((now, _))) = between_commits(&self.file, |bolt| Moment::of(bolt)) else {
             return false;
         };
