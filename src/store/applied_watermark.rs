@@ -87,7 +87,10 @@ impl WatermarkStore for WatermarkFile {
 }
 
 /// Reads the record in a data directory, and changes nothing.
-pub(crate) fn read(dir: &Path, incarnation: u64) -> Result<Option<Applied>, StoreError> {
+///
+/// # Errors
+/// Any I/O error.
+pub fn read(dir: &Path, incarnation: u64) -> Result<Option<Applied>, StoreError> {
     let path = dir.join("applied");
     match File::open(&path).and_then(|file| slots(&file, incarnation)) {
         Ok([first, second]) => Ok(first.max(second)),

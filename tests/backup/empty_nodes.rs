@@ -9,10 +9,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use std::{fs, io, thread};
 
-use quorate_harness::{Cluster, Finished, Running, run, split, wait_until};
-use quorate_protocol::types::ClusterId;
+use quorate_core::wal::Keep;
+use quorate_harness::{Cluster, Finished, Running, TIMEOUT, run, split, wait_for, wait_until};
+use quorate_protocol::types::{ClusterId, Entry, HardState, Index, NodeId, Payload, Term};
 use quorate_state::kv::StateMachine;
 use quorate_state::kv::backup::Writer;
+use quorate_store::data_dir::DataDir;
+use quorate_store::log_engines;
+use quorate_store::startup_check::Examiner;
 use serde_json::json;
 
 use super::archive::Archive;
@@ -145,7 +149,12 @@ async fn the_only_copy_is_saved_from_memory_whatever_the_emptied_nodes_do() {
         }
         [1, 2].into_iter().for_each(|id| cluster.start_node(id));
         if !joins {
-            cluster.leader_of(&[1, 2]).await;
+            // A leader alone is not enough: the store comes with its first commit.
+            let have_store = async || {
+                let statuses = cluster.statuses_of(&[1, 2]).await;
+                (statuses.iter().filter(|it| !it.lacks_store()).count() == 2).then_some(())
+            };
+            wait_for("a second store", TIMEOUT, have_store).await;
             cluster.resume(3);
         }
         wait_until("all reports", || {
@@ -264,6 +273,45 @@ async fn recover_never_advises_stopping_a_node_that_may_have_the_last_copy() {
     recover(&cluster, "", "Leave those nodes running");
     fs::remove_dir_all(cluster.data_dir(1)).unwrap();
     recover(&cluster, "--token-file root.token", "Stop no node");
+}
+
+/// Leaves the stopped node 1 as if it had lost its disk, and had then won an election with the vote
+/// of another such node, but committed nothing.
+async fn empty_and_elect(cluster: &mut Cluster) {
+    cluster.wipe(1);
+    cluster.edit_config("[cluster]\n", "[cluster]\nfirst_start_wait_ms = 0\n");
+    cluster.start_node(1);
+    let has_begun = async || cluster.status(1).await.filter(|it| it.last_index == 1);
+    wait_for("a new log", TIMEOUT, has_begun).await;
+    cluster.stop(1);
+    let data = DataDir::look(&cluster.data_dir(1)).unwrap();
+    let options = Examiner::offline(&data).options;
+    let (mut log, _) = log_engines::open(data.path(), "segments", options, Keep::ALL).unwrap();
+    let term = Term(1_000);
+    log.save_hard_state(HardState { term, vote: Some(NodeId(1)) }).unwrap();
+    log.append(&[Entry { term, index: Index(2), payload: Payload::Noop }]).unwrap();
+    log.sync().unwrap();
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn recover_prefers_the_data_to_the_later_term_of_an_emptied_node() {
+    let mut cluster = with_a_key(3).await;
+    [3, 2, 1].into_iter().for_each(|id| assert_eq!(cluster.stop(id), Some(0)));
+    cluster.wipe(2);
+    empty_and_elect(&mut cluster).await;
+    let recover = |cluster: &Cluster, id: u64, file: &str| {
+        typed(cluster, &format!("recover --from n{id} --out {file}.backup")).code_and_text()
+    };
+    let from_emptied = recover(&cluster, 1, "empty");
+    let beside_directory = recover(&cluster, 3, "first");
+    cluster.start_node(1);
+    let status = wait_for("a status", TIMEOUT, async || cluster.status(1).await).await;
+    assert!(status.lacks_store() && status.last_term == Some(1_000), "{status:?}");
+    let all = [from_emptied, beside_directory, recover(&cluster, 3, "second")];
+    assert_eq!(all.each_ref().map(|(code, _)| *code), [1, 0, 0].map(Some), "{all:#?}");
+    assert!(all[0].1.contains("n3 ends at"), "{all:#?}");
+    assert!(typed(&cluster, "export --from second.backup").success().contains("only"));
 }
 
 #[tokio::test]

@@ -5,8 +5,10 @@ use std::path::{Path, PathBuf};
 
 use quorate_config::Config;
 use quorate_core::health::{end_of_copy, names};
+use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{ClusterId, Membership, NodeId, Position, StoreId};
 use quorate_protocol::wire::client::{DIRECTORY_LOST, Status};
+use quorate_store::applied_watermark;
 use quorate_store::data_dir::{DataDir, DataDirError};
 use quorate_store::salvage::{Rebuilt, reach};
 
@@ -64,6 +66,38 @@ impl Place {
     }
 }
 
+/// How far a node's copy of the data goes.
+#[derive(Clone, Copy)]
+struct Extent {
+    /// The term and index of the last entry that can be saved.
+    end: (u64, u64),
+    applied: u64,
+    lacks_store: bool,
+}
+
+impl Extent {
+    /// Until it has a store, a node records no entry after the first as applied. Without a record,
+    /// the log decides, as at a start.
+    fn of_directory(data: &DataDir, end: Position) -> Result<Self, StoreError> {
+        let recorded = applied_watermark::read(data.path(), data.incarnation())?;
+        let applied = recorded.map_or(end, |it| it.entry).index.0;
+        Ok(Self { end: (end.term.0, end.index.0), applied, lacks_store: applied <= 1 })
+    }
+
+    fn of_node(status: &Status) -> Self {
+        let applied = status.applied_index;
+        Self { end: end_of_copy(status), applied, lacks_store: status.lacks_store() }
+    }
+
+    /// A log with a later term is the longer one, as in an election (Raft §5.4.1). But emptied nodes
+    /// can hold an election among themselves, and so get a later term without any data. `doctor`
+    /// passes over those too.
+    fn is_longer_than(self, other: Self) -> bool {
+        let has_begun_anew = |it: Self, rival: Self| it.lacks_store && it.end.1 < rival.applied;
+        (!has_begun_anew(self, other), self.end) > (!has_begun_anew(other, self), other.end)
+    }
+}
+
 /// Compares the log that gave `rebuilt` with those of the named directories, and with the directories
 /// and running nodes of the configuration. The length of another store's log says nothing about this one.
 pub(super) fn require(
@@ -73,7 +107,8 @@ pub(super) fn require(
     data: &DataDir,
     rebuilt: &Rebuilt,
 ) -> Result<(), Error> {
-    let own = rebuilt.to;
+    let end = rebuilt.to;
+    let own = offline(frontend, data, |_| Extent::of_directory(data, end))?;
     let store = Some(rebuilt.state.store()).filter(|it| it.is_known()).unwrap_or(data.store());
     let is_ours = |cluster: ClusterId, theirs: StoreId| {
         cluster == data.cluster_id() && (theirs == store || !theirs.is_known() || !store.is_known())
@@ -115,7 +150,7 @@ pub(super) fn require(
         let others = names(voters.filter(|id| !compared.contains(id)));
         if !others.is_empty() {
             let text = format!(
-                "this log ends at {own}, and was not compared with {others}: if their disks \
+                "this log ends at {end}, and was not compared with {others}: if their disks \
                  survive, run `quorate doctor DIRECTORY` on them to see where their logs end"
             );
             frontend.warn(&text);
@@ -123,7 +158,7 @@ pub(super) fn require(
         return Ok(());
     };
     let text = format!(
-        "nothing was written, because writes could be lost: the log in {} ends at {own}, but {}. {}",
+        "nothing was written, because writes could be lost: the log in {} ends at {end}, but {}. {}",
         from.display(),
         longer.into_iter().map(|(_, text)| text).collect::<Vec<_>>().join(", and "),
         place.advice()
@@ -131,16 +166,19 @@ pub(super) fn require(
     Err(Error::new(Cause::ShorterLog, text))
 }
 
-/// A log with a later term is the longer one, as in an election (Raft §5.4.1).
 fn of_directory(
     frontend: &dyn Frontend,
     dir: &Path,
     other: &DataDir,
-    own: Position,
+    own: Extent,
 ) -> Result<Option<(Place, String)>, Error> {
     let name = dir.display();
-    Ok(match offline(frontend, other, reach) {
-        Ok(end) if (end.term, end.index) > (own.term, own.index) => {
+    let found = offline(frontend, other, |examiner| {
+        let end = reach(examiner)?;
+        Ok((end, Extent::of_directory(other, end)?))
+    });
+    Ok(match found {
+        Ok((end, extent)) if extent.is_longer_than(own) => {
             Some((Place::Directory, format!("the log in {name} ends at {end}")))
         }
         Ok(_) => None,
@@ -152,10 +190,10 @@ fn of_directory(
     })
 }
 
-fn of_node(answer: &NodeReport, own: Position) -> Option<(Place, String)> {
+fn of_node(answer: &NodeReport, own: Extent) -> Option<(Place, String)> {
     let NodeReport { address, status, runs } = answer;
     match status {
-        Ok(it) if !it.is_blank() && end_of_copy(it) > (own.term.0, own.index.0) => {
+        Ok(it) if !it.is_blank() && Extent::of_node(it).is_longer_than(own) => {
             let place =
                 if it.has_alarm(DIRECTORY_LOST) { Place::Memory } else { Place::RunningNode };
             let Status { node, last_index, term, .. } = **it;
