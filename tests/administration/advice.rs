@@ -31,6 +31,11 @@ fn lose_disks(cluster: &mut Cluster, ids: &[u64]) {
     ids.iter().for_each(|id| cluster.wipe(*id));
 }
 
+/// Waits through an election: the node that has lost its disk may have been the leader.
+fn init_tokens(cluster: &Cluster, file: &str) {
+    cluster.quorate(&["--timeout-ms", "60000", "auth", "init", "--out", file]).success();
+}
+
 /// Waits until `doctor` prints all these texts.
 fn await_diagnosis(cluster: &Cluster, texts: &[&str]) -> Finished {
     let mut found = None;
@@ -139,13 +144,12 @@ async fn a_missing_or_unknown_token_is_named_first_and_empty_nodes_do_not_hide_i
     await_diagnosis(&cluster, &["n1 is a voter, but"]);
     let [root, unknown] = ["root.token", "unknown.token"].map(|it| cluster.dir.path().join(it));
     let (root, unknown) = (root.to_str().unwrap(), unknown.to_str().unwrap());
-    cluster.quorate(&["auth", "init", "--out", root]).success();
+    init_tokens(&cluster, root);
     wait_until("the token on both nodes", || {
         cluster.quorate(&["--token-file", root, "status"]).out.contains("equal on 2")
     });
     let other = Cluster::start(quorate(), 1, "");
-    other.leader().await;
-    other.quorate(&["auth", "init", "--out", unknown]).success();
+    init_tokens(&other, unknown);
     cluster.kill(2);
     let first = format!("the token is missing, or unknown to {}.", cluster.endpoint(3));
     for token in [&[][..], &["--token-file", unknown]] {
@@ -172,7 +176,7 @@ async fn a_wiped_voter_is_no_learner_and_its_status_is_no_admission() {
     await_diagnosis(&cluster, &["n1 is a voter, but", ": empty, term"]);
     assert!(!cluster.quorate(&["status"]).out.contains("learner"));
     let token = cluster.dir.path().join("root.token");
-    cluster.quorate(&["auth", "init", "--out", token.to_str().unwrap()]).success();
+    init_tokens(&cluster, token.to_str().unwrap());
     for command in ["doctor", "status"] {
         wait_until("a refusal", || cluster.quorate(&[command]).code == Some(77));
     }

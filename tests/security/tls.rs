@@ -251,8 +251,10 @@ async fn doctor_finds_a_certificate_that_lacks_the_name_of_an_endpoint() {
     let endpoints = format!("{by_name},{}", cluster.endpoint(1));
     let doctor = || cluster.quorate(&["--endpoints", &endpoints, "doctor"]);
     let wanted = format!("clients cannot connect to {by_name}: ");
-    wait_until("the problem", || doctor().err.contains(&wanted));
-    assert!(doctor().err.contains("certs node N --renew --host"));
+    wait_until("the problem and its cure", || {
+        let said = doctor().err;
+        said.contains(&wanted) && said.contains("certs node N --renew --host")
+    });
     done(&cluster.config, &split("certs node 1 --renew --host localhost"));
     wait_until("the cure", || doctor().code == Some(0));
 }

@@ -47,17 +47,28 @@ impl Account {
 
     /// What has left the account has arrived at the keys of the payments.
     pub(super) async fn check_sum(&self, all: &[Program<'_>]) {
-        let mut paid = 0;
-        for program in all {
-            let stored = program.stored("calls").await;
-            let payments = program.calls.borrow().clone().into_iter();
-            for call in payments.filter(|call| call.kind == Kind::Spend) {
-                paid += call.count_in(&stored);
+        // A payment with an unknown outcome can still commit between the reads.
+        let (balance, paid) = loop {
+            let (balance, paid) = (self.balance().await, paid_by(all).await);
+            if self.balance().await == balance {
+                break (balance, paid);
             }
-        }
-        let (income, balance) = (self.income.get(), self.balance().await);
+        };
+        let income = self.income.get();
         if income != balance + paid {
             all[0].report(&format!("all clients paid {paid} of {income}, but {balance} is left"));
         }
     }
+}
+
+async fn paid_by(all: &[Program<'_>]) -> i64 {
+    let mut paid = 0;
+    for program in all {
+        let stored = program.stored("calls").await;
+        let payments = program.calls.borrow().clone().into_iter();
+        for call in payments.filter(|call| call.kind == Kind::Spend) {
+            paid += call.count_in(&stored);
+        }
+    }
+    paid
 }

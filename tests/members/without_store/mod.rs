@@ -215,8 +215,8 @@ async fn commands_neither_wait_for_a_wiped_node_nor_believe_it_nor_replace_it_tw
         assert!(code == Some(69) && said.contains("know no members"), "{line}: {said}");
     }
 
-    let leader = cluster.leader_of(&[1, 2]).await;
     wait_for("the refusal of its disk", TIMEOUT, async || {
+        let leader = cluster.leader_of(&[1, 2]).await;
         cluster.status(leader).await.filter(|status| !status.conflicts.is_empty())
     })
     .await;
