@@ -7,7 +7,7 @@
 //! |---|---|
 //! | [`run`] | runs a node: starts the actors and the listeners, and stops them in order |
 //! | `embedded_queries` | answers the program that runs the node |
-//! | `listen`, `routes` | pass each connection and request to its protocol |
+//! | `listen`, `routing`, `routes` | pass each connection and request to its protocol |
 //! | `native` | gives each client's websocket a ClientSessionActor |
 //! | `http` | keys, sessions, backups, metrics and the web UI's requests over plain HTTP |
 //! | `etcd` | etcd's API, over gRPC and JSON |
@@ -25,6 +25,7 @@ mod listen;
 mod native;
 mod peers;
 mod routes;
+mod routing;
 pub mod run;
 mod sockets;
 pub mod ui;

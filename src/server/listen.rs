@@ -14,14 +14,13 @@ use actix_http::{ConnectionType, HttpService, Request, Response};
 use actix_rt::net::TcpStream;
 use actix_server::{GracefulShutdownSignal, Server, ServerBuilder};
 use actix_service::{
-    IntoServiceFactory, Service, ServiceFactory, ServiceFactoryExt, apply_fn_factory, fn_factory,
-    fn_service, map_config,
+    Service, ServiceFactory, ServiceFactoryExt, apply_fn_factory, fn_factory, fn_service,
+    map_config,
 };
+use actix_web::HttpResponse;
 use actix_web::body::BoxBody;
 use actix_web::dev::{AppConfig, Extensions};
 use actix_web::http::StatusCode;
-use actix_web::middleware::from_fn;
-use actix_web::{App, Error, HttpResponse};
 use futures_util::{FutureExt, TryFutureExt};
 use quorate_actors::monitoring::client_stats::ClientStats;
 use quorate_actors::runtime::tasks::guarded;
@@ -32,12 +31,12 @@ use crate::accept::Connections;
 use crate::accept::hangup::Observed;
 use crate::accept::request_heads::RewrittenHeads;
 use crate::accept::tls_detection::TlsDetector;
-use crate::browsers::hosts;
+use crate::etcd::Api;
 use crate::etcd::grpc::WebServer;
-use crate::etcd::{Api, json};
-use crate::http::{FastPath, Web, middleware};
+use crate::http::Web;
 use crate::http2_detection::serve_http2;
-use crate::routes::{Address, Parts, Routes, configure};
+use crate::routes::{Address, Parts};
+use crate::routing::{Routing, app};
 use crate::sockets::{Listener, Sockets};
 
 /// How long a connection may take to shut down.
@@ -186,70 +185,6 @@ impl Entrance {
     }
 }
 
-/// What makes a listener's routes for one worker.
-trait Routing:
-    ServiceFactory<
-        Request,
-        Config = AppConfig,
-        Response = Response<BoxBody>,
-        Error = HttpResponse,
-        InitError = (),
-        Service: Service<Request, Future: 'static> + 'static,
-        Future: 'static,
-    > + 'static
-{
-}
-
-impl<T> Routing for T where
-    T: ServiceFactory<
-            Request,
-            Config = AppConfig,
-            Response = Response<BoxBody>,
-            Error = HttpResponse,
-            InitError = (),
-            Service: Service<Request, Future: 'static> + 'static,
-            Future: 'static,
-        > + 'static
-{
-}
-
-fn app(parts: &Parts, web: Web, api: Rc<Api>, address: Address) -> impl Routing + use<> {
-    let enabled = &parts.settings.web;
-    let routes = Routes {
-        address,
-        keys: enabled.http,
-        page: enabled.page,
-        etcd: enabled.etcd,
-        json: enabled.etcd_json,
-    };
-    let for_clients = address.is_for_clients();
-    let calls = (routes.json && for_clients).then(|| json::FastPath(Rc::clone(&api)));
-    let keys =
-        (routes.keys && address == Address::Clients).then(|| FastPath::new(&web, &parts.settings));
-    let only_hosts = if for_clients { enabled.only_hosts.clone() } else { Vec::new() };
-    let app = App::new()
-        .wrap(from_fn(middleware))
-        .configure(|config| configure(config, parts, web, api))
-        .service(routes)
-        .into_factory()
-        .map_err(|error: Error| error.error_response());
-    apply_fn_factory(app, move |mut request: Request, app| {
-        if let Some(refusal) = hosts::refusal(&request, &only_hosts) {
-            return ready(refusal).boxed_local().map(Ok).left_future();
-        }
-        if let Some(response) = calls.as_ref().and_then(|calls| calls.serve(&mut request)) {
-            return response.map(Ok).left_future();
-        }
-        if let Some(keys) = &keys {
-            match keys.serve(request) {
-                Ok(response) => return response.map(Ok).left_future(),
-                Err(unserved) => request = unserved,
-            }
-        }
-        Service::call(app, request).map_ok(Response::<BoxBody>::from).right_future()
-    })
-}
-
 fn http<A: Routing>(
     app: A,
     address: Address,
@@ -279,7 +214,7 @@ fn http<A: Routing>(
 }
 
 /// Every response but 101 keeps its connection or announces the close. The web server would close
-/// it without notice after an offer to upgrade that [`RewrittenHeads`] has left in the request.
+/// it without notice after a websocket's handshake, which [`RewrittenHeads`] leaves as it is.
 fn announce_close(mut response: Response<BoxBody>, is_offer: bool) -> Response<BoxBody> {
     if is_offer && response.status() != StatusCode::SWITCHING_PROTOCOLS {
         response.head_mut().set_connection_type(ConnectionType::Close);

@@ -26,6 +26,7 @@ pub(crate) mod hangup;
 mod input_throttle;
 pub(crate) mod request_heads;
 pub(crate) mod tls_detection;
+pub(crate) mod unread_bodies;
 
 /// The most open peer connections. Each member needs a few, and one for each of its client threads.
 const PEERS: usize = 256;

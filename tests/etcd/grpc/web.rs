@@ -1,14 +1,16 @@
 //! Probes, JSON and Quorate's own paths on a connection that also carries gRPC.
 
+use std::future::poll_fn;
 use std::process::Command;
 
 use bytes::Bytes;
 use h2::RecvStream;
 use h2::client::SendRequest;
 use http::{Request, Response};
-use quorate_harness::{Setup, run, wait_until};
+use quorate_harness::{Setup, TIMEOUT, run, wait_until};
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 
 use crate::etcd::streams::wait_for_watches;
 use crate::etcd::{Gateway, b64, quorate, start};
@@ -59,6 +61,34 @@ async fn every_path_is_served_by_http_2_and_a_canceled_watch_ends() {
     assert_eq!(ask("HEAD /v1/kv/large", vec![]).await, (200, vec![]));
     assert_eq!(ask("GET /livez", vec![]).await, (200, b"ok\n".to_vec()));
     assert_eq!(ask("GET /nothing", vec![]).await.0, 404);
+}
+
+/// Like Java 17, this client looks at the response only after it has sent its whole body.
+#[tokio::test]
+async fn a_client_of_http_2_is_told_to_continue_and_can_finish_a_refused_body() {
+    let cluster = start(1, "");
+    let socket = TcpStream::connect(cluster.endpoint(1)).await.unwrap();
+    let (mut sender, connection) = h2::client::handshake(socket).await.unwrap();
+    tokio::spawn(connection);
+    for (path, expects, status) in [("nothing", false, 404), ("kv/a", true, 413)] {
+        let request = Request::put(format!("http://localhost/v1/{path}"));
+        let request = if expects { request.header("expect", "100-Continue") } else { request };
+        let (mut response, mut body) =
+            sender.send_request(request.body(()).unwrap(), false).unwrap();
+        if expects {
+            let interim = timeout(TIMEOUT, poll_fn(|context| response.poll_informational(context)));
+            assert_eq!(interim.await.unwrap().unwrap().unwrap().status(), 100);
+        }
+        let mut left = 3 << 20;
+        while left > 0 {
+            body.reserve_capacity(left);
+            let room = timeout(TIMEOUT, poll_fn(|context| body.poll_capacity(context))).await;
+            let room = room.unwrap().expect("the stream is open").unwrap().min(left);
+            left -= room;
+            body.send_data(Bytes::from(vec![0; room]), left == 0).unwrap();
+        }
+        assert_eq!(whole(response.await.unwrap()).await.0, status);
+    }
 }
 
 #[tokio::test]

@@ -202,6 +202,13 @@ impl<'a> Responses<'a> {
             .map_err(|_| Error::CANCELED)
     }
 
+    /// Tells the client to send its body. Sending fails only if the client is gone.
+    pub(super) fn send_continue(&mut self) {
+        let mut response = Response::new(());
+        *response.status_mut() = StatusCode::CONTINUE;
+        drop(self.respond.send_informational(response));
+    }
+
     /// Answers a request that is not gRPC with a status alone.
     pub(super) fn refuse_plain(mut self, status: StatusCode) {
         let mut response = Response::new(());

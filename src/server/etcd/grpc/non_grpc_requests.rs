@@ -16,7 +16,7 @@ use actix_web::dev::Extensions;
 use futures_util::future::LocalBoxFuture;
 use futures_util::{FutureExt, stream};
 use h2::RecvStream;
-use http::header::{CONTENT_LENGTH, DATE};
+use http::header::{CONTENT_LENGTH, DATE, EXPECT};
 use http::{Request, Response, StatusCode};
 use quorate_etcd::Error;
 use tokio::sync::watch;
@@ -51,6 +51,10 @@ pub(super) async fn serve(client: &Client, request: Request<RecvStream>, mut out
     };
     if out.unless_canceled(client.backlog.room().map(Ok)).await.is_err() {
         return;
+    }
+    let expected = request.headers().get(EXPECT);
+    if expected.is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"100-continue")) {
+        out.send_continue();
     }
     let (canceled, hangup) = watch::channel(false);
     let Some(request) = client.web.convert(request, Hangup(hangup)) else {

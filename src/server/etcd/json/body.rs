@@ -34,23 +34,11 @@ pub(super) async fn read(
     let mut body = BytesMut::new();
     while let Some(piece) = next_piece(&mut payload).await? {
         let length = body.len() + piece.len();
-        let admitted = if length > limit {
-            Err(too_large(limit))
-        } else if length > SMALL_REQUEST_BYTES {
-            let bytes = announced.unwrap_or(limit).min(limit);
-            call.client.take_large_request(bytes).await.map_err(Error::from)
-        } else {
-            Ok(())
-        };
-        if let Err(error) = admitted {
-            drop(body);
-            call.client.release_slot();
-            // Many clients read no response until they have sent their whole request.
-            drop(
-                timeout(IDLE_TIMEOUT, async { while let Some(Ok(_)) = payload.next().await {} })
-                    .await,
-            );
-            return Err(error);
+        if length > limit {
+            return Err(too_large(limit));
+        }
+        if length > SMALL_REQUEST_BYTES {
+            call.client.take_large_request(announced.unwrap_or(limit).min(limit)).await?;
         }
         body.extend_from_slice(&piece);
     }
