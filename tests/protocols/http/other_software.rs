@@ -4,25 +4,41 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 
 use quorate_harness::{Setup, wait_until};
+use quorate_raft::Random;
 
 use super::raw_client::{ask, raw};
 use super::*;
 
-const OFFERS: [&str; 2] = [
+const OFFERS: [&str; 3] = [
     "Connection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\nHTTP2-Settings: AAEAAEAA\r\n",
     "Connection: upgrade\r\n",
+    "Connection: Upgrade\r\nUpgrade: websocket\r\n",
 ];
+
+fn connect(address: &str) -> BufReader<TcpStream> {
+    let socket = TcpStream::connect(address).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+    socket.set_write_timeout(Some(TIMEOUT)).unwrap();
+    socket.set_nodelay(true).unwrap();
+    BufReader::new(socket)
+}
 
 /// Sends a request and returns the head of its response. The body is read and dropped.
 fn exchange(connection: &mut BufReader<TcpStream>, request: &str) -> String {
     connection.get_mut().write_all(request.as_bytes()).unwrap();
+    response(connection).0
+}
+
+/// The head and the body of the next response.
+fn response(connection: &mut BufReader<TcpStream>) -> (String, String) {
     let mut head = String::new();
     while !head.ends_with("\r\n\r\n") {
-        assert!(connection.read_line(&mut head).unwrap() > 0, "closed before {request}");
+        assert!(connection.read_line(&mut head).unwrap() > 0, "closed without a response");
     }
     let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")).unwrap();
-    connection.read_exact(&mut vec![0; length.parse().unwrap()]).unwrap();
-    head
+    let mut body = vec![0; length.parse().unwrap()];
+    connection.read_exact(&mut body).unwrap();
+    (head, String::from_utf8(body).unwrap())
 }
 
 #[tokio::test]
@@ -31,8 +47,7 @@ async fn a_declined_upgrade_keeps_the_connection_or_announces_the_close() {
     cluster.client().await.put("a", "1").await.unwrap();
     let address = cluster.endpoint(1);
     for offer in OFFERS {
-        let mut connection = BufReader::new(TcpStream::connect(address).unwrap());
-        connection.get_ref().set_read_timeout(Some(TIMEOUT)).unwrap();
+        let mut connection = connect(address);
         let mut send = |line: &str, rest: &str| {
             exchange(
                 &mut connection,
@@ -45,18 +60,85 @@ async fn a_declined_upgrade_keeps_the_connection_or_announces_the_close() {
             ("GET /version", "\r\n", 200),
             ("GET /nothing", "\r\n", 404),
             ("PUT /v1/kv/a", "Transfer-Encoding: chunked\r\n\r\n1\r\n3\r\n0\r\n\r\n", 200),
+            ("GET /v1/kv/a", "\r\n", 200),
         ] {
             let head = send(line, rest);
             assert!(head.starts_with(&format!("HTTP/1.1 {status}")), "{line}: {head}");
             assert!(!head.contains("connection:"), "{line}: {head}");
         }
-        // After a body in chunks, the node no longer removes the offer.
-        assert!(send("GET /v1/kv/a", "\r\n").contains("connection: close"));
     }
-    let websocket = "Connection: Upgrade\r\nUpgrade: websocket";
+    let websocket = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Key: a";
     let declined =
         raw(address, &format!("GET /version HTTP/1.1\r\nHost: a\r\n{websocket}\r\n\r\n"));
     assert_eq!(declined.header("Connection"), "close");
+}
+
+/// The header and the body for `value` in chunks, in any spelling that the node accepts.
+fn in_chunks(mut value: &str, random: &mut Random) -> String {
+    let mut parts = vec!["Transfer-Encoding: chunked\r\n\r\n".to_owned()];
+    while !value.is_empty() {
+        let chunk;
+        (chunk, value) = value.split_at(pick(random, &[1, 10, 171, 4_096]).min(value.len()));
+        let size = pick(random, &[format!("{:x}", chunk.len()), format!("{:04X}", chunk.len())]);
+        let extension = pick(random, &["", "", " ", ";a=1", "\t;0=\"f\""]);
+        parts.push(format!("{size}{extension}\r\n{chunk}\r\n"));
+    }
+    let end = pick(random, &["0", "00;a", "0\r\nA: 1\r\nB: 2", "0\r\nA: \n\n1"]);
+    parts.concat() + end + "\r\n\r\n"
+}
+
+fn pick<T: Clone>(random: &mut Random, choices: &[T]) -> T {
+    choices[usize::try_from(random.below(choices.len() as u64)).unwrap()].clone()
+}
+
+#[tokio::test]
+async fn no_body_is_taken_for_a_head_and_no_offer_after_it_changes_a_response() {
+    let cluster = Cluster::start(quorate(), 1, "");
+    cluster.client().await.put("a", "1").await.unwrap();
+    let mut connection = connect(cluster.endpoint(1));
+    let head = |method, offer| format!("{method} /v1/kv/a HTTP/1.1\r\nHost: localhost\r\n{offer}");
+    let like_a_head = head("GET", OFFERS[0]) + "\r\n";
+    let offers = ["", OFFERS[0], OFFERS[1], OFFERS[2]];
+    for seed in 0..100 {
+        let random = &mut Random::new(seed);
+        let parts = [like_a_head.as_str(), "0\r\n\r\n", "\r\n", "\r", "f"];
+        let value: String = (0..pick(random, &[0, 3, 200])).map(|_| pick(random, &parts)).collect();
+        let with_length = format!("Content-Length: {}\r\n\r\n{value}", value.len());
+        let body = if seed % 4 == 0 { with_length } else { in_chunks(&value, random) };
+        let [put, get] = ["PUT", "GET"].map(|method| head(method, pick(random, &offers)));
+        let both = format!("{put}{body}{get}\r\n");
+        for piece in both.as_bytes().chunks(pick(random, &[7, 100, 100_000])) {
+            connection.get_mut().write_all(piece).unwrap();
+        }
+        let [(put, _), (get, stored)] = [(); 2].map(|()| response(&mut connection));
+        for head in [put, get] {
+            let is_plain = head.starts_with("HTTP/1.1 200") && !head.contains("connection:");
+            assert!(is_plain, "seed {seed}: {head}");
+        }
+        assert_eq!(stored, value, "seed {seed}");
+    }
+}
+
+#[tokio::test]
+async fn a_refused_body_keeps_the_connection_or_announces_the_close() {
+    let cluster = Cluster::start(quorate(), 1, "");
+    cluster.client().await.put("a", "1").await.unwrap();
+    cluster.quorate(&["auth", "init"]).success();
+    let put = "PUT /v1/kv/a HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer wrong\r\n\
+               Transfer-Encoding: chunked\r\n\r\n";
+    let chunk = format!("2000\r\n{}\r\n", "a".repeat(0x2000));
+    for chunks in [1, 48, 64, 96, 128, 256].repeat(3) {
+        let mut connection = connect(cluster.endpoint(1));
+        let head = exchange(&mut connection, &format!("{put}{}0\r\n\r\n", chunk.repeat(chunks)));
+        assert!(head.starts_with("HTTP/1.1 401"), "{head}");
+        if !head.contains("connection: close") {
+            exchange(&mut connection, "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n");
+        }
+    }
+    let mut stalled = connect(cluster.endpoint(1));
+    let head = exchange(&mut stalled, &format!("{put}{chunk}"));
+    assert!(head.starts_with("HTTP/1.1 401") && head.contains("connection: close"), "{head}");
+    assert_eq!(stalled.read(&mut [0]).unwrap(), 0);
 }
 
 #[tokio::test]

@@ -3,13 +3,16 @@
 //!
 //! * After `Connection: upgrade`, the server closes the connection, whatever the response says
 //!   (`actix-http:src/h1/codec.rs`, 3.20). Java offers an upgrade with every request, and so does a
-//!   usual configuration of nginx. The offer is removed, unless it is for a websocket.
+//!   usual configuration of nginx. The offer is removed, unless it is a websocket's handshake.
+//! * After `Upgrade: websocket`, it takes all further input as the body. Some proxies add that to
+//!   every request. It is removed too, unless the request is a GET with a `Sec-WebSocket-Key`.
 //! * It refuses a POST in HTTP/1.0 without a length (`actix-http:src/h1/decoder.rs`), as nginx
 //!   sends it for `curl -X POST`. It has no body (RFC 9112 §6.3), so it gets the length 0.
 //! * It refuses some bytes in a URL that curl sends as they were typed. They are percent-encoded.
 //!
-//! A body must never be mistaken for a head. So this follows only bodies with a `Content-Length`,
-//! and uses the server's own parser. After any other request, the connection's input stays as it is.
+//! A body must never be mistaken for a head. So this uses the server's own parser for heads, and
+//! follows only a body with one `Content-Length`, or in chunks. After any other, and after a
+//! websocket's handshake, the connection's input stays as it is.
 
 use std::io::{Result, Write};
 use std::mem::MaybeUninit;
@@ -19,6 +22,10 @@ use std::task::{Context, Poll, ready};
 use bytes::{Buf, Bytes, BytesMut};
 use httparse::{Header, Request, Status};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use chunks::Place;
+
+mod chunks;
 
 /// The web server refuses a head with more headers, or one that is still incomplete at this size.
 const HEADERS: usize = 96;
@@ -33,23 +40,25 @@ pub(crate) struct RewrittenHeads<S> {
     rewritten: Bytes,
     /// Input that was read and not yet passed on.
     held: BytesMut,
-    /// How many bytes of input remain before the next head.
+    /// How many bytes of input can be passed on unseen.
     cleared: u64,
+    /// Where in a chunked body those bytes end. If absent, a head follows them.
+    place: Option<Place>,
 }
 
-/// What to do with the input at the start of a request.
+/// What to do with the input that follows the cleared bytes.
 enum Verdict {
     /// Wait for the rest of the head.
     Incomplete,
-    /// Pass on this many bytes.
-    Unchanged(u64),
+    /// Pass on this many bytes, which end at this place.
+    Unchanged(u64, Option<Place>),
     /// Replace the first `length` bytes, and then pass on the body.
-    Rewritten { length: usize, head: Bytes, body: u64 },
+    Rewritten { length: usize, head: Bytes, body: (u64, Option<Place>) },
 }
 
 impl<S> RewrittenHeads<S> {
     pub(crate) fn new(socket: S) -> Self {
-        Self { socket, rewritten: Bytes::new(), held: BytesMut::new(), cleared: 0 }
+        Self { socket, rewritten: Bytes::new(), held: BytesMut::new(), cleared: 0, place: None }
     }
 
     /// Takes up to `most` of the cleared bytes, and returns their number.
@@ -63,9 +72,9 @@ impl<S> RewrittenHeads<S> {
     fn unchanged(&mut self, input: &[u8]) -> usize {
         let mut count = self.take_cleared(input.len());
         while count < input.len()
-            && let Verdict::Unchanged(bytes) = judge(&input[count..])
+            && let Verdict::Unchanged(bytes, place) = judge(self.place, &input[count..])
         {
-            self.cleared = bytes;
+            (self.cleared, self.place) = (bytes, place);
             count += self.take_cleared(input.len() - count);
         }
         count
@@ -74,13 +83,13 @@ impl<S> RewrittenHeads<S> {
     /// Up to `most` bytes that were read earlier. Empty if more input is needed.
     fn take_held(&mut self, most: usize) -> Bytes {
         if self.rewritten.is_empty() && self.cleared == 0 {
-            match judge(&self.held) {
+            match judge(self.place, &self.held) {
                 Verdict::Incomplete => {}
-                Verdict::Unchanged(bytes) => self.cleared = bytes,
+                Verdict::Unchanged(bytes, place) => (self.cleared, self.place) = (bytes, place),
                 Verdict::Rewritten { length, head, body } => {
                     self.held.advance(length);
                     self.rewritten = head;
-                    self.cleared = body;
+                    (self.cleared, self.place) = body;
                 }
             }
         }
@@ -144,38 +153,51 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for RewrittenHeads<S> {
     }
 }
 
-fn judge(input: &[u8]) -> Verdict {
+fn judge(place: Option<Place>, input: &[u8]) -> Verdict {
+    let Some(place) = place else { return judge_head(input) };
+    input.first().map_or(Verdict::Incomplete, |byte| {
+        let (bytes, place) = place.step(*byte);
+        Verdict::Unchanged(bytes, place)
+    })
+}
+
+fn judge_head(input: &[u8]) -> Verdict {
     let mut headers = [const { MaybeUninit::uninit() }; HEADERS];
     let mut request = Request::new(&mut []);
     let length = match request.parse_with_uninit_headers(input, &mut headers) {
         Ok(Status::Complete(length)) => length,
         Ok(Status::Partial) if input.len() < HEAD_BYTES => return Verdict::Incomplete,
-        Ok(Status::Partial) | Err(_) => return Verdict::Unchanged(THE_REST),
+        Ok(Status::Partial) | Err(_) => return Verdict::Unchanged(THE_REST, None),
     };
     let mut declared = None;
-    let mut offers_upgrade = false;
-    for Header { name, value } in request.headers.iter() {
+    let (mut offers_upgrade, mut offers_websocket, mut has_key) = (false, false, false);
+    let unknown = (THE_REST, None);
+    for header @ Header { name, value } in request.headers.iter() {
         if name.eq_ignore_ascii_case("content-length") {
             let bytes = str::from_utf8(value).ok().and_then(|text| text.parse().ok());
-            declared = bytes.filter(|_| declared.is_none()).or(Some(THE_REST));
+            declared = Some(bytes.filter(|_| declared.is_none()).map_or(unknown, |it| (it, None)));
         } else if name.eq_ignore_ascii_case("transfer-encoding") {
-            declared = Some(THE_REST);
+            let is_chunked = declared.is_none() && value.eq_ignore_ascii_case(b"chunked");
+            declared = Some(if is_chunked { (0, Some(Place::START)) } else { unknown });
         } else if name.eq_ignore_ascii_case("connection") {
             offers_upgrade |= options(value).any(is_upgrade);
-        } else if name.eq_ignore_ascii_case("upgrade")
-            && value.trim_ascii().eq_ignore_ascii_case(b"websocket")
-        {
-            return Verdict::Unchanged(THE_REST);
         }
+        offers_websocket |= is_websocket(header);
+        has_key |= name.eq_ignore_ascii_case("sec-websocket-key");
     }
-    let body = if request.method == Some("CONNECT") { THE_REST } else { declared.unwrap_or(0) };
+    if offers_websocket && has_key && request.method == Some("GET") {
+        return Verdict::Unchanged(THE_REST, None);
+    }
+    offers_upgrade |= offers_websocket;
+    let body =
+        if request.method == Some("CONNECT") { unknown } else { declared.unwrap_or_default() };
     let needs_length =
         declared.is_none() && request.version == Some(0) && request.method == Some("POST");
     if offers_upgrade || needs_length || request.path.unwrap_or_default().bytes().any(is_refused) {
         let head = rewrite(&request, needs_length).expect("writing to memory cannot fail");
         return Verdict::Rewritten { length, head: head.into(), body };
     }
-    Verdict::Unchanged(body.saturating_add(length as u64))
+    Verdict::Unchanged(body.0.saturating_add(length as u64), body.1)
 }
 
 fn rewrite(request: &Request<'_, '_>, needs_length: bool) -> Result<Vec<u8>> {
@@ -194,7 +216,7 @@ fn rewrite(request: &Request<'_, '_>, needs_length: bool) -> Result<Vec<u8>> {
             head.extend_from_slice(part);
         }
     };
-    for Header { name, value } in request.headers.iter() {
+    for Header { name, value } in request.headers.iter().filter(|it| !is_websocket(it)) {
         if name.eq_ignore_ascii_case("connection") {
             options(value).filter(|it| !is_upgrade(it)).for_each(|option| add(name, option));
         } else {
@@ -211,6 +233,10 @@ fn rewrite(request: &Request<'_, '_>, needs_length: bool) -> Result<Vec<u8>> {
 /// The items of a `Connection` header.
 fn options(value: &[u8]) -> impl Iterator<Item = &[u8]> {
     value.split(|byte| *byte == b',').map(<[u8]>::trim_ascii)
+}
+
+fn is_websocket(Header { name, value }: &Header<'_>) -> bool {
+    is_upgrade(name.as_bytes()) && value.trim_ascii().eq_ignore_ascii_case(b"websocket")
 }
 
 fn is_upgrade(option: &[u8]) -> bool {

@@ -46,7 +46,14 @@ fn becomes(input: &str, expected: &str) {
 fn heads_are_rewritten_and_bodies_that_look_like_heads_are_not() {
     let body = format!("Content-Length: {}\r\n\r\n{OFFER}", OFFER.len());
     let plain = format!("PUT /a HTTP/1.1\r\n{body}");
-    let requests: [(&str, &str); 6] = [
+    let chunk = format!("0{:X} ;a=1\r\n0\r\n\r\n{OFFER}\r\n", OFFER.len() + 5);
+    let chunks = format!("Transfer-Encoding: Chunked\r\n\r\n{chunk}{chunk}00\r\nA: \n\nb\r\n\r\n");
+    let requests: [(&str, &str); 8] = [
+        (
+            &format!("PUT /a HTTP/1.1\r\nConnection: upgrade\r\n{chunks}"),
+            &format!("PUT /a HTTP/1.1\r\n{chunks}"),
+        ),
+        (&format!("PUT /a HTTP/1.1\r\nUpgrade: websocket\r\n{body}"), &plain),
         (OFFER, NO_OFFER),
         (&plain, &plain),
         (
@@ -63,11 +70,12 @@ fn heads_are_rewritten_and_bodies_that_look_like_heads_are_not() {
 #[test]
 fn nothing_changes_after_a_request_of_unknown_length() {
     for head in [
-        "PUT / HTTP/1.1\r\nTransfer-Encoding: chunked",
+        "PUT / HTTP/1.1\r\nTransfer-Encoding: gzip, chunked",
+        "PUT / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n10000000000000000",
         "PUT / HTTP/1.1\r\nTransfer-Encoding: chunked\r\nContent-Length: 0",
         "PUT / HTTP/1.1\r\nContent-Length: 0\r\nContent-Length: 0",
         "POST / HTTP/1.0\r\nContent-Length: some",
-        "GET / HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: WebSocket",
+        "GET / HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: WebSocket\r\nSec-WebSocket-Key: a",
         "CONNECT a:1 HTTP/1.1",
         "not HTTP",
     ] {
