@@ -120,9 +120,12 @@ pub(crate) fn prepare(common: &Common) -> Result<(), Failed> {
 /// Loads the TLS settings and the token for a node, which acts as a client when it joins a cluster.
 ///
 /// # Errors
-/// The same as [`prepare`].
+/// If a certificate or key cannot be used.
 pub(crate) fn prepare_node(config: &Config, trust: &Trust) -> Result<(), Failed> {
-    prepare_token(trust)?;
+    // The variable is often inherited from an administrator's shell.
+    if let Err(failed) = prepare_token(trust) {
+        log::warn!("{}. The node needs a token only to join a cluster", failed.message);
+    }
     if config.tls.client_mode() != "off" {
         let _ = SECURITY.set(of_config(config, None)?);
     }
