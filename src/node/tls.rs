@@ -10,7 +10,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorate_actors::runtime::sockets::tls::{Keyrings, Tls};
 use quorate_config::{Config, Node};
-use quorate_net::tls::certificate::{day, judge_peer, names_host};
+use quorate_net::tls::certificate::{common_name, day, judge_peer, names_host};
 use quorate_net::tls::chain::{Fault, Usage};
 use quorate_net::tls::pem::{self, Content};
 use quorate_net::tls::{Files, Keyring, Pair, Role, Rules, Security, certificates};
@@ -24,7 +24,8 @@ pub struct Verdict {
     pub faults: Vec<String>,
     /// Those of the faults that concern the clients, and so matter to a node without peers too.
     pub client_faults: Vec<String>,
-    /// Why some clients would refuse them, such as those that trust only `tls.ca`.
+    /// Why some clients would refuse them, such as those that trust only `tls.ca`; and which
+    /// trusted certificates cannot sign, now or soon.
     pub warnings: Vec<String>,
 }
 
@@ -43,6 +44,12 @@ impl Verdict {
         faults.dedup();
         let mut warnings = reasons(warnings);
         warnings.retain(|why| !faults.contains(why));
+        // These are not `Checks`, because a reload must take a file that lists one more client.
+        for why in tls.all().flat_map(|(_, it)| it.doubtful_cas()) {
+            if !warnings.contains(&why) {
+                warnings.push(why);
+            }
+        }
         Self { faults, client_faults, warnings }
     }
 
@@ -70,16 +77,23 @@ pub fn verdict(config: &Config, node: &Node) -> Result<Verdict, Error> {
 }
 
 /// Checks that the node would admit a client with this certificate. Its key is not needed.
+/// Returns the name with which it would log in, if any.
 ///
 /// # Errors
 /// A sentence that names the file, and says why it would be refused.
-pub fn judge_client(config: &Config, node: &Node, certificate: &Path) -> Result<(), String> {
+pub fn judge_client(
+    config: &Config,
+    node: &Node,
+    certificate: &Path,
+) -> Result<Option<String>, String> {
     let chain = certificates(pem::read(certificate, Content::Certificates)?.as_bytes());
     let tls = open(config, node).map_err(|error| error.to_string())?;
     let clients = tls.and_then(|it| it.clients).filter(|_| config.tls.client_certificates);
-    let Some(clients) = clients else { return Ok(()) };
+    let Some(clients) = clients else { return Ok(None) };
     let admitted = clients.admits(&chain, Usage::Client);
-    admitted.map_err(|fault| explain(&fault, certificate, &clients.files().ca))
+    admitted.map_err(|fault| explain(&fault, certificate, &clients.files().ca))?;
+    let login = chain.first().and_then(common_name).filter(|_| config.tls.certificate_logins);
+    Ok(login.map(|it| it.name))
 }
 
 /// Loads a node's certificates and its trusted CA. Returns `None` if TLS is off.
@@ -171,7 +185,10 @@ fn check_clients(node: &Node, clients: &Keyring) -> Checks {
     let is_named = clients.own().is_none_or(|own| names_host(&own, address));
     vec![
         clients.verify_own_alone().err().map(|it| flaw(true, &it)),
-        clients.verify_own().err().map(|it| flaw(matches!(it, Fault::Time(_)), &it)),
+        clients
+            .verify_own()
+            .err()
+            .map(|it| flaw(matches!(it, Fault::Time(_) | Fault::CaTime(_)), &it)),
         (!is_named).then(|| Flaw {
             is_fault: false,
             why: format!("tls.client_cert does not name the host of {address}"),
@@ -270,21 +287,24 @@ fn check_node_certificates(config: &Config, node: &Node) -> Result<String, Error
     let file = first.file.display();
     let until = day(first.at);
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
+    let verdict = keyrings.as_ref().map(|tls| Verdict::of(node, tls)).unwrap_or_default();
     if first.at <= now {
+        let is_ca =
+            keyrings.iter().flat_map(Keyrings::all).any(|(_, it)| it.files().ca == first.file);
+        let command = if is_ca { "init".to_owned() } else { format!("node {id}") };
         return Err(unusable(format!(
-            "the certificate in {file} expired on {until}: `quorate certs node {id} --renew` makes \
+            "the certificate in {file} expired on {until}: `quorate certs {command} --renew` makes \
              a new one"
         )));
     }
-    let verdict = keyrings.as_ref().map(|tls| Verdict::of(node, tls)).unwrap_or_default();
     verdict.first_fault().map_err(unusable)?;
-    let Some(why) = verdict.warnings.first() else {
+    if verdict.warnings.is_empty() {
         return Ok(format!("n{id}: its certificates are valid until {until}"));
-    };
+    }
     let is_distrusted =
         keyrings.and_then(|it| it.clients).is_some_and(|it| it.verify_own().is_err());
     let who = if is_distrusted { "clients that trust only tls.ca will refuse it: " } else { "" };
-    Ok(format!("n{id}: warning: {who}{why}"))
+    Ok(format!("n{id}: warning: {who}{}", verdict.warnings.join(". Also, ")))
 }
 
 fn explain_own(fault: &Fault, keyring: &Keyring, node: &Node) -> String {
@@ -294,7 +314,7 @@ fn explain_own(fault: &Fault, keyring: &Keyring, node: &Node) -> String {
         Fault::Time(_) => {
             format!("{why}. `quorate certs node {} --renew` makes a new one", node.id)
         }
-        Fault::UnknownIssuer | Fault::Other(_) => why,
+        Fault::UnknownIssuer | Fault::CaTime(_) | Fault::Other(_) => why,
     }
 }
 
@@ -306,7 +326,7 @@ fn explain(fault: &Fault, file: &Path, ca: &Path) -> String {
              fullchain.pem, or add its CA to tls.ca",
             ca.display()
         ),
-        Fault::Time(_) | Fault::Other(_) => format!("{file} {fault}"),
+        Fault::Time(_) | Fault::CaTime(_) | Fault::Other(_) => format!("{file} {fault}"),
     }
 }
 

@@ -281,7 +281,8 @@ fn a_client_certificate_is_judged_without_its_key() {
     let judge = |file: &str| {
         quorate_node::tls::judge_client(&config, &config.nodes[0], &cluster.dir.path().join(file))
     };
-    assert_eq!((judge("certs/client-ann.pem"), judge("listed.pem")), (Ok(()), Ok(())));
+    assert_eq!(judge("certs/client-ann.pem"), Ok(Some("ann".to_owned())));
+    assert_eq!(judge("listed.pem"), Ok(Some("db".to_owned())));
     assert!(judge("stranger.pem").unwrap_err().contains("stranger.pem is the certificate of a CA"));
     let names_cure = judge("wide.pem").err().map(|why| why.contains("--features aws-lc-rs"));
     assert_eq!(names_cure, (!cfg!(feature = "aws-lc-rs")).then_some(true));
@@ -325,4 +326,72 @@ fn the_archiver_follows_a_change_of_the_ca() {
     cluster.kill(1);
     cluster.start_node(1);
     archive_key(&cluster, "later");
+}
+
+/// Signs the certificate of the CA again, with the same name and key.
+fn change_ca(cluster: &Cluster, change: fn(&mut rcgen::CertificateParams)) -> String {
+    let key = fs::read_to_string(cluster.dir.path().join("certs/ca.key")).unwrap();
+    let mut params = rcgen::CertificateParams::default();
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    change(&mut params);
+    params.self_signed(&rcgen::KeyPair::from_pem(&key).unwrap()).unwrap().pem()
+}
+
+#[test]
+fn the_verdict_names_a_trusted_certificate_that_cannot_sign_or_has_expired() {
+    let mut cluster = prepared(1, "");
+    done(&cluster, "certs init");
+    let file = cluster.dir.path().join("certs/ca.pem");
+    let good = change_ca(&cluster, |_| {});
+    let expired = change_ca(&cluster, |it| it.not_after = rcgen::date_time_ymd(2020, 1, 1));
+    let no_ca = change_ca(&cluster, |it| it.is_ca = rcgen::IsCa::ExplicitNoCa);
+    fs::write(&file, &good).unwrap();
+    done(&cluster, "certs node 1");
+    let causes = ["expired on 2020-01-01", "which cannot sign"];
+    fs::write(&file, format!("{expired}{no_ca}{good}")).unwrap();
+    let checked = done(&cluster, "config check");
+    assert!(causes.iter().all(|it| checked.contains(it)), "{checked}");
+    for (ca, cause) in [&expired, &no_ca].into_iter().zip(causes) {
+        fs::write(&file, ca).unwrap();
+        let (code, text) = cluster.quorate(&["config", "check"]).code_and_text();
+        assert!(code == Some(78) && text.contains(cause), "{text}");
+    }
+
+    // The node starts, so that it can take a better file. Only the command has one for now.
+    fs::write(cluster.dir.path().join("good.pem"), &good).unwrap();
+    fs::write(&file, &expired).unwrap();
+    cluster.start_node(1);
+    let ca = cluster.dir.path().join("good.pem");
+    wait_until("the alarm", || {
+        let (_, text) = cluster.quorate(&["--ca", ca.to_str().unwrap(), "doctor"]).code_and_text();
+        text.contains("which expired on 2020-01-01")
+    });
+    assert!(cluster.last_lines(1, 200).contains("which expired on 2020-01-01"));
+    fs::write(&file, format!("{no_ca}{good}")).unwrap();
+    await_no_problem(&cluster);
+}
+
+#[test]
+fn a_node_starts_although_it_cannot_read_the_token_of_its_shell() {
+    let cluster = Setup::new(quorate(), 1).prepare();
+    let mut node = cluster.command(&["node", "--id", "1"]);
+    node.env("QUORATE_TOKEN_FILE", cluster.dir.path().join("missing.token"));
+    let _node = quorate_harness::Running::start(node.stderr(std::process::Stdio::null()));
+    wait_until("a write", || cluster.quorate(&["put", "a", "1"]).code == Some(0));
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn a_root_of_version_1_is_a_ca() {
+    let cluster = prepared(1, "");
+    // OpenSSL 3.2 and later write version 1 only on request.
+    sh(
+        &cluster,
+        "mkdir certs; cd certs; openssl genrsa -out ca.key 2048; : >empty
+         v1=$(openssl req -help 2>&1 | grep -o -- -x509v1 || echo -x509)
+         openssl req -new $v1 -config empty -key ca.key -subj /CN=old -days 900 -out ca.pem
+         openssl x509 -in ca.pem -noout -text | grep 'Version: 1'",
+    );
+    done(&cluster, "certs node 1");
+    assert!(done(&cluster, "config check").contains("valid until"));
 }

@@ -47,6 +47,9 @@ enum Proof {
     Login(Presented),
     /// The name in a verified certificate.
     Certificate(String),
+    /// The last of several common names. etcd's users have always been known by it, but it is too
+    /// ambiguous to stand for a token.
+    UserName(String),
 }
 
 /// The token or user that a proof stands for.
@@ -62,7 +65,7 @@ impl Proof {
         let name = match self {
             Self::Token(token) => token.user(access, store).filter(|name| *name == ROOT)?,
             Self::Login(token) => token.user(access, store)?,
-            Self::Certificate(name) => name,
+            Self::Certificate(name) | Self::UserName(name) => name,
         };
         let (name, user) = access.users().users.get_key_value(name)?;
         access.users().is_enabled.then_some(Identity { number: user.number, name, ends_at: 0 })
@@ -76,6 +79,7 @@ impl Proof {
                     bool::from(known.hash[..].ct_eq(&token.hash[..]))
                 }
                 Self::Certificate(name) => known.token.name == *name,
+                Self::UserName(_) => false,
             };
             if is_it { Some((number, &known.token)) } else { found }
         })?;
@@ -97,6 +101,12 @@ impl Caller {
     /// Creates a caller whose verified certificate stands for the user or token with this name.
     pub fn with_certificate(name: &str) -> Self {
         Self::with(Some(Proof::Certificate(name.to_owned())))
+    }
+
+    /// Like [`Caller::with_certificate`], but the name cannot stand for a token.
+    #[must_use]
+    pub fn with_user_name(name: &str) -> Self {
+        Self::with(Some(Proof::UserName(name.to_owned())))
     }
 
     fn with(shown: Option<Proof>) -> Self {

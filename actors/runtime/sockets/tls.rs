@@ -12,9 +12,6 @@ use quorate_net::tls::{End, Keyring, Security};
 use crate::runtime::log_target;
 use crate::runtime::logging::Repeated;
 
-/// How many seconds before a certificate expires the alarm is raised.
-const SOON: u64 = 30 * 86_400;
-
 /// The certificates that a node presents and trusts.
 #[derive(Clone, Debug)]
 pub struct Keyrings {
@@ -66,9 +63,8 @@ pub fn first_end(tls: &Tls) -> Option<u64> {
     ends(tls).iter().map(|(_, end)| end.at).min()
 }
 
-/// Short-lived certificates are usually renewed when a third of their lifetime is left.
 fn is_near(end: &End) -> bool {
-    end.at < now() + SOON.min(end.lifetime / 4)
+    quorate_net::tls::is_near(end.at, end.lifetime, now())
 }
 
 /// Each certificate's purpose and expiry.

@@ -4,7 +4,7 @@
 use std::net::IpAddr;
 
 use rustls::pki_types::CertificateDer;
-use x509_parser::asn1_rs::{FromDer, Sequence};
+use x509_parser::asn1_rs::{BmpString, FromDer, Sequence, Tag};
 use x509_parser::certificate::{X509Certificate, X509CertificateParser};
 use x509_parser::extensions::GeneralName;
 use x509_parser::nom::Parser;
@@ -26,23 +26,31 @@ pub(super) fn validity(certificate: &CertificateDer<'_>) -> Option<(u64, u64)> {
     Some((seconds(parsed.validity().not_before), seconds(parsed.validity().not_after)))
 }
 
-/// The common name of a certificate's subject, if it has exactly one.
+/// The name with which a certificate logs in.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CommonName {
+    /// The last common name of the subject, which is the one that Go takes.
+    pub name: String,
+    /// Whether the subject has no other.
+    pub is_only: bool,
+}
+
+/// The common name of a certificate's subject.
 #[must_use]
-pub fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
+pub fn common_name(certificate: &CertificateDer<'_>) -> Option<CommonName> {
     let parsed = parse(certificate)?;
-    let mut names = parsed.subject().iter_common_name();
-    let only = names.next().filter(|_| names.next().is_none())?;
-    only.as_str().ok().map(str::to_owned)
+    let (before, last) = parsed.subject().iter_common_name().enumerate().last()?;
+    let value = last.attr_value();
+    let name = match value.tag() {
+        Tag::BmpString => BmpString::try_from(value.clone()).ok()?.string(),
+        Tag::TeletexString => str::from_utf8(value.data).ok()?.to_owned(),
+        _ => last.as_str().ok()?.to_owned(),
+    };
+    Some(CommonName { name, is_only: before == 0 })
 }
 
 pub(super) fn serial(certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
     Some(parse(certificate)?.serial.to_bytes_be())
-}
-
-/// Whether a certificate has several common names, so that its owner is unclear.
-#[must_use]
-pub fn has_several_names(certificate: &CertificateDer<'_>) -> bool {
-    parse(certificate).is_some_and(|parsed| parsed.subject().iter_common_name().count() > 1)
 }
 
 /// Parses a certificate without its extensions, which webpki checks. So an unusual extension cannot
@@ -144,7 +152,14 @@ pub fn judge_peer(
     }
     judge_member(certificate, cluster, node).map_err(|why| match addresses.first() {
         Some(address) => {
-            format!("the certificate names neither node {node} nor the host of {address}")
+            let is_short = |it: &&String| it.starts_with("*.") && it.split('.').count() < 3;
+            let note = hosts(certificate).iter().find(is_short).map_or_else(String::new, |it| {
+                format!(". {it} does not count, because a wildcard needs two labels after the `*`")
+            });
+            format!(
+                "the certificate names neither node {node} nor the host of {address}: sign it \
+                 again with that host in its subjectAltName{note}"
+            )
         }
         None => why,
     })

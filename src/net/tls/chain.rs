@@ -4,7 +4,9 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::{CertificateError, Error};
 
 use super::certificate::{day, has_usable_key};
-use super::handshake_errors::{CRITICAL, NOT_A_CA, USAGES, of_webpki, other_signature};
+use super::handshake_errors::{
+    CRITICAL, NEW_CA, NOT_A_CA, USAGES, of_webpki, other_signature, unfit_issuer,
+};
 use super::provider::other_key;
 use super::verifier::{self, Verifier};
 
@@ -25,6 +27,8 @@ pub enum Fault {
     /// One of its certificates has expired or is not valid yet. The text is printed after the
     /// file's name.
     Time(String),
+    /// Its CA has expired or is not valid yet. The text is printed after the file's name.
+    CaTime(String),
     /// Any other reason. The text is printed after the file's name.
     Other(String),
 }
@@ -34,7 +38,7 @@ impl std::fmt::Display for Fault {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         out.write_str(match self {
             Self::UnknownIssuer => "is not signed by a trusted CA",
-            Self::Time(why) | Self::Other(why) => why,
+            Self::Time(why) | Self::CaTime(why) | Self::Other(why) => why,
         })
     }
 }
@@ -62,13 +66,15 @@ pub fn verify_alone(certificate: &CertificateDer<'_>, usage: Usage) -> Result<()
     verifier::verify_alone(certificate, usage, UnixTime::now()).map_err(fault)
 }
 
-/// The CAs that a chain leads to; all of them if it leads to none.
+/// The CAs that a chain leads to, even if they have expired; all of them if it leads to none.
 pub(super) fn anchors_of<'a>(
     chain: &[CertificateDer<'_>],
     mut cas: Vec<CertificateDer<'a>>,
 ) -> Vec<CertificateDer<'a>> {
-    let is_anchor =
-        |ca: &CertificateDer<'_>| verify(chain, std::slice::from_ref(ca), Usage::Server).is_ok();
+    let is_anchor = |ca: &CertificateDer<'_>| {
+        let verified = verify(chain, std::slice::from_ref(ca), Usage::Server);
+        matches!(verified, Ok(()) | Err(Fault::CaTime(_)))
+    };
     if cas.iter().any(is_anchor) {
         cas.retain(is_anchor);
     }
@@ -82,6 +88,10 @@ fn fault(error: Error) -> Fault {
     let Error::InvalidCertificate(why) = error else {
         return Fault::Other(format!("would be refused ({error})"));
     };
+    if let Some(issuer) = unfit_issuer(&why) {
+        let text = format!("is signed by {issuer}: {NEW_CA}");
+        return if issuer.is_time { Fault::CaTime(text) } else { Fault::Other(text) };
+    }
     match &why {
         // A recreated CA has the same name as the old one.
         E::UnknownIssuer | E::BadSignature => Fault::UnknownIssuer,

@@ -4,6 +4,7 @@ use std::io;
 
 use rustls::{AlertDescription, CertificateError, Error};
 
+use super::issuer::Unfit;
 use super::provider::with_cure;
 
 /// What a certificate must be signed again with, if its purpose is wrong or it is a CA's.
@@ -11,6 +12,9 @@ pub(super) const USAGES: &str =
     "`extendedKeyUsage = clientAuth, serverAuth` (`anyExtendedKeyUsage` is not enough)";
 pub(super) const NOT_A_CA: &str =
     "`basicConstraints = CA:FALSE`, or add the certificate itself to the file of trusted CAs";
+
+/// The remedy if an issuer has expired or may not sign.
+pub(super) const NEW_CA: &str = "replace that certificate with a valid CA's";
 
 /// A fault and its remedy. Go also knows critical `certificatePolicies`, but webpki does not.
 pub(super) const CRITICAL: [&str; 2] = [
@@ -59,6 +63,9 @@ fn explained(error: &Error) -> String {
 
 fn refused(why: &CertificateError) -> String {
     use CertificateError as E;
+    if let Some(issuer) = unfit_issuer(why) {
+        return format!("its certificate is signed by {issuer}: {NEW_CA}");
+    }
     match why {
         E::Expired | E::ExpiredContext { .. } => {
             "its certificate has expired: `quorate certs node N --renew` makes a new one".to_owned()
@@ -95,7 +102,10 @@ fn refused(why: &CertificateError) -> String {
                 "any extension, such as `extendedKeyUsage = clientAuth` in openssl's -extfile",
             ),
             Some(webpki::Error::CaUsedAsEndEntity) => {
-                reissue("is a CA certificate", NOT_A_CA)
+                // webpki finds this before it looks for the issuer.
+                let fault = "is not trusted here (--ca, QUORATE_CA, tls.ca), and is a CA's, as \
+                             self-signed ones often are";
+                reissue(fault, NOT_A_CA)
             }
             Some(webpki::Error::UnsupportedCriticalExtension) => reissue(CRITICAL[0], CRITICAL[1]),
             _ => format!("its certificate is refused: {other}"),
@@ -109,6 +119,11 @@ fn bare_name(name: &str) -> &str {
 }
 
 pub(super) fn of_webpki(error: &CertificateError) -> Option<&webpki::Error> {
+    let CertificateError::Other(other) = error else { return None };
+    other.0.downcast_ref()
+}
+
+pub(super) fn unfit_issuer(error: &CertificateError) -> Option<&Unfit> {
     let CertificateError::Other(other) = error else { return None };
     other.0.downcast_ref()
 }

@@ -10,13 +10,14 @@ use std::sync::Arc;
 use quorate_sync::Published;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, Error, RootCertStore, ServerConfig};
 
 use super::certificate;
 use super::chain::{self, Fault, Usage};
 use super::handshake_errors::CRITICAL;
+use super::issuer::Issuer;
 use super::pem::{self, Content};
 use super::provider::{other_key, provider};
 use super::rules::{Revoked, Rules, read_revoked};
@@ -239,6 +240,22 @@ impl Keyring {
     #[must_use]
     pub fn ends(&self) -> Vec<End> {
         self.loaded(|loaded| loaded.ends.clone())
+    }
+
+    /// A sentence for each trusted certificate that cannot vouch for those who connect, now or soon.
+    #[must_use]
+    pub fn doubtful_cas(&self) -> Vec<String> {
+        let usages = match self.role {
+            // Others maintain that file, and it usually has some expired CAs.
+            _ if super::system_bundle() == Some(self.files.ca.as_path()) => return vec![],
+            Role::Client | Role::Server { clients_prove: false } => return vec![],
+            Role::Server { clients_prove: true } => Role::Client.usages(),
+            Role::Member => Role::Member.usages(),
+        };
+        let (file, now) = (self.files.ca.display(), UnixTime::now().as_secs());
+        let cas = self.loaded(|loaded| certificates(&loaded.read.ca));
+        let doubts = cas.iter().filter_map(|ca| Issuer::of(ca).doubt(usages, now));
+        doubts.map(|ca| format!("{file} holds {ca}. No certificate should depend on it")).collect()
     }
 
     /// Verifies this side's certificate as a party that trusts the same CAs would.

@@ -15,6 +15,7 @@ use crate::{Stream, connect, without_path};
 pub mod certificate;
 pub mod chain;
 mod handshake_errors;
+mod issuer;
 mod keyring;
 pub mod pem;
 mod provider;
@@ -27,6 +28,7 @@ mod tests;
 mod verifier;
 
 pub use handshake_errors::{plain, speaks_no_tls};
+pub use issuer::is_near;
 pub use keyring::{End, Files, Keyring, Pair, Role, certificates};
 pub use provider::provider;
 pub use rules::Rules;

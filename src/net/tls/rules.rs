@@ -64,7 +64,9 @@ impl Rules {
         {
             return Err("its certificate is revoked".to_owned());
         }
-        if !self.names.is_empty() && !common_name(own).is_some_and(|it| self.names.contains(&it)) {
+        if !self.names.is_empty()
+            && !common_name(own).is_some_and(|it| self.names.contains(&it.name))
+        {
             return Err("the common name of its certificate is not an allowed one".to_owned());
         }
         if !self.hosts.is_empty()

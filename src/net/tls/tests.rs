@@ -4,7 +4,7 @@ use std::path::Path;
 
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    SanType, date_time_ymd,
+    KeyUsagePurpose, SanType, date_time_ymd,
 };
 use rustls::{HandshakeKind, NamedGroup};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -18,9 +18,14 @@ type Change = fn(&mut CertificateParams);
 struct Ca(CertificateParams, KeyPair);
 
 fn ca(file: &Path) -> Ca {
+    changed_ca(file, |_| {})
+}
+
+fn changed_ca(file: &Path, change: Change) -> Ca {
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.distinguished_name.push(DnType::CommonName, "test");
+    change(&mut params);
     let key = KeyPair::generate().expect("a key");
     std::fs::write(file, params.self_signed(&key).expect("signed").pem()).expect("written");
     Ca(params, key)
@@ -209,6 +214,97 @@ async fn a_certificate_in_the_trusted_file_still_needs_its_dates_name_and_purpos
         let said = echoed(&server, &client).await.expect_err(wanted);
         assert!(said.contains(wanted), "{said}");
     }
+}
+
+/// Changes after which a CA may not sign, each with the reason that a user is told.
+const UNFIT: [(Change, &str); 6] = [
+    (|it| it.is_ca = IsCa::ExplicitNoCa, "CA:TRUE"),
+    (|it| it.is_ca = IsCa::NoCa, "CA:TRUE"),
+    (|it| it.key_usages = vec![KeyUsagePurpose::DigitalSignature], "keyCertSign"),
+    (|it| it.extended_key_usages = vec![ExtendedKeyUsagePurpose::CodeSigning], "extendedKeyUsage"),
+    (|it| it.not_after = date_time_ymd(2020, 1, 1), "expired on 2020-01-01"),
+    (|it| it.not_before = date_time_ymd(2090, 1, 1), "not valid until 2090-01-01"),
+];
+
+#[tokio::test]
+async fn only_a_valid_ca_in_the_trusted_file_vouches_for_others() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let [first, second, both] = ["first", "second", "both"].map(|name| dir.path().join(name));
+    let good = leaf(&ca(&first), dir.path(), "good", "127.0.0.1", 2090);
+    for (change, wanted) in UNFIT {
+        let bad = leaf(&changed_ca(&second, change), dir.path(), "bad", "127.0.0.1", 2090);
+        let texts = [&second, &first].map(|file| std::fs::read(file).expect("a file"));
+        std::fs::write(&both, texts.concat()).expect("written");
+        let showing = |pair, role| keyring(&both, Some(pair), role);
+        let proving = Role::Server { clients_prove: true };
+        for (accepts, dials) in [(proving, Role::Client), (Role::Member, Role::Member)] {
+            let (server, client) = (showing(&good, accepts), showing(&good, dials));
+            echoed(&server, &client).await.expect("the other CA still counts");
+            echoed(&server, &showing(&bad, dials)).await.expect_err(wanted);
+            let said = echoed(&showing(&bad, accepts), &client).await.expect_err(wanted);
+            assert!(said.contains("CN=test") && said.contains(wanted), "{said}");
+            let doubts = server.doubtful_cas();
+            assert!(matches!(&doubts[..], [only] if only.contains(wanted)), "{doubts:?}");
+        }
+    }
+}
+
+#[test]
+fn an_intermediate_that_may_not_sign_vouches_for_nobody() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let [file, other] = ["ca", "other"].map(|name| dir.path().join(name));
+    let read = |file: &Path| certificates(&std::fs::read(file).expect("a file"));
+    let root = changed_ca(&file, |it| it.distinguished_name.push(DnType::CommonName, "root"));
+    let verify = |change: Change| {
+        let middle = changed_ca(&other, change);
+        let signed = middle.0.signed_by(&middle.1, &Issuer::from_params(&root.0, &root.1));
+        let mut all = read(&leaf(&middle, dir.path(), "own", "127.0.0.1", 2090).certificate);
+        all.push(signed.expect("signed").der().clone());
+        chain::verify(&all, &read(&file), chain::Usage::Client)
+    };
+    assert_eq!(verify(|_| {}), Ok(()));
+    for (change, wanted) in UNFIT {
+        verify(change).expect_err(wanted);
+    }
+}
+
+#[test]
+fn a_ca_is_judged_at_each_handshake_and_named_before_it_expires() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("ca.pem");
+    let signer = changed_ca(&file, |it| it.not_after = date_time_ymd(2050, 1, 1));
+    let own = leaf(&signer, dir.path(), "own", "127.0.0.1", 2090);
+    let [cas, own] =
+        [&file, &own.certificate].map(|it| certificates(&std::fs::read(it).expect("a file")));
+    let (end, usage) = (2_524_608_000, chain::Usage::Client);
+    let verifier = verifier::Verifier::new(&cas).expect("a certificate");
+    let passes = |seconds| {
+        let now =
+            rustls::pki_types::UnixTime::since_unix_epoch(std::time::Duration::from_secs(seconds));
+        verifier.verify(&own[0], &[], usage, now).is_ok()
+    };
+    assert_eq!([passes(end), passes(end + 1)], [true, false]);
+    let doubt = |days: u64| issuer::Issuer::of(&cas[0]).doubt(&[usage], end - days * 86_400);
+    assert_eq!(doubt(31), None);
+    assert!(doubt(29).is_some_and(|it| it.contains("expires on 2050-01-01")));
+}
+
+#[tokio::test]
+async fn an_unknown_self_signed_server_is_called_untrusted() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let [own, other] = ["own", "other"].map(|name| self_signed(dir.path(), name, |_| {}));
+    let server = keyring(&own.certificate, Some(&own), Role::Server { clients_prove: false });
+    let client = keyring(&other.certificate, None, Role::Client);
+    let said = echoed(&server, &client).await.expect_err("it is not listed");
+    assert!(said.contains("is not trusted here (--ca"), "{said}");
+}
+
+#[test]
+fn a_wildcard_that_is_too_wide_is_refused_with_advice() {
+    let made = rcgen::generate_simple_self_signed(["*.etcd".to_owned()]).expect("signed");
+    let judged = certificate::judge_peer(made.cert.der(), "demo", 1, &["db1.etcd:2380".to_owned()]);
+    let said = judged.expect_err("it covers a whole top-level domain");
+    assert!(said.contains("sign it again") && said.contains("*.etcd does not count"), "{said}");
 }
 
 /// Makes a handshake with `server`, and returns the client's side if the server accepts it.

@@ -3,30 +3,35 @@
 //!
 //! A certificate passes if it leads to a trusted CA or, as in Go, if it is itself in the trusted
 //! file. In both cases its dates and its purpose are checked, and its owner must prove the key.
+//! Not every certificate in that file is a CA: see `issuer.rs`.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::crypto::{
+    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
+};
+use rustls::pki_types::{CertificateDer, ServerName, TrustAnchor, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore,
     SignatureScheme,
 };
 
 use super::certificate::{allows, validity};
 use super::chain::Usage;
+use super::issuer::Issuer;
 use super::provider::provider;
 
 #[derive(Clone, Debug)]
 pub(super) struct Verifier {
     trusted: Arc<[CertificateDer<'static>]>,
-    roots: Arc<RootCertStore>,
-    of_clients: Arc<dyn ClientCertVerifier>,
+    anchors: Arc<[(TrustAnchor<'static>, Issuer)]>,
+    subjects: Arc<[DistinguishedName]>,
+    provider: Arc<CryptoProvider>,
     algorithms: WebPkiSupportedAlgorithms,
     checks_host: bool,
 }
@@ -35,16 +40,16 @@ impl Verifier {
     /// Trusts those of the certificates that can be read. Returns `None` if there are none.
     pub(super) fn new(trusted: &[CertificateDer<'_>]) -> Option<Self> {
         let provider = provider();
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(trusted.iter().cloned());
-        let roots = Arc::new(roots);
-        let algorithms = provider.signature_verification_algorithms;
-        let of_clients = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider);
-        Some(Self {
+        let anchor =
+            |it| Some((webpki::anchor_from_trusted_cert(it).ok()?.to_owned(), Issuer::of(it)));
+        let anchors: Arc<[_]> = trusted.iter().filter_map(anchor).collect();
+        let all: RootCertStore = anchors.iter().map(|(anchor, _)| anchor.clone()).collect();
+        (!all.is_empty()).then(|| Self {
             trusted: trusted.iter().map(|it| it.clone().into_owned()).collect(),
-            roots,
-            of_clients: of_clients.build().ok()?,
-            algorithms,
+            anchors,
+            subjects: all.subjects().into(),
+            algorithms: provider.signature_verification_algorithms,
+            provider,
             checks_host: true,
         })
     }
@@ -67,16 +72,53 @@ impl Verifier {
         if self.trusted.iter().any(|it| it[..] == leaf[..]) {
             return verify_alone(leaf, usage, now);
         }
-        match usage {
-            Usage::Client => self.of_clients.verify_client_cert(leaf, intermediates, now).map(drop),
+        let leads_to = |roots: RootCertStore, intermediates: &[CertificateDer<'_>]| match usage {
+            Usage::Client => self.verify_client(leaf, intermediates, roots, now),
             Usage::Server => verify_server_cert_signed_by_trust_anchor(
                 &parsed,
-                &self.roots,
+                &roots,
                 intermediates,
                 now,
                 self.algorithms.all,
             ),
-        }
+        };
+        let unfit = |issuer: &Issuer| issuer.unfit(usage, now.as_secs());
+        let roots = |are_fit: bool| -> RootCertStore {
+            let chosen = self.anchors.iter().filter(|(_, it)| unfit(it).is_none() == are_fit);
+            chosen.map(|(anchor, _)| anchor.clone()).collect()
+        };
+        // webpki checks the rest of an intermediate, but not its key usage.
+        let (fit, others): (Vec<_>, Vec<_>) =
+            intermediates.iter().cloned().partition(|it| unfit(&Issuer::of(it)).is_none());
+        let Err(error) = leads_to(roots(true), &fit) else { return Ok(()) };
+
+        // The certificate is refused. The rest only looks for the issuer to blame.
+        let blamed = if leads_to(roots(false), &fit).is_ok() {
+            let signed = |anchor: &TrustAnchor<'static>| {
+                leads_to(RootCertStore { roots: vec![anchor.clone()] }, &fit).is_ok()
+            };
+            self.anchors.iter().find_map(|(anchor, it)| unfit(it).filter(|_| signed(anchor)))
+        } else if let Some(first) = others.first() {
+            leads_to(roots(true), intermediates)?;
+            unfit(&Issuer::of(first))
+        } else {
+            None
+        };
+        Err(blamed.map_or(error, |it| CertificateError::Other(OtherError(Arc::new(it))).into()))
+    }
+
+    fn verify_client(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        roots: RootCertStore,
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        let provider = Arc::clone(&self.provider);
+        let builder = WebPkiClientVerifier::builder_with_provider(roots.into(), provider);
+        // It fails only without roots.
+        let verifier = builder.build().map_err(|_| CertificateError::UnknownIssuer)?;
+        verifier.verify_client_cert(leaf, intermediates, now).map(drop)
     }
 }
 
@@ -138,7 +180,7 @@ impl ServerCertVerifier for Verifier {
 
 impl ClientCertVerifier for Verifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.of_clients.root_hint_subjects()
+        &self.subjects
     }
 
     fn verify_client_cert(

@@ -10,7 +10,7 @@ use actix_rt::net::TcpStream;
 use quorate_actors::runtime::logging::Repeated;
 use quorate_actors::runtime::sockets::tls::{Keyrings, Tls, complain};
 use quorate_net::Stream;
-use quorate_net::tls::certificate::has_several_names;
+use quorate_net::tls::certificate::common_name;
 use quorate_net::tls::{self, Keyring};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
@@ -25,8 +25,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// The first byte of a TLS handshake (RFC 8446 §5.1). No HTTP method begins with it.
 const HANDSHAKE: u8 = 0x16;
 
-const SEVERAL_NAMES: &str = "client: a certificate has several common names, so it identifies no \
-                             user or token: sign it again with one name";
+const SEVERAL_NAMES: &str = "client: a certificate has several common names. The last can identify \
+                             a user of etcd; for a token, sign it again with one name";
 
 /// The TLS settings of one listener.
 #[derive(Clone, Debug)]
@@ -69,7 +69,8 @@ impl TlsDetector {
         match &opened {
             Err(error) => self.log_failure(from, error),
             Ok(stream)
-                if !self.for_peers && stream.certificate().is_some_and(has_several_names) =>
+                if !self.for_peers
+                    && stream.certificate().and_then(common_name).is_some_and(|it| !it.is_only) =>
             {
                 complain(&self.said, SEVERAL_NAMES);
             }

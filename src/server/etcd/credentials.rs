@@ -7,6 +7,7 @@ use quorate_actors::gateway::auth::caller::Caller;
 use quorate_actors::monitoring::client_stats::Meter;
 use quorate_core::gateway::Way;
 use quorate_etcd::Error;
+use quorate_net::tls::certificate::CommonName;
 
 /// What a transport knows about a call before it reads the request.
 #[derive(Clone)]
@@ -20,7 +21,7 @@ pub(super) struct Credentials {
     /// The token that the client sent.
     pub(super) token: Option<String>,
     /// The common name of the client's verified certificate. A token takes precedence.
-    pub(super) certificate_name: Option<String>,
+    pub(super) certificate_name: Option<CommonName>,
     /// The client's address.
     pub(super) from: Option<IpAddr>,
     /// Whether the connection uses TLS.
@@ -50,7 +51,8 @@ impl Credentials {
     pub(super) fn caller(&self) -> Caller {
         match (&self.token, &self.certificate_name) {
             (Some(token), _) => Caller::with_login(token),
-            (None, Some(name)) => Caller::with_certificate(name),
+            (None, Some(it)) if it.is_only => Caller::with_certificate(&it.name),
+            (None, Some(it)) => Caller::with_user_name(&it.name),
             (None, None) => Caller::with_token(None),
         }
     }

@@ -3,7 +3,7 @@
 
 use std::process::Command;
 
-use quorate_harness::{free_addresses, run, wait_until};
+use quorate_harness::{Setup, free_addresses, run, wait_until};
 use tempfile::TempDir;
 
 use super::hosts::Binary::{Etcd, Quorate};
@@ -228,4 +228,42 @@ fn only_the_check_needs_the_files_and_a_member_of_quorate_starts_despite_a_fault
         host.start(Quorate);
         assert!(host.serves());
     }
+}
+
+#[test]
+#[ignore = "needs curl and openssl"]
+fn the_last_of_several_common_names_identifies_a_user_but_no_token() {
+    let tls = "[tls]\nmode = \"require\"\nclient_certificates = true\n";
+    let mut cluster = Setup::new(quorate(), 1).more(tls).prepare();
+    cluster.quorate(&["certs", "init"]).success();
+    cluster.quorate(&["certs", "node", "1"]).success();
+    cluster.start_node(1);
+    let (certs, address) = (cluster.dir.path().join("certs"), cluster.endpoint(1));
+    let post = |subject: &str, path: &str, body: &str| {
+        let script = format!(
+            "openssl req -x509 -newkey ed25519 -nodes -keyout own.key -out own.pem -subj {subject} \
+             -CA ca.pem -CAkey ca.key -addext basicConstraints=CA:FALSE
+             curl -s --noproxy '*' --cacert ca.pem --cert own.pem --key own.key -o /dev/null \
+             -w '%{{http_code}}' -d '{body}' https://{address}/v3{path}"
+        );
+        run(Command::new("sh").args(["-c", &script]).current_dir(&certs)).out
+    };
+    let put = |subject: &str| post(subject, "/kv/put", r#"{"key": "c2VjcmV0"}"#);
+    wait_until("a write", || put("/CN=root") == "200");
+    for (path, request) in crate::etcd::users::setup_calls() {
+        assert_eq!(post("/CN=root", path, &request.to_string()), "200", "{path}");
+    }
+    assert_eq!([put("/CN=Users/CN=root"), put("/CN=root/CN=ann")], ["200", "403"]);
+    let login = format!(
+        "curl -s --noproxy '*' --cacert ca.pem --cert own.pem --key own.key -d '{}' \
+         https://{address}/v3/auth/authenticate",
+        crate::etcd::users::setup_calls()[0].1
+    );
+    let answer = run(Command::new("sh").args(["-c", &login]).current_dir(&certs)).success();
+    let answer: serde_json::Value = serde_json::from_str(&answer).unwrap();
+    let token = certs.join("root.token");
+    std::fs::write(&token, answer["token"].as_str().unwrap()).unwrap();
+    let mut create = cluster.command(&["token", "create", "job", "--role", "admin"]);
+    run(create.env("QUORATE_TOKEN_FILE", token)).success();
+    assert_eq!([put("/CN=job"), put("/CN=Users/CN=job")], ["200", "403"]);
 }

@@ -104,7 +104,7 @@ impl Ca {
         verified.map(|()| text).map_err(|fault| {
             let why = match fault {
                 Fault::UnknownIssuer => "is not trusted by tls.ca".to_owned(),
-                Fault::Time(why) | Fault::Other(why) => why,
+                Fault::Time(why) | Fault::CaTime(why) | Fault::Other(why) => why,
             };
             unusable(format!(
                 "nothing was written: a chain made with {} {why}. Use --request, and sign the \

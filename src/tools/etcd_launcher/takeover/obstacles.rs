@@ -96,7 +96,11 @@ impl Findings {
             _ => {
                 for file in clients {
                     match tls::judge_client(config, node, file) {
-                        Ok(()) => self.passed.push(format!("client: {} gets in", file.display())),
+                        Ok(name) => self.passed.push(format!(
+                            "client: {} gets in, {}",
+                            file.display(),
+                            name.map_or("but as no user".to_owned(), |it| format!("as {it:?}"))
+                        )),
                         Err(why) => self.add(Err(refused(format!("--check-clients: {why}")))),
                     }
                 }
