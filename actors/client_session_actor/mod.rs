@@ -222,7 +222,12 @@ impl ClientSessionActor {
         let connection = self.replies_to.get_or_insert_with(|| {
             let answers = ctx.address().recipient();
             let window = self.gateway.limits.window;
-            Arc::new(Connection { number: self.connection, window, answers })
+            Arc::new(Connection {
+                number: self.connection,
+                window,
+                answers,
+                takes_short_answers: false,
+            })
         });
         Reply::session(connection, id)
     }

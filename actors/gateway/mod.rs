@@ -21,7 +21,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use actix::{Addr, AsyncContext, Context};
 use actix_ws::{AggregatedMessageStream, Session};
 use quorate_core::gateway::{ReadRoute, Way};
-use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{ErrorCode, Failure, Limits, Status, Success};
 use quorate_state::kv::{ReadOp, StateMachine};
 use quorate_sync::Published;
@@ -30,6 +29,7 @@ use tokio::sync::Semaphore;
 use crate::gateway::auth::failed_logins::FailedLogins;
 use crate::gateway::auth::logins::Logins;
 use crate::gateway::dispatch::DispatchActor;
+pub use crate::gateway::forward::incoming::Follower;
 use crate::gateway::forward::local::Local;
 use crate::gateway::forward::{Call, ForwardActor, incoming};
 use crate::gateway::tunnel::TunnelActor;
@@ -261,7 +261,7 @@ impl Gateway {
     /// Executes the requests that another member forwards. Returns why its connection ended.
     pub async fn serve_peer(
         &self,
-        peer: NodeId,
+        peer: Follower,
         session: &mut Session,
         stream: &mut AggregatedMessageStream,
         is_member: impl AsyncFn() -> bool,

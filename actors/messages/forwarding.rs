@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use actix::{Message, Recipient};
+use bytes::Bytes;
 use quorate_core::forward::Call;
 use quorate_core::wire::forward::{Answer, Request};
 use quorate_protocol::types::{Position, Term};
@@ -27,6 +28,11 @@ pub struct Returned {
     /// Its answers.
     pub answers: Vec<Answer>,
 }
+
+/// Answer these executed commands from their sessions, because this node missed their entries.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct RecallMissed(pub Vec<(Bytes, Reply)>);
 
 /// The leader has answered the write at this position, so it is committed.
 #[derive(Message)]

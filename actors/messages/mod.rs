@@ -21,6 +21,7 @@
 //! | [`LinkUp`], [`LinkDown`] | dialling task → peer |
 //! | [`Apply`], [`Query`] | raft → state machine (reads that must wait: dispatch) |
 //! | [`Recall`], [`LookUp`] | raft → state machine |
+//! | [`RecallMissed`] | forward, tunnel → state machine |
 //! | [`Applied`], [`ProposeAgain`], [`LookedUp`] | state machine → raft |
 //! | [`Answered`] | raft, state machine → dispatch, forward; dispatch → client session |
 //! | [`Frame`], [`PartArrived`], [`SocketClosed`], [`Written`] | socket tasks → client session |

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use actix::Recipient;
 use futures_util::TryFutureExt;
 pub use quorate_core::replica::Outcome;
+use quorate_core::wire::forward::{LARGE_RESULT_BYTES, shorten};
 use quorate_protocol::types::Index;
 use quorate_protocol::wire::client::{ErrorCode, Failure, Success};
 use tokio::sync::oneshot;
@@ -23,6 +24,8 @@ pub struct Connection {
     pub window: u64,
     /// Receives the answers.
     pub answers: Recipient<Answered>,
+    /// Whether it leads to a follower that computes large results itself.
+    pub takes_short_answers: bool,
 }
 
 /// The return address of a client thread. Other threads send all answers for its clients in one
@@ -147,13 +150,17 @@ pub struct Answers {
 
 impl Answers {
     /// Adds an answer.
-    pub fn add(&mut self, mut reply: Reply, outcome: Outcome) {
+    pub fn add(&mut self, mut reply: Reply, mut outcome: Outcome) {
         if let Some(to) = reply.thread.take() {
             let (_, list) = self.threads.entry(to.number).or_insert((to, Vec::new()));
             return list.push((reply, outcome));
         }
         match reply.waiter.take() {
             Some(Waiter::Session { to, id }) => {
+                // Done here, because one batch of entries can have any number of large results.
+                if to.takes_short_answers {
+                    shorten(&mut outcome.result, LARGE_RESULT_BYTES);
+                }
                 let (_, list) = self.sessions.entry(to.number).or_insert((to, Vec::new()));
                 list.push((id, outcome));
             }

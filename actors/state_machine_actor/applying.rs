@@ -30,7 +30,9 @@ impl StateMachineActor {
     ) -> (Replaced, Option<StateMachine>) {
         let mut waiting = waiting.into_iter().peekable();
         let mut forwarded = self.forwarded.borrow_mut();
-        let has_forwarded = forwarded.are_expected(self.node_status.clock.now());
+        // The results of a state that is known to be wrong answer nobody.
+        let has_forwarded = forwarded.are_expected(self.node_status.clock.now())
+            && self.node_status.shared.require_trust().is_ok();
         let mut done = |entry: &Entry, result: Option<OpResult>| {
             trace("applied", entry);
             if let Some((index, reply)) = waiting.next_if(|(index, _)| *index <= entry.index) {
@@ -41,7 +43,7 @@ impl StateMachineActor {
                 }
                 answers.add(reply, Outcome { index, result });
             } else if has_forwarded && let Some(result) = result {
-                forwarded.applied(entry, result, answers);
+                forwarded.applied(entry, &result, answers);
             }
         };
         let (applied, replaced) = self

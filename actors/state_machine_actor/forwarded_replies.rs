@@ -1,35 +1,37 @@
-//! The forwarded commands that this node answers as soon as it applies them.
+//! The forwarded commands that this node answers with its
+//! [own results](quorate_core::forward::own_results).
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use bytes::Bytes;
-use quorate_core::forward;
+use actix::Handler;
+use quorate_core::forward::{self, Expected, recall_missed};
 use quorate_protocol::types::{Entry, Moment};
 use quorate_protocol::wire::client::OpResult;
 use tokio::sync::mpsc;
 
+use super::StateMachineActor;
+use crate::messages::RecallMissed;
 use crate::messages::reply::{Answers, Connection, Outcome, Reply};
 
-/// The most bytes of commands that wait for the state machine. The leader answers any others.
-const WAITING_BYTES: usize = 16 << 20;
-
-type Waiter = (Arc<Connection>, u64);
+/// Commands with their tags, and the return address of all.
+type Announcement = (Arc<Connection>, Vec<(u64, Expected)>);
 
 /// Announces commands to the state machine, without waking its thread.
 #[derive(Clone)]
 pub(crate) struct Announcer {
-    commands: mpsc::UnboundedSender<(Moment, Bytes, Waiter)>,
-    waiting_bytes: Arc<AtomicUsize>,
+    commands: mpsc::UnboundedSender<Announcement>,
+    /// Set after each announcement.
+    has_news: Arc<AtomicBool>,
 }
 
 impl Announcer {
-    /// If this node applies the command successfully, `from` may get the result under `tag`. That
-    /// can be before or after the leader's answer.
-    pub(crate) fn expect(&self, now: Moment, command: &Bytes, from: &Arc<Connection>, tag: u64) {
-        if self.waiting_bytes.load(Ordering::Relaxed) < WAITING_BYTES {
-            self.waiting_bytes.fetch_add(command.len(), Ordering::Relaxed);
-            drop(self.commands.send((now, command.clone(), (Arc::clone(from), tag))));
+    /// If this node applies one of the commands successfully, `from` gets the result under its tag.
+    /// That can be before or after the leader's answer. Call this before the commands are sent.
+    pub(crate) fn expect(&self, from: &Arc<Connection>, commands: Vec<(u64, Expected)>) {
+        if !commands.is_empty() {
+            drop(self.commands.send((Arc::clone(from), commands)));
+            self.has_news.fetch_or(true, Ordering::AcqRel);
         }
     }
 }
@@ -37,14 +39,14 @@ impl Announcer {
 /// The state machine's side.
 pub(super) struct Forwarded {
     pub(super) announcer: Announcer,
-    announced: mpsc::UnboundedReceiver<(Moment, Bytes, Waiter)>,
-    expected: forward::Forwarded<Waiter>,
+    announced: mpsc::UnboundedReceiver<Announcement>,
+    expected: forward::Forwarded<(Arc<Connection>, u64)>,
 }
 
 impl Default for Forwarded {
     fn default() -> Self {
         let (commands, announced) = mpsc::unbounded_channel();
-        let announcer = Announcer { commands, waiting_bytes: Arc::default() };
+        let announcer = Announcer { commands, has_news: Arc::default() };
         Self { announcer, announced, expected: forward::Forwarded::default() }
     }
 }
@@ -52,21 +54,36 @@ impl Default for Forwarded {
 impl Forwarded {
     /// Whether the entries that are applied now need to be looked up.
     pub(super) fn are_expected(&mut self, now: Moment) -> bool {
-        // `try_recv` alone would wait for a sender that is halfway through its send.
-        while !self.announced.is_empty()
-            && let Ok((sent, command, waiter)) = self.announced.try_recv()
-        {
-            self.announcer.waiting_bytes.fetch_sub(command.len(), Ordering::Relaxed);
-            self.expected.expect(sent, &command, waiter);
+        // `try_recv` waits for a sender that is halfway through its send. With news it has to,
+        // because a complete announcement may be queued behind that one.
+        let has_news = self.announcer.has_news.swap(false, Ordering::AcqRel);
+        while has_news && let Ok((from, commands)) = self.announced.try_recv() {
+            for (tag, command) in commands {
+                self.expected.expect(command, (Arc::clone(&from), tag));
+            }
         }
-        self.expected.expire(now);
+        self.expected.sweep(now);
         !self.expected.is_empty()
     }
 
     /// Adds the entry's result to the answers, if it is expected.
-    pub(super) fn applied(&mut self, entry: &Entry, result: OpResult, answers: &mut Answers) {
-        if let Some((from, tag)) = self.expected.applied(entry, &result) {
-            answers.add(Reply::session(&from, tag), Outcome { index: entry.index, result });
+    pub(super) fn applied(&mut self, entry: &Entry, result: &OpResult, answers: &mut Answers) {
+        self.expected.applied(entry, result, |(from, tag)| {
+            let outcome = Outcome { index: entry.index, result: result.clone() };
+            answers.add(Reply::session(&from, tag), outcome);
+        });
+    }
+}
+
+impl Handler<RecallMissed> for StateMachineActor {
+    type Result = ();
+    fn handle(&mut self, RecallMissed(commands): RecallMissed, _: &mut Self::Context) {
+        let mut answers = Answers::default();
+        let state = self.state.read();
+        for (command, reply) in commands {
+            answers.add(reply, recall_missed(&self.node_status.shared, &state, &command));
         }
+        drop(state);
+        answers.send();
     }
 }

@@ -23,7 +23,7 @@ pub(super) const TODAY: usize = COMMITS.len();
 pub(super) const VERSION_0_4_0: usize = 3;
 const VERSION_0_5_0: usize = 4;
 pub(super) const VERSION_0_6_0: usize = 5;
-const VERSION_0_7_0: usize = 6;
+pub(super) const VERSION_0_7_0: usize = 6;
 pub(super) const AT_LEVEL_4: [usize; 3] = [VERSION_0_5_0, VERSION_0_6_0, VERSION_0_7_0];
 /// The level of the first version with etcd's API.
 const WITH_ETCD: usize = 2;

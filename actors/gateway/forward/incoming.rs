@@ -3,54 +3,55 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use actix::prelude::*;
 use actix_ws::{AggregatedMessageStream, Session};
 use quorate_core::gateway::check_forwarded;
-use quorate_core::wire::forward::{Answer, Decoder, Encoder, Request};
+use quorate_core::wire::forward::{Decoder, Request};
 use quorate_protocol::types::NodeId;
-use tokio::sync::mpsc;
 
+use super::WINDOW;
 use super::local::Local;
-use super::return_address;
-use crate::messages::reply::{Connection, Outcome, Reply};
-use crate::messages::{Answered, Expedite};
+use super::unsent_answers::UnsentAnswers;
+use crate::messages::Expedite;
+use crate::messages::reply::{Connection, Reply};
 use crate::runtime::sockets::next_frame;
-use crate::runtime::tasks;
 use crate::shared::node_status::level_exchange::draw;
 
 /// No more requests are read from a connection while this many are unanswered.
 const MOST_UNANSWERED: usize = 65_536;
 
-/// Executes requests and sends back their answers. Returns why the connection ended.
+/// The member at the other end of a link.
+#[derive(Clone, Copy, Debug)]
+pub struct Follower {
+    /// Its id.
+    pub id: NodeId,
+    /// Whether it has asked for [short answers](quorate_core::wire::forward::SHORT_HEADER).
+    pub takes_short_answers: bool,
+}
+
+/// Executes requests and sends back their answers. No request is read while an answer waits for
+/// the socket. Returns why the connection ended.
 pub(crate) async fn serve(
     local: &Local,
     window: u64,
-    peer: NodeId,
+    Follower { id: peer, takes_short_answers }: Follower,
     session: &mut Session,
     stream: &mut AggregatedMessageStream,
     is_member: impl AsyncFn() -> bool,
 ) -> String {
-    let (sender, mut answered) = mpsc::unbounded_channel();
-    let own = return_address(tasks::start(Mailbox(sender)).recipient());
-    let window = window.max(own.window);
+    let (mut unsent, answers) = UnsentAnswers::new(local.node_status.pool());
+    let own = Arc::new(Connection { number: draw(), window: WINDOW, answers, takes_short_answers });
+    let window = window.max(WINDOW);
     let mut senders = Senders { own, window, relayed: BTreeMap::new() };
-    let mut encoder = Encoder::default();
     let mut decoder = Decoder::default();
     let mut unanswered = 0;
     let mut judged = None;
     loop {
         tokio::select! {
             biased;
-            Some(Answered(mut outcomes)) = answered.recv() => {
-                while let Ok(Answered(more)) = answered.try_recv() {
-                    outcomes.extend(more);
-                }
-                unanswered -= outcomes.len();
-                let term = local.node_status.raft().term;
-                for message in encoder.answers(term, outcomes.into_iter().map(answer)) {
-                    if session.binary(message).await.is_err() {
-                        return "closed".to_owned();
-                    }
+            Some(batch) = unsent.next() => {
+                match unsent.send(batch, || local.node_status.raft().term, session).await {
+                    Ok(count) => unanswered -= count,
+                    Err(why) => return why.to_owned(),
                 }
             }
             frame = next_frame(session, stream), if unanswered < MOST_UNANSWERED => {
@@ -88,7 +89,12 @@ impl Senders {
             Request::Ordered { connection, command, .. } => {
                 let to = self.relayed.entry(*connection).or_insert_with(|| {
                     let answers = self.own.answers.clone();
-                    Arc::new(Connection { number: draw(), window: self.window, answers })
+                    Arc::new(Connection {
+                        number: draw(),
+                        window: self.window,
+                        answers,
+                        ..*self.own
+                    })
                 });
                 (&*to, check_forwarded(command))
             }
@@ -105,23 +111,5 @@ impl Senders {
             return None;
         }
         Some((request, reply))
-    }
-}
-
-fn answer((tag, Outcome { index, result }): (u64, Outcome)) -> Answer {
-    Answer { tag, index, result }
-}
-
-/// Passes answers to the connection's task. It stops when the last reply handle is gone.
-struct Mailbox(mpsc::UnboundedSender<Answered>);
-
-impl Actor for Mailbox {
-    type Context = Context<Self>;
-}
-
-impl Handler<Answered> for Mailbox {
-    type Result = ();
-    fn handle(&mut self, answered: Answered, _: &mut Self::Context) {
-        drop(self.0.send(answered));
     }
 }

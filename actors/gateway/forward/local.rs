@@ -3,13 +3,16 @@
 use std::sync::Arc;
 
 use actix::Addr;
+use bytes::Bytes;
 use quorate_core::wire::forward::Request;
 use quorate_protocol::types::{Index, Position};
 use quorate_state::kv::ReadOp;
 
 use crate::log_store_actor::LogStoreActor;
-use crate::messages::reply::Reply;
-use crate::messages::{Command, Committed, Proposal, Propose, Query, Question, Renew};
+use crate::messages::reply::{Connection, Reply};
+use crate::messages::{
+    Command, Committed, Proposal, Propose, Query, Question, RecallMissed, Renew,
+};
 use crate::raft_actor::RaftActor;
 use crate::shared::applied_state::SharedState;
 use crate::shared::node_status::NodeStatus;
@@ -64,6 +67,15 @@ impl Local {
     pub(crate) fn query(&self, questions: impl IntoIterator<Item = Question>) {
         let questions = questions.into_iter().map(|question| (Index(0), question));
         self.state_machine.do_send(Query(questions.collect()));
+    }
+
+    /// Answers tagged commands whose entries this node has missed. The state machine has sent the
+    /// results of all applied entries by then, so one that was only on its way still comes first.
+    pub(crate) fn recall_missed(&self, to: &Arc<Connection>, missed: Vec<(u64, Bytes)>) {
+        if !missed.is_empty() {
+            let missed = missed.into_iter().map(|(tag, it)| (it, Reply::session(to, tag)));
+            self.state_machine.do_send(RecallMissed(missed.collect()));
+        }
     }
 
     /// Applies the log up to a committed position, and then answers with the applied index.

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
-use quorate_core::forward::{Config, Finished, Forwarder, Route};
-use quorate_core::wire::forward::{Answer, Request};
-use quorate_protocol::types::{Moment, NodeId};
+use quorate_core::forward::{Config, Distance, Finished, Forwarder, Route};
+use quorate_core::wire::forward::Answer;
+use quorate_protocol::types::Moment;
 use quorate_state::kv::ReadOp;
 
 use crate::messages::reply::{Answers, Connection, Outcome, Reply};
@@ -25,6 +25,7 @@ pub(crate) mod batching;
 pub(crate) mod incoming;
 pub(crate) mod link;
 pub(crate) mod local;
+mod unsent_answers;
 
 use batching::{Batching, LONGEST_WAIT};
 use link::Links;
@@ -44,7 +45,7 @@ pub(crate) const APPLIED: u64 = 0;
 
 /// A return address whose number is above those of the clients' connections.
 pub(crate) fn return_address(answers: Recipient<Answered>) -> Arc<Connection> {
-    Arc::new(Connection { number: draw(), window: WINDOW, answers })
+    Arc::new(Connection { number: draw(), window: WINDOW, answers, takes_short_answers: false })
 }
 
 /// The actor that executes calls through the current leader.
@@ -74,6 +75,7 @@ impl ForwardActor {
             // These sessions are few, and a client that leaks its own must not stop all others.
             max_sessions: queues.sessions + SPARE as u64,
             value_bytes: dialler.settings.limits.value_bytes,
+            salt: draw(),
         };
         Self {
             forwarder: Forwarder::new(config),
@@ -117,14 +119,19 @@ impl ForwardActor {
         let now = self.local.node_status.clock.now();
         let route = self.links.route(now, || self.forwarder.needs_leader());
         self.forwarder.observe(&self.local.node_status.raft());
+        if let Some(route) = route {
+            self.forwarder.set_distance(self.distance(route));
+        }
         let effects = self.forwarder.drain(now, route, || session_number(&self.local.node_status));
         self.batching.drained(effects.finished.len());
+        self.local.announcer.expect(&self.connection, effects.expected);
+        self.local.recall_missed(&self.connection, effects.missed);
         match route.filter(|_| !effects.requests.is_empty()) {
             Some(Route { connection: link::LOCAL, .. }) => {
                 let reply = |(tag, request)| (request, Reply::session(&self.connection, tag));
                 self.local.execute(effects.requests.into_iter().map(reply));
             }
-            Some(route) => self.send(now, route.leader, effects.requests),
+            Some(route) => self.links.send(route.leader, effects.requests),
             None => {}
         }
         self.read(now, effects.reads);
@@ -139,16 +146,14 @@ impl ForwardActor {
         self.set_timer(now, ctx);
     }
 
-    /// Sends requests to the leader on another node. If the leader is distant, this node may apply
-    /// a write before the answer arrives, and then uses its own result.
-    fn send(&self, now: Moment, leader: NodeId, requests: Vec<(u64, Request)>) {
-        if self.local.node_status.peers.round_trips.is_distant(leader) {
-            for (tag, request) in &requests {
-                let Request::Propose(command) = request else { continue };
-                self.local.announcer.expect(now, command, &self.connection, *tag);
-            }
+    fn distance(&self, route: Route) -> Distance {
+        if route.connection == link::LOCAL {
+            Distance::Here
+        } else if self.local.node_status.peers.round_trips.is_distant(route.leader) {
+            Distance::Far
+        } else {
+            Distance::Near
         }
-        self.links.send(leader, requests);
     }
 
     fn read(&self, now: Moment, reads: Vec<(u64, ReadOp)>) {

@@ -20,6 +20,7 @@ use crate::messages::{Answered, Bind, CountWaiting, Drain, PassOn, Returned, Sha
 use crate::peer_actor::dial_address::Dialler;
 use crate::runtime::log_target;
 use crate::shared::node_status::NOT_RECEIVING;
+use crate::shared::node_status::level_exchange::draw;
 use quorate_core::replica::refusals::leaving;
 
 mod bind_clients;
@@ -39,6 +40,8 @@ pub(crate) struct TunnelActor {
     links: Links,
     /// Receives the answers from this node's own state machine.
     connection: Arc<Connection>,
+    /// See [`Tunnels::prepare`].
+    salt: u64,
     /// The connections whose `hello` waits, each with its time of arrival.
     applicants: Vec<(Moment, Bind)>,
     /// The connections of the open tunnel, by number.
@@ -63,6 +66,7 @@ impl TunnelActor {
             links: Links::new(dialler, own.clone()),
             connection: return_address(own.recipient()),
             local,
+            salt: draw(),
             applicants: Vec::new(),
             bound: BTreeMap::new(),
             suspended_until: Moment(0),
@@ -146,14 +150,14 @@ impl Handler<PassOn> for TunnelActor {
         }
         let now = self.wake(ctx);
         self.follow_leader(now);
-        let tagged = requests.into_iter().filter_map(|(request, reply, share)| {
+        let mut expected = Vec::new();
+        let tagged = requests.into_iter().filter_map(|(mut request, reply, share)| {
             let tag = self.tunnels.send(now, tunnel, &request, (reply, share))?;
-            if let Request::Ordered { command, .. } = &request {
-                self.local.announcer.expect(now, command, &self.connection, tag);
-            }
+            expected.extend(self.tunnels.prepare(tag, &mut request, self.salt).map(|it| (tag, it)));
             Some((tag, request))
         });
         let tagged = tagged.collect();
+        self.local.announcer.expect(&self.connection, expected);
         self.transmit(tagged);
     }
 }
@@ -175,7 +179,9 @@ impl Handler<Answered> for TunnelActor {
         let now = self.wake(ctx);
         for (tag, Outcome { index, result }) in outcomes {
             match tag {
-                APPLIED => self.tunnels.applied(now, index),
+                APPLIED => {
+                    self.local.recall_missed(&self.connection, self.tunnels.applied(now, index))
+                }
                 tag => drop(self.tunnels.answered(now, Answer { tag, index, result }, None)),
             }
         }

@@ -1,6 +1,7 @@
 //! Decides what follows from an answer: a result, another attempt, or another session.
 
 use super::call::AttemptOutcome;
+use super::own_results::{Stage, missed};
 use super::{Call, Close, Finished, Forwarder, Opening, PAUSE};
 use crate::wire::forward::Answer;
 use quorate_protocol::types::{Index, Moment, Position, Term};
@@ -23,8 +24,41 @@ impl<W> Forwarder<W> {
             }
             return;
         }
-        let Some(pending) = self.calls.get_mut(&tag) else { return };
-        let Err(failure) = &answer.result else { return self.finish(now, answer, remote) };
+        let Some(pending) = self.calls.get(&tag) else { return };
+        match (pending.stage(), remote) {
+            _ if answer.result.is_ok() => self.finish(now, answer, remote),
+            (_, Some(term)) if answer.is_short() => {
+                self.executed(now, tag, Position { term, index: answer.index });
+            }
+            (Stage::Sent, _) => self.failed(now, answer, remote),
+            (Stage::Recalled, None) => self.fail(now, tag, missed()),
+            // One attempt has succeeded, so the failure of another means nothing.
+            (Stage::Executed | Stage::Recalled, _) => {}
+        }
+    }
+
+    /// Handles a short answer. The call keeps its id, so that the session keeps the reply.
+    fn executed(&mut self, now: Moment, tag: u64, position: Position) {
+        let Some(own) = self.calls.get_mut(&tag).and_then(|pending| pending.own.as_mut()) else {
+            return self.fail(now, tag, missed());
+        };
+        if own.executed() {
+            self.awaited.push((position.index, tag));
+            self.note_committed(position);
+        }
+    }
+
+    fn note_committed(&mut self, position: Position) {
+        if self.out.committed.is_none_or(|known| known.index < position.index) {
+            self.out.committed = Some(position);
+        }
+    }
+
+    fn failed(&mut self, now: Moment, answer: Answer, remote: Option<Term>) {
+        let tag = answer.tag;
+        let (Some(pending), Err(failure)) = (self.calls.get_mut(&tag), &answer.result) else {
+            return;
+        };
         let is_opening =
             matches!(pending.call, Call::Command { command: Command::OpenSession { .. }, .. });
         let is_forgotten =
@@ -63,9 +97,7 @@ impl<W> Forwarder<W> {
         let finished = Finished { waiter: pending.waiter, index, result };
         match remote.filter(|_| is_write && index > Index(0)) {
             Some(term) => {
-                if self.out.committed.is_none_or(|known| known.index < index) {
-                    self.out.committed = Some(Position { term, index });
-                }
+                self.note_committed(Position { term, index });
                 self.held.push((deadline, finished));
             }
             None => self.out.finished.push(finished),
@@ -85,6 +117,7 @@ impl<W> Forwarder<W> {
             self.closing.extend(self.sessions.remove(*token, session).then_some(session));
             if !is_in_doubt {
                 pending.identity = None;
+                pending.own = None;
                 pending.due = now;
                 return;
             }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::own_results::{OwnResult, Stage};
 use quorate_protocol::types::Moment;
 use quorate_protocol::wire::client::{Admin, ErrorCode, Failure};
 use quorate_raft::Inability;
@@ -75,6 +76,8 @@ pub(super) struct Pending<W> {
     pub(super) identity: Option<(u64, u64)>,
     /// The latest refusal, if it was for overload.
     pub(super) overload: Option<Box<Failure>>,
+    /// Set once its command is expected in this node's log.
+    pub(super) own: Option<OwnResult>,
 }
 
 impl<W> Pending<W> {
@@ -86,6 +89,10 @@ impl<W> Pending<W> {
             Call::Write { .. } | Call::Renew { .. } | Call::Status | Call::Read(_) => false,
         };
         !has_no_id || self.unsettled == 0
+    }
+
+    pub(super) fn stage(&self) -> Stage {
+        self.own.as_ref().map_or(Stage::Sent, OwnResult::stage)
     }
 
     pub(super) fn deadline(&self) -> Moment {
@@ -114,6 +121,9 @@ impl<W> Pending<W> {
 
     /// The failure to report at the deadline.
     pub(super) fn timed_out(&self) -> Failure {
+        if self.stage() != Stage::Sent {
+            return not_applied();
+        }
         if self.unsettled > 0 {
             let text = "no leader answered in time: the request may or may not take effect";
             return Failure::new(ErrorCode::Timeout, text);
@@ -129,6 +139,12 @@ impl<W> Pending<W> {
             matches!(self.call, Call::Command { command: Command::Write { session: 1.., .. }, .. });
         if has_own_id { "this attempt was not executed" } else { "nothing was done" }
     }
+}
+
+/// The failure of a write that has succeeded at the leader only.
+pub(super) fn not_applied() -> Failure {
+    let text = "this node did not apply the write in time: it may have taken effect";
+    Failure::new(ErrorCode::Timeout, text)
 }
 
 /// What a failure says about the attempt that it answers.

@@ -15,7 +15,8 @@
 //!
 //! A write's result is held back until this node has applied the write. The client's next stale
 //! read or new watch on this node then comes after its write. If the node lags until the deadline,
-//! the write ends as unknown.
+//! the write ends as unknown. A large result is not sent by the leader at all, but
+//! [computed here](own_results).
 //!
 //! A call gets more time while writes are slow. A node that [cannot serve](Inability) refuses at once
 //! what it has not sent, so that the client can ask another node.
@@ -26,6 +27,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bytes::Bytes;
+
 use crate::wire::forward::Request;
 use quorate_protocol::types::{Index, Moment, NodeId, Position, Term};
 use quorate_protocol::wire::client::{ErrorCode, Failure, OpResult};
@@ -35,14 +38,17 @@ use quorate_state::kv::{ReadOp, WriteOp};
 mod answers;
 mod call;
 mod match_applied;
+pub mod own_results;
 mod sending;
 mod sessions;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use call::Pending;
 pub use call::{Call, TIMEOUT};
 pub use match_applied::Forwarded;
+use own_results::OwnResult;
+pub use own_results::{Expected, recall_missed};
 use sessions::Sessions;
 
 /// How often waiting calls are checked, and the pause after a refusal.
@@ -70,6 +76,8 @@ pub struct Config {
     pub max_sessions: u64,
     /// The longest value.
     pub value_bytes: u64,
+    /// A random number, which distinguishes this forwarder's writes without a session.
+    pub salt: u64,
 }
 
 /// A way to the leader. When any part of it changes, unanswered calls are sent again.
@@ -101,14 +109,17 @@ impl<W> Finished<W> {
         if self.result.is_err() {
             return self;
         }
-        let text = "this node did not apply the write in time: it may have taken effect";
-        Self { index: Index(0), result: Err(Failure::new(ErrorCode::Timeout, text)), ..self }
+        Self { index: Index(0), result: Err(call::not_applied()), ..self }
     }
 }
 
 /// What the node must do. Requests and reads have a tag, which their answers repeat.
 #[derive(Debug)]
 pub struct Effects<W> {
+    /// Commands to pass to [`Forwarded::expect`], before the requests are sent.
+    pub expected: Vec<(u64, Expected)>,
+    /// Commands to answer with [`recall_missed`].
+    pub missed: Vec<(u64, Bytes)>,
     /// Requests to send along the route.
     pub requests: Vec<(u64, Request)>,
     /// Linearizable reads to make on this node.
@@ -122,7 +133,14 @@ pub struct Effects<W> {
 
 impl<W> Default for Effects<W> {
     fn default() -> Self {
-        Self { requests: Vec::new(), reads: Vec::new(), committed: None, finished: Vec::new() }
+        Self {
+            expected: Vec::new(),
+            missed: Vec::new(),
+            requests: Vec::new(),
+            reads: Vec::new(),
+            committed: None,
+            finished: Vec::new(),
+        }
     }
 }
 
@@ -134,6 +152,19 @@ struct Opening {
     number: u64,
     sent: Moment,
     route: Option<Route>,
+    /// Keeps its command expected.
+    _own: Option<OwnResult>,
+}
+
+/// Where the leader is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Distance {
+    /// This node leads.
+    Here,
+    /// Its answer comes before this node has applied the write.
+    Near,
+    /// This node may apply a write before the answer comes.
+    Far,
 }
 
 /// A request to close a session that has not succeeded yet. A running node lets the session expire.
@@ -153,6 +184,7 @@ struct Close {
 pub struct Forwarder<W> {
     config: Config,
     route: Option<Route>,
+    distance: Distance,
     /// See [`Status::write_delay`].
     write_delay: Duration,
     inability: Option<Inability>,
@@ -163,6 +195,8 @@ pub struct Forwarder<W> {
     ready: Vec<u64>,
     /// Results that wait for this node to apply their entry, each with its deadline.
     held: Vec<(Moment, Finished<W>)>,
+    /// The index and the tag of each short answer that waits for this node to apply that index.
+    awaited: Vec<(Index, u64)>,
     sessions: Sessions,
     openings: BTreeMap<u64, Opening>,
     /// Sessions to close.
@@ -180,6 +214,7 @@ impl<W> Forwarder<W> {
         Self {
             config,
             route: None,
+            distance: Distance::Near,
             write_delay: Duration::ZERO,
             inability: None,
             last_tag: 0,
@@ -187,6 +222,7 @@ impl<W> Forwarder<W> {
             bytes: 0,
             ready: Vec::new(),
             held: Vec::new(),
+            awaited: Vec::new(),
             sessions: Sessions::default(),
             openings: BTreeMap::new(),
             closing: Vec::new(),
@@ -218,6 +254,7 @@ impl<W> Forwarder<W> {
             unsettled: 0,
             identity: None,
             overload: None,
+            own: None,
         };
         self.bytes += bytes;
         self.calls.insert(tag, Box::new(pending));
@@ -228,12 +265,21 @@ impl<W> Forwarder<W> {
     pub fn applied(&mut self, index: Index) {
         let released = self.held.extract_if(.., |(_, finished)| finished.index <= index);
         self.out.finished.extend(released.map(|(_, finished)| finished));
+        for (_, tag) in self.awaited.extract_if(.., |(awaited, _)| *awaited <= index) {
+            let own = self.calls.get_mut(&tag).and_then(|pending| pending.own.as_mut());
+            self.out.missed.extend(own.map(|own| (tag, own.recall())));
+        }
     }
 
     /// Notes how this node is doing. Call it before each drain.
     pub fn observe(&mut self, status: &Status) {
         self.write_delay = status.write_delay;
         self.inability = status.inability;
+    }
+
+    /// Notes where the leader of the next drain's route is.
+    pub fn set_distance(&mut self, distance: Distance) {
+        self.distance = distance;
     }
 
     /// Acts on the inputs and the time. `route` is `None` while no leader can be reached.
@@ -326,6 +372,7 @@ impl<W> Forwarder<W> {
         }
         let overdue = self.held.extract_if(.., |(deadline, _)| now >= *deadline + extra);
         self.out.finished.extend(overdue.map(|(_, finished)| finished.not_applied()));
+        self.awaited.retain(|(_, tag)| self.calls.contains_key(tag));
         self.openings.retain(|_, opening| {
             let is_lost = now.since(opening.sent) >= TIMEOUT + extra;
             self.closing.extend(is_lost.then_some(opening.number));

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use bytes::BytesMut;
-
-use super::{Call, Close, Config, Forwarder, Opening};
+use super::own_results::{OwnResult, Stage, Stamp, encode};
+use super::{Call, Close, Config, Distance, Effects, Forwarder, Opening};
 use crate::wire::forward::Request;
 use quorate_protocol::types::Moment;
 use quorate_state::kv::Command;
@@ -14,6 +13,9 @@ impl<W> Forwarder<W> {
     pub(super) fn attempt(&mut self, now: Moment, tag: u64, session_number: impl FnOnce() -> u64) {
         let silence = self.silence();
         let Some(pending) = self.calls.get_mut(&tag) else { return };
+        if pending.stage() != Stage::Sent {
+            return;
+        }
         if let Some(failure) = pending.sent_on(self.inability) {
             return self.fail(now, tag, failure);
         }
@@ -22,7 +24,9 @@ impl<W> Forwarder<W> {
             return;
         }
         let value_bytes = self.config.value_bytes;
-        let requests = &mut self.out.requests;
+        let sender =
+            Sender { stamp: Stamp { salt: self.config.salt, tag }, distance: self.distance };
+        let out = &mut self.out;
         match pending.call.clone() {
             Call::Write { token, op } => {
                 if pending.identity.is_none() {
@@ -33,15 +37,17 @@ impl<W> Forwarder<W> {
                 };
                 let acked = self.sessions.acked(token, session);
                 let command = Command::Write { session, id, acked, value_bytes, op };
-                requests.push((tag, proposal(token, &command)));
+                sender.propose(token, command, &mut pending.own, out);
             }
-            Call::Command { token, command } => requests.push((tag, proposal(token, &command))),
-            Call::Renew { lease } => requests.push((tag, Request::Renew(lease))),
-            Call::Admin(admin) => requests.push((tag, Request::Admin(admin))),
-            Call::Status => requests.push((tag, Request::Status)),
+            Call::Command { token, command } => {
+                sender.propose(token, command, &mut pending.own, out)
+            }
+            Call::Renew { lease } => out.requests.push((tag, Request::Renew(lease))),
+            Call::Admin(admin) => out.requests.push((tag, Request::Admin(admin))),
+            Call::Status => out.requests.push((tag, Request::Status)),
             // A read cannot get lost, so only a refused one is repeated.
             Call::Read(_) if pending.unsettled > 0 => return,
-            Call::Read(op) => self.out.reads.push((tag, op)),
+            Call::Read(op) => out.reads.push((tag, op)),
         }
         pending.unsettled += 1;
         pending.due = now + silence;
@@ -62,8 +68,11 @@ impl<W> Forwarder<W> {
         let number = session_number();
         let command = Command::OpenSession { ttl_ms, window, max_sessions, number };
         let tag = self.next_tag();
-        self.openings.insert(tag, Opening { token, number, sent: now, route });
-        self.out.requests.push((tag, proposal(token, &command)));
+        let sender =
+            Sender { stamp: Stamp { salt: self.config.salt, tag }, distance: self.distance };
+        let mut own = None;
+        sender.propose(token, command, &mut own, &mut self.out);
+        self.openings.insert(tag, Opening { token, number, sent: now, route, _own: own });
     }
 
     /// Closes sessions without naming their token, which may have been revoked.
@@ -71,7 +80,7 @@ impl<W> Forwarder<W> {
         if self.route.is_none() {
             return;
         }
-        let request = |session| proposal(0, &Command::CloseSession { session });
+        let request = |session| Request::Propose(Command::CloseSession { session }.encode());
         let due = now + self.silence();
         if self.is_stopping {
             for (tag, close) in self.unconfirmed.iter_mut().filter(|(_, close)| now >= close.due) {
@@ -88,8 +97,33 @@ impl<W> Forwarder<W> {
     }
 }
 
-fn proposal(token: u64, command: &Command) -> Request {
-    let mut encoded = BytesMut::new();
-    command.encode_by(token, &mut encoded);
-    Request::Propose(encoded.freeze())
+/// Sends the command of one call.
+#[derive(Clone, Copy)]
+struct Sender {
+    stamp: Stamp,
+    distance: Distance,
+}
+
+impl Sender {
+    fn propose<W>(
+        self,
+        token: u64,
+        command: Command,
+        own: &mut Option<OwnResult>,
+        out: &mut Effects<W>,
+    ) {
+        let tag = self.stamp.tag;
+        if own.is_none()
+            && self.distance != Distance::Here
+            && OwnResult::is_wanted(&command, self.distance == Distance::Far)
+        {
+            let new = OwnResult::encode(token, command, self.stamp);
+            out.expected.push((tag, new.expected()));
+            out.requests.push((tag, Request::Propose(new.command())));
+            *own = Some(new);
+            return;
+        }
+        let encoded = own.as_ref().map_or_else(|| encode(token, &command), OwnResult::command);
+        out.requests.push((tag, Request::Propose(encoded)));
+    }
 }

@@ -10,12 +10,15 @@
 //! tunnel instead, its next write could overtake a write that was lost in the old tunnel.
 //!
 //! A result is held back until this node has applied its entry, so that a stale read on the same
-//! connection sees the write.
+//! connection sees the write. A large result is [this node's own](crate::forward::own_results).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::forward::{Finished, Route, TIMEOUT};
+use bytes::Bytes;
+
+use crate::forward::own_results::{OwnResult, Stamp, missed};
+use crate::forward::{Expected, Finished, Route, TIMEOUT};
 use crate::wire::forward::{Answer, Request};
 use quorate_protocol::types::{Index, Moment, Position, Term};
 use quorate_protocol::wire::client::{ErrorCode, Failure};
@@ -52,6 +55,9 @@ pub struct Tunnels<W> {
     sent: BTreeMap<u64, Sent<W>>,
     /// Results that wait for this node to apply their entry, each with its time of arrival.
     held: Vec<(Moment, Sent<W>, Answer)>,
+    /// The short answers that wait for the same, each as its time of arrival, index and tag. Their
+    /// requests stay in `sent`.
+    awaited: Vec<(Moment, Index, u64)>,
     /// The size of the commands in `sent` and `held`.
     bytes: usize,
     /// When a request last finished, or the wait began.
@@ -64,6 +70,7 @@ struct Sent<W> {
     waiter: W,
     /// The size of its command; 0 if it has no entry of its own.
     bytes: usize,
+    own: Option<OwnResult>,
 }
 
 impl<W> Default for Tunnels<W> {
@@ -74,6 +81,7 @@ impl<W> Default for Tunnels<W> {
             last_tag: 0,
             sent: BTreeMap::new(),
             held: Vec::new(),
+            awaited: Vec::new(),
             bytes: 0,
             progress: Moment(0),
             finished: Vec::new(),
@@ -101,6 +109,7 @@ impl<W> Tunnels<W> {
             return None;
         }
         self.number += 1;
+        self.awaited.clear();
         // Held results count as lost too: this node must not acknowledge what it has not applied.
         let held = std::mem::take(&mut self.held).into_iter().map(|(_, sent, _)| sent);
         for sent in held.chain(std::mem::take(&mut self.sent).into_values()) {
@@ -123,8 +132,19 @@ impl<W> Tunnels<W> {
         let bytes = request.command_bytes();
         self.bytes += bytes;
         self.last_tag += 1;
-        self.sent.insert(self.last_tag, Sent { waiter, bytes });
+        self.sent.insert(self.last_tag, Sent { waiter, bytes, own: None });
         Some(self.last_tag)
+    }
+
+    /// Prepares an accepted request for its way to the leader, which may change its command. Pass
+    /// the result to [`Forwarded::expect`](crate::forward::Forwarded::expect) before sending it.
+    /// `salt` is a random number of this process.
+    pub fn prepare(&mut self, tag: u64, request: &mut Request, salt: u64) -> Option<Expected> {
+        let Request::Ordered { command, .. } = request else { return None };
+        let sent = self.sent.get_mut(&tag)?;
+        let own = sent.own.insert(OwnResult::of_encoded(command, Stamp { salt, tag })?);
+        *command = own.command();
+        Some(own.expected())
     }
 
     /// Takes an answer of the leader, whose term is `remote`, or a result from this node's own
@@ -135,8 +155,13 @@ impl<W> Tunnels<W> {
         answer: Answer,
         remote: Option<Term>,
     ) -> Option<Position> {
-        let sent = self.sent.remove(&answer.tag)?;
         let index = answer.index;
+        if let Some(term) = remote.filter(|_| answer.is_short()) {
+            self.sent.get(&answer.tag)?;
+            self.awaited.push((now, index, answer.tag));
+            return Some(Position { term, index });
+        }
+        let sent = self.sent.remove(&answer.tag)?;
         if let Some(term) = remote.filter(|_| sent.bytes > 0 && index > Index(0)) {
             self.held.push((now, sent, answer));
             return Some(Position { term, index });
@@ -146,13 +171,25 @@ impl<W> Tunnels<W> {
         None
     }
 
-    /// Notes that this node has applied the log up to `index`.
-    pub fn applied(&mut self, now: Moment, index: Index) {
+    /// Notes that this node has applied the log up to `index`. Returns the tags and commands to
+    /// answer with [`recall_missed`](crate::forward::recall_missed).
+    #[must_use]
+    pub fn applied(&mut self, now: Moment, index: Index) -> Vec<(u64, Bytes)> {
         let ready: Vec<_> = self.held.extract_if(.., |(_, _, it)| it.index <= index).collect();
         for (_, sent, answer) in ready {
             self.progress = now;
             self.finish(sent, answer);
         }
+        let due: Vec<_> = self.awaited.extract_if(.., |(_, it, _)| *it <= index).collect();
+        due.into_iter().filter_map(|(_, _, tag)| Some((tag, self.recall(now, tag)?))).collect()
+    }
+
+    fn recall(&mut self, now: Moment, tag: u64) -> Option<Bytes> {
+        let command = self.sent.get_mut(&tag)?.own.as_mut().map(OwnResult::recall);
+        if command.is_none() {
+            self.answered(now, Answer { tag, index: Index(0), result: Err(missed()) }, None);
+        }
+        command
     }
 
     /// Whether the tunnel should be given up, because nothing finishes or this node lags. A [write
@@ -162,7 +199,8 @@ impl<W> Tunnels<W> {
     pub fn is_stuck(&self, now: Moment, write_delay: Duration) -> bool {
         let extra = transfer_time(self.bytes) + write_delay * 2;
         let is_over = |since, limit| now.since(since) >= limit + extra;
-        let lags = self.held.first().is_some_and(|(since, ..)| is_over(*since, LONGEST_LAG));
+        let oldest = [self.held.first().map(|it| it.0), self.awaited.first().map(|it| it.0)];
+        let lags = oldest.into_iter().flatten().any(|since| is_over(since, LONGEST_LAG));
         lags || (self.waiting() > 0 && is_over(self.progress, TIMEOUT))
     }
 

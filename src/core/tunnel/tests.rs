@@ -1,9 +1,11 @@
 use bytes::Bytes;
 
 use super::*;
+use crate::forward::tests::own_results::short;
 use crate::write_order::WritePosition;
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{Relay, Success};
+use quorate_state::kv::{Command, WriteOp};
 
 const NOW: Moment = Moment(0);
 const ROUTE: Route = Route { leader: NodeId(1), term: Term(2), connection: 1 };
@@ -34,14 +36,54 @@ fn codes(tunnels: &mut Tunnels<()>) -> Vec<Option<ErrorCode>> {
 fn a_result_waits_until_its_entry_is_applied() {
     let mut tunnels = opened();
     commit(&mut tunnels, WRITE);
-    tunnels.applied(NOW, Index(6));
+    assert_eq!(tunnels.applied(NOW, Index(6)), []);
     assert_eq!(codes(&mut tunnels), []);
     assert!(
         !tunnels.is_stuck(NOW, Duration::ZERO)
             && tunnels.is_stuck(NOW + LONGEST_LAG, Duration::ZERO)
     );
-    tunnels.applied(NOW, Index(7));
+    assert_eq!(tunnels.applied(NOW, Index(7)), []);
     assert_eq!(codes(&mut tunnels), [None]);
+}
+
+#[test]
+fn a_short_answer_waits_for_its_index_like_a_result() {
+    let mut tunnels = opened();
+    let command = Command::Resolve { session: 7, id: 1 }.encode();
+    let mut request = Request::Ordered { connection: 1, place: None, command: command.clone() };
+    let [own, missed] = [(); 2].map(|()| {
+        let tag = tunnels.send(NOW, 1, &request, ()).unwrap();
+        assert!(tunnels.prepare(tag, &mut request, 5).is_some());
+        tag
+    });
+    let unexpected = send(&mut tunnels, WRITE, 1).unwrap();
+    for tag in [own, missed, unexpected] {
+        assert!(tunnels.answered(NOW, short(tag, 7), Some(ROUTE.term)).is_some());
+    }
+    assert_eq!(tunnels.applied(NOW, Index(6)), []);
+    assert!(tunnels.is_stuck(NOW + LONGEST_LAG * 2, Duration::ZERO));
+    tunnels.answered(NOW, Answer { tag: own, index: Index(7), result: Ok(Success::Empty) }, None);
+    assert_eq!(tunnels.applied(NOW, Index(7)), [(missed, command)]);
+    assert_eq!(codes(&mut tunnels), [None, Some(ErrorCode::UnknownOutcome)]);
+    assert!(!tunnels.is_stuck(NOW + LONGEST_LAG * 2, Duration::ZERO));
+    assert_eq!(tunnels.answered(NOW, short(own, 7), Some(ROUTE.term)), None);
+}
+
+#[test]
+fn equal_writes_without_a_session_leave_as_different_commands() {
+    let mut tunnels = opened();
+    let write = |id, acked| {
+        let op = WriteOp::Delete { key: "key".into(), return_previous: true };
+        let command = Box::new(Command::Write { session: 0, id, acked, value_bytes: 9, op });
+        let command = Command::By { token: 3, command }.encode();
+        Request::Ordered { connection: 1, place: WRITE, command }
+    };
+    for _ in 0..2 {
+        let mut request = write(1, 0);
+        let tag = tunnels.send(NOW, 1, &request, ()).unwrap();
+        tunnels.prepare(tag, &mut request, 55);
+        assert_eq!(request, write(tag, 55));
+    }
 }
 
 #[test]
@@ -111,7 +153,7 @@ fn time_limit_grows_by_the_time_of_the_transfer_and_of_two_syncs() {
     send(&mut tunnels, WRITE, 32_000);
     assert_eq!((tunnels.route(), tunnels.waiting(), tunnels.bytes()), (Some(ROUTE), 2, 32_001));
     assert_eq!([2_499, 2_500].map(|it| tunnels.is_stuck(NOW + ms(it), ms(250))), [false, true]);
-    tunnels.applied(NOW + ms(100), Index(7));
+    assert_eq!(tunnels.applied(NOW + ms(100), Index(7)), []);
     assert_eq!((tunnels.waiting(), tunnels.bytes()), (1, 32_000));
     send(&mut tunnels, WRITE, 1);
     assert_eq!([6_599, 6_600].map(|it| tunnels.is_stuck(NOW + ms(it), ms(250))), [false, true]);

@@ -3,6 +3,9 @@
 //! After the peers' handshake, each websocket message is `[number, term, items]`: requests in one
 //! direction, answers in the other. Messages are numbered from 1, so a duplicate is never accepted.
 //! Each has a length and a checksum, as in [`peer`](super::peer).
+//!
+//! A node that sends [`SHORT_HEADER`] gets a [short answer](Answer::is_short) in place of a large
+//! result, because it computes that result [itself](crate::forward::own_results).
 
 use bytes::{Bytes, BytesMut};
 use serde::de::DeserializeOwned;
@@ -12,13 +15,20 @@ use super::peer::{only, seal_value};
 use crate::write_order::WritePosition;
 use quorate_protocol::types::{Index, NodeId, Term};
 use quorate_protocol::wire::client::{
-    Admin, ErrorCode, Failure, MemberInfo, OpResult, Resolved, Success,
+    Admin, ErrorCode, Failure, KeyValue, MemberInfo, OpResult, Resolved, Success,
 };
 use quorate_protocol::wire::deserialize::whole;
 use quorate_state::kv::{decode_reply, encode_reply};
 
 /// The path for forwarded calls, on a node's peer address.
 pub const FORWARD_PATH: &str = "/v1/forward";
+
+/// The header of the upgrade by which a node asks for short answers. Versions up to 0.7.0 neither
+/// send nor read it.
+pub const SHORT_HEADER: &str = "quorate-short-answers";
+
+/// A result whose entries take more memory than this is large. Nodes need not agree on it.
+pub const LARGE_RESULT_BYTES: usize = 1 << 10;
 
 /// The size limit of a message with answers.
 pub const ANSWERS_BYTES: usize = 256 << 20;
@@ -94,6 +104,72 @@ pub struct Answer {
     pub result: OpResult,
 }
 
+impl Answer {
+    /// Whether this says only that the request succeeded, and that the state at `index` knows its
+    /// result. It has the form of an unknown outcome, so it stays true wherever it is passed on.
+    #[must_use]
+    pub fn is_short(&self) -> bool {
+        self.index > Index(0) && self.result.as_ref().is_err_and(|it| *it == left_out())
+    }
+}
+
+fn left_out() -> Failure {
+    Failure::new(ErrorCode::UnknownOutcome, String::new())
+}
+
+/// Turns a result into that of a [short answer](Answer::is_short), if its entries take more than
+/// `most_bytes`.
+pub fn shorten(result: &mut OpResult, most_bytes: usize) {
+    let mut bytes = 0;
+    visit_entries(result, &mut |entry| {
+        bytes += size_of::<KeyValue>() + entry.key.len() + entry.value.len();
+    });
+    if bytes > most_bytes {
+        *result = Err(left_out());
+    }
+}
+
+/// Calls `visit` with each entry in a result.
+pub fn visit_entries(result: &OpResult, visit: &mut impl FnMut(&KeyValue)) {
+    if let Ok(success) = result {
+        visit_success(success, visit);
+    }
+}
+
+fn visit_success(success: &Success, visit: &mut impl FnMut(&KeyValue)) {
+    match success {
+        Success::Put { previous, .. } | Success::Delete { previous, .. } => {
+            previous.iter().flatten().for_each(visit);
+        }
+        Success::Get { entry, .. } | Success::CompareAndSwap { entry, .. } => {
+            entry.iter().for_each(visit);
+        }
+        Success::Range { entries, .. } => entries.iter().for_each(visit),
+        Success::DeleteRange { previous, .. } => previous.iter().flatten().for_each(visit),
+        Success::Transaction { results, .. } => {
+            for result in results {
+                visit_success(result, visit);
+            }
+        }
+        Success::Resolved(resolved) => {
+            if let Resolved::Executed(result) = &**resolved {
+                visit_entries(result, visit);
+            }
+        }
+        Success::Hello(_)
+        | Success::Empty
+        | Success::Append { .. }
+        | Success::Increment { .. }
+        | Success::Lease(_)
+        | Success::Leases(_)
+        | Success::Compact { .. }
+        | Success::Status(_)
+        | Success::Members(_)
+        | Success::Tokens(_)
+        | Success::Watch { .. } => {}
+    }
+}
+
 #[derive(Serialize, Deserialize)]
 enum ResultCode {
     /// In the form in which sessions store their replies.
@@ -136,6 +212,14 @@ impl ResultCode {
         }
         Self::Reply(reply)
     }
+
+    fn bytes(&self) -> usize {
+        match self {
+            Self::Reply(bytes) | Self::Status(bytes) | Self::Executed(bytes) => bytes.len(),
+            Self::NotExecuted | Self::Forgotten => 0,
+            Self::Members(_) => PACK_BYTES,
+        }
+    }
 }
 
 /// Encodes the messages of one direction of a connection.
@@ -147,38 +231,46 @@ pub struct Encoder {
 impl Encoder {
     /// Packs tagged requests into messages.
     pub fn requests(&mut self, requests: &[(u64, Request)]) -> Vec<Bytes> {
-        self.pack(Term(0), requests, |(_, request)| {
+        let mut requests = requests.iter();
+        let size = |(_, request): &&(u64, Request)| {
             if matches!(request, Request::Admin(_)) { PACK_BYTES } else { request.command_bytes() }
-        })
-    }
-
-    /// Packs answers into messages. `term` is the sender's current term.
-    pub fn answers(&mut self, term: Term, answers: impl Iterator<Item = Answer>) -> Vec<Bytes> {
-        let items: Vec<_> =
-            answers.map(|it| (it.tag, it.index, ResultCode::of(it.result))).collect();
-        self.pack(term, &items, |(_, _, result)| match result {
-            ResultCode::Reply(bytes) | ResultCode::Status(bytes) | ResultCode::Executed(bytes) => {
-                bytes.len()
-            }
-            ResultCode::NotExecuted | ResultCode::Forgotten => 0,
-            ResultCode::Members(_) => PACK_BYTES,
-        })
-    }
-
-    fn pack<T: Serialize>(&mut self, term: Term, items: &[T], size: fn(&T) -> usize) -> Vec<Bytes> {
-        let mut bytes = 0;
-        let groups = items.split_inclusive(|item| {
-            bytes = if bytes >= PACK_BYTES { 0 } else { bytes } + ITEM_BYTES + size(item);
-            bytes >= PACK_BYTES
-        });
-        let encode = |group: &[T]| {
-            self.number += 1;
-            let mut message =
-                BytesMut::with_capacity(group.iter().map(|it| ITEM_BYTES + size(it)).sum());
-            seal_value(&mut message, &(self.number, term, group));
-            message.freeze()
         };
-        groups.map(encode).collect()
+        std::iter::from_fn(|| self.pack(Term(0), &mut requests, size)).collect()
+    }
+
+    /// Takes as many answers as fill one message, and leaves the others as they are. Returns `None`
+    /// if there are none. `term` is the sender's current term.
+    pub fn answers(
+        &mut self,
+        term: Term,
+        answers: &mut impl Iterator<Item = Answer>,
+    ) -> Option<Bytes> {
+        let items = answers.map(|it| (it.tag, it.index, ResultCode::of(it.result)));
+        self.pack(term, items, |(_, _, result)| result.bytes())
+    }
+
+    fn pack<T: Serialize>(
+        &mut self,
+        term: Term,
+        mut items: impl Iterator<Item = T>,
+        size: impl Fn(&T) -> usize,
+    ) -> Option<Bytes> {
+        let mut group = Vec::with_capacity(items.size_hint().0.min(PACK_BYTES / ITEM_BYTES));
+        let mut bytes = 0;
+        while bytes < PACK_BYTES
+            && let Some(item) = items.next()
+        {
+            bytes += ITEM_BYTES + size(&item);
+            group.push(item);
+        }
+        if group.is_empty() {
+            return None;
+        }
+        self.number += 1;
+        // Without room for its header, a large message would be copied to twice its size.
+        let mut message = BytesMut::with_capacity(ITEM_BYTES + bytes);
+        seal_value(&mut message, &(self.number, term, group));
+        Some(message.freeze())
     }
 }
 

@@ -10,6 +10,7 @@ use actix_web::{HttpRequest, HttpResponse, Route, web};
 use actix_ws::{AggregatedMessage, AggregatedMessageStream, CloseCode, CloseReason, Session};
 use futures_util::StreamExt;
 use quorate_actors::background::snapshot::SnapshotActor;
+use quorate_actors::gateway::Follower;
 use quorate_actors::messages::{BytesArrived, Introduced, Received, Silenced};
 use quorate_actors::peer_actor::dial_errors::plain_end;
 use quorate_actors::peer_actor::handshake::{
@@ -24,6 +25,7 @@ use quorate_actors::runtime::tasks;
 use quorate_actors::shared::node_status::{NodeStatus, first_start, level_exchange};
 use quorate_actors::shared::settings::{Settings, peer_frame_bytes};
 use quorate_core::handshake::{Disk, Peer};
+use quorate_core::wire::forward::SHORT_HEADER;
 use quorate_core::wire::peer::{HANDSHAKE_BYTES, Handshake, decode_messages, encode_handshake};
 use quorate_protocol::types::{Moment, NodeId, StoreId};
 
@@ -93,15 +95,15 @@ async fn open(
     response.headers_mut().insert(HeaderName::from_static(STORE_HEADER), own.0.into());
     let most = peer_frame_bytes(&acceptor.settings);
     let stream = stream.max_frame_size(most).aggregate_continuations().max_continuation_size(most);
-    let from = request.peer_addr().map(|address| address.to_string()).unwrap_or_default();
-    let is_empty = request.headers().contains_key(first_start::HEADER);
+    let address = request.peer_addr().map(|address| address.to_string()).unwrap_or_default();
+    let headers = request.headers();
+    let is_empty = headers.contains_key(first_start::HEADER);
     let shown = request.conn_data::<PeerCertificate>().cloned();
-    let restored = request.headers().get(RESTORED_HEADER);
-    let restored = restored.and_then(|hash| hash.to_str().ok()?.parse().ok());
-    let name = request.headers().get(NAME_HEADER).cloned();
-    let store = request.headers().get(STORE_HEADER).map(|it| store_in(it.as_bytes()));
-    let store = store.unwrap_or_default();
-    let upgrade = Upgrade { address: from, level, name, shown, is_empty, restored, store };
+    let restored = headers.get(RESTORED_HEADER).and_then(|hash| hash.to_str().ok()?.parse().ok());
+    let name = headers.get(NAME_HEADER).cloned();
+    let store = headers.get(STORE_HEADER).map(|it| store_in(it.as_bytes())).unwrap_or_default();
+    let asks_short = headers.contains_key(SHORT_HEADER);
+    let upgrade = Upgrade { address, level, name, shown, is_empty, restored, store, asks_short };
     tasks::spawn(serve(acceptor.clone(), session, stream, limit, upgrade, lane));
     Ok(response)
 }
@@ -117,6 +119,8 @@ struct Upgrade {
     /// The hash of the history that the peer was restored with.
     restored: Option<u64>,
     store: StoreId,
+    /// Whether the peer asks for short answers in place of large results.
+    asks_short: bool,
 }
 
 async fn serve(
@@ -173,6 +177,7 @@ async fn serve(
         }
         Lane::Forward => {
             let is_member = async || admit(&acceptor.node_status, identity).await.is_ok();
+            let peer = Follower { id: peer, takes_short_answers: upgrade.asks_short };
             acceptor.reporter.gateway.serve_peer(peer, &mut session, &mut stream, is_member).await
         }
         Lane::Report => acceptor.reporter.answer_peer(&mut session, &mut stream).await,

@@ -227,6 +227,14 @@ sometimes! {
     Relayed,
     /// a follower lost the leader while relayed requests were unanswered
     TunnelEnded,
+    /// a relayed request got a short answer before the follower had its own result
+    RelayedShortCameFirst,
+    /// a relayed request got a short answer after the follower had answered it
+    RelayedShortCameLate,
+    /// a relayed `resolve` got a short answer
+    RelayedResolveWasShort,
+    /// a relayed retry got a short answer, and then its result from the follower's session
+    RelayedShortRecalled,
     /// a client was redirected to the leader
     SentToLeader,
     /// a client resumed its session on another connection
@@ -407,6 +415,20 @@ sometimes! {
     ForwardUnknown,
     /// a forwarded write was answered while the voters were changing
     ForwardMetAChange,
+    /// a forwarded write got a short answer before the follower had applied its entry
+    ShortCameFirst,
+    /// a forwarded write got a short answer after the follower had applied its entry
+    ShortCameLate,
+    /// a short answer came from a node that no longer led
+    ShortOfAFormerLeader,
+    /// a follower answered one of several equal writes without a session
+    EqualWriteAnswered,
+    /// a follower missed the entry of a short answer, and found the result in its session
+    MissedEntryRecalled,
+    /// a follower missed the entry of a short answer, and no session had the result
+    MissedEntryUnknown,
+    /// a snapshot skipped the entry of a short answer
+    ShortMetASnapshot,
     /// a write of etcd's API was matched with its change of the store
     EtcdWriteExplained,
     /// a serializable read of etcd's API was answered from an old state

@@ -78,7 +78,7 @@ impl Cluster {
         self.ids().into_iter().for_each(|id| self.start_node(id));
     }
 
-    /// Like [`Self::start_node`], with another binary.
+    /// Like [`Self::start_node`], with another binary, whose heap is not counted.
     pub fn start_node_with(&mut self, id: u64, program: &Path) {
         assert!(!self.is_running(id), "node {id} runs already");
         let log = File::options().create(true).append(true).open(self.log_of(id));
@@ -86,7 +86,7 @@ impl Cluster {
         let mut command = self.node_command(program);
         command.arg("--config").arg(&self.config).args(["node", "--with-parent", "--id"]);
         command.arg(id.to_string());
-        if self.counts_heap {
+        if self.counts_heap && program == self.program {
             command = crate::heap::counted(&command, Some(&self.heap_socket(id)));
         }
         if let (Some(shim), Some(disk)) = (&self.shim, self.disks.get(&id)) {

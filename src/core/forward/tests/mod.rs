@@ -1,5 +1,6 @@
 //! The cases that the simulator, which forwards only writes, does not cover.
 
+pub(crate) mod own_results;
 mod timing;
 
 use bytes::Bytes;
@@ -17,6 +18,7 @@ fn forwarder() -> Forwarder<u64> {
         session_ttl_ms: 60_000,
         max_sessions: 10,
         value_bytes: 100,
+        salt: 55,
     })
 }
 
@@ -202,8 +204,13 @@ fn answers_arrive_unchanged_in_messages_of_a_bounded_size() {
     ];
     let answers = results.map(|result| Answer { tag: 1, index: Index(2), result });
     let mut decoder = Decoder::default();
-    let messages = Encoder::default().answers(Term(3), answers.iter().cloned());
-    let decoded: Vec<_> = messages.iter().map(|it| decoder.answers(it).unwrap()).collect();
+    let mut encoder = Encoder::default();
+    let mut rest = answers.iter().cloned();
+    let first = encoder.answers(Term(3), &mut rest);
+    assert_eq!(rest.len(), 3, "only the answers of one message are encoded");
+    let messages =
+        first.into_iter().chain(std::iter::from_fn(|| encoder.answers(Term(3), &mut rest)));
+    let decoded: Vec<_> = messages.map(|it| decoder.answers(&it).unwrap()).collect();
     assert!(decoded == [0..1, 1..3, 3..4].map(|part| (Term(3), answers[part].to_vec())));
 }
 
@@ -212,8 +219,8 @@ fn answers_arrive_unchanged_in_messages_of_a_bounded_size() {
 fn a_result_that_would_end_the_connection_is_answered_with_an_error() {
     let result = Err(Failure::new(ErrorCode::BadRequest, "x".repeat(ANSWERS_BYTES)));
     let answer = Answer { tag: 1, index: Index(2), result };
-    let messages = Encoder::default().answers(Term(3), [answer].into_iter());
-    assert!(messages[0].len() < ANSWERS_BYTES);
-    let (_, mut answers) = Decoder::default().answers(&messages[0]).unwrap();
+    let message = Encoder::default().answers(Term(3), &mut [answer].into_iter()).unwrap();
+    assert!(message.len() < ANSWERS_BYTES);
+    let (_, mut answers) = Decoder::default().answers(&message).unwrap();
     assert!(answers.remove(0).result.unwrap_err().message.contains("was executed"));
 }

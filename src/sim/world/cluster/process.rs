@@ -109,6 +109,11 @@ impl Process {
     }
 }
 
+/// What a real process draws at random, to distinguish its writes without a session.
+pub(crate) fn salt(node: NodeId, epoch: u64) -> u64 {
+    (node.0 << 32) | epoch
+}
+
 /// The connection number that represents a process's gateway.
 pub(crate) const GATEWAY: u64 = u64::MAX;
 

@@ -2,22 +2,25 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::forward::{self, Call, Forwarded, Forwarder, Route};
+use bytes::Bytes;
+use quorate_core::forward::{self, Distance, Finished, Forwarded, Forwarder, Route, recall_missed};
 use quorate_core::gateway::check_forwarded;
 use quorate_core::replica::{Outcome, Proposal, Yielding};
 use quorate_core::wire::forward::{Answer, Request};
 use quorate_protocol::types::{Index, Moment, NodeId, Term};
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 use quorate_raft as raft;
-use quorate_state::kv::{WriteOp, drawn};
+use quorate_state::kv::drawn;
 
 use super::etcd::Api;
 use super::faults::Faults;
 use super::links::Packet;
+use super::own_results::increment_of;
 use super::{CALLS_END, Checked, Scene, Waiter, checks, violated};
+use crate::coverage::Sometimes;
 use crate::random::Chance;
 use crate::world::cluster::Cluster;
-use crate::world::cluster::process::{GATEWAY, Input, Process, Question, Reply, Sender};
+use crate::world::cluster::process::{GATEWAY, Input, Process, Question, Reply, Sender, salt};
 
 pub(super) const SESSION_TTL_MS: u64 = 60_000;
 
@@ -48,6 +51,8 @@ pub(super) struct Gateway {
     route: Option<Route>,
     route_changed: Moment,
     forwarded: Forwarded<u64>,
+    /// The index of each short answer that has come before its entry was applied, by its tag.
+    short: BTreeMap<u64, Index>,
     /// When each linearizable read was asked for, by its tag.
     asked: BTreeMap<u64, Moment>,
     settings: Settings,
@@ -64,6 +69,7 @@ impl Gateway {
             session_ttl_ms: SESSION_TTL_MS,
             max_sessions: faults.limit(5, chance) as u64,
             value_bytes: 100,
+            salt: 0,
         };
         let takes_shortcuts = faults == Faults::Overwrites || chance.percent(60);
         let settings = Settings { forward, takes_shortcuts, call_percent: 18 / voters };
@@ -73,7 +79,10 @@ impl Gateway {
     fn new(id: NodeId, settings: Settings, epoch: u64) -> Self {
         Self {
             id,
-            forwarder: Forwarder::new(settings.forward),
+            forwarder: Forwarder::new(forward::Config {
+                salt: salt(id, epoch),
+                ..settings.forward
+            }),
             etcd: Api::default(),
             is_spared: false,
             overloaded_until: Moment(0),
@@ -83,6 +92,7 @@ impl Gateway {
             route: None,
             route_changed: Moment(0),
             forwarded: Forwarded::default(),
+            short: BTreeMap::new(),
             asked: BTreeMap::new(),
             settings,
             epoch,
@@ -133,11 +143,13 @@ impl Gateway {
     fn take_results(&mut self, cluster: &mut Cluster, scene: &mut Scene) {
         let process = self.process(cluster);
         let Some(mailbox) = &mut process.mailbox else { return };
+        self.forwarded.sweep(scene.now);
         for (entry, result) in mailbox.applied.drain(..) {
-            if let Some(tag) = self.forwarded.applied(&entry, &result) {
-                let answer = Answer { tag, index: entry.index, result };
+            self.forwarded.applied(&entry, &result, |tag| {
+                self.short.remove(&tag);
+                let answer = Answer { tag, index: entry.index, result: result.clone() };
                 self.forwarder.answered(scene.now, answer, None);
-            }
+            });
         }
         for (tag, Outcome { index, result }) in mailbox.reads.drain(..) {
             if let Some(asked) = self.asked.remove(&tag).filter(|_| index > Index(0)) {
@@ -157,8 +169,11 @@ impl Gateway {
         (to, term): (Sender, Term),
         it: Outcome,
     ) {
-        let answer = Box::new(Answer { tag: to.tag, index: it.index, result: it.result });
+        let mut answer = Box::new(Answer { tag: to.tag, index: it.index, result: it.result });
         let remote = (to.node != self.id).then_some(term);
+        if remote.is_some() {
+            scene.own_results.shorten(&mut answer.result);
+        }
         scene.links.send(cluster, self.id, to.node, Packet::Answer(to, remote, answer));
     }
 
@@ -166,6 +181,9 @@ impl Gateway {
         let (sender, request) = match packet {
             Packet::Request(sender, request) => (sender, request),
             Packet::Answer(to, remote, answer) if to.epoch == self.epoch => {
+                if answer.is_short() {
+                    self.count_short(self.process(cluster), scene, &answer, remote);
+                }
                 return self.forwarder.answered(scene.now, *answer, remote);
             }
             Packet::Answer(..) => return,
@@ -189,12 +207,51 @@ impl Gateway {
         }
     }
 
+    fn count_short(
+        &mut self,
+        process: &Process,
+        scene: &mut Scene,
+        answer: &Answer,
+        term: Option<Term>,
+    ) {
+        if process.state.applied() < answer.index {
+            self.short.insert(answer.tag, answer.index);
+            scene.coverage.hit(Sometimes::ShortCameFirst);
+        } else {
+            scene.coverage.hit(Sometimes::ShortCameLate);
+        }
+        if term < Some(process.status.term) {
+            scene.coverage.hit(Sometimes::ShortOfAFormerLeader);
+        }
+    }
+
+    /// Answers the calls whose entries this node has missed.
+    fn recall(&mut self, process: &Process, scene: &mut Scene, missed: Vec<(u64, Bytes)>) {
+        for (tag, command) in missed {
+            let Outcome { index, result } =
+                recall_missed(&process.shared, &process.state, &command);
+            let end = if result.is_ok() {
+                Sometimes::MissedEntryRecalled
+            } else {
+                Sometimes::MissedEntryUnknown
+            };
+            scene.coverage.hit(end);
+            if self.short.remove(&tag).is_some_and(|entry| entry <= process.accepted) {
+                scene.coverage.hit(Sometimes::ShortMetASnapshot);
+            }
+            self.forwarder.answered(scene.now, Answer { tag, index, result }, None);
+        }
+    }
+
     fn start_calls(&mut self, scene: &mut Scene) {
         while scene.chance.percent(self.settings.call_percent) {
             let number = scene.checks.called(scene.now, self.id);
-            let op = WriteOp::Increment { key: checks::key(number), by: 1 };
             let token = scene.chance.pick(&scene.tokens);
-            self.forwarder.submit(scene.now, Call::Write { token, op }, Waiter::Counter(number));
+            let call = scene.own_results.counter(token, checks::key(number));
+            self.forwarder.submit(scene.now, call, Waiter::Counter(number));
+        }
+        if let Some(twin) = scene.own_results.twin() {
+            self.forwarder.submit(scene.now, twin, Waiter::Twin);
         }
         while scene.chance.percent(self.settings.call_percent) {
             self.etcd.start_call(scene);
@@ -211,6 +268,11 @@ impl Gateway {
         }
         self.forwarder.applied(state.applied());
         self.forwarder.observe(status);
+        self.forwarder.set_distance(match leader {
+            Some(leader) if leader == self.id => Distance::Here,
+            _ if self.settings.takes_shortcuts => Distance::Far,
+            _ => Distance::Near,
+        });
         scene.checks.note_write_delay(status.write_delay);
         let is_closing =
             self.id == STOPPING && now >= STOP_BEGINS && self.forwarder.wind_down() == 0;
@@ -219,16 +281,12 @@ impl Gateway {
             // The first closes are lost, so only their repetition satisfies F1.
             effects.requests.clear();
         }
+        effects.expected.into_iter().for_each(|(tag, it)| self.forwarded.expect(it, tag));
+        self.recall(self.process(cluster), scene, effects.missed);
         for (tag, request) in effects.requests {
             let Some(leader) = leader else {
                 return violated("F1", "a request is sent without a route".to_owned());
             };
-            if let Request::Propose(command) = &request
-                && self.settings.takes_shortcuts
-                && leader != self.id
-            {
-                self.forwarded.expect(now, command, tag);
-            }
             let sender = Sender { node: self.id, epoch: self.epoch, tag };
             scene.links.send(cluster, self.id, leader, Packet::Request(sender, request));
         }
@@ -239,18 +297,34 @@ impl Gateway {
         if let Some(position) = effects.committed {
             cluster.feed(self.id, raft::Input::Committed(position));
         }
-        for finished in effects.finished {
-            match finished.waiter {
-                Waiter::Counter(call) => {
-                    if self.is_spared {
-                        scene.checks.check_delay(cluster, call);
-                    }
-                    let since = self.is_spared.then_some(self.route_changed);
-                    checks::answered(scene, self.process(cluster), since, call, &finished.result)?;
+        effects.finished.into_iter().try_for_each(|it| self.finish(cluster, scene, it))
+    }
+
+    fn finish(
+        &mut self,
+        cluster: &mut Cluster,
+        scene: &mut Scene,
+        it: Finished<Waiter>,
+    ) -> Checked {
+        match it.waiter {
+            Waiter::Counter(call) => {
+                if self.is_spared {
+                    scene.checks.check_delay(cluster, call);
                 }
-                Waiter::Etcd(call) => self.etcd.answered(call, finished.result),
+                let since = self.is_spared.then_some(self.route_changed);
+                checks::answered(
+                    scene,
+                    self.process(cluster),
+                    since,
+                    call,
+                    &increment_of(it.result),
+                )
+            }
+            Waiter::Twin => scene.own_results.twin_answered(it.result, &mut scene.coverage),
+            Waiter::Etcd(call) => {
+                self.etcd.answered(call, it.result);
+                Ok(())
             }
         }
-        Ok(())
     }
 }

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `gateway.rs` | one process's forwarder and clients |
 //! | `links.rs` | forwarded requests and their answers |
+//! | `own_results.rs` | short answers, and the writes that get them |
 //! | `faults.rs` | the faults |
 //! | `checks.rs` | F1, F2 |
 //! | `etcd/` | the clients of etcd's API, E1 and E2 |
@@ -28,12 +29,14 @@ use etcd::Timeline;
 use faults::{FaultInjector, Faults};
 use gateway::Gateway;
 use links::Links;
+use own_results::OwnResults;
 
 mod checks;
 mod etcd;
 mod faults;
 mod gateway;
 mod links;
+mod own_results;
 
 /// The id and the sentence of each claim that only [`run_gateways`](super::run_gateways) checks.
 pub const CLAIMS: [(&str, &str); 5] = [
@@ -72,6 +75,8 @@ fn violated<T>(claim: &str, what: String) -> Result<T, Violation> {
 #[derive(Clone, Copy, Debug)]
 enum Waiter {
     Counter(u64),
+    /// One of many equal writes without a session.
+    Twin,
     Etcd(u64),
 }
 
@@ -81,6 +86,7 @@ struct Scene {
     faults: Faults,
     chance: Chance,
     links: Links,
+    own_results: OwnResults,
     checks: Checks,
     timeline: Timeline,
     /// 0, and the numbers of the tokens that were created.
@@ -109,6 +115,7 @@ impl Gateways {
             faults,
             chance,
             links: Links::new(seed),
+            own_results: OwnResults::new(seed, faults),
             checks: Checks::default(),
             timeline: Timeline::default(),
             tokens: vec![0],

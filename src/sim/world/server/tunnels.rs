@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::forward::{Finished, Forwarded, Route, TIMEOUT};
+use quorate_core::forward::{Finished, Forwarded, Route, TIMEOUT, recall_missed};
+use quorate_core::replica::Outcome;
 use quorate_core::tunnel::{Admission, SignsOfLife, Situation, Tunnels};
-use quorate_core::wire::forward::{Answer, Decoder, Encoder, Request};
+use quorate_core::wire::forward::{Answer, Decoder, Encoder, Request, shorten};
 use quorate_protocol::types::{Entry, Index, Moment, NodeId, Term};
-use quorate_protocol::wire::client::{OpResult, Relay};
+use quorate_protocol::wire::client::{OpResult, Relay, Success};
 use quorate_raft::Input;
 use quorate_state::feature_levels::V0_3;
 use quorate_state::kv::ReadOp;
@@ -20,7 +21,7 @@ use super::Server;
 use crate::coverage::Sometimes;
 use crate::random::Chance;
 use crate::world::cluster::audit::unanswered_requests::Request::Relayed;
-use crate::world::cluster::process::Question;
+use crate::world::cluster::process::{Question, salt};
 use crate::world::queue::{Event, Hop};
 
 /// The round trip that is reported to the nodes, in runs where they are far apart.
@@ -48,12 +49,12 @@ struct Guest {
 
 impl Relays {
     pub(crate) fn applied(&mut self, now: Moment, entry: &Entry, result: Option<&OpResult>) {
-        if let Some(result) = result
-            && let Some(tag) = self.forwarded.applied(entry, result)
-        {
+        let Some(result) = result else { return };
+        self.forwarded.sweep(now);
+        self.forwarded.applied(entry, result, |tag| {
             let answer = Answer { tag, index: entry.index, result: result.clone() };
             self.tunnels.answered(now, answer, None);
-        }
+        });
     }
 }
 
@@ -242,17 +243,24 @@ impl Server<'_> {
     }
 
     /// Sends a request of a relayed connection to the leader. Without an id, it is not answered.
-    pub(crate) fn pass_on(&mut self, node: NodeId, conn: u64, id: Option<u64>, request: Request) {
+    pub(crate) fn pass_on(
+        &mut self,
+        node: NodeId,
+        conn: u64,
+        id: Option<u64>,
+        mut request: Request,
+    ) {
         let now = Moment(self.cluster.now);
         self.follow_leader(node);
         let Some(tunnel) = self.guest(conn).and_then(|guest| guest.tunnel) else { return };
+        let salt = salt(node, self.cluster.machine(node).epoch);
         let Some(relays) = self.relays(node) else { return };
         let tag = relays.tunnels.send(now, tunnel, &request, id.map(|id| (conn, id)));
         let Some((tag, route)) = tag.zip(relays.tunnels.route()) else {
             return self.answer_relayed(node);
         };
-        if let Request::Ordered { command, .. } = &request {
-            relays.forwarded.expect(now, command, tag);
+        if let Some(expected) = relays.tunnels.prepare(tag, &mut request, salt) {
+            relays.forwarded.expect(expected, tag);
         }
         if let Some((process, id)) = self.cluster.machine_mut(node).process.as_mut().zip(id) {
             process.waits.begin(now.0, Relayed(conn, id));
@@ -264,17 +272,39 @@ impl Server<'_> {
     pub(crate) fn returned(&mut self, node: NodeId, term: Term, answer: Answer) {
         let now = Moment(self.cluster.now);
         let Some(relays) = self.relays(node) else { return };
-        if let Some(position) = relays.tunnels.answered(now, answer, Some(term)) {
+        let is_short = answer.is_short();
+        let committed = relays.tunnels.answered(now, answer, Some(term));
+        if let Some(position) = committed {
             self.cluster.feed(node, Input::Committed(position));
+        }
+        if is_short {
+            let order = committed
+                .map_or(Sometimes::RelayedShortCameLate, |_| Sometimes::RelayedShortCameFirst);
+            self.cluster.observer.sometimes(order);
         }
         self.answer_relayed(node);
     }
 
-    pub(crate) fn answer_relayed(&mut self, node: NodeId) {
+    /// Reports the applied index to the tunnel, and answers the requests whose entries were missed.
+    fn recall_relayed(&mut self, node: NodeId) {
         let now = Moment(self.cluster.now);
         let Some(process) = &mut self.cluster.machine_mut(node).process else { return };
+        let mut is_recalled = false;
+        for (tag, command) in process.relays.tunnels.applied(now, process.state.applied()) {
+            let Outcome { index, result } =
+                recall_missed(&process.shared, &process.state, &command);
+            is_recalled |= result.is_ok();
+            process.relays.tunnels.answered(now, Answer { tag, index, result }, None);
+        }
+        if is_recalled {
+            self.cluster.observer.sometimes(Sometimes::RelayedShortRecalled);
+        }
+    }
+
+    pub(crate) fn answer_relayed(&mut self, node: NodeId) {
+        self.recall_relayed(node);
+        let Some(process) = &mut self.cluster.machine_mut(node).process else { return };
         let applied = process.state.applied();
-        process.relays.tunnels.applied(now, applied);
         let open = process.relays.tunnels.open();
         for Finished { waiter, index, result } in process.relays.tunnels.drain() {
             let Some((conn, id)) = waiter else { continue };
@@ -358,12 +388,19 @@ impl Server<'_> {
             .all
             .get(&lane)
             .and_then(|lane| self.cluster.machine(lane.down.from).term());
-        let answer = Answer { tag, index, result: result.clone() };
-        for message in Encoder::default().answers(term.unwrap_or_default(), [answer].into_iter()) {
-            let (term, answers) =
-                Decoder::default().answers(&message).expect("it was just encoded");
-            answers.into_iter().for_each(|answer| self.send_hop(lane, Hop::Answer(term, answer)));
+        let mut answer = Answer { tag, index, result: result.clone() };
+        // The workloads' values are small, so in most runs any entry makes a result large.
+        if Chance::stream(self.cluster.plan.seed, "short answers", 0, 0).percent(70) {
+            shorten(&mut answer.result, 0);
         }
+        if answer.is_short() && matches!(result, Ok(Success::Resolved(_))) {
+            self.cluster.observer.sometimes(Sometimes::RelayedResolveWasShort);
+        }
+        let message =
+            Encoder::default().answers(term.unwrap_or_default(), &mut [answer].into_iter());
+        let decoded = Decoder::default().answers(&message.expect("there is an answer"));
+        let (term, answers) = decoded.expect("it was just encoded");
+        answers.into_iter().for_each(|answer| self.send_hop(lane, Hop::Answer(term, answer)));
         true
     }
 
