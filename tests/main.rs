@@ -24,6 +24,7 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use peak_alloc::PeakAlloc;
+use quorate_actors::shared::budget::peak_of_charges;
 use quorate_harness::heap::{self, Heap};
 
 #[global_allocator]
@@ -44,7 +45,13 @@ fn quorate() -> &'static Path {
 #[test]
 #[ignore = "the child process of another test"]
 fn child_that_counts_its_heap() {
-    let count = || Heap { live: ALLOCATOR.current_usage(), peak: ALLOCATOR.peak_usage() };
+    let count = |resets| {
+        if resets {
+            ALLOCATOR.reset_peak_usage();
+        }
+        let peak_charged = usize::try_from(peak_of_charges(resets)).unwrap();
+        Heap { live: ALLOCATOR.current_usage(), peak: ALLOCATOR.peak_usage(), peak_charged }
+    };
     heap::run_as_child(run_command_line, count);
 }
 

@@ -218,7 +218,8 @@ impl Call {
         self.next::<()>().await.expect_err("no more responses")
     }
 
-    async fn message(&mut self) -> Result<Bytes, Status> {
+    /// Like [`Self::try_next`], without decoding the response.
+    pub async fn message(&mut self) -> Result<Bytes, Status> {
         if self.body.is_none() {
             let response = (&mut self.head).await.map_err(broken)?;
             if response.headers().contains_key("grpc-status") {

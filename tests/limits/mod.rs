@@ -1,5 +1,6 @@
 //! Nodes under more load than they allow: queues, connections and memory.
 
+mod answers;
 mod client_memory;
 mod many_clients;
 mod overload;

@@ -23,6 +23,18 @@ pub const FULL_SOCKET_BYTES: u64 = 192 << 10;
 /// charges of their own.
 const MOST_INPUT_BYTES: u64 = 2 << 20;
 
+/// [`PEAK`] is updated only when a sum rises past a multiple of this, so small charges stay cheap.
+const PEAK_STEP_BYTES: u64 = 64 << 10;
+/// The most that a pool of this process has counted at once.
+static PEAK: AtomicU64 = AtomicU64::new(0);
+
+/// The most that a pool of this process has counted at once, to within half a MiB. If `resets`, the
+/// next call covers only the time after this one. Tests compare this with the peak of the heap,
+/// because samples could miss either peak.
+pub fn peak_of_charges(resets: bool) -> u64 {
+    if resets { PEAK.swap(0, Relaxed) } else { PEAK.load(Relaxed) }
+}
+
 /// What memory is used for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
@@ -195,7 +207,10 @@ impl Account {
         if from != to {
             // Atomic sums wrap around, so adding a wrapped difference also subtracts.
             self.sums.of(purpose).fetch_add(to.wrapping_sub(from), Relaxed);
-            self.pool.sums.of(purpose).fetch_add(to.wrapping_sub(from), Relaxed);
+            let sum = self.pool.sums.of(purpose).fetch_add(to.wrapping_sub(from), Relaxed);
+            if to > from && sum / PEAK_STEP_BYTES != sum.wrapping_add(to - from) / PEAK_STEP_BYTES {
+                PEAK.fetch_max(self.pool.held() + self.pool.bytes(Purpose::Connections), Relaxed);
+            }
         }
     }
 

@@ -18,6 +18,7 @@ pub use fair_queue::Owner;
 pub use fair_semaphore::{Budget, Turn};
 pub use memory_pool::{
     Account, CONNECTION_BYTES, Charge, FULL_SOCKET_BYTES, Pool, Purpose, STREAM_BYTES, WATCH_BYTES,
+    peak_of_charges,
 };
 pub(crate) use memory_table::InUse;
 pub use memory_table::MemoryTable;
