@@ -199,7 +199,9 @@ impl Case {
         tally: &Tally,
     ) -> Result<Connection, Failed> {
         let Self { row, reading, .. } = *self;
-        let has_session = number.is_multiple_of(2);
+        // A session counts only the keys and values of the replies that it keeps, so with tiny ones it
+        // takes far more than `KEPT_REPLIES`. That memory is the store's, and would hide the answers'.
+        let has_session = number.is_multiple_of(2) && row.values != Values::Tiny;
         let mut connection = Connection::open(address, row, self.carrier, has_session).await?;
         let request = |group, version| {
             Request::of(
