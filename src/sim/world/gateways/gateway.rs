@@ -226,8 +226,20 @@ impl Gateway {
     }
 
     /// Answers the calls whose entries this node has missed.
-    fn recall(&mut self, process: &Process, scene: &mut Scene, missed: Vec<(u64, Bytes)>) {
+    fn recall(
+        &mut self,
+        process: &Process,
+        scene: &mut Scene,
+        missed: Vec<(u64, Bytes)>,
+    ) -> Checked {
         for (tag, command) in missed {
+            let awaited = self.short.remove(&tag);
+            if awaited > Some(process.state.applied()) {
+                return violated(
+                    "F1",
+                    format!("node {} gives up on {awaited:?} before applying it", self.id),
+                );
+            }
             let Outcome { index, result } =
                 recall_missed(&process.shared, &process.state, &command);
             let end = if result.is_ok() {
@@ -236,11 +248,12 @@ impl Gateway {
                 Sometimes::MissedEntryUnknown
             };
             scene.coverage.hit(end);
-            if self.short.remove(&tag).is_some_and(|entry| entry <= process.accepted) {
+            if awaited.is_some_and(|entry| entry <= process.accepted) {
                 scene.coverage.hit(Sometimes::ShortMetASnapshot);
             }
             self.forwarder.answered(scene.now, Answer { tag, index, result }, None);
         }
+        Ok(())
     }
 
     fn start_calls(&mut self, scene: &mut Scene) {
@@ -282,7 +295,7 @@ impl Gateway {
             effects.requests.clear();
         }
         effects.expected.into_iter().for_each(|(tag, it)| self.forwarded.expect(it, tag));
-        self.recall(self.process(cluster), scene, effects.missed);
+        self.recall(self.process(cluster), scene, effects.missed)?;
         for (tag, request) in effects.requests {
             let Some(leader) = leader else {
                 return violated("F1", "a request is sent without a route".to_owned());
