@@ -7,6 +7,7 @@ use quorate_actors::shared::settings::{Memory, Room};
 use quorate_config::Config;
 use quorate_core::capacity::{Capacity, Policy};
 use quorate_state::kv::in_words;
+use quorate_store::sync_time::is_in_memory;
 
 use crate::open_files::Share;
 
@@ -106,6 +107,21 @@ pub(crate) fn warning(config: &Config) -> Option<String> {
             in_words(table.sum()),
             in_words(table.total),
             rows.join(", ")
+        )
+    })
+}
+
+/// A warning if the data directory's files are in memory. The kernel charges them to the node's cgroup
+/// (`shmem` in its admin-guide/cgroup-v2), and the table has no row for them. An embedded node gets
+/// none: it plans with only a part of the memory, and a test may well want such a directory.
+pub(crate) fn directory_warning(directory: &Path, share: Share) -> Option<String> {
+    (matches!(share, Share::All) && is_in_memory(directory)).then(|| {
+        format!(
+            "the data directory {} is in memory (tmpfs or ramfs). The node does not count its \
+             files, so the kernel may kill it for lack of memory, and a reboot erases them. Move \
+             the directory to a disk, or set runtime.memory_bytes to the memory less the size of \
+             that file system",
+            directory.display()
         )
     })
 }
