@@ -4,7 +4,7 @@
 //! $ cargo bench --features jemalloc --bench operations -- stops 30     # the leader, as planned
 //! $ cargo bench --features jemalloc --bench operations -- boot 1000000
 //! $ cargo bench --features jemalloc --bench operations -- drift 256 6 0 3 # as root; MiB, seeds, first seed, nodes
-//! $ cargo bench --features jemalloc --bench operations -- mixed 256 6 0 1 # the same, with greedy clients
+//! $ cargo bench --features jemalloc --bench operations -- mixed 256 6 0 3 # the same, with greedy clients
 //! $ cargo bench --features jemalloc --bench operations -- costs        # instructions; `costs record` keeps them
 //! ```
 //!
@@ -18,6 +18,7 @@ mod boot;
 mod cgroup;
 mod costs;
 mod drift;
+mod large_answers;
 mod load;
 mod mixed;
 mod planned_stops;
@@ -51,7 +52,7 @@ async fn main() {
         }
         Some("mixed") => {
             let first = word(3).unwrap_or(0);
-            mixed::run(number(256), first..first + word(2).unwrap_or(6), word(4).unwrap_or(1))
+            mixed::run(number(256), first..first + word(2).unwrap_or(6), word(4).unwrap_or(3))
                 .await;
         }
         Some("train") => training::run(number(0)).await,
