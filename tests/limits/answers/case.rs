@@ -124,7 +124,7 @@ impl Case {
     /// Returns all that went wrong.
     pub(super) async fn run(&self, store: &Store) -> Vec<String> {
         let cluster = &store.cluster;
-        cluster.settled().await;
+        finish_earlier_writes(store).await;
         let leader = cluster.leader().await;
         let node = if self.place == Place::Leader { leader } else { cluster.others(leader)[0] };
         let reset = |id| (id, cluster.try_heap(id, true).unwrap());
@@ -176,7 +176,7 @@ impl Case {
         if self.reading == Reading::Nothing {
             let connections = ended.map_err(Failed::into_text)?;
             sleep(PAUSE).await;
-            connections.iter().skip(1).step_by(2).for_each(Connection::pause);
+            connections.iter().flatten().skip(1).step_by(2).for_each(Connection::pause);
             return come_to_rest(store).await;
         }
         drop(ended.map_err(Failed::into_text)?);
@@ -197,12 +197,13 @@ impl Case {
         address: &str,
         number: usize,
         tally: &Tally,
-    ) -> Result<Connection, Failed> {
+    ) -> Result<Vec<Connection>, Failed> {
         let Self { row, reading, .. } = *self;
         // A session counts only the keys and values of the replies that it keeps, so with tiny ones it
         // takes far more than `KEPT_REPLIES`. That memory is the store's, and would hide the answers'.
         let has_session = number.is_multiple_of(2) && row.values != Values::Tiny;
-        let mut connection = Connection::open(address, row, self.carrier, has_session).await?;
+        let connect = async || Connection::open(address, row, self.carrier, has_session).await;
+        let mut connections = vec![connect().await?];
         let request = |group, version| {
             Request::of(
                 row,
@@ -216,26 +217,28 @@ impl Case {
         if row.values != Values::Overwritten {
             let mut open: Vec<_> = groups.iter().cycle().skip(number).take(count).collect();
             while !open.is_empty() {
-                open = self.attempt(&mut connection, &open, tally).await?;
+                open = self.attempt(&mut connections[0], &open, tally).await?;
             }
-            return Ok(connection);
+            return Ok(connections);
+        }
+        // A node stops reading a connection that is not read, so one alone would pin few values.
+        while reading == Reading::Nothing && connections.len() < 6 {
+            connections.push(connect().await?);
         }
         for version in 1..=count {
             let (key, value) = row.values.group(number, version).remove(0);
             store.client.put(key, value).await.map_err(Failed::wrong)?;
             tally.overwrites.update(|it| it + 1);
             let (request, unknown) = (request(number, version), tally.unknown.get());
-            while !self.attempt(&mut connection, &[&request], tally).await?.is_empty() {
+            let turn = version % connections.len();
+            while !self.attempt(&mut connections[turn], &[&request], tally).await?.is_empty() {
                 // A write that has timed out may still change the key at any time.
-                if reading == Reading::All
-                    && row.call.changes_keys()
-                    && tally.unknown.get() > unknown
-                {
-                    return Ok(connection);
+                if row.call.changes_keys() && tally.unknown.get() > unknown {
+                    return Ok(connections);
                 }
             }
         }
-        Ok(connection)
+        Ok(connections)
     }
 
     /// Sends requests, and returns those that must be repeated.
@@ -267,6 +270,19 @@ impl Case {
             sleep(4 * PAUSE).await;
         }
         Ok(again)
+    }
+}
+
+/// Writes that a node has taken from an earlier case's clients may outlive those clients.
+async fn finish_earlier_writes(store: &Store) {
+    let mut last = None;
+    loop {
+        store.cluster.settled().await;
+        let revision = store.client.get("none").await.unwrap().revision;
+        if last.replace(revision) == Some(revision) {
+            return;
+        }
+        sleep(2 * PAUSE).await;
     }
 }
 
