@@ -88,7 +88,7 @@ impl Case {
             (Reading::Nothing, _, Protocol::Json | Protocol::Http) => 128,
             (Reading::Nothing, ..) => 320,
             (_, Values::Overwritten, _) => 32,
-            (_, _, Protocol::Json | Protocol::Http) => 48,
+            (_, Values::Tiny, _) | (_, _, Protocol::Json | Protocol::Http) => 48,
             _ => 96,
         };
         Self { row, place, reading, connections, carrier, mebibytes }

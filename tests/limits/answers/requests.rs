@@ -30,7 +30,7 @@ const ENTRY_BYTES: usize = 180;
 pub(super) enum Failed {
     /// The node says that it was not executed.
     Refused(String),
-    /// It has timed out, as any call may on a slow machine.
+    /// It may have been executed. Any call can time out on a slow machine.
     Unknown(String),
     Wrong(String),
 }
@@ -49,6 +49,8 @@ impl Failed {
         match code {
             8 => Self::Refused(text),
             4 | 14 => Self::Unknown(text),
+            // Calls may overtake each other, and a session keeps only a few large replies.
+            9 if text.contains("[stale_request]") => Self::Unknown(text),
             _ => Self::Wrong(format!("code {code}: {text}")),
         }
     }
