@@ -4,7 +4,7 @@
 //! answer](crate::wire::forward::Answer::is_short) in place of a large result, and keeps no copy
 //! for the follower. An older leader's copy is dropped when it arrives.
 //!
-//! 1. Before a command with a possibly large result is sent, the request gets an [`OwnResult`]. It
+//! 1. Before a command with a possibly large result is sent, the request gets an `OwnResult`. It
 //!    does so too if the leader is distant, because this node may then be the first to know.
 //! 2. The state machine [looks for the command](super::Forwarded) in the entries that it applies.
 //!    A success answers the request, whether the leader's answer has come or not.
