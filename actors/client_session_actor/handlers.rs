@@ -6,11 +6,13 @@ use actix::prelude::*;
 use quorate_protocol::wire::client::{Mode, Requests};
 use quorate_state::watch::Notice;
 
+use super::output::AHEAD_BYTES;
 use super::socket::Outgoing;
 use super::{ClientSessionActor, Phase};
 use crate::gateway::Watches;
 use crate::messages::{
-    Answered, Close, Drain, Frame, Noticed, PartArrived, SocketClosed, Unbound, WatchEnd, Written,
+    Answered, Close, Drain, Frame, Noticed, PartArrived, ReadLoaded, SocketClosed, Unbound,
+    WatchEnd, Written,
 };
 
 /// How often a silent client is pinged.
@@ -20,19 +22,6 @@ const SPEAK_WITHIN: Duration = Duration::from_secs(10);
 /// How long the last answers may take after a tunnel has ended. A read may wait for entries that no
 /// longer arrive.
 const LAST_ANSWERS: Duration = Duration::from_secs(1);
-/// How often a message that waits for memory is tried again.
-const MEMORY_INTERVAL: Duration = Duration::from_millis(10);
-
-impl ClientSessionActor {
-    /// Flushes, and tries again soon if a long message waits for memory.
-    fn flush_or_wait(&mut self, ctx: &mut Context<Self>) {
-        self.output.waits_for_memory = false;
-        self.flush();
-        if self.output.waits_for_memory && !std::mem::replace(&mut self.draining, true) {
-            ctx.notify_later(Drain, MEMORY_INTERVAL);
-        }
-    }
-}
 
 impl Actor for ClientSessionActor {
     type Context = Context<Self>;
@@ -89,6 +78,18 @@ impl Handler<Answered> for ClientSessionActor {
     }
 }
 
+impl Handler<ReadLoaded> for ClientSessionActor {
+    type Result = ();
+    fn handle(&mut self, ReadLoaded { id, result, held }: ReadLoaded, ctx: &mut Self::Context) {
+        self.timers.advance(self.gateway.view.clock.now());
+        // As for `Answered`, this notices rights that shrank meanwhile.
+        self.token_refusal();
+        self.unanswered -= 1;
+        self.answer_holding(id, result.and_then(|success| self.shown(success)), held, ctx);
+        self.take_requests(ctx);
+    }
+}
+
 impl Handler<PartArrived> for ClientSessionActor {
     type Result = ();
     fn handle(&mut self, _: PartArrived, ctx: &mut Self::Context) {
@@ -126,7 +127,7 @@ impl Handler<Drain> for ClientSessionActor {
     type Result = ();
     fn handle(&mut self, _: Drain, ctx: &mut Self::Context) {
         self.draining = false;
-        self.flush_or_wait(ctx);
+        self.flush_until(AHEAD_BYTES);
         self.take_requests(ctx);
     }
 }
@@ -135,7 +136,7 @@ impl Handler<Written> for ClientSessionActor {
     type Result = ();
     fn handle(&mut self, Written(bytes): Written, ctx: &mut Self::Context) {
         self.output.written(bytes);
-        self.flush_or_wait(ctx);
+        self.flush_until(AHEAD_BYTES);
         self.take_requests(ctx);
     }
 }

@@ -1,11 +1,12 @@
 //! ClientSessionActor serves one client connection. It decodes requests, hands them to the gateway
 //! in batches, and packs the answers into as few messages as possible.
 //!
-//! At most `window` requests may be unanswered, and at most `reply_bytes` of replies may wait for
-//! the socket. At either limit the actor stops decoding, and the socket is not read.
+//! At most `window` requests may be unanswered, and the answers that wait for the socket may keep at
+//! most `reply_bytes` alive. At either limit, or if the connection has no room, the actor stops
+//! decoding, and the socket is not read. Answers still leave, so the connection regains its room.
 //!
 //! A request passes through `socket`, `handlers` and `requests` (or `hello`, for the first). Its answer
-//! returns to `handlers`, and leaves through `output` and `socket`, as do watch events.
+//! returns to `handlers`, and leaves through `answers`, `output` and `socket`, as do watch events.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -16,19 +17,21 @@ use std::time::Duration;
 use actix::prelude::*;
 use quorate_core::gateway::Way;
 use quorate_protocol::types::Moment;
-use quorate_protocol::wire::client::{Decoded, Failure, Malformed, OpResult, Relay, Requests};
+use quorate_protocol::wire::client::{Decoded, Failure, Malformed, Relay, Requests};
 use tokio::sync::mpsc;
 
 use crate::gateway::auth::caller::Caller;
 use crate::gateway::{Batch, Client, Gateway, Watches};
+use crate::messages::WatchEnd;
 use crate::messages::reply::{Connection, Reply};
-use crate::messages::{Drain, WatchEnd};
-use crate::monitoring::metrics::{Metrics, Timers};
+use crate::monitoring::metrics::Timers;
 use crate::runtime::log_target;
-use crate::shared::budget::{Charge, ConnectionSlot, LONG_WRITE_KEYS, Purpose};
+use crate::shared::budget::{Account, Charge, ConnectionSlot, LONG_WRITE_KEYS, Purpose};
 
+mod answers;
 mod handlers;
 mod hello;
+mod large_answers;
 mod output;
 mod requests;
 mod slow_replies;
@@ -37,6 +40,7 @@ pub mod unsent_bytes;
 mod without_store;
 
 use hello::Greeting;
+use large_answers::Expected;
 use output::Output;
 use socket::{Gate, Outgoing};
 
@@ -61,6 +65,7 @@ pub struct ClientSessionActor {
     connection: u64,
     gateway: Arc<Gateway>,
     client: Rc<Client>,
+    account: Arc<Account>,
     /// The connection's slot in its token's share, from `hello` on.
     slot: Option<ConnectionSlot>,
     phase: Phase,
@@ -76,6 +81,7 @@ pub struct ClientSessionActor {
     ranges: BTreeSet<u64>,
     /// The unanswered long writes by their ids, with the keys that each visits.
     long_writes: BTreeMap<u64, usize>,
+    expected: Expected,
     output: Output,
     draining: bool,
     /// Present once the client has asked for a watch.
@@ -129,7 +135,9 @@ impl ClientSessionActor {
             timers: Timers::new(&gateway.metrics.requests, meter),
             ranges: BTreeSet::new(),
             long_writes: BTreeMap::new(),
-            output: Output::new(outgoing, Arc::clone(&gateway), &account),
+            expected: Expected::default(),
+            output: Output::new(outgoing, &account),
+            account,
             draining: false,
             watches: None,
             narrowings: 0,
@@ -149,14 +157,15 @@ impl ClientSessionActor {
 
     fn full(&self) -> bool {
         let window = self.gateway.limits.window;
+        let reply_bytes = self.gateway.settings.queues.reply_bytes as u64;
         let is_in_tunnel = self.client.tunnel().is_some() && self.unanswered > 0;
         self.unanswered >= window
-            || self.output.answers.len() as u64 >= window
+            || self.output.answers() as u64 >= window
             || self.ranges.len() >= RANGES
-            || (!self.ranges.is_empty() && self.gateway.has_many_unsent_replies())
             || self.long_writes.values().sum::<usize>() >= 2 * LONG_WRITE_KEYS
-            || self.output.is_held_back()
-            || self.output.unsent() >= self.gateway.settings.queues.reply_bytes
+            || self.expected.postponed.is_some()
+            || self.account.answer_bytes() >= self.expected.bytes + reply_bytes
+            || !self.account.has_room()
             || (is_in_tunnel && self.gateway.tunnel_load.is_full())
     }
 
@@ -164,6 +173,7 @@ impl ClientSessionActor {
     fn take_requests(&mut self, ctx: &mut Context<Self>) {
         let client = Rc::clone(&self.client);
         let mut batch = Batch::of(&client);
+        self.resume(&mut batch, ctx);
         while !self.full()
             && self.closing.is_none()
             && matches!(self.phase, Phase::New | Phase::Open(_))
@@ -182,6 +192,7 @@ impl ClientSessionActor {
             }
         }
         batch.send();
+        self.await_room(ctx);
         self.close_if_stuck(ctx);
         self.show_life(ctx);
         if self.frames.is_empty()
@@ -199,6 +210,7 @@ impl ClientSessionActor {
     /// Stops handling requests, and closes the connection once the earlier ones are answered.
     fn end(&mut self, code: u16, reason: String) {
         self.frames.clear();
+        self.expected.postponed = None;
         self.closing.get_or_insert((code, reason));
     }
 
@@ -210,7 +222,7 @@ impl ClientSessionActor {
 
     fn close_when_answered(&mut self, ctx: &mut Context<Self>) {
         if self.unanswered == 0
-            && self.output.answers.is_empty()
+            && self.output.answers() == 0
             && let Some((code, reason)) = self.closing.take()
         {
             self.close(code, &reason, ctx);
@@ -232,47 +244,6 @@ impl ClientSessionActor {
         Reply::session(connection, id)
     }
 
-    fn answer(&mut self, id: u64, result: OpResult, ctx: &mut Context<Self>) {
-        count(&self.gateway.metrics, &mut self.timers, id, &result);
-        self.ranges.remove(&id);
-        self.long_writes.remove(&id);
-        self.output.add_answer(id, result);
-        self.drain_soon(ctx);
-    }
-
-    fn drain_soon(&mut self, ctx: &mut Context<Self>) {
-        if !std::mem::replace(&mut self.draining, true) {
-            ctx.notify(Drain);
-        }
-    }
-
-    /// Hands answers and events to the socket, until too many bytes wait there.
-    fn flush(&mut self) {
-        let Gateway { view, metrics, settings, .. } = &*self.gateway;
-        let has_session = self.phase != Phase::Open(0);
-        self.output.flush_answers(settings.queues.reply_bytes, has_session, view, |id, result| {
-            if let Phase::Open(session) = self.phase {
-                log::trace!(
-                    target: log_target::SESSION,
-                    "request {session}:{id} answered, ok: {}", result.is_ok()
-                );
-            }
-            if self.bye == Some(id) && result.is_ok() {
-                self.phase = Phase::Leaving;
-            }
-        });
-        if let Some(watches) = &mut self.watches {
-            self.output.flush_notices(view, watches, |id, result| {
-                self.unanswered -= 1;
-                self.timers.advance(view.clock.now());
-                count(metrics, &mut self.timers, id, result);
-            });
-        }
-        if self.phase == Phase::Leaving && self.bye.take().is_some() {
-            self.end(1000, "bye".to_owned());
-        }
-    }
-
     fn close(&mut self, code: u16, reason: &str, ctx: &mut Context<Self>) {
         if code != 1000 {
             log::debug!(
@@ -282,13 +253,8 @@ impl ClientSessionActor {
         }
         self.phase = Phase::Leaving;
         self.frames.clear();
+        self.expected.postponed = None;
         self.output.close(Some(code), reason);
         ctx.stop();
     }
-}
-
-fn count(metrics: &Metrics, timers: &mut Timers, id: u64, result: &OpResult) {
-    let code = result.as_ref().err().map(|failure| failure.code);
-    code.inspect(|code| metrics.failed(code.as_str()));
-    timers.finish(id, code);
 }

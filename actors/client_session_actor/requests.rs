@@ -13,7 +13,7 @@ use quorate_protocol::wire::client::{
 use quorate_state::kv::{Command, ReadOp, WriteOp};
 
 use super::{ClientSessionActor, Phase};
-use crate::gateway::{Batch, Client, WriteId};
+use crate::gateway::{Batch, Client, UNKNOWN_BYTES, WriteId, expected_of_page};
 use crate::messages::reply::{Outcome, Reply};
 use crate::messages::{Inbox, WatchEnd};
 use crate::monitoring::client_stats::Activity;
@@ -53,7 +53,7 @@ impl ClientSessionActor {
     }
 
     /// Takes a request of an open session.
-    fn take(
+    pub(super) fn take(
         &mut self,
         session: u64,
         Request { id, op, acked }: Request,
@@ -68,6 +68,12 @@ impl ClientSessionActor {
         // Tokens may have changed since the previous request.
         if let Some(failure) = self.token_refusal() {
             return self.answer(id, Err(failure), ctx);
+        }
+        let write = WriteOp::from_op(&op);
+        let bytes = self.expected_of(&op, write.as_ref());
+        if !self.expect(id, bytes) {
+            self.expected.postponed = Some(Box::new((session, Request { id, op, acked }, bytes)));
+            return;
         }
         let read = match op {
             Op::Get(get) => ReadOp::Get(get),
@@ -99,7 +105,7 @@ impl ClientSessionActor {
             | Op::Increment(_)
             | Op::DeleteRange(_)
             | Op::Transaction(_) => {
-                let Some(op) = WriteOp::from_op(&op) else { return };
+                let Some(op) = write else { return };
                 if let keys @ 1.. = self.client.work_of(&op) {
                     *self.long_writes.entry(id).or_default() += keys;
                 }
@@ -119,7 +125,21 @@ impl ClientSessionActor {
         if let Some(command) = self.keep_alive(session, batch.now()) {
             batch.session(command, Reply::nobody());
         }
-        batch.read(read, session != 0, self.reply(id, ctx));
+        let reply = self.reply_to_read(id, &read, ctx);
+        batch.read(read, session != 0, reply);
+    }
+
+    /// The memory of the entries that a request is expected to list.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "`take` names all operations")]
+    fn expected_of(&self, op: &Op, write: Option<&WriteOp>) -> usize {
+        match op {
+            Op::Range(range) => expected_of_page(range, self.gateway.settings.queues.range_page),
+            Op::Lease(LeaseOp::Info(lease)) => {
+                self.client.expected_of_read(&ReadOp::Lease(*lease, true))
+            }
+            Op::Lease(LeaseOp::List(_)) | Op::Tokens | Op::Resolve { .. } => UNKNOWN_BYTES,
+            _ => write.map_or(0, |write| self.client.expected_of_write(write)),
+        }
     }
 
     /// Takes a request that is about the session, the node or the connection's watches.

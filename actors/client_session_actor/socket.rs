@@ -16,6 +16,7 @@ use tokio::time::timeout;
 
 use super::ClientSessionActor;
 use super::unsent_bytes::{LONG_BYTES, Outbox};
+use crate::gateway::answer::ChargedAnswer;
 use crate::messages::{Frame, PartArrived, SocketClosed, Written};
 use crate::runtime::sockets::websocket_limits::FrameLimit;
 
@@ -60,10 +61,9 @@ impl Gate {
 }
 
 /// A message for the socket.
-#[derive(Debug)]
 pub enum Outgoing {
     /// A binary message.
-    Replies(Bytes),
+    Replies(ChargedAnswer),
     /// A ping to the client.
     Ping,
     /// The answer to a ping.
@@ -177,8 +177,8 @@ pub async fn write(
         };
         let Some(next) = next else { return };
         let written = match next {
-            Outgoing::Replies(long) if long.len() > LONG_BYTES => {
-                let bytes = long.len();
+            Outgoing::Replies(long) if long.length() > LONG_BYTES => {
+                let bytes = long.length();
                 outbox.send_long(long, max_wait).await.map(|()| bytes)
             }
             next => {
@@ -196,9 +196,9 @@ pub async fn write(
 async fn hand_over(socket: &mut Session, next: Outgoing, outbox: &Outbox) -> Result<usize, Closed> {
     outbox.room().await;
     let bytes = match next {
-        Outgoing::Replies(replies) => {
-            let bytes = replies.len();
-            socket.binary(replies).await?;
+        Outgoing::Replies(mut replies) => {
+            let bytes = replies.length();
+            socket.binary(replies.piece(bytes).await.map_err(|_| Closed)?).await?;
             bytes
         }
         Outgoing::Ping => socket.ping(b"").await.map(|()| 0)?,

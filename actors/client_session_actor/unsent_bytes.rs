@@ -8,7 +8,6 @@
 //! (`actix-http:src/h1/dispatcher.rs`). So a long message bypasses the channel, and goes in pieces.
 
 use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
 use std::error::Error;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -21,6 +20,8 @@ use actix_ws::Closed;
 use bytes::Bytes;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::gateway::answer::ChargedAnswer;
 
 /// No message is added while the channel holds this many bytes or more.
 const WAITING_BYTES: usize = 64 << 10;
@@ -40,8 +41,8 @@ struct Waiting {
     /// When the oldest waiting message was added.
     since: Cell<Option<Instant>>,
     taken: Notify,
-    /// The rest of a long message. The channel is empty meanwhile.
-    pieces: RefCell<VecDeque<Bytes>>,
+    /// The next piece of a long message. The channel is empty meanwhile.
+    piece: RefCell<Option<Bytes>>,
     /// Wakes the web server, which waits for the body.
     reader: RefCell<Option<Waker>>,
     is_closed: Cell<bool>,
@@ -72,13 +73,14 @@ impl Outbox {
 
     /// Sends a binary message of more than [`LONG_BYTES`], and returns when its last piece is taken.
     /// Fails if the connection has ended, or takes nothing for `max_wait`.
-    pub(super) async fn send_long(&self, message: Bytes, max_wait: Duration) -> Result<(), Closed> {
+    pub(super) async fn send_long(
+        &self,
+        message: ChargedAnswer,
+        max_wait: Duration,
+    ) -> Result<(), Closed> {
         self.emptied(max_wait).await?;
-        let header = [&LONG_FRAME[..], &(message.len() as u64).to_be_bytes()].concat();
-        let pieces = message.chunks(PIECE_BYTES).map(|piece| message.slice_ref(piece));
-        self.0.pieces.borrow_mut().extend([header.into()].into_iter().chain(pieces));
-        self.0.reader.take().into_iter().for_each(Waker::wake);
-        let sent = self.emptied(max_wait).await;
+        let header = [&LONG_FRAME[..], &(message.length() as u64).to_be_bytes()].concat();
+        let sent = self.send_pieces(message.between(&header, b""), max_wait).await;
         if sent.is_err() {
             // Nothing may follow half a frame.
             self.close();
@@ -86,8 +88,22 @@ impl Outbox {
         sent
     }
 
+    async fn send_pieces(
+        &self,
+        mut frame: ChargedAnswer,
+        max_wait: Duration,
+    ) -> Result<(), Closed> {
+        while frame.length() > 0 {
+            let piece = frame.piece(PIECE_BYTES).await.map_err(|_| Closed)?;
+            self.0.piece.replace(Some(piece));
+            self.0.reader.take().into_iter().for_each(Waker::wake);
+            self.emptied(max_wait).await?;
+        }
+        Ok(())
+    }
+
     async fn emptied(&self, max_wait: Duration) -> Result<(), Closed> {
-        while self.0.bytes.get() > 0 || !self.0.pieces.borrow().is_empty() {
+        while self.0.bytes.get() > 0 || self.0.piece.borrow().is_some() {
             timeout(max_wait, self.0.taken.notified()).await.map_err(|_| Closed)?;
         }
         if self.0.is_closed.get() { Err(Closed) } else { Ok(()) }
@@ -102,7 +118,7 @@ impl Outbox {
 
     fn close(&self) {
         self.0.is_closed.set(true);
-        self.0.pieces.take();
+        self.0.piece.take();
         self.0.reader.take().into_iter().for_each(Waker::wake);
         self.take();
     }
@@ -138,7 +154,7 @@ impl MessageBody for Watched {
         if self.outbox.0.is_closed.get() {
             return Poll::Ready(None);
         }
-        let piece = self.outbox.0.pieces.borrow_mut().pop_front();
+        let piece = self.outbox.0.piece.take();
         let polled = match piece {
             Some(piece) => Poll::Ready(Some(Ok(piece))),
             None => Pin::new(&mut self.body).poll_next(context),
@@ -167,6 +183,7 @@ mod tests {
     use futures_util::stream;
 
     use super::*;
+    use crate::shared::budget::Account;
 
     const PATIENT: Duration = Duration::from_secs(3_600);
 
@@ -176,6 +193,10 @@ mod tests {
         let body = BodyStream::new(futures_util::StreamExt::chain(short, stream::pending()));
         outbox.put(5);
         Watched { body: BoxBody::new(body), outbox: outbox.clone() }
+    }
+
+    fn charged(message: &Bytes) -> ChargedAnswer {
+        ChargedAnswer::encoded(&Account::of(&Default::default()), message.clone())
     }
 
     async fn next(body: &mut Watched) -> Option<Bytes> {
@@ -197,7 +218,7 @@ mod tests {
             }
             all
         };
-        let (sent, all) = tokio::join!(biased; outbox.send_long(message, PATIENT), read);
+        let (sent, all) = tokio::join!(biased; outbox.send_long(charged(&message), PATIENT), read);
         assert!(sent.is_ok() && all == expected);
     }
 
@@ -207,13 +228,13 @@ mod tests {
         let outbox = Outbox::default();
         let mut body = body_of(&outbox);
         next(&mut body).await.unwrap();
-        assert!(outbox.send_long(message.clone(), Duration::from_millis(5)).await.is_err());
+        assert!(outbox.send_long(charged(&message), Duration::from_millis(5)).await.is_err());
         assert_eq!(next(&mut body).await, None);
 
         let outbox = Outbox::default();
         let body = body_of(&outbox);
         let end = async { drop(body) };
-        let (sent, ()) = tokio::join!(biased; outbox.send_long(message, PATIENT), end);
+        let (sent, ()) = tokio::join!(biased; outbox.send_long(charged(&message), PATIENT), end);
         assert!(sent.is_err());
     }
 

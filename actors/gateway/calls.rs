@@ -33,8 +33,12 @@ impl Client {
             // this node's state. So apply any earlier attempts first.
             Box::pin(self.apply_earlier_attempts(id)).await?;
         }
+        self.reserve(self.expected_of_write(&op)).await?;
         let _turn = self.take_work(&op).await?;
-        self.send(|batch, reply| _ = batch.write(op, id, reply)).await.result
+        let result = self.send(|batch, reply| _ = batch.write(op, id, reply)).await.result;
+        self.turns.is_committed.update(|is_committed| is_committed || result.is_ok());
+        self.end_step();
+        result
     }
 
     /// Refuses a write as [`Self::write`] would, without executing it.
@@ -45,11 +49,23 @@ impl Client {
 
     /// Reads with the consistency that `op` asks for.
     pub async fn read(&self, op: ReadOp) -> OpResult {
-        if let ReadOp::Select(selection) = op {
-            return Box::pin(self.select_whole(selection)).await;
+        if op.revision() != 0 || matches!(op, ReadOp::Select(_)) {
+            return Box::pin(self.read_whole(op)).await;
         }
+        self.read_through(op, |reply| reply).await
+    }
+
+    /// Sends a read that is not a selection. `wrap` may change its reply handle.
+    pub(super) async fn read_through(
+        &self,
+        op: ReadOp,
+        wrap: impl FnOnce(Reply) -> Reply,
+    ) -> OpResult {
         self.refresh(|caller| caller.may_read(&op)).await?;
-        let result = self.send(|batch, reply| batch.read(op.clone(), false, reply)).await.result;
+        self.reserve(self.expected_of_read(&op)).await?;
+        let read = self.send(|batch, reply| batch.read(op.clone(), false, wrap(reply)));
+        let result = read.await.result;
+        self.end_step();
         // Check the rights again, because this node may have been behind at the first check.
         self.caller()?.may_read(&op)?;
         self.shown(result?)

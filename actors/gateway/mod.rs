@@ -44,6 +44,8 @@ use crate::shared::budget::{Budgets, ConnectionSlots};
 use crate::shared::settings::Settings;
 use quorate_core::replica::refusals::leaving;
 
+pub mod answer;
+mod answer_room;
 pub mod auth;
 mod backups;
 mod calls;
@@ -63,6 +65,7 @@ mod usage_queries;
 mod watches;
 mod without_store;
 
+pub(crate) use answer_room::{UNKNOWN_BYTES, bytes_in_files, expected_of_page};
 pub(crate) use client::Bound;
 pub use client::{Client, WriteId};
 pub use node_view::View;

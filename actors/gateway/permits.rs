@@ -7,11 +7,12 @@ use quorate_core::gateway::Way;
 use quorate_protocol::wire::client::Failure;
 use quorate_state::kv::WriteOp;
 use tokio::sync::Notify;
+use tokio::time::sleep;
 
 use super::Client;
-use crate::shared::budget::{Budget, LONG_WRITE_KEYS, Owner, Turn};
+use crate::shared::budget::{Budget, Charge, LONG_WRITE_KEYS, Owner, Purpose, Turn};
 
-/// How long a request by HTTP waits for a turn. A call by gRPC waits until its own deadline.
+/// How long a request by HTTP waits for a turn. Other clients have deadlines of their own.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How often a list that waits for memory looks again.
@@ -24,8 +25,24 @@ pub(super) struct Turns {
     large_request: RefCell<Option<Turn>>,
     large_read: RefCell<Option<Turn>>,
     list: RefCell<Option<Turn>>,
+    /// The memory of the answer's entries, until the answer has its own charge.
+    pub(super) reserved: RefCell<Option<Charge>>,
+    /// The turn for values from files, which passes to the answer.
+    pub(super) loaded: RefCell<Option<Turn>>,
+    /// Whether a write was executed. A refusal would now claim that nothing was done.
+    pub(super) is_committed: Cell<bool>,
     has_left: Cell<bool>,
     left: Notify,
+}
+
+impl Turns {
+    /// Gives back what a call does not need while it waits for room. Returns whether that includes
+    /// its slot, which it can take again only if it has no later turn, and may be refused.
+    pub(super) fn release_for_wait(&self) -> bool {
+        self.list.take();
+        let has_later = self.large_request.borrow().is_some() || self.large_read.borrow().is_some();
+        !has_later && !self.is_committed.get() && self.slot.take().is_some()
+    }
 }
 
 impl Client {
@@ -45,19 +62,44 @@ impl Client {
     }
 
     /// Counts a turn's memory for this client's connection.
-    pub fn charged(&self, turn: Turn, bytes: usize) -> Turn {
+    fn charged(&self, turn: Turn, bytes: usize) -> Turn {
         match self.meter() {
             Some(meter) => turn.charged_to(meter.account(), bytes),
             None => turn,
         }
     }
 
+    /// How long the client waits for a turn or for room. Nothing is refused after a write.
+    fn max_wait(&self) -> Option<Duration> {
+        let is_http = matches!(self.way(), Way::Http | Way::RelayedHttp | Way::EtcdJson);
+        (is_http && !self.turns.is_committed.get()).then_some(TIMEOUT)
+    }
+
     async fn wait_for_turn(&self, budget: &Budget, amount: usize) -> Result<Turn, Failure> {
-        let max_wait = (self.way() != Way::EtcdGrpc).then_some(TIMEOUT);
+        let max_wait = self.max_wait();
         tokio::select! {
             turn = budget.take_within(max_wait, self.owner(), amount), if !self.turns.has_left.get() => turn,
             () = self.turns.left.notified(), if !self.turns.has_left.get() => Err(budget.overloaded()),
             else => Err(budget.overloaded()),
+        }
+    }
+
+    /// Waits in the connection's line, for as long as for a turn.
+    pub(super) async fn wait_for_room(
+        &self,
+        purpose: Purpose,
+        has_room: impl Fn() -> bool,
+    ) -> Result<(), Failure> {
+        let lists = &self.gateway.budgets.lists;
+        if self.turns.has_left.get() {
+            return Err(lists.overloaded());
+        }
+        let account = self.account();
+        let max_wait = self.max_wait();
+        tokio::select! {
+            () = self.waiting(account.wait_in_line(purpose, has_room)) => Ok(()),
+            () = self.turns.left.notified() => Err(lists.overloaded()),
+            () = sleep(max_wait.unwrap_or_default()), if max_wait.is_some() => Err(lists.refusal()),
         }
     }
 
@@ -67,9 +109,24 @@ impl Client {
         self.turns.left.notify_waiters();
     }
 
-    /// Waits for one of `limits.http_requests`. Callers without a valid token have a few slots of
-    /// their own.
+    /// Waits for one of `limits.http_requests`, and for room on the connection. Returns at once if
+    /// the client already has its slot.
     pub async fn take_slot(&self) -> Result<(), Failure> {
+        while self.turns.slot.borrow().is_none() {
+            if !self.has_room() {
+                Box::pin(self.wait_for_room(Purpose::Replies, || self.has_room())).await?;
+            }
+            self.take_any_slot().await?;
+            // Earlier calls may have been answered meanwhile.
+            if !self.has_room() {
+                self.turns.slot.take();
+            }
+        }
+        Ok(())
+    }
+
+    /// Callers without a valid token have a few slots of their own.
+    pub(super) async fn take_any_slot(&self) -> Result<(), Failure> {
         let budgets = &self.gateway.budgets;
         let budget = if self.caller().is_ok() { &budgets.calls } else { &budgets.anonymous };
         self.keep(&self.turns.slot, budget, 1).await
@@ -78,7 +135,14 @@ impl Client {
     /// Waits until the client may send a request of this many bytes. Returns at once if it already
     /// has that turn.
     pub async fn take_large_request(&self, bytes: usize) -> Result<(), Failure> {
-        self.keep(&self.turns.large_request, &self.gateway.budgets.requests, bytes).await
+        while self.turns.large_request.borrow().is_none() {
+            self.keep(&self.turns.large_request, &self.gateway.budgets.requests, bytes).await?;
+            if !self.has_room() {
+                self.release_slot();
+                Box::pin(self.take_slot()).await?;
+            }
+        }
+        Ok(())
     }
 
     /// How many keys a write would visit in the state machine; 0 if it is brief.
@@ -100,7 +164,7 @@ impl Client {
 
     /// Waits until the client may hold several ranges in memory. Returns at once if it already has
     /// that turn.
-    pub async fn take_large_read(&self) -> Result<(), Failure> {
+    pub(super) async fn take_large_read(&self) -> Result<(), Failure> {
         // Give the list's turn back first, because budgets must be taken in order. The next range
         // takes a new turn for its own size.
         self.turns.list.take();
@@ -111,42 +175,39 @@ impl Client {
     /// needs no second turn if it has one for a list.
     pub(super) async fn take_list(&self, bytes: usize) -> Result<(), Failure> {
         let lists = &self.gateway.budgets.lists;
+        self.reserve(bytes).await?;
         self.keep(&self.turns.list, lists, bytes).await?;
         // A list may be as large as the data, and is built faster than a shortage would be noticed.
         let end = Instant::now() + TIMEOUT;
         while !self.gateway.view.pool().take_headroom(bytes as u64) {
             if Instant::now() >= end || self.turns.has_left.get() {
-                return Err(lists.refusal());
+                return if self.turns.is_committed.get() { Ok(()) } else { Err(lists.refusal()) };
             }
-            tokio::time::sleep(HEADROOM_INTERVAL).await;
+            sleep(HEADROOM_INTERVAL).await;
         }
         Ok(())
     }
 
     /// Like [`Self::take_list`], but returns false instead of waiting.
     pub(super) fn take_list_now(&self, bytes: usize) -> bool {
-        let mut turn = self.turns.list.borrow_mut();
         let take = || self.gateway.budgets.lists.take_now(self.owner(), bytes);
-        *turn = turn.take().or_else(|| Some(self.charged(take()?, bytes)));
-        turn.is_some()
+        let turn = self.turns.list.take().or_else(take).filter(|_| self.reserve_now(bytes));
+        self.turns.list.replace(turn);
+        self.turns.list.borrow().is_some()
     }
 
-    /// Stops counting the list's memory, because its response counts it from now on.
-    pub fn uncharge_list(&self) {
-        self.turns.list.borrow_mut().iter_mut().for_each(Turn::uncharge);
-    }
-
-    /// Ends a read. A call with a slot keeps its list's turn for the response. A call without a
-    /// slot may wait indefinitely, so it gives that turn back.
-    pub(super) fn end_read(&self) {
+    /// Ends a read or a write. A call with a slot keeps its room until it has its answer. A call
+    /// without a slot may wait indefinitely, so it gives the room back.
+    pub(super) fn end_step(&self) {
         if self.turns.slot.borrow().is_none() {
-            self.turns.list.take();
+            self.release_slot();
         }
     }
 
     /// Gives all turns back. A call that may wait indefinitely needs a limit of its own.
     pub fn release_slot(&self) {
-        let Turns { slot, large_request, large_read, list, .. } = &self.turns;
+        let Turns { slot, large_request, large_read, list, reserved, .. } = &self.turns;
+        reserved.take();
         [slot, large_request, large_read, list].into_iter().for_each(|turn| drop(turn.take()));
     }
 

@@ -2,11 +2,13 @@
 //! from a copy of the state on another thread, so that it holds up no other read or write.
 
 use quorate_protocol::wire::client::{ErrorCode, Failure, Get, OpResult, Range, Success};
-use quorate_state::kv::{Found, Lost, Page, ReadOp, Selection, Value};
+use quorate_state::kv::{Found, Lost, Page, ReadOp, Selection};
+use tokio::sync::oneshot;
 
-use super::Client;
+use super::{Client, bytes_in_files};
 use crate::monitoring::client_stats::Activity;
 use crate::runtime::tasks;
+use crate::shared::budget::SHORT_LOAD_BYTES;
 use quorate_core::replica::refusals::leaving;
 
 /// The most keys and changes that a small read visits.
@@ -14,20 +16,20 @@ const STEPS: u64 = 4_096;
 /// The estimated memory of an entry in a list, without its copy of the key. It includes a small value
 /// that only the list keeps alive.
 const ENTRY_BYTES: usize = 384;
-/// A list of at most this many entries needs no turn; the limit on calls bounds their total size.
-const FEW_ENTRIES: usize = 128;
+/// A list up to this size needs no turn; the limit on calls bounds their total size.
+const SHORT_LIST_BYTES: usize = 64 << 10;
 /// How many keys at each end of a range show how long its keys are.
 const SAMPLED_KEYS: usize = 32;
 /// Smaller counts are not remembered, because counting again is as fast.
 const REMEMBERED_FROM: u64 = 256;
 
 impl Client {
-    /// Like [`Self::read`] for a selection, but leaves its large values for the caller to read.
-    /// Values in files are verified first, because a response cannot report a failure once it has
-    /// begun.
-    pub async fn select(&self, selection: Box<Selection>) -> Result<Found, Failure> {
-        let revision = selection.range.revision;
-        let selected = self.select_unverified(selection).await?;
+    /// Like [`Self::read`], but leaves values in files, and the large values of a selection, for the
+    /// caller to read. Files are verified first, because a response cannot report a failure once it
+    /// has begun.
+    pub async fn find(&self, op: ReadOp) -> Result<Found, Failure> {
+        let revision = op.revision();
+        let selected = self.find_unverified(op).await?;
         if selected.values.iter().all(|(_, value)| value.is_in_memory()) {
             return Ok(selected);
         }
@@ -39,42 +41,45 @@ impl Client {
         verifying.await.map_err(|_| leaving())?.map_err(|Lost| self.unreadable(revision))
     }
 
-    fn unreadable(&self, revision: u64) -> Failure {
-        self.gateway.view.state.read().unreadable(revision)
-    }
-
-    async fn select_unverified(&self, selection: Box<Selection>) -> Result<Found, Failure> {
-        let op = ReadOp::Select(selection.clone());
+    async fn find_unverified(&self, op: ReadOp) -> Result<Found, Failure> {
+        let ReadOp::Select(selection) = &op else {
+            let (to, mut values) = oneshot::channel();
+            let result = self.read_through(op, |reply| reply.leaving_values(to)).await?;
+            return Ok(Found { result, values: values.try_recv().unwrap_or_default() });
+        };
         self.refresh(|caller| caller.may_read(&op)).await?;
         let began = self.gateway.view.clock.now();
-        let result = self.select_checked(&op, &selection).await;
+        let result = self.select_checked(&op, selection).await;
         // Check the rights again, because this node may have been behind at the first check.
         self.caller()?.may_read(&op)?;
         self.finished(&Activity::of_range(&selection.range.keys), began);
         result
     }
 
-    /// Reads a selection with all its values. Values in files are read on another thread, unless
-    /// they are too large for one response.
-    pub(super) async fn select_whole(&self, selection: Box<Selection>) -> OpResult {
-        let revision = selection.range.revision;
-        let selected = self.select_unverified(selection).await?;
-        let values = selected.values.iter().map(|(_, value)| value);
-        let cold: usize = values.filter(|value| !value.is_in_memory()).map(Value::len).sum();
+    /// Reads with all values. Values in files are read on another thread, unless those of a
+    /// selection are too large for one response.
+    pub(super) async fn read_whole(&self, op: ReadOp) -> OpResult {
+        let revision = op.revision();
+        let is_selection = matches!(op, ReadOp::Select(_));
+        let found = self.find_unverified(op).await?;
+        let cold = bytes_in_files(&found);
         let most = self.gateway.settings.most_read_bytes();
-        if cold == 0 {
-            return selected.whole().map_err(|Lost| self.unreadable(revision));
-        }
-        if cold > most {
+        if is_selection && cold > most {
             let text = format!(
-                "the range has over {most} bytes of old values: read it outside of a transaction. \
-                 If the request has a sort target, also set its sort order"
+                "the range has over {most} bytes of old values: if the request has a sort target, \
+                 also set its sort order"
             );
             return Err(Failure::new(ErrorCode::TooLarge, text));
         }
-        let _turn = self.take(&self.gateway.budgets.responses, cold).await?;
-        let whole = tasks::spawn_blocking(move || selected.whole()).await.map_err(|_| leaving())?;
-        whole.map_err(|Lost| self.unreadable(revision))
+        if cold > SHORT_LOAD_BYTES {
+            self.take_room(cold).await?;
+        }
+        let (result, turn) = self.load(found, revision).await;
+        if turn.is_some() {
+            self.turns.loaded.replace(turn);
+        }
+        self.end_step();
+        result
     }
 
     /// Executes `op`, which is this selection.
@@ -92,7 +97,7 @@ impl Client {
             Some(result) => result,
             None => self.select_large(selection.clone()).await,
         };
-        self.end_read();
+        self.end_step();
         let selected = result.inspect_err(|failure| shared.note_failure(failure))?;
         shared.counts().remember(&selection.range, &selected.result, REMEMBERED_FROM);
         Ok(selected)
@@ -109,24 +114,27 @@ impl Client {
         let Ok(Found { result: Success::Range { entries, .. }, .. }) = result else {
             return true;
         };
-        let bytes = || entries.iter().map(|entry| ENTRY_BYTES + entry.key.len()).sum();
-        entries.len() <= FEW_ENTRIES || self.take_list_now(bytes())
+        let bytes = entries.iter().map(|entry| ENTRY_BYTES + entry.key.len()).sum();
+        bytes <= SHORT_LIST_BYTES || self.take_list_now(bytes)
     }
 
     async fn select_large(&self, selection: Selection) -> Result<Found, Failure> {
         let entries = self.most_entries(&selection.range).await?;
-        if entries > FEW_ENTRIES {
+        if entries > 0 {
             // A few long keys may be all that the sample has, but no list is larger than the data.
             let data_bytes = self.gateway.view.shared.applied_summary().summary.state_bytes;
             let bytes = entries * (ENTRY_BYTES + self.mean_key_bytes(&selection.range));
             let bytes = bytes.min(usize::try_from(data_bytes).unwrap_or(usize::MAX));
-            self.take_list(bytes.max(entries * ENTRY_BYTES)).await?;
+            let bytes = bytes.max(entries * ENTRY_BYTES);
+            if bytes > SHORT_LIST_BYTES {
+                self.take_list(bytes).await?;
+            }
         }
         self.select_from_copy(selection).await
     }
 
     /// Estimates the length of a range's keys.
-    fn mean_key_bytes(&self, range: &Range) -> usize {
+    pub(super) fn mean_key_bytes(&self, range: &Range) -> usize {
         let page = Page { entries: SAMPLED_KEYS, bytes: usize::MAX };
         let mean = |reverse| {
             let sample = Range { keys_only: true, reverse, ..Range::of(range.keys.clone()) };

@@ -18,13 +18,6 @@ pub struct StreamMemory {
     charge: Charge,
 }
 
-impl Gateway {
-    /// Whether the node's unsent replies have reached `limits.arriving_bytes`.
-    pub fn has_many_unsent_replies(&self) -> bool {
-        self.view.pool().bytes(Purpose::Replies) >= self.settings.queues.arriving_bytes
-    }
-}
-
 impl Client {
     /// The memory of this client's connection.
     pub fn account(&self) -> Arc<Account> {

@@ -24,6 +24,7 @@
 //! | [`RecallMissed`] | forward, tunnel → state machine |
 //! | [`Applied`], [`ProposeAgain`], [`LookedUp`] | state machine → raft |
 //! | [`Answered`] | raft, state machine → dispatch, forward; dispatch → client session |
+//! | [`ReadLoaded`] | a task of a read → client session |
 //! | [`Frame`], [`PartArrived`], [`SocketClosed`], [`Written`] | socket tasks → client session |
 //! | [`Close`] | node → client session |
 //! | [`Stop`], [`HandOver`] | node → raft |
@@ -66,6 +67,7 @@ use quorate_core::gateway::ReadRoute;
 use quorate_core::replica;
 use quorate_core::wire::forward::Request;
 use quorate_protocol::types::{Entry, Index, NodeId};
+use quorate_protocol::wire::client::OpResult;
 use quorate_raft as raft;
 use tokio::sync::mpsc;
 
@@ -216,6 +218,18 @@ pub enum SocketClosed {
     Goodbye(Option<u16>),
     /// The node must close the connection with this code and reason.
     Refused(u16, String),
+}
+
+/// The result of a read at an earlier revision, with the values that were in files.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct ReadLoaded {
+    /// The request's id.
+    pub id: u64,
+    /// The result.
+    pub result: OpResult,
+    /// What further loads wait for. It is dropped when the answer has been sent.
+    pub held: Option<Box<dyn Send>>,
 }
 
 /// How many bytes of replies went out to the client's socket.

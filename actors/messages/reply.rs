@@ -10,6 +10,7 @@ pub use quorate_core::replica::Outcome;
 use quorate_core::wire::forward::{LARGE_RESULT_BYTES, shorten};
 use quorate_protocol::types::Index;
 use quorate_protocol::wire::client::{ErrorCode, Failure, Success};
+use quorate_state::kv::{Found, Value};
 use tokio::sync::oneshot;
 
 use super::{Answered, Deliver, Notify};
@@ -54,8 +55,13 @@ enum Waiter {
     Once(oneshot::Sender<Outcome>),
     /// Another handle, whose answer also goes to the audit log.
     Audited(Box<(AuditedAction, Reply)>),
+    /// Another handle, whose caller loads values from files by itself.
+    LeavingValues(Box<(ValueSender, Reply)>),
     Nobody,
 }
+
+/// Receives the [`Found::values`] of a read, before its answer.
+type ValueSender = oneshot::Sender<Vec<(usize, Value)>>;
 
 impl Reply {
     fn to(waiter: Waiter) -> Self {
@@ -89,6 +95,22 @@ impl Reply {
         }
     }
 
+    /// Lets a read leave out the values that are in files. They go to `values` instead.
+    pub(crate) fn leaving_values(self, values: ValueSender) -> Self {
+        Self::to(Waiter::LeavingValues(Box::new((values, self))))
+    }
+
+    /// Takes the values out of `found`, if the caller loads them by itself.
+    pub(crate) fn pass_values(mut self, found: &mut Found) -> Self {
+        let is_leaving = |waiter: &mut Waiter| matches!(waiter, Waiter::LeavingValues(_));
+        let Some(Waiter::LeavingValues(leaving)) = self.waiter.take_if(is_leaving) else {
+            return self;
+        };
+        let (values, reply) = *leaving;
+        drop(values.send(std::mem::take(&mut found.values)));
+        reply
+    }
+
     /// A handle that discards the answer, for the node's own proposals.
     #[must_use]
     pub fn nobody() -> Self {
@@ -101,6 +123,7 @@ impl Reply {
         match &self.waiter {
             Some(Waiter::Session { to, .. }) => Some(to),
             Some(Waiter::Audited(audited)) => audited.1.connection(),
+            Some(Waiter::LeavingValues(leaving)) => leaving.1.connection(),
             Some(Waiter::Once(_) | Waiter::Nobody) | None => None,
         }
     }
@@ -170,6 +193,7 @@ impl Answers {
                 act.answered(outcome.index, &outcome.result);
                 self.add(reply, outcome);
             }
+            Some(Waiter::LeavingValues(leaving)) => self.add(leaving.1, outcome),
             Some(Waiter::Nobody) | None => {}
         }
     }

@@ -13,8 +13,8 @@ use crate::runtime::{tasks, value_reads};
 use crate::shared::applied_state::SharedState;
 use crate::shared::node_status::NodeStatus;
 
-/// Answers a question. `state` must be new enough for it. An answer with values that are in files is
-/// sent later, so that nobody else waits for the disk.
+/// Answers a question. `state` must be new enough for it. Nobody else waits for values that are in
+/// files: the caller loads those of earlier revisions, and a task loads the rare current ones.
 pub(crate) fn answer(
     node_status: &NodeStatus,
     shared_state: &Arc<SharedState>,
@@ -27,7 +27,11 @@ pub(crate) fn answer(
         Question::Read { op, asked, reply } => {
             asked.inspect(|asked| node_status.shared.note_confirmed(*asked));
             match find(node_status, shared_state, state, &op) {
-                Ok(found) if !found.values.is_empty() => {
+                Ok(mut found) if !found.values.is_empty() => {
+                    let reply = reply.pass_values(&mut found);
+                    if found.values.is_empty() {
+                        return answers.add(reply, Outcome { index, result: Ok(found.result) });
+                    }
                     tasks::spawn(answer_from_disk(
                         Arc::clone(shared_state),
                         op,

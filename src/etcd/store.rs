@@ -4,6 +4,7 @@ use quorate_protocol::wire::client::{Limits, OpResult};
 use quorate_state::kv::{ReadOp, StateMachine, WriteOp, is_reused_id};
 
 use crate::errors::{Code, Error};
+use crate::messages::KeyValue;
 
 /// The store, as seen by one call of one client.
 ///
@@ -42,7 +43,7 @@ pub trait Store {
         256 << 20
     }
 
-    /// Waits until the node has memory to go on with a response of this size. By default it has.
+    /// Waits until the node has memory to go on with a response that holds this many bytes. By default it has.
     ///
     /// # Errors
     /// If too many other calls wait for that.
@@ -52,6 +53,17 @@ pub trait Store {
 
     /// Executes a read, with the consistency that it asks for.
     fn read(&self, op: ReadOp) -> impl Future<Output = Result<OpResult, Error>>;
+
+    /// Like [`Self::read`], for entries that go into the response as they are, and in this order.
+    /// The store may leave their values out, and add them while it sends the response.
+    fn list(&self, op: ReadOp) -> impl Future<Output = Result<OpResult, Error>> {
+        self.read(op)
+    }
+
+    /// The size of the values that [`Self::list`] has left out of these entries.
+    fn left_out_bytes(&self, _entries: &[KeyValue]) -> usize {
+        0
+    }
 
     /// A linearizable point-in-time copy of the state. This checks no rights.
     fn state(&self) -> impl Future<Output = Result<StateMachine, Error>>;

@@ -30,7 +30,6 @@ async fn lists_that_nobody_reads_take_little_memory_and_hold_up_no_other() {
     }
     let before = cluster.heap(1);
     let mut unread: Vec<Call> = (0..40).map(|_| slow.start(RANGE, &all_keys())).collect();
-    // Any of them may get the first turn, and the others then wait for it.
     select_all(unread.iter_mut().map(|list| &mut list.head)).await.0.unwrap();
     let modest = Grpc::at(cluster.endpoint(1)).await.unhindered();
     let page = RangeRequest { limit: 2, ..all_keys() };
@@ -167,16 +166,20 @@ async fn every_outdated_token_from_one_address_is_called_invalid() {
 }
 
 #[tokio::test]
-async fn lists_that_were_given_up_keep_no_slot() {
-    let cluster = start(1, "[limits]\narriving_bytes = 8_388_608\nhttp_requests = 64\n");
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn lists_that_wait_for_room_or_were_given_up_keep_no_slot() {
+    let cluster = start(1, "[runtime]\nmemory_bytes = 268_435_456\n[limits]\nhttp_requests = 64\n");
     let node = Grpc::at(cluster.endpoint(1)).await;
-    node.put("a", 1 << 20).await.unwrap();
+    let key = |number| format!("{number:.<4000}");
+    for first in (0..2_000).step_by(50) {
+        join_all((first..first + 50).map(async |it| node.put(&key(it), 1).await.unwrap())).await;
+    }
     let mut unread = Vec::new();
     loop {
-        assert!(unread.len() < 100, "unread lists never fill the budget");
+        assert!(unread.len() < 100, "unread lists never fill their room");
         let slow = Grpc::at(cluster.endpoint(1)).await;
         let mut call = slow.start(RANGE, &all_keys());
-        if tokio::time::timeout(Duration::from_secs(1), &mut call.head).await.is_err() {
+        if tokio::time::timeout(Duration::from_secs(3), &mut call.head).await.is_err() {
             break;
         }
         unread.push(call);
@@ -186,8 +189,12 @@ async fn lists_that_were_given_up_keep_no_slot() {
         assert_eq!(impatient.everything().await.unwrap_err().0, 4);
     });
     join_all(given_up).await;
-    // The node ends the unread lists after 30 s, which would free the slots anyway.
-    node.with("grpc-timeout", "20S").put("b", 1).await.unwrap();
+    let patient = join_all((0..80).map(|_| Grpc::at(cluster.endpoint(1)))).await;
+    let _waiting: Vec<_> = patient.iter().map(|it| it.start(RANGE, &all_keys())).collect();
+    // A connection's calls start in order, so these puts come after the lists.
+    for client in &patient {
+        client.with("grpc-timeout", "15S").put("b", 1).await.unwrap();
+    }
 }
 
 #[tokio::test]

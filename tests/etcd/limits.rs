@@ -74,7 +74,7 @@ fn unfinished_bodies_hold_back_only_the_largest_requests() {
 
 #[test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
-fn unread_responses_that_fill_the_memory_hold_back_only_the_largest_reads() {
+fn unread_responses_of_transactions_hold_back_no_other_call() {
     let cluster = start(1, ARRIVING);
     let node = Gateway::at(cluster.endpoint(1));
     for key in 0..10 {
@@ -83,18 +83,14 @@ fn unread_responses_that_fill_the_memory_hold_back_only_the_largest_reads() {
     for key in 0..20 {
         node.ok("/kv/put", &entry(&format!("small/{key}"), 100_000));
     }
-    // Unlike a range, the response of a transaction is encoded as a whole.
     let all = json!({"success": [{"request_range": {"key": b64("\0"), "range_end": b64("\0")}}]});
     let mut unread = [(); 3].map(|()| begin(&cluster, "/kv/txn", &all.to_string(), 0));
     unread.iter_mut().for_each(|socket| socket.read_exact(&mut [0]).unwrap());
-    assert_eq!(node.post("/kv/txn", &all).0, 429);
-    // A range holds only the entry that it is sending.
+    assert_eq!(node.ok("/kv/txn", &all)["responses"][0]["response_range"]["count"], "30");
     node.ok("/kv/range", &json!({"key": b64("small/"), "range_end": b64("small0")}));
     let deleted = node
         .ok("/kv/deleterange", &json!({"key": b64("0"), "range_end": b64("2"), "prev_kv": true}));
     assert_eq!(deleted["deleted"], "2", "a write that was executed is never refused");
-    drop(unread);
-    node.ok("/kv/txn", &all);
 }
 
 #[test]

@@ -147,10 +147,6 @@ impl Budget {
 }
 
 impl Turn {
-    pub(crate) fn uncharge(&mut self) {
-        self.charge = None;
-    }
-
     /// Counts the turn for a connection, if it is one of bytes. The turn itself may be for fewer
     /// `bytes` than were asked for.
     pub fn charged_to(mut self, account: &Arc<Account>, bytes: usize) -> Self {

@@ -9,6 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 
+use super::answer_room::Lines;
+use super::shared_values::Holders;
+
 /// The memory of an idle connection. `tests/limits/client_memory/costs.rs` compares these costs
 /// with the heap.
 pub const CONNECTION_BYTES: u64 = 40 << 10;
@@ -46,9 +49,9 @@ pub enum Purpose {
     Input,
     /// Requests that are waiting or being executed.
     Requests,
-    /// Long lists and responses that are being encoded.
+    /// The entries of long lists, from before they are read until they are sent.
     Lists,
-    /// Encoded replies and events that wait for their sockets.
+    /// All else that answers and events keep alive until they are sent.
     Replies,
     /// Sockets whose clients do not read.
     Sockets,
@@ -63,15 +66,22 @@ impl Sums {
         &self.0[purpose as usize]
     }
 
+    /// Returns the sum before the change.
+    fn change(&self, purpose: Purpose, from: u64, to: u64) -> u64 {
+        // Atomic sums wrap around, so adding a wrapped difference also subtracts.
+        self.of(purpose).fetch_add(to.wrapping_sub(from), Relaxed)
+    }
+
     fn beyond_connections(&self) -> u64 {
         self.0[1..].iter().map(|sum| sum.load(Relaxed)).sum()
     }
 }
 
-/// The memory of all clients of a node. It has no lock, so every thread may use it.
+/// The memory of all clients of a node. Only long values take a lock, so every thread may charge it.
 #[derive(Debug)]
 pub struct Pool {
     sums: Sums,
+    pub(super) values: Holders,
     /// The most that clients may hold now, beyond their connections.
     allowance: AtomicU64,
     /// The part of the allowance that streams must leave free for requests and replies.
@@ -79,16 +89,17 @@ pub struct Pool {
     is_tight: AtomicBool,
     /// How many more bytes may be read from clients before the memory is measured again.
     input: AtomicI64,
-    /// How many more bytes long lists and messages may take until then.
+    /// How many more bytes long lists may take until then.
     headroom: AtomicU64,
 }
 
 /// Without a limit.
 impl Default for Pool {
     fn default() -> Self {
-        let (sums, reserve, is_tight) = Default::default();
+        let (sums, values, reserve, is_tight) = Default::default();
         Self {
             sums,
+            values,
             allowance: AtomicU64::new(u64::MAX),
             reserve,
             is_tight,
@@ -140,14 +151,16 @@ impl Pool {
         self.headroom.fetch_update(Relaxed, Relaxed, |free| free.checked_sub(bytes)).is_ok()
     }
 
-    /// Like [`Self::take_headroom`], but any rest is enough. So a full node still serves each read.
-    pub(crate) fn take_any_headroom(&self, bytes: u64) -> bool {
-        let take = |free: u64| (free > 0).then(|| free.saturating_sub(bytes));
-        self.headroom.fetch_update(Relaxed, Relaxed, take).is_ok()
-    }
-
     pub(crate) fn set_headroom(&self, bytes: u64) {
         self.headroom.store(bytes, Relaxed);
+    }
+
+    /// Only for a change that is also made, or was made already, to an account.
+    pub(super) fn change(&self, purpose: Purpose, from: u64, to: u64) {
+        let sum = self.sums.change(purpose, from, to);
+        if to > from && sum / PEAK_STEP_BYTES != sum.wrapping_add(to - from) / PEAK_STEP_BYTES {
+            PEAK.fetch_max(self.held() + self.bytes(Purpose::Connections), Relaxed);
+        }
     }
 
     pub(crate) fn resize(&self, allowance: u64, reserve: u64, is_tight: bool) {
@@ -162,12 +175,15 @@ impl Pool {
 pub struct Account {
     pool: Arc<Pool>,
     sums: Sums,
+    pub(super) lines: Lines,
+    pub(super) values: Holders,
 }
 
 impl Account {
     /// An empty account.
     pub fn of(pool: &Arc<Pool>) -> Arc<Self> {
-        Arc::new(Self { pool: Arc::clone(pool), sums: Sums::default() })
+        let (sums, lines, values) = Default::default();
+        Arc::new(Self { pool: Arc::clone(pool), sums, lines, values })
     }
 
     /// The pool that it is a part of.
@@ -205,13 +221,14 @@ impl Account {
 
     fn change(&self, purpose: Purpose, from: u64, to: u64) {
         if from != to {
-            // Atomic sums wrap around, so adding a wrapped difference also subtracts.
-            self.sums.of(purpose).fetch_add(to.wrapping_sub(from), Relaxed);
-            let sum = self.pool.sums.of(purpose).fetch_add(to.wrapping_sub(from), Relaxed);
-            if to > from && sum / PEAK_STEP_BYTES != sum.wrapping_add(to - from) / PEAK_STEP_BYTES {
-                PEAK.fetch_max(self.pool.held() + self.pool.bytes(Purpose::Connections), Relaxed);
-            }
+            self.change_own(purpose, from, to);
+            self.pool.change(purpose, from, to);
         }
+    }
+
+    /// Leaves the pool as it is, which may count the same memory for another connection.
+    pub(super) fn change_own(&self, purpose: Purpose, from: u64, to: u64) {
+        self.sums.change(purpose, from, to);
     }
 
     pub(crate) fn bytes(&self, purpose: Purpose) -> u64 {

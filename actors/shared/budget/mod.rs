@@ -4,15 +4,18 @@
 //!
 //! Budgets decide whose turn it is. The memory that a turn stands for counts in the one [`Pool`].
 
+mod answer_room;
 mod connection_slots;
 mod fair_queue;
 mod fair_semaphore;
 mod memory_pool;
 mod memory_table;
 mod nonblocking;
+mod shared_values;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use answer_room::ROOM_INTERVAL;
 pub use connection_slots::{ConnectionSlot, ConnectionSlots, Kind};
 pub use fair_queue::Owner;
 pub use fair_semaphore::{Budget, Turn};
@@ -24,6 +27,7 @@ pub(crate) use memory_table::InUse;
 pub use memory_table::MemoryTable;
 pub use nonblocking::Share;
 use nonblocking::Shares;
+pub use shared_values::{SharedCharge, SharedValue};
 
 use crate::shared::settings::Queues;
 
@@ -43,6 +47,8 @@ const LARGE_READS: usize = 8;
 pub(crate) const LONG_WRITE_KEYS: usize = 1 << 16;
 /// Requests up to this size need no turn; the limit on calls bounds their total size.
 pub const SMALL_REQUEST_BYTES: usize = 64 << 10;
+/// Values up to this size are loaded from their files without a turn.
+pub(crate) const SHORT_LOAD_BYTES: usize = 64 << 10;
 
 /// A node's budgets.
 #[derive(Debug)]
@@ -57,14 +63,14 @@ pub struct Budgets {
     pub requests: Budget,
     /// Transactions that hold large ranges.
     pub(crate) large_reads: Budget,
-    /// The memory for the entries of long ranges, until they are sent.
+    /// The memory for the entries of long ranges, while they are read.
     pub(crate) lists: Budget,
     /// The threads that read large ranges.
     pub(crate) readers: Budget,
     /// The keys that long writes visit in the state machine, until they are answered.
     pub(crate) long_writes: Budget,
-    /// The bytes of large responses of etcd's API and of large pages by HTTP, until they are sent.
-    pub responses: Budget,
+    /// The bytes of long values that were loaded from files, until they are sent.
+    pub(crate) loads: Budget,
     /// The bytes of events that are encoded once for many streams. Nobody waits for it.
     shared_events: Shares,
 }
@@ -91,11 +97,10 @@ impl Budgets {
                 queues.list_bytes,
                 queues.list_bytes / 5 * 2,
                 "runtime.memory_bytes",
-            )
-            .of_memory(Purpose::Lists),
+            ),
             readers: of(LARGE_READS, "limits.http_requests"),
             long_writes: of(4 * LONG_WRITE_KEYS, "limits.http_requests"),
-            responses: of(bytes, "limits.arriving_bytes").of_memory(Purpose::Lists),
+            loads: of(queues.list_bytes, "runtime.memory_bytes"),
             shared_events: Shares::of(bytes),
         }
     }

@@ -225,12 +225,12 @@ pub const KEYS: &[Key] = &[
     key(
         "limits.arriving_bytes",
         int(256 * MIB, MIB, 64 * GIB, "bytes"),
-        "The most bytes of partly received websocket messages, over all connections. Beyond this, a connection that starts a message of more than 64 KiB is closed with code 1013. There is always room for four requests. A limit of the same size applies to large HTTP and gRPC requests, and to large responses of etcd's API; further ones wait for their turn.",
+        "The most bytes of partly received websocket messages, over all connections. Beyond this, a connection that starts a message of more than 64 KiB is closed with code 1013. There is always room for four requests. A limit of the same size applies to large HTTP and gRPC requests; further ones wait for their turn.",
     ),
     key(
         "limits.reply_bytes",
         int(8 * MIB, 64 * KIB, GIB, "bytes"),
-        "How many bytes of replies may be queued for a client before the node stops reading its requests.",
+        "How many bytes the unsent replies of a websocket may hold before the node stops reading its requests.",
     ),
     key(
         "limits.batch",

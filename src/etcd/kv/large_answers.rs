@@ -12,7 +12,7 @@ use bytes::Bytes;
 use prost::Message;
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 
-use super::ranges::{self, ReadBudget};
+use super::ranges::{self, ReadBudget, Values};
 use super::txn_steps::{self, Keys};
 use super::write_txn;
 use crate::errors::{Code, Error};
@@ -50,7 +50,7 @@ pub(super) async fn txn(
     // Nothing may be refused after the write, so find out now whether the answer fits.
     let mut budget = ReadBudget::default();
     for read in &reads {
-        budget.charge(store, &ranges::read(store, &read.range).await?).await?;
+        budget.charge(store, &ranges::read(store, &read.range, Values::Sent).await?).await?;
         budget.add(store, read.put_bytes).await?;
     }
     if budget.used_bytes() as u64 > store.history_room() {
@@ -196,7 +196,8 @@ async fn fill(
     for Read { path, range, is_after, .. } in reads {
         let Some(op) = find(response, &path) else { continue };
         let range = RangeRequest { revision: if is_after { after } else { before }, ..range };
-        let mut found = ranges::read(store, &range).await.map_err(|error| lost(&error.message))?;
+        let found = ranges::read(store, &range, Values::Sent).await;
+        let mut found = found.map_err(|error| lost(&error.message))?;
         room = room.checked_sub(found.encoded_len()).ok_or_else(|| lost("it is too large"))?;
         if let Some(own) = &mut op.response_range {
             *own = RangeResponse { header: own.header.take(), ..found };

@@ -25,8 +25,6 @@ mod value_size_margin;
 mod write_txn;
 mod writes;
 
-pub use ranges::keeps_order;
-
 use quorate_protocol::wire::client::Success;
 use quorate_state::kv::{History, WriteOp};
 
@@ -43,7 +41,7 @@ use crate::store::{Store, mismatch, write};
 /// If the request is invalid, its revision is not available, or the store fails.
 pub async fn range(store: &impl Store, request: RangeRequest) -> Result<RangeResponse, Error> {
     checks::range(&request)?;
-    ranges::read(store, &request).await
+    ranges::read(store, &request, ranges::Values::Sent).await
 }
 
 /// Sets a key.

@@ -15,23 +15,39 @@ use crate::messages::{
 };
 use crate::store::{Store, mismatch};
 
+/// What a range's values are read for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Values {
+    /// They go into the response, so the store [may leave them out](Store::list).
+    Sent,
+    Compared,
+}
+
 /// Reads a range. The STM of etcd's Go client makes serializable reads at a revision that it got
 /// from another node. This node may not have applied that revision yet, so it catches up before it
 /// reports a future revision.
 pub(super) async fn read(
     store: &impl Store,
     request: &RangeRequest,
+    values: Values,
 ) -> Result<RangeResponse, Error> {
-    match read_once(store, request).await {
+    match read_once(store, request, values).await {
         Err(error) if request.serializable && error == Error::FUTURE_REVISION => {
-            read_once(store, &RangeRequest { serializable: false, ..request.clone() }).await
+            read_once(store, &RangeRequest { serializable: false, ..request.clone() }, values).await
         }
         result => result,
     }
 }
 
-async fn read_once(store: &impl Store, request: &RangeRequest) -> Result<RangeResponse, Error> {
-    match store.read(read_op(request)).await? {
+async fn read_once(
+    store: &impl Store,
+    request: &RangeRequest,
+    values: Values,
+) -> Result<RangeResponse, Error> {
+    let op = read_op(request);
+    let is_listed = values == Values::Sent && !request.keys_only && keeps_order(request);
+    let result = if is_listed { store.list(op).await } else { store.read(op).await };
+    match result? {
         Ok(result) if request.sort_target() != SortTarget::Key && keeps_order(request) => response(
             &RangeRequest { sort_target: SortTarget::Key as i32, ..request.clone() },
             result,
@@ -43,8 +59,7 @@ async fn read_once(store: &impl Store, request: &RangeRequest) -> Result<RangeRe
 }
 
 /// Whether the response has exactly the entries that the store selects, in that order.
-#[must_use]
-pub fn keeps_order(request: &RangeRequest) -> bool {
+fn keeps_order(request: &RangeRequest) -> bool {
     request.sort_target() == SortTarget::Key || scan(request, KeyRange::all()).limit == 0
 }
 
@@ -177,6 +192,8 @@ fn positive(number: i64) -> u64 {
 #[derive(Default)]
 pub(super) struct ReadBudget {
     used_bytes: usize,
+    /// The part of those that the store has left out, and that takes no memory.
+    left_out_bytes: usize,
 }
 
 impl ReadBudget {
@@ -186,7 +203,9 @@ impl ReadBudget {
         response: &RangeResponse,
     ) -> Result<(), Error> {
         let bytes = response.encoded_len() + response.kvs.capacity() * size_of::<KeyValue>();
-        self.add(store, bytes).await
+        let left_out = store.left_out_bytes(&response.kvs);
+        self.left_out_bytes += left_out;
+        self.add(store, bytes + left_out).await
     }
 
     pub(super) fn used_bytes(&self) -> usize {
@@ -197,7 +216,7 @@ impl ReadBudget {
         self.used_bytes += bytes;
         let most = store.most_read_bytes();
         if self.used_bytes <= most {
-            return store.admit_response(self.used_bytes).await;
+            return store.admit_response(self.used_bytes - self.left_out_bytes).await;
         }
         let message = format!("the transaction reads more than {most} bytes: ask for less");
         Err(Error::new(Code::InvalidArgument, message))

@@ -4,7 +4,7 @@
 //! The first read fixes the revision. All others read at that revision on the same node, so the
 //! transaction is atomic while writes go on.
 
-use super::ranges::{self, ReadBudget};
+use super::ranges::{self, ReadBudget, Values};
 use super::{compare, txn_steps};
 use crate::errors::Error;
 use crate::messages::{
@@ -69,7 +69,7 @@ impl<S: Store> Reader<'_, S> {
         for op in if succeeded { &txn.success } else { &txn.failure } {
             let mut response = ResponseOp::default();
             if let Some(range) = &op.request_range {
-                let found = self.range(range.clone()).await?;
+                let found = self.range(range.clone(), Values::Sent).await?;
                 self.budget.charge(self.store, &found).await?;
                 response.response_range = Some(found);
             } else if let Some(nested) = &op.request_txn {
@@ -88,17 +88,21 @@ impl<S: Store> Reader<'_, S> {
                 keys_only: comparison.target() != CompareTarget::Value,
                 ..RangeRequest::default()
             };
-            if !compare::holds(comparison, &self.range(request).await?.kvs) {
+            if !compare::holds(comparison, &self.range(request, Values::Compared).await?.kvs) {
                 return Ok(false);
             }
         }
         Ok(true)
     }
 
-    async fn range(&mut self, mut request: RangeRequest) -> Result<RangeResponse, Error> {
+    async fn range(
+        &mut self,
+        mut request: RangeRequest,
+        values: Values,
+    ) -> Result<RangeResponse, Error> {
         let Some(header) = self.header else {
             request.serializable = self.serializable;
-            let response = ranges::read(self.store, &request).await?;
+            let response = ranges::read(self.store, &request, values).await?;
             self.header = response.header;
             return Ok(response);
         };
@@ -111,7 +115,7 @@ impl<S: Store> Reader<'_, S> {
         }
         // This node has applied the revision, so it need not ask the leader again.
         request.serializable = true;
-        let result = ranges::read(self.store, &request).await;
+        let result = ranges::read(self.store, &request, values).await;
         if result == Err(Error::COMPACTED) {
             self.lost_revision = is_current;
             self.compacted = self.compacted.max(request.revision);

@@ -8,7 +8,7 @@ use quorate_protocol::wire::client::{ErrorCode, Failure, Success};
 use quorate_state::feature_levels::V0_4;
 use quorate_state::kv::{COMPACTED_REVISION, FUTURE_REVISION, Step};
 
-use super::ranges::{self, ReadBudget};
+use super::ranges::{self, ReadBudget, Values};
 use super::txn_steps::{self, Part};
 use super::writes;
 use crate::errors::{Code, Error};
@@ -77,7 +77,7 @@ impl<'a> OldRanges<'a> {
             // Read linearizably, or a lagging node would mistake an existing revision for a future
             // one.
             let linearizable = RangeRequest { serializable: false, ..range.clone() };
-            match ranges::read(store, &linearizable).await {
+            match ranges::read(store, &linearizable, Values::Sent).await {
                 Ok(response) => {
                     self.budget.charge(store, &response).await?;
                     *outcome = Ok(response);

@@ -1,13 +1,14 @@
 //! The context of one call or stream.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::rc::Rc;
 
 use quorate_actors::gateway::{Client, Gateway, WriteId};
 use quorate_etcd::{Code, Error};
 use quorate_protocol::wire::client::{ErrorCode, Failure, OpResult};
-use quorate_state::kv::{Value, WriteOp};
+use quorate_state::kv::WriteOp;
 
+use super::outgoing::LeftOut;
 use super::{Api, Credentials};
 
 /// One call or stream of a client. Clones share its slot.
@@ -19,10 +20,8 @@ pub(super) struct Call {
     pub(super) idempotency: Option<(u64, u64)>,
     acked: u64,
     pub(super) requires_leader: bool,
-    /// Whether the call has sent a write, after which it must not be refused.
-    pub(super) has_written: Cell<bool>,
-    /// If present, a selection leaves its large values here instead of in its entries.
-    pub(super) later_values: RefCell<Option<Vec<(usize, Value)>>>,
+    /// If present, ranges leave their large values here instead of in their entries.
+    pub(super) left_out: RefCell<Option<LeftOut>>,
     /// The error for a token that is missing or not valid.
     refusal: Error,
 }
@@ -40,8 +39,7 @@ impl Call {
             idempotency: credentials.idempotency,
             acked: credentials.acked,
             requires_leader: credentials.requires_leader,
-            has_written: Cell::new(false),
-            later_values: RefCell::default(),
+            left_out: RefCell::default(),
             refusal: credentials.refusal(),
         }
     }
@@ -72,7 +70,6 @@ impl Call {
 
     /// Executes a write, under the call's `Idempotency-Key` if it has one.
     pub(super) async fn execute(&self, op: WriteOp) -> OpResult {
-        self.has_written.set(true);
         let (session, id) = self.idempotency.unwrap_or_default();
         let result = self.client.write(op, WriteId { session, id, acked: self.acked }).await;
         result.inspect_err(|failure| self.api.shared.series.note_failed_write(failure))

@@ -33,6 +33,8 @@ impl Encoding {
         }
     }
 
+    /// Encodes a message at once. Responses with keys or values go through `outgoing` instead.
+    #[expect(clippy::disallowed_methods, reason = "the callers' messages are short")]
     pub(super) fn encode<T: Message + Serialize>(self, message: &T) -> Bytes {
         match self {
             Self::Json => json::encode(message),

@@ -2,15 +2,14 @@
 
 use quorate_actors::shared::node_status::level_exchange::draw;
 use quorate_etcd::messages::{
-    CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
-    PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse,
+    CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, KeyValue,
+    PutRequest, PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse,
 };
 use quorate_etcd::{Error, Store, kv};
 use quorate_protocol::wire::client::{Limits, Op, OpResult};
-use quorate_state::kv::{Found, ReadOp, StateMachine, WriteOp};
+use quorate_state::kv::{ReadOp, StateMachine, WriteOp};
 
 use super::Call;
-use super::outgoing::{Listed, PIECE_BYTES};
 
 /// If the history keeps changes at least this long, the values that a write replaced can be read
 /// back from it for the answer.
@@ -18,13 +17,6 @@ const READ_BACK_MS: u64 = 10_000;
 
 pub(super) async fn range(call: &Call, request: RangeRequest) -> Result<RangeResponse, Error> {
     Ok(call.with_header(kv::range(call, request).await?))
-}
-
-/// Like [`range`], but leaves the large values to be read as they are sent.
-pub(super) async fn list(call: &Call, request: RangeRequest) -> Result<Listed, Error> {
-    call.later_values.replace(kv::keeps_order(&request).then(Vec::new));
-    let range = range(call, request).await?;
-    Ok(Listed { range, values: call.later_values.take().unwrap_or_default() })
 }
 
 pub(super) async fn put(call: &Call, request: PutRequest) -> Result<PutResponse, Error> {
@@ -87,10 +79,7 @@ impl Store for Call {
     }
 
     async fn admit_response(&self, bytes: usize) -> Result<(), Error> {
-        if bytes > PIECE_BYTES {
-            self.client.take_large_read().await?;
-        }
-        Ok(())
+        Ok(self.client.take_room(bytes).await?)
     }
 
     async fn state(&self) -> Result<StateMachine, Error> {
@@ -100,18 +89,20 @@ impl Store for Call {
     }
 
     async fn read(&self, op: ReadOp) -> Result<OpResult, Error> {
-        let has_later_values = self.later_values.borrow().is_some();
-        Ok(match op {
-            ReadOp::Select(selection) if has_later_values => {
-                Box::pin(self.client.select(selection)).await.map(
-                    |Found { result: range, values }| {
-                        self.later_values.replace(Some(values));
-                        range
-                    },
-                )
-            }
-            op => self.client.read(op).await,
-        })
+        Ok(self.client.read(op).await)
+    }
+
+    async fn list(&self, op: ReadOp) -> Result<OpResult, Error> {
+        let may_lack_values = op.revision() != 0 || matches!(op, ReadOp::Select(_));
+        if !may_lack_values || self.left_out.borrow().is_none() {
+            return Ok(self.client.read(op).await);
+        }
+        let found = Box::pin(self.client.find(op)).await;
+        Ok(found.map(|found| self.left_out.borrow_mut().get_or_insert_default().add(found)))
+    }
+
+    fn left_out_bytes(&self, entries: &[KeyValue]) -> usize {
+        self.left_out.borrow().as_ref().map_or(0, |left_out| left_out.bytes_of(entries))
     }
 
     async fn write(&self, op: WriteOp) -> Result<OpResult, Error> {

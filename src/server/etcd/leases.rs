@@ -12,7 +12,7 @@ use quorate_protocol::wire::client::ErrorCode;
 
 use super::Call;
 use super::encoding::{Encoding, Messages};
-use super::outgoing::Responses;
+use super::outgoing::{self, Responses};
 use super::streams::{Source, supervised};
 
 pub(super) async fn grant(
@@ -85,7 +85,8 @@ pub(super) fn keep_alive(call: Call, encoding: Encoding, requests: Messages) -> 
     let renewals = admitted.map(move |(call, turn, request)| {
         let renewal = tasks::spawn(async move {
             let _turn = turn?;
-            Ok(encoding.encode(&renew(&call, encoding.decode(request?)?).await?))
+            let renewed = renew(&call, encoding.decode(request?)?).await?;
+            Ok(outgoing::whole(&call, encoding, &renewed))
         });
         renewal.map(|renewed| renewed.unwrap_or(Err(Error::STOPPED)))
     });

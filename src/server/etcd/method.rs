@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
+use quorate_actors::gateway::answer::ChargedAnswer;
 use quorate_actors::monitoring::metrics::Timer;
 use quorate_actors::runtime::logging::or_unknown;
 use quorate_actors::runtime::supervisor;
@@ -15,14 +16,14 @@ use super::call::nearest_code;
 use super::encoding::Messages;
 use super::methods::METHODS;
 use super::metrics::Handled;
-use super::outgoing::{Outgoing, Responses};
+use super::outgoing::Responses;
 use super::{Api, Call, Credentials, Encoding};
 
 const WATCH_PATH: &str = "/etcdserverpb.Watch/Watch";
 
 /// Answers an encoded request with an encoded response.
 pub(super) type Unary =
-    fn(Call, Encoding, Bytes) -> LocalBoxFuture<'static, Result<Outgoing, Error>>;
+    fn(Call, Encoding, Bytes) -> LocalBoxFuture<'static, Result<ChargedAnswer, Error>>;
 
 /// Answers a stream of requests with a stream of responses, which ends at its first error.
 pub(super) type Streaming = fn(Call, Encoding, Messages) -> Responses;

@@ -5,26 +5,35 @@ use quorate_etcd::protobuf::most_elements;
 use super::grpc::health;
 use super::locks::{self, elections};
 use super::method::{Handler, Method};
-use super::outgoing::Outgoing;
+use super::outgoing;
 use super::range_stream::range_stream;
 use super::{
     alarms, auth, kv, leases, maintenance, members, migration, sessions, snapshot, streams,
 };
 
-/// A row for `async fn(&Call, Request) -> Result<Response, Error>`.
+/// A row for `async fn(&Call, Request) -> Result<Response, Error>`. A response that can have keys
+/// or values must be `in_pieces`.
 macro_rules! unary {
     ($path:literal, $grpc_path:literal, $handler:path) => {
-        unary!($path, $grpc_path, $handler, Outgoing::message)
+        unary!($path, $grpc_path, |call, encoding, request| {
+            Ok(outgoing::whole(&call, encoding, &$handler(&call, request).await?))
+        })
     };
-    ($path:literal, $grpc_path:literal, $handler:path, $respond:path) => {
+    ($path:literal, $grpc_path:literal, $handler:path, in_pieces) => {
+        unary!($path, $grpc_path, |call, encoding, request| {
+            call.leave_values_out();
+            outgoing::in_pieces(&call, encoding, $handler(&call, request).await?).await
+        })
+    };
+    ($path:literal, $grpc_path:literal, |$call:ident, $encoding:ident, $request:ident| $answer:block) => {
         Method::new(
             $path,
             $grpc_path,
-            Handler::Unary(|call, encoding, request| {
+            Handler::Unary(|$call, $encoding, $request| {
                 Box::pin(async move {
-                    let most = most_elements(call.gateway().limits.txn_ops);
-                    let response = $handler(&call, encoding.decode_within(request, most)?).await?;
-                    $respond(&call, encoding, response).await
+                    let most = most_elements($call.gateway().limits.txn_ops);
+                    let $request = $encoding.decode_within($request, most)?;
+                    $answer
                 })
             }),
         )
@@ -33,19 +42,25 @@ macro_rules! unary {
 
 /// The most frequent calls come first, because the search is linear.
 pub(super) static METHODS: &[Method] = &[
-    unary!("/kv/range", "/etcdserverpb.KV/Range", kv::list, Outgoing::range).counted("range"),
-    unary!("/kv/put", "/etcdserverpb.KV/Put", kv::put).counted("put"),
-    unary!("/kv/txn", "/etcdserverpb.KV/Txn", kv::txn).counted("transaction"),
-    unary!("/kv/deleterange", "/etcdserverpb.KV/DeleteRange", kv::delete_range)
+    unary!("/kv/range", "/etcdserverpb.KV/Range", kv::range, in_pieces).counted("range"),
+    unary!("/kv/put", "/etcdserverpb.KV/Put", kv::put, in_pieces).counted("put"),
+    unary!("/kv/txn", "/etcdserverpb.KV/Txn", kv::txn, in_pieces).counted("transaction"),
+    unary!("/kv/deleterange", "/etcdserverpb.KV/DeleteRange", kv::delete_range, in_pieces)
         .counted("delete_range"),
     unary!("/kv/compaction", "/etcdserverpb.KV/Compact", kv::compact).counted("compact"),
     Method::stream("", "/etcdserverpb.KV/RangeStream", range_stream).counted("range"),
     unary!("/lease/grant", "/etcdserverpb.Lease/LeaseGrant", leases::grant).counted("lease_grant"),
     unary!("/lease/revoke", "/etcdserverpb.Lease/LeaseRevoke", leases::revoke)
         .counted("lease_revoke"),
-    unary!("/lease/timetolive", "/etcdserverpb.Lease/LeaseTimeToLive", leases::time_to_live)
-        .counted("lease_info"),
-    unary!("/lease/leases", "/etcdserverpb.Lease/LeaseLeases", leases::list).counted("leases"),
+    unary!(
+        "/lease/timetolive",
+        "/etcdserverpb.Lease/LeaseTimeToLive",
+        leases::time_to_live,
+        in_pieces
+    )
+    .counted("lease_info"),
+    unary!("/lease/leases", "/etcdserverpb.Lease/LeaseLeases", leases::list, in_pieces)
+        .counted("leases"),
     Method::stream("/lease/keepalive", "/etcdserverpb.Lease/LeaseKeepAlive", leases::keep_alive),
     Method::stream("/watch", "/etcdserverpb.Watch/Watch", streams::watch)
         .counted("watch")
@@ -58,7 +73,7 @@ pub(super) static METHODS: &[Method] = &[
         .waiting(),
     unary!("/election/proclaim", "/v3electionpb.Election/Proclaim", elections::proclaim)
         .counted("election"),
-    unary!("/election/leader", "/v3electionpb.Election/Leader", elections::leader)
+    unary!("/election/leader", "/v3electionpb.Election/Leader", elections::leader, in_pieces)
         .counted("election"),
     unary!("/election/resign", "/v3electionpb.Election/Resign", elections::resign)
         .counted("election"),
@@ -127,9 +142,9 @@ pub(super) static METHODS: &[Method] = &[
     unary!("", "/quorate.Session/Open", sessions::open).counted("hello"),
     unary!("", "/quorate.Session/Renew", sessions::renew).counted("ping"),
     unary!("", "/quorate.Session/Close", sessions::close).counted("bye"),
-    unary!("", "/quorate.Retry/Put", kv::put).counted("put"),
-    unary!("", "/quorate.Retry/Txn", kv::txn).counted("transaction"),
-    unary!("", "/quorate.Retry/DeleteRange", kv::delete_range).counted("delete_range"),
+    unary!("", "/quorate.Retry/Put", kv::put, in_pieces).counted("put"),
+    unary!("", "/quorate.Retry/Txn", kv::txn, in_pieces).counted("transaction"),
+    unary!("", "/quorate.Retry/DeleteRange", kv::delete_range, in_pieces).counted("delete_range"),
     unary!("", "/quorate.Retry/LeaseGrant", leases::grant).counted("lease_grant"),
     unary!("", "/quorate.Retry/LeaseRevoke", leases::revoke).counted("lease_revoke"),
     unary!("", "/quorate.Retry/Lock", locks::lock).counted("lock").waiting(),

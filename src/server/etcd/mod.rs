@@ -33,7 +33,7 @@ mod methods;
 mod metrics;
 mod migration;
 mod node_series;
-mod outgoing;
+pub(crate) mod outgoing;
 mod range_stream;
 mod require_leader;
 mod sessions;

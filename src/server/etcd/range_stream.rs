@@ -1,7 +1,7 @@
 //! `RangeStream` of etcd 3.7: a range in several messages, all at one revision.
 //!
 //! Each message is a page that is read when the client has room for it, so a slow client holds
-//! nothing. As in etcd, the stream fails if its revision is compacted meanwhile.
+//! one page. As in etcd, the stream fails if its revision is compacted meanwhile.
 
 use futures_util::{TryFutureExt, TryStreamExt, stream};
 use prost::Message;
@@ -11,7 +11,7 @@ use quorate_etcd::messages::{
 use quorate_etcd::{Code, Error};
 
 use super::encoding::Messages;
-use super::outgoing::{Listed, Outgoing, Responses};
+use super::outgoing::{self, Responses};
 use super::streams::{self, OpenStream};
 use super::{Call, Encoding, kv};
 
@@ -29,7 +29,7 @@ pub(super) fn range_stream(call: Call, encoding: Encoding, requests: Messages) -
                 let page = pages.next().await?;
                 let is_last = page.header.is_some();
                 let response = RangeStreamResponse { range_response: Some(page) };
-                let message = Outgoing::message(&pages.open.call, encoding, response).await?;
+                let message = outgoing::in_pieces(&pages.open.call, encoding, response).await?;
                 Ok(Some((message, (!is_last).then_some(pages))))
             })
         });
@@ -81,13 +81,15 @@ impl Pages {
     }
 
     async fn next(&mut self) -> Result<RangeResponse, Error> {
+        self.open.call.leave_values_out();
         // Pages follow the order of the keys, so any other order takes one message.
         if self.request.sort_target() != SortTarget::Key {
             return kv::range(&self.open.call, self.request.clone()).await;
         }
         let limit = self.entries.min(self.left);
         let page = RangeRequest { limit, ..self.request.clone() };
-        let mut page = cut(kv::list(&self.open.call, page).await?).await?;
+        let mut page = kv::range(&self.open.call, page).await?;
+        cut(&self.open.call, &mut page);
         let kvs = std::mem::take(&mut page.kvs);
         let more = page.more;
         let summary = self.summary.get_or_insert(page);
@@ -107,20 +109,18 @@ impl Pages {
     }
 }
 
-/// Keeps the entries that fit into a message, and reads their large values.
-async fn cut(mut listed: Listed) -> Result<RangeResponse, Error> {
-    let Listed { range, values } = &mut listed;
-    let mut large = values.iter().peekable();
+/// Keeps the entries that fit into a message.
+fn cut(call: &Call, range: &mut RangeResponse) {
+    let left_out = call.left_out.borrow();
+    let values = left_out.as_ref().map_or(&[][..], |left_out| left_out.of(&range.kvs));
     let mut bytes = 0;
-    let beyond = range.kvs.iter().enumerate().position(|(position, entry)| {
-        let value = large.next_if(|(at, _)| *at == position).map_or(0, |(_, value)| value.len());
-        bytes += entry.encoded_len() + value;
-        bytes > MESSAGE_BYTES && position > 0
+    let beyond = outgoing::with_values(&range.kvs, values).position(|(entry, value)| {
+        let is_first = bytes == 0;
+        bytes += entry.encoded_len() + value.map_or(0, |value| value.len());
+        bytes > MESSAGE_BYTES && !is_first
     });
     if let Some(beyond) = beyond {
         range.more = true;
         range.kvs.truncate(beyond);
-        values.retain(|(position, _)| *position < beyond);
     }
-    listed.whole().await
 }

@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use quorate_actors::gateway::answer::ChargedAnswer;
 use quorate_actors::runtime::tasks;
 use quorate_etcd::messages::SnapshotResponse;
 use quorate_etcd::{Error, file};
 
 use super::encoding::Messages;
 use super::outgoing::Responses;
+
 use super::{Call, Encoding};
 
 pub(super) fn snapshot(call: Call, encoding: Encoding, _: Messages) -> Responses {
@@ -41,9 +43,11 @@ async fn backup(call: Call, encoding: Encoding) -> Result<Responses, Error> {
         Some(Ok(SnapshotResponse { header, remaining_bytes, blob, version: version.clone() }))
     });
     let view = Arc::clone(view);
+    let account = call.client.account();
     let mut copy = Some(copy);
     let responses = stream::iter(responses).and_then(move |response| {
         let view = Arc::clone(&view);
+        let account = Arc::clone(&account);
         let last = copy.take_if(|_| response.remaining_bytes == 0);
         async move {
             tokio::task::yield_now().await;
@@ -51,7 +55,7 @@ async fn backup(call: Call, encoding: Encoding) -> Result<Responses, Error> {
                 view.node_status.verify(copy).await.map_err(|_| Error::INCOMPLETE_SNAPSHOT)?;
                 view.note_backup(revision);
             }
-            Ok(encoding.encode(&response).into())
+            Ok(ChargedAnswer::encoded(&account, encoding.encode(&response)))
         }
     });
     Ok(responses.boxed_local())

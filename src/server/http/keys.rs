@@ -3,25 +3,22 @@
 use actix_http::{Payload, RequestHead};
 use actix_web::http::header::{CONTENT_TYPE, ETAG};
 use actix_web::{HttpRequest, HttpResponse, web};
+use quorate_actors::gateway::answer::{Body, Form};
 use quorate_actors::gateway::unexpected;
-use quorate_actors::shared::budget::Purpose;
-use quorate_protocol::wire::client::{
-    Consistency, Failure, Get, KeyRange, KeyValue, Range, Success,
-};
+use quorate_protocol::wire::client::{Consistency, Failure, Get, KeyRange, Range, Success};
 use quorate_state::kv::{Page, ReadOp};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::body::no_body;
 use super::etags::entry_tag;
-use super::large_bodies::{PIECE_BYTES, in_pieces};
-use super::params::{Params, bad_request, text_or_base64};
+use super::large_bodies::in_pieces;
+use super::pages;
+use super::params::{Params, bad_request};
 use super::{Answer, Web, respond};
 use crate::browsers::is_unmarked_navigation;
 
 const MOST_LISTED: usize = 10_000;
 const USUALLY_LISTED: usize = 1_000;
-/// About how much JSON an entry has besides its key and its value.
-const ENTRY_BYTES: usize = 100;
 
 /// The parameters that say how fresh a read is.
 const FRESHNESS: [&str; 3] = ["consistency", "min_revision", "max_age_ms"];
@@ -67,10 +64,9 @@ pub(super) async fn get_key(request: &RequestHead, web: &Web, body: Payload) -> 
     let content_type =
         if as_text { "text/plain; charset=utf-8" } else { "application/octet-stream" };
     response.insert_header((CONTENT_TYPE, content_type));
-    // The value is shared with the store, but the body keeps it even after it has been replaced.
-    let charge = (entry.value.len() > PIECE_BYTES)
-        .then(|| client.account().charge(Purpose::Replies, entry.value.len() as u64));
-    Ok(response.body(in_pieces(entry.value, charge)))
+    let mut body = Body::default();
+    body.bytes(&entry.value, Form::Raw);
+    Ok(response.body(in_pieces(client.answer(body))))
 }
 
 /// A read of all keys, with the parameters that say which revision it sees.
@@ -123,37 +119,11 @@ async fn list_keys(request: &RequestHead, web: &Web, body: Payload) -> Answer {
         return Err(unexpected());
     };
     let revision = if asked == 0 { revision } else { asked };
-    // JSON copies the values, so a large page waits for its turn.
-    let bytes: usize = entries.iter().map(json_bytes).sum();
-    let turn = match bytes > PIECE_BYTES {
-        true => Some(client.take(&web.gateway.budgets.responses, bytes).await?),
-        false => None,
-    };
-    let entries: Vec<Value> = entries.iter().map(entry_json).collect();
     // The tag is weak because the index and the page size can differ between nodes.
     let tag = format!("W/{}", entry_tag(web.store(), revision));
-    let page = json!({"revision": revision, "index": index, "entries": entries, "more": more});
+    let page = client.answer(pages::page(entries, index, more, revision));
     Ok(HttpResponse::Ok()
         .insert_header((ETAG, tag))
         .insert_header((CONTENT_TYPE, "application/json"))
-        .body(in_pieces(page.to_string().into(), turn)))
-}
-
-/// About how long an entry is in JSON, where a control character takes six bytes.
-fn json_bytes(KeyValue { key, value, .. }: &KeyValue) -> usize {
-    let controls = key.iter().chain(value.iter()).filter(|byte| **byte < b' ').count();
-    ENTRY_BYTES + key.len() + value.len() + 5 * controls
-}
-
-fn entry_json(entry: &KeyValue) -> Value {
-    let mut row = serde_json::Map::new();
-    text_or_base64(&mut row, "key", &entry.key);
-    text_or_base64(&mut row, "value", &entry.value);
-    row.insert("create_revision".into(), entry.create_revision.into());
-    row.insert("mod_revision".into(), entry.mod_revision.into());
-    row.insert("version".into(), entry.version.into());
-    if entry.lease != 0 {
-        row.insert("lease".into(), entry.lease.into());
-    }
-    row.into()
+        .body(in_pieces(page)))
 }

@@ -1,23 +1,49 @@
-//! Sends a large body in pieces. The web server copies each piece into the connection's buffer, which
+//! Sends an answer in pieces. The web server copies each piece into the connection's buffer, which
 //! never shrinks, and asks for the next one only when that has room (`actix-http:src/h1/dispatcher.rs`).
 
-use std::convert::Infallible;
+use std::io;
 
+use actix_web::HttpResponse;
 use actix_web::body::{BoxBody, SizedStream};
 use bytes::Bytes;
-use futures_util::stream;
+use futures_util::{Stream, stream};
+use quorate_actors::gateway::Client;
+use quorate_actors::gateway::answer::ChargedAnswer;
+use quorate_state::kv::Lost;
+use serde::Serialize;
 
-pub(super) const PIECE_BYTES: usize = 32 << 10;
+pub(crate) const PIECE_BYTES: usize = 32 << 10;
+/// The server goes on writing for as long as the client reads, so other tasks get a turn after this
+/// many pieces.
+const PIECES_PER_TURN: usize = 4;
 
-/// `held` is dropped when the body has been sent, or its connection has ended.
-pub(super) fn in_pieces(body: Bytes, held: impl Sized + 'static) -> BoxBody {
-    if body.len() <= PIECE_BYTES {
-        return BoxBody::new(body);
+/// A body that keeps the answer's charge until it has been sent, or its connection has ended.
+pub(crate) fn in_pieces(mut answer: ChargedAnswer) -> BoxBody {
+    match answer.take_whole(PIECE_BYTES) {
+        Some(whole) => BoxBody::new(whole),
+        None => BoxBody::new(SizedStream::new(answer.length() as u64, Box::pin(pieces(answer)))),
     }
-    let size = body.len() as u64;
-    let pieces = stream::unfold((body, held), async |(mut rest, held)| {
-        let piece = (!rest.is_empty()).then(|| rest.split_to(rest.len().min(PIECE_BYTES)))?;
-        Some((Ok::<_, Infallible>(piece), (rest, held)))
-    });
-    BoxBody::new(SizedStream::new(size, Box::pin(pieces)))
+}
+
+/// The pieces of an answer. An error makes the server close the connection.
+pub(crate) fn pieces(answer: ChargedAnswer) -> impl Stream<Item = io::Result<Bytes>> {
+    stream::try_unfold((answer, 1), async |(mut rest, number): (ChargedAnswer, usize)| {
+        if rest.length() == 0 {
+            return Ok(None);
+        }
+        if number.is_multiple_of(PIECES_PER_TURN) {
+            tokio::task::yield_now().await;
+        }
+        let piece = rest.piece(PIECE_BYTES).await;
+        let piece = piece.map_err(|Lost| io::Error::other("a value cannot be read"))?;
+        Ok(Some((piece, (rest, number + 1))))
+    })
+}
+
+/// The response with a report of many rows. Its size does not depend on that of any value.
+pub(super) fn report(client: &Client, report: &impl Serialize) -> HttpResponse {
+    let mut json = serde_json::to_vec(report).expect("every report has a JSON form");
+    json.shrink_to_fit();
+    let answer = ChargedAnswer::encoded(&client.account(), json.into());
+    HttpResponse::Ok().content_type("application/json").body(in_pieces(answer))
 }

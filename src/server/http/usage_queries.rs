@@ -12,11 +12,14 @@ use quorate_state::kv::{
 use serde_json::{Map, Value, json};
 
 use super::body::no_body;
+use super::large_bodies::report;
 use super::params::{Params, bad_request, text_or_base64};
 use super::{READ, Web, at, respond};
 
 /// The most rows in an answer.
 const MOST_ROWS: u64 = 10_000;
+/// About how many rows an answer has if the request sets no limit.
+const USUAL_ROWS: u64 = 200;
 
 type Survey = fn(&StateMachine, &Rights, &Params) -> Result<Value, Failure>;
 
@@ -46,8 +49,10 @@ pub(super) async fn serve(
         let client = web.client(request.head()).await?;
         let params = Params::of(request.head(), known)?;
         no_body(body.into_inner()).await?;
-        let found = client.survey(move |state, rights| survey(state, rights, &params));
-        Ok(HttpResponse::Ok().json(found.await?))
+        let keys = KeyRange::prefix(params.bytes("prefix").unwrap_or_default());
+        let rows = count(&params, "limit", USUAL_ROWS).unwrap_or(0);
+        let found = client.survey(keys, rows, move |state, rights| survey(state, rights, &params));
+        Ok(report(&client, &found.await?))
     };
     respond(&request, answer.await)
 }

@@ -7,7 +7,8 @@ use super::client::{Grpc, PUT, RANGE, all_keys, code, entry, framed, until};
 use crate::etcd::memory::start_counted;
 use crate::etcd::start;
 
-const LITTLE_MEMORY: &str = "[limits]\narriving_bytes = 8_388_608\nreply_bytes = 4_000_000\n";
+const LITTLE_MEMORY: &str = "[limits]\narriving_bytes = 8_388_608\n";
+const SMALL_NODE: &str = "[runtime]\nmemory_bytes = 268_435_456\n";
 
 #[tokio::test]
 async fn a_stream_over_the_limit_is_refused_and_a_canceled_one_makes_room() {
@@ -77,12 +78,15 @@ async fn unfinished_requests_hold_back_their_connections_large_requests_only() {
 
 #[tokio::test]
 async fn unread_responses_hold_back_their_own_connection_only() {
-    let cluster = start(1, LITTLE_MEMORY);
+    let cluster = start(1, SMALL_NODE);
     let other = Grpc::at(cluster.endpoint(1)).await;
     let node = Grpc::at(cluster.endpoint(1)).await;
-    node.put("a", 100_000).await.unwrap();
-    let get = RangeRequest { key: "a".into(), ..RangeRequest::default() };
-    let unread: Vec<_> = (0..100).map(|_| node.start(RANGE, &get)).collect();
+    let mut unread = Vec::new();
+    for key in (0..24).map(|key| key.to_string()) {
+        other.put(&key, 1 << 20).await.unwrap();
+        unread
+            .push(node.start(RANGE, &RangeRequest { key: key.into(), ..RangeRequest::default() }));
+    }
     until("a wait", async || code(node.with("grpc-timeout", "1S").put("b", 1).await) == 4).await;
     other.unhindered().everything().await.unwrap();
     drop(unread);
@@ -90,17 +94,19 @@ async fn unread_responses_hold_back_their_own_connection_only() {
 }
 
 #[tokio::test]
-async fn unread_long_ranges_hold_back_long_ranges_only() {
-    let cluster = start(1, LITTLE_MEMORY);
+async fn unread_ranges_of_long_values_hold_back_no_other_range() {
+    let cluster = start(1, SMALL_NODE);
     let node = Grpc::at(cluster.endpoint(1)).await;
     for key in 0..10 {
         node.put(&key.to_string(), 1 << 20).await.unwrap();
     }
-    let unread: Vec<_> = (0..20).map(|_| node.start(RANGE, &all_keys())).collect();
-    until("a wait", async || code(node.with("grpc-timeout", "1S").everything().await) == 4).await;
-    node.unhindered().put("a", 1).await.unwrap();
-    drop(unread);
-    node.everything().await.unwrap();
+    let mut unread = Vec::new();
+    for _ in 0..30 {
+        let mut range = Grpc::at(cluster.endpoint(1)).await.unhindered().start(RANGE, &all_keys());
+        (&mut range.head).await.unwrap();
+        unread.push(range);
+    }
+    assert_eq!(node.unhindered().everything().await.unwrap().kvs.len(), 10);
 }
 
 #[tokio::test]

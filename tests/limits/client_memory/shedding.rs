@@ -84,32 +84,27 @@ async fn memory_that_the_pool_does_not_count_is_freed_too() {
 
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn long_answers_for_many_unread_websockets_do_not_outrun_the_measurement() {
+async fn long_answers_for_many_unread_websockets_share_their_value() {
     leave_unread(&Op::Range(Range::of(KeyRange::all()))).await;
 }
 
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn long_answers_of_transactions_do_not_outrun_the_measurement() {
+async fn long_answers_of_transactions_share_their_value() {
     leave_unread(&Op::Transaction(Txn::new().get("large").into())).await;
 }
 
 /// Many websockets send `read`, whose answer has a megabyte, and read nothing.
 async fn leave_unread(read: &Op) {
-    let (cluster, node) = started(setup(256)).await;
+    let (cluster, node) = started(setup(256).count_heap()).await;
     node.put("large", 1_000_000).await.unwrap();
+    let before = cluster.heap(1);
     let ask = |_| websocket(cluster.endpoint(1), "", read, 20);
-    let unread = join_all((0..250).map(ask)).await;
-    let is_closed = async || {
-        cluster.quorate(&["events"]).out.contains("closed the connection of").then_some(())
-    };
-    wait_for("a closed connection", 2 * TIMEOUT, is_closed).await;
-    let status = format!("/proc/{}/status", cluster.pid(1).as_raw_nonzero());
-    let status = std::fs::read_to_string(status).unwrap();
-    let peak = status.split("VmHWM:").nth(1).unwrap().split_whitespace().next().unwrap();
-    // This includes the code of a debug build. All answers together would take over 700 MiB.
-    assert!(peak.parse::<u64>().unwrap() < 350 << 10, "{peak} KiB");
-    drop(unread);
+    let _unread = join_all((0..250).map(ask)).await;
+    let are_full = async || (bytes(&account(&cluster), "sockets") > 40 * MIB).then_some(());
+    wait_for("full sockets", 2 * TIMEOUT, are_full).await;
+    // One copy for each connection would be 238 MiB.
+    cluster.assert_heap_grew_less(1, before, 100);
     let read = cluster.client().await.get("large").await.unwrap();
     assert_eq!(read.entry.unwrap().value.len(), 1_000_000);
 }

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::etcd::encoding::Messages;
 use crate::etcd::health::Health;
-use crate::etcd::outgoing::Responses;
+use crate::etcd::outgoing::{self, Responses};
 use crate::etcd::{Api, Call, Encoding};
 
 const SERVING: i32 = 1;
@@ -82,8 +82,8 @@ pub(in crate::etcd) fn watch(call: Call, encoding: Encoding, mut requests: Messa
         let start = (call, watchers, None);
         Ok::<_, Error>(stream::try_unfold(start, move |(call, watchers, sent)| async move {
             let status = watchers.change(&call.api, is_known, sent).await?;
-            let response = encoding.encode(&HealthCheckResponse { status });
-            Ok(Some((response.into(), (call, watchers, Some(status)))))
+            let response = outgoing::whole(&call, encoding, &HealthCheckResponse { status });
+            Ok(Some((response, (call, watchers, Some(status)))))
         }))
     };
     stream::once(changes).try_flatten().boxed_local()

@@ -8,18 +8,19 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::FutureExt;
+use futures_util::{FutureExt, TryFutureExt};
 use h2::server::SendResponse;
 use h2::{Reason, SendStream};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use pin_project_lite::pin_project;
+use quorate_actors::gateway::answer::ChargedAnswer;
 use quorate_etcd::{Code, Error};
+use quorate_state::kv::Lost;
 use tokio::time::timeout;
 
 use super::response_bytes::Piece;
 use super::unsent_responses::Backlog;
-use crate::etcd::outgoing::Outgoing;
 
 const STATUS: HeaderName = HeaderName::from_static("grpc-status");
 const MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
@@ -29,6 +30,20 @@ const ERROR_TEXT_BYTES: usize = 2 << 10;
 /// How long the first stream of the queue waits for a window. A client may shrink the window of a stream
 /// that it does not read, and then the others must go first.
 const WINDOW_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// The size of a piece of a call's response.
+const PIECE_BYTES: usize = 64 << 10;
+/// The same for a stream. Thousands of them may each hold one, so it is small.
+const STREAM_PIECE_BYTES: usize = 16 << 10;
+
+/// How long a client may read no piece of any message.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Patience {
+    /// For the node's time limit for clients.
+    Limited,
+    /// For ever, except while the message holds values from files, for which other calls wait.
+    Endless,
+}
 
 pub(super) struct Responses<'a> {
     respond: SendResponse<Piece>,
@@ -61,28 +76,48 @@ impl<'a> Responses<'a> {
         Ok(self.stream.insert(stream))
     }
 
-    /// Sends a message. A long one goes in pieces. With `max_wait`, it fails if the client reads no
-    /// piece of any message for that long.
+    /// Sends a message. A long one goes in pieces, and waits in line before the first is encoded.
     pub(super) async fn send(
         &mut self,
-        mut message: Outgoing,
-        max_wait: Option<Duration>,
+        mut message: ChargedAnswer,
+        patience: Patience,
     ) -> Result<(), Error> {
         let too_long =
             |_| Error::new(Code::ResourceExhausted, "quorate: the response exceeds 4 GiB");
-        let mut length = Some(u32::try_from(message.length()).map_err(too_long)?);
+        let length = u32::try_from(message.length()).map_err(too_long)?;
+        self.backlog.count_sent(message.length());
+        match message.take_whole(PIECE_BYTES) {
+            Some(whole) => self.queue(Some(length), whole),
+            // Boxed, so that the future of every call stays small.
+            None => Box::pin(self.send_pieces(length, message, patience)).await,
+        }
+    }
+
+    async fn send_pieces(
+        &mut self,
+        length: u32,
+        mut message: ChargedAnswer,
+        patience: Patience,
+    ) -> Result<(), Error> {
         let backlog = self.backlog;
-        backlog.count_sent(message.length());
-        // A response that holds a turn is counted by the budget for responses instead, until only
-        // its last piece is left.
-        let queued = (!message.has_turn()).then(|| backlog.add(message.held_bytes()));
-        let mut piece = message.piece().await.unwrap_or_default();
-        self.is_mid_message = true;
-        while message.length() > 0 {
-            self.queue(Piece::new(length.take(), piece, None))?;
-            match max_wait {
+        let is_limited = patience == Patience::Limited;
+        let max_wait = |message: &ChargedAnswer| {
+            (is_limited || message.has_loaded_values()).then(|| backlog.client_timeout())
+        };
+        let most = if is_limited { PIECE_BYTES } else { STREAM_PIECE_BYTES };
+        self.turn(max_wait(&message)).await?;
+        let mut length = Some(length);
+        loop {
+            let piece = message.piece(most).map_err(|Lost| Error::UNREADABLE);
+            let piece = self.unless_canceled(piece).await?;
+            self.is_mid_message = message.length() > 0;
+            self.queue(length.take(), piece)?;
+            if !self.is_mid_message {
+                return Ok(());
+            }
+            match max_wait(&message) {
                 Some(max_wait) => {
-                    let room = Box::pin(backlog.progress.within(max_wait, self.room())).await;
+                    let room = backlog.progress.within(max_wait, self.room()).await;
                     room.ok_or(Error::DEADLINE_EXCEEDED)??;
                 }
                 None => self.room().await?,
@@ -90,14 +125,11 @@ impl<'a> Responses<'a> {
             backlog.progress.made();
             // The thread looks at its other sockets after each piece, so no small call waits long.
             tokio::task::yield_now().await;
-            piece = message.piece().await.unwrap_or_default();
         }
-        self.is_mid_message = false;
-        let queued = queued.unwrap_or_else(|| backlog.add(piece.len()));
-        self.queue(Piece::new(length, piece, Some(queued)))
     }
 
-    /// Waits until the stream may encode events. With `max_wait`, it fails as [`Self::send`] does.
+    /// Waits until the stream may begin a long message, or events. With `max_wait`, it fails if the
+    /// client reads no piece of any message for that long.
     pub(super) async fn turn(&mut self, max_wait: Option<Duration>) -> Result<(), Error> {
         let backlog = self.backlog;
         if backlog.has_room_for_events() && backlog.line.try_lock().is_ok() {
@@ -131,7 +163,10 @@ impl<'a> Responses<'a> {
         Ok(true)
     }
 
-    fn queue(&mut self, piece: Piece) -> Result<(), Error> {
+    /// Charges a piece until `h2` has sent it. The first of a message comes with its `length`.
+    fn queue(&mut self, length: Option<u32>, bytes: Bytes) -> Result<(), Error> {
+        let queued = self.backlog.add(bytes.len());
+        let piece = Piece::new(length, bytes, Some(queued));
         self.backlog.set_flushed(false);
         self.start()?.send_data(piece, false).map_err(|_| Error::CANCELED)
     }
@@ -188,8 +223,7 @@ impl<'a> Responses<'a> {
         max_wait: Duration,
     ) -> Result<(), Error> {
         let backlog = self.backlog;
-        let queued = backlog.add(bytes.len());
-        self.queue(Piece::new(None, bytes, Some(queued)))?;
+        self.queue(None, bytes)?;
         backlog.progress.within(max_wait, self.room()).await.ok_or(Error::DEADLINE_EXCEEDED)??;
         backlog.progress.made();
         Ok(())

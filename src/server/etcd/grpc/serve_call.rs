@@ -11,12 +11,13 @@ use h2::RecvStream;
 use h2::server::SendResponse;
 use http::Request;
 use quorate_actors::gateway;
+use quorate_actors::gateway::answer::ChargedAnswer;
 use quorate_actors::monitoring::metrics::Timer;
 use quorate_etcd::{Code, Error};
 use tokio::time::{Instant, timeout_at};
 
 use super::message_reader::Requests;
-use super::message_writer::Responses;
+use super::message_writer::{Patience, Responses};
 use super::metadata::{Metadata, is_grpc};
 use super::non_grpc_requests::{self, Web};
 use super::response_bytes::Piece;
@@ -25,7 +26,6 @@ use super::unread_requests::Intake;
 use super::unsent_responses::Backlog;
 use crate::etcd::call::nearest_code;
 use crate::etcd::method::{Handler, Method, Streaming};
-use crate::etcd::outgoing::Outgoing;
 use crate::etcd::{Api, Call, Credentials, Encoding};
 
 /// What the calls of one connection share.
@@ -67,7 +67,7 @@ impl Client {
     }
 }
 
-type Work = LocalBoxFuture<'static, Result<Outgoing, Error>>;
+type Work = LocalBoxFuture<'static, Result<ChargedAnswer, Error>>;
 
 struct Exchange<'a> {
     client: &'a Client,
@@ -162,7 +162,8 @@ impl Exchange<'_> {
                 let may_be_refused = is_from_go && method.is_never_repeated();
                 // Boxed, so that this large future does not enlarge that of the far more frequent
                 // unary calls.
-                return Box::pin(self.stream(call, handler, requests, may_be_refused)).await;
+                return Box::pin(self.stream(call, method, handler, requests, may_be_refused))
+                    .await;
             }
         };
         let request = if method.is_open {
@@ -181,7 +182,7 @@ impl Exchange<'_> {
             self.executing = None;
             response
         };
-        self.responses.send(response?, Some(api.settings.queues.client_timeout)).await
+        self.responses.send(response?, Patience::Limited).await
     }
 
     fn stop_timer(&mut self, error: Option<&Error>) {
@@ -194,6 +195,7 @@ impl Exchange<'_> {
     async fn stream(
         &mut self,
         call: Call,
+        method: &Method,
         handler: Streaming,
         requests: Requests,
         may_be_refused: bool,
@@ -205,14 +207,11 @@ impl Exchange<'_> {
         }
         self.stop_timer(None);
         while let Some(message) = self.responses.unless_canceled(messages.try_next()).await? {
-            // A client may stop reading for ever, but not while the message holds a turn that other
-            // calls wait for.
-            let max_wait =
-                message.has_turn().then_some(self.client.api.settings.queues.client_timeout);
-            if message.has_parts() {
-                self.responses.turn(max_wait).await?;
+            // Events wait in line however short they are, because a connection may have many watches.
+            if method.waits && message.is_encoded() {
+                self.responses.turn(None).await?;
             }
-            self.responses.send(message, max_wait).await?;
+            self.responses.send(message, Patience::Endless).await?;
             self.responses.room().await?;
         }
         Ok(())

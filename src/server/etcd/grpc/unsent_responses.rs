@@ -1,12 +1,13 @@
-//! Counts the responses that wait for their clients. A connection has thousands of streams, so
+//! Counts the encoded pieces that wait for their clients. A connection has thousands of streams, so
 //! the limit on connections does not bound them.
 //!
-//! Streams encode events only while little waits on their connection. So a client that stops reading
+//! Streams begin events and long responses only while little waits on their connection. So a client that stops reading
 //! costs the same, however many streams it has, and its events stay in the history.
 
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorate_actors::shared::budget::{Account, Charge, Purpose};
 use tokio::sync::{Mutex, Notify};
@@ -22,6 +23,7 @@ const MESSAGE_BYTES: usize = 256;
 /// The bytes of one connection's unsent responses.
 pub(super) struct Backlog {
     api: Rc<Api>,
+    account: Arc<Account>,
     unsent: Charge,
     /// The part of `unsent` that only waits for single streams whose client does not read them. It
     /// must not hold up the connection's other streams.
@@ -33,10 +35,9 @@ pub(super) struct Backlog {
     pub(super) line: Mutex<()>,
     /// When the client last read a piece of a long response.
     pub(super) progress: Progress,
-    shrunk: Notify,
 }
 
-/// Counts one response until it is dropped.
+/// Counts one piece until it is dropped.
 pub(super) struct Queued {
     backlog: Rc<Backlog>,
     bytes: usize,
@@ -46,21 +47,24 @@ impl Backlog {
     pub(super) fn new(api: &Rc<Api>, account: &Arc<Account>) -> Rc<Self> {
         Rc::new(Self {
             api: Rc::clone(api),
+            account: Arc::clone(account),
             unsent: account.charge(Purpose::Replies, 0),
             stalled_bytes: Cell::new(0),
             is_flushed: Cell::new(true),
             flushed: Notify::new(),
             line: Mutex::new(()),
             progress: Progress::new(),
-            shrunk: Notify::new(),
         })
     }
 
     /// Waits until the client has read enough for another call.
     pub(super) async fn room(&self) {
-        while self.is_full() {
-            Box::pin(self.shrunk.notified()).await;
-        }
+        self.account.room().await;
+    }
+
+    /// How long a client may read nothing of a response.
+    pub(super) fn client_timeout(&self) -> Duration {
+        self.api.settings.queues.client_timeout
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -104,16 +108,9 @@ impl Backlog {
         self.api.shared.series.sent.add(bytes);
     }
 
-    /// A connection may exceed its own limit for as long as the node has room.
-    fn is_full(&self) -> bool {
-        self.unsent.bytes() > self.api.settings.queues.reply_bytes as u64
-            && self.api.gateway.has_many_unsent_replies()
-    }
-
-    /// Counts a response, but only up to the size limit of a request: one long message must not
-    /// block the connection's other calls.
+    /// Counts a piece.
     pub(super) fn add(self: &Rc<Self>, bytes: usize) -> Queued {
-        let bytes = bytes.min(self.api.request_bytes()) + MESSAGE_BYTES;
+        let bytes = bytes + MESSAGE_BYTES;
         self.unsent.add(bytes);
         Queued { backlog: Rc::clone(self), bytes }
     }
@@ -121,11 +118,8 @@ impl Backlog {
 
 impl Drop for Queued {
     fn drop(&mut self) {
-        let Backlog { unsent, stalled_bytes, shrunk, .. } = &*self.backlog;
+        let Backlog { unsent, stalled_bytes, .. } = &*self.backlog;
         unsent.remove(self.bytes);
         stalled_bytes.update(|stalled| stalled.min(unsent.bytes()));
-        if !self.backlog.is_full() {
-            shrunk.notify_waiters();
-        }
     }
 }

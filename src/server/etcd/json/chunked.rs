@@ -2,7 +2,6 @@
 //! sizes in lower case. actix does both the other way round. HTTP allows either, so this matters
 //! only to tools that compare or scan the raw bytes.
 
-use std::convert::Infallible;
 use std::future::ready;
 
 use actix_web::HttpResponse;
@@ -10,8 +9,9 @@ use actix_web::http::Version;
 use actix_web::http::header::{CONTENT_TYPE, HeaderMap, HeaderValue, TRANSFER_ENCODING};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
+use quorate_actors::gateway::answer::ChargedAnswer;
 
-use crate::etcd::outgoing::Outgoing;
+use crate::http::large_bodies::pieces;
 
 const JSON: &str = "application/json";
 const LAST_CHUNK: &[u8] = b"0\r\n\r\n";
@@ -23,22 +23,21 @@ const ATTEMPTS: usize = 64;
 /// A response with one chunk for each line. No line may be empty.
 pub(super) fn response(
     version: Version,
-    lines: impl Stream<Item = Outgoing> + 'static,
+    lines: impl Stream<Item = ChargedAnswer> + 'static,
 ) -> HttpResponse {
     if version != Version::HTTP_11 {
         // HTTP/2 has frames instead. For HTTP/1.0, the middleware closes the connection at the end.
-        let pieces = lines.flat_map(Outgoing::pieces).map(Ok::<_, Infallible>);
-        return HttpResponse::Ok().content_type(JSON).streaming(pieces);
+        return HttpResponse::Ok().content_type(JSON).streaming(lines.flat_map(pieces));
     }
-    let end = stream::once(ready(Bytes::from_static(LAST_CHUNK)));
-    let chunks = lines.map(chunk).flat_map(Outgoing::pieces).chain(end);
-    let mut response = HttpResponse::Ok().streaming(chunks.map(Ok::<_, Infallible>));
+    let end = stream::once(ready(Ok(Bytes::from_static(LAST_CHUNK))));
+    let chunks = lines.map(chunk).flat_map(pieces).chain(end);
+    let mut response = HttpResponse::Ok().streaming(chunks);
     response.head_mut().no_chunking(true);
     *response.headers_mut() = ordered_headers();
     response
 }
 
-fn chunk(line: Outgoing) -> Outgoing {
+fn chunk(line: ChargedAnswer) -> ChargedAnswer {
     let length = format!("{:x}\r\n", line.length());
     line.between(length.as_bytes(), b"\r\n")
 }

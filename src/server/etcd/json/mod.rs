@@ -1,18 +1,14 @@
 //! The JSON gateway: etcd's calls as HTTP POSTs under `/v3`.
 
-use std::convert::Infallible;
-
 use actix_http::{RequestHead, Response};
-use actix_web::body::{BoxBody, SizedStream};
+use actix_web::body::BoxBody;
 use actix_web::http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue};
 use actix_web::http::{ConnectionType, StatusCode};
 use actix_web::{HttpRequest, HttpResponse};
-use futures_util::StreamExt;
 use quorate_core::gateway::Way;
 use quorate_etcd::{Code, Error, json};
 use quorate_net::tls::certificate::common_name;
 
-use super::outgoing::{Outgoing, PIECE_BYTES};
 use super::{Api, Credentials};
 use crate::accept::{OnConnection, PeerCertificate, Scheme};
 use crate::http::{acked, idempotency, meter};
@@ -66,8 +62,11 @@ fn credentials_of(
 /// The response for a failed call.
 fn refusal(error: &Error) -> HttpResponse {
     let status = StatusCode::from_u16(error.code.http_status());
-    response(status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), json::encode_error(error).into())
-        .into()
+    response(
+        status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR),
+        BoxBody::new(json::encode_error(error)),
+    )
+    .into()
 }
 
 /// The response if the node takes no call on this connection. Its code makes clients try another node.
@@ -77,26 +76,10 @@ pub(crate) fn overloaded(why: &str) -> HttpResponse {
     response
 }
 
-fn response(status: StatusCode, json: Outgoing) -> Response<BoxBody> {
-    let body = if json.is_at_hand(PIECE_BYTES) {
-        BoxBody::new(json.read_whole())
-    } else {
-        in_pieces(json)
-    };
+fn response(status: StatusCode, body: BoxBody) -> Response<BoxBody> {
     let mut response = Response::with_body(status, body);
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response
-}
-
-/// The server would copy a body of one piece into the connection's buffer, which never shrinks.
-fn in_pieces(body: Outgoing) -> BoxBody {
-    let size = body.length() as u64;
-    // The server goes on writing for as long as the client reads, so yield to other tasks.
-    let pieces = body.pieces().then(async |piece| {
-        tokio::task::yield_now().await;
-        Ok::<_, Infallible>(piece)
-    });
-    BoxBody::new(SizedStream::new(size, Box::pin(pieces)))
 }
 
 /// A response in plain text, as etcd gives outside its calls.

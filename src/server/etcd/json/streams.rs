@@ -5,13 +5,13 @@ use std::rc::Rc;
 
 use actix_web::{HttpRequest, HttpResponse, web};
 use futures_util::{StreamExt, TryStreamExt, stream};
+use quorate_actors::gateway::answer::ChargedAnswer;
 use quorate_etcd::{Code, Error, json};
 
 use super::{chunked, credentials, object_splitter, refusal};
 use crate::accept::hangup::hangup;
 use crate::etcd::call::nearest_code;
 use crate::etcd::method::{Method, Streaming};
-use crate::etcd::outgoing::Outgoing;
 use crate::etcd::{Api, Encoding};
 
 /// The HTTP status is held back until the first response, because clients take the status as proof
@@ -58,12 +58,12 @@ pub(super) async fn serve(
 }
 
 /// One response of a stream, or the error that ends it.
-pub(super) fn line(api: &Api, response: Result<Outgoing, Error>) -> Outgoing {
+pub(super) fn line(api: &Api, response: Result<ChargedAnswer, Error>) -> ChargedAnswer {
     match response {
         Ok(result) => result.between(br#"{"result":"#, b"}\n"),
         Err(error) => {
             api.count_error(&error);
-            json::encode_stream_error(&error).into()
+            api.refusal(json::encode_stream_error(&error))
         }
     }
 }

@@ -14,6 +14,7 @@ use crate::accept::OnConnection;
 use crate::etcd::call::nearest_code;
 use crate::etcd::method::{Handler, Method, Unary};
 use crate::etcd::{Api, Credentials, Encoding};
+use crate::http::large_bodies::in_pieces;
 
 /// Serves ordinary calls without the router and the middleware, which cost more than the calls do.
 #[derive(Clone)]
@@ -71,7 +72,7 @@ pub(super) async fn serve(
     handled.set(answer.as_ref().err());
     timer.finish(answer.as_ref().err().map(nearest_code));
     match answer {
-        Ok(json) => response(StatusCode::OK, json),
+        Ok(json) => response(StatusCode::OK, in_pieces(json)),
         Err(error) => {
             api.count_error(&error);
             refusal(&error).into()

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures_util::stream::{self, LocalBoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 use quorate_actors::client_session_actor::unsent_bytes::Outbox;
+use quorate_actors::gateway::answer::ChargedAnswer;
 use quorate_actors::monitoring::metrics::Timer;
 use quorate_actors::runtime::sockets::websocket_limits::{FrameLimit, guarded};
 use quorate_actors::runtime::tasks;
@@ -20,8 +21,11 @@ use super::{body, credentials, object_splitter, streams};
 use crate::etcd::call::nearest_code;
 use crate::etcd::encoding::Messages;
 use crate::etcd::method::{Handler, Method};
-use crate::etcd::outgoing::{Outgoing, PIECE_BYTES};
 use crate::etcd::{Api, Call, Encoding};
+use crate::http::large_bodies::PIECE_BYTES;
+
+/// A message up to this size is one frame.
+const FRAME_BYTES: usize = 128 << 10;
 
 pub(super) fn is_requested(request: &HttpRequest) -> bool {
     let upgrade = request.headers().get(UPGRADE);
@@ -81,7 +85,7 @@ fn responses(
     timer: Timer,
     mut requests: Messages,
     limit: &FrameLimit,
-) -> LocalBoxStream<'static, Outgoing> {
+) -> LocalBoxStream<'static, ChargedAnswer> {
     match handler {
         Handler::Stream(handler) => {
             timer.finish(call.as_ref().err().map(nearest_code));
@@ -109,10 +113,11 @@ fn responses(
                 timer.finish(answer.as_ref().err().map(nearest_code));
                 answer
             });
-            let response = response.inspect_err(move |error| api.count_error(error));
-            let message =
-                |json: Result<_, _>| json.unwrap_or_else(|error| json::encode_error(&error).into());
-            response.map(message).boxed_local()
+            let refusal = move |error: Error| {
+                api.count_error(&error);
+                api.refusal(json::encode_error(&error))
+            };
+            response.map(move |json| json.unwrap_or_else(&refusal)).boxed_local()
         }
     }
 }
@@ -130,7 +135,7 @@ async fn read(mut input: AggregatedMessageStream, mut socket: Session, to: mpsc:
 }
 
 async fn write(
-    mut responses: LocalBoxStream<'static, Outgoing>,
+    mut responses: LocalBoxStream<'static, ChargedAnswer>,
     mut socket: Session,
     outbox: Outbox,
 ) {
@@ -142,16 +147,22 @@ async fn write(
 }
 
 /// Sends one message. A long one goes in several frames (RFC 6455 §5.4), as the client reads them.
-async fn send(mut json: Outgoing, socket: &mut Session, outbox: &Outbox) -> Result<(), Closed> {
+async fn send(
+    mut json: ChargedAnswer,
+    socket: &mut Session,
+    outbox: &Outbox,
+) -> Result<(), Closed> {
     let length = json.length();
-    if length <= PIECE_BYTES {
-        socket.text(&*String::from_utf8_lossy(json.whole().await.trim_ascii_end())).await?;
+    if length <= FRAME_BYTES {
+        let whole = json.piece(length).await.map_err(|_| Closed)?;
+        socket.text(&*String::from_utf8_lossy(whole.trim_ascii_end())).await?;
         outbox.put(length);
         outbox.room().await;
         return Ok(());
     }
     socket.continuation(Item::FirstText(Bytes::new())).await?;
-    while let Some(piece) = json.piece().await {
+    while json.length() > 0 {
+        let piece = json.piece(PIECE_BYTES).await.map_err(|_| Closed)?;
         let length = piece.len();
         let frame = match json.length() {
             0 => Item::Last(piece.slice(..piece.trim_ascii_end().len())),

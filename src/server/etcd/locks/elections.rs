@@ -13,7 +13,7 @@ use super::watch_keys::Changes;
 use super::{queue, requests};
 use crate::etcd::call::Call;
 use crate::etcd::encoding::{Encoding, Messages};
-use crate::etcd::outgoing::Responses;
+use crate::etcd::outgoing::{self, Responses};
 use crate::etcd::{kv, streams};
 
 /// Waits to be elected. Dropping the future withdraws the candidate.
@@ -74,7 +74,8 @@ pub(in crate::etcd) fn observe(
         let LeaderRequest { name } = encoding.decode(request)?;
         let observer = Observer { call: observing, name, leader: None };
         Ok::<_, Error>(stream::try_unfold(observer, move |mut observer| async move {
-            Ok(Some((encoding.encode(&observer.next().await?), observer)))
+            let leader = observer.next().await?;
+            Ok(Some((outgoing::in_pieces(&observer.call, encoding, leader).await?, observer)))
         }))
     });
     streams::supervised(call, streams::Source::State, responses.try_flatten().boxed_local())

@@ -1,36 +1,28 @@
 //! Encodes watch responses. Events that several streams send are encoded once, while the node has
 //! memory for that. Only the header and the watch's id are then encoded for each stream. Other
-//! events are encoded one at a time, as the client reads them.
+//! events are encoded as the client reads them.
 
-use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
+use quorate_actors::gateway::answer::{Body, ChargedAnswer, Form};
+use quorate_actors::runtime::value_reads;
 use quorate_actors::shared::budget::{Budgets, Share};
+use quorate_etcd::Error;
 use quorate_etcd::watch::{Message, event};
-use quorate_etcd::{Error, json};
-use quorate_state::kv::{KeyChange, LargeValues, Lost, Value};
+use quorate_state::kv::{KeyChange, Value};
 use quorate_state::watch::SharedEvents;
 
-use super::{MANY, Outgoing, Parts, elsewhere, sizes};
+use super::elements::put_event;
+use super::responses::EVENTS;
+use super::{MANY, elsewhere, in_pieces};
 use crate::etcd::{Call, Encoding};
 
-/// The number of the field `events` of a watch's response.
-const EVENTS_FIELD: u32 = 11;
-/// The size of a piece. Thousands of streams may each hold one, so it is small.
-const PIECE_BYTES: usize = 16 << 10;
+/// Events up to this size are written at once. Thousands of streams may each hold them, so it is
+/// small.
+const FEW_BYTES: usize = 2 << 10;
 /// Shared events of more bytes than this are encoded on another thread.
 const MANY_BYTES: usize = 4 << 20;
-
-/// What is left to encode of a response.
-struct Events {
-    encoding: Encoding,
-    revisions: VecDeque<Arc<SharedEvents>>,
-    /// How many events of the first revision are done.
-    done: usize,
-    /// Whether any event is done.
-    has_begun: bool,
-}
 
 /// Encoded events, which count towards the node's budget while any stream has them.
 struct Counted(Bytes, #[expect(dead_code, reason = "held until it is dropped")] Share);
@@ -41,104 +33,73 @@ impl AsRef<[u8]> for Counted {
     }
 }
 
-impl Outgoing {
-    /// Prepares a watch's response.
-    pub(in crate::etcd) async fn events(
-        call: &Call,
-        encoding: Encoding,
-        message: Message,
-    ) -> Result<Self, Error> {
-        let budgets = &call.gateway().budgets;
-        let (held, outgoing) = if message.shared.iter().any(|it| takes_long(it, encoding)) {
-            let budgets = Arc::clone(budgets);
-            let turn = Box::pin(quorate_actors::runtime::value_reads::turn()).await;
-            let prepare = move || {
-                let _held = turn;
-                Self::of_events(encoding, message, &budgets)
-            };
-            Box::pin(elsewhere(prepare)).await?
-        } else {
-            Self::of_events(encoding, message, budgets)
-        };
-        if held <= 2 * PIECE_BYTES {
-            return Ok(outgoing);
-        }
-        // A watch must not fail because the node is busy, so this waits for as long as it takes.
-        let turn = call.gateway().budgets.responses.take(call.client.owner(), held);
-        let turn = call.client.charged(call.client.waiting(turn).await?, held);
-        Ok(Self { turn: Some(turn), ..outgoing })
+/// Prepares a watch's response.
+pub(in crate::etcd) async fn events(
+    call: &Call,
+    encoding: Encoding,
+    message: Message,
+) -> Result<ChargedAnswer, Error> {
+    if message.shared.is_empty() {
+        return Box::pin(in_pieces(call, encoding, message.response)).await;
     }
-
-    /// Builds a watch's response. Also returns the most memory that it holds, not counting shared
-    /// events.
-    pub(super) fn of_events(
-        encoding: Encoding,
-        Message { response, shared }: Message,
-        budgets: &Budgets,
-    ) -> (usize, Self) {
-        let head = encoding.encode(&response);
-        if shared.is_empty() {
-            return (head.len(), head.into());
-        }
-        let mut length = 0;
-        let mut longest = 0;
-        for events in &shared {
-            let encoded = encode_for_all(events, encoding, budgets);
-            let sizes = encoded.is_none().then(|| sizes_of(events, encoding)).into_iter().flatten();
-            length += sizes.inspect(|size| longest = longest.max(*size)).sum::<usize>();
-            length += encoded.map_or(0, Bytes::len);
-        }
-        // In JSON, each event except the first follows a comma. Concatenated protobuf messages are
-        // read as one, with their lists joined.
-        let head = match encoding {
-            Encoding::Json => [&head[..head.len() - 1], br#","events":["#].concat().into(),
-            Encoding::Protobuf => head,
+    let budgets = &call.gateway().budgets;
+    let body = if message.shared.iter().any(|it| takes_long(it, encoding)) {
+        let budgets = Arc::clone(budgets);
+        let turn = Box::pin(value_reads::turn()).await;
+        let prepare = move || {
+            let _held = turn;
+            describe(encoding, message, &budgets)
         };
-        length += usize::from(encoding == Encoding::Json) * (b"]}".len() - 1);
-        let parts = Events { encoding, revisions: shared.into(), done: 0, has_begun: false };
-        (longest, Self { piece_bytes: PIECE_BYTES, ..Self::of_parts(head, parts, length) })
-    }
+        Box::pin(elsewhere(prepare)).await?
+    } else {
+        describe(encoding, message, budgets)
+    };
+    Ok(call.client.answer(body))
 }
 
-impl Parts for Events {
-    fn next_part(&mut self, piece: &mut BytesMut) -> Result<Option<Bytes>, Lost> {
-        let Some(events) = self.revisions.front() else {
-            assert!(self.encoding == Encoding::Json, "a response is shorter than it was measured");
-            return Ok(Some(Bytes::from_static(b"]}")));
-        };
-        let is_first = !std::mem::replace(&mut self.has_begun, true);
-        let comma = usize::from(is_first && self.encoding == Encoding::Json);
-        let encoded = slot(events, self.encoding).get().and_then(Option::as_ref);
-        let whole = encoded.filter(|_| self.done == 0).map(|encoded| encoded.slice(comma..));
-        if whole.is_none() {
-            encode(
-                &events.changes[self.done],
-                events.with_previous,
-                self.encoding,
-                is_first,
-                piece,
-            )?;
+/// Describes a response that has shared events. They are its last field.
+pub(super) fn describe(encoding: Encoding, message: Message, budgets: &Budgets) -> Body {
+    let Message { response, shared } = message;
+    let bytes: usize = shared.iter().map(|events| events.bytes).sum();
+    let is_few = bytes <= FEW_BYTES;
+    let head = encoding.encode(&response);
+    let room = head.len() + 16 + if is_few { bytes } else { 0 };
+    let mut out = Body::from(BytesMut::with_capacity(room));
+    match encoding {
+        Encoding::Protobuf => out.put(head),
+        Encoding::Json => {
+            out.put(&head[..head.len() - 1]);
+            out.put(r#","events":["#);
         }
-        self.done += 1;
-        if whole.is_some() || self.done == events.changes.len() {
-            self.revisions.pop_front();
-            self.done = 0;
+    }
+    for (position, events) in shared.into_iter().enumerate() {
+        match encode_for_all(&events, encoding, budgets) {
+            Some(encoded) => {
+                // In JSON, these begin with a comma.
+                let start = usize::from(position == 0 && encoding == Encoding::Json);
+                if is_few {
+                    out.put(&encoded[start..])
+                } else {
+                    out.shared(encoded.slice(start..), Form::Raw)
+                }
+            }
+            None if is_few => {
+                let changes = (position..).zip(&events.changes);
+                changes.for_each(|(at, it)| put_change(encoding, at, it, &events, &mut out));
+            }
+            None => {
+                let length = measure(&events, encoding, position);
+                out.owns(size_of::<SharedEvents>());
+                out.list(0..events.changes.len(), length, move |at, out| {
+                    put_change(encoding, position + at, &events.changes[at], &events, out);
+                });
+            }
         }
-        Ok(whole)
     }
-
-    fn values_on_disk(&self, bytes: usize) -> Option<LargeValues> {
-        let next = self.revisions.iter().scan((self.done, Some(bytes)), |(done, left), events| {
-            let room = (*left)?;
-            let done = std::mem::take(done);
-            let is_encoded =
-                done == 0 && matches!(slot(events, self.encoding).get(), Some(Some(_)));
-            let values = events.values(if is_encoded { events.changes.len() } else { done }, room);
-            *left = room.checked_sub(values.clone().map(Value::len).sum());
-            Some(values)
-        });
-        LargeValues::on_disk(next.flatten())
+    if encoding == Encoding::Json {
+        out.put("]}");
     }
+    out
 }
 
 fn slot(events: &SharedEvents, encoding: Encoding) -> &OnceLock<Option<Bytes>> {
@@ -160,40 +121,32 @@ fn encode_for_all<'a>(
     budgets: &Budgets,
 ) -> Option<&'a Bytes> {
     let encoded = slot(events, encoding).get_or_init(|| {
-        let length = (Arc::strong_count(events) > 1).then(|| sizes_of(events, encoding).sum())?;
+        let length = (Arc::strong_count(events) > 1).then(|| measure(events, encoding, 1))?;
         let share = budgets.share_events(length)?;
-        let mut all = BytesMut::with_capacity(length);
+        let mut all = Body::shareable(length);
         for change in &events.changes {
-            encode(change, events.with_previous, encoding, false, &mut all).ok()?;
+            let event = event(&change.read_event(events.with_previous).ok()?);
+            put_event(encoding, EVENTS, 1, (&event, [None; 2]), &mut all);
         }
-        Some(Bytes::from_owner(Counted(all.freeze(), share)))
+        Some(Bytes::from_owner(Counted(all.encoded.freeze(), share)))
     });
     encoded.as_ref()
 }
 
-/// The size of each event, with its comma.
-fn sizes_of(events: &SharedEvents, encoding: Encoding) -> impl Iterator<Item = usize> {
-    events.changes.iter().map(move |change| {
-        let values = change.values(events.with_previous).map(|value| value.map_or(0, Value::len));
-        let bare = event(&change.event_without_values(events.with_previous));
-        sizes::event(encoding, &bare, values) + usize::from(encoding == Encoding::Json)
-    })
+/// The size of the events, if the first has this position in the response.
+fn measure(events: &SharedEvents, encoding: Encoding, position: usize) -> usize {
+    let changes = (position..).zip(&events.changes);
+    Body::measure(changes, |(at, change), out| put_change(encoding, at, change, events, out))
 }
 
-fn encode(
-    change: &KeyChange,
-    with_previous: bool,
+/// Only whether `position` is 0 matters.
+fn put_change(
     encoding: Encoding,
-    is_first: bool,
-    out: &mut BytesMut,
-) -> Result<(), Lost> {
-    let event = event(&change.read_event(with_previous)?);
-    if encoding == Encoding::Protobuf {
-        out.reserve(prost::encoding::message::encoded_len(EVENTS_FIELD, &event));
-        prost::encoding::message::encode(EVENTS_FIELD, &event, out);
-        return Ok(());
-    }
-    out.put_bytes(b',', usize::from(!is_first));
-    out.extend_from_slice(&json::encode(&event));
-    Ok(())
+    position: usize,
+    change: &KeyChange,
+    of: &SharedEvents,
+    out: &mut Body,
+) {
+    let bare = event(&change.event_without_values(of.with_previous));
+    put_event(encoding, EVENTS, position, (&bare, change.values(of.with_previous)), out);
 }

@@ -1,253 +1,83 @@
-//! Turns responses into bytes. A range has no pages here, and a revision may have a million events,
-//! so a response may be as large as the store. It is encoded a piece at a time, as the client reads
-//! it. What it holds in memory counts towards its connection's share until it is sent.
+//! Turns responses into [charged answers](ChargedAnswer). A range has no pages here, and a revision
+//! may have a million events, so a response may be as large as the store. Such a response is only
+//! measured here, and is encoded as the client reads it.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-
-use bytes::{Bytes, BytesMut};
-use futures_util::stream::{self, LocalBoxStream, Stream};
+use bytes::Bytes;
+use futures_util::stream::LocalBoxStream;
 use prost::Message;
-use quorate_actors::runtime::{tasks, value_reads};
-use quorate_actors::shared::budget::Turn;
+use quorate_actors::gateway::answer::{Body, ChargedAnswer};
+use quorate_actors::runtime::tasks;
+use quorate_actors::shared::budget::Account;
 use quorate_etcd::Error;
-use quorate_state::kv::{LargeValues, Lost};
 use serde::Serialize;
 
-use super::{Call, Encoding};
+use super::{Api, Call, Encoding};
 
+mod elements;
 mod events;
-mod ranges;
-mod sizes;
+mod fields;
+mod left_out;
+mod responses;
+#[cfg(test)]
+pub(crate) mod tests;
 
-pub(super) use ranges::Listed;
+pub(super) use events::events;
+use fields::Fields;
+pub(super) use left_out::{LeftOut, with_values};
+use responses::InPieces;
 
-/// The size of a piece. Responses up to this size are not counted.
-pub(super) const PIECE_BYTES: usize = 128 << 10;
+/// A response up to this size is encoded at once.
+const SHORT_BYTES: usize = 16 << 10;
 /// More entries or events than this are measured on another thread.
 const MANY: usize = 4_096;
 
 /// The responses of a stream.
-pub(super) type Responses = LocalBoxStream<'static, Result<Outgoing, Error>>;
+pub(super) type Responses = LocalBoxStream<'static, Result<ChargedAnswer, Error>>;
 
-/// An encoded response, which is sent in [pieces](Self::piece).
-pub(super) struct Outgoing {
-    /// The bytes that are not handed out yet, including those of `parts`.
-    length: usize,
-    encoded: Bytes,
-    /// What follows `encoded`.
-    parts: Option<Box<dyn Parts>>,
-    /// The size of this response's pieces.
-    piece_bytes: usize,
-    /// Whether a piece was only a part of `encoded`.
-    is_split: bool,
-    turn: Option<Turn>,
-    /// Set if a value turns out to be lost.
-    is_spoiled: Option<Arc<AtomicBool>>,
+/// Encodes a response at once. It must have no keys or values.
+pub(super) fn whole<T: Message + Serialize>(
+    call: &Call,
+    encoding: Encoding,
+    response: &T,
+) -> ChargedAnswer {
+    ChargedAnswer::encoded(&call.client.account(), encoding.encode(response))
 }
 
-/// The rest of a response, which is encoded when it is needed.
-trait Parts: Send {
-    /// Appends the next part to `piece`, or returns the part if its bytes exist already. Call it
-    /// only while a part is left.
-    fn next_part(&mut self, piece: &mut BytesMut) -> Result<Option<Bytes>, Lost>;
-
-    /// The large values that must be read from disk for the parts that begin within the next
-    /// `bytes`.
-    fn values_on_disk(&self, bytes: usize) -> Option<LargeValues>;
+/// Prepares a response with keys or values, and adds the values that the call has left out. This
+/// waits for no room, and fails only if the node stops.
+pub(super) async fn in_pieces(
+    call: &Call,
+    encoding: Encoding,
+    response: impl InPieces,
+) -> Result<ChargedAnswer, Error> {
+    let left_out = call.left_out.take().unwrap_or_default();
+    if response.entries() > MANY {
+        let describe = move || describe(encoding, response, left_out, false);
+        return Ok(call.client.answer(Box::pin(elsewhere(describe)).await?));
+    }
+    let is_short = response.encoded_len() + left_out.bytes() <= SHORT_BYTES;
+    if is_short && left_out.is_empty() {
+        return Ok(whole(call, encoding, &response));
+    }
+    Ok(call.client.answer(describe(encoding, response, left_out, is_short)))
 }
 
-/// The rest of a response whose value was lost after it had been verified. The length may have been
-/// sent, so this fills it with a byte that no decoder of JSON or protocol buffers accepts.
-struct Spoiled(usize);
-
-impl Parts for Spoiled {
-    fn next_part(&mut self, _: &mut BytesMut) -> Result<Option<Bytes>, Lost> {
-        let length = self.0.min(PIECE_BYTES);
-        self.0 -= length;
-        Ok(Some(vec![0xff; length].into()))
-    }
-
-    fn values_on_disk(&self, _: usize) -> Option<LargeValues> {
-        None
-    }
+fn describe(
+    encoding: Encoding,
+    response: impl InPieces,
+    mut left_out: LeftOut,
+    is_short: bool,
+) -> Body {
+    let mut fields = Fields::new(encoding, &mut left_out, is_short);
+    response.write(&mut fields);
+    fields.end()
 }
 
-/// A response, and the bytes after it.
-struct Followed(Outgoing, &'static [u8]);
-
-impl Parts for Followed {
-    fn next_part(&mut self, _: &mut BytesMut) -> Result<Option<Bytes>, Lost> {
-        Ok(Some(self.0.read_piece().unwrap_or(Bytes::from_static(self.1))))
+impl Api {
+    /// An encoded error, for a call that may have no client.
+    pub(super) fn refusal(&self, encoded: Bytes) -> ChargedAnswer {
+        ChargedAnswer::encoded(&Account::of(self.gateway.view.pool()), encoded)
     }
-
-    fn values_on_disk(&self, bytes: usize) -> Option<LargeValues> {
-        self.0.values_on_disk(bytes + self.0.piece_bytes)
-    }
-}
-
-impl Outgoing {
-    fn of(encoded: Bytes, turn: Option<Turn>) -> Self {
-        let length = encoded.len();
-        Self {
-            length,
-            encoded,
-            parts: None,
-            piece_bytes: PIECE_BYTES,
-            is_split: false,
-            turn,
-            is_spoiled: None,
-        }
-    }
-
-    /// A response that begins with `head`, after which `parts` have `length` bytes.
-    fn of_parts(head: Bytes, parts: impl Parts + 'static, length: usize) -> Self {
-        Self { length: head.len() + length, parts: Some(Box::new(parts)), ..Self::from(head) }
-    }
-
-    /// Encodes a response as a whole, on another thread if it is large.
-    pub(super) async fn message<T>(
-        call: &Call,
-        encoding: Encoding,
-        response: T,
-    ) -> Result<Self, Error>
-    where
-        T: Message + Serialize + 'static,
-    {
-        let size = response.encoded_len();
-        if size <= PIECE_BYTES {
-            return Ok(Self::of(encoding.encode(&response), None));
-        }
-        // Never refuse after a write: that would mean "nothing was done". A write's result has a
-        // limited size, so it needs no turn.
-        let turn = if call.has_written.get() { None } else { Some(take_turn(call, size).await?) };
-        elsewhere(move || Self::of(encoding.encode(&response), turn)).await
-    }
-
-    /// How many bytes are left.
-    pub(super) fn length(&self) -> usize {
-        self.length
-    }
-
-    /// Sets `flag` if the response gets [spoiled](Spoiled). A stream must end then.
-    pub(super) fn reporting_to(self, flag: &Arc<AtomicBool>) -> Self {
-        Self { is_spoiled: Some(Arc::clone(flag)), ..self }
-    }
-
-    /// Whether the response is encoded only as it is sent. Until then it takes little memory.
-    pub(super) fn has_parts(&self) -> bool {
-        self.parts.is_some()
-    }
-
-    /// The most memory that a response without a turn takes while it is sent. Beyond two pieces, its
-    /// parts are shared with other streams.
-    pub(super) fn held_bytes(&self) -> usize {
-        if self.has_parts() { self.length.min(2 * self.piece_bytes) } else { self.length }
-    }
-
-    pub(super) fn has_turn(&self) -> bool {
-        self.turn.is_some()
-    }
-
-    /// The same response with `before` and `after` around it.
-    pub(super) fn between(mut self, before: &[u8], after: &'static [u8]) -> Self {
-        let turn = self.turn.take();
-        if self.is_at_hand(self.piece_bytes) {
-            return Self::of([before, &self.read_whole(), after].concat().into(), turn);
-        }
-        let length = self.length + after.len();
-        let piece_bytes = self.piece_bytes;
-        let parts = Followed(self, after);
-        Self { piece_bytes, turn, ..Self::of_parts(Bytes::copy_from_slice(before), parts, length) }
-    }
-
-    /// Whether the response has at most this many bytes, and needs no file.
-    pub(super) fn is_at_hand(&self, bytes: usize) -> bool {
-        self.length <= bytes && self.values_on_disk(self.length).is_none()
-    }
-
-    /// The next piece, if any is left.
-    pub(super) async fn piece(&mut self) -> Option<Bytes> {
-        let _loan = value_reads::load(self.values_on_disk(self.piece_bytes)).await;
-        self.read_piece()
-    }
-
-    pub(super) fn pieces(self) -> impl Stream<Item = Bytes> {
-        stream::unfold(self, async |mut rest| Some((rest.piece().await?, rest)))
-    }
-
-    /// All bytes, for a transport that cannot send pieces.
-    pub(super) async fn whole(self) -> Bytes {
-        let _loan = value_reads::load(self.values_on_disk(self.length)).await;
-        self.read_whole()
-    }
-
-    /// The large values that must be read from disk for the next `bytes`.
-    fn values_on_disk(&self, bytes: usize) -> Option<LargeValues> {
-        let lacking = bytes.min(self.length).saturating_sub(self.encoded.len());
-        self.parts.as_ref().filter(|_| lacking > 0)?.values_on_disk(lacking)
-    }
-
-    /// Like [`whole`](Self::whole), for a response that is [at hand](Self::is_at_hand).
-    pub(super) fn read_whole(mut self) -> Bytes {
-        if self.encoded.len() == self.length {
-            return std::mem::take(&mut self.encoded);
-        }
-        let mut whole = BytesMut::with_capacity(self.length);
-        while let Some(piece) = self.read_piece() {
-            whole.extend_from_slice(&piece);
-        }
-        whole.freeze()
-    }
-
-    /// Adds parts to `encoded` until it has the size of a piece. A long part that exists already is
-    /// not copied: it replaces `encoded`, and the bytes before it are returned.
-    fn fill(&mut self) -> Option<Bytes> {
-        let parts = self.parts.as_mut()?;
-        let mut piece = BytesMut::with_capacity(self.length.min(self.piece_bytes + (8 << 10)));
-        piece.extend_from_slice(&self.encoded);
-        while piece.len() < self.piece_bytes.min(self.length) {
-            match parts.next_part(&mut piece) {
-                Ok(Some(part)) if part.len() >= self.piece_bytes => {
-                    self.encoded = part;
-                    return Some(piece.freeze()).filter(|piece| !piece.is_empty());
-                }
-                Ok(Some(part)) => piece.extend_from_slice(&part),
-                Ok(None) => {}
-                Err(Lost) => {
-                    self.is_spoiled.iter().for_each(|flag| flag.store(true, Ordering::Relaxed));
-                    *parts = Box::new(Spoiled(self.length - piece.len()));
-                }
-            }
-        }
-        assert!(piece.len() <= self.length, "a response is longer than it was measured");
-        self.encoded = piece.freeze();
-        None
-    }
-
-    fn read_piece(&mut self) -> Option<Bytes> {
-        if self.encoded.len() < self.piece_bytes.min(self.length)
-            && let Some(piece) = self.fill()
-        {
-            self.length -= piece.len();
-            return Some(piece);
-        }
-        // The last part may make a piece a little too long. That excess is not worth a separate
-        // piece.
-        let is_last = self.encoded.len() < 2 * self.piece_bytes;
-        let piece =
-            self.encoded.split_to(if is_last { self.encoded.len() } else { self.piece_bytes });
-        self.length -= piece.len();
-        self.is_split |= !self.encoded.is_empty();
-        // A slice would keep the whole of a large message in memory after its turn has ended.
-        let piece =
-            if self.length == 0 && self.is_split { Bytes::copy_from_slice(&piece) } else { piece };
-        Some(piece).filter(|piece| !piece.is_empty())
-    }
-}
-
-async fn take_turn(call: &Call, bytes: usize) -> Result<Turn, Error> {
-    Ok(call.client.take(&call.gateway().budgets.responses, bytes).await?)
 }
 
 /// Runs work on another thread, because it would hold up this thread's other clients.
@@ -256,12 +86,3 @@ async fn elsewhere<T: Send + 'static>(
 ) -> Result<T, Error> {
     tasks::spawn_blocking(work).await.map_err(|_| Error::STOPPED)
 }
-
-impl From<Bytes> for Outgoing {
-    fn from(encoded: Bytes) -> Self {
-        Self::of(encoded, None)
-    }
-}
-
-#[cfg(test)]
-mod tests;

@@ -5,12 +5,12 @@ use std::future::ready;
 
 use futures_util::{Stream, StreamExt, stream};
 use quorate_actors::gateway::StreamMemory;
+use quorate_actors::gateway::answer::ChargedAnswer;
 use quorate_actors::shared::budget::{ConnectionSlot, Kind, STREAM_BYTES};
 use quorate_etcd::{Code, Error};
 
 use super::call::Call;
-use super::encoding::Messages;
-use super::outgoing::{Outgoing, Responses};
+use super::outgoing::Responses;
 
 mod end_conditions;
 mod subscription;
@@ -94,7 +94,7 @@ impl OpenStream {
 /// Opens a stream, whose responses come from `serve`.
 pub(super) fn open<S>(call: Call, serve: impl FnOnce(OpenStream) -> S) -> Responses
 where
-    S: Stream<Item = Result<Outgoing, Error>> + 'static,
+    S: Stream<Item = Result<ChargedAnswer, Error>> + 'static,
 {
     match OpenStream::new(call) {
         Ok(open) => serve(open).boxed_local(),
@@ -112,12 +112,12 @@ pub(super) enum Source {
 }
 
 /// Passes `responses` on until the first error, or until the stream must end.
-pub(super) fn supervised(call: Call, source: Source, responses: Messages) -> Responses {
+pub(super) fn supervised(call: Call, source: Source, responses: Responses) -> Responses {
     open(call, |mut open| {
         open.follows_state = source == Source::State;
         stream::try_unfold((open, responses), async |(mut open, mut responses)| {
             let next = open.run(async { responses.next().await.transpose() }).await?;
-            Ok(next.map(|response| (response.into(), (open, responses))))
+            Ok(next.map(|response| (response, (open, responses))))
         })
     })
 }

@@ -1,12 +1,11 @@
 //! Runs a [`WatchStream`] between a client and the node's watches.
 
 use std::borrow::Cow;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::{self, Fuse, StreamExt};
+use quorate_actors::gateway::answer::ChargedAnswer;
 use quorate_actors::messages::WatchEnd;
 use quorate_actors::runtime::value_reads;
 use quorate_etcd::messages::Response;
@@ -18,7 +17,7 @@ use tokio::time::{Instant, sleep_until};
 use super::{OpenStream, Subscription};
 use crate::etcd::call::{Call, nearest_code};
 use crate::etcd::encoding::{Encoding, Messages};
-use crate::etcd::outgoing::{Outgoing, Responses};
+use crate::etcd::outgoing::{self, Responses};
 
 /// How long a stream without a valid token stays open, so that its client can read the refusals.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -40,7 +39,6 @@ pub(in crate::etcd) fn watch(call: Call, encoding: Encoding, requests: Messages)
             token_changes: 0,
             denied: 0,
             opened: Instant::now(),
-            is_spoiled: Arc::default(),
             encoding,
             open,
         };
@@ -64,24 +62,21 @@ struct Watching {
     /// How many watches have lost their right, and are still to be ended at the node.
     denied: usize,
     opened: Instant,
-    /// Whether a response was spoiled by a lost value. The client resumes on a new stream, and is
-    /// refused there.
-    is_spoiled: Arc<AtomicBool>,
 }
 
 impl Watching {
     /// Requests and notices are taken only while no response waits, which bounds the responses.
-    async fn next(&mut self) -> Result<Outgoing, Error> {
+    async fn next(&mut self) -> Result<ChargedAnswer, Error> {
         loop {
             let loan = value_reads::load(self.stream.values_on_disk()).await;
             self.check_rights()?;
             let message = self.stream.next_message();
             drop(loan);
-            if self.stream.is_cut() || self.is_spoiled.load(Ordering::Relaxed) {
+            if self.stream.is_cut() {
                 return Err(Error::UNREADABLE);
             }
             if let Some(message) = message {
-                return Ok(self.encode(message).await?.reporting_to(&self.is_spoiled));
+                return self.encode(message).await;
             }
             if let Some(op) = self.stream.own_request() {
                 let why = if self.denied > 0 { WatchEnd::Rights } else { WatchEnd::Cancelled };
@@ -144,13 +139,13 @@ impl Watching {
         Ok(())
     }
 
-    async fn encode(&self, mut message: Message) -> Result<Outgoing, Error> {
+    async fn encode(&self, mut message: Message) -> Result<ChargedAnswer, Error> {
         let header = message.response.header_mut();
         *header = self.open.call.header(header.revision.cast_unsigned());
         let shared: usize = message.shared.iter().map(|it| it.changes.len()).sum();
         let events = shared + message.response.events.len();
         self.open.call.api.shared.series.events.inc_by(events as u64);
-        Outgoing::events(&self.open.call, self.encoding, message).await
+        outgoing::events(&self.open.call, self.encoding, message).await
     }
 }
 

@@ -13,6 +13,7 @@ use tokio::time::sleep;
 
 use super::crowded;
 use crate::http::body::{no_body, nothing};
+use crate::http::large_bodies::report;
 use crate::http::params::Params;
 use crate::http::{Answer, Web, respond};
 use crate::ui::Feed;
@@ -55,7 +56,7 @@ async fn replay_of(request: &HttpRequest, web: &Web, body: web::Payload) -> Answ
         None => "no leader was elected since the nodes started".to_owned(),
     };
     let none = || Failure::new(ErrorCode::NotFound, why);
-    Ok(HttpResponse::Ok().json(feed.replay(view, term).ok_or_else(none)?))
+    Ok(report(&client, &feed.replay(view, term).ok_or_else(none)?))
 }
 
 /// Lists sessions, leases and watches.
@@ -74,7 +75,7 @@ async fn held_by(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer
     let held = web.gateway.holdings().await?;
     // Leases and watches can reveal any key, so this needs the right to read all keys.
     client.may(&Op::Lease(LeaseOp::List(0))).await?;
-    Ok(HttpResponse::Ok().json(to_json(&held)))
+    Ok(report(&client, &to_json(&held)))
 }
 
 fn to_json(held: &Holdings) -> Value {

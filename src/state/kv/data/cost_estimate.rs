@@ -1,6 +1,6 @@
 //! Predicts how long a command takes, so that a node can serve reads from a copy meanwhile, and
-//! share its time among clients. The answer changes no result, so replicas and versions need not
-//! agree on it.
+//! share its time among clients. Also predicts the memory of a result. No prediction changes a
+//! result, so replicas and versions need not agree on them.
 
 use quorate_protocol::wire::client::KeyRange;
 
@@ -13,6 +13,8 @@ use crate::kv::state::StateMachine;
 
 /// A command counts as long if it may visit this many keys, which takes about a millisecond.
 const BRIEF_KEYS: u64 = 1_024;
+/// The memory of an entry in a result, without its key and without a value that it shares.
+const LISTED_BYTES: u64 = 160;
 
 impl StateMachine {
     /// How many keys `op` may visit if it is executed now, up to `most`. A brief write counts as 0.
@@ -21,6 +23,21 @@ impl StateMachine {
         let allowance = Allowance::of(most);
         self.data.visit(op, &allowance);
         Some(most - allowance.left()).filter(|keys| *keys >= BRIEF_KEYS).unwrap_or(0)
+    }
+
+    /// The memory of the entries that the ranges of `op` may return if it is executed now, up to
+    /// `most` bytes.
+    #[must_use]
+    pub fn listed_bytes_of(&self, op: &WriteOp, most: u64) -> u64 {
+        let allowance = Allowance::of(most);
+        self.data.weigh(op, &allowance);
+        most - allowance.left()
+    }
+
+    /// The memory of the list of a lease's keys.
+    #[must_use]
+    pub fn listed_bytes_of_lease(&self, lease: u64) -> u64 {
+        self.data.leases.key_count(lease) * LISTED_BYTES
     }
 }
 
@@ -97,6 +114,30 @@ impl Data {
                 }
             }
         }
+    }
+
+    fn weigh(&self, op: &WriteOp, allowance: &Allowance) {
+        if let WriteOp::DeleteRange { keys, return_previous: true } = op {
+            self.weigh_range(keys, 0, allowance);
+        } else if let WriteOp::Transaction(transaction) = op {
+            for step in transaction.success.iter().chain(&transaction.failure) {
+                if let Step::Write(op) = step {
+                    self.weigh(op, allowance);
+                } else if let Step::Scan(scan) | Step::WholeScan(scan) = step
+                    && !scan.count_only
+                {
+                    self.weigh_range(&scan.keys, scan.limit, allowance);
+                }
+            }
+        }
+    }
+
+    /// A `limit` of 0 means all keys.
+    fn weigh_range(&self, keys: &KeyRange, limit: u64, allowance: &Allowance) {
+        let limit = usize::try_from(limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
+        let end = keys.end();
+        let listed = self.map.keys_between(keys.start(), end.as_deref()).take(limit);
+        allowance.limit(listed).for_each(|key| allowance.spend(LISTED_BYTES + key.len() as u64));
     }
 
     fn visit_range(&self, keys: &KeyRange, allowance: &Allowance) {
