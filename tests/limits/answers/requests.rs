@@ -173,6 +173,11 @@ fn named(names: impl IntoIterator<Item = impl Into<Bytes>>) -> Entries {
     names.into_iter().map(|name| (name.into(), Bytes::new())).collect()
 }
 
+/// Tokens are listed among users and roles.
+fn without_tokens(names: Vec<String>) -> Entries {
+    named(names.into_iter().filter(|name| !name.starts_with('t')))
+}
+
 fn lease_name(lease: u64) -> Vec<u8> {
     lease.to_be_bytes().to_vec()
 }
@@ -371,7 +376,7 @@ fn beside_keys(call: Call) -> EtcdCall {
         Call::Roles => etcd_call(
             ["/auth/role/list", "/etcdserverpb.Auth/RoleList"],
             etcd::AuthRoleListRequest {},
-            |it: etcd::AuthRoleListResponse| named(it.roles),
+            |it: etcd::AuthRoleListResponse| without_tokens(it.roles),
         ),
         Call::User => etcd_call(
             ["/auth/user/get", "/etcdserverpb.Auth/UserGet"],
@@ -381,8 +386,7 @@ fn beside_keys(call: Call) -> EtcdCall {
         Call::Users => etcd_call(
             ["/auth/user/list", "/etcdserverpb.Auth/UserList"],
             etcd::AuthUserListRequest {},
-            // Tokens are listed too, and have short names.
-            |it: etcd::AuthUserListResponse| named(it.users.into_iter().filter(|it| it.len() > 4)),
+            |it: etcd::AuthUserListResponse| without_tokens(it.users),
         ),
         Call::Backup => etcd_call(
             ["/maintenance/snapshot", "/etcdserverpb.Maintenance/Snapshot"],
