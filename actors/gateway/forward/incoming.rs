@@ -48,8 +48,9 @@ pub(crate) async fn serve(
     loop {
         tokio::select! {
             biased;
-            Some(batch) = unsent.next() => {
-                match unsent.send(batch, || local.node_status.raft().term, session).await {
+            batch = unsent.next() => {
+                let term = local.node_status.raft().term;
+                match unsent.send(batch, term, session).await {
                     Ok(count) => unanswered -= count,
                     Err(why) => return why.to_owned(),
                 }

@@ -3,7 +3,9 @@
 //!
 //! Only a follower of version 0.7.0 or older gets large results, so for others there is little here.
 
-use std::collections::HashSet;
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,13 +14,13 @@ use actix_ws::{Closed, Item, Session};
 use bytes::Bytes;
 use quorate_core::wire::forward::{Answer, Encoder, visit_entries};
 use quorate_protocol::types::Term;
-use quorate_protocol::wire::client::{KeyValue, OpResult, Success};
-use tokio::sync::mpsc;
+use quorate_protocol::wire::client::{KeyValue, Success};
+use tokio::sync::Notify;
 
 use crate::messages::Answered;
 use crate::messages::reply::Outcome;
 use crate::runtime::tasks;
-use crate::shared::budget::{Account, Charge, Pool, Purpose};
+use crate::shared::budget::{Account, Charge, Pool, Purpose, SharedValue};
 
 /// A longer message is sent in fragments, because actix-ws queues 32 frames of any size.
 const FRAGMENT_BYTES: usize = 16 << 10;
@@ -33,47 +35,80 @@ const LEAST_BYTES: u64 = 16 << 20;
 /// How often a link that waits for its socket is compared with the allowance.
 const CHECK_EVERY: Duration = Duration::from_millis(100);
 
-/// Answers that have arrived together.
+/// The answers for one link.
+pub(super) struct UnsentAnswers {
+    queue: Rc<Queue>,
+    encoder: Encoder,
+}
+
+/// What the link's task shares with its mailbox. Both run on Raft's thread, which takes no lock. So
+/// long values are recognized here, and not by [`Account::share`].
+struct Queue {
+    account: Arc<Account>,
+    waiting: RefCell<Option<Batch>>,
+    arrived: Notify,
+}
+
+/// The answers that have arrived since the link last began to send.
 pub(super) struct Batch {
     outcomes: Vec<(u64, Outcome)>,
+    long_values: BTreeSet<SharedValue>,
     charge: Charge,
 }
 
-/// The answers for one link.
-pub(super) struct UnsentAnswers {
-    batches: mpsc::UnboundedReceiver<Batch>,
-    account: Arc<Account>,
-    encoder: Encoder,
+impl Batch {
+    /// Charges the memory that the answers keep alive.
+    fn add(&mut self, outcomes: Vec<(u64, Outcome)>) {
+        let mut bytes = size_of_val(&outcomes[..]);
+        for (_, outcome) in &outcomes {
+            match &outcome.result {
+                Ok(Success::Status(_) | Success::Members(_)) => bytes += REPORT_BYTES,
+                Err(failure) => bytes += failure.message.len(),
+                result => visit_entries(result, &mut |KeyValue { key, value, .. }| {
+                    let is_new = value.len() < SHARED_BYTES
+                        || self.long_values.insert(SharedValue::of(value));
+                    bytes +=
+                        size_of::<KeyValue>() + key.len() + if is_new { value.len() } else { 0 };
+                }),
+            }
+        }
+        self.charge.add(bytes);
+        self.outcomes.extend(outcomes);
+    }
 }
 
 impl UnsentAnswers {
     /// Also returns the address to which answers are sent.
     pub(super) fn new(pool: &Arc<Pool>) -> (Self, Recipient<Answered>) {
-        let (sender, batches) = mpsc::unbounded_channel();
-        let account = Account::of(pool);
-        let mailbox = tasks::start(Mailbox { sender, account: Arc::clone(&account) });
-        (Self { batches, account, encoder: Encoder::default() }, mailbox.recipient())
+        let queue = Rc::new(Queue {
+            account: Account::of(pool),
+            waiting: RefCell::new(None),
+            arrived: Notify::new(),
+        });
+        let mailbox = tasks::start(Mailbox(Rc::downgrade(&queue)));
+        (Self { queue, encoder: Encoder::default() }, mailbox.recipient())
     }
 
-    pub(super) async fn next(&mut self) -> Option<Batch> {
-        self.batches.recv().await
+    /// Waits for answers, and takes all of them. No answer is lost if this is cancelled.
+    pub(super) async fn next(&self) -> Batch {
+        loop {
+            if let Some(batch) = self.queue.waiting.take() {
+                return batch;
+            }
+            self.queue.arrived.notified().await;
+        }
     }
 
-    /// Sends a batch, and all that wait behind it. Returns how many answers that were, or why the
-    /// link must end. `term` is this node's term.
+    /// Returns how many answers were sent, or why the link must end. `term` is this node's term.
     pub(super) async fn send(
         &mut self,
-        first: Batch,
-        term: impl FnOnce() -> Term,
+        batch: Batch,
+        term: Term,
         session: &mut Session,
     ) -> Result<usize, &'static str> {
-        let Batch { mut outcomes, charge } = first;
-        while let Ok(more) = self.batches.try_recv() {
-            charge.set(charge.bytes() + more.charge.bytes());
-            outcomes.extend(more.outcomes);
-        }
+        let Batch { outcomes, charge: _charge, .. } = batch;
+        let account = &self.queue.account;
         let count = outcomes.len();
-        let term = term();
         let mut answers = outcomes.into_iter().map(|(tag, Outcome { index, result })| Answer {
             tag,
             index,
@@ -81,11 +116,11 @@ impl UnsentAnswers {
         });
         while let Some(message) = self.encoder.answers(term, &mut answers) {
             let queued = if message.len() > FRAGMENT_BYTES { QUEUED_BYTES } else { 0 };
-            let _encoded = self.account.charge(Purpose::Replies, message.len() as u64 + queued);
+            let _encoded = account.charge(Purpose::Replies, message.len() as u64 + queued);
             tokio::select! {
                 biased;
                 sent = write(session, message) => sent.map_err(|Closed| "closed")?,
-                () = overdrawn(&self.account) => return Err("its unread answers take too much memory"),
+                () = overdrawn(account) => return Err("its unread answers take too much memory"),
             }
         }
         Ok(count)
@@ -118,29 +153,8 @@ async fn overdrawn(account: &Account) {
     }
 }
 
-/// The memory that results keep alive. A long value counts once, however many of them share it.
-fn held_bytes<'a>(results: impl Iterator<Item = &'a OpResult>) -> u64 {
-    let mut seen = HashSet::new();
-    let mut bytes = 0;
-    for result in results {
-        bytes += size_of::<(u64, Outcome)>();
-        match result {
-            Ok(Success::Status(_) | Success::Members(_)) => bytes += REPORT_BYTES,
-            Err(failure) => bytes += failure.message.len(),
-            Ok(_) => visit_entries(result, &mut |KeyValue { key, value, .. }| {
-                let is_new = value.len() < SHARED_BYTES || seen.insert(value.as_ptr());
-                bytes += size_of::<KeyValue>() + key.len() + if is_new { value.len() } else { 0 };
-            }),
-        }
-    }
-    bytes as u64
-}
-
 /// Passes answers to the link's task. It stops when the last reply handle is gone.
-struct Mailbox {
-    sender: mpsc::UnboundedSender<Batch>,
-    account: Arc<Account>,
-}
+struct Mailbox(Weak<Queue>);
 
 impl Actor for Mailbox {
     type Context = Context<Self>;
@@ -149,8 +163,13 @@ impl Actor for Mailbox {
 impl Handler<Answered> for Mailbox {
     type Result = ();
     fn handle(&mut self, Answered(outcomes): Answered, _: &mut Self::Context) {
-        let bytes = held_bytes(outcomes.iter().map(|(_, outcome)| &outcome.result));
-        let charge = self.account.charge(Purpose::Replies, bytes);
-        drop(self.sender.send(Batch { outcomes, charge }));
+        let Some(queue) = self.0.upgrade() else { return };
+        let empty = || Batch {
+            outcomes: Vec::new(),
+            long_values: BTreeSet::new(),
+            charge: queue.account.charge(Purpose::Replies, 0),
+        };
+        queue.waiting.borrow_mut().get_or_insert_with(empty).add(outcomes);
+        queue.arrived.notify_one();
     }
 }
