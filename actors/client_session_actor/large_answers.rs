@@ -8,12 +8,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use actix::prelude::*;
-use quorate_protocol::wire::client::Request;
-use quorate_state::kv::{Found, ReadOp};
+use quorate_protocol::wire::client::{LeaseOp, Op, Request};
+use quorate_state::kv::{Found, ReadOp, WriteOp};
 use tokio::sync::{Semaphore, oneshot};
 
 use super::ClientSessionActor;
-use crate::gateway::{Batch, bytes_in_files};
+use crate::gateway::{Batch, UNKNOWN_BYTES, bytes_in_files, expected_of_page};
 use crate::messages::reply::Reply;
 use crate::messages::{Drain, ReadLoaded};
 use crate::runtime::tasks;
@@ -51,6 +51,18 @@ impl Drop for Expected {
 }
 
 impl ClientSessionActor {
+    /// The memory of the entries that a request is expected to list.
+    pub(super) fn expected_of(&self, op: &Op, write: Option<&WriteOp>) -> usize {
+        match op {
+            Op::Range(range) => expected_of_page(range, self.gateway.settings.queues.range_page),
+            Op::Lease(LeaseOp::Info(lease)) => {
+                self.client.expected_of_read(&ReadOp::Lease(*lease, true))
+            }
+            Op::Lease(LeaseOp::List(_)) | Op::Tokens | Op::Resolve { .. } => UNKNOWN_BYTES,
+            _ => write.map_or(0, |write| self.client.expected_of_write(write)),
+        }
+    }
+
     /// Charges an answer of this size in advance. Returns false if it does not fit.
     pub(super) fn expect(&mut self, id: u64, bytes: usize) -> bool {
         if bytes > 0 {

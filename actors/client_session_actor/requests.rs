@@ -13,7 +13,7 @@ use quorate_protocol::wire::client::{
 use quorate_state::kv::{Command, ReadOp, WriteOp};
 
 use super::{ClientSessionActor, Phase};
-use crate::gateway::{Batch, Client, UNKNOWN_BYTES, WriteId, expected_of_page};
+use crate::gateway::{Batch, Client, WriteId};
 use crate::messages::reply::{Outcome, Reply};
 use crate::messages::{Inbox, WatchEnd};
 use crate::monitoring::client_stats::Activity;
@@ -127,19 +127,6 @@ impl ClientSessionActor {
         }
         let reply = self.reply_to_read(id, &read, ctx);
         batch.read(read, session != 0, reply);
-    }
-
-    /// The memory of the entries that a request is expected to list.
-    #[expect(clippy::wildcard_enum_match_arm, reason = "`take` names all operations")]
-    fn expected_of(&self, op: &Op, write: Option<&WriteOp>) -> usize {
-        match op {
-            Op::Range(range) => expected_of_page(range, self.gateway.settings.queues.range_page),
-            Op::Lease(LeaseOp::Info(lease)) => {
-                self.client.expected_of_read(&ReadOp::Lease(*lease, true))
-            }
-            Op::Lease(LeaseOp::List(_)) | Op::Tokens | Op::Resolve { .. } => UNKNOWN_BYTES,
-            _ => write.map_or(0, |write| self.client.expected_of_write(write)),
-        }
     }
 
     /// Takes a request that is about the session, the node or the connection's watches.

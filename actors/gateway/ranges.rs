@@ -71,7 +71,8 @@ impl Client {
             );
             return Err(Failure::new(ErrorCode::TooLarge, text));
         }
-        if cold > SHORT_LOAD_BYTES {
+        // A page or a single value is small enough for its turn alone to bound it.
+        if is_selection && cold > SHORT_LOAD_BYTES {
             self.take_room(cold).await?;
         }
         let (result, turn) = self.load(found, revision).await;

@@ -63,10 +63,12 @@ impl Client {
 }
 
 impl ChargedAnswer {
-    /// Charges an answer that is encoded already.
+    /// Charges an answer that is encoded already. A long one counts as a list, so that further calls
+    /// of its kind wait for it.
     #[must_use]
     pub fn encoded(account: &Arc<Account>, encoded: Bytes) -> Self {
-        let charge = account.charge(Purpose::Replies, encoded.len() as u64);
+        let bytes = encoded.len() as u64;
+        let charge = account.charge(Purpose::of_list(bytes), bytes);
         Self { length: encoded.len(), encoded, has_begun: false, charge, rest: None }
     }
 

@@ -125,7 +125,7 @@ pub(super) static METHODS: &[Method] = &[
     unary!("/auth/user/list", "/etcdserverpb.Auth/UserList", auth::users).counted("tokens"),
     unary!("/auth/user/get", "/etcdserverpb.Auth/UserGet", auth::user).counted("tokens"),
     unary!("/auth/role/list", "/etcdserverpb.Auth/RoleList", auth::roles).counted("tokens"),
-    unary!("/auth/role/get", "/etcdserverpb.Auth/RoleGet", auth::role).counted("tokens"),
+    unary!("/auth/role/get", "/etcdserverpb.Auth/RoleGet", auth::role, in_pieces).counted("tokens"),
     unary!("/auth/enable", "/etcdserverpb.Auth/AuthEnable", auth::enable),
     unary!("/auth/disable", "/etcdserverpb.Auth/AuthDisable", auth::disable),
     unary!("/auth/user/add", "/etcdserverpb.Auth/UserAdd", auth::add_user),

@@ -6,6 +6,7 @@ use quorate_protocol::wire::client::Op;
 use serde_json::json;
 
 use super::body::no_body;
+use super::large_bodies::report;
 use super::params::{Params, bad_request};
 use super::{READ, Web, at, respond};
 
@@ -26,8 +27,11 @@ async fn events(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
     let answer = async {
         let since_ms = Params::of(request.head(), &["since_ms"])?.number("since_ms")?;
         no_body(body.into_inner()).await?;
-        let scope = web.client(request.head()).await?.scope().await?;
-        Ok(HttpResponse::Ok().json(web.collector.events(since_ms.unwrap_or(0), scope).await?))
+        let client = web.client(request.head()).await?;
+        let scope = client.scope().await?;
+        // The other nodes may take a while to answer.
+        client.release_slot();
+        Ok(report(&client, &web.collector.events(since_ms.unwrap_or(0), scope).await?))
     };
     respond(&request, answer.await)
 }

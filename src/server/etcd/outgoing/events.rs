@@ -78,9 +78,9 @@ pub(super) fn describe(encoding: Encoding, message: Message, budgets: &Budgets) 
                 // In JSON, these begin with a comma.
                 let start = usize::from(position == 0 && encoding == Encoding::Json);
                 if is_few {
-                    out.put(&encoded[start..])
+                    out.put(&encoded[start..]);
                 } else {
-                    out.shared(encoded.slice(start..), Form::Raw)
+                    out.shared(encoded.slice(start..), Form::Raw);
                 }
             }
             None if is_few => {

@@ -146,7 +146,7 @@ impl<'a> Fields<'a> {
             out.owns(all.capacity() * size_of::<T>());
             all.iter().flat_map(held).for_each(|bytes| out.keeps_once(bytes));
             let length = Body::measure(all.iter().enumerate(), |(at, it), out| {
-                write(encoding, field, at, it, out)
+                write(encoding, field, at, it, out);
             });
             let all = all.into_iter().enumerate();
             out.list(all, length, move |(at, it), out| write(encoding, field, at, &it, out));

@@ -1,14 +1,17 @@
 //! The fields of each response that can have keys or values.
 
 use prost::Message;
+use quorate_actors::gateway::answer::Body;
 use quorate_etcd::messages::{
-    DeleteRangeResponse, Event, LeaderResponse, LeaseLeasesResponse, LeaseTimeToLiveResponse,
-    PutResponse, RangeResponse, RangeStreamResponse, ResponseOp, TxnResponse, WatchResponse,
+    AuthRoleGetResponse, DeleteRangeResponse, Event, LeaderResponse, LeaseLeasesResponse,
+    LeaseTimeToLiveResponse, PutResponse, RangeResponse, RangeStreamResponse, ResponseOp,
+    TxnResponse, WatchResponse,
 };
 use serde::Serialize;
 
 use super::elements::{Field, begin_element, put_event, put_string};
 use super::fields::Fields;
+use crate::etcd::Encoding;
 
 /// The events of a watch's response, which are its last field.
 pub(super) const EVENTS: Field = Field(11, "events");
@@ -138,15 +141,19 @@ impl InPieces for LeaseLeasesResponse {
     fn write(self, out: &mut Fields<'_>) {
         let Self { header, leases } = self;
         out.some(&Self { header, leases: Vec::new() });
-        out.list(
-            Field(2, "leases"),
-            leases,
-            |_| Vec::new(),
-            |encoding, field, at, lease, out| {
-                begin_element(encoding, field, at, || lease.encoded_len(), out);
-                out.put(encoding.encode(lease));
-            },
-        );
+        out.list(Field(2, "leases"), leases, |_| Vec::new(), put_short);
+    }
+}
+
+impl InPieces for AuthRoleGetResponse {
+    fn entries(&self) -> usize {
+        self.perm.len()
+    }
+
+    fn write(self, out: &mut Fields<'_>) {
+        let Self { header, perm } = self;
+        out.some(&Self { header, perm: Vec::new() });
+        out.list(Field(2, "perm"), perm, |it| vec![&it.key, &it.range_end], put_short);
     }
 }
 
@@ -163,6 +170,18 @@ impl InPieces for WatchResponse {
             put_event(encoding, field, at, (event, [None; 2]), out);
         });
     }
+}
+
+/// Writes an element that has no value.
+fn put_short<T: Message + Serialize>(
+    encoding: Encoding,
+    field: Field,
+    position: usize,
+    element: &T,
+    out: &mut Body,
+) {
+    begin_element(encoding, field, position, || element.encoded_len(), out);
+    out.put(encoding.encode(element));
 }
 
 fn keys_and_values(event: &Event) -> Vec<&bytes::Bytes> {

@@ -4,9 +4,9 @@ use futures_util::FutureExt;
 use quorate_actors::shared::budget::{Budget, Budgets, Owner};
 use quorate_actors::shared::settings::Queues;
 use quorate_etcd::messages::{
-    DeleteRangeResponse, Event, KeyValue, LeaderResponse, LeaseLeasesResponse, LeaseStatus,
-    LeaseTimeToLiveResponse, PutResponse, RangeResponse, RangeStreamResponse, ResponseHeader,
-    ResponseOp, TxnResponse, WatchResponse,
+    AuthRoleGetResponse, DeleteRangeResponse, Event, KeyValue, LeaderResponse, LeaseLeasesResponse,
+    LeaseStatus, LeaseTimeToLiveResponse, Permission, PutResponse, RangeResponse,
+    RangeStreamResponse, ResponseHeader, ResponseOp, TxnResponse, WatchResponse,
 };
 use quorate_etcd::watch::{self, event};
 use quorate_protocol::random::Random;
@@ -92,7 +92,8 @@ impl Dice {
             match dice.0.below(if depth == 0 { 3 } else { 4 }) {
                 0 => op.response_range = Some(dice.range()),
                 1 => {
-                    op.response_put = Some(PutResponse { header, prev_kv: dice.maybe(Self::entry) })
+                    op.response_put =
+                        Some(PutResponse { header, prev_kv: dice.maybe(Self::entry) });
                 }
                 2 => {
                     let prev_kvs = dice.many(Self::entry);
@@ -133,6 +134,11 @@ fn the_pieces_of_any_response_add_up_to_its_whole_encoding() {
         dice.check(seed, |dice| LeaseLeasesResponse {
             header,
             leases: dice.many(|it| LeaseStatus { id: it.number() }),
+        });
+        dice.check(seed, |dice| {
+            let perm =
+                dice.many(|it| Permission { perm_type: 2, key: it.bytes(), range_end: it.bytes() });
+            AuthRoleGetResponse { header, perm }
         });
         dice.check(seed, |dice| {
             let events = dice.many(Dice::event);
