@@ -12,7 +12,7 @@ use crate::bank::{Teller, looks_elsewhere};
 use crate::lease_workload::LeaseWorkload;
 use crate::plan::Workload;
 use crate::random::Chance;
-use crate::random_workload::Explorer;
+use crate::random_workload::{Explorer, lengthened};
 use crate::token_workload::TokenWorkload;
 
 /// One client's call generator, which mixes all workloads.
@@ -94,7 +94,7 @@ impl CallGenerator {
             return warden.call(workload.limited_tokens);
         }
         if self.explorer.is_next(workload.explorer_percent) {
-            return self.explorer.call();
+            return lengthened(self.explorer.call(), workload.extra_steps);
         }
         if workload.bank_percent > 0 && self.teller.is_next(workload.bank_percent) {
             return self.teller.call();

@@ -319,6 +319,8 @@ pub enum Fact<'a> {
     LimitsTended {
         /// The leader's status.
         status: &'a Status,
+        /// The memory that its sessions' replies take beyond their counted size.
+        uncounted_bytes: u64,
     },
     /// A leader has decided on a command, or proposes a limit.
     Weighed {
@@ -331,6 +333,8 @@ pub enum Fact<'a> {
         /// For a refused command: the highest index that was in this leader's log, or applied on
         /// any node, when the command arrived.
         reached: Index,
+        /// The memory that its sessions' replies take beyond their counted size.
+        uncounted_bytes: u64,
     },
     /// The shared history after an entry was applied for the first time. Only runs with small
     /// limits report it.

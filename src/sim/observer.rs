@@ -433,7 +433,7 @@ fn mark(fact: &Fact<'_>) -> u64 {
         Fact::QuotaHeard { node, from, .. } => join(75, node.0, from.0),
         Fact::Weighed { status, is_refused, .. } => join(76, status.id.0, (*is_refused).into()),
         Fact::Admits { status, account, .. } => join(90, status.id.0, account.total()),
-        Fact::LimitsTended { status } => join(91, status.id.0, 0),
+        Fact::LimitsTended { status, .. } => join(91, status.id.0, 0),
         Fact::Kept { oldest, .. } => join(77, 0, *oldest),
         Fact::StoreRecreated => join(25, 0, 0),
         Fact::StoreRestored { index } => join(73, 0, index.0),

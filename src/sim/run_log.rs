@@ -7,6 +7,7 @@ use quorate_protocol::client::Outcome;
 use quorate_protocol::types::{Entry, Member, Membership, NodeId, Payload};
 use quorate_protocol::wire::client::Op;
 use quorate_raft::{Message, Note, Persist, Status};
+use quorate_state::kv::Command;
 use quorate_state::watch::Notice;
 
 use crate::facts::Fact;
@@ -106,7 +107,7 @@ fn subject(fact: &Fact<'_>) -> String {
         | Fact::WatchEnded { client, .. } => format!("client {client}    "),
         Fact::Weighed { status, .. }
         | Fact::Admits { status, .. }
-        | Fact::LimitsTended { status } => format!("n{}          ", status.id),
+        | Fact::LimitsTended { status, .. } => format!("n{}          ", status.id),
         Fact::TooNew { .. }
         | Fact::Kept { .. }
         | Fact::AllSlow(_)
@@ -143,7 +144,10 @@ fn fact_words(fact: &Fact<'_>) -> String {
         Fact::QuotaHeard { from, capacity, .. } => format!("hears n{from}: {capacity:?}"),
         Fact::Admits { account, .. } => format!("has {} bytes of data", account.total()),
         Fact::Weighed { is_refused: true, .. } => "has no space for a command".to_owned(),
-        Fact::Weighed { .. } => "accepts a command".to_owned(),
+        Fact::Weighed { command, .. } => match Command::decode(command) {
+            Ok(Command::LimitReplies { bytes }) => format!("limits the replies to {bytes} bytes"),
+            _ => "accepts a command".to_owned(),
+        },
         Fact::Kept { oldest, size } => {
             format!("history from revision {oldest}, {size} bytes of data")
         }

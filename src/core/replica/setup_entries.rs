@@ -9,7 +9,7 @@ use super::{AppliedSummary, Config, Host, Observation};
 use crate::capacity;
 use quorate_protocol::types::{Index, Moment, StoreId};
 use quorate_state::feature_levels::{V0_4, of_command};
-use quorate_state::kv::{ClockProposer, Command, due_time, first_revision};
+use quorate_state::kv::{ClockProposer, Command, Summary, due_time, first_revision};
 
 /// How long a proposed limit may take to be applied before it is proposed again.
 const LIMIT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -27,7 +27,8 @@ pub(super) struct OwnEntries {
     wants_times: bool,
     last_time_ms: Option<u64>,
     retention_proposed: Option<Moment>,
-    reply_limit_proposed: Option<Moment>,
+    /// When the last limit on replies was proposed, and its bytes.
+    reply_limit_proposed: Option<(Moment, u64)>,
 }
 
 impl OwnEntries {
@@ -89,18 +90,25 @@ impl OwnEntries {
     /// Proposes the limit on replies. A store gets its first limit only when the replies exceed it,
     /// because version 0.4.0 cannot read a store that has one.
     pub(super) fn propose_reply_limit<H: Host>(&mut self, raft: &mut Consensus<H>) {
-        let is_awaited =
-            self.reply_limit_proposed.is_some_and(|at| raft.now.since(at) < LIMIT_TIMEOUT);
-        if is_awaited || !raft.node.has_applied_earlier_terms() {
+        if !raft.node.has_applied_earlier_terms() {
             return;
         }
         let summary = raft.shared.applied_summary().summary;
         let quota_bytes = raft.shared.quota_bytes();
-        let bytes = raft.shared.capacities().reply_bytes(quota_bytes);
+        let usual = raft.shared.capacities().reply_bytes(quota_bytes);
+        let bytes = reply_limit(usual, &summary);
+        // Memory can grow much in a second, so a lowered limit waits only for the one before it.
+        let is_awaited = self.reply_limit_proposed.is_some_and(|(at, proposed)| {
+            let is_urgent = bytes < usual && proposed == summary.reply_limit_bytes;
+            !is_urgent && raft.now.since(at) < LIMIT_TIMEOUT
+        });
+        if is_awaited {
+            return;
+        }
         let is_needed = summary.reply_limit_bytes > 0 || summary.account.replies > bytes;
         let command = Command::LimitReplies { bytes };
         if is_needed && bytes != summary.reply_limit_bytes && all_read(&command, raft) {
-            self.reply_limit_proposed = propose(&command, raft).then_some(raft.now);
+            self.reply_limit_proposed = propose(&command, raft).then_some((raft.now, bytes));
         }
     }
 
@@ -147,4 +155,16 @@ fn naming(applied: &AppliedSummary, host: &mut impl Host) -> Command {
         to
     });
     Command::NameStore { number: StoreId(host.draw()), revision }
+}
+
+/// The limit on the replies' counted size. It is the `usual` one, unless their uncounted memory
+/// exceeds that. Then it is low enough to bring that memory to about half of it, so that all nodes of
+/// all versions forget the same replies.
+fn reply_limit(usual: u64, summary: &Summary) -> u64 {
+    let uncounted = summary.uncounted_reply_bytes;
+    if uncounted <= usual {
+        return usual;
+    }
+    // A limit of 0 would mean none.
+    (summary.account.replies.saturating_mul(usual) / uncounted / 2).min(usual).max(1)
 }

@@ -52,6 +52,8 @@ struct Heard {
     awaits_retention: u64,
     /// The same for the limit on replies.
     awaits_reply_limit: u64,
+    /// What its replies take beyond their counted size. The oracle does not model memory.
+    uncounted_bytes: u64,
 }
 
 impl Heard {
@@ -67,6 +69,7 @@ impl Heard {
             verdicts: Vec::new(),
             awaits_retention: 0,
             awaits_reply_limit: 0,
+            uncounted_bytes: 0,
         }
     }
 
@@ -100,8 +103,13 @@ impl Heard {
     /// The limit on replies, if the store needs a new one.
     fn due_reply_limit(&self, known: &Known, status: &Status) -> Option<u64> {
         let quota = self.wanted(known, status).quota_bytes;
-        let bytes = (quota / 8).min(256 << 20).max(self.policy.least_reply_bytes);
+        let usual = (quota / 8).min(256 << 20).max(self.policy.least_reply_bytes);
         let sizes = known.oracle.sizes_at(applied(known, status))?;
+        let bytes = if self.uncounted_bytes > usual {
+            (sizes.account.replies * usual / (2 * self.uncounted_bytes)).clamp(1, usual)
+        } else {
+            usual
+        };
         let is_needed = sizes.reply_limit > 0 || sizes.account.replies > bytes;
         (is_needed && sizes.reply_limit != bytes).then_some(bytes)
     }
@@ -302,11 +310,14 @@ impl Invariant for Quota {
                     heard.share_reserve(quota, account, looked_up);
                 }
             }
-            Fact::LimitsTended { status } => {
-                return self.of(status.id)?.check_nothing_is_due(known, status);
-            }
-            Fact::Weighed { status, command: bytes, is_refused, reached } => {
+            Fact::LimitsTended { status, uncounted_bytes } => {
                 let heard = self.of(status.id)?;
+                heard.uncounted_bytes = uncounted_bytes;
+                return heard.check_nothing_is_due(known, status);
+            }
+            Fact::Weighed { status, command: bytes, is_refused, reached, uncounted_bytes } => {
+                let heard = self.of(status.id)?;
+                heard.uncounted_bytes = uncounted_bytes;
                 let is_guarded = !heard.policy.has_own_quota && heard.misses_member(status);
                 if is_guarded && matches!(Command::decode(bytes), Ok(Command::Retain(_))) {
                     self.guarded.insert((status.term, bytes.clone()));

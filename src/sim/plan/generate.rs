@@ -247,6 +247,7 @@ fn workload(chance: &mut Chance) -> Workload {
         wardens: 0,
         limited_tokens: false,
         explorer_percent: 0,
+        extra_steps: 0,
         watchers: 0,
     }
 }

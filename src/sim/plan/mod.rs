@@ -231,6 +231,10 @@ pub struct Workload {
     /// The percentage of calls from the explorer workload (randomly composed operations).
     #[serde(default, skip_serializing_if = "is_zero")]
     pub explorer_percent: u64,
+    /// How many reads of a missing key end each branch of an explorer's transaction. Their results take
+    /// memory that a session does not count.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub extra_steps: u64,
     /// The number of additional clients that only watch.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub watchers: u64,

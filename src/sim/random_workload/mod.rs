@@ -30,6 +30,16 @@ pub fn is_its_transaction(op: &Op) -> bool {
     transaction.compare.iter().any(|compare| compare.key.starts_with(PREFIX.as_bytes()))
 }
 
+/// Adds reads of a missing key to both branches, if `op` is a transaction.
+pub(crate) fn lengthened(mut op: Op, steps: u64) -> Op {
+    if let Op::Transaction(Transaction { success, failure, .. }) = &mut op {
+        let read = |_| Op::Get(Get { key: format!("{PREFIX}-").into(), ..Get::default() });
+        success.extend((0..steps).map(read));
+        failure.extend((0..steps).map(read));
+    }
+    op
+}
+
 /// Generates one client's random operations.
 #[derive(Debug)]
 pub struct Explorer {

@@ -22,6 +22,28 @@ fn every_claim_holds_and_a_seed_gives_the_same_run_twice() {
     }
 }
 
+#[test]
+fn every_claim_holds_while_long_transactions_lower_the_limit_on_replies() {
+    const USUAL_AT_LEAST: u64 = 1_000;
+    let mut limits = Vec::<u64>::new();
+    for mut plan in (0..).map(short).filter(|plan| plan.storage.is_some()).take(6) {
+        let storage = plan.storage.as_mut().unwrap();
+        storage.quota_bytes = 6_000;
+        storage.reply_bytes = USUAL_AT_LEAST;
+        storage.large_percent = 0;
+        plan.knobs.uncommitted_bytes = 16 << 20;
+        plan.workload.explorer_percent = 60;
+        plan.workload.think_us = 100_000;
+        plan.workload.extra_steps = 1_000;
+        let watch = world::run(&plan, true).watch;
+        assert_eq!(watch.violation, None, "{}", plan.to_text());
+        let story = watch.story.unwrap().render(usize::MAX);
+        let limit = |rest: &str| rest.split(' ').next()?.parse::<u64>().ok();
+        limits.extend(story.split("limits the replies to ").skip(1).filter_map(limit));
+    }
+    assert!(limits.iter().filter(|bytes| **bytes < USUAL_AT_LEAST).count() >= 3, "{limits:?}");
+}
+
 /// In this seed, a removed member closes its connection to the leader while that is frozen.
 #[test]
 fn a_leader_that_gets_an_input_while_it_is_frozen_runs_again_afterwards() {

@@ -247,6 +247,7 @@ pub fn workload() -> Workload {
         wardens: 0,
         limited_tokens: false,
         explorer_percent: 0,
+        extra_steps: 0,
         watchers: 0,
         clients: 11,
         keys: 4,

@@ -199,9 +199,7 @@ impl Case {
         tally: &Tally,
     ) -> Result<Vec<Connection>, Failed> {
         let Self { row, reading, .. } = *self;
-        // A session counts only the keys and values of the replies that it keeps, so with tiny ones it
-        // takes far more than `KEPT_REPLIES`. That memory is the store's, and would hide the answers'.
-        let has_session = number.is_multiple_of(2) && row.values != Values::Tiny;
+        let has_session = number.is_multiple_of(2);
         let connect = async || Connection::open(address, row, self.carrier, has_session).await;
         let mut connections = vec![connect().await?];
         let request = |group, version| {

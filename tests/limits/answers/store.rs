@@ -73,7 +73,7 @@ impl Values {
             Self::Distinct | Self::Old => (8, 2, 0, 500_000),
             // One put for each group fits in what may wait to be committed.
             Self::Overwritten => (4, 1, 0, 1_000_000),
-            Self::Tiny => (1, 1_000, 0, 8),
+            Self::Tiny => (1, 1_000, 0, 1),
             Self::LongKeys => (1, 250, 4_000, 1),
         };
         Shape { groups, keys, key_bytes, value_bytes }
@@ -83,7 +83,10 @@ impl Values {
     pub(super) fn group(self, group: usize, version: usize) -> Entries {
         let Shape { keys, key_bytes, value_bytes, .. } = self.shape();
         let entry = |number| {
-            let key = format!("k/{group}/{number:04}");
+            let key = match self {
+                Self::Tiny => format!("k/{group}/{}", two_digits(number)),
+                _ => format!("k/{group}/{number:04}"),
+            };
             let start = (version * 16 + group * 2 + number) % 4_093;
             (padded(key, key_bytes).into(), LETTERS.slice(start..start + value_bytes))
         };
@@ -93,6 +96,12 @@ impl Values {
     pub(super) fn all(self) -> Entries {
         (0..self.shape().groups).flat_map(|group| self.group(group, 0)).collect()
     }
+}
+
+/// A number below 1,024 in base 32.
+fn two_digits(number: usize) -> String {
+    let digit = |digit| char::from_digit(u32::try_from(digit).unwrap(), 32).unwrap();
+    [number / 32, number % 32].map(digit).iter().collect()
 }
 
 /// A long text ends like a folder, so that `/v1/usage` lists it.

@@ -9,7 +9,9 @@ use crate::capacity::{Capacities, Capacity, Policy};
 use crate::feature_levels::Levels;
 use quorate_protocol::types::{Entry, Member, Membership, NodeId, Payload, Position, Term};
 use quorate_raft::Boot;
-use quorate_state::kv::{Command, DEFAULT_CLOCK_INTERVAL, ReadOp, StateMachine, WriteOp};
+use quorate_state::kv::{
+    Command, DEFAULT_CLOCK_INTERVAL, ReadOp, StateMachine, Step, Transaction, WriteOp,
+};
 
 #[derive(Default)]
 struct Plain {
@@ -343,6 +345,33 @@ fn replies_get_their_limit_only_when_they_exceed_it() {
     });
     assert_eq!(limits, [0, 0, 0, 2 << 20]);
     assert!(solo.state.summary().account.replies < 2 << 20);
+}
+
+#[test]
+fn replies_that_take_far_more_than_they_count_are_forgotten_and_not_executed_again() {
+    let mut solo = Solo::with_session();
+    solo.set_capacity(Capacity { quota_bytes: 8 << 20, ..Capacity::UNLIMITED });
+    solo.send(1, WriteOp::Increment { key: "n".into(), by: 1 << 62 }).unwrap();
+    // Each result is a long number, and none counts.
+    let many_steps = || {
+        let step = Step::Write(WriteOp::Increment { key: "n".into(), by: 1 });
+        let success = vec![step; 20_000];
+        let steps = Transaction { success, ..Default::default() };
+        WriteOp::Transaction(Box::new(steps))
+    };
+    for id in 2..=16 {
+        solo.send(id, many_steps()).unwrap();
+        let summary = solo.state.summary();
+        assert!(summary.uncounted_reply_bytes <= 1 << 20, "{summary:?}");
+        assert_eq!(summary.reply_limit_bytes > 0, id >= 7, "{summary:?}");
+    }
+    solo.tick(100);
+    assert_eq!(solo.state.summary().reply_limit_bytes, 1 << 20);
+    let retry = |id| {
+        let write = Command::Write { session: 9, id, acked: 0, value_bytes: 10, op: many_steps() };
+        solo.state.first_reply(&write.encode()).unwrap().err().map(|failure| failure.code)
+    };
+    assert_eq!([retry(2), retry(16)], [Some(ErrorCode::StaleRequest), None]);
 }
 
 #[test]

@@ -55,6 +55,7 @@ impl Feed {
             command: &command.encode(),
             is_refused,
             reached: Index(3),
+            uncounted_bytes: 0,
         })
     }
 
@@ -137,7 +138,7 @@ fn a_full_store_takes_an_overwrite_that_adds_nothing_and_none_beyond_its_reserve
 #[test]
 fn a_leader_proposes_a_lower_quota_at_its_next_tick() {
     let mut feed = Feed::with_quotas();
-    let tick = Fact::LimitsTended { status: &leader(1, 1, 1, 1) };
+    let tick = Fact::LimitsTended { status: &leader(1, 1, 1, 1), uncounted_bytes: 0 };
     feed.run(&quota_of(500)).unwrap();
     feed.known.now = 1;
     feed.tell(&tick).unwrap();
@@ -168,7 +169,8 @@ fn a_default_quota_rises_only_after_every_member_was_heard() {
     feed.weigh(&quota_of(500), 0, false).unwrap_err();
     let status = &leader(1, 2, 2, 2);
     let command = &quota_of(500).encode();
-    feed.tell(&Fact::Weighed { status, command, is_refused: false, reached: Index(0) })
+    let reached = Index(0);
+    feed.tell(&Fact::Weighed { status, command, is_refused: false, reached, uncounted_bytes: 0 })
         .unwrap_err();
     assert!(feed.apply(1, &write(3, 2, command), None, None, 0).unwrap_err().contains("unheard"));
     feed.hear(2, 800);

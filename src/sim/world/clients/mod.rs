@@ -245,7 +245,7 @@ impl Clients {
         client.messages += 1;
         let session = client.session.session();
         let message = client.messages;
-        for decoded in Requests::new(frame, &Limits::default()) {
+        for decoded in Requests::new(frame, &Limits { txn_ops: u64::MAX, ..Limits::default() }) {
             let Ok(Decoded::Request(request)) = decoded else { continue };
             if matches!(&request.op, Op::Hello(hello) if hello.session.is_some()) {
                 cluster.observer.sometimes(Sometimes::SessionResumed);

@@ -257,7 +257,8 @@ impl Cluster {
     pub(crate) fn limits(&self) -> Limits {
         let window = self.plan.knobs.window;
         let session_ttl_ms = self.plan.knobs.session_ttl_ms;
-        Limits { window, session_ttl_ms, ..Limits::default() }
+        let txn_ops = Limits::default().txn_ops + self.plan.workload.extra_steps;
+        Limits { window, session_ttl_ms, txn_ops, ..Limits::default() }
     }
 
     pub(crate) fn welcome(&self, session: u64, node: NodeId) -> Welcome {

@@ -378,7 +378,9 @@ impl Cluster {
     pub(super) fn tell_limits_tended(&mut self, node: NodeId) {
         let process = self.machines.get(&node).and_then(|it| it.process.as_ref());
         if let Some(process) = process.filter(|it| it.has_quota && it.shared.allows_everything()) {
-            self.observer.tell(self.now, &Fact::LimitsTended { status: &process.shared.status() });
+            let status = &*process.shared.status();
+            let uncounted_bytes = process.shared.applied_summary().summary.uncounted_reply_bytes;
+            self.observer.tell(self.now, &Fact::LimitsTended { status, uncounted_bytes });
         }
     }
 
@@ -439,7 +441,8 @@ impl Cluster {
         let status = &*process.shared.status();
         let is_refused = refused.is_some();
         let reached = refused.unwrap_or_default();
-        let fact = Fact::Weighed { status, command, is_refused, reached };
+        let uncounted_bytes = process.shared.applied_summary().summary.uncounted_reply_bytes;
+        let fact = Fact::Weighed { status, command, is_refused, reached, uncounted_bytes };
         self.observer.tell(self.now, &fact);
     }
 

@@ -55,7 +55,8 @@ impl Scanned {
             };
         }
         let mut builder = PageBuilder::new(scan, page);
-        let more = found.any(|(key, item)| !builder.try_push(key, item, &mut read));
+        let more = found
+            .any(|(key, item)| !builder.try_push(key, Bytes::copy_from_slice, item, &mut read));
         let count = builder.entries.len() as u64;
         let beyond = if more { 1 + found.take(counted).fold(0, |sum, _| sum + 1) } else { 0 };
         Self { entries: builder.entries, count: count + beyond, more }
@@ -87,6 +88,7 @@ impl PageBuilder {
     fn try_push(
         &mut self,
         key: &[u8],
+        own: impl FnOnce(&[u8]) -> Bytes,
         item: &Item,
         read: impl FnOnce(&Item, Bytes) -> KeyValue,
     ) -> bool {
@@ -96,7 +98,7 @@ impl PageBuilder {
         if self.entries.len() == self.limit || is_full {
             return false;
         }
-        let key = Bytes::copy_from_slice(key);
+        let key = own(key);
         self.entries.push(if self.keys_only {
             item.entry_without_value(key)
         } else {
@@ -131,7 +133,8 @@ impl Data {
         let mut builder = PageBuilder::new(scan, page);
         let more = self
             .between(start, end, scan.reverse)
-            .any(|(key, item)| !builder.try_push(key, item, &mut read));
+            // Long keys are shared, because a session may keep the result on every node.
+            .any(|(key, item)| !builder.try_push(key, |_| key.bytes(), item, &mut read));
         let found = builder.entries.len();
         let count = if more { count(found.saturating_add(counted)) } else { found as u64 };
         Scanned { entries: builder.entries, count, more }

@@ -53,6 +53,9 @@ pub struct Summary {
     pub account: Account,
     /// See [`Command::LimitReplies`](super::Command::LimitReplies); 0 for no limit.
     pub reply_limit_bytes: u64,
+    /// The memory that replies with many steps or long messages take beyond their counted size.
+    /// Versions need not agree on it, so no result may depend on it.
+    pub uncounted_reply_bytes: u64,
     /// How many prefixes are [near their quotas](super::Quota::is_nearly_full).
     pub prefixes_near_quota: u64,
     /// The hash of the state at `applied`.
@@ -286,6 +289,7 @@ impl StateMachine {
             size_bytes: account.total(),
             account,
             reply_limit_bytes: self.sessions.reply_limit(),
+            uncounted_reply_bytes: self.sessions.uncounted_reply_bytes(),
             prefixes_near_quota: self.data.quotas().nearly_full(),
             hash: self.hash(),
             clock_ms: self.sessions.clock_ms(),

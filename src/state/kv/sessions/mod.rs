@@ -1,5 +1,6 @@
 //! All sessions, and the cluster clock that expires them (dissertation §6.3).
 
+mod kept;
 pub(super) mod replies;
 mod reply_budget;
 pub(super) mod request_hash;
@@ -30,6 +31,8 @@ pub(super) struct Sessions {
     replies: u64,
     /// The most bytes of replies in all sessions together; 0 for no limit.
     reply_limit: u64,
+    /// The sum of [`Reply::uncounted_bytes`].
+    uncounted_bytes: u64,
     tally: Tally,
     /// How many sessions each token has.
     pub(super) shares: Shares,
@@ -66,7 +69,7 @@ impl Sessions {
         for (id, session) in &self.map {
             tally.add(session.own_tally());
             for reply in session.replies.iter() {
-                tally.add(reply_tally(*id, reply.id, &reply.result));
+                tally.add(reply_tally(*id, reply.id, &reply.result.get()));
             }
         }
         tally
@@ -112,7 +115,7 @@ impl Sessions {
         let known = self.map.get(&session)?;
         let left_ms = known.deadline_ms.saturating_sub(self.clock_ms);
         let is_fresh = left_ms >= known.ttl_ms - known.ttl_ms / 4;
-        let reply = known.replies.get(id).filter(|reply| is_fresh && reply.result != Ok(BARRED))?;
+        let reply = known.replies.get(id).filter(|reply| is_fresh && !reply.result.is_barred())?;
         Some(known.repeat(reply, request))
     }
 
@@ -178,7 +181,9 @@ impl Sessions {
         let missing = || RecordError(format!("a reply belongs to the missing session {session}"));
         let of = self.map.get_mut(&session).ok_or_else(missing)?;
         self.tally.remove(of.tally());
-        of.cache(id, RequestHash(request), result, 0);
+        self.uncounted_bytes -= of.uncounted_bytes;
+        of.cache(id, RequestHash(request), &result, 0);
+        self.uncounted_bytes += of.uncounted_bytes;
         self.tally.add(of.tally());
         self.replies += 1;
         Ok(())
@@ -240,6 +245,7 @@ impl Sessions {
     fn gone(&mut self, session: &Session, changes: &mut Changes) {
         self.tally.remove(session.tally());
         self.replies -= session.replies.len();
+        self.uncounted_bytes -= session.uncounted_bytes;
         self.shares.remove(session.token, 1);
         changes.session(session.id, session.period);
         for reply in session.replies.iter() {
@@ -283,10 +289,10 @@ impl Sessions {
                 return Resolved::Forgotten;
             }
             match session.replies.get(id) {
-                Some(reply) if reply.result == Ok(BARRED) => Resolved::NotExecuted,
-                Some(reply) => Resolved::Executed(reply.result.clone()),
+                Some(reply) if reply.result.is_barred() => Resolved::NotExecuted,
+                Some(reply) => Resolved::Executed(reply.result.get()),
                 None => {
-                    session.cache(id, RequestHash::UNKNOWN, Ok(BARRED), changes.reply());
+                    session.cache(id, RequestHash::UNKNOWN, &Ok(BARRED), changes.reply());
                     session.keep_to_window(changes);
                     Resolved::NotExecuted
                 }
@@ -313,7 +319,9 @@ impl Sessions {
             self.deadlines.insert((deadline_ms, id));
             session.deadline_ms = deadline_ms;
         }
+        self.uncounted_bytes -= session.uncounted_bytes;
         let result = act(session, changes);
+        self.uncounted_bytes += session.uncounted_bytes;
         session.own = session.own_tally();
         self.tally.add(session.tally());
         self.replies = self.replies + session.replies.len() - replies;

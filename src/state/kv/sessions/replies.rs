@@ -8,8 +8,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_protocol::wire::client::OpResult;
 
+use super::kept::Kept;
 use super::request_hash::RequestHash;
 use crate::kv::digest::Tally;
 use crate::kv::record;
@@ -22,7 +22,7 @@ const SPARE: usize = 8;
 pub(in crate::kv) struct Reply {
     pub(in crate::kv) id: u64,
     pub(in crate::kv) request: RequestHash,
-    pub(in crate::kv) result: OpResult,
+    pub(in crate::kv) result: Kept,
     pub(in crate::kv) tally: Tally,
     /// The period in which the reply was cached (see [`Changes`](crate::kv::Changes)), or 0 if it
     /// was loaded from a checkpoint.
@@ -31,7 +31,12 @@ pub(in crate::kv) struct Reply {
 
 impl Reply {
     pub(in crate::kv) fn encode(&self) -> Bytes {
-        record::encode_cached_reply(self.request.0, &self.result)
+        record::encode_cached_reply(self.request.0, &self.result.get())
+    }
+
+    /// By how much the packed result or the failure's message exceeds the counted size.
+    pub(super) fn uncounted_bytes(&self) -> u64 {
+        self.result.own_bytes().saturating_sub(self.tally.bytes)
     }
 }
 
@@ -110,7 +115,8 @@ mod tests {
 
     fn reply(id: u64, period: u64) -> Reply {
         let request = RequestHash::UNKNOWN;
-        Reply { id, request, result: Ok(Success::Empty), tally: Tally::default(), period }
+        let result = Kept::of(&Ok(Success::Empty));
+        Reply { id, request, result, tally: Tally::default(), period }
     }
 
     proptest! {

@@ -21,6 +21,11 @@ impl Sessions {
         self.tally.bytes - self.own_bytes()
     }
 
+    /// The memory of long messages and of transactions' many steps, beyond what their replies count.
+    pub(in crate::kv) fn uncounted_reply_bytes(&self) -> u64 {
+        self.uncounted_bytes
+    }
+
     /// Lists each session's id, its token, and its size including its replies.
     pub(in crate::kv) fn sizes(&self) -> impl Iterator<Item = [u64; 3]> + '_ {
         self.map.values().map(|session| [session.id, session.token, session.tally().bytes])
@@ -48,7 +53,9 @@ impl Sessions {
         {
             session.period = changes.session(id, session.period);
             self.tally.remove(session.tally());
+            self.uncounted_bytes -= session.uncounted_bytes;
             session.forget_smallest(changes);
+            self.uncounted_bytes += session.uncounted_bytes;
             session.own = session.own_tally();
             self.tally.add(session.tally());
             self.replies -= 1;

@@ -17,6 +17,7 @@
 use bytes::Bytes;
 use quorate_protocol::wire::client::{ErrorCode, Failure, KeyValue, OpResult, Success};
 
+use super::kept::Kept;
 use super::replies::{Replies, Reply};
 use super::request_hash::{RequestHash, reused_id};
 use crate::kv::data::reply_size::success_bytes;
@@ -49,6 +50,8 @@ pub(in crate::kv) struct Session {
     pub(in crate::kv) own: Tally,
     /// The tally of the cached replies.
     cached: Tally,
+    /// The sum of [`Reply::uncounted_bytes`].
+    pub(super) uncounted_bytes: u64,
 }
 
 /// A write, as its session knows it.
@@ -79,6 +82,7 @@ impl Session {
             replies,
             own,
             cached,
+            uncounted_bytes: 0,
         };
         session.own = session.own_tally();
         session
@@ -122,11 +126,11 @@ impl Session {
             return Err(stale(id, self.forgotten));
         }
         let result = match self.replies.get(id) {
-            Some(reply) if reply.result == Ok(BARRED) => return Err(barred(id)),
+            Some(reply) if reply.result.is_barred() => return Err(barred(id)),
             Some(reply) => self.repeat(reply, hash),
             None => {
                 let result = execute(changes);
-                self.cache(id, hash, result.clone(), changes.reply());
+                self.cache(id, hash, &result, changes.reply());
                 result
             }
         };
@@ -138,7 +142,7 @@ impl Session {
     /// What [`Self::once`] would answer, unless it would execute the request.
     pub(super) fn kept(&self, id: u64, request: RequestHash) -> Option<OpResult> {
         match self.replies.get(id) {
-            Some(reply) if reply.result == Ok(BARRED) => Some(Err(barred(id))),
+            Some(reply) if reply.result.is_barred() => Some(Err(barred(id))),
             Some(reply) => Some(self.repeat(reply, request)),
             None if id == 0 => Some(Err(id_zero())),
             None => (id <= self.forgotten).then(|| Err(stale(id, self.forgotten))),
@@ -150,13 +154,15 @@ impl Session {
         if !reply.request.admits(request) {
             return Err(reused_id(self.id, reply.id));
         }
-        reply.result.clone()
+        reply.result.get()
     }
 
-    pub(super) fn cache(&mut self, id: u64, request: RequestHash, result: OpResult, period: u64) {
-        let tally = reply_tally(self.id, id, &result);
+    pub(super) fn cache(&mut self, id: u64, request: RequestHash, result: &OpResult, period: u64) {
+        let tally = reply_tally(self.id, id, result);
         self.cached.add(tally);
-        self.replies.insert(Reply { id, request, result, tally, period });
+        let reply = Reply { id, request, result: Kept::of(result), tally, period };
+        self.uncounted_bytes += reply.uncounted_bytes();
+        self.replies.insert(reply);
     }
 
     /// Forgets every reply up to and including `mark`.
@@ -180,6 +186,7 @@ impl Session {
         let Some(reply) = self.replies.pop_first() else { return };
         changes.reply_gone(self.id, reply.id, reply.period);
         self.cached.remove(reply.tally);
+        self.uncounted_bytes -= reply.uncounted_bytes();
         self.forgotten = self.forgotten.max(reply.id);
     }
 }

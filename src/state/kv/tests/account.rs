@@ -98,6 +98,25 @@ fn beyond_the_limit_the_largest_session_forgets_replies_and_executes_nothing_twi
 }
 
 #[test]
+fn the_uncounted_memory_of_replies_survives_a_restart_and_goes_with_them() {
+    let mut replica = Replica::default();
+    let many_steps = || if_a_exists(vec![], vec![put("b", ""); 1_000]);
+    let uncounted = |replica: &Replica| replica.state.summary().uncounted_reply_bytes;
+    let session = replica.open(1_000, 8);
+    let results = [1, 2, 3].map(|id| replica.write_as(session, id, 0, many_steps()));
+    let each = 3 + 1_000 - 192;
+    let mut replica = replica.reloaded();
+    assert_eq!((uncounted(&replica), replica.state.summary().account.replies), (3 * each, 3 * 192));
+    assert_eq!(replica.write_as(session, 2, 1, many_steps()), results[1]);
+    assert_eq!(uncounted(&replica), 2 * each);
+    assert_eq!(replica.state.hash(), replica.state.recompute_hash());
+    replica.apply(&Command::LimitReplies { bytes: 300 }).unwrap();
+    assert_eq!(uncounted(&replica), each);
+    replica.advance(1_000);
+    assert_eq!(uncounted(&replica), 0);
+}
+
+#[test]
 fn a_kept_reply_holds_no_part_of_its_entry() {
     let mut replica = Replica::default();
     let session = replica.open(1_000, 8);
