@@ -289,23 +289,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn charges_count_for_their_connection_and_the_node_until_they_are_dropped() {
-        quorate_sync::forbid_locks();
-        let pool = Arc::new(Pool::default());
-        pool.resize(100, 0, false);
-        let (one, other) = (Account::of(&pool), Account::of(&pool));
-        let _open = one.charge(Purpose::Connections, 1_000);
-        let requests = one.charge(Purpose::Requests, 60);
-        let replies = other.charge(Purpose::Replies, 7);
-        assert_eq!((one.held(), other.held(), pool.held()), (60, 7, 67));
-        assert!(!one.has_room_for(Purpose::Requests) && other.has_room_for(Purpose::Requests));
-        requests.remove(20);
-        drop(replies);
-        assert_eq!((one.held(), other.held(), pool.held()), (40, 0, 40));
-        assert!(one.has_room_for(Purpose::Requests));
-    }
-
-    #[test]
     fn input_counts_up_to_a_window_and_ends_with_its_connection() {
         let pool = Arc::new(Pool::default());
         let account = Account::of(&pool);

@@ -106,3 +106,20 @@ fn whatever_the_order_everybody_gets_a_turn_and_the_total_holds() {
         assert!(waiting.is_empty() && budget.is_unused());
     }
 }
+
+#[test]
+fn charges_count_for_their_connection_and_the_node_until_they_are_dropped() {
+    quorate_sync::forbid_locks();
+    let pool = std::sync::Arc::new(Pool::default());
+    pool.resize(100, 0, false);
+    let (one, other) = (Account::of(&pool), Account::of(&pool));
+    let _open = one.charge(Purpose::Connections, 1_000);
+    let requests = one.charge(Purpose::Requests, 60);
+    let replies = other.charge(Purpose::Replies, 7);
+    assert_eq!((one.held(), other.held(), pool.held()), (60, 7, 67));
+    assert!(!one.has_room_for(Purpose::Requests) && other.has_room_for(Purpose::Requests));
+    requests.remove(20);
+    drop(replies);
+    assert_eq!((one.held(), other.held(), pool.held()), (40, 0, 40));
+    assert!(one.has_room_for(Purpose::Requests));
+}

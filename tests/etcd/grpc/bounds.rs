@@ -1,7 +1,10 @@
 //! The limits on calls, and on the memory of requests and responses.
 
+use std::time::Duration;
+
 use prost::Message;
 use quorate_etcd::messages::RangeRequest;
+use tokio::time::timeout;
 
 use super::client::{Grpc, PUT, RANGE, all_keys, code, entry, framed, until};
 use crate::etcd::memory::start_counted;
@@ -102,8 +105,9 @@ async fn unread_ranges_of_long_values_hold_back_no_other_range() {
     }
     let mut unread = Vec::new();
     for _ in 0..30 {
-        let mut range = Grpc::at(cluster.endpoint(1)).await.unhindered().start(RANGE, &all_keys());
-        (&mut range.head).await.unwrap();
+        let mut range = Grpc::at(cluster.endpoint(1)).await.start(RANGE, &all_keys());
+        // The node ends unread ranges after 30 s, which would let any range begin.
+        timeout(Duration::from_secs(20), &mut range.head).await.unwrap().unwrap();
         unread.push(range);
     }
     assert_eq!(node.unhindered().everything().await.unwrap().kvs.len(), 10);

@@ -2,7 +2,10 @@
 
 use quorate_etcd::messages::WatchResponse;
 use quorate_harness::memory_hogs::unread_get;
-use quorate_harness::raw::http;
+use quorate_harness::raw::{Socket, http};
+use quorate_protocol::wire::client::{
+    KeyRange, Op, Put, Range, Success, Transaction, decode_success,
+};
 
 use super::*;
 
@@ -119,5 +122,26 @@ async fn unread_values_and_pages_by_http_are_not_copied_for_each_connection() {
         cluster.assert_heap_grew_less(1, before, 120);
         drop(unread);
         wait_for("an answer", TIMEOUT, async || (get().0 == 200).then_some(())).await;
+    }
+}
+
+#[tokio::test]
+async fn writes_with_long_lists_wait_for_room_and_keep_their_order() {
+    let (cluster, node) = started(setup(256)).await;
+    let key = |number| format!("{:.<4000}", format!("k/{number}"));
+    join_all((0..250).map(async |it| node.put(&key(it), 1).await.unwrap())).await;
+    let put = Op::Put(Put { key: "count".into(), ..Put::default() });
+    let success = vec![put, Op::Range(Range::of(KeyRange::prefix("k/")))];
+    let write = Op::Transaction(Transaction { success, ..Transaction::default() });
+    let (mut socket, _) = Socket::in_session(cluster.endpoint(1), Some(0)).await;
+    // Each answer lists a megabyte of keys, and the connection has room for about thirty.
+    socket.send(&Vec::from_iter((1..=200).map(|id| (id, write.clone())))).await;
+    for id in 1..=200 {
+        let answer = decode_success(&write, &socket.reply(id).await.unwrap()).unwrap();
+        let Success::Transaction { revision, results, .. } = answer else {
+            panic!("no transaction")
+        };
+        assert!(matches!(&results[1], Success::Range { entries, .. } if entries.len() == 250));
+        assert_eq!(revision, 251 + id);
     }
 }

@@ -1,6 +1,5 @@
 //! Sends a call's messages and its status, as fast as the client reads them.
 
-use std::fmt::Write;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -11,8 +10,7 @@ use bytes::Bytes;
 use futures_util::{FutureExt, TryFutureExt};
 use h2::server::SendResponse;
 use h2::{Reason, SendStream};
-use http::header::CONTENT_TYPE;
-use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
+use http::{HeaderName, HeaderValue, Response, StatusCode};
 use pin_project_lite::pin_project;
 use quorate_actors::gateway::answer::ChargedAnswer;
 use quorate_etcd::{Code, Error};
@@ -20,13 +18,10 @@ use quorate_state::kv::Lost;
 use tokio::time::timeout;
 
 use super::response_bytes::Piece;
+use super::status_headers::{head, status};
 use super::unsent_responses::Backlog;
 
-const STATUS: HeaderName = HeaderName::from_static("grpc-status");
-const MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 const ACCEPT_ENCODING: HeaderName = HeaderName::from_static("grpc-accept-encoding");
-/// Clients limit the size of headers, some to 8 KiB, and escapes triple a text's length.
-const ERROR_TEXT_BYTES: usize = 2 << 10;
 /// How long the first stream of the queue waits for a window. A client may shrink the window of a stream
 /// that it does not read, and then the others must go first.
 const WINDOW_TIMEOUT: Duration = Duration::from_millis(100);
@@ -271,33 +266,4 @@ impl<T, F: Future<Output = Result<T, Error>>> Future for UnlessCanceled<'_, '_, 
         };
         if reset.is_ready() { Poll::Ready(Err(Error::CANCELED)) } else { this.work.poll(context) }
     }
-}
-
-fn head() -> Response<()> {
-    let mut response = Response::new(());
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
-    response
-}
-
-fn status(result: Result<(), Error>) -> HeaderMap {
-    let mut headers = HeaderMap::new();
-    if let Err(error) = result {
-        headers.insert(STATUS, error.code.number().into());
-        headers.insert(MESSAGE, percent_encoded(&error.message));
-    } else {
-        headers.insert(STATUS, HeaderValue::from_static("0"));
-    }
-    headers
-}
-
-fn percent_encoded(text: &str) -> HeaderValue {
-    let mut encoded = String::new();
-    for byte in text.bytes().take(ERROR_TEXT_BYTES) {
-        if matches!(byte, b' '..=b'~') && byte != b'%' {
-            encoded.push(byte.into());
-        } else {
-            let _ = write!(encoded, "%{byte:02X}");
-        }
-    }
-    HeaderValue::from_str(encoded.trim()).expect("printable ASCII is valid in a header")
 }

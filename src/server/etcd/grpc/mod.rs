@@ -18,6 +18,7 @@ mod non_grpc_requests;
 mod response_bytes;
 mod retry_elsewhere;
 mod serve_call;
+mod status_headers;
 mod stream_timeouts;
 mod time_slices;
 mod unread_requests;
