@@ -116,6 +116,7 @@ struct Packer {
 }
 
 impl Packer {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the stored form holds any result")]
     fn success(&mut self, success: &Success) {
         let at = self.at;
         let is_common = |revision: &u64, index: &u64| (*revision, *index) == at;
