@@ -120,11 +120,12 @@ impl KeyOrder {
         keys: &impl Keys,
     ) -> Vec<Slot> {
         let removed: Vec<Slot> = self.range(Bound::Included(start), end, keys).collect();
-        let Some(last) = removed.last().map(|last| keys.key(*last)) else { return removed };
+        let Some((first, last)) = removed.first().zip(removed.last()) else { return removed };
         let (lowest, first_block) = self.block_of(start);
-        let (highest, last_block) = self.block_of(last);
-        let before = first_block.slots().iter().take_while(|slot| keys.key(**slot) < start);
-        let after = last_block.slots().iter().skip_while(|slot| keys.key(**slot) <= last);
+        let (highest, last_block) = self.block_of(keys.key(*last));
+        // As in `remove`, the names of the keys that stay must not decide.
+        let before = first_block.slots().iter().take_while(|slot| *slot != first);
+        let after = last_block.slots().iter().skip_while(|slot| *slot != last).skip(1);
         let kept: Vec<Slot> = before.chain(after).copied().collect();
         let bounds = self.blocks.range::<_, SmallBytes>(lowest..=highest).skip(1);
         let bounds: Vec<SmallBytes> = bounds.map(|(bound, _)| bound.clone()).collect();

@@ -100,6 +100,17 @@ fn a_misnamed_key_is_found_by_its_delete_and_by_the_end_of_its_lease_wherever_it
 }
 
 #[test]
+fn a_range_delete_removes_only_its_keys_whatever_another_key_is_misnamed() {
+    for (key, name) in [("a", "z"), ("g", "0")] {
+        let mut replica = Replica::after(["a", "b", "c", "d", "e", "f", "g"].map(|it| put(it, "")));
+        replica.state.data.map.misname(key.as_bytes(), name.as_bytes());
+        let keys = KeyRange::prefix(bytes("d"));
+        replica.write(WriteOp::DeleteRange { keys, return_previous: false }).unwrap();
+        assert_eq!(replica.state.data.map.iter().count(), 6, "{key}");
+    }
+}
+
+#[test]
 fn a_damaged_state_gives_no_result_and_no_copy() {
     let mut replica = Replica::default();
     let session = replica.open(1_000, 4);
