@@ -180,7 +180,7 @@ impl Handler<Answered> for TunnelActor {
         for (tag, Outcome { index, result }) in outcomes {
             match tag {
                 APPLIED => {
-                    self.local.recall_missed(&self.connection, self.tunnels.applied(now, index))
+                    self.local.recall_missed(&self.connection, self.tunnels.applied(now, index));
                 }
                 tag => drop(self.tunnels.answered(now, Answer { tag, index, result }, None)),
             }

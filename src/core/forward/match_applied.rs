@@ -42,10 +42,13 @@ impl<W> Forwarded<W> {
             return;
         }
         let hash = xxh3_64(command);
-        let equal = self.expected.extract_if((hash, 0)..=(hash, u64::MAX), |_, (expected, _)| {
-            expected.upgrade().is_some_and(|expected| *expected == *command)
-        });
-        equal.map(|(_, (_, waiter))| waiter).for_each(answer);
+        let is_equal =
+            |expected: &Weak<Bytes>| expected.upgrade().is_some_and(|it| *it == *command);
+        let equal: Vec<(u64, u64)> = (self.expected.range((hash, 0)..=(hash, u64::MAX)))
+            .filter_map(|(key, (expected, _))| is_equal(expected).then_some(*key))
+            .collect();
+        let removed = equal.iter().filter_map(|key| self.expected.remove(key));
+        removed.map(|(_, waiter)| waiter).for_each(answer);
     }
 
     /// Now and then, forgets the commands whose requests have ended otherwise.

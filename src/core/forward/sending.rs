@@ -40,7 +40,7 @@ impl<W> Forwarder<W> {
                 sender.propose(token, command, &mut pending.own, out);
             }
             Call::Command { token, command } => {
-                sender.propose(token, command, &mut pending.own, out)
+                sender.propose(token, command, &mut pending.own, out);
             }
             Call::Renew { lease } => out.requests.push((tag, Request::Renew(lease))),
             Call::Admin(admin) => out.requests.push((tag, Request::Admin(admin))),

@@ -36,7 +36,7 @@ pub(super) enum Failed {
 }
 
 impl Failed {
-    pub(super) fn wrong(error: impl ToString) -> Self {
+    pub(super) fn wrong(error: impl std::fmt::Display) -> Self {
         Self::Wrong(error.to_string())
     }
 
