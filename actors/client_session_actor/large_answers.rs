@@ -8,16 +8,16 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use actix::prelude::*;
-use quorate_protocol::wire::client::{LeaseOp, Op, Request};
+use quorate_protocol::wire::client::{LeaseOp, Op};
 use quorate_state::kv::{Found, ReadOp, WriteOp};
 use tokio::sync::{Semaphore, oneshot};
 
 use super::ClientSessionActor;
-use crate::gateway::{Batch, UNKNOWN_BYTES, bytes_in_files, expected_of_page};
+use crate::gateway::{UNKNOWN_BYTES, bytes_in_files, expected_of_page};
+use crate::messages::ReadLoaded;
 use crate::messages::reply::Reply;
-use crate::messages::{Drain, ReadLoaded};
 use crate::runtime::tasks;
-use crate::shared::budget::{Charge, Purpose, ROOM_INTERVAL};
+use crate::shared::budget::{Charge, Purpose};
 
 /// The most bytes from files that a connection holds. A longer value counts as this many.
 const LOADED_BYTES: u32 = 256 << 10;
@@ -28,9 +28,6 @@ pub(super) struct Expected {
     by_id: BTreeMap<u64, Charge>,
     /// The sum of those charges.
     pub(super) bytes: u64,
-    /// A request that waits for room, with its session and its answer's size. None is read after it.
-    pub(super) postponed: Option<Box<(u64, Request, usize)>>,
-    has_timer: bool,
     loads: Option<Arc<Semaphore>>,
 }
 
@@ -63,38 +60,12 @@ impl ClientSessionActor {
         }
     }
 
-    /// Charges an answer of this size in advance. Returns false if it does not fit.
-    pub(super) fn expect(&mut self, id: u64, bytes: usize) -> bool {
+    /// Charges an answer of this size in advance.
+    pub(super) fn expect(&mut self, id: u64, bytes: usize) {
         if bytes > 0 {
-            if !self.account.has_room_for_list(bytes as u64) {
-                return false;
-            }
             let new = || self.account.charge(Purpose::of_list(bytes as u64), 0);
             self.expected.by_id.entry(id).or_insert_with(new).add(bytes);
             self.expected.bytes += bytes as u64;
-        }
-        true
-    }
-
-    /// Takes the postponed request if it fits now.
-    pub(super) fn resume(&mut self, batch: &mut Batch<'_>, ctx: &mut Context<Self>) {
-        let account = &self.account;
-        let postponed = &mut self.expected.postponed;
-        if let Some(next) = postponed.take_if(|next| account.has_room_for_list(next.2 as u64)) {
-            let (session, request, _) = *next;
-            self.take(session, request, batch, ctx);
-            batch.timed = None;
-        }
-    }
-
-    /// Looks again soon if a request waits, because the room may come from other connections.
-    pub(super) fn await_room(&mut self, ctx: &mut Context<Self>) {
-        let Expected { postponed, has_timer, .. } = &mut self.expected;
-        if postponed.is_some() && !std::mem::replace(has_timer, true) {
-            ctx.run_later(ROOM_INTERVAL, |session, ctx| {
-                session.expected.has_timer = false;
-                ctx.notify(Drain);
-            });
         }
     }
 

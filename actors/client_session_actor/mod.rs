@@ -5,8 +5,9 @@
 //! most `reply_bytes` alive. At either limit, or if the connection has no room, the actor stops
 //! decoding, and the socket is not read. Answers still leave, so the connection regains its room.
 //!
-//! A request passes through `socket`, `handlers` and `requests` (or `hello`, for the first). Its answer
-//! returns to `handlers`, and leaves through `answers`, `output` and `socket`, as do watch events.
+//! A request passes through `socket`, `handlers`, `waiting` and `requests` (or `hello`, for the first).
+//! Its answer returns to `handlers`, and leaves through `answers`, `output` and `socket`, as do watch
+//! events.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -37,12 +38,14 @@ mod requests;
 mod slow_replies;
 pub mod socket;
 pub mod unsent_bytes;
+mod waiting;
 mod without_store;
 
 use hello::Greeting;
 use large_answers::Expected;
 use output::Output;
 use socket::{Gate, Outgoing};
+use waiting::Waiting;
 
 /// The most range reads that a connection may have in flight, since each can be large.
 const RANGES: usize = 8;
@@ -72,7 +75,7 @@ pub struct ClientSessionActor {
     gate: Gate,
     /// Received frames that are not decoded yet.
     frames: VecDeque<Requests>,
-    undecoded: Charge,
+    undecoded: Rc<Charge>,
     /// Whether a message has begun to arrive.
     is_arriving: bool,
     unanswered: u64,
@@ -82,6 +85,7 @@ pub struct ClientSessionActor {
     /// The unanswered long writes by their ids, with the keys that each visits.
     long_writes: BTreeMap<u64, usize>,
     expected: Expected,
+    waiting: Waiting,
     output: Output,
     draining: bool,
     /// Present once the client has asked for a watch.
@@ -129,13 +133,14 @@ impl ClientSessionActor {
             phase: Phase::New,
             gate,
             frames: VecDeque::new(),
-            undecoded: account.charge(Purpose::Requests, 0),
+            undecoded: Rc::new(account.charge(Purpose::Requests, 0)),
             is_arriving: false,
             unanswered: 0,
             timers: Timers::new(&gateway.metrics.requests, meter),
             ranges: BTreeSet::new(),
             long_writes: BTreeMap::new(),
             expected: Expected::default(),
+            waiting: Waiting::default(),
             output: Output::new(outgoing, &account),
             account,
             draining: false,
@@ -155,7 +160,13 @@ impl ClientSessionActor {
         }
     }
 
+    /// Whether no request may be read.
     fn full(&self) -> bool {
+        self.is_busy() || self.has_too_many_waiting()
+    }
+
+    /// Whether no request may start.
+    fn is_busy(&self) -> bool {
         let window = self.gateway.limits.window;
         let reply_bytes = self.gateway.settings.queues.reply_bytes as u64;
         let is_in_tunnel = self.client.tunnel().is_some() && self.unanswered > 0;
@@ -163,7 +174,6 @@ impl ClientSessionActor {
             || self.output.answers() as u64 >= window
             || self.ranges.len() >= RANGES
             || self.long_writes.values().sum::<usize>() >= 2 * LONG_WRITE_KEYS
-            || self.expected.postponed.is_some()
             || self.account.answer_bytes() >= self.expected.bytes + reply_bytes
             || !self.account.has_room()
             || (is_in_tunnel && self.gateway.tunnel_load.is_full())
@@ -201,7 +211,7 @@ impl ClientSessionActor {
             self.end_for(WatchEnd::Rights, 1008, &failure.message);
         }
         if self.frames.is_empty() {
-            self.undecoded.set(0);
+            self.release_frames();
         }
         self.gate.set(self.frames.is_empty() && !self.full());
         self.close_when_answered(ctx);
@@ -210,7 +220,7 @@ impl ClientSessionActor {
     /// Stops handling requests, and closes the connection once the earlier ones are answered.
     fn end(&mut self, code: u16, reason: String) {
         self.frames.clear();
-        self.expected.postponed = None;
+        self.waiting.clear();
         self.closing.get_or_insert((code, reason));
     }
 
@@ -253,7 +263,7 @@ impl ClientSessionActor {
         }
         self.phase = Phase::Leaving;
         self.frames.clear();
-        self.expected.postponed = None;
+        self.waiting.clear();
         self.output.close(Some(code), reason);
         ctx.stop();
     }

@@ -52,29 +52,15 @@ impl ClientSessionActor {
         }
     }
 
-    /// Takes a request of an open session.
-    pub(super) fn take(
+    /// Starts a request whose answer has room. `write` is its operation, if it is a write.
+    pub(super) fn start(
         &mut self,
         session: u64,
         Request { id, op, acked }: Request,
+        write: Option<WriteOp>,
         batch: &mut Batch<'_>,
         ctx: &mut Context<Self>,
     ) {
-        if !self.gateway.view.shared.has_store()
-            && let Some(result) = self.without_store(id, &op)
-        {
-            return self.answer(id, result, ctx);
-        }
-        // Tokens may have changed since the previous request.
-        if let Some(failure) = self.token_refusal() {
-            return self.answer(id, Err(failure), ctx);
-        }
-        let write = WriteOp::from_op(&op);
-        let bytes = self.expected_of(&op, write.as_ref());
-        if !self.expect(id, bytes) {
-            self.expected.postponed = Some(Box::new((session, Request { id, op, acked }, bytes)));
-            return;
-        }
         let read = match op {
             Op::Get(get) => ReadOp::Get(get),
             Op::Range(range) => {
@@ -130,7 +116,7 @@ impl ClientSessionActor {
     }
 
     /// Takes a request that is about the session, the node or the connection's watches.
-    #[expect(clippy::wildcard_enum_match_arm, reason = "`take` names all operations")]
+    #[expect(clippy::wildcard_enum_match_arm, reason = "`start` names all operations")]
     fn take_other(
         &mut self,
         session: u64,

@@ -12,7 +12,7 @@ impl ClientSessionActor {
     /// Starts the timer for signs of life if the client waits. An idle connection has no timer.
     pub(super) fn show_life(&mut self, ctx: &mut Context<Self>) {
         let is_awaited = |session: &Self| {
-            session.unanswered > 0 || session.is_arriving || session.expected.postponed.is_some()
+            session.unanswered > 0 || session.is_arriving || !session.waiting.is_empty()
         };
         if self.has_sign_timer || !is_awaited(self) {
             return;
