@@ -1,11 +1,13 @@
 //! If an old value is damaged, a node loses the history before that value, and nothing else.
 
 use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 
-use quorate_etcd::messages::{RangeRequest, RangeResponse, WatchResponse};
+use quorate_etcd::messages::{RangeRequest, RangeResponse, RequestOp, TxnRequest, WatchResponse};
 use quorate_harness::greedy::watch_from;
-use quorate_harness::{Cluster, split, wait_until};
+use quorate_harness::{Cluster, TIMEOUT, split, wait_until};
 use serde_json::{Value, json};
 
 use crate::etcd::grpc::client::{RANGE, all_keys};
@@ -123,6 +125,69 @@ async fn whatever_meets_a_damaged_old_value_ends_no_node() {
         assert_compacted(&node, 3);
         cluster.quorate(&["compact", "4"]).success();
         wait_until("no alarm", || !cluster.quorate(&["status"]).text().contains("old values"));
+    }
+}
+
+/// The revisions that one answer reads, in its order. No socket holds all that precedes the last.
+const READ: [u64; 8] = [10, 9, 8, 7, 6, 5, 4, 3];
+
+/// Calls `harm` once the answer has begun. Returns how many bytes arrive before the stream is reset.
+async fn bytes_by_grpc(address: &str, harm: impl FnOnce()) -> usize {
+    let read = |revision: u64| RequestOp {
+        request_range: Some(RangeRequest { revision: revision.cast_signed(), ..all_keys() }),
+        ..Default::default()
+    };
+    let reads = TxnRequest { success: READ.map(read).into(), ..Default::default() };
+    let grpc = Grpc::at(address).await;
+    let mut call = grpc.start("/etcdserverpb.KV/Txn", &reads);
+    let mut body = (&mut call.head).await.unwrap().into_body();
+    let mut harm = Some(harm);
+    let mut bytes = 0;
+    while let Ok(data) = body.data().await.expect("a reset, not an end") {
+        harm.take().into_iter().for_each(|harm| harm());
+        body.flow_control().release_capacity(data.len()).unwrap();
+        bytes += data.len();
+    }
+    assert!(harm.is_none(), "the answer has not begun");
+    bytes
+}
+
+/// The same in JSON, until the connection closes. Base64 counts as the bytes that it stands for.
+fn bytes_by_json(address: &str, harm: impl FnOnce()) -> usize {
+    let reads = json!({"success": READ.map(|it| json!({"request_range": read_at(it)}))});
+    let reads = reads.to_string();
+    let mut socket = TcpStream::connect(address).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let head = format!("Host: {address}\r\nContent-Length: {}", reads.len());
+    write!(socket, "POST /v3/kv/txn HTTP/1.1\r\n{head}\r\n\r\n{reads}").unwrap();
+    let mut answer = vec![0; 1_000];
+    socket.read_exact(&mut answer).unwrap();
+    assert!(answer.starts_with(b"HTTP/1.1 200"));
+    harm();
+    if let Err(error) = socket.read_to_end(&mut answer) {
+        assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset);
+    }
+    assert!(!answer.ends_with(b"\r\n0\r\n\r\n"), "the answer looks complete");
+    answer.len() / 4 * 3
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn an_answer_breaks_off_before_a_value_that_is_damaged_or_lost_while_it_is_sent() {
+    for (is_grpc, is_lost) in [(true, false), (true, true), (false, false), (false, true)] {
+        let cluster = start(1, SHORT_LOG);
+        fill(&cluster, 1);
+        let (file, offset) = place(&cluster, 1, 3);
+        let harm = || if is_lost { fs::write(&file, "").unwrap() } else { flip(&file, offset) };
+        let address = cluster.endpoint(1);
+        let bytes = if is_grpc {
+            tokio::time::timeout(TIMEOUT, bytes_by_grpc(address, harm)).await.unwrap()
+        } else {
+            bytes_by_json(address, harm)
+        };
+        let before_the_last = (READ.len() - 1) * VALUE_BYTES + 4_000;
+        assert!(bytes < before_the_last, "{bytes} bytes; gRPC: {is_grpc}, lost: {is_lost}");
+        assert_has(&Gateway::at(address), 1 + PUTS);
     }
 }
 
