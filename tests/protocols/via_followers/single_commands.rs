@@ -58,7 +58,9 @@ async fn a_bye_that_arrives_with_the_end_of_the_connection_is_executed() {
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_hello_in_the_upgrade_request_is_answered_like_any_other() {
     let three = Three::start().await;
-    three.served(Some(0), Relay::Always).await;
+    // Only a session shows that the follower relays. It welcomes a sessionless client even before it
+    // has the store.
+    three.served(None, Relay::Always).await;
     let follower = three.cluster.endpoint(three.follower);
     let (mut socket, response) = Socket::with_headers(follower, &[(HELLO, "session, relay")]).await;
     assert_eq!(response[HELLO], "accepted");
