@@ -17,6 +17,9 @@ use crate::gateway::auth::caller::Caller;
 use crate::messages::ReadLog;
 use crate::runtime::clock::unix_ms;
 
+/// About the memory of a full excerpt of the log, as entries and encoded.
+const EXCERPT_BYTES: usize = 2 << 20;
+
 fn may_back_up(caller: &Caller) -> Result<(), Failure> {
     let needed = [Op::Range(Range::of(KeyRange::all())), Op::Admin(Admin::Snapshot)];
     needed.iter().try_for_each(|op| caller.may(op))
@@ -79,6 +82,7 @@ impl Client {
         if head.store != store || after >= applied.index {
             return Ok(Excerpt { head, entries: Vec::new() });
         }
+        self.reserve(EXCERPT_BYTES).await?;
         let found = self.gateway.local.log_store.send(ReadLog { after, applied }).await;
         let entries = match found.map_err(|_| leaving())? {
             Ok(Found::Entries(fingerprint, entries)) => {

@@ -14,6 +14,7 @@ use quorate_state::kv::backup::Writer;
 use serde_json::json;
 
 use super::body::{no_body, nothing};
+use super::large_bodies::charged;
 use super::params::{Params, bad_request};
 use super::{READ, Web, at, respond};
 
@@ -83,8 +84,9 @@ async fn log(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> H
         let params = Params::of(request.head(), &["store", "after"])?;
         let (store, after) = (StoreId(needed(&params, "store")?), Index(needed(&params, "after")?));
         no_body(body.into_inner()).await?;
-        let excerpt = web.client(request.head()).await?.log(store, after).await?;
-        Ok(HttpResponse::Ok().insert_header((CONTENT_TYPE, BYTES)).body(excerpt.encode()))
+        let client = web.client(request.head()).await?;
+        let excerpt = client.log(store, after).await?.encode();
+        Ok(HttpResponse::Ok().insert_header((CONTENT_TYPE, BYTES)).body(charged(&client, excerpt)))
     };
     respond(&request, answer.await)
 }

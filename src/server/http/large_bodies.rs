@@ -42,8 +42,12 @@ pub(crate) fn pieces(answer: ChargedAnswer) -> impl Stream<Item = io::Result<Byt
 
 /// The response with a report of many rows. Its size does not depend on that of any value.
 pub(super) fn report(client: &Client, report: &impl Serialize) -> HttpResponse {
-    let mut json = serde_json::to_vec(report).expect("every report has a JSON form");
-    json.shrink_to_fit();
-    let answer = ChargedAnswer::encoded(&client.account(), json.into());
-    HttpResponse::Ok().content_type("application/json").body(in_pieces(answer))
+    let json = serde_json::to_vec(report).expect("every report has a JSON form");
+    HttpResponse::Ok().content_type("application/json").body(charged(client, json))
+}
+
+/// A body that was encoded whole.
+pub(super) fn charged(client: &Client, mut encoded: Vec<u8>) -> BoxBody {
+    encoded.shrink_to_fit();
+    in_pieces(ChargedAnswer::encoded(&client.account(), encoded.into()))
 }

@@ -205,7 +205,13 @@ impl Case {
         let request = |group, version| {
             Request::of(
                 row,
-                Target { group, version, revision: store.revision, session: store.session },
+                Target {
+                    group,
+                    version,
+                    revision: store.revision,
+                    session: store.session,
+                    store: store.number,
+                },
             )
         };
         let groups: Vec<Request> =

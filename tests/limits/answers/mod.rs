@@ -107,6 +107,13 @@ async fn failing_swaps_on_one_websocket_at_a_follower_take_nothing_from_the_lead
 
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn unread_parts_of_the_log_are_charged() {
+    let row = Row { protocol: Protocol::Http, call: Call::Log, values: Values::Equal };
+    check(vec![Case { reading: Reading::Nothing, ..fixed(row, Place::Leader, 24, 320) }]).await;
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn more_ranges_in_writes_than_the_memory_holds_are_all_answered() {
     let row = Row { protocol: Protocol::Grpc, call: Call::WriteTxn, values: Values::Distinct };
     check(vec![fixed(row, Place::Leader, 36, 320), fixed(row, Place::Follower, 36, 320)]).await;

@@ -66,6 +66,8 @@ pub(super) struct Target {
     pub(super) revision: u64,
     /// The session to resolve a request of.
     pub(super) session: u64,
+    /// The store's number.
+    pub(super) store: u64,
 }
 
 pub(super) enum Wire {
@@ -137,7 +139,9 @@ impl Request {
     pub(super) fn check(&self, mut found: Entries) -> Result<(), Failed> {
         let is_right = match self.call {
             // These have formats of their own, which other tests check.
-            Call::Backup | Call::Usage => content_bytes(&found) >= content_bytes(&self.expected),
+            Call::Backup | Call::Log | Call::Usage => {
+                content_bytes(&found) >= content_bytes(&self.expected)
+            }
             Call::Watch | Call::Observe => found.starts_with(&self.expected),
             Call::LeaseKeys | Call::Leases => {
                 found.sort();
@@ -248,7 +252,7 @@ pub(super) fn entries_of(success: Success) -> Entries {
     }
 }
 
-fn path(call: Call, key: &[u8], prefix: &str, Target { revision, .. }: Target) -> String {
+fn path(call: Call, key: &[u8], prefix: &str, Target { revision, store, .. }: Target) -> String {
     let key = String::from_utf8_lossy(key);
     match (call, revision) {
         (Call::Get, 0) => format!("/v1/kv/{key}"),
@@ -257,6 +261,7 @@ fn path(call: Call, key: &[u8], prefix: &str, Target { revision, .. }: Target) -
         (Call::Range, _) => format!("/v1/kv?prefix={prefix}&revision={revision}"),
         (Call::Usage, _) => format!("/v1/usage?prefix={prefix}&limit=10000"),
         (Call::Backup, _) => "/v1/backup".to_owned(),
+        (Call::Log, _) => format!("/v1/log?store={store}&after=0"),
         _ => panic!("{call:?} has no path"),
     }
 }

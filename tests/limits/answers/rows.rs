@@ -52,6 +52,8 @@ pub(super) enum Call {
     Users,
     Usage,
     Backup,
+    /// From its first entry.
+    Log,
 }
 
 impl Call {
@@ -85,6 +87,7 @@ const TABLE: &[(Values, Call, &[Protocol])] = &[
     (Equal, Call::Leader, &[Grpc, Json]),
     (Equal, Call::Observe, &[Grpc, Json]),
     (Equal, Call::Watch, &[Native, Grpc]),
+    (Equal, Call::Log, &[Http]),
     (Distinct, Call::Range, &[Native, Grpc, Json, Http]),
     (Distinct, Call::LongRange, &[Grpc, Json]),
     (Distinct, Call::RangeStream, &[Grpc]),

@@ -139,6 +139,7 @@ pub(super) fn failing_swap(key: Bytes) -> Op {
 pub(super) struct Store {
     pub(super) cluster: Cluster,
     pub(super) client: Client,
+    pub(super) number: u64,
     /// The revision that has the values, if they are old; otherwise 0.
     pub(super) revision: u64,
     /// The session whose first request was a failing swap, among the records; otherwise 0.
@@ -162,7 +163,9 @@ impl Store {
         let cluster = Setup::new(quorate(), nodes).more(&more).count_heap().start();
         cluster.leader().await;
         let client = cluster.client().await;
-        let mut store = Self { cluster, client, revision: 0, session: 0 };
+        let number = async || Some(client.status().await.ok()?.store).filter(|it| *it != 0);
+        let number = wait_for("the store's number", TIMEOUT, number).await;
+        let mut store = Self { cluster, client, number, revision: 0, session: 0 };
         store.fill(values).await;
         match values {
             Values::Old => store.move_to_files().await,
