@@ -5,7 +5,7 @@
 //! waits and never fails, so it is safe after a write. The transport then asks for one piece at a
 //! time, as its socket takes them.
 //!
-//! Waiting for room comes earlier: a connection without [room](Account::has_room) is not read.
+//! Waiting for room comes earlier: a connection without room (`Account::has_room`) is not read.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
