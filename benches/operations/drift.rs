@@ -82,7 +82,7 @@ impl Run {
         let restart_at = self.chance.between(0, 5);
         for round in 0..ROUNDS {
             let [key, value] = [keys, values].map(|it| self.chance.between(it.start, it.end));
-            let added = self.fill(round, key, value).await;
+            let added = self.fill(round, key, value, 90).await;
             self.thin_out(added, values.start..value).await;
             if round == restart_at && round < 3 {
                 self.restart().await;
@@ -109,10 +109,10 @@ impl Run {
     }
 
     /// Fills the store once, with the seed's shape of data.
-    pub(crate) async fn fill_for_seed(&mut self, seed: u64) {
+    pub(crate) async fn fill_for_seed(&mut self, seed: u64, percent: u64) {
         let (_, keys, values) = &SHAPES[usize::try_from(seed).unwrap_or(0) % SHAPES.len()];
         let [key, value] = [keys, values].map(|it| self.chance.between(it.start, it.end));
-        self.fill(0, key, value).await;
+        self.fill(0, key, value, percent).await;
     }
 
     /// Gives each node this many thousandths of a core.
@@ -127,10 +127,16 @@ impl Run {
         self.peak_mib.set(sizes.fold(self.peak_mib.get(), u64::max));
     }
 
-    /// Adds keys, up to nine tenths of the quota.
-    async fn fill(&self, round: u64, key_bytes: u64, value_bytes: u64) -> Vec<String> {
+    /// Adds keys, up to a share of the quota.
+    async fn fill(
+        &self,
+        round: u64,
+        key_bytes: u64,
+        value_bytes: u64,
+        percent: u64,
+    ) -> Vec<String> {
         let status = self.cluster.status(1).await.expect("the node runs");
-        let room = (status.quota_bytes / 10 * 9).saturating_sub(status.size_bytes);
+        let room = (status.quota_bytes / 100 * percent).saturating_sub(status.size_bytes);
         let width = usize::try_from(key_bytes).expect("a short key");
         let numbers = 0..room / (key_bytes + value_bytes + KEY_BYTES);
         let new: Vec<_> =

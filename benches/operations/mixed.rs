@@ -55,7 +55,9 @@ async fn passes(mebibytes: u64, seed: u64, nodes: u64) -> bool {
         .map(|turn| Asker::ALL[usize::try_from(turn).unwrap_or(0) % Asker::ALL.len()]);
     let mut run = Run::start(mebibytes, seed, nodes).await;
     let old_revision = large_answers::prepare(&run.cluster).await;
-    run.fill_for_seed(seed).await;
+    // Kept replies count as data, and may take an eighth of the quota.
+    let keeps_replies = askers.iter().any(|(asker, _)| matches!(asker, Asker::RangesInWrites));
+    run.fill_for_seed(seed, if keeps_replies { 82 } else { 90 }).await;
     let [greedy, modest] = tenants(&run.cluster);
     run.limit_processors(millicores);
     let addresses = run.cluster.endpoints();
