@@ -66,8 +66,8 @@ impl NodeStatus {
 
     /// The complete answer to `status`.
     pub fn status(&self) -> client::Status {
-        // Read this first, so that the figures of a node with a store are the store's.
-        let has_store = self.shared.has_store();
+        // Read these first, so that the figures are at least as new as what they claim.
+        let (not_ready, has_store) = (self.not_ready(), self.shared.has_store());
         let mark @ AppliedSummary { summary, history, copy, .. } = self.shared.applied_summary();
         let mut raft = report(&self.raft(), self.clock.now());
         self.show_snapshots(&mut raft.peers);
@@ -127,7 +127,7 @@ impl NodeStatus {
             },
             conflicts: self.peers.conflicts.rows(),
             other_stores,
-            not_ready: self.not_ready(),
+            not_ready,
             levels: self.level_rows(&self.membership().1),
             round_trips: self.peers.round_trips.rows(),
             ..raft
