@@ -54,7 +54,8 @@ def test_tls_with_the_systems_cas_and_with_a_renewed_ca(monkeypatch):
     "arguments",
     [
         {"endpoints": TOKEN},
-        {"endpoints": "wss://ann:5e5e@localhost"},
+        {"endpoints": "ann:5e5e@localhost"},
+        {"endpoints": "wss://ann:5e5e@localhost:port"},
         {"endpoints": "localhost?token=5e5e"},
         {"ca": TOKEN},
         {"ca": "-----BEGIN PRIVATE KEY-----\n5e5e"},
