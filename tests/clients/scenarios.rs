@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use quorate_harness::Cluster;
-use rustix::process::Signal;
+use rustix::process::{Signal, WaitId, WaitIdOptions, waitid};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
@@ -229,6 +229,8 @@ impl<'a> Stage<'a> {
         for id in self.cluster.ids().into_iter().filter(|id| (*id == leads) == leader) {
             let pid = self.cluster.pid(id);
             self.cluster.signal(id, Signal::STOP);
+            // The threads stop only once one of them has run. Until then, the node can serve a call.
+            waitid(WaitId::Pid(pid), WaitIdOptions::STOPPED | WaitIdOptions::NOWAIT).unwrap();
             self.pauses.spawn(async move {
                 tokio::time::sleep(time).await;
                 rustix::process::kill_process(pid, Signal::CONT).ok();
