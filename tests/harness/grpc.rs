@@ -76,6 +76,9 @@ impl Grpc {
         let socket = dial(address, 0, &Security::Clear).await.map_err(broken)?;
         let mut builder = Builder::new();
         builder
+            // By default, about a hundred short frames that are not read yet end the connection
+            // (`h2:src/proto/streams/counts.rs`). A test may open more streams at once.
+            .data_frame_budget(64 << 20)
             .initial_window_size(window)
             .initial_connection_window_size(64 * window.max(1 << 10));
         let (sender, mut connection) = builder.handshake(socket).await.map_err(broken)?;
