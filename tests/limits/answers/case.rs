@@ -22,8 +22,8 @@ use super::rows::{Call, Protocol, Row};
 use super::store::{MEMORY, MIB, SHORT_HISTORY, Store, Values};
 
 /// What a heap may grow by without a charge: the buffers between nodes, small entries of the log, and
-/// an answer on its way to its connection. Every load is several times as large.
-const CONSTANT: usize = 16 * MIB;
+/// an answer on its way to its connection. On a busy machine, that reaches 18 MiB.
+const CONSTANT: usize = 24 * MIB;
 /// From three quarters of its memory on, a node closes connections.
 const MOST_CHARGED: usize = MEMORY / 4 * 3;
 /// The limit of the replies that sessions keep: an eighth of the quota.
