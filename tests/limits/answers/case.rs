@@ -22,8 +22,10 @@ use super::rows::{Call, Protocol, Row};
 use super::store::{MEMORY, MIB, SHORT_HISTORY, Store, Values};
 
 /// What a heap may grow by without a charge: the buffers between nodes, small entries of the log, and
-/// an answer on its way to its connection. On a busy machine, that reaches 18 MiB.
-const CONSTANT: usize = 24 * MIB;
+/// an answer on its way to its connection. Every load is several times as large.
+const CONSTANT: usize = 16 * MIB;
+/// Unread transactions on old values exceed their charges by 13 to 19 MiB, and other rows by up to 7.
+const OLD_TRANSACTIONS: usize = 16 * MIB;
 /// From three quarters of its memory on, a node closes connections.
 const MOST_CHARGED: usize = MEMORY / 4 * 3;
 /// The limit of the replies that sessions keep: an eighth of the quota.
@@ -121,6 +123,11 @@ impl Case {
         }
     }
 
+    fn uncharged_bytes(&self) -> usize {
+        let is_old_transaction = self.row.values == Values::Old && self.row.call == Call::ReadTxn;
+        CONSTANT + if is_old_transaction { OLD_TRANSACTIONS } else { 0 }
+    }
+
     /// Returns all that went wrong.
     pub(super) async fn run(&self, store: &Store) -> Vec<String> {
         let cluster = &store.cluster;
@@ -132,6 +139,7 @@ impl Case {
         let (began, tally) = (Instant::now(), Tally::default());
         let mut faults = Vec::from_iter(self.load(store, node, &tally).await.err());
         let mut figures = String::new();
+        let allowed = self.store_bytes() + self.uncharged_bytes();
         for (id, before) in before {
             let role = match id {
                 _ if id == node => "the clients' node",
@@ -146,7 +154,7 @@ impl Case {
             let grown = peak.saturating_sub(before.live);
             let text =
                 format!("{role} grew by {} MiB, and charged {}", grown / MIB, peak_charged / MIB);
-            if grown > peak_charged + self.store_bytes() + CONSTANT || peak_charged > MOST_CHARGED {
+            if grown > peak_charged + allowed || peak_charged > MOST_CHARGED {
                 faults.push(text.clone());
             }
             faults.extend(left.map(|left| format!("{role} still charges {left}")));
