@@ -101,7 +101,7 @@ impl ClientSessionActor {
         self.start(session, request, write, batch, ctx);
     }
 
-    /// Answers a request if the node has no store, or the token is no longer valid.
+    /// Answers a request here if the node has no store, or if the token is invalid by now.
     fn is_answered_at_once(&mut self, id: u64, op: &Op, ctx: &mut Context<Self>) -> bool {
         if !self.gateway.view.shared.has_store()
             && let Some(result) = self.without_store(id, op)
@@ -129,7 +129,7 @@ impl ClientSessionActor {
         }
     }
 
-    /// Whether so many requests wait that no more may be read.
+    /// Whether the waiting requests are at their limit. The socket is not read then.
     pub(super) fn has_too_many_waiting(&self) -> bool {
         !self.waiting.is_empty()
             && (self.unanswered + self.waiting.len() as u64 >= self.gateway.limits.window

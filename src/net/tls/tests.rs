@@ -216,7 +216,7 @@ async fn a_certificate_in_the_trusted_file_still_needs_its_dates_name_and_purpos
     }
 }
 
-/// Changes after which a CA may not sign, each with the reason that a user is told.
+/// Ways to make a CA unfit to sign. Each has the reason that the user sees.
 const UNFIT: [(Change, &str); 6] = [
     (|it| it.is_ca = IsCa::ExplicitNoCa, "CA:TRUE"),
     (|it| it.is_ca = IsCa::NoCa, "CA:TRUE"),
