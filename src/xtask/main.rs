@@ -31,6 +31,7 @@ Options of ci and release:
 Options of mutants, besides --install:
   --seed N                      the round; by default, the next after those in docs/design/mutants.tsv
   --count N                     how many mutants that compile; by default, 60
+  --since COMMIT                draw only from the lines that have changed since this commit
   --jobs N                      how many cores to use; by default, all
   --again                       try the last round's survivors on the newest commit
 ";

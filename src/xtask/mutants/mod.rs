@@ -32,6 +32,7 @@ static TOOLS: Step = Step {
 pub(crate) fn run(words: &[&str]) -> Result<(), String> {
     let mut seed = None;
     let mut count = 60;
+    let mut since = None;
     let mut jobs = std::thread::available_parallelism().map_or(1, usize::from);
     let mut rest = words.iter().copied();
     while let Some(word) = rest.next() {
@@ -39,6 +40,7 @@ pub(crate) fn run(words: &[&str]) -> Result<(), String> {
             "--seed" => seed = Some(number(word, rest.next())?),
             "--count" => count = number(word, rest.next())?,
             "--jobs" => jobs = number(word, rest.next())?,
+            "--since" => since = Some(rest.next().ok_or("--since needs a commit")?),
             "--again" | "--install" => {}
             other => return Err(format!("{other:?} is not an option\n\n{USAGE}")),
         }
@@ -53,7 +55,7 @@ pub(crate) fn run(words: &[&str]) -> Result<(), String> {
     let seed = seed.unwrap_or_else(|| published.iter().map(|row| row.seed + 1).max().unwrap_or(1));
     let mut rows: Vec<Row> = published.iter().filter(|row| row.seed == seed).cloned().collect();
     if rows.is_empty() {
-        rows = round(seed, count, jobs, &published)?;
+        rows = round(seed, count, jobs, since, &published)?;
         results::write(PUBLISHED, &[published, rows.clone()].concat())?;
         println!("added to {PUBLISHED}; `sim --page` writes the pages from it");
     }
@@ -74,13 +76,19 @@ fn head() -> Result<String, String> {
 }
 
 /// Runs or resumes a round, and returns the verdicts on the mutants that compile.
-fn round(seed: usize, count: usize, jobs: usize, earlier: &[Row]) -> Result<Vec<Row>, String> {
+fn round(
+    seed: usize,
+    count: usize,
+    jobs: usize,
+    since: Option<&str>,
+    earlier: &[Row],
+) -> Result<Vec<Row>, String> {
     let progress = format!("target/mutants/round-{seed}.tsv");
     let mut rows = results::read(&progress)?;
     let commit = rows.first().map_or_else(head, |row| Ok(row.commit.clone()))?;
     println!("round {seed} at commit {commit}; delete {progress} to start it again");
     let bench = Bench::open(&commit, jobs)?;
-    let order = sample::shuffled(bench.mutants()?, seed, earlier);
+    let order = sample::shuffled(bench.mutants(since)?, seed, earlier);
     while let Some(mutant) = sample::next(&order, count, &rows) {
         let (verdict, note) = bench.judge(mutant)?;
         rows.push(Row { seed, commit: commit.clone(), verdict, name: mutant.name.clone(), note });
@@ -94,7 +102,7 @@ fn round(seed: usize, count: usize, jobs: usize, earlier: &[Row]) -> Result<Vec<
 /// Tries survivors on the newest commit. The published score stays as it is.
 fn again(survivors: &[&Row], jobs: usize) -> Result<(), String> {
     let bench = Bench::open(&head()?, jobs)?;
-    let all = bench.mutants()?;
+    let all = bench.mutants(None)?;
     let mut left = 0;
     for row in survivors {
         let found: Vec<&Mutant> = sample::find(&all, &row.name);

@@ -56,9 +56,17 @@ impl Bench {
         Ok(bench)
     }
 
-    pub(super) fn mutants(&self) -> Result<Vec<Mutant>, String> {
+    /// All mutants, or those in the lines that have changed since a commit.
+    pub(super) fn mutants(&self, since: Option<&str>) -> Result<Vec<Mutant>, String> {
         self.restore()?;
-        Ok(sample::parse(&shell::output(&format!("cd target/mutants/copy; {LIST}"))?))
+        let mut line = format!("cd target/mutants/copy; {LIST}");
+        if let Some(since) = since {
+            // A file that was only moved has no changed lines.
+            let diff = format!("git diff --find-renames -l0 {since} {} -- src", self.commit);
+            write("changes", &shell::output(&diff)?)?;
+            line.push_str(" --in-diff ../changes");
+        }
+        Ok(sample::parse(&shell::output(&line)?))
     }
 
     /// Prints and returns the verdict, and what caught the mutant.
