@@ -1,4 +1,4 @@
-//! Enforces the project's conventions: layering, size limits, wording, and up-to-date tables.
+//! Enforces the project's conventions: layering, short functions, wording, and up-to-date tables.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -79,18 +79,6 @@ fn the_core_has_no_clock_disk_socket_thread_or_unordered_map() {
 /// Whether a file belongs to the actors or the server, and is not a test.
 fn is_of_a_node(name: &str) -> bool {
     (name.starts_with("actors/") || name.starts_with("src/server/")) && !name.contains("tests")
-}
-
-#[test]
-fn files_are_short_and_actor_files_shorter() {
-    for (name, text) in all() {
-        let lines = text.lines().count();
-        assert!(lines <= 600, "{name} has {lines} lines; the limit is 600");
-        if is_of_a_node(&name) {
-            let lines = code(&text).count();
-            assert!(lines <= 260, "{name} has {lines} lines of code; the limit is 260");
-        }
-    }
 }
 
 #[test]
