@@ -20,6 +20,7 @@
 //! |---|---|
 //! | `snapshot/` | converts a state to records and back: snapshots, checkpoints and backups |
 //! | `verify.rs`, `scrub.rs` | check a state against its hashes: before it leaves memory; a little at a time |
+//! | `bit_flip.rs` | damages a state, to test those checks |
 //! | `read/` | reads for clients, also at an old revision; lists for operators |
 //! | `state/` | applies entries; checks each command's token |
 //! | `sessions/` | the cluster clock and session expiry; at-most-once execution |
@@ -74,6 +75,7 @@
 //!   it proposes a write.
 
 mod access;
+mod bit_flip;
 mod clock_proposer;
 mod command;
 pub mod copy;

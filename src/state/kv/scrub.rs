@@ -40,6 +40,7 @@ impl Scrub {
         items.iter().try_for_each(|(key, item)| item.verify(key, None))?;
         self.last_key = items.last().map(|(key, _)| key.bytes());
         if items.len() < STEP_KEYS {
+            state.history().verify_totals()?;
             self.chunks = Some(state.history().chunk_numbers());
         }
         Ok(items.iter().map(|(_, item)| &item.value).collect())

@@ -17,11 +17,11 @@ use super::value::encoding::Form;
 pub type Mismatch = &'static str;
 
 impl StateMachine {
-    /// The damage that a write has found. The state may differ from what its log gives from then on,
-    /// even if it matches its hashes again.
+    /// The damage that a write, or a user of the history, has found. The state may differ from what its
+    /// log gives from then on, even if it matches its hashes again.
     #[must_use]
     pub fn damage(&self) -> Option<Mismatch> {
-        self.data.damage.get().copied()
+        self.data.damage.get().copied().or_else(|| self.history().damage())
     }
 
     /// Checks all that a snapshot or a backup takes from memory, in linear time.
@@ -49,8 +49,8 @@ impl StateMachine {
         self.verify_totals()
     }
 
-    /// Checks everything but the keys' bytes and the history: that the keys' cached hashes add up, and
-    /// the sessions, leases, members, tokens and quotas.
+    /// Checks everything but the keys' bytes and the history's changes: that the keys' cached hashes
+    /// add up, the history's totals, and the sessions, leases, members, tokens and quotas.
     ///
     /// # Errors
     /// If memory is damaged.
@@ -60,6 +60,7 @@ impl StateMachine {
         if hashes.fold(0, u64::wrapping_add) != self.data.tally().hash {
             return Err("the hashes of the keys in memory do not add up");
         }
+        self.history().verify_totals()?;
         self.check_of_sessions_and_leases()()?;
         let quotas = self.data.quotas();
         let is_intact = self.hash()
@@ -76,18 +77,5 @@ impl StateMachine {
     #[must_use]
     pub fn has_lost_value(&self) -> bool {
         self.data.from(Bound::Unbounded).any(|(_, item)| item.value.is_lost())
-    }
-
-    /// Flips a bit of a key's value as faulty memory would, for tests and the simulator. Returns
-    /// whether the key has a value that is not empty.
-    #[doc(hidden)]
-    pub fn flip_bit(&mut self, key: &[u8], bit: usize) -> bool {
-        let Some((_, _, item)) = self.data.map.get_mut(key) else { return false };
-        let mut bytes = item.value.with(<[u8]>::to_vec);
-        let place = (bit / 8).checked_rem(bytes.len());
-        let Some(byte) = place.and_then(|place| bytes.get_mut(place)) else { return false };
-        *byte ^= 1 << (bit % 8);
-        item.value = item.value.with_damage(&bytes);
-        true
     }
 }

@@ -1,6 +1,7 @@
 //! Delivers events: new ones to the live watches, and the history to those that are catching up.
 //! Each connection's queue is bounded, and a watch pauses while that queue is full.
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
@@ -50,7 +51,7 @@ impl Watches {
         }
         let mut reached = revision;
         if !self.live.is_empty() {
-            each_revision(history.from(next), |changes| {
+            each_revision(history, history.from(next), |changes| {
                 self.deliver(history, changes, None, out);
                 let sent = revision_of(changes);
                 let goes_on = sent + 1 < history.oldest() || has_time();
@@ -61,6 +62,7 @@ impl Watches {
             });
         }
         self.published = reached;
+        self.end_all_if_damaged(history, out);
     }
 
     /// Ends the live watches that missed events because a snapshot replaced the state.
@@ -83,6 +85,13 @@ impl Watches {
             }
         }
         self.large_events = LargeEvents::default();
+    }
+
+    /// Any watch may have missed a damaged change. It must end before it gets a report of progress.
+    fn end_all_if_damaged(&mut self, history: &History, out: &mut Notices) {
+        if history.damage().is_some() {
+            self.end_all(out);
+        }
     }
 
     fn end_compacted(&mut self, name: WatchId, next: u64, oldest: u64, out: &mut Notices) {
@@ -125,6 +134,7 @@ impl Watches {
         if !self.read_ahead.is_awaited() {
             self.replay(history, has_time, out);
         }
+        self.end_all_if_damaged(history, out);
         if self.queue.is_empty() {
             self.read_ahead.release();
         }
@@ -152,7 +162,7 @@ impl Watches {
         let mut to = self.published;
         let mut count = 0;
         let known = history.from(from).take_while(|change| change.revision() <= last);
-        each_revision(known, |changes| {
+        each_revision(history, known, |changes| {
             let is_over = count >= self.bounds.part_events || self.queue.is_empty();
             if is_over || (count > 0 && !has_time()) || self.awaits_values(history, changes) {
                 to = revision_of(changes) - 1;
@@ -163,7 +173,7 @@ impl Watches {
             true
         });
         self.sweep = to + 1;
-        if to < from {
+        if to < from || history.damage().is_some() {
             return;
         }
         let kept_up = self.queue.range((from, (0, 0))..=(to, (u64::MAX, u64::MAX)));
@@ -211,6 +221,8 @@ impl Watches {
         let revision = revision_of(changes);
         let is_compaction_edge = behind.is_some() && history.compacted() == Some(revision);
         let mut encoder = EventEncoder::of(changes);
+        // Changes that no watch wants may not be opened.
+        let are_intact = LazyCell::new(|| history.check_events(changes, behind.is_some()));
         for group in groups {
             // The watches of a group have the same keys, so only their filters can differ.
             let mut last: Option<(Vec<EventKind>, Option<Selected>)> = None;
@@ -224,6 +236,8 @@ impl Watches {
                 let &mut (_, Some(selected)) = last.get_or_insert_with(select) else { continue };
                 if self.is_full(name.0) {
                     self.pass_over(name, revision, out);
+                } else if !*are_intact {
+                    return;
                 } else if self.is_stream(name.0) {
                     let previous =
                         if is_compaction_edge { Previous::Never } else { watch.previous };
@@ -269,8 +283,10 @@ fn watching(index: &Index, changes: &[&KeyChange]) -> Vec<Vec<WatchId>> {
     groups.into_values().map(|group| group.iter().copied().collect()).collect()
 }
 
-/// Calls `deliver` with the changes of each revision, until it returns false.
+/// Calls `deliver` with the changes of each revision, until it returns false. Damage ends the changes
+/// early, perhaps within a revision, which is then left out.
 fn each_revision<'a>(
+    history: &History,
     changes: impl Iterator<Item = &'a KeyChange>,
     mut deliver: impl FnMut(&[&'a KeyChange]) -> bool,
 ) {
@@ -284,7 +300,7 @@ fn each_revision<'a>(
         }
         same.push(change);
     }
-    if !same.is_empty() {
+    if !same.is_empty() && history.damage().is_none() {
         deliver(&same);
     }
 }

@@ -60,6 +60,17 @@ impl Data {
         self.require_intact()
     }
 
+    /// Checks the place where a rollback puts a key back. Beside a misnamed key it could land out of
+    /// order, and hide that key from later checks.
+    pub(super) fn can_restore(&self, key: &[u8]) -> bool {
+        let mut near = self.map.around(key).chain(self.map.get_with_key(key));
+        let verified = near.try_for_each(|(key, item)| item.verify(key, None));
+        if let Err(cause) = verified {
+            _ = self.damage.set(cause);
+        }
+        verified.is_ok()
+    }
+
     /// A search for a key whose name has a flipped bit ends beside that key.
     fn check_around(&self, key: &[u8]) {
         self.map.around(key).for_each(|(key, item)| self.check(key, item, false));

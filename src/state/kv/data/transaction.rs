@@ -333,6 +333,9 @@ impl Data {
     /// Undoes a transaction's writes, in reverse order.
     fn roll_back(&mut self, run: Run, changes: &mut Changes) {
         for (key, item) in run.before.into_iter().rev() {
+            if !self.can_restore(&key) {
+                continue;
+            }
             let lease = |item: Option<&Item>| item.map_or(0, |item| item.lease);
             self.leases.reattach(&key, lease(self.map.get(&key)), lease(item.as_ref()));
             let Some(item) = item else {

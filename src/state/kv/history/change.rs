@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use quorate_protocol::wire::client::{Event, EventKind, KeyValue};
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::retention::Weight;
 use crate::kv::item::Item;
@@ -31,9 +32,64 @@ pub struct KeyChange {
     pub(super) before: Option<Item>,
     /// The item after the change. `None` for a delete, or if the history was closed.
     pub(super) now: Option<Box<Item>>,
+    /// Whether it was loaded from a history with [contradictions](super::contradictions).
+    pub(super) is_doubted: bool,
+    /// Covers the other fields, and the hash of `before`. `now` is filled in later, and has its own hash.
+    pub(super) checksum: u32,
 }
 
 impl KeyChange {
+    /// A change without a time. It gets its checksum when it joins a chunk.
+    pub(super) fn new(
+        revision: u64,
+        kind: EventKind,
+        key: SmallBytes,
+        before: Option<Item>,
+    ) -> Self {
+        Self {
+            revision,
+            kind,
+            second: 0,
+            stamp: None,
+            ended: 0,
+            key,
+            before,
+            now: None,
+            is_doubted: false,
+            checksum: 0,
+        }
+    }
+
+    /// Only the key is hashed, since every write pays for this. One flipped bit in any number still
+    /// changes the result.
+    fn sum(&self) -> u32 {
+        let stamp = self.stamp.map_or(0, |stamp| 1 << 8 | u64::from(stamp));
+        let flags = u64::from(self.kind == EventKind::Delete) << 1 | u64::from(self.is_doubted);
+        let small = u64::from(self.second) << 32 | stamp << 2 | flags;
+        let before = self.before().map_or(0, |item| item.hash);
+        let all = xxh3_64(&self.key) ^ self.revision ^ self.ended ^ small ^ before;
+        u32::try_from((all >> 32) ^ (all & u64::from(u32::MAX))).unwrap_or(0)
+    }
+
+    pub(super) fn seal(&mut self) {
+        self.checksum = self.sum();
+    }
+
+    pub(super) fn is_intact(&self) -> bool {
+        self.checksum == self.sum()
+    }
+
+    pub(super) fn doubt(&mut self) {
+        self.is_doubted = true;
+        self.seal();
+    }
+
+    /// Whether a reader that starts at `revision` skips this change. Doubted changes come before all
+    /// others, whatever their revision says.
+    pub(super) fn is_before(&self, revision: u64) -> bool {
+        self.is_doubted || self.revision < revision
+    }
+
     /// The revision of the change.
     #[must_use]
     pub fn revision(&self) -> u64 {

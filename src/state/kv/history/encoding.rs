@@ -74,11 +74,9 @@ impl StoredChunk {
         self.chunk.values()
     }
 
-    /// Checks the replaced items; see [`Item::verify`].
+    /// Checks the changes, and their items as [`Item::verify`] does.
     pub(in crate::kv) fn verify(&self, form: Option<Form>) -> Result<(), Mismatch> {
-        self.chunk.changes.iter().try_for_each(|change| {
-            change.before().map_or(Ok(()), |item| item.verify(change.key(), form))
-        })
+        self.chunk.verify(form)
     }
 }
 
@@ -178,7 +176,7 @@ impl History {
         }
     }
 
-    /// Loads the next chunk from its stored record.
+    /// Loads the next chunk from its stored record. After an error, the history is unchanged.
     pub(in crate::kv) fn insert(
         &mut self,
         number: u64,
@@ -189,26 +187,16 @@ impl History {
             return Err(RecordError(format!("chunk {number} of the history is out of order")));
         }
         let since = self.rule.map_or(self.second, |rule| rule.since);
-        let changes = record::decode::<Vec<ChangeRecord<&[u8], Decoded<'_>, &str>>>(record)?;
+        let (changes, stamps) = decode(record, loader)?;
         let mut chunk = Chunk { changes: Vec::with_capacity(changes.len()), ..Chunk::default() };
-        for ChangeRecord(revision, is_gone, ended, key, before, second, stamp, new) in changes {
-            chunk.stamps.extend(new.map(|(unix_ms, by)| Stamp { unix_ms, by: by.into() }));
-            let before = before.map(|before| Item::of_stored(key, &before, loader, true));
-            let change = KeyChange {
-                revision,
-                kind: if is_gone { EventKind::Delete } else { EventKind::Put },
-                second: u32::try_from(second.unwrap_or(0)).unwrap_or(u32::MAX).max(since),
-                stamp,
-                ended,
-                key: SmallBytes::copied(key),
-                before: before.transpose()?,
-                now: None,
-            };
+        stamps.into_iter().for_each(|stamp| chunk.add_stamp(stamp));
+        for mut change in changes {
+            change.second = change.second.max(since);
             if self.is_of_large_removal(&change) {
                 self.large_weight += change.weight();
             }
             if change.is_lost() {
-                self.lost.fetch_max(revision, Ordering::Relaxed);
+                self.findings.lost.fetch_max(change.revision, Ordering::Relaxed);
             }
             chunk.push(change, self.chunks.len(), &mut self.index, self.bound);
         }
@@ -216,4 +204,24 @@ impl History {
         self.chunks.push_back(Arc::new(chunk));
         Ok(())
     }
+}
+
+/// The changes and the stamps in a chunk's record.
+pub(in crate::kv) fn decode(
+    record: &[u8],
+    loader: &mut Loader,
+) -> Result<(Vec<KeyChange>, Vec<Stamp>), RecordError> {
+    let records = record::decode::<Vec<ChangeRecord<&[u8], Decoded<'_>, &str>>>(record)?;
+    let mut changes = Vec::with_capacity(records.len());
+    let mut stamps = Vec::new();
+    for ChangeRecord(revision, is_gone, ended, key, before, second, stamp, new) in records {
+        stamps.extend(new.map(|(unix_ms, by)| Stamp { unix_ms, by: by.into() }));
+        let before =
+            before.map(|before| Item::of_stored(key, &before, loader, true)).transpose()?;
+        let kind = if is_gone { EventKind::Delete } else { EventKind::Put };
+        let second = u32::try_from(second.unwrap_or(0)).unwrap_or(u32::MAX);
+        let change = KeyChange::new(revision, kind, SmallBytes::copied(key), before);
+        changes.push(KeyChange { second, stamp, ended, ..change });
+    }
+    Ok((changes, stamps))
 }

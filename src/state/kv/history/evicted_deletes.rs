@@ -10,6 +10,7 @@ use std::ops::Bound;
 use bytes::Bytes;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::History;
 use crate::kv::key_map::common_prefix;
@@ -29,6 +30,8 @@ pub(in crate::kv) struct Forgotten {
     after: u64,
     /// The last key and the newest revision of each range, by its first key. None overlap.
     ranges: OrdMap<Bytes, (Bytes, u64)>,
+    /// The sum of `after` and the hashes of the ranges. It is not stored.
+    hash: u64,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -36,12 +39,13 @@ struct Stored(u64, Vec<(Bytes, (Bytes, u64))>);
 
 impl From<Stored> for Forgotten {
     fn from(Stored(after, ranges): Stored) -> Self {
-        Self { after, ranges: ranges.into_iter().collect() }
+        let loaded = Self { after, ranges: ranges.into_iter().collect(), hash: 0 };
+        Self { hash: loaded.rehashed(), ..loaded }
     }
 }
 
 impl From<Forgotten> for Stored {
-    fn from(Forgotten { after, ranges }: Forgotten) -> Self {
+    fn from(Forgotten { after, ranges, .. }: Forgotten) -> Self {
         Self(after, ranges.into_iter().collect())
     }
 }
@@ -49,7 +53,17 @@ impl From<Forgotten> for Stored {
 impl Forgotten {
     /// A summary that begins after `revision`.
     pub(super) fn after(revision: u64) -> Self {
-        Self { after: revision, ranges: OrdMap::new() }
+        Self { after: revision, ranges: OrdMap::new(), hash: revision }
+    }
+
+    fn rehashed(&self) -> u64 {
+        let ranges = self.ranges.iter();
+        let hashes = ranges.map(|(first, (last, revision))| hash_of(first, last, *revision));
+        hashes.fold(self.after, u64::wrapping_add)
+    }
+
+    pub(super) fn is_intact(&self) -> bool {
+        self.hash == self.rehashed()
     }
 
     /// Records the removal of a key. Revisions must not decrease from one call to the next.
@@ -59,14 +73,21 @@ impl Forgotten {
         }
         let key = cut(key);
         match self.ranges.get_prev_mut(key) {
-            Some((_, (last, newest))) if *key <= **last => *newest = revision,
+            Some((_, (last, newest))) if *key <= **last => {
+                self.hash = self.hash.wrapping_sub(*newest).wrapping_add(revision);
+                *newest = revision;
+            }
             Some(_) | None => {
+                self.hash = self.hash.wrapping_add(hash_of(key, key, revision));
                 let key = Bytes::copy_from_slice(key);
                 self.ranges.insert(key.clone(), (key, revision));
             }
         }
         if self.ranges.len() > MOST_RANGES {
+            // Any difference is carried over, so that earlier damage still shows.
+            let difference = self.hash.wrapping_sub(self.rehashed());
             self.halve();
+            self.hash = self.rehashed().wrapping_add(difference);
         }
     }
 
@@ -127,6 +148,10 @@ impl History {
     }
 }
 
+fn hash_of(first: &[u8], last: &[u8], revision: u64) -> u64 {
+    xxh3_64_with_seed(last, xxh3_64(first)).wrapping_add(revision)
+}
+
 fn cut(key: &[u8]) -> &[u8] {
     key.get(..KEY_BYTES).unwrap_or(key)
 }
@@ -147,6 +172,13 @@ mod tests {
         let removed: Vec<(String, u64)> = (1..20_000).map(|at| (key(&mut random), at)).collect();
         removed.iter().for_each(|(key, revision)| forgotten.add(key.as_bytes(), *revision));
         assert!(forgotten.ranges.len() <= MOST_RANGES);
+        assert!(
+            forgotten.is_intact() && Forgotten::from(Stored::from(forgotten.clone())).is_intact()
+        );
+        let mut damaged = forgotten.clone();
+        damaged.ranges.get_prev_mut(&b"z"[..]).unwrap().1.1 ^= 1;
+        (0..MOST_RANGES).for_each(|number| damaged.add(format!("z{number}").as_bytes(), 20_000));
+        assert!(!damaged.is_intact());
         for (key, revision) in removed {
             let next = format!("{key}\0");
             assert!(forgotten.newest(key.as_bytes(), Some(next.as_bytes())) >= revision, "{key}");

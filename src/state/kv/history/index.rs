@@ -66,7 +66,7 @@ impl ChangeIndex {
         if self.runs.covers(position) {
             return;
         }
-        for change in &chunk.changes {
+        for change in chunk.changes.iter().filter(|change| !change.is_doubted) {
             if let Some(places) = self.places_for(change) {
                 places.remove(&(change.key.clone(), change.revision));
             }
@@ -88,8 +88,8 @@ impl History {
         let ChangeIndex { removals, samples, runs } = &self.index;
         let from = (SmallBytes::copied(key), revision + 1);
         let listed = [removals, samples].into_iter().filter_map(|places| {
-            let ((found, _), place) = places.get_next(&from)?;
-            (**found == *key).then(|| self.at(*place))
+            let (name, place) = places.get_next(&from).filter(|((found, _), _)| **found == *key)?;
+            self.at(name, *place)
         });
         let mut later_runs = runs.all.iter().filter(|run| run.revision > revision);
         listed.chain(later_runs.find_map(|run| run.find(self, key))).min_by_key(|it| it.revision)
@@ -108,12 +108,12 @@ impl History {
             return current;
         }
         let mut item = match self.first_after(key, revision) {
-            Some(change) => change.before()?,
+            Some(change) => self.checked_before(change, revision)?,
             None => current?,
         };
         while item.mod_revision > revision {
             let mut changes = self.from(item.mod_revision).inspect(|_| allowance.spend(1));
-            item = changes.find(|change| change.key() == key)?.before()?;
+            item = self.checked_before(changes.find(|change| change.key() == key)?, revision)?;
         }
         Some(item)
     }
@@ -141,7 +141,7 @@ impl History {
         // The tree does not accept a range whose end is before its start.
         let end = end.map_or(Bound::Unbounded, |end| Bound::Excluded(first_of(end.max(start))));
         let found = self.index.removals.range((Bound::Included(first_of(start)), end));
-        found.map(|((key, revision), _)| (&key[..], *revision))
+        found.filter_map(|(name, place)| self.at(name, *place)).map(|it| (it.key(), it.revision))
     }
 
     /// See [`trees`].
@@ -170,17 +170,22 @@ impl History {
         mover: &mut Mover,
     ) -> bool {
         let mut places = std::mem::take(tree(&mut self.index));
-        let goes_on = trees::rebuild_map(&mut places, end, mover, |(_, revision), place| {
-            ((self.at(*place).key.clone(), *revision), *place)
+        let goes_on = trees::rebuild_map(&mut places, end, mover, |name, place| {
+            let key = self.at(name, *place).map_or(&name.0, |change| &change.key);
+            ((key.clone(), name.1), *place)
         });
         *tree(&mut self.index) = places;
         goes_on
     }
 
-    fn at(&self, place: ChangePosition) -> &KeyChange {
-        let chunk = self.chunks.get(place.chunk - self.dropped);
+    /// The change of an entry of the index, unless one of the two is damaged.
+    fn at(&self, (key, revision): &(SmallBytes, u64), place: ChangePosition) -> Option<&KeyChange> {
+        let chunk = place.chunk.checked_sub(self.dropped).and_then(|chunk| self.chunks.get(chunk));
         let change = chunk.and_then(|chunk| chunk.changes.get(place.change));
-        change.expect("a change leaves the index when its chunk is dropped")
+        let change =
+            change.filter(|it| it.key == *key && it.revision == *revision && it.is_intact());
+        self.require(change.is_some());
+        change
     }
 
     /// How many changes are indexed.

@@ -9,11 +9,12 @@ use std::sync::atomic::Ordering;
 use super::{History, KeyChange};
 
 impl History {
-    /// The oldest revision that this node can read, if lost values make that later than
-    /// [`oldest`](Self::oldest).
+    /// The oldest revision that this node can read, if lost values or doubted changes make that later
+    /// than [`oldest`](Self::oldest).
     #[must_use]
     pub fn lost_before(&self) -> Option<u64> {
-        Some(self.lost.load(Ordering::Relaxed)).filter(|revision| *revision > self.oldest())
+        let lost = self.findings.lost.load(Ordering::Relaxed);
+        Some(lost).max(self.doubted_until).filter(|revision| *revision > self.oldest())
     }
 
     /// Whether checkpoints and snapshots contain a lost value, which version 0.4.0 refuses. They
@@ -22,25 +23,25 @@ impl History {
     #[must_use]
     pub fn stores_lost_value(&self) -> bool {
         let first = self.chunks.get(self.evicted).and_then(|chunk| chunk.changes.first());
-        let lost = self.lost.load(Ordering::Relaxed);
+        let lost = self.findings.lost.load(Ordering::Relaxed);
         self.is_shared && first.is_some_and(|change| change.revision <= lost)
     }
 
     /// Shortens the readable history after a value of `revision` could not be read. Returns the
     /// revision of the newest change whose replaced value is lost, or 0.
     pub(crate) fn note_loss(&self, revision: u64) -> u64 {
-        let known = self.lost.load(Ordering::Relaxed);
+        let known = self.findings.lost.load(Ordering::Relaxed);
         if known >= revision {
             return known;
         }
         let newest = self.newest_lost();
-        self.lost.fetch_max(newest, Ordering::Relaxed).max(newest)
+        self.findings.lost.fetch_max(newest, Ordering::Relaxed).max(newest)
     }
 
     /// Updates [`lost_before`](Self::lost_before) from all reads so far, in linear time. A value
     /// that was read at a later attempt is not lost.
     pub fn review_losses(&self) {
-        self.lost.store(self.newest_lost(), Ordering::Relaxed);
+        self.findings.lost.store(self.newest_lost(), Ordering::Relaxed);
     }
 
     /// Reads the values that were replaced from `revision` on, and notes those that are lost.
@@ -51,7 +52,7 @@ impl History {
             .from(revision)
             .filter(|change| change.before().is_some_and(|before| before.value.verify().is_err()));
         let newest = lost.last().map_or(0, KeyChange::revision);
-        self.lost.fetch_max(newest, Ordering::Relaxed);
+        self.findings.lost.fetch_max(newest, Ordering::Relaxed);
         newest
     }
 

@@ -33,10 +33,17 @@
 //! the same on every node, it is part of checkpoints and snapshots, and the log alone decides what
 //! is evicted. Until then, for example while a node still runs version 0.1.0, each node keeps a
 //! **local** history of the entries that it has applied since it started.
+//!
+//! # Damage
+//!
+//! | in | found by | costs |
+//! |---|---|---|
+//! | memory | `checks.rs` | a rebuild of the state, which restores the history too |
+//! | stored changes | `contradictions.rs` | this node's history up to the load |
+//! | a file of values | `lost_values.rs` | this node's history up to that value |
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 
 use quorate_protocol::wire::client::{ErrorCode, EventKind, Failure};
 
@@ -44,7 +51,10 @@ use super::item::{FIRST_REVISION, Item};
 use super::key_map::small_bytes::SmallBytes;
 use super::value::spill::Replaced;
 
+mod bit_flip;
 mod change;
+mod checks;
+mod contradictions;
 pub(super) mod encoding;
 pub(super) mod evicted_deletes;
 mod index;
@@ -56,6 +66,7 @@ pub(super) mod timestamps;
 mod watch_access;
 
 pub use change::KeyChange;
+use checks::Findings;
 use evicted_deletes::Forgotten;
 use index::{ChangeIndex, ChangePosition};
 use retention::{Removal, Rule, Weight};
@@ -77,13 +88,22 @@ const DROPPED_AT_ONCE: usize = 64;
 pub(super) struct Chunk {
     changes: Vec<KeyChange>,
     stamps: Vec<Stamp>,
+    /// The sum of the stamps' hashes.
+    stamps_hash: u64,
     weight: Weight,
     last_revision: u64,
 }
 
 impl Chunk {
     /// Appends and indexes a change. `position` is that of this chunk, as in [`ChangePosition`].
-    fn push(&mut self, change: KeyChange, position: usize, index: &mut ChangeIndex, bound: u64) {
+    fn push(
+        &mut self,
+        mut change: KeyChange,
+        position: usize,
+        index: &mut ChangeIndex,
+        bound: u64,
+    ) {
+        change.seal();
         index.add(&change, ChangePosition { chunk: position, change: self.changes.len() }, bound);
         self.weight += change.weight();
         self.last_revision = change.revision;
@@ -139,8 +159,9 @@ pub struct History {
     begun_after: u64,
     /// See [`History::compacted`].
     compacted: Option<u64>,
-    /// The newest change whose replaced value is lost; see `lost_values.rs`. Clones share it.
-    lost: Arc<AtomicU64>,
+    findings: Arc<Findings>,
+    /// The revision at which the history was loaded, if it had contradictions.
+    doubted_until: Option<u64>,
     /// Whether new changes also hold their new item.
     is_open: bool,
     /// While the history is open, all changes from this revision on hold their new item.
@@ -218,9 +239,10 @@ impl History {
         if end < revision {
             self.forgotten = Forgotten::after(end);
         }
-        let is_compacted =
-            |chunk: &Arc<Chunk>| chunk.changes.last().is_none_or(|last| last.revision <= end);
-        while self.chunks.get(self.evicted).is_some_and(is_compacted) {
+        while let Some(oldest) = self.chunks.get(self.evicted)
+            && self.require(oldest.matches_last_change())
+            && oldest.last_revision <= end
+        {
             self.evict_oldest();
         }
         Ok(self.oldest())
@@ -249,10 +271,10 @@ impl History {
         }
     }
 
-    /// The oldest revision whose changes are all still in memory, counting evicted chunks.
+    /// The oldest revision whose changes are all in memory and not doubted, counting evicted chunks.
     #[must_use]
     pub fn oldest_here(&self) -> u64 {
-        self.here_after + 1
+        self.here_after.max(self.doubted_until.unwrap_or(0)) + 1
     }
 
     /// The estimated size of the retained changes, in bytes.
@@ -261,14 +283,21 @@ impl History {
         self.weight.bytes
     }
 
-    /// Iterates over the changes in order, starting at `revision`.
+    /// Iterates over the changes in order, starting at `revision`. It ends early if there is
+    /// [damage](Self::damage).
     pub fn from(&self, revision: u64) -> impl Iterator<Item = &KeyChange> {
         let revision = revision.max(self.oldest_here());
-        let is_before = |change: &KeyChange| change.revision < revision;
+        let is_before = move |change: &KeyChange| change.is_before(revision);
         let first = self.chunk_with(revision);
         let within =
             self.chunks.get(first).map_or(0, |chunk| chunk.changes.partition_point(is_before));
-        self.chunks.range(first..).flat_map(|chunk| &chunk.changes).skip(within)
+        let skipped = match within.checked_sub(1) {
+            Some(last) => self.chunks.get(first).and_then(|chunk| chunk.changes.get(last)),
+            None => first.checked_sub(1).and_then(|chunk| self.chunks.get(chunk)?.changes.last()),
+        };
+        self.require(skipped.is_none_or(|change| change.is_intact() && is_before(change)));
+        let changes = self.chunks.range(first..).flat_map(|chunk| &chunk.changes).skip(within);
+        changes.take_while(move |change| self.require(change.is_intact() && !is_before(change)))
     }
 
     /// The position of the first chunk with a change at or after `revision`.
@@ -280,16 +309,15 @@ impl History {
     pub(super) fn written(&mut self, key: &SmallBytes, now: &Item, before: Option<Item>) {
         self.counts.written += 1;
         let revision = now.mod_revision;
-        let kind = EventKind::Put;
-        let ended = 0;
         before.iter().for_each(|before| self.note_replaced(before));
         if self.bound == 0 {
             return self.passed(revision);
         }
         let now = self.is_open.then(|| Box::new(now.clone()));
-        let key = key.clone();
-        let second = self.second;
-        self.add(KeyChange { revision, kind, second, stamp: None, ended, key, before, now });
+        self.add(KeyChange {
+            now,
+            ..KeyChange::new(revision, EventKind::Put, key.clone(), before)
+        });
     }
 
     /// Records the removal of `key`. `ended` is the lease whose end caused it, or 0.
@@ -309,12 +337,8 @@ impl History {
         if self.bound == 0 {
             return self.passed(revision);
         }
-        let kind = EventKind::Delete;
-        let key = key.clone();
-        let before = before.cloned();
-        let second = self.second;
-        let change =
-            KeyChange { revision, kind, second, stamp: None, ended, key, before, now: None };
+        let mut change = KeyChange::new(revision, EventKind::Delete, key.clone(), before.cloned());
+        change.ended = ended;
         self.removing.add(&change);
         self.add(change);
     }
@@ -338,6 +362,7 @@ impl History {
     }
 
     fn add(&mut self, mut change: KeyChange) {
+        change.second = self.second;
         let weight = change.weight();
         let is_full = |chunk: &Chunk| {
             chunk.changes.len() == CHUNK || chunk.weight.bytes + weight.bytes > self.bound / SHARE
@@ -373,6 +398,7 @@ impl History {
     /// Evicts the oldest chunk, and returns how many removals it had.
     fn evict_oldest(&mut self) -> u64 {
         let Some(oldest) = self.chunks.get(self.evicted) else { return 0 };
+        self.require(oldest.can_be_evicted());
         self.weight -= oldest.weight;
         let mut removals = 0;
         for removal in oldest.changes.iter().filter(|change| change.kind == EventKind::Delete) {
@@ -382,8 +408,10 @@ impl History {
             }
             removals += 1;
         }
-        let last = oldest.changes.last().map_or(0, KeyChange::revision);
-        self.complete_after = self.complete_after.max(last);
+        self.complete_after = self.complete_after.max(oldest.last_revision);
+        if oldest.changes.first().is_some_and(|change| change.is_doubted) {
+            self.forgotten = Forgotten::after(self.complete_after);
+        }
         self.evicted += 1;
         self.first += 1;
         removals

@@ -1,7 +1,6 @@
 //! Finds the keys of a large removal. Its changes are next to each other and in the order of their
 //! keys, so a binary search finds a key, and the index needs no entry for each.
 
-use std::cmp::Ordering;
 use std::ops::Range;
 
 use quorate_protocol::wire::client::EventKind;
@@ -76,7 +75,7 @@ impl Run {
     /// The run's removal of `key`.
     pub(super) fn find<'a>(self, history: &'a History, key: &[u8]) -> Option<&'a KeyChange> {
         let changes = self.within(history, self.chunk_from(history, key));
-        changes.get(changes.binary_search_by(|change| change.key().cmp(key)).ok()?)
+        changes.get(place_of(history, changes, key)).filter(|change| change.key() == key)
     }
 
     /// The run's removals in `[start, end)`.
@@ -89,8 +88,9 @@ impl Run {
         let last = end.map_or(self.last.chunk, |end| self.chunk_from(history, end));
         (self.chunk_from(history, start)..=last).flat_map(move |chunk| {
             let changes = self.within(history, chunk);
-            let place_of = |key| changes.partition_point(|change| change.key() < key);
-            changes.get(place_of(start)..end.map_or(changes.len(), place_of)).unwrap_or_default()
+            let to = end.map_or(changes.len(), |end| place_of(history, changes, end));
+            let found = changes.get(place_of(history, changes, start)..to).unwrap_or_default();
+            found.iter().filter(move |change| history.check(change))
         })
     }
 
@@ -99,8 +99,8 @@ impl Run {
         let mut left: Range<usize> = self.first.chunk.max(history.dropped)..self.last.chunk;
         while !left.is_empty() {
             let middle = left.start.midpoint(left.end);
-            match self.within(history, middle).last().map(|last| last.key().cmp(key)) {
-                Some(Ordering::Less) => left.start = middle + 1,
+            match self.within(history, middle).last() {
+                Some(last) if history.check(last) && last.key() < key => left.start = middle + 1,
                 Some(_) | None => left.end = middle,
             }
         }
@@ -114,4 +114,12 @@ impl Run {
         let to = if chunk == self.last.chunk { self.last.change + 1 } else { changes.len() };
         changes.get(from..to).unwrap_or_default()
     }
+}
+
+/// The position of the first of these sorted changes whose key is not before `key`.
+fn place_of(history: &History, changes: &[KeyChange], key: &[u8]) -> usize {
+    let place = changes.partition_point(|change| change.key() < key);
+    let mut around = changes.iter().take(place + 1).skip(place.saturating_sub(1));
+    history.require(around.all(KeyChange::is_intact));
+    place
 }

@@ -8,6 +8,7 @@
 //! data a moment ago, so they are not counted while the removal is recent and the quota has room
 //! for them.
 
+use std::iter::Sum;
 use std::ops::{AddAssign, SubAssign};
 
 use quorate_protocol::wire::client::EventKind;
@@ -17,7 +18,7 @@ use super::{CHUNK, History, KeyChange, SHARE};
 use crate::kv::command::Retention;
 
 /// The estimated size of some changes, and their memory once large values are in files.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Weight {
     pub(super) bytes: u64,
     pub(super) memory: u64,
@@ -30,10 +31,20 @@ impl AddAssign for Weight {
     }
 }
 
+impl Sum for Weight {
+    fn sum<I: Iterator<Item = Self>>(weights: I) -> Self {
+        weights.fold(Self::default(), |mut sum, weight| {
+            sum += weight;
+            sum
+        })
+    }
+}
+
+/// A damaged weight may exceed the total, and must not end the node before it is found.
 impl SubAssign for Weight {
     fn sub_assign(&mut self, other: Self) {
-        self.bytes -= other.bytes;
-        self.memory -= other.memory;
+        self.bytes = self.bytes.saturating_sub(other.bytes);
+        self.memory = self.memory.saturating_sub(other.memory);
     }
 }
 
@@ -173,11 +184,11 @@ impl History {
         let Retention { recent_bytes, removal_bytes, memory_bytes, .. } = rule.retention;
         let Some(oldest) = self.chunks.get(self.evicted) else { return false };
         let exempt = self.exempt(rule);
-        let bytes = self.weight.bytes - exempt.bytes.min(removal_bytes);
-        let is_recent = |last: &KeyChange| self.is_recent(rule, last.second);
+        let bytes = self.weight.bytes.saturating_sub(exempt.bytes.min(removal_bytes));
+        let is_recent = |last: &KeyChange| self.check(last) && self.is_recent(rule, last.second);
         let is_too_old = || !oldest.changes.last().is_some_and(is_recent);
         self.bound == 0
-            || self.weight.memory - exempt.memory.min(free) > memory_bytes
+            || self.weight.memory.saturating_sub(exempt.memory.min(free)) > memory_bytes
             || (bytes > self.bound && (bytes > recent_bytes || is_too_old()))
     }
 

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Chunk, History, KeyChange};
 use crate::kv::item::FIRST_REVISION;
@@ -34,6 +35,12 @@ pub struct Stamp {
     pub unix_ms: u64,
     /// The name of the token or user. It is empty without one, and for an expired lease.
     pub by: Arc<str>,
+}
+
+impl Stamp {
+    pub(super) fn hash(&self) -> u64 {
+        xxh3_64(self.by.as_bytes()) ^ self.unix_ms
+    }
 }
 
 /// The store's revision at a given time. The two fields differ only if the leaders' clocks
@@ -87,10 +94,15 @@ impl Chunk {
         let mut of_that_time = newest.take_while(|(_, stamp)| stamp.unix_ms == unix_ms);
         let found = of_that_time.find(|(_, stamp)| stamp.by == *by).map(|(place, _)| place);
         let place = found.unwrap_or_else(|| {
-            self.stamps.push(Stamp { unix_ms, by: Arc::clone(by) });
+            self.add_stamp(Stamp { unix_ms, by: Arc::clone(by) });
             self.stamps.len() - 1
         });
         u8::try_from(place).ok()
+    }
+
+    pub(super) fn add_stamp(&mut self, stamp: Stamp) {
+        self.stamps_hash = self.stamps_hash.wrapping_add(stamp.hash());
+        self.stamps.push(stamp);
     }
 
     pub(super) fn stamp_of(&self, change: &KeyChange) -> Option<&Stamp> {
@@ -128,11 +140,11 @@ impl History {
         self.timeline.as_deref().map(Timeline::now_ms)
     }
 
-    /// The retained changes in order, with their stamps.
+    /// The retained changes in order, with their stamps. Doubted and damaged changes are left out.
     pub fn stamped(&self) -> impl DoubleEndedIterator<Item = (&KeyChange, Option<&Stamp>)> {
         let chunks = self.chunks.range(self.evicted..);
         let all = chunks.flat_map(|chunk| chunk.changes.iter().map(|it| (it, chunk.stamp_of(it))));
-        all.filter(|(change, _)| change.revision >= self.oldest())
+        all.filter(|(change, _)| self.check(change) && !change.is_before(self.oldest()))
     }
 
     /// The author of most of the history, with its percentage. It is estimated from a sample.
@@ -156,7 +168,7 @@ impl History {
     #[must_use]
     pub fn stamp(&self, revision: u64) -> Option<&Stamp> {
         let chunk = self.chunks.get(self.chunk_with(revision))?;
-        let place = chunk.changes.partition_point(|change| change.revision < revision);
+        let place = chunk.changes.partition_point(|change| change.is_before(revision));
         let change = chunk.changes.get(place).filter(|change| change.revision == revision)?;
         chunk.stamp_of(change).filter(|_| revision >= self.oldest())
     }
@@ -183,6 +195,7 @@ impl History {
             || self.stamp(revision).is_some()
             || (unix_ms > timeline.since_ms && (is_complete || revision >= self.oldest()))
             || (revision == now && unix_ms > timeline.now_ms());
-        is_known.then_some(RevisionAt { revision, latest })
+        let is_readable = !self.doubts(revision) && self.damage().is_none();
+        (is_known && is_readable).then_some(RevisionAt { revision, latest })
     }
 }

@@ -77,6 +77,9 @@ impl History {
             known.or_else(|| look_up().cloned().map(Box::new))
         };
         let changes = chunk.changes.iter().rev();
-        changes.take_while(|change| change.revision >= from).map(missing).collect()
+        changes
+            .take_while(|change| self.check(change) && !change.is_before(from))
+            .map(missing)
+            .collect()
     }
 }

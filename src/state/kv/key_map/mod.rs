@@ -161,7 +161,7 @@ impl<V: Clone> KeyMap<V> {
             self.index = None;
         }
         if let Some(index) = &mut self.index {
-            removed.iter().for_each(|slot| _ = index.remove(self.slots.key(*slot), &self.slots));
+            removed.iter().for_each(|slot| index.remove_slot(self.slots.key(*slot), *slot));
         }
         self.slots.clear(&removed);
         self.index();
@@ -341,6 +341,16 @@ impl HashIndex {
         let (slot, _) = found.remove();
         self.free.push(slot);
         Some(slot)
+    }
+
+    /// Removes and frees this very slot. A flipped bit can give another slot the same name.
+    fn remove_slot(&mut self, key: &[u8], slot: Slot) {
+        let (hash, shard) = self.hash(key);
+        if let Some(Ok(found)) =
+            self.shards.get_mut(shard).map(|it| it.find_entry(hash, |at| *at == slot))
+        {
+            self.free.push(found.remove().0);
+        }
     }
 }
 

@@ -84,7 +84,7 @@ impl KnownCount {
         let whole = self.updated(past, &allowance)?;
         let before = past.count(&self.start, Some(start), &allowance);
         let after = end.map_or(0, |end| past.count(end, self.end.as_deref(), &allowance));
-        (!allowance.is_spent()).then(|| whole - before - after)
+        whole.checked_sub(before + after).filter(|_| !allowance.is_spent())
     }
 
     /// The count of the same range at the revision of `past`, if the history reaches back.
@@ -92,7 +92,8 @@ impl KnownCount {
         if self.revision == past.revision {
             return Some(self.count);
         }
-        if !past.history.is_kept() || self.revision < past.history.oldest() {
+        let is_retained = past.history.is_kept() && self.revision >= past.history.oldest();
+        if !is_retained || past.history.doubts(self.revision + 1) {
             return None;
         }
         let changes = past.history.from(self.revision + 1);
@@ -102,6 +103,6 @@ impl KnownCount {
             count += u64::from(change.before().is_none());
             count -= u64::from(change.kind() == EventKind::Delete);
         }
-        Some(count)
+        past.history.damage().is_none().then_some(count)
     }
 }

@@ -147,6 +147,7 @@ impl StateMachine {
             None => self.data.scan_with(&Scan::from(range), page, counted, read),
             Some(past) => past.scan(&Scan::from(range), page, counted, read),
         };
+        self.require_intact_history(range.revision)?;
         let revision = self.revision();
         let index = self.applied.index.0;
         Ok(made.of(Success::Range { revision, index, entries, count, more }))
@@ -184,7 +185,8 @@ impl StateMachine {
             return Some(Err(self.unreadable(selection.range.revision)));
         };
         let result = Success::Range { revision, index: self.applied.index.0, entries, count, more };
-        Some(Ok(Found { result, values }))
+        let checked = self.require_intact_history(selection.range.revision);
+        Some(checked.map(|()| Found { result, values }))
     }
 
     /// The hash of all keys at `revision`; 0 means the current one. Unlike [`hash`](Self::hash), it
@@ -193,7 +195,8 @@ impl StateMachine {
     /// # Errors
     /// See [`get`](Self::get).
     pub fn keys_hash(&self, revision: u64) -> Result<u64, Failure> {
-        Ok(self.past(revision)?.map_or(self.data.tally(), |past| past.tally()).hash)
+        let tally = self.past(revision)?.map_or(self.data.tally(), |past| past.tally());
+        self.require_intact_history(revision).map(|()| tally.hash)
     }
 
     /// Checks that the state has all keys of its revision.
@@ -231,6 +234,13 @@ impl StateMachine {
         Ok(Some(Past::new(&self.data, self.history(), revision)))
     }
 
+    /// Call this after a read at `revision`, which may have met a damaged change.
+    fn require_intact_history(&self, revision: u64) -> Result<(), Failure> {
+        let now = self.revision();
+        let is_spoilt = (1..now).contains(&revision) && self.history().damage().is_some();
+        if is_spoilt { Err(lost(revision, now)) } else { Ok(()) }
+    }
+
     /// The failure for a read at `revision` that needed a lost value. A `revision` of 0 means the
     /// current one.
     #[must_use]
@@ -256,6 +266,7 @@ impl StateMachine {
             None => self.data.map().get(&get.key),
             Some(past) => past.get(&get.key),
         };
+        self.require_intact_history(get.revision)?;
         let mut made = Entries::default();
         let entry = found.map(|item| made.next(item, get.key.clone()));
         Ok(made.of(Success::Get { revision: self.revision(), index: self.applied.index.0, entry }))

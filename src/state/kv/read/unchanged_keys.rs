@@ -25,6 +25,9 @@ impl StateMachine {
         to: u64,
     ) -> Option<u64> {
         let history = self.history();
+        if history.doubts(from) {
+            return None;
+        }
         let past = Past::new(&self.data, history, to);
         // A key that exists was not removed since it was last written.
         let is_one_key = end.and_then(|end| end.strip_suffix(&[0])) == Some(start);
@@ -34,6 +37,8 @@ impl StateMachine {
         let written =
             past.entries(start, end, false, &allowance).map(|(_, item)| item.mod_revision);
         let mut changes = [removed, history.begun_after_revision()].into_iter().chain(written);
-        changes.try_fold(0, |quiet, changed| (changed < from).then(|| quiet.max(changed + 1)))
+        let quiet =
+            changes.try_fold(0, |quiet, changed| (changed < from).then(|| quiet.max(changed + 1)));
+        quiet.filter(|_| history.damage().is_none())
     }
 }

@@ -220,7 +220,7 @@ impl<R: FnMut(&mut [u8]) -> Result<(), String>> Reader<R> {
     /// # Errors
     /// If the backup is damaged, truncated or cannot be read.
     pub fn state(mut self, progress: impl FnMut(u64)) -> Result<StateMachine, String> {
-        let builder = self.fill(Builder::new(), progress)?;
+        let builder = self.fill(Builder::new().for_backup(), progress)?;
         self.finish(builder)
     }
 
@@ -229,7 +229,7 @@ impl<R: FnMut(&mut [u8]) -> Result<(), String>> Reader<R> {
     /// # Errors
     /// If the backup is damaged, truncated or cannot be read.
     pub fn outline(mut self, progress: impl FnMut(u64)) -> Result<Outline, String> {
-        let builder = self.fill(Builder::skipping_keys(), progress)?;
+        let builder = self.fill(Builder::skipping_keys().for_backup(), progress)?;
         let keys = builder.keys();
         Ok(Outline { state: self.finish(builder)?, keys })
     }
@@ -269,8 +269,15 @@ impl<R: FnMut(&mut [u8]) -> Result<(), String>> Reader<R> {
         if bytes > LONGEST {
             return Err("a length in it is damaged".to_owned());
         }
-        let mut chunk = vec![0; bytes as usize];
-        (self.from)(&mut chunk)?;
+        // The length may be damaged, so the buffer grows only as the bytes arrive.
+        let mut chunk = Vec::new();
+        while chunk.len() < bytes as usize {
+            let read = chunk.len();
+            let more = (bytes as usize - read).min(read.max(4 * CHUNK_BYTES));
+            chunk.reserve_exact(more);
+            chunk.resize(read + more, 0);
+            (self.from)(chunk.split_at_mut(read).1)?;
+        }
         self.hash.update(&length);
         self.hash.update(&chunk);
         Ok(Some(chunk.into()))

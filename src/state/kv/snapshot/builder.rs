@@ -1,5 +1,9 @@
 //! Builds a state from its records, and verifies it: the record counts and the recomputed state hash
 //! must match the header.
+//!
+//! That hash does not cover the history. One that contradicts itself is loaded, but not read. One that
+//! cannot be decoded is worse, since the state would then evict other changes than its replicas. So it
+//! is refused, and the node gets a snapshot. Only a state without replicas goes on without it.
 
 use std::sync::Arc;
 
@@ -8,7 +12,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::kv::data::Data;
 use crate::kv::dirty_records::Changes;
-use crate::kv::history::History;
+use crate::kv::history::{self, History};
 use crate::kv::item::Item;
 use crate::kv::key_map::small_bytes::SmallBytes;
 use crate::kv::overwrite_budget::Overwrites;
@@ -40,8 +44,12 @@ pub struct Builder {
     keys: u64,
     /// Whether keys are only counted and hashed.
     skips_keys: bool,
-    /// If the history's parts are only counted, how many there were.
+    /// If the history's parts are only decoded and not kept, how many there were.
     skipped_parts: Option<u64>,
+    /// Whether no replica has to evict the same changes.
+    is_alone: bool,
+    /// The sum of the keys' links to the history.
+    links: u64,
     loader: Loader,
 }
 
@@ -69,6 +77,12 @@ impl Builder {
     /// Creates a builder for the state of an [`Outline`](crate::kv::Outline).
     pub(super) fn skipping_keys() -> Self {
         Self { skips_keys: true, ..Self::default() }
+    }
+
+    /// Accepts a history that cannot be decoded, whatever the members are. A restore drops the history,
+    /// and a replay of an archive compares its hashes.
+    pub(in crate::kv) fn for_backup(self) -> Self {
+        Self { is_alone: true, ..self }
     }
 
     /// Creates a builder that only checks the records of a checkpoint, in little memory. Its state
@@ -119,7 +133,8 @@ impl Builder {
     pub fn records(&self) -> Option<u64> {
         self.header.as_ref().map(|header| {
             let HeaderExtension { leases, history, .. } = &header.later;
-            1 + header.keys + header.sessions + header.replies + leases + history.chunks
+            let counts = [header.keys, header.sessions, header.replies, *leases, history.chunks];
+            counts.into_iter().fold(1, u64::saturating_add)
         })
     }
 
@@ -144,10 +159,7 @@ impl Builder {
             Name::Session(session) => {
                 self.sessions.insert(session, &record::decode::<SessionRecord>(value)?);
             }
-            Name::History(part) => match &mut self.skipped_parts {
-                Some(count) => *count += 1,
-                None => self.history.insert(part, value, &mut self.loader)?,
-            },
+            Name::History(part) => self.add_history(part, value)?,
             Name::Lease(lease) => {
                 self.data.leases.insert(lease, &record::decode::<LeaseRecord>(value)?);
             }
@@ -161,8 +173,28 @@ impl Builder {
         Ok(())
     }
 
+    fn add_history(&mut self, part: u64, value: &[u8]) -> Result<(), RecordError> {
+        if let Some(count) = &mut self.skipped_parts {
+            *count += 1;
+            return history::encoding::decode(value, &mut self.loader).map(drop);
+        }
+        match self.history.insert(part, value, &mut self.loader) {
+            Err(_) if self.may_lose_history() => {
+                self.history.insert_lost();
+                Ok(())
+            }
+            inserted => inserted,
+        }
+    }
+
+    /// A snapshot has a sender, and its errors may come from the disk.
+    fn may_lose_history(&self) -> bool {
+        self.is_alone && !self.writes_files()
+    }
+
     fn add_key(&mut self, key: &[u8], value: &[u8]) -> Result<(), RecordError> {
         let item = Item::of_stored(key, &record::decode(value)?, &mut self.loader, false)?;
+        self.links = self.links.wrapping_add(self.history.link(key, item.mod_revision));
         if self.skips_keys {
             self.data.tally_only(key, &item);
         } else {
@@ -194,6 +226,7 @@ impl Builder {
         if self.history.retention().is_none() {
             self.loader = Loader::Memory;
         }
+        self.is_alone |= header.membership.as_ref().is_some_and(|it| it.members.len() == 1);
         self.header = Some(header);
         Ok(())
     }
@@ -227,9 +260,22 @@ impl Builder {
         Ok(built.state)
     }
 
+    /// Returns how many of the history's `wanted` parts are accounted for.
+    fn finish_history(&mut self, wanted: u64) -> u64 {
+        let mut there = self.skipped_parts.unwrap_or_else(|| self.history.head().chunks);
+        if self.skipped_parts.is_none() && there != wanted && self.may_lose_history() {
+            self.history.insert_lost();
+            there = wanted;
+        }
+        self.history.review(self.data.revision(), self.links);
+        there
+    }
+
     pub(super) fn build(mut self) -> Result<Built, RecordError> {
         self.loader.flush()?;
         self.data.load(&mut self.batch);
+        let parts =
+            self.finish_history(self.header.as_ref().map_or(0, |it| it.later.history.chunks));
         let header = self.header.ok_or_else(|| RecordError("there is no header".to_owned()))?;
         let Header { applied, membership, keys, sessions, replies, hash, later, .. } = header;
         let HeaderExtension { store, leases, history, access, awaits_revision, copy, .. } = later;
@@ -258,7 +304,7 @@ impl Builder {
             state.sessions.len(),
             state.sessions.replies_len(),
             state.data.leases.len(),
-            self.skipped_parts.unwrap_or_else(|| state.history().head().chunks),
+            parts,
         ];
         let wanted = [keys, sessions, replies, leases, history.chunks];
         Ok(Built { state, counts: [there, wanted], hash })

@@ -138,5 +138,5 @@ fn first_revision(state: &StateMachine, bytes: usize) -> u64 {
         first = revision + 1;
     }
     let lost = history.verify_from(first);
-    first.max(lost + 1)
+    first.max(lost + 1).max(history.oldest_here())
 }

@@ -18,6 +18,7 @@ use crate::kv::record::{self, Name, RecordError};
 use crate::kv::state::StateMachine;
 use crate::kv::value::encoding::Form;
 use crate::kv::value::files::ValueStore;
+use crate::kv::value::find_flipped_bit;
 
 /// The longest value whose bits are tried. The time for a value grows with the square of its length.
 const LONGEST_SEARCHED: usize = 4_096;
@@ -130,7 +131,9 @@ fn with_one_bit_flipped(
 ) -> Option<(Vec<u8>, Item)> {
     let numbers = [item.create_revision, item.mod_revision, item.version, item.lease];
     let [length, hash] = [item.value.len() as u64, item.value.hash()];
-    if let Some(key) = flip(key, |key| fits(digest::entry(key, [length, hash], numbers))) {
+    if let Some(key) =
+        find_flipped_bit(key, |key| fits(digest::entry(key, [length, hash], numbers)))
+    {
         return Some((key, item.clone()));
     }
     for bit in 0..256 {
@@ -143,19 +146,8 @@ fn with_one_bit_flipped(
         }
     }
     let value = item.value.in_memory().filter(|value| value.len() <= LONGEST_SEARCHED)?;
-    let value = flip(&value, |value| fits(digest::entry(key, [length, xxh3_64(value)], numbers)))?;
+    let value = find_flipped_bit(&value, |value| {
+        fits(digest::entry(key, [length, xxh3_64(value)], numbers))
+    })?;
     Some((key.to_vec(), Item { value: crate::kv::Value::copied(&value), ..item.clone() }))
-}
-
-/// The bytes that differ from these in one bit, and that fit.
-fn flip(bytes: &[u8], mut fits: impl FnMut(&[u8]) -> bool) -> Option<Vec<u8>> {
-    let mut bytes = bytes.to_vec();
-    for bit in 0..bytes.len() * 8 {
-        *bytes.get_mut(bit / 8)? ^= 1 << (bit % 8);
-        if fits(&bytes) {
-            return Some(bytes);
-        }
-        *bytes.get_mut(bit / 8)? ^= 1 << (bit % 8);
-    }
-    None
 }

@@ -110,6 +110,39 @@ fn a_range_delete_removes_only_its_keys_whatever_another_key_is_misnamed() {
     }
 }
 
+/// The keys `a`, `b` and `c`, of which `a` is misnamed as `c`. The removal of `others` more keys has
+/// made the order read all names again, and the index too if they were the most.
+fn with_two_keys_named_c(others: usize) -> Replica {
+    let mut replica = Replica::after(["a", "b", "c"].map(|key| put(key, "text")));
+    replica.write_all((0..others).map(|number| put(&format!("x{number}"), "")));
+    replica.state.data.map.misname(b"a", b"c");
+    replica.write(remove_prefix("x")).unwrap();
+    replica
+}
+
+fn remove_prefix(prefix: &str) -> WriteOp {
+    WriteOp::DeleteRange { keys: KeyRange::prefix(bytes(prefix)), return_previous: false }
+}
+
+#[test]
+fn a_rollback_puts_no_key_back_beside_a_misnamed_one() {
+    let mut replica = with_two_keys_named_c(1);
+    let failing = vec![Step::Write(delete("b")), Step::Abort(1)];
+    let failing = Transaction { compare: vec![], success: failing, failure: vec![], upfront: None };
+    assert!(replica.write(WriteOp::Transaction(Box::new(failing))).is_err());
+    let created = replica.write(swap("a", Expect::Absent, Some("new")));
+    assert_eq!(effect(&created), Err(ErrorCode::UnknownOutcome));
+}
+
+#[test]
+fn a_range_delete_does_not_free_the_slot_of_a_misnamed_key() {
+    let mut replica = with_two_keys_named_c(5);
+    replica.write(remove_prefix("c")).unwrap();
+    _ = replica.write(put("x", "takes a free slot"));
+    let created = replica.write(swap("a", Expect::Absent, Some("new")));
+    assert_eq!(effect(&created), Err(ErrorCode::UnknownOutcome));
+}
+
 #[test]
 fn a_damaged_state_gives_no_result_and_no_copy() {
     let mut replica = Replica::default();

@@ -9,7 +9,7 @@ use crate::kv::{
 };
 
 /// Returns how many large values the pass has read.
-fn pass(replica: &Replica) -> Result<usize, Mismatch> {
+pub(super) fn pass(replica: &Replica) -> Result<usize, Mismatch> {
     replica.state.check_of_sessions_and_leases()()?;
     let mut scrub = Scrub::default();
     let mut count = 0;

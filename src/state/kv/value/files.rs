@@ -49,6 +49,10 @@ pub trait ValueStore: Debug + Send + Sync {
     }
 }
 
+/// The longest value whose flipped bit is searched for. That takes about a second, and the time grows
+/// with the square of the length.
+const LONGEST_CORRECTED: usize = 32 << 10;
+
 /// The damage that a [`ValueStore`] has found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Damage {
@@ -152,10 +156,21 @@ impl ValueLocation {
         !self.file.usage().is_retired()
     }
 
-    /// Reads the value, and verifies it.
-    pub(super) fn read(&self, hash: u64) -> Result<Arc<[u8]>, StoreError> {
+    fn read_unchecked(&self) -> Result<Arc<[u8]>, StoreError> {
         let mut bytes: Arc<[u8]> = std::iter::repeat_n(0, self.length as usize).collect();
         self.file.read(self.offset.into(), Arc::make_mut(&mut bytes))?;
+        Ok(bytes)
+    }
+
+    /// The value, if it differs from the bytes in the file in one bit.
+    fn corrected(&self, hash: u64) -> Option<Vec<u8>> {
+        let bytes = self.read_unchecked().ok().filter(|bytes| bytes.len() <= LONGEST_CORRECTED)?;
+        super::find_flipped_bit(&bytes, |bytes| xxh3_64(bytes) == hash)
+    }
+
+    /// Reads the value, and verifies it.
+    pub(super) fn read(&self, hash: u64) -> Result<Arc<[u8]>, StoreError> {
+        let bytes = self.read_unchecked()?;
         if xxh3_64(&bytes) == hash {
             return Ok(bytes);
         }
@@ -275,6 +290,22 @@ impl LargeValues {
     /// If a value is damaged, or the disk fails.
     pub fn load(self) -> Result<(), StoreError> {
         self.by_place().load_some(|| true).map(drop)
+    }
+
+    /// Corrects a flipped bit in each value whose read has failed, and keeps the result in memory.
+    /// Returns whether there was such a value, and all could be corrected.
+    #[must_use]
+    pub fn correct(&self) -> bool {
+        let correct = |large: &Large| {
+            let place = large.copies().place.clone();
+            let Some(bytes) = place.and_then(|it| it.corrected(large.hash)) else { return false };
+            let mut copies = large.copies();
+            copies.bytes = Some(bytes.into());
+            copies.is_lost = false;
+            true
+        };
+        let mut lost = self.0.iter().filter(|large| large.copies().is_lost).peekable();
+        lost.peek().is_some() && lost.all(|large| correct(large))
     }
 
     /// Orders the values so that [`load_some`](Self::load_some) reads each file from its start.

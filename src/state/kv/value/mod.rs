@@ -276,3 +276,19 @@ impl Large {
         copies.bytes = None;
     }
 }
+
+/// The bytes that differ from these in one bit, and that fit.
+pub(super) fn find_flipped_bit(
+    bytes: &[u8],
+    mut fits: impl FnMut(&[u8]) -> bool,
+) -> Option<Vec<u8>> {
+    let mut bytes = bytes.to_vec();
+    for bit in 0..bytes.len() * 8 {
+        *bytes.get_mut(bit / 8)? ^= 1 << (bit % 8);
+        if fits(&bytes) {
+            return Some(bytes);
+        }
+        *bytes.get_mut(bit / 8)? ^= 1 << (bit % 8);
+    }
+    None
+}

@@ -1,0 +1,75 @@
+//! Flips a bit as faulty memory would, for tests and the simulator. Every bit of the visited data is
+//! equally likely. Pointers, lengths and padding are out of its reach.
+
+use std::ops::RangeInclusive;
+
+use super::item::Item;
+use super::state::StateMachine;
+
+/// Walks over data, and flips the bit at one position.
+pub(super) struct BitFlip {
+    target: u64,
+    passed: u64,
+}
+
+impl BitFlip {
+    /// Flips one of the bits that `visit` passes. `bit` wraps around. Returns whether there is any.
+    pub(super) fn among(bit: u64, mut visit: impl FnMut(&mut Self)) -> bool {
+        let mut counter = Self { target: u64::MAX, passed: 0 };
+        visit(&mut counter);
+        let Some(target) = bit.checked_rem(counter.passed) else { return false };
+        visit(&mut Self { target, passed: 0 });
+        true
+    }
+
+    /// Passes this many bits, and returns which of them flips.
+    pub(super) fn pass(&mut self, bits: u64) -> Option<u64> {
+        let bit = self.target.checked_sub(self.passed).filter(|bit| *bit < bits);
+        self.passed += bits;
+        bit
+    }
+
+    pub(super) fn number(&mut self, number: &mut u64) {
+        *number ^= self.pass(64).map_or(0, |bit| 1 << bit);
+    }
+
+    /// The damaged bytes, if the bit is among them.
+    pub(super) fn bytes(&mut self, bytes: &[u8]) -> Option<Vec<u8>> {
+        let bit = self.pass(bytes.len() as u64 * 8)?;
+        let mut bytes = bytes.to_vec();
+        *bytes.get_mut(usize::try_from(bit / 8).ok()?)? ^= 1 << (bit % 8);
+        Some(bytes)
+    }
+
+    /// `owns_value` is false if a large value is shared with another item.
+    pub(super) fn item(&mut self, item: &mut Item, owns_value: bool) {
+        let Item { value, create_revision, mod_revision, version, lease, hash } = item;
+        for number in [create_revision, mod_revision, version, lease, hash] {
+            self.number(number);
+        }
+        let own = value.in_memory().filter(|_| owns_value || value.as_small().is_some());
+        if let Some(bytes) = own.and_then(|bytes| self.bytes(&bytes)) {
+            *value = value.with_damage(&bytes);
+        }
+    }
+}
+
+impl StateMachine {
+    /// Flips a bit of a key's value. Returns whether the key has a value that is not empty.
+    #[doc(hidden)]
+    pub fn flip_bit(&mut self, key: &[u8], bit: usize) -> bool {
+        let Some((_, _, item)) = self.data.map.get_mut(key) else { return false };
+        BitFlip::among(bit as u64, |flip| {
+            if let Some(bytes) = item.value.with(|bytes| flip.bytes(bytes)) {
+                item.value = item.value.with_damage(&bytes);
+            }
+        })
+    }
+
+    /// Flips a bit of the shared history's changes at these revisions, or of their chunks. Returns
+    /// whether any of them is retained.
+    #[doc(hidden)]
+    pub fn flip_bit_in_history(&mut self, revisions: &RangeInclusive<u64>, bit: u64) -> bool {
+        BitFlip::among(bit, |flip| self.changes.history.flip_bit(revisions, flip))
+    }
+}
