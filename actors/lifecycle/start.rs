@@ -235,6 +235,7 @@ fn start_states(
     let above = checkpoint::Above {
         captured: raft.clone().recipient(),
         failed: raft.clone().recipient(),
+        postponed: raft.clone().recipient(),
         saved: snapshots.clone().recipient(),
     };
     let for_checkpoints = Arc::clone(node_status);

@@ -23,6 +23,7 @@ use crate::runtime::{log_target, thread_progress};
 use crate::shared::node_status::NodeStatus;
 use crate::shared::settings::Settings;
 
+mod damage;
 mod trimming;
 
 /// The actor that owns the log on disk.
@@ -161,6 +162,7 @@ impl Actor for LogStoreActor {
         // only inodes are short, because reusing them saves the log from creating files.
         ctx.run_interval(POLL_INTERVAL, |actor, ctx| {
             actor.trim(ctx);
+            actor.follow_damage(ctx);
             if actor.node_status.space.lacks_bytes(actor.store.bytes()) {
                 actor.begin_to_reclaim(ctx);
             }

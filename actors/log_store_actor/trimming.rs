@@ -19,17 +19,22 @@ impl LogStoreActor {
     pub(super) fn trim(&mut self, ctx: &mut Context<Self>) {
         // Do not trim if the directory is lost: a missing file would halt the node, whose memory
         // may be the last copy of the data. A later trim catches up.
-        if self.needless <= self.trimmed || self.node_status.shared.is_directory_lost() {
+        if self.node_status.shared.is_directory_lost() {
             return;
         }
         let bytes = self.store.bytes();
         let through = match bytes <= self.catch_up_bytes && self.node_status.space.has_plenty(bytes)
         {
+            _ if self.needless <= self.trimmed => self.trimmed,
             true => self.node_status.findings.get().archives.may_trim(self.needless, self.trimmed),
             false => self.needless,
         };
-        if through > self.trimmed {
-            self.trimmed = through;
+        // Damaged files are kept for no archive. An earlier trim may have had to leave them.
+        let damaged = self.node_status.space.log_damaged_through.copy();
+        let damaged = damaged.filter(|through| *through <= self.needless);
+        if through > self.trimmed || damaged.is_some() {
+            let through = through.max(damaged.unwrap_or(through));
+            self.trimmed = self.trimmed.max(through);
             self.store.trim(through).unwrap_or_else(|error| fail(&error));
             self.begin_to_reclaim(ctx);
         }
@@ -45,7 +50,7 @@ impl LogStoreActor {
 impl Handler<Trim> for LogStoreActor {
     type Result = ();
     fn handle(&mut self, Trim(through): Trim, ctx: &mut Self::Context) {
-        self.needless = through;
+        self.needless = self.needless.max(through);
         self.trim(ctx);
     }
 }

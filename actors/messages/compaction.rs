@@ -98,6 +98,16 @@ pub struct Captured {
 #[rtype(result = "()")]
 pub struct CaptureFailed;
 
+/// The disk has no room for a checkpoint of the state at this entry.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct Postponed(pub Position);
+
+/// The scrub could not read the log at this place.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct MendLog(pub raft::LogPlace);
+
 /// Read the checkpoint again. It passes through StateMachineActor, so that it follows every [`Save`]
 /// of the damaged state.
 #[derive(Message)]

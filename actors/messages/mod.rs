@@ -45,7 +45,8 @@
 //! | [`Reload`] | checkpoint, state machine → state machine |
 //! | [`RepackSome`] | repack → state machine |
 //! | [`Tidy`] | snapshot → checkpoint |
-//! | [`Captured`], [`CaptureFailed`] | checkpoint → raft |
+//! | [`Captured`], [`CaptureFailed`], [`Postponed`] | checkpoint → raft |
+//! | [`MendLog`] | the scrub → log store |
 //! | [`Serve`], [`Install`] | raft → snapshot |
 //! | [`Taken`] | state machine → snapshot |
 //! | [`Offered`], [`PieceCame`] | accepted snapshot connection → snapshot |

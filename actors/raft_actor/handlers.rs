@@ -7,8 +7,8 @@ use super::{Input, RaftActor};
 use crate::messages::{
     Applied, BytesArrived, CaptureFailed, Captured, Command, Committed, Connected, CountWaiting,
     Disconnected, Drain, Expedite, Fetched, HandOver, Installed, Introduced, LookedUp, Persisted,
-    Propose, ProposeAgain, Read, Received, Renew, Silenced, SnapshotComes, SnapshotFailed,
-    SnapshotReceived, SnapshotSent, SnapshotStarted, Stop, Tick,
+    Postponed, Propose, ProposeAgain, Read, Received, Renew, Silenced, SnapshotComes,
+    SnapshotFailed, SnapshotReceived, SnapshotSent, SnapshotStarted, Stop, Tick,
 };
 
 /// Generates the handler of each message that only has to be turned into an input.
@@ -31,6 +31,7 @@ inputs! {
     Renew(renewals) => Input::Renew(renewals),
     Command { what, reply } => Input::Operate(what, reply),
     HandOver {} => Input::HandOver,
+    Postponed(position) => Input::CheckpointPostponed(position),
     Applied(applied) => Input::Applied(applied),
     Installed { position, timed, rest } => Input::Installed { position, timed, rest },
     BytesArrived(from) => raft::Input::Arriving { from },

@@ -64,6 +64,7 @@ impl replica::Host for Host {
             is_memory_tight: self.node_status.is_memory_tight(),
             wants_checkpoint: space.wants_checkpoint.swap(false, Ordering::Relaxed),
             is_checkpoint_damaged: space.is_checkpoint_damaged.load(Ordering::Relaxed),
+            log_damaged_through: space.log_damaged_through.copy(),
             is_stopping: self.node_status.shutdown_stage.is_stopping(),
             is_state_silent: supervisor::is_state_silent(),
             trouble: findings

@@ -112,7 +112,7 @@ fn load(
     settings.queues.history_times |= data.required_level() >= quorate_state::feature_levels::V0_4;
     let values = checkpoints.values();
     values.halt_with(disk_failed);
-    let state_files = Box::new(OnDisk::of(&node.data_dir, &checkpoints));
+    let state_files = Box::new(OnDisk::of(&node.data_dir, &checkpoints, data.log_owner()));
     let presence = Presence::of(log_files, &checkpoints);
     let checkpoints = Box::new(checkpoints.beside_other_work());
     let watermark = WatermarkFile::open(&node.data_dir, data.incarnation());
@@ -235,7 +235,7 @@ fn begin(
     recovered: Recovered,
     state: &StateMachine,
 ) -> Result<Boot, Error> {
-    warn_of_torn_tail(&recovered);
+    warn_of_damage(&recovered);
     let empty = log.last_index() == Index(0) && state.applied() == Index(0);
     let boot = if empty && !data.joined() {
         let boot = Boot::first(first);
@@ -261,7 +261,10 @@ fn report(boot: &Boot, started: Instant) {
     );
 }
 
-fn warn_of_torn_tail(recovered: &Recovered) {
+fn warn_of_damage(recovered: &Recovered) {
+    for flaw in &recovered.flaws {
+        log::warn!("log: {flaw}. Check this disk");
+    }
     if let Some(torn) = &recovered.torn {
         let path = &torn.path;
         let offset = torn.offset;

@@ -7,9 +7,11 @@ use std::sync::Arc;
 use quorate_actors::background::scrub::StateFiles;
 use quorate_client::Bytes;
 use quorate_core::corruption_check::QuarantineState;
+use quorate_core::wal::{Identity, ScrubStep};
 use quorate_protocol::store::Scrubbed;
 use quorate_protocol::types::Index;
 use quorate_store::checkpoint::SledCheckpoints;
+use quorate_store::log_scrub::LogScrub;
 use quorate_store::quarantine;
 use quorate_store::sled_scrub::SledScrub;
 use quorate_store::values::ValueFiles;
@@ -18,11 +20,17 @@ pub(crate) struct OnDisk {
     data_dir: PathBuf,
     values: Arc<ValueFiles>,
     checkpoint: SledScrub,
+    log: LogScrub,
 }
 
 impl OnDisk {
-    pub(crate) fn of(data_dir: &Path, store: &SledCheckpoints) -> Self {
-        Self { data_dir: data_dir.to_owned(), values: store.values(), checkpoint: store.scrub() }
+    pub(crate) fn of(data_dir: &Path, store: &SledCheckpoints, log_owner: Identity) -> Self {
+        Self {
+            data_dir: data_dir.to_owned(),
+            values: store.values(),
+            checkpoint: store.scrub(),
+            log: LogScrub::new(data_dir, log_owner),
+        }
     }
 }
 
@@ -49,5 +57,9 @@ impl StateFiles for OnDisk {
 
     fn scrub_checkpoint(&mut self) -> Scrubbed {
         self.checkpoint.step()
+    }
+
+    fn scrub_log(&mut self) -> ScrubStep {
+        self.log.step()
     }
 }

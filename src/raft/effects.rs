@@ -93,6 +93,8 @@ pub enum Input {
     Checkpoint,
     /// The checkpoint is damaged, so another one is needed even without new entries.
     CheckpointDamaged,
+    /// The log on disk is damaged until it is trimmed through this entry. It is repeated until then.
+    LogDamaged(Index),
     /// A checkpoint could not be saved, and is to be tried again.
     CaptureFailed,
     /// A checkpoint has become durable.

@@ -166,7 +166,7 @@ pub use events::{NoVote, Note, StepDownReason, TransferCause};
 pub use leader::duplicates::Proposal;
 pub use leader::heartbeats::longest_lag;
 pub use leader::progress::ProgressState;
-pub use log::store::{Fetched, LogStore};
+pub use log::store::{Fetched, LogFindings, LogPlace, LogStore};
 pub use message::{AppendOutcome, Message};
 pub use node::Node;
 

@@ -203,6 +203,7 @@ impl Node {
             Input::TransferLeadership { ticket, to } => self.transfer_leadership(now, ticket, to),
             Input::Checkpoint => self.checkpoint_asked(),
             Input::CheckpointDamaged => self.checkpoint_damaged(),
+            Input::LogDamaged(through) => self.log_damaged(through),
             Input::CaptureFailed => self.capture_failed(),
             Input::Captured { position, rest, state_bytes } => {
                 self.compaction.state_bytes = Some(state_bytes);

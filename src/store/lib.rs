@@ -21,6 +21,7 @@ mod inodes;
 pub mod layout;
 pub mod locks;
 pub mod log_engines;
+pub mod log_scrub;
 pub mod open_file_check;
 pub mod ownership;
 pub mod permissions;

@@ -51,12 +51,14 @@ pub struct Rebuilt {
 /// If the log is another node's, or the disk fails.
 pub fn salvage(examiner: &Examiner<'_>) -> Result<Salvage, StoreError> {
     let Examined { startup_check, log, checkpoint, applied } = examiner.examine()?;
-    drop(checkpoint);
+    let covered = checkpoint.map_or(Index(0), |loaded| loaded.state.applied());
     require_own_log(examiner, &startup_check)?;
     let dir = examiner.data.path();
     let entries = match &startup_check {
         StartupCheck::Start => {
-            examiner.log(Keep::ALL)?.iter().flat_map(|log| &log.found().entries).cloned().collect()
+            // Only with its checkpoint can a log be read past damage.
+            let log = examiner.log(Keep::ALL).or_else(|_| examiner.log(Keep::after(covered)))?;
+            log.iter().flat_map(|log| &log.found().entries).cloned().collect()
         }
         StartupCheck::Repair { .. } | StartupCheck::Stop(_) => {
             log_engines::salvage(dir, &examiner.options.identity)?

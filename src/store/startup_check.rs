@@ -125,7 +125,7 @@ impl<'a> Examiner<'a> {
 
     /// Applies the entries that the node had applied before it stopped, if its log has them.
     fn replay(&self, state: &mut StateMachine, applied: Applied) {
-        let Ok(Some(log)) = self.log(Keep::ALL) else { return };
+        let Ok(Some(log)) = self.log(Keep::after(state.applied())) else { return };
         if log.found().term_at(applied.entry.index) != Some(applied.entry.term) {
             return;
         }

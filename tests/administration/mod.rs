@@ -91,7 +91,8 @@ async fn a_log_damaged_in_its_middle_ends_with_76_and_says_where() {
     cluster.kill(1);
     let path = cluster.dir.path().join("n1/log/00000000000000000001.wal");
     let mut bytes = std::fs::read(&path).unwrap();
-    bytes[7_000] ^= 1;
+    // One bit would be corrected, and a damaged mark would hide no entry.
+    bytes[7_000..7_600].fill(0xff);
     std::fs::write(&path, bytes).unwrap();
     let Finished { code, err: text, .. } = cluster.quorate(&["node", "--id", "1"]);
     assert_eq!(code, Some(76), "{text}");

@@ -193,7 +193,8 @@ async fn a_failed_start_names_its_cause_and_frees_everything() {
     }
     node.stop().await;
     assert_eq!(refusal(Config::alone(cluster.data_dir(1))).await.0, ErrorKind::WrongData);
-    let _ = cluster.rot(1);
+    let (path, place) = cluster.rot(1);
+    quorate_harness::cluster::flip(&path, place + 1);
     assert_eq!(refusal(config).await.0, ErrorKind::Damaged);
 }
 

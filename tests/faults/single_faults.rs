@@ -170,6 +170,7 @@ async fn a_wiped_disk_and_a_swapped_one_are_refused_and_a_rotten_one_is_noticed(
     }
     cluster.swap(a, b);
     let (path, place) = cluster.rot(a);
+    quorate_harness::cluster::flip(&path, place + 1);
     cluster.start_node(a);
     assert_eq!(cluster.exit_code(a, TIMEOUT).await, 76, "the rotten disk");
     quorate_harness::cluster::flip(&path, place);

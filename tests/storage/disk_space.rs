@@ -230,6 +230,50 @@ async fn a_checkpoint_that_does_not_fit_waits_and_the_log_is_trimmed_once_it_doe
     assert_eq!(client.get("key/7").await.unwrap().entry.unwrap().value.len(), 10_000);
 }
 
+/// Follows `docs/incidents/full-disk.md`, where nothing but the store's own keys can be deleted.
+#[tokio::test]
+#[ignore = "needs root, to mount"]
+async fn deleting_keys_lets_a_postponed_checkpoint_fit_and_writes_resume() {
+    for restarts in [false, true] {
+        let more = format!(
+            "min_free_bytes = {}\nsled_cache_bytes = {MIB}\nsegment_bytes = {MIB}\n\
+             [raft]\nsnapshot_entries = 1_000_000_000\ntrailing_entries = 0\n",
+            24 * MIB
+        );
+        let (mut cluster, small) = one_on_a_small_disk(120 * MIB, &more);
+        let client = cluster.client().await;
+        for number in 0..200 {
+            client.put(format!("key/{number}"), vec![b'v'; 100_000]).await.unwrap();
+        }
+        // A checkpoint must leave 12 MiB, and needs 8 MiB besides the 19 MiB of keys.
+        small.fill(23 * MIB);
+        wait_for("the alarm", TIMEOUT, async || {
+            cluster.status(1).await.filter(|it| it.has_alarm(LOW_SPACE))
+        })
+        .await;
+        let assert_no_room = |cluster: &Cluster| {
+            let (code, said) = cluster.quorate(&["snapshot"]).code_and_text();
+            assert!(code == Some(75) && said.contains("no room on its disk"), "{code:?} {said}");
+        };
+        assert_no_room(&cluster);
+        if restarts {
+            cluster.restart_all();
+            cluster.leader().await;
+            assert_no_room(&cluster);
+        }
+
+        cluster.quorate(&["del", "--prefix", "key/", "--yes"]).success();
+        let revision = cluster.client().await.get("key/0").await.unwrap().revision;
+        cluster.quorate(&["compact", &revision.to_string()]).success();
+        cluster.quorate(&["snapshot"]).success();
+        until_writes_are_taken(&cluster.client().await).await;
+        cluster.restart_all();
+        cluster.leader().await;
+        wait_for("one key", TIMEOUT, async || cluster.status(1).await.filter(|it| it.keys == 1))
+            .await;
+    }
+}
+
 /// A follower stores its leader's entries even when low on space. Only the leader's free space
 /// decides whether writes are accepted.
 #[tokio::test]

@@ -13,7 +13,7 @@ use quorate_protocol::types::Index;
 use quorate_state::kv::{Changes, CheckpointStore, NotSaved, StateMachine};
 
 use crate::messages::{
-    CaptureFailed, Captured, Discard, LoadCheckpoint, Reload, Save, Saved, Tidy,
+    CaptureFailed, Captured, Discard, LoadCheckpoint, Postponed, Reload, Save, Saved, Tidy,
 };
 use crate::monitoring::metrics::Metrics;
 use crate::runtime::fatal::{disk_failed, exit, fatal, unwind_if_halted};
@@ -22,6 +22,9 @@ use crate::shared::node_status::NodeStatus;
 
 /// How often free space is measured while there is too little for a checkpoint.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The pause before the state is captured again, if its checkpoint did not fit.
+const POSTPONEMENT: Duration = Duration::from_secs(1);
 
 /// The pause after a checkpoint, as a multiple of its duration. Slow checkpoints then take at most
 /// a twentieth of the time.
@@ -38,6 +41,10 @@ pub struct CheckpointActor {
     metrics: Metrics,
     /// The last index of a snapshot that is saved, until it has replaced the state.
     installed: Index,
+    /// The changes of the checkpoints that were postponed, which the next one must write too.
+    unsaved: Option<Changes>,
+    /// Whether the current lack of room has been logged.
+    has_warned: bool,
 }
 
 /// The recipients of a CheckpointActor's events.
@@ -46,6 +53,8 @@ pub struct Above {
     pub captured: Recipient<Captured>,
     /// Notified when a checkpoint is not saved.
     pub failed: Recipient<CaptureFailed>,
+    /// Notified when the disk has no room for a checkpoint.
+    pub postponed: Recipient<Postponed>,
     /// Notified when a received snapshot is durable.
     pub saved: Recipient<Saved>,
 }
@@ -59,29 +68,47 @@ impl CheckpointActor {
         metrics: Metrics,
     ) -> Self {
         node_status.space.checkpoint_bytes.store(store.bytes(), Ordering::Relaxed);
-        Self { store, above, node_status, metrics, installed: Index(0) }
+        let installed = Index(0);
+        Self { store, above, node_status, metrics, installed, unsaved: None, has_warned: false }
     }
 
-    /// Waits until the disk has room for a checkpoint: a long log is better than a full disk. Later
-    /// messages wait too, which does no harm, since a received snapshot would not fit either.
-    fn await_room(&self, needed: u64, is_wanted: impl Fn() -> bool) {
-        while !self.is_ending() && self.node_status.shared.is_directory_lost() {
-            std::thread::sleep(POLL_INTERVAL);
+    /// Whether a checkpoint of this size may be written now: a long log is better than a full disk.
+    fn may_write(&mut self, needed: u64) -> bool {
+        if self.node_status.shared.is_directory_lost() {
+            return false;
         }
-        let mut warned = false;
-        while !self.is_ending() && !self.has_room_for(needed) && is_wanted() {
-            if !std::mem::replace(&mut warned, true) {
-                let lacking = if self.node_status.space.inodes.has_room() {
-                    format!("space: it needs about {} MiB", needed >> 20)
-                } else {
-                    "inodes".to_owned()
-                };
-                log::warn!(
-                    target: log_target::CHECKPOINT,
-                    "checkpoint: postponed until the disk has more free {lacking}"
-                );
-            }
+        let has_room = self.has_room_for(needed);
+        if !std::mem::replace(&mut self.has_warned, !has_room) && !has_room {
+            let lacking = if self.node_status.space.inodes.has_room() {
+                format!("space: it needs about {} MiB", needed >> 20)
+            } else {
+                "inodes".to_owned()
+            };
+            log::warn!(
+                target: log_target::CHECKPOINT,
+                "checkpoint: postponed until the disk has more free {lacking}"
+            );
+        }
+        has_room
+    }
+
+    /// Has the state captured again after a pause. The wait for room may have no end, so it holds no
+    /// copy: that would keep deleted keys in memory, and would need room for them.
+    fn postpone(&mut self, state: StateMachine, changes: Option<Changes>, needed: u64) {
+        let position = state.position();
+        drop(state);
+        self.unsaved = changes.map(Changes::postponed);
+        let started = Instant::now();
+        while !self.is_ending() && started.elapsed() < POSTPONEMENT {
             std::thread::sleep(POLL_INTERVAL);
+            if self.may_write(needed) {
+                return self.above.failed.do_send(CaptureFailed);
+            }
+        }
+        if self.node_status.shared.is_directory_lost() {
+            self.above.failed.do_send(CaptureFailed);
+        } else {
+            self.above.postponed.do_send(Postponed(position));
         }
     }
 
@@ -125,9 +152,10 @@ impl CheckpointActor {
     }
 
     fn save_own(&mut self, state: StateMachine, changes: Option<Changes>) {
-        let is_intact = |node_status: &NodeStatus| node_status.shared.comparison.damage().is_none();
-        let room = self.store.room(&state, changes.as_ref());
-        self.await_room(room, || is_intact(&self.node_status));
+        let changes = match (self.unsaved.take(), changes) {
+            (Some(unsaved), Some(later)) => Some(unsaved.followed_by(later)),
+            (_, changes) => changes,
+        };
         // A stopping node does not need another checkpoint, unless it could not start from this one.
         if self.is_ending() && !self.store.is_damaged() {
             return;
@@ -138,7 +166,12 @@ impl CheckpointActor {
         if done.position.index <= self.installed {
             return self.above.captured.do_send(done);
         }
-        match is_intact(&self.node_status).then(|| self.save(state, changes, room)) {
+        let is_intact = self.node_status.shared.comparison.damage().is_none();
+        let room = self.store.room(&state, changes.as_ref());
+        if is_intact && !self.is_ending() && !self.may_write(room) {
+            return self.postpone(state, changes, room);
+        }
+        match is_intact.then(|| self.save(state, changes, room)) {
             Some(Ok(rest)) => return self.above.captured.do_send(Captured { rest, ..done }),
             Some(Err(NotSaved::Memory(cause))) => self.node_status.note_damage(cause),
             Some(Err(NotSaved::Disk(error))) => self.survive(&error),
@@ -165,9 +198,16 @@ impl CheckpointActor {
         }
     }
 
+    /// A snapshot is accepted only if it fits, so it waits only if the disk has filled up just then.
+    /// Raft cannot take its acceptance back.
     fn save_snapshot(&mut self, state: StateMachine) {
         let room = self.store.room(&state, None);
-        self.await_room(room, || true);
+        while !self.is_ending() && !self.may_write(room) {
+            self.node_status.space.snapshot_awaits_room.store(true, Ordering::Relaxed);
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        self.node_status.space.snapshot_awaits_room.store(false, Ordering::Relaxed);
+        self.unsaved = None;
         self.installed = self.installed.max(state.applied());
         match self.save(state, None, room) {
             Ok(rest) => self.above.saved.do_send(Saved { rest }),
@@ -223,6 +263,7 @@ impl Handler<Discard> for CheckpointActor {
     type Result = ();
     fn handle(&mut self, Discard { old, new, reader }: Discard, _: &mut Self::Context) {
         drop(old);
+        self.unsaved = None;
         if new.applied() >= self.installed {
             self.installed = Index(0);
         }

@@ -21,6 +21,10 @@ impl CheckpointStore for Recording {
         Ok(StateMachine::new())
     }
 
+    fn is_damaged(&self) -> bool {
+        false
+    }
+
     fn bytes(&self) -> u64 {
         0
     }
@@ -48,6 +52,11 @@ impl Handler<Captured> for Observer {
 impl Handler<CaptureFailed> for Observer {
     type Result = ();
     fn handle(&mut self, _: CaptureFailed, _: &mut Self::Context) {}
+}
+
+impl Handler<Postponed> for Observer {
+    type Result = ();
+    fn handle(&mut self, _: Postponed, _: &mut Self::Context) {}
 }
 
 impl Handler<Saved> for Observer {
@@ -90,6 +99,7 @@ fn actor_with(
     let above = Above {
         captured: observer.clone().recipient(),
         failed: observer.clone().recipient(),
+        postponed: observer.clone().recipient(),
         saved: observer.clone().recipient(),
     };
     let store = Box::new(Recording(Arc::clone(written)));

@@ -1,6 +1,6 @@
-//! The thread that looks after the state's integrity. It reads the state and its files again, slowly,
-//! does the disk's part of a [quarantine](quorate_core::corruption_check), and rebuilds a damaged
-//! state.
+//! The thread that looks after the state's integrity. It slowly reads the state, its files and the log
+//! again, does the disk's part of a [quarantine](quorate_core::corruption_check), and rebuilds a
+//! damaged state.
 
 use std::io;
 use std::path::PathBuf;
@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::corruption_check::QuarantineState;
+use quorate_core::wal::ScrubStep;
 use quorate_protocol::store::Scrubbed;
 use quorate_protocol::types::Index;
 
@@ -48,6 +49,9 @@ pub trait StateFiles: Send {
 
     /// Checks a little more of the checkpoint.
     fn scrub_checkpoint(&mut self) -> Scrubbed;
+
+    /// Checks a little more of the log.
+    fn scrub_log(&mut self) -> ScrubStep;
 }
 
 /// Starts the thread.
@@ -62,7 +66,7 @@ pub(crate) fn start(mut files: Box<dyn StateFiles>, local: Local) {
             rebuilder.follow(&local);
             writer.follow(&*files, &local);
             if node_status.shared.require_state().is_ok() {
-                passes.work(&mut *files, node_status, &local.state);
+                passes.work(&mut *files, &local);
             } else {
                 passes = passes::Passes::new();
             }

@@ -1,15 +1,18 @@
-//! Reads the state, its large values and its checkpoint in turn, within a small share of a core.
+//! Reads the state, its large values, its checkpoint and the log in turn, within a small share of a
+//! core.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use quorate_core::wal::ScrubStep;
 use quorate_protocol::store::Scrubbed;
 use quorate_state::kv::{LargeValues, Mismatch, Scrub};
 use rustix::time::{ClockId, clock_gettime};
 
 use super::StateFiles;
+use crate::gateway::forward::local::Local;
+use crate::messages::MendLog;
 use crate::runtime::log_target;
-use crate::shared::applied_state::SharedState;
 use crate::shared::node_status::NodeStatus;
 
 /// The pause before each pass.
@@ -24,6 +27,7 @@ enum Part {
     Sessions,
     Keys(Scrub, LargeValues),
     Checkpoint,
+    Log,
 }
 
 pub(super) struct Passes {
@@ -37,12 +41,8 @@ impl Passes {
     }
 
     /// Takes one turn, unless it still has to rest.
-    pub(super) fn work(
-        &mut self,
-        files: &mut dyn StateFiles,
-        node_status: &NodeStatus,
-        state: &SharedState,
-    ) {
+    pub(super) fn work(&mut self, files: &mut dyn StateFiles, local: &Local) {
+        let node_status = &local.node_status;
         let started = Instant::now();
         if started < self.rests_until {
             return;
@@ -51,7 +51,7 @@ impl Passes {
         let worked = || thread_time().saturating_sub(before);
         let mut goes_on = true;
         while goes_on && started.elapsed() < TURN_TIME && worked() < TURN_WORK {
-            goes_on = self.step(files, node_status, state).unwrap_or_else(|cause| {
+            goes_on = self.step(files, local).unwrap_or_else(|cause| {
                 node_status.note_damage(cause);
                 false
             });
@@ -67,12 +67,8 @@ impl Passes {
     }
 
     /// Returns whether the pass goes on.
-    fn step(
-        &mut self,
-        files: &mut dyn StateFiles,
-        node_status: &NodeStatus,
-        state: &SharedState,
-    ) -> Result<bool, Mismatch> {
+    fn step(&mut self, files: &mut dyn StateFiles, local: &Local) -> Result<bool, Mismatch> {
+        let Local { node_status, state, log_store, .. } = local;
         match &mut self.next {
             Part::Sessions => {
                 files.forget_cached_values();
@@ -89,14 +85,25 @@ impl Passes {
                     }
                 }
             }
-            Part::Checkpoint => return Ok(note(files.scrub_checkpoint(), node_status)),
+            Part::Checkpoint => {
+                if !note(files.scrub_checkpoint(), node_status) {
+                    self.next = Part::Log;
+                    // The alarm should not last for as long as a pass over the log.
+                    return Ok(node_status.findings.get().checkpoint.is_none());
+                }
+            }
+            Part::Log => match files.scrub_log() {
+                ScrubStep::Part | ScrubStep::Opened(_) => {}
+                ScrubStep::Doubt(place) => log_store.do_send(MendLog(place)),
+                ScrubStep::End => return Ok(false),
+            },
         }
         Ok(true)
     }
 }
 
 /// Asks for a new checkpoint in place of a damaged one. The alarm lasts until a pass has found the new
-/// one intact. Returns whether the pass goes on.
+/// one intact. Returns whether more of the checkpoint is to be read.
 fn note(scrubbed: Scrubbed, node_status: &NodeStatus) -> bool {
     match scrubbed {
         Scrubbed::Part => return true,

@@ -31,6 +31,9 @@ pub(super) struct Receiving {
 const ROUNDED: u64 = 16 << 20;
 const NO_ROOM: &str = "too little space on the disk for the state, or too few inodes";
 
+/// How long a snapshot that did not fit is a reason to refuse others. The state may have shrunk.
+const REFUSAL_TIME: Duration = Duration::from_secs(60);
+
 /// A partial snapshot is discarded after this long without a new piece.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
@@ -71,10 +74,15 @@ impl SnapshotActor {
         if position.index < floor {
             return SnapshotMessage::Done;
         }
+        // A leader keeps its copy of the state for as long as the answer is `Installing`.
+        if self.node_status.space.snapshot_awaits_room.load(Ordering::Relaxed) {
+            return SnapshotMessage::Refused(NO_ROOM.to_owned());
+        }
         if self.whole.is_some() {
             return SnapshotMessage::Installing;
         }
-        if self.lacks_room_for.is_some_and(|bytes| !self.may_store(bytes)) {
+        let refused = self.lacks_room_for.filter(|(_, at)| at.elapsed() < REFUSAL_TIME);
+        if refused.is_some_and(|(bytes, _)| !self.may_store(bytes)) {
             return SnapshotMessage::Refused(NO_ROOM.to_owned());
         }
         let (builder, bytes) = match self.receiving.take() {
@@ -112,7 +120,7 @@ impl SnapshotActor {
         let receiving = self.receiving.as_mut().ok_or_else(out_of_turn)?;
         receiving.bytes += bytes.len() as u64;
         if receiving.builder.writes_files() && !self.node_status.space.has_room_for(ROUNDED) {
-            self.lacks_room_for = Some(receiving.bytes);
+            self.lacks_room_for = Some((receiving.bytes, Instant::now()));
             log::warn!(
                 target: log_target::SNAPSHOT_INCOMING,
                 "snapshot: refused, as there is {NO_ROOM}"
@@ -133,10 +141,10 @@ impl SnapshotActor {
 
     /// Whether a state of this size may be saved as the checkpoint now. If there is no room,
     /// refusing is better than waiting, which would block log replication: the node may still catch
-    /// up from the log. A node without any state cannot, so it always accepts.
+    /// up from the log, and a later snapshot may be smaller.
     fn may_store(&self, bytes: u64) -> bool {
         self.node_status.measure_disk();
-        self.node_status.raft().lacks_state || self.node_status.space.has_room_for(bytes + ROUNDED)
+        self.node_status.space.has_room_for(bytes + ROUNDED)
     }
 
     pub(super) fn whole(&mut self, reply: oneshot::Sender<SnapshotMessage>) {
@@ -154,7 +162,7 @@ impl SnapshotActor {
                 drop(reply.send(SnapshotMessage::Refused(why)));
             }
             Ok(_) if !self.may_store(receiving.bytes.saturating_sub(written)) => {
-                self.lacks_room_for = Some(receiving.bytes);
+                self.lacks_room_for = Some((receiving.bytes, Instant::now()));
                 log::warn!(
                     target: log_target::SNAPSHOT_INCOMING,
                     "snapshot: refused, as there is {NO_ROOM}"

@@ -41,8 +41,8 @@ pub struct SnapshotActor {
     receiving: Option<Receiving>,
     /// A complete snapshot that awaits Raft's decision or is being installed.
     whole: Option<Whole>,
-    /// The size of the last complete snapshot, if the disk had no room for it.
-    lacks_room_for: Option<u64>,
+    /// The size of the last complete snapshot, if the disk had no room for it, and when that was.
+    lacks_room_for: Option<(u64, std::time::Instant)>,
 }
 
 /// The recipients of a SnapshotActor's events.

@@ -148,12 +148,14 @@ const TABLE: [Alarm; 22] = [
     },
     Alarm {
         cause: |it| {
-            let damage = it.findings.damaged_segments.first().map(|path| format!(
-                "{path} is damaged. Keep the node running until it has trimmed that file and this \
-                 alarm ends, or run quorate backup save FILE and replace the node"
-            ));
-            let why = it.findings.restart.clone().or(it.findings.loopback.clone()).or(damage)?;
-            Some(format!("would not come back after a restart: {why}"))
+            if let Some(why) = it.findings.restart.as_ref().or(it.findings.loopback.as_ref()) {
+                return Some(format!("would not come back after a restart: {why}"));
+            }
+            it.findings.damaged_segments.first().map(|path| format!(
+                "may not come back after a restart: {path} is damaged. Keep the node running until \
+                 it has replaced that file by a checkpoint. If this alarm lasts, free some space \
+                 on its disk, or run quorate backup save FILE and replace the node"
+            ))
         },
         ..Alarm::named(CANNOT_RESTART)
     },

@@ -164,6 +164,8 @@ pub enum Input<H: Host> {
         /// How long the next checkpoint may wait.
         rest: Duration,
     },
+    /// The disk has no room for a checkpoint of the state at this entry. A newer state may fit.
+    CheckpointPostponed(Position),
     /// What a peer or a disk reports. Only the replica itself may create inputs with tickets.
     Raft(raft::Input),
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::Host;
 use super::raft_with_requests::Consensus;
-use quorate_protocol::types::NodeId;
+use quorate_protocol::types::{Index, NodeId};
 use quorate_raft::{Input, Surroundings, Trouble};
 use quorate_state::feature_levels::{V0_3, V0_4};
 
@@ -32,6 +32,8 @@ pub struct Conditions {
     pub wants_checkpoint: bool,
     /// Whether a file that the checkpoint needs is damaged.
     pub is_checkpoint_damaged: bool,
+    /// The entry through which the log must be trimmed, to remove its damaged files.
+    pub log_damaged_through: Option<Index>,
     /// Whether the process is about to stop.
     pub is_stopping: bool,
     /// Whether the state machine's thread has stopped responding.
@@ -75,6 +77,9 @@ impl Reported {
         }
         if conditions.is_checkpoint_damaged && !raft.node.is_capturing() {
             raft.step(Input::CheckpointDamaged);
+        }
+        if let Some(through) = conditions.log_damaged_through {
+            raft.step(Input::LogDamaged(through));
         }
         let has_0_3 = raft.shared.members_reach(V0_3);
         let is_member = |id: &NodeId| raft.shared.status().membership.member(*id).is_some();

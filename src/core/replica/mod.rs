@@ -201,6 +201,7 @@ impl<H: Host> Replica<H> {
                 self.report(raft::Input::Installed { position, rest });
                 self.raft.follow_trust();
             }
+            Input::CheckpointPostponed(position) => self.checkpoint_postponed(position),
             Input::Raft(input) => self.report(input),
         }
     }
@@ -348,6 +349,15 @@ impl<H: Host> Replica<H> {
             Operation::Checkpoint => return self.checkpoint(reply),
         };
         self.raft.step(input);
+    }
+
+    /// Refuses the requests for this checkpoint, since they might wait for ever.
+    fn checkpoint_postponed(&mut self, position: Position) {
+        let failure = refusals::no_room_for_checkpoint(self.raft.node.status().id);
+        let outcome = || Outcome { index: Index(0), result: Err(failure.clone()) };
+        let refused = self.await_checkpoint.extract_if(.., |(index, _)| *index <= position.index);
+        self.out.answers.extend(refused.map(|(_, reply)| (reply, outcome())));
+        self.report(raft::Input::CaptureFailed);
     }
 
     /// Answers once a durable checkpoint covers all applied entries.

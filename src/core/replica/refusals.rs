@@ -86,6 +86,14 @@ pub(super) fn lost_directory(own: NodeId) -> Failure {
     Failure::new(ErrorCode::NoLeader, text)
 }
 
+/// The error for a request for a checkpoint that does not fit on the disk.
+pub(super) fn no_room_for_checkpoint(own: NodeId) -> Failure {
+    Failure::out_of_space(&format!(
+        "node {own} has no room on its disk for a checkpoint, and makes one as soon as it fits. \
+         Free some space there, or delete keys and run quorate compact"
+    ))
+}
+
 /// The error for a request that needs the state of a node in quarantine.
 pub(super) fn wrong_state(own: NodeId) -> Failure {
     let text = format!("node {own} has found its state wrong: nothing was done, use another node");

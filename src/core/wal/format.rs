@@ -17,6 +17,10 @@ pub(super) const DIR: &str = "log";
 pub(super) const HEADER: usize = 4_096;
 /// The size of a record's header.
 pub(super) const RECORD: usize = 32;
+/// How many bytes of a header its fields take. Zeros follow, and then the checksum.
+pub(super) const HEADER_FIELDS: usize = 88;
+/// The size of a [`Summary`].
+pub(super) const SUMMARY: usize = 32;
 /// The first eight bytes of a segment.
 const MAGIC: &[u8; 8] = b"QRTE-WAL";
 /// The format that this version writes, and the only one that it reads.
@@ -87,7 +91,7 @@ pub(super) enum Kind {
     HardState = 3,
     /// The segment ends here; another follows.
     Seal = 4,
-    /// An empty record, which shows that the records before it were synced.
+    /// Changes nothing. Its payload is a [`Summary`] or a [locator](super::correction), or is empty.
     Mark = 5,
     /// The log restarts after a snapshot's last entry.
     Reset = 6,
@@ -349,4 +353,24 @@ pub(super) fn decode_position(bytes: &[u8]) -> Option<Position> {
 /// The index in a truncation's payload.
 pub(super) fn decode_index(bytes: &[u8]) -> Option<Index> {
     number(bytes, 0).map(Index)
+}
+
+/// All that a reader must know of the earlier records in order to go on without them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Summary {
+    /// The log's last entry.
+    pub(super) last: Position,
+    pub(super) hard_state: HardState,
+}
+
+impl Summary {
+    pub(super) fn encode(self) -> Vec<u8> {
+        [encode_position(self.last), encode_hard_state(self.hard_state)].concat()
+    }
+
+    /// The summary in a mark's payload, if it has one.
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        let (last, hard_state) = bytes.split_at_checked(SUMMARY / 2)?;
+        Some(Self { last: decode_position(last)?, hard_state: decode_hard_state(hard_state)? })
+    }
 }

@@ -24,8 +24,10 @@
 //! * `synced` is the offset up to which the segment was durable when the record was written. It
 //!   distinguishes a torn tail from damage. A hole *below* a later record's `synced` is lost data;
 //!   a hole above all of them was never durable.
-//! * A *mark* is an empty record. It is written, but not synced, if no other record follows a sync
-//!   soon. So even the last batch usually has a later record that shows it was durable.
+//! * A *mark* changes nothing, and older versions ignore its payload. One is written, but not synced,
+//!   if no other record follows a sync soon. So even the last batch usually has a later record that
+//!   shows it was durable. That mark repeats the last entry's position, the term and the vote.
+//!   Another mark follows each record of over 4 KiB, and helps to find a flipped bit in it.
 //! * A *seal* ends a full segment, and is synced before the next segment is created.
 //! * A *reset* records that a snapshot was installed. Earlier entries are obsolete, and the log
 //!   continues after the snapshot's last entry.
@@ -44,7 +46,12 @@
 //! * Each `sync` costs one write and one `fdatasync`, however much is staged. It costs nothing if
 //!   nothing is staged, and two more of each when a segment is full.
 //! * Recovery returns everything that was synced, possibly followed by a prefix of the later
-//!   changes. Otherwise it reports the damage and its location. It never drops synced data.
+//!   changes. Otherwise it reports the damage and its location. It drops no synced data, except
+//!   entries that the checkpoint covers.
+//! * One flipped bit in a record, a header or the file `first` is corrected in place
+//!   (`correction.rs`): by a start, by a fetch, and when the [`Scrub`] meets it.
+//! * A start passes over wider damage if the checkpoint covers it (`log_state.rs`). An open log
+//!   seals a damaged segment, so that a checkpoint and a trim remove it (`mend.rs`).
 //! * After an error every later call returns the same error, because the kernel may have dropped
 //!   the pages that it could not write.
 //!
@@ -56,19 +63,26 @@
 //!   with their mark. The [startup check](crate::file_consistency) compares it with the node's other
 //!   files.
 
+mod correction;
 mod fetch;
 mod format;
+mod log_state;
+mod mend;
 mod offset_index;
 mod reader;
 mod recover;
 mod replay;
 mod salvage;
+mod scrub;
 mod segment;
 mod terms;
 #[cfg(test)]
 mod tests;
 mod write;
 
+use std::fmt;
+
+use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{
     ClusterId, Entry, HardState, Index, NodeId, Position, Settled, Term, Unloaded,
 };
@@ -77,6 +91,7 @@ pub use format::{decode_entry, encode_entry};
 pub use recover::{Scan, recover as scan};
 pub use replay::{Keep, Replay, Replayed};
 pub use salvage::{Salvaged, owner, salvage};
+pub use scrub::{Scrub, ScrubStep};
 pub use terms::Terms;
 pub use write::Wal;
 
@@ -129,6 +144,8 @@ pub struct Recovered {
     pub settled: Settled,
     /// The incomplete tail that was cut off, if any.
     pub torn: Option<TornTail>,
+    /// The damage that has cost nothing.
+    pub flaws: Vec<Flaw>,
 }
 
 impl Recovered {
@@ -159,10 +176,7 @@ impl Recovered {
 ///
 /// # Errors
 /// The same as for [`Wal::open`].
-pub fn inspect(
-    fs: &dyn crate::fs::Fs,
-    options: &Options,
-) -> Result<Recovered, quorate_protocol::store::StoreError> {
+pub fn inspect(fs: &dyn crate::fs::Fs, options: &Options) -> Result<Recovered, StoreError> {
     recover::recover(fs, options, Keep::ALL).map(|found| found.recovered)
 }
 
@@ -173,4 +187,29 @@ pub struct TornTail {
     pub path: String,
     /// Where it was cut.
     pub offset: u64,
+}
+
+/// Damage in a log that does not keep its node from starting.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Flaw {
+    /// One bit was flipped.
+    Corrected {
+        /// The file.
+        path: String,
+        /// The byte with that bit.
+        offset: u64,
+    },
+    /// Records cannot be read, but the checkpoint and the later records replace them.
+    PassedOver(StoreError),
+}
+
+impl fmt::Display for Flaw {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Corrected { path, offset } => {
+                write!(f, "{path} has a flipped bit at byte {offset}, which the node corrects")
+            }
+            Self::PassedOver(damage) => write!(f, "{damage}. The checkpoint covers that part"),
+        }
+    }
 }

@@ -52,7 +52,7 @@ impl Reader {
         seed: u64,
     ) -> Result<Option<LogRecord>, StoreError> {
         let size = format::claimed_size(self.bytes(offset, RECORD)?);
-        let Some(size) = size.filter(|size| *size <= self.length - offset) else {
+        let Some(size) = size.filter(|size| offset + size <= self.length) else {
             return Ok(None);
         };
         self.bytes(offset, size)?;
@@ -67,12 +67,27 @@ impl Reader {
         seed: u64,
     ) -> Result<Option<u64>, StoreError> {
         let mut most = None;
-        let mut offset = from.next_multiple_of(8);
-        while offset < self.length {
-            most = most.max(self.record(offset, seed)?.map(|record| record.synced));
-            offset = self.next_head(offset + 8);
+        let mut from = from.next_multiple_of(8);
+        while let Some((offset, record)) = self.next_record(from, seed)? {
+            most = most.max(Some(record.synced));
+            from = offset + 8;
         }
         Ok(most)
+    }
+
+    /// The first complete record from an offset on, and its offset.
+    pub(super) fn next_record(
+        &mut self,
+        mut offset: usize,
+        seed: u64,
+    ) -> Result<Option<(usize, LogRecord)>, StoreError> {
+        while offset < self.length {
+            if let Some(record) = self.record(offset, seed)? {
+                return Ok(Some((offset, record)));
+            }
+            offset = self.next_head(offset + 8);
+        }
+        Ok(None)
     }
 
     /// Skips the offsets in the window at which no record can begin. A segment has millions.

@@ -1,16 +1,17 @@
-//! Recovers the log at startup. The result depends only on the disk's contents. Every record is
-//! checked, and synced data is never dropped silently.
+//! Recovers the log at startup. The result depends only on the disk's contents, and on how far the
+//! checkpoint reaches. Every record is checked, and synced data is never dropped silently.
 
-use super::format::{
-    self, BadHeader, HEADER, Header, Kind, LogRecord, RECORD, decode_entry, decode_hard_state,
-    decode_index, decode_position, io,
-};
+use std::collections::BTreeSet;
+
+use super::correction::{self, Correction, Effort};
+use super::format::{self, BadHeader, HEADER, Header, LogRecord, RECORD, Summary, io};
+use super::log_state::LogState;
 use super::offset_index::OffsetIndex;
 use super::reader::Reader;
-use super::{Keep, Options, Recovered, Replay, Replayed, Terms, TornTail};
+use super::{Flaw, Identity, Keep, Options, Recovered, Replayed, Terms, TornTail};
 use crate::fs::Fs;
 use quorate_protocol::store::StoreError;
-use quorate_protocol::types::{HardState, Index, Position};
+use quorate_protocol::types::{Index, Position};
 
 /// The contents of the segments, and the position at which writing resumes.
 pub struct Scan {
@@ -28,6 +29,30 @@ pub struct Scan {
     pub(super) terms: Terms,
     /// Obsolete files: spares, and segments that a trim had not removed yet.
     pub(super) leftovers: Vec<String>,
+    /// The flipped bits, each with its file.
+    pub(super) corrections: Vec<(String, Correction)>,
+    /// The segments that have a hole, or are followed by one.
+    pub(super) damaged: BTreeSet<u64>,
+    /// Whether the file `first` does not name the first segment that exists.
+    pub(super) is_first_wrong: bool,
+}
+
+impl Scan {
+    fn correct(&mut self, path: &str, correction: Correction) {
+        let offset = correction.offset as u64;
+        self.recovered.flaws.push(Flaw::Corrected { path: path.to_owned(), offset });
+        self.corrections.push((path.to_owned(), correction));
+    }
+
+    /// Notes a hole in or after a segment, or else before the first one.
+    fn lose(&mut self, segment: Option<u64>, damage: StoreError, state: &mut LogState) {
+        state.lose(&damage);
+        self.recovered.flaws.push(Flaw::PassedOver(damage));
+        match segment {
+            Some(sequence) => _ = self.damaged.insert(sequence),
+            None => self.is_first_wrong = true,
+        }
+    }
 }
 
 /// The summary of a segment that is kept in memory.
@@ -65,43 +90,37 @@ pub(super) struct Tail {
 /// # Errors
 /// The same as for [`Wal::open`](super::Wal::open).
 pub fn recover(fs: &dyn Fs, options: &Options, keep: Keep) -> Result<Scan, StoreError> {
-    let first = first(fs, options)?;
-    let (leftovers, sequences): (Vec<u64>, Vec<u64>) =
-        sequences(fs)?.into_iter().partition(|s| *s < first);
-    check_numbers(first, &leftovers, &sequences)?;
-    let log = Replay::new(Position::default(), keep);
-    let mut state = LogState { log, ..LogState::default() };
+    let mut state = LogState::new(keep);
     let mut found = Scan {
         recovered: Recovered::default(),
         tail: None,
-        next_sequence: sequences.last().map_or(first, |last| last + 1),
-        leftovers: leftovers.into_iter().map(format::path).chain(spares(fs)?).collect(),
+        next_sequence: 1,
+        leftovers: vec![],
         segments: vec![],
         offsets: OffsetIndex::new(options.segment_bytes),
         terms: Terms::default(),
+        corrections: vec![],
+        damaged: BTreeSet::new(),
+        is_first_wrong: false,
     };
-    for (place, sequence) in sequences.iter().enumerate() {
-        let last = place + 1 == sequences.len();
-        let file = Reader::open(fs, &format::path(*sequence))?;
-        let bytes = file.length as u64;
-        let path = format::path(*sequence);
-        let sequence = *sequence;
+    let first = first(fs, &options.identity, &mut state, &mut found)?;
+    let (leftovers, sequences): (Vec<u64>, Vec<u64>) =
+        sequences(fs)?.into_iter().partition(|s| *s < first);
+    // A trimmed log has at least one segment, because the last one is never removed.
+    if first > 1 && sequences.is_empty() {
+        return Err(missing_before(leftovers.last().copied().unwrap_or(first)));
+    }
+    found.leftovers = leftovers.into_iter().map(format::path).chain(spares(fs)?).collect();
+    found.next_sequence = first;
+    for sequence in sequences.iter().copied() {
+        let path = format::path(sequence);
+        let file = Reader::open(fs, &path)?;
+        let last = sequences.last() == Some(&sequence);
         let seed = format::seed(&options.identity, sequence);
-        let mut segment = Segment { path, sequence, file, last, seed };
-        let Some(header) = segment.header(options)? else {
-            if sequence == first && first > 1 {
-                return Err(segment.damaged(0, "its header is damaged"));
-            }
-            // The segment's creation was interrupted, so it is empty and will be created again.
-            found.next_sequence = sequence;
-            break;
-        };
-        segment.check_continuity(place == 0, &header, &mut state)?;
-        state.cuts_from = None;
-        found.tail = Some(segment.read(header.reused, &mut state, &mut found)?);
-        let base = header.base;
-        let cuts_from = state.cuts_from;
-        found.segments.push(Extent { sequence, base, bytes, cuts_from });
+        Segment { path, sequence, file, last, seed }.recover(options, &mut state, &mut found)?;
+    }
+    if let Some(damage) = state.obstacle() {
+        return Err(damage.clone());
     }
     found.recovered.hard_state = state.hard_state;
     let Replayed { terms, base, unloaded, entries, settled } = state.log.finish();
@@ -111,36 +130,37 @@ pub fn recover(fs: &dyn Fs, options: &Options, keep: Keep) -> Result<Scan, Store
 }
 
 /// The number of the first segment: 1, until the log is trimmed.
-fn first(fs: &dyn Fs, options: &Options) -> Result<u64, StoreError> {
+fn first(
+    fs: &dyn Fs,
+    identity: &Identity,
+    state: &mut LogState,
+    found: &mut Scan,
+) -> Result<u64, StoreError> {
     let names = fs.list(format::DIR).map_err(|error| io("list", format::DIR, &error))?;
     if !names.iter().any(|name| format::FIRST.ends_with(&format!("/{name}"))) {
         return Ok(1);
     }
-    let mut file = Reader::open(fs, format::FIRST)?;
-    let bytes = file.bytes(0, HEADER)?;
-    format::decode_first(&options.identity, bytes).ok_or_else(|| StoreError::Damaged {
-        path: format::FIRST.to_owned(),
-        offset: 0,
-        what: "it does not name the first segment".to_owned(),
-    })
+    let mut bytes = Reader::open(fs, format::FIRST)?.bytes(0, HEADER)?.to_vec();
+    if format::decode_first(identity, &bytes).is_none()
+        && let Some(correction) = correction::of_first(&mut bytes, identity)
+    {
+        found.correct(format::FIRST, correction);
+    }
+    let named = format::decode_first(identity, &bytes);
+    if named.is_none() {
+        let what = "it does not name the first segment".to_owned();
+        let damage = StoreError::Damaged { path: format::FIRST.to_owned(), offset: 0, what };
+        found.lose(None, damage, state);
+    }
+    Ok(named.unwrap_or(1))
 }
 
-/// Checks that the segment numbers start at `first` and have no gap.
-fn check_numbers(first: u64, leftovers: &[u64], sequences: &[u64]) -> Result<(), StoreError> {
-    let begins = sequences.first().is_none_or(|found| *found == first);
-    // A trimmed log has at least one segment, because the last one is never removed.
-    let there = first == 1 || !sequences.is_empty();
-    let gap = sequences.windows(2).find(|pair| matches!(pair, [a, b] if a + 1 != *b));
-    let after = match (begins && there, gap) {
-        (true, None) => return Ok(()),
-        (_, Some([_, after])) => *after,
-        (_, _) => sequences.first().or(leftovers.last()).copied().unwrap_or(first),
-    };
-    Err(StoreError::Damaged {
-        path: format::path(after),
+fn missing_before(sequence: u64) -> StoreError {
+    StoreError::Damaged {
+        path: format::path(sequence),
         offset: 0,
         what: "the segment before it is missing".to_owned(),
-    })
+    }
 }
 
 /// The paths of the trimmed segments that were kept for reuse.
@@ -151,62 +171,12 @@ fn spares(fs: &dyn Fs) -> Result<Vec<String>, StoreError> {
 }
 
 /// The segments' numbers, in order.
-fn sequences(fs: &dyn Fs) -> Result<Vec<u64>, StoreError> {
+pub(super) fn sequences(fs: &dyn Fs) -> Result<Vec<u64>, StoreError> {
     let names = fs.list(format::DIR).map_err(|error| io("list", format::DIR, &error))?;
     let mut sequences: Vec<u64> =
         names.iter().filter_map(|name| format::sequence_of(name)).collect();
     sequences.sort_unstable();
     Ok(sequences)
-}
-
-/// The log's state after the records read so far.
-#[derive(Default)]
-struct LogState {
-    hard_state: HardState,
-    log: Replay,
-    sealed: bool,
-    /// The lowest truncation in the current segment.
-    cuts_from: Option<Index>,
-}
-
-impl LogState {
-    /// Applies a record, or returns what is wrong with it.
-    fn take(&mut self, record: &LogRecord) -> Result<(), &'static str> {
-        match record.kind {
-            Kind::Entry => self
-                .log
-                .append(decode_entry(&record.payload).ok_or("an entry that cannot be read")?),
-            Kind::Truncate => self
-                .truncate(decode_index(&record.payload).ok_or("a truncation that cannot be read")?),
-            Kind::HardState => {
-                let new = decode_hard_state(&record.payload).ok_or("a term that cannot be read")?;
-                if new.term < self.hard_state.term {
-                    return Err("the term falls");
-                }
-                self.hard_state = new;
-                Ok(())
-            }
-            Kind::Seal => {
-                self.sealed = true;
-                Ok(())
-            }
-            Kind::Mark => Ok(()),
-            Kind::Reset => {
-                self.reset(decode_position(&record.payload).ok_or("a reset that cannot be read")?);
-                Ok(())
-            }
-        }
-    }
-
-    fn truncate(&mut self, from: Index) -> Result<(), &'static str> {
-        self.log.truncate_from(from)?;
-        self.cuts_from = Some(self.cuts_from.map_or(from, |lowest| lowest.min(from)));
-        Ok(())
-    }
-
-    fn reset(&mut self, base: Position) {
-        self.log.restart_after(base);
-    }
 }
 
 /// A segment that is being read.
@@ -223,20 +193,60 @@ impl Segment {
         StoreError::Damaged { path: self.path.clone(), offset: offset as u64, what: what.into() }
     }
 
-    /// Reads the header. Returns `None` for a last segment whose creation was interrupted.
-    fn header(&mut self, options: &Options) -> Result<Option<Header>, StoreError> {
-        let header = match Header::decode(self.file.bytes(0, HEADER)?) {
+    /// Applies the header and the records, and adds the segment to `found`.
+    fn recover(
+        mut self,
+        options: &Options,
+        state: &mut LogState,
+        found: &mut Scan,
+    ) -> Result<(), StoreError> {
+        let sequence = self.sequence;
+        let previous = found.segments.last().map(|extent| extent.sequence);
+        if sequence != found.next_sequence {
+            found.lose(previous, missing_before(sequence), state);
+        }
+        let header = self.header(options, found)?;
+        match &header {
+            Some(header) => self.check_continuity(previous.is_none(), header, state)?,
+            // The segment's creation was interrupted, so it is empty and will be created again.
+            None if self.last
+                && (previous.is_some() || sequence == 1)
+                && self.file.most_synced(0, self.seed)?.is_none() =>
+            {
+                return Ok(());
+            }
+            None => found.lose(Some(sequence), self.damaged(0, "its header is damaged"), state),
+        }
+        state.sealed = false;
+        state.cuts_from = None;
+        found.tail = Some(self.read(header.as_ref(), state, found)?);
+        // A segment without a header is never kept as the first one, since its base is 0.
+        let base = header.map(|header| header.base).unwrap_or_default();
+        let bytes = self.file.length as u64;
+        found.segments.push(Extent { sequence, base, bytes, cuts_from: state.cuts_from });
+        found.next_sequence = sequence + 1;
+        Ok(())
+    }
+
+    /// Reads the header. Returns `None` if it is damaged beyond correction, or was never written.
+    fn header(
+        &mut self,
+        options: &Options,
+        found: &mut Scan,
+    ) -> Result<Option<Header>, StoreError> {
+        let mut bytes = self.file.bytes(0, HEADER)?.to_vec();
+        if Header::decode(&bytes) == Err(BadHeader::Damaged)
+            && let Some(correction) = correction::of_header(&mut bytes)
+        {
+            found.correct(&self.path, correction);
+        }
+        let header = match Header::decode(&bytes) {
             Ok(header) => header,
             Err(BadHeader::Format(format)) => {
                 let what = format!("it has format {format}, which this version does not read");
                 return Err(StoreError::Foreign { path: self.path.clone(), what });
             }
-            Err(BadHeader::Damaged)
-                if self.last && self.file.most_synced(0, self.seed)?.is_none() =>
-            {
-                return Ok(None);
-            }
-            Err(BadHeader::Damaged) => return Err(self.damaged(0, "its header is damaged")),
+            Err(BadHeader::Damaged) => return Ok(None),
         };
         if header.identity != options.identity {
             let what = options.identity.mismatch(&header.identity);
@@ -257,6 +267,10 @@ impl Segment {
         header: &Header,
         state: &mut LogState,
     ) -> Result<(), StoreError> {
+        if state.obstacle().is_some() {
+            state.resume(Summary { last: header.base, hard_state: header.hard_state });
+            return Ok(());
+        }
         if first {
             if (header.base != Position::default()) == (self.sequence == 1) {
                 return Err(self.damaged(0, "it is not a valid first segment"));
@@ -269,70 +283,104 @@ impl Segment {
         {
             return Err(self.damaged(0, "it does not continue where the segment before it ends"));
         }
-        state.sealed = false;
         Ok(())
     }
 
     /// Applies the segment's records, and returns the position at which writing resumes.
     fn read(
         &mut self,
-        reused: bool,
+        header: Option<&Header>,
         state: &mut LogState,
         found: &mut Scan,
     ) -> Result<Tail, StoreError> {
         let mut offset = HEADER;
-        let mut chain = checksum_of_header(self.file.bytes(0, HEADER)?);
+        let mut chain = header.map_or(0, |header| checksum_of_header(&header.encode()));
         let mut synced = 0;
-        while !state.sealed
-            && let Some(record) = self.file.record(offset, self.seed)?
-            && record.chain == chain
-        {
-            state.take(&record).map_err(|what| self.damaged(offset, what))?;
-            if let Some(index) = format::entry_index(record.kind, &record.payload) {
-                found.offsets.pass(self.sequence, offset as u64, index);
+        let mut torn = false;
+        while !state.sealed {
+            if let Some(record) = self.chained_record(offset, chain, found)? {
+                state.take(&record).map_err(|what| self.damaged(offset, what))?;
+                if let Some(index) = format::entry_index(record.kind, &record.payload) {
+                    found.offsets.pass(self.sequence, offset as u64, index);
+                }
+                offset += record.size;
+                chain = record.checksum;
+                synced = synced.max(record.synced);
+                continue;
             }
-            offset += record.size;
-            chain = record.checksum;
-            synced = synced.max(record.synced);
+            match self.judge_end(offset, header)? {
+                End::Clean => break,
+                End::Torn => {
+                    torn = true;
+                    break;
+                }
+                End::Hole(damage) => found.lose(Some(self.sequence), damage, state),
+            }
+            let Some((next, record)) = self.file.next_record(offset, self.seed)? else { break };
+            offset = next;
+            chain = record.chain;
         }
         let end = offset as u64;
+        if torn {
+            found.recovered.torn = Some(TornTail { path: self.path.clone(), offset: end });
+        }
         let sequence = self.sequence;
         let length = self.file.length as u64;
-        if state.sealed {
-            return Ok(Tail {
-                sequence,
-                sealed: true,
-                vouched: synced,
-                end,
-                chain,
-                length,
-                torn: false,
-            });
+        // Only a seal lets the next segment be created, even if damage hides it.
+        let sealed = state.sealed || !self.last;
+        Ok(Tail { sequence, sealed, vouched: synced, end: end.min(length), chain, length, torn })
+    }
+
+    /// The record at an offset, if it follows the one with the checksum `chain`.
+    fn chained_record(
+        &mut self,
+        offset: usize,
+        chain: u64,
+        found: &mut Scan,
+    ) -> Result<Option<LogRecord>, StoreError> {
+        let follows = |record: &LogRecord| record.chain == chain;
+        if let Some(record) = self.file.record(offset, self.seed)? {
+            return Ok(Some(record).filter(follows));
         }
+        let corrected = correction::of_record(&mut self.file, offset, self.seed, Effort::Thorough)?;
+        let Some((record, correction)) = corrected.filter(|(record, _)| follows(record)) else {
+            return Ok(None);
+        };
+        found.correct(&self.path, correction);
+        Ok(Some(record))
+    }
+
+    /// Decides why the chain of records ends at an offset without a seal.
+    fn judge_end(&mut self, offset: usize, header: Option<&Header>) -> Result<End, StoreError> {
         if !self.last {
-            return Err(self.damaged(offset, "it ends without a seal, and another segment follows"));
+            let what = "it ends without a seal, and another segment follows";
+            return Ok(End::Hole(self.damaged(offset, what)));
         }
         let vouched = self.file.most_synced(offset, self.seed)?;
         if let Some(vouched) = vouched
             && vouched > offset as u64
         {
-            return Err(self.damaged(
-                offset,
-                format!(
-                    "a record is unreadable, although everything up to byte {vouched} had been \
-                     synced"
-                ),
-            ));
+            let what = format!(
+                "a record is unreadable, although everything up to byte {vouched} had been synced"
+            );
+            return Ok(End::Hole(self.damaged(offset, what)));
         }
         // In a reused file, a clean end is followed by just one empty record header.
+        let reused = header.is_some_and(|header| header.reused);
         let whole = reused && self.file.is_zero(offset, offset + RECORD)? && vouched.is_none();
-        let torn = !whole && !self.file.is_zero(offset, self.file.length)?;
-        if torn {
-            found.recovered.torn =
-                Some(TornTail { path: self.path.clone(), offset: offset as u64 });
-        }
-        Ok(Tail { sequence, sealed: false, vouched: synced, end, chain, length, torn })
+        let is_clean = whole || self.file.is_zero(offset, self.file.length)?;
+        Ok(if is_clean { End::Clean } else { End::Torn })
     }
+}
+
+/// Why a chain of records ends.
+enum End {
+    /// Nothing more was written.
+    Clean,
+    /// A write was interrupted.
+    Torn,
+    /// Synced records cannot be read.
+    Hole(StoreError),
 }
 
 /// The `chain` of a segment's first record.

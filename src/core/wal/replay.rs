@@ -65,6 +65,11 @@ impl Replay {
         Self { terms: Terms::after(base), base, keep, ..Self::default() }
     }
 
+    /// Whether the checkpoint has all entries up to this one, so that the log may begin after it.
+    pub(super) fn may_begin_after(&self, index: Index) -> bool {
+        index <= self.keep.after
+    }
+
     /// The last entry, or the log's base if it is empty.
     #[must_use]
     pub fn last(&self) -> Position {

@@ -4,14 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Identity;
+use super::correction::{self, Effort};
 use super::format::{self, HEADER, Header, Kind, LogRecord, RECORD, io};
 use super::reader::Reader;
 use crate::fs::Fs;
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{Entry, Index, Position};
-
-/// The longest record whose bits are tried. The time grows with the square of its length.
-const LONGEST_CORRECTED: usize = 128 << 10;
 
 /// Entries that may have gaps between them. Add the records in the order in which they were written.
 #[derive(Clone, Debug, Default)]
@@ -86,7 +84,8 @@ impl Salvaged {
         while offset < file.length {
             let record = match file.record(offset, seed)? {
                 None if offset == end_of_record => {
-                    correct(file.bytes(offset, LONGEST_CORRECTED)?, seed)
+                    correction::of_record(&mut file, offset, seed, Effort::Thorough)?
+                        .map(|(record, _)| record)
                 }
                 found => found,
             };
@@ -114,21 +113,6 @@ impl FromIterator<Entry> for Salvaged {
         entries.into_iter().for_each(|entry| all.append(entry));
         all
     }
-}
-
-/// The record at the start of these bytes, if flipping one bit makes its checksum right. The checksum
-/// has 64 bits, so only the right bit does.
-fn correct(bytes: &[u8], seed: u64) -> Option<LogRecord> {
-    let claimed = format::claimed_size(bytes).filter(|size| *size <= bytes.len());
-    let mut bytes = bytes.to_vec();
-    for bit in 0..claimed.unwrap_or(RECORD) * 8 {
-        *bytes.get_mut(bit / 8)? ^= 1 << (bit % 8);
-        if format::is_record(&bytes, seed) {
-            return format::decode_record(&bytes.into(), 0, seed);
-        }
-        *bytes.get_mut(bit / 8)? ^= 1 << (bit % 8);
-    }
-    None
 }
 
 /// Reads every record that is intact or has one flipped bit, also in segments that are trimmed but

@@ -3,7 +3,9 @@
 use std::io;
 
 use super::Options;
-use super::format::{self, HEADER, Header, Kind, RECORD, encode_record, io, record_size};
+use super::format::{
+    self, HEADER, Header, Kind, RECORD, SUMMARY, Summary, encode_record, io, record_size,
+};
 use super::recover::{Extent, Tail, checksum_of_header};
 use crate::fs::{File, Fs};
 use quorate_protocol::store::StoreError;
@@ -150,7 +152,7 @@ impl Segment {
     /// Makes room for `bytes` more bytes, extending the file with zeros in multiples of `step`.
     pub(super) fn grow(&mut self, bytes: u64, step: u64) -> Result<(), StoreError> {
         // Leave room for a mark and an empty record header.
-        let wanted = self.end + bytes + 2 * record_size(0) as u64;
+        let wanted = self.end + bytes + (record_size(SUMMARY) + RECORD) as u64;
         if wanted <= self.length {
             return Ok(());
         }
@@ -185,11 +187,12 @@ impl Segment {
     }
 
     /// Writes a mark, which shows that the records before it are durable.
-    pub(super) fn mark(&mut self) -> Result<(), StoreError> {
+    pub(super) fn mark(&mut self, summary: Summary) -> Result<(), StoreError> {
         let mut mark = Vec::new();
         let chain = self.chain;
         let synced = self.synced;
-        let chain = encode_record(&mut mark, Kind::Mark, &[], chain, synced, self.seed);
+        let chain =
+            encode_record(&mut mark, Kind::Mark, &summary.encode(), chain, synced, self.seed);
         self.write(&mut mark, chain)
     }
 }

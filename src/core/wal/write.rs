@@ -1,20 +1,22 @@
 //! Writing the log: staging, one write and one sync, rolling to the next segment.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use super::correction::{locator, size_with_locator};
 use super::format::{
-    self, HEADER, Header, Kind, encode_entry, encode_hard_state, encode_position, encode_record,
-    io, record_size,
+    self, HEADER, Header, Kind, Summary, encode_entry, encode_hard_state, encode_position,
+    encode_record, io, record_size,
 };
+use super::mend::{Condition, write_back};
 use super::offset_index::OffsetIndex;
 use super::recover::{Extent, Scan, recover};
 use super::segment::{Segment, Spare};
-use super::{Keep, Options, Recovered, Terms};
+use super::{Flaw, Keep, Options, Recovered, Terms};
 use crate::fs::Fs;
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{Entry, HardState, Index, Position};
-use quorate_raft::{Fetched, LogStore};
+use quorate_raft::{Fetched, LogFindings, LogPlace, LogStore};
 
 /// The most trimmed segments that are kept for reuse. One trim frees about this many when
 /// checkpoints are expensive, and therefore rare.
@@ -41,6 +43,10 @@ pub struct Wal {
     spares: Vec<Spare>,
     /// Segments that were trimmed, oldest first, whose space is still to be freed.
     gone: VecDeque<Spare>,
+    /// The segments with damage that cannot be corrected, until they are trimmed.
+    damaged: BTreeSet<u64>,
+    /// What was mended since the last call of `findings`.
+    mended: Vec<String>,
     failed: Option<StoreError>,
 }
 
@@ -80,8 +86,8 @@ impl Wal {
         Self::resume(fs, options, scan)
     }
 
-    /// Opens a log that has been [scanned](super::scan). This cuts a torn tail, and removes obsolete
-    /// files.
+    /// Opens a log that has been [scanned](super::scan). This corrects flipped bits, cuts a torn
+    /// tail, and removes obsolete files.
     ///
     /// # Errors
     /// If the disk fails.
@@ -91,7 +97,10 @@ impl Wal {
         scan: Scan,
     ) -> Result<(Self, Recovered), StoreError> {
         fs.create_dir(format::DIR).map_err(|error| io("create", format::DIR, &error))?;
-        let Scan { recovered, tail, next_sequence, mut segments, offsets, terms, leftovers } = scan;
+        for (path, correction) in &scan.corrections {
+            write_back(&*fs, path, *correction)?;
+        }
+        let Scan { recovered, tail, next_sequence, mut segments, offsets, terms, .. } = scan;
         let reopened = match (&tail, segments.last()) {
             (Some(tail), Some(extent)) => Segment::reopen(&*fs, &options, tail, extent)?,
             (_, _) => None,
@@ -120,14 +129,23 @@ impl Wal {
             out: vec![],
             spares: vec![],
             gone: VecDeque::new(),
+            damaged: scan.damaged,
+            mended: vec![],
             failed: None,
         };
-        leftovers.iter().try_for_each(|path| wal.remove(path))?;
+        if scan.is_first_wrong {
+            wal.name_first(wal.first().sequence)?;
+        }
+        scan.leftovers.iter().try_for_each(|path| wal.remove(path))?;
         Ok((wal, recovered))
     }
 
     fn usable(&self) -> Result<(), StoreError> {
         self.failed.clone().map_or(Ok(()), Err)
+    }
+
+    fn first(&self) -> Extent {
+        self.sealed.front().copied().unwrap_or(self.segment.extent())
     }
 
     fn stage(&mut self, kind: Kind, write: impl FnOnce(&mut Vec<u8>)) {
@@ -138,7 +156,7 @@ impl Wal {
         write(&mut staged.payloads);
         let length = staged.payloads.len() - start;
         staged.records.push((kind, length));
-        staged.size += record_size(length);
+        staged.size += size_with_locator(length);
     }
 
     fn flush(&mut self) -> Result<(), StoreError> {
@@ -163,6 +181,9 @@ impl Wal {
                 self.offsets.pass(self.segment.sequence, offset, index);
             }
             chain = encode_record(out, kind, payload, chain, synced, seed);
+            if let Some(locator) = locator(payload) {
+                chain = encode_record(out, Kind::Mark, &locator, chain, synced, seed);
+            }
         }
         self.segment.grow(out.len() as u64, self.options.preallocate_bytes)?;
         payloads.clear();
@@ -214,15 +235,59 @@ impl Wal {
             return Ok(());
         }
         let gone: Vec<Extent> = self.sealed.drain(..keep).collect();
-        let first = self.sealed.front().copied().unwrap_or(current);
+        let first = self.first();
         self.name_first(first.sequence)?;
         self.offsets.forget_before(first.sequence);
+        self.damaged = self.damaged.split_off(&first.sequence);
         self.retire(&gone)?;
         if first.base.index > self.terms.begin().index {
             // Do not use the header's term: a snapshot may have replaced that entry since.
             self.terms.trim_through(self.terms.at(first.base.index));
         }
         Ok(())
+    }
+
+    /// Judges the place where a segment's header or one of its records should begin. Returns whether
+    /// it has corrected a bit there.
+    pub(super) fn mend_segment(&mut self, sequence: u64, offset: u64) -> Result<bool, StoreError> {
+        let is_written = (sequence, offset) < (self.segment.sequence, self.segment.end);
+        if sequence < self.first().sequence || !is_written {
+            return Ok(false);
+        }
+        let offset = usize::try_from(offset).unwrap_or(usize::MAX);
+        match Condition::at(&*self.fs, &self.options.identity, sequence, offset) {
+            Ok(Condition::Intact) | Err(_) => Ok(false),
+            Ok(Condition::Damaged) => {
+                self.note_damage(sequence);
+                Ok(false)
+            }
+            Ok(Condition::FlippedBit(correction)) => {
+                let path = format::path(sequence);
+                let written = write_back(&*self.fs, &path, correction);
+                self.failed = written.clone().err();
+                let offset = correction.offset as u64;
+                self.mended.push(Flaw::Corrected { path, offset }.to_string());
+                written.map(|()| true)
+            }
+        }
+    }
+
+    pub(super) fn note_damage(&mut self, sequence: u64) {
+        self.damaged.insert(sequence);
+    }
+
+    /// The base of the oldest segment after `damaged` with which the log can begin.
+    fn base_after(&self, damaged: u64) -> Option<Index> {
+        let mut lowest_cut = Index(u64::MAX);
+        let mut oldest = None;
+        let all = self.sealed.iter().copied().chain([self.segment.extent()]);
+        for extent in all.rev().take_while(|extent| extent.sequence > damaged) {
+            lowest_cut = lowest_cut.min(extent.cuts_from.unwrap_or(lowest_cut));
+            if lowest_cut > extent.base.index && extent.base.index > Index(0) {
+                oldest = Some(extent.base.index);
+            }
+        }
+        oldest
     }
 
     /// Durably records the log's first segment. Earlier segments are ignored from then on, so they
@@ -369,7 +434,9 @@ impl LogStore for Wal {
         if !self.segment.is_unvouched() {
             return Ok(());
         }
-        let marked = self.segment.mark();
+        // The mark must not speak of what is only staged.
+        let written = self.staged.before.unwrap_or((self.terms.last(), self.hard_state));
+        let marked = self.segment.mark(Summary { last: written.0, hard_state: written.1 });
         self.failed = marked.clone().err();
         marked
     }
@@ -383,6 +450,36 @@ impl LogStore for Wal {
     ) -> Result<Option<Fetched>, StoreError> {
         self.usable()?;
         self.read_back(after, to, entries, bytes)
+    }
+
+    fn mend(&mut self, place: LogPlace) -> Result<(), StoreError> {
+        self.usable()?;
+        match place {
+            LogPlace::Segment { sequence, offset } => self.mend_segment(sequence, offset).map(drop),
+            LogPlace::Beginning => {
+                let named = self.name_first(self.first().sequence);
+                self.failed = named.clone().err();
+                self.mended.push(format!("{} was damaged, and is written again", format::FIRST));
+                named
+            }
+        }
+    }
+
+    fn findings(&mut self) -> LogFindings {
+        let damaged = self.damaged.iter().copied().map(format::path).collect();
+        LogFindings { mended: std::mem::take(&mut self.mended), damaged }
+    }
+
+    /// A new segment's header restates the last entry, the term and the vote.
+    fn seal_off_damage(&mut self) -> Result<Option<Index>, StoreError> {
+        let Some(damaged) = self.damaged.last().copied() else { return Ok(None) };
+        self.make_durable()?;
+        if self.base_after(damaged).is_none() && self.last_index() > Index(0) {
+            let rolled = self.roll();
+            self.failed = rolled.clone().err();
+            rolled?;
+        }
+        Ok(self.base_after(damaged))
     }
 
     fn last_index(&self) -> Index {

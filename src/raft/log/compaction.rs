@@ -120,6 +120,22 @@ impl Node {
         self.checkpoint_asked();
     }
 
+    /// Covers the damaged entries with a checkpoint, and then trims them. They are not kept for
+    /// lagging members, which get a snapshot instead.
+    pub(crate) fn log_damaged(&mut self, through: Index) {
+        if self.awaits_state() || through > self.applying.applied.min(self.disk.handed_last) {
+            return;
+        }
+        if through > self.compaction.checkpoint {
+            self.compaction.asked |= !self.compaction.capturing;
+            return;
+        }
+        if through >= self.log.first_index() {
+            self.log.compact(through);
+        }
+        self.out.trim = self.out.trim.max(Some(through));
+    }
+
     /// The log keeps its entries, and the next checkpoint begins as soon as the state may be used.
     pub(crate) fn capture_failed(&mut self) {
         self.compaction.capturing = false;

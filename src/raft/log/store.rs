@@ -95,6 +95,29 @@ pub trait LogStore: Send {
         self.vouch()
     }
 
+    /// Looks at a place that a scrub could not read, and corrects it if it can. A place that is not
+    /// in use is ignored. [`LogStore::findings`] has the result.
+    ///
+    /// # Errors
+    /// If a write fails. It is fatal.
+    fn mend(&mut self, _place: LogPlace) -> Result<(), StoreError> {
+        Ok(())
+    }
+
+    /// The damage that the log knows of.
+    fn findings(&mut self) -> LogFindings {
+        LogFindings::default()
+    }
+
+    /// Makes sure that a trim can remove all damaged files, and returns the entry through which it
+    /// must reach. Staged changes may become durable.
+    ///
+    /// # Errors
+    /// Any I/O error. It is fatal.
+    fn seal_off_damage(&mut self) -> Result<Option<Index>, StoreError> {
+        Ok(None)
+    }
+
     /// The index of the last entry, staged ones included; 0 when there is none.
     fn last_index(&self) -> Index;
 
@@ -112,4 +135,27 @@ pub struct Fetched {
     pub prev: Position,
     /// The entries, without a gap.
     pub entries: Vec<Entry>,
+}
+
+/// A place in a log's files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LogPlace {
+    /// The file that says where the log begins.
+    Beginning,
+    /// Where a header or a record begins.
+    Segment {
+        /// The segment's number.
+        sequence: u64,
+        /// The offset in its file.
+        offset: u64,
+    },
+}
+
+/// The damage that an open log has found.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LogFindings {
+    /// A sentence for each repair that has not been reported yet.
+    pub mended: Vec<String>,
+    /// The files that stay damaged until they are trimmed.
+    pub damaged: Vec<String>,
 }

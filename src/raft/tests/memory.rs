@@ -252,3 +252,22 @@ fn a_checkpoint_that_came_as_a_snapshot_is_not_followed_by_another_at_once() {
     assert!(!solo.sync().capture, "it rests");
     assert!(solo.wait(90).capture, "now it is due");
 }
+
+#[test]
+fn a_damaged_log_is_trimmed_once_a_checkpoint_covers_the_damage_and_no_earlier() {
+    let mut solo = leader();
+    write(&mut solo, 10);
+    let last = solo.node.status().last_index;
+    let report = |solo: &mut Solo| {
+        let effects = solo.feed([Input::LogDamaged(last)]);
+        (effects.capture, effects.trim)
+    };
+    assert_eq!(report(&mut solo), (false, None), "the entries are not applied");
+    all_accept(&mut solo, 3);
+    apply(&mut solo);
+    assert_eq!([(); 2].map(|()| report(&mut solo)), [(true, None), (false, None)]);
+    let position = at(last.0, solo.node.status().term.0);
+    solo.feed([Input::Captured { position, rest: Duration::ZERO, state_bytes: 0 }]);
+    assert_eq!([(); 2].map(|()| report(&mut solo)), [(false, Some(last)); 2]);
+    assert_eq!(solo.node.status().first_index, last.next());
+}

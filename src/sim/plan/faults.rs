@@ -162,7 +162,7 @@ pub enum Fault {
         /// How long the fault lasts.
         ms: u64,
     },
-    /// A node crashes and its synced data is corrupted. The node must detect this and stay down.
+    /// A node's log is damaged, mostly while it is down. The node must mend that, or else stay down.
     Rot {
         /// The affected node.
         node: Target,

@@ -4,9 +4,9 @@ use super::clients::Clients;
 use super::operator::Operators;
 use quorate_core::applied_watermark::Source;
 use quorate_core::fs::Fs;
-use quorate_core::fs::memory::Faults;
+use quorate_core::fs::memory::{Faults, MemoryFs};
 use quorate_core::replica::{self, Operation};
-use quorate_core::wal::inspect;
+use quorate_core::wal::{Keep, inspect, scan};
 use quorate_protocol::types::NodeId;
 use quorate_raft::Input;
 
@@ -302,34 +302,104 @@ fn strike_disk(cluster: &mut Cluster, fault: &Fault, chance: &mut Chance) {
     }
 }
 
-/// Flips a bit of synced data, or removes the log's end, while the node is down. The node must detect
-/// this when it starts.
+/// Damages a node's log. One flipped bit must cost nothing, whether the node runs or not. Of wider
+/// damage, and of a lost end, the next start must detect all that the checkpoint does not cover. A
+/// running node must get rid of it.
 fn rot(cluster: &mut Cluster, id: NodeId, chance: &mut Chance) {
     if !cluster.machine(id).is_up() {
         return cluster.lose_for_good(id);
+    }
+    if chance.percent(15) {
+        return flip_bit_of_log(&cluster.machine(id).fs, chance);
+    }
+    if chance.percent(25)
+        && let Some(hole) = Hole::draw(&cluster.machine(id).fs, chance)
+    {
+        hole.tear(&cluster.machine(id).fs);
+        return cluster.note_hole_in_log(id);
     }
     cluster.crash(id, Power::Synced, 50_000);
     if shorten_log(cluster, id) {
         return;
     }
-    let machine = cluster.machine_mut(id);
-    let names = machine.fs.list("log").unwrap_or_default();
-    let files: Vec<(String, usize)> = names
-        .into_iter()
-        .map(|name| format!("log/{name}"))
-        .map(|path| (path.clone(), machine.fs.contents(&path).unwrap_or_default()))
-        // There is nothing to corrupt after the last record.
-        .map(|(path, bytes)| (path, bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0)))
-        .filter(|(_, used)| *used > 0)
-        .collect();
-    let place = usize::try_from(chance.below(files.len() as u64)).unwrap_or(0);
-    let Some((path, used)) = files.get(place) else { return };
-    let offset = usize::try_from(chance.below(*used as u64 / 2)).unwrap_or(0);
-    // Avoid the last batch: it may lack its durability mark, so damage looks like a torn tail.
-    let last_batch = unmarked_records(&machine.fs.contents(path).unwrap_or_default());
-    let offset = if last_batch.contains(&offset) { offset % last_batch.start } else { offset };
-    let mask = 1 << chance.below(8);
-    machine.rotten = machine.fs.flip(path, offset, mask);
+    match try_holes(cluster, id, chance).filter(|_| chance.percent(50)) {
+        Some(hole) => {
+            hole.tear(&cluster.machine(id).fs);
+            cluster.machine_mut(id).rotten = true;
+        }
+        None => flip_bit_of_log(&cluster.machine(id).fs, chance),
+    }
+}
+
+/// A file of a log, and an offset before its last byte that is not zero.
+fn place_in_log(fs: &MemoryFs, chance: &mut Chance) -> Option<(String, usize)> {
+    let names = fs.list("log").unwrap_or_default();
+    let mut draw = |below: usize| usize::try_from(chance.below(below.max(1) as u64)).unwrap_or(0);
+    let path = format!("log/{}", names.get(draw(names.len()))?);
+    let used = fs.contents(&path)?.iter().rposition(|byte| *byte != 0)?;
+    // In a short segment, the header would get nearly all of the damage.
+    let from = if used > SEGMENT_HEADER && draw(4) > 0 { SEGMENT_HEADER } else { 0 };
+    Some((path, from + draw(used - from)))
+}
+
+fn flip_bit_of_log(fs: &MemoryFs, chance: &mut Chance) {
+    if let Some((path, offset)) = place_in_log(fs, chance) {
+        fs.flip(&path, offset, 1 << chance.below(8));
+    }
+}
+
+/// Bytes of a log that are damaged beyond correction.
+struct Hole {
+    path: String,
+    bytes: std::ops::Range<usize>,
+}
+
+impl Hole {
+    /// Avoids the last batch: it may lack its durability mark, so damage looks like a torn tail.
+    fn draw(fs: &MemoryFs, chance: &mut Chance) -> Option<Self> {
+        let (path, offset) = place_in_log(fs, chance)?;
+        let last_batch = unmarked_records(&fs.contents(&path)?).start;
+        let from = offset % last_batch;
+        let to = last_batch.min(from + chance.pick(&[1, 40, 300]));
+        Some(Self { path, bytes: from..to })
+    }
+
+    fn tear(&self, fs: &MemoryFs) {
+        for offset in self.bytes.clone() {
+            fs.flip(&self.path, offset, 0x5a);
+        }
+    }
+}
+
+/// I17: reads copies of a stopped node's log that have a hole each. Those that are accepted must give
+/// the same term, vote and entries after the checkpoint as the log itself. Returns a refused hole.
+fn try_holes(cluster: &mut Cluster, id: NodeId, chance: &mut Chance) -> Option<Hole> {
+    let machine = cluster.machine(id);
+    let options = machine.log_options(&cluster.plan.knobs);
+    let covered = machine.checkpoint.as_ref().map(|it| it.position().index).unwrap_or_default();
+    let read = |fs: &MemoryFs| {
+        let log = scan(fs, &options, Keep::after(covered)).ok()?.recovered;
+        Some((log.hard_state, log.base, log.entries))
+    };
+    let disk = machine.fs.copy();
+    let whole = read(&disk)?;
+    let mut refused = None;
+    for _ in 0..16 {
+        let Some(hole) = Hole::draw(&disk, chance) else { continue };
+        let copy = disk.copy();
+        hole.tear(&copy);
+        match read(&copy) {
+            None => refused = Some(hole),
+            Some(found) if found == whole => {}
+            Some(_) => {
+                let Hole { path, bytes } = hole;
+                let what = format!("node {id} would lose synced data to {bytes:?} of {path}");
+                cluster.observer.violated("I17", what);
+                return None;
+            }
+        }
+    }
+    refused
 }
 
 /// Now and then cuts the newest segment before an entry that the file `applied` names. No file shows
@@ -389,11 +459,13 @@ pub(crate) fn lift(cluster: &mut Cluster, lift: Lift) {
     }
 }
 
+/// The size of a segment's header.
+const SEGMENT_HEADER: usize = 4_096;
+
 /// The offsets of a segment's last records, which no later record marks as synced. A reused segment
 /// has old bytes after them, so only the chain of checksums shows where they are
 /// (see [`quorate_core::wal`] for the format).
 fn unmarked_records(segment: &[u8]) -> std::ops::Range<usize> {
-    const SEGMENT_HEADER: usize = 4_096;
     const RECORD_HEADER: usize = 32;
     let word = |at: usize| Some(u64::from_le_bytes(*segment.get(at..)?.first_chunk()?));
     let low_half = |at: usize| (word(at).unwrap_or(0) & 0xffff_ffff) as usize;

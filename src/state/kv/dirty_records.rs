@@ -157,6 +157,31 @@ impl Changes {
         }
     }
 
+    /// Prepares the changes of a checkpoint that was not saved to wait for the next one. They then
+    /// no longer count as a copy of the state.
+    #[must_use]
+    pub fn postponed(mut self) -> Self {
+        self.slots.sort_unstable();
+        self.slots.dedup();
+        for numbers in [&mut self.sessions, &mut self.leases] {
+            numbers.sort_unstable();
+            numbers.dedup();
+        }
+        Self { sharers: Arc::default(), ..self }
+    }
+
+    /// The changes of both periods, where `later` was taken next after these.
+    #[must_use]
+    pub fn followed_by(mut self, later: Self) -> Self {
+        self.slots.extend(later.slots);
+        self.removed.extend(later.removed);
+        self.sessions.extend(later.sessions);
+        self.leases.extend(later.leases);
+        self.gone.extend(later.gone);
+        self.new_replies += later.new_replies;
+        Self { sharers: later.sharers, ..self }
+    }
+
     /// How many records are tracked, possibly including duplicates.
     #[must_use]
     pub fn noted(&self) -> u64 {

@@ -240,7 +240,7 @@ impl SledScan {
     pub(super) fn finish(self) -> (Recovered, Terms) {
         let Replayed { terms, base, unloaded, entries, settled } = self.log.finish();
         let hard_state = self.meta.hard_state;
-        (Recovered { hard_state, base, unloaded, entries, settled, torn: None }, terms)
+        (Recovered { hard_state, base, unloaded, entries, settled, ..Recovered::default() }, terms)
     }
 
     /// Returns the open log, without its trimmed records, and the recovered data.

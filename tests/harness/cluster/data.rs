@@ -94,7 +94,7 @@ impl Cluster {
     }
 
     /// Flips one bit in the first half of the data in a node's oldest log file. Returns the file
-    /// and offset, so that [`flip`] can undo the damage.
+    /// and offset, so that [`flip`] can undo the damage, or widen it beyond correction.
     ///
     /// # Panics
     /// When there is no log.

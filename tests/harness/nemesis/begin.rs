@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::Admin;
-use quorate_sim::plan::{Fault, Target};
+use quorate_sim::plan::{Fault, Power, Target};
 use tokio::time::Instant;
 
 use super::{Awaited, EXIT_TIME, Nemesis, Step, Undo};
@@ -86,12 +86,16 @@ impl Nemesis<'_> {
     }
 
     /// Releases the node shortly after its fault ends.
-    fn free_after(&mut self, node: u64, ms: u64) {
+    pub(super) fn free_after(&mut self, node: u64, ms: u64) {
         self.after(Duration::from_millis(ms + 500), Step::Free(node));
     }
 
     fn begin_process(&mut self, fault: &Fault) -> Option<()> {
         match fault {
+            Fault::Crash { node, power, down_ms } if *power != Power::Process => {
+                let node = self.seize(*node)?;
+                self.begin_power_cut(vec![node], *down_ms);
+            }
             Fault::Crash { node, down_ms, .. } | Fault::CrashAt { node, down_ms, .. } => {
                 let node = self.seize(*node)?;
                 self.cluster.kill(node);
@@ -115,26 +119,15 @@ impl Nemesis<'_> {
                 let to = NodeId(to.unwrap_or(0));
                 self.cluster.ask(leader, Admin::TransferLeadership { to });
             }
-            Fault::CrashLoop { node, times, every_ms, .. } => {
+            Fault::CrashLoop { node, times, every_ms, power } => {
                 let node = self.seize(*node)?;
                 for time in 0..*times {
-                    self.after(Duration::from_millis(time * every_ms), Step::Kill(node));
+                    self.after(Duration::from_millis(time * every_ms), Step::Kill(node, *power));
                     self.after(Duration::from_millis(time * every_ms + 1), Step::Start(node));
                 }
                 self.free_after(node, times * every_ms);
             }
-            Fault::CrashAll { down_ms, .. } => {
-                if !self.busy.is_empty() {
-                    return None;
-                }
-                for node in self.cluster.ids() {
-                    self.busy.insert(node);
-                    self.cluster.kill(node);
-                    let down_ms = down_ms + self.random.below(100);
-                    self.after(Duration::from_millis(down_ms), Step::Start(node));
-                    self.free_after(node, down_ms);
-                }
-            }
+            Fault::CrashAll { power, down_ms } => self.crash_all(*power, *down_ms)?,
             Fault::Pause { node, ms } => {
                 let node = self.seize(*node)?;
                 self.cluster.pause(node);
@@ -150,6 +143,25 @@ impl Nemesis<'_> {
             }
             Fault::StepDown { node } => self.stop(*node, 100)?,
             _ => unreachable!("no fault of a process"),
+        }
+        Some(())
+    }
+
+    fn crash_all(&mut self, power: Power, down_ms: u64) -> Option<()> {
+        if !self.busy.is_empty() {
+            return None;
+        }
+        let nodes = self.cluster.ids();
+        self.busy.extend(&nodes);
+        if power != Power::Process {
+            self.begin_power_cut(nodes, down_ms);
+            return Some(());
+        }
+        for node in nodes {
+            self.cluster.kill(node);
+            let down_ms = down_ms + self.random.below(100);
+            self.after(Duration::from_millis(down_ms), Step::Start(node));
+            self.free_after(node, down_ms);
         }
         Some(())
     }
@@ -194,9 +206,10 @@ impl Nemesis<'_> {
             Fault::Rot { node } => {
                 let node = self.seize(*node)?;
                 self.cluster.kill(node);
-                let (path, place) = self.cluster.rot(node);
-                self.await_end(node, 76, Undo::Flip(path, place));
+                // The start corrects the bit.
+                drop(self.cluster.rot(node));
                 self.cluster.start_node(node);
+                self.free_after(node, 0);
             }
             Fault::Wipe { node } => {
                 let node = self.seize(*node)?;

@@ -13,15 +13,18 @@ use std::time::Duration;
 
 use quorate_client::Client;
 use quorate_raft::Random;
+use quorate_sim::plan::Power;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 
-use crate::cluster::{Cluster, ask, flip};
+use crate::cluster::{Cluster, ask};
 use crate::plan::{Any, Plan};
 use crate::proxy::{Rules, Way};
+use power_cut::PowerCut;
 
 mod begin;
 mod links;
+mod power_cut;
 
 /// How long to wait for a node that is expected to exit.
 const EXIT_TIME: Duration = Duration::from_secs(30);
@@ -43,6 +46,10 @@ const DISK_CODES: [i32; 2] = [74, 75];
 pub struct Happened {
     /// How many faults of each kind.
     pub kinds: BTreeMap<&'static str, u64>,
+    /// The nodes that lost power, each with a moment at which it was down.
+    pub power_cuts: Vec<(u64, std::time::Instant)>,
+    /// How many unsynced writes to files were lost.
+    pub undone_writes: usize,
     /// Unexpected events, each of which fails the test.
     pub failures: Vec<String>,
 }
@@ -59,7 +66,12 @@ impl Happened {
 #[derive(Debug)]
 enum Step {
     Begin(Any),
-    Kill(u64),
+    Kill(u64, Power),
+    /// Stops the syncs of the nodes that are about to lose power.
+    StopSyncs(PowerCut),
+    CutPower(PowerCut),
+    /// Starts a former leader once another node leads, or at the deadline.
+    StartAsFollower(u64, Instant),
     Start(u64),
     Resume(u64),
     /// Pauses or resumes a slow node.
@@ -90,7 +102,6 @@ enum Undo {
     /// No repair is needed. The node restarts after the given milliseconds.
     Start(u64),
     PutBack(PathBuf),
-    Flip(PathBuf, usize),
     Swap(u64),
 }
 
@@ -117,6 +128,7 @@ impl<'a> Nemesis<'a> {
     /// Creates a nemesis. The cluster must be set up with proxies and disk faults.
     #[must_use]
     pub fn new(cluster: &'a mut Cluster, seed: u64) -> Self {
+        cluster.ids().into_iter().for_each(|id| cluster.disk(id).track_writes());
         let leader = Arc::new(AtomicU64::new(1));
         let addresses = cluster.addresses.values().cloned().collect();
         let watcher = tokio::spawn(watch_leader(addresses, Arc::clone(&leader)));
@@ -138,6 +150,7 @@ impl<'a> Nemesis<'a> {
     /// Runs a plan, then clears all faults and starts every node.
     pub async fn run(mut self, plan: &Plan) -> Happened {
         self.spread(plan.distance_ms);
+        self.leader.store(self.cluster.leader().await, Ordering::Relaxed);
         let started = Instant::now();
         for (at_ms, fault) in plan.in_order() {
             self.at(started + Duration::from_millis(at_ms), Step::Begin(fault));
@@ -199,7 +212,10 @@ impl<'a> Nemesis<'a> {
                     None => self.after(PUT_OFF, Step::Begin(fault)),
                 }
             }
-            Step::Kill(node) => self.cluster.kill(node),
+            Step::Kill(node, power) => self.kill(node, power),
+            Step::StopSyncs(cut) => self.stop_syncs(cut),
+            Step::CutPower(cut) => self.cut_power(&cut),
+            Step::StartAsFollower(node, by) => self.start_as_follower(node, by),
             Step::Start(node) => {
                 if !self.cluster.is_started(node) {
                     self.cluster.start_node(node);
@@ -285,7 +301,6 @@ impl<'a> Nemesis<'a> {
         match awaited.undo {
             Undo::Start(down_ms) => pause = Duration::from_millis(down_ms),
             Undo::PutBack(aside) => self.cluster.put_back(id, &aside),
-            Undo::Flip(path, place) => flip(&path, place),
             // Swap the directories back only after both nodes have exited.
             Undo::Swap(other) if self.awaited.contains_key(&other) => return,
             Undo::Swap(other) => {

@@ -2,7 +2,7 @@
 
 use std::os::unix::fs::FileExt;
 
-use quorate_client::Expect;
+use quorate_client::{Error, Expect, Watch, Watched};
 use quorate_harness::raw::http;
 use quorate_harness::wait_until;
 
@@ -46,6 +46,11 @@ fn places(pid: i32, memory: &std::fs::File, text: &[u8]) -> Vec<u64> {
 async fn write_and_flip(cluster: &Cluster, id: u64) {
     cluster.client().await.put("account", value()).await.unwrap();
     wait_until("the value", || stale_read(cluster, id) == (200, value()));
+    flip_until(cluster, id, &value(), async || stale_read(cluster, id) != (200, value())).await;
+}
+
+/// Flips a bit in each copy of `text` in turn, until that `has_effect`.
+async fn flip_until(cluster: &Cluster, id: u64, text: &str, has_effect: impl AsyncFn() -> bool) {
     let pid = cluster.pid(id).as_raw_nonzero().get();
     let memory =
         std::fs::File::options().read(true).write(true).open(format!("/proc/{pid}/mem")).unwrap();
@@ -58,15 +63,15 @@ async fn write_and_flip(cluster: &Cluster, id: u64) {
         }
         cluster.resume(id);
     };
-    let (right, wrong) = (value(), value().replacen('b', "c", 1));
+    let (right, wrong) = (text, text.replacen('b', "c", 1));
     for place in places(pid, &memory, right.as_bytes()) {
         change(place, right.as_bytes(), wrong.as_bytes());
-        if stale_read(cluster, id) != (200, value()) {
+        if has_effect().await {
             return;
         }
         change(place, wrong.as_bytes(), right.as_bytes());
     }
-    panic!("the value is not in memory");
+    panic!("the text is not in memory");
 }
 
 /// Checks that node `id` has mended the value by itself, and that a restart loses no key.
@@ -113,6 +118,37 @@ async fn a_write_that_depends_on_a_flipped_bit_gets_its_true_result_after_the_re
     assert!(swap.unwrap().swapped);
     assert_eq!(client.get("account").await.unwrap().entry.unwrap().version, 2);
     assert_mended(&mut cluster, 1).await;
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn a_misnamed_change_ends_a_watch_as_compacted_and_the_rebuild_restores_it() {
+    const KEY: &str = "born once";
+    let mut cluster = single_node().await.cluster;
+    let client = cluster.client().await;
+    client.put("account", value()).await.unwrap();
+    let from_revision = client.put(KEY, "").await.unwrap().revision;
+    let first_key = async |cluster: &Cluster| {
+        let watch = Watch { from_revision, ..Watch::of(Watched::Prefix("b".into())) };
+        let events = cluster.client().await.watch(watch).await?.next().await?;
+        Ok::<_, Error>(events.events[0].entry.key.clone())
+    };
+    assert_eq!(first_key(&cluster).await.unwrap(), KEY);
+    flip_until(&cluster, 1, KEY, async || match first_key(&cluster).await {
+        Ok(key) => {
+            assert_eq!(key, KEY);
+            // The client may have tried again after the rebuild.
+            cluster.status(1).await.is_some_and(|it| it.has_alarm("state_replaced"))
+        }
+        Err(error) => {
+            assert!(matches!(error, Error::Compacted { .. }), "{error}");
+            true
+        }
+    })
+    .await;
+    wait_until("a checkpoint", || cluster.quorate(&["snapshot"]).code == Some(0));
+    assert_mended(&mut cluster, 1).await;
+    assert_eq!(first_key(&cluster).await.unwrap(), KEY);
 }
 
 #[tokio::test]
@@ -180,7 +216,7 @@ async fn a_node_that_finds_its_log_damaged_says_that_it_cannot_restart() {
     stopped.segments().iter().for_each(|segment| super::running_nodes::rot(segment, "<059>"));
     assert_ne!(stopped.cluster.quorate(&["backup", "save", &stopped.backup()]).code, Some(0));
     let doctor = || stopped.cluster.quorate(&["doctor"]).code_and_text().1;
-    wait_until("the alarm", || doctor().contains("would not come back after a restart: log/"));
+    wait_until("the alarm", || doctor().contains("may not come back after a restart: log/"));
     stopped.cluster.stop(1);
     stopped.recover();
     assert_eq!(stopped.restored_keys().await.len(), KEYS);

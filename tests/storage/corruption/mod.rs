@@ -8,8 +8,10 @@ use quorate_harness::{Cluster, TIMEOUT, run, split, wait_for};
 
 mod every_file;
 mod fixture;
+mod log;
 #[cfg(target_os = "linux")]
 mod memory;
+mod random_bits;
 mod running_nodes;
 
 use fixture::{IN_CHECKPOINT, KEYS, Stopped, files, keys, stop};
@@ -51,9 +53,10 @@ async fn a_log_without_its_newest_segment_is_refused_and_recover_says_what_is_mi
 
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn a_start_keeps_every_byte_of_a_damaged_checkpoint_and_recover_corrects_its_bit() {
+async fn a_start_keeps_every_byte_of_a_damaged_checkpoint_until_only_one_bit_is_wrong() {
     let mut stopped = Stopped::new(1, "segments").await;
-    assert!(spoil(&stopped.dir.join("state/db"), "<041>"));
+    let whole = std::fs::read(stopped.dir.join("state/db")).unwrap();
+    (0..2).for_each(|_| assert!(spoil(&stopped.dir.join("state/db"), "<041>")));
     let before = files(&stopped.dir.join("state"));
     for _ in 0..2 {
         stopped.cluster.start_node(1);
@@ -63,8 +66,13 @@ async fn a_start_keeps_every_byte_of_a_damaged_checkpoint_and_recover_corrects_i
         assert_eq!(files(&stopped.dir.join("state.damaged-1")), before);
         assert!(!stopped.dir.join("state.damaged-2").exists());
     }
+    let aside = stopped.dir.join("state.damaged-1/db");
+    std::fs::write(&aside, whole).unwrap();
+    assert!(spoil(&aside, "<041>"));
     stopped.recover().success();
     assert_eq!(stopped.restored_keys().await.len(), KEYS);
+    stopped.cluster.start_node(1);
+    assert_eq!(keys(&stopped.cluster).await.len(), KEYS);
 }
 
 #[tokio::test]

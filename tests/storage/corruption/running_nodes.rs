@@ -205,9 +205,9 @@ async fn a_node_that_is_stopped_replaces_its_damaged_checkpoint_first() {
     assert_eq!(keys(&cluster).await.len(), KEYS);
 }
 
-#[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn a_leader_with_a_damaged_log_can_restart_once_its_alarm_has_ended() {
+/// Flips a bit of each of `texts` in a record that only the leader's disk has, and starts a follower
+/// that needs it. Returns the cluster, once that has caught up, and the leader.
+async fn follower_needs_a_damaged_record(texts: &[&str]) -> (Cluster, u64) {
     let settings = "segment_bytes = 1_048_576\n[raft]\nsnapshot_bytes = 1_048_576\n";
     let mut cluster = Cluster::start(quorate(), 3, settings);
     cluster.settled().await;
@@ -226,14 +226,29 @@ async fn a_leader_with_a_damaged_log_can_restart_once_its_alarm_has_ended() {
     (1..=2).for_each(|id| cluster.start_node(id));
     let leader = cluster.leader().await;
     let log = cluster.data_dir(leader).join("log");
-    files(&log).into_keys().for_each(|name| rot(&log.join(name), "balance"));
+    for text in texts {
+        files(&log).into_keys().for_each(|name| rot(&log.join(name), text));
+    }
     cluster.start_node(3);
-    alarm(&cluster, leader, "cannot_restart").await;
+    cluster.settled().await;
+    (cluster, leader)
+}
 
-    let client = cluster.client().await;
-    wait_for("no alarm", 3 * TIMEOUT, async || {
-        client.put("filler", vec![1; 100_000]).await.unwrap();
-        cluster.ask(leader, Admin::Snapshot);
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn a_leader_corrects_a_bit_in_the_record_that_it_reads_for_a_follower() {
+    let (cluster, leader) = follower_needs_a_damaged_record(&["balance"]).await;
+    wait_until("the report", || cluster.log(leader).contains("has a flipped bit at byte"));
+    assert!(!cluster.log(leader).contains("gets a snapshot instead"));
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn a_leader_drops_its_damaged_segment_without_any_write_and_can_restart() {
+    let (mut cluster, leader) = follower_needs_a_damaged_record(&["balance", "lance"]).await;
+    let segment = cluster.data_dir(leader).join("log/00000000000000000001.wal");
+    wait_until("the trim", || !segment.exists());
+    wait_for("no alarm", TIMEOUT, async || {
         cluster.status(leader).await.filter(|it| !it.has_alarm("cannot_restart"))
     })
     .await;

@@ -15,7 +15,9 @@ use std::time::Duration;
 
 use quorate_core::capacity::Capacity;
 use quorate_protocol::store::FreeSpace;
+use quorate_protocol::types::Index;
 use quorate_state::kv::ValueStore;
+use quorate_sync::Published;
 
 use super::NodeStatus;
 use crate::runtime::{log_target, tasks};
@@ -41,6 +43,10 @@ pub struct Space {
     pub(crate) wants_checkpoint: AtomicBool,
     /// Whether a file that the checkpoint needs is damaged. The next checkpoint clears it.
     pub(crate) is_checkpoint_damaged: AtomicBool,
+    /// The entry through which the log must be trimmed, to remove its damaged files.
+    pub(crate) log_damaged_through: Published<Option<Index>>,
+    /// Whether a received snapshot waits for room on the disk.
+    pub(crate) snapshot_awaits_room: AtomicBool,
     /// Writes are refused below this many free bytes; 0 disables the check.
     least: u64,
     /// The free bytes at the last measurement; `u64::MAX` before the first.
@@ -68,6 +74,8 @@ impl Space {
             values,
             wants_checkpoint: AtomicBool::new(false),
             is_checkpoint_damaged: AtomicBool::new(false),
+            log_damaged_through: Published::default(),
+            snapshot_awaits_room: AtomicBool::new(false),
             least,
             free: AtomicU64::new(u64::MAX),
             log_bytes: AtomicU64::new(0),

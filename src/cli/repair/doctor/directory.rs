@@ -91,12 +91,15 @@ fn own_data(common: &Common, path: &Path, flags: &Flags) -> Result<(), Failed> {
     for path in &exposed {
         findings.note(format_args!("access      other users can read {}", path.display()))?;
     }
+    let has_flaws = found.log.as_ref().is_some_and(|log| !log.found().flaws.is_empty());
     let details = json!({
         "node": data.node(), "cluster": data.cluster(), "cluster_id": data.cluster_id(),
         "last_index": found.log.map_or(Index(0), |log| log.found().last().index),
         "checkpoint_index": found.checkpoint.map_or(Index(0), |loaded| loaded.state.applied()),
     });
-    let fine = if exposed.is_empty() {
+    let fine = if has_flaws {
+        "its data is whole, and the next start mends its log: check this disk"
+    } else if exposed.is_empty() {
         "nothing is wrong with it"
     } else {
         "its data is whole, but not private: the next start corrects that"
@@ -116,8 +119,10 @@ fn describe_log(found: &Examined) -> String {
             torn.offset, torn.path
         )
     });
+    let flaws: Vec<String> = log.flaws.iter().map(|flaw| format!("; {flaw}")).collect();
+    let flaws = flaws.concat();
     format!(
-        "{} entries after {}, up to {}; term {}: ok{torn}",
+        "{} entries after {}, up to {}; term {}: ok{torn}{flaws}",
         log.last().index.0 - log.base.index.0,
         log.base,
         log.last(),

@@ -408,7 +408,7 @@ fn what_was_cut_does_not_come_back_after_what_is_written_in_its_place() {
     wal.sync().unwrap();
     let path = "log/00000000000000000001.wal";
     let used = || fs.contents(path).unwrap().iter().rposition(|byte| *byte != 0).unwrap() + 1;
-    let end = used();
+    let end = format::HEADER + format::record_size(17 + 64) + format::record_size(format::SUMMARY);
     wal.append(&[entry(2, 1, 64), entry(3, 1, 64)]).unwrap();
     wal.sync().unwrap();
     fs.crash(Crash::SyncedOnly);
@@ -417,7 +417,7 @@ fn what_was_cut_does_not_come_back_after_what_is_written_in_its_place() {
     let kind_and_length = |offset| fs.contents(path).unwrap()[offset..offset + 8].to_vec();
     assert_eq!(kind_and_length(third), kind_and_length(end));
     // No later record shows that the last batch was durable. Tear its first record.
-    assert!(fs.flip(path, end + 60, 1));
+    assert!(fs.flip(path, end + 60, 0xff));
     let (mut wal, found) = open(&fs, 1 << 20).unwrap();
     assert_eq!(found.entries, [entry(1, 1, 64)]);
     // The new record is as long as the one it replaces, so the old third record follows it.

@@ -39,7 +39,7 @@ fn is_named(error: &StoreError) -> bool {
 /// Flips every bit of the records and the header fields, and a few bits of the padding.
 #[test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
-fn any_flipped_bit_is_named_or_of_no_consequence() {
+fn no_flipped_bit_has_a_consequence() {
     let log = written();
     for path in paths(&log.disk) {
         let length = log.disk.contents(&path).unwrap().len();
@@ -49,17 +49,15 @@ fn any_flipped_bit_is_named_or_of_no_consequence() {
                 continue;
             }
             for bit in 0..8 {
-                match flipped(&log.disk, &path, offset, 1 << bit) {
-                    Ok(found) => assert_eq!(found, log.model, "{path}, bit {bit} of {offset}"),
-                    Err(error) => assert!(is_named(&error), "{path} at {offset}: {error}"),
-                }
+                let found = flipped(&log.disk, &path, offset, 1 << bit);
+                assert_eq!(found.as_ref(), Ok(&log.model), "{path}, bit {bit} of {offset}");
             }
         }
     }
 }
 
 /// The documented exception: a synced batch whose mark was lost in a power cut may be mistaken for
-/// a torn tail. No older batch may be.
+/// a torn tail, if it has more than one flipped bit. No older batch may be.
 #[test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn only_a_last_batch_without_its_mark_may_be_given_up() {
@@ -77,8 +75,8 @@ fn only_a_last_batch_without_its_mark_may_be_given_up() {
     let length = log.disk.contents(path).unwrap().len();
     let mut given_up = 0;
     for offset in 0..length {
-        for bit in 0..8 {
-            match flipped(&log.disk, path, offset, 1 << bit) {
+        for bit in 0..7 {
+            match flipped(&log.disk, path, offset, 3 << bit) {
                 Ok(found) if found == all => {}
                 Ok(found) => {
                     assert!(all.entries.starts_with(&found.entries), "bit {bit} of {offset}");

@@ -16,6 +16,7 @@ mod damage;
 mod failed_sync;
 mod feed;
 mod fetch;
+mod mend;
 mod model;
 mod salvage;
 mod trim;
@@ -81,7 +82,7 @@ fn many_appends_share_one_write_and_one_sync_and_nothing_staged_costs_none() {
     assert_eq!(after.syncs - before.0.syncs, 1);
     // The batch, then its sync, then the mark that vouches for it.
     let trace = fs.trace().split_off(before.1);
-    assert!(matches!(trace.as_slice(), [Traced::Write(..), Traced::Sync(_), Traced::Write(_, 64)]));
+    assert!(matches!(trace.as_slice(), [Traced::Write(..), Traced::Sync(_), Traced::Write(_, 96)]));
     wal.sync().unwrap();
     assert_eq!(fs.counts(), after, "nothing staged, nothing synced");
     assert_eq!(wal.syncs(), 2);
@@ -104,7 +105,7 @@ fn a_batch_vouches_for_the_one_before_and_a_mark_for_the_last() {
     else {
         panic!("{trace:?}");
     };
-    assert!(matches!(mark, Traced::Write(_, 64)), "{mark:?}");
+    assert!(matches!(mark, Traced::Write(_, 96)), "{mark:?}");
 }
 
 #[test]
@@ -270,7 +271,7 @@ fn any_flipped_byte_is_found_and_never_shortens_what_was_synced() {
             let file = fs.contents(&path).unwrap();
             for offset in 0..file.len() {
                 let copy = fs.copy();
-                copy.flip(&path, offset, 0x40);
+                copy.flip(&path, offset, 0x60);
                 match open(&copy, segment_bytes) {
                     // The byte was after the last record, or in the last mark, which contains no
                     // data.
@@ -312,7 +313,7 @@ fn any_flipped_byte_of_a_reused_segment_is_found_and_never_shortens_what_was_syn
         let path = format!("log/{name}");
         for offset in 0..fs.contents(&path).unwrap().len() {
             let copy = fs.copy();
-            copy.flip(&path, offset, 0x40);
+            copy.flip(&path, offset, 0x60);
             match open(&copy, 5_000) {
                 Ok((_, found)) => assert_eq!(found.entries, all, "{path} at {offset}"),
                 Err(StoreError::Damaged { .. } | StoreError::Foreign { .. }) => {}

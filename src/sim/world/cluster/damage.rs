@@ -7,8 +7,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_core::log_feed::{self, Found};
 use quorate_core::state_rebuild::{Next, Rebuild};
+use quorate_core::wal::{self, ScrubStep};
+use quorate_protocol::store::StoreError;
 use quorate_protocol::types::NodeId;
-use quorate_raft::Trust;
+use quorate_raft::{LogFindings, LogStore, Trust};
 use quorate_state::kv::{Mismatch, Record, Scrub, Spill, StateMachine};
 
 use super::Cluster;
@@ -19,20 +21,28 @@ use crate::random::Chance;
 /// The pause after a rebuild has failed.
 const RETRY_US: u64 = 3_000_000;
 
-/// A flipped bit in one version of a key.
+/// A flipped bit.
 #[derive(Clone)]
-pub(crate) struct Flip {
-    record: Record,
-    key: Bytes,
-    bit: usize,
+pub(crate) enum Flip {
+    /// In the value of one version of a key.
+    Value { record: Record, key: Bytes, bit: usize },
+    /// In the history's changes at one revision.
+    History { revision: u64, bit: u64 },
 }
 
 impl Flip {
-    /// A copy of the state with the flipped bit; `None` if the key was overwritten.
+    /// A copy of the state with the flipped bit; `None` if it was overwritten or evicted.
     pub(super) fn applied_to(&self, state: &StateMachine) -> Option<StateMachine> {
         let mut copy = state.point_in_time();
-        let is_there = state.record(&self.record.name).is_some_and(|it| it == self.record);
-        (is_there && copy.flip_bit(&self.key, self.bit)).then_some(copy)
+        let is_flipped = match self {
+            Self::Value { record, key, bit } => {
+                state.record(&record.name).as_ref() == Some(record) && copy.flip_bit(key, *bit)
+            }
+            Self::History { revision, bit } => {
+                copy.flip_bit_in_history(&(*revision..=*revision), *bit)
+            }
+        };
+        is_flipped.then_some(copy)
     }
 }
 
@@ -43,6 +53,8 @@ pub(crate) struct Damage {
     /// When the scrub gets to the flipped bit, and to the damage in the checkpoint.
     scrubs_memory_at: u64,
     scrubs_checkpoint_at: u64,
+    /// Whether the log has damage beyond correction.
+    pub(super) has_hole: bool,
     /// Whether the next checkpoint must be a full one.
     pub(super) needs_full: bool,
     /// A rebuild, and the error of its checkpoint.
@@ -57,7 +69,12 @@ impl Cluster {
         let mut draw = |below: u64| usize::try_from(chance.below(below.max(1))).unwrap_or(0);
         let record = process.state.key_records().nth(draw(process.state.summary().keys));
         let Some((entry, record)) = record.and_then(|it| Some((it.entry()?, it))) else { return };
-        process.damage.flip = Some(Flip { record, key: entry.key, bit: draw(1 << 16) });
+        let bit = draw(1 << 16);
+        process.damage.flip = Some(if bit.is_multiple_of(3) {
+            Flip::History { revision: entry.mod_revision, bit: chance.below(1 << 16) }
+        } else {
+            Flip::Value { record, key: entry.key, bit }
+        });
         process.damage.scrubs_memory_at = scrubs_at;
     }
 
@@ -88,8 +105,42 @@ impl Cluster {
         self.wellness.note_change(id);
     }
 
+    /// Until the hole is trimmed, a start may be refused.
+    pub(crate) fn note_hole_in_log(&mut self, id: NodeId) {
+        let machine = self.machine_mut(id);
+        let Some(process) = &mut machine.process else { return };
+        process.damage.has_hole = true;
+        machine.rotten = true;
+    }
+
+    /// Makes a pass over a log with a hole, and reports how far a trim must reach.
+    fn scrub_log(&mut self, id: NodeId) -> Result<(), StoreError> {
+        let identity = self.machine(id).log_options(&self.plan.knobs).identity;
+        let Machine { process: Some(process), fs, rotten, .. } = self.machine_mut(id) else {
+            return Ok(());
+        };
+        if !process.damage.has_hole {
+            return Ok(());
+        }
+        let mut scrub = wal::Scrub::new(fs, identity);
+        loop {
+            match scrub.step(fs) {
+                ScrubStep::Doubt(place) => process.wal.mend(place)?,
+                ScrubStep::Part | ScrubStep::Opened(_) => {}
+                ScrubStep::End => break,
+            }
+        }
+        process.damage.has_hole = process.wal.findings() != LogFindings::default();
+        *rotten = process.damage.has_hole;
+        process.replica.host().conditions.log_damaged_through = process.wal.seal_off_damage()?;
+        Ok(())
+    }
+
     /// Call it at a node's tick.
     pub(super) fn scrub(&mut self, id: NodeId) {
+        if let Err(error) = self.scrub_log(id) {
+            return self.disk_failed(id, &error);
+        }
         let now = if self.calm { u64::MAX } else { self.now };
         let Machine { process: Some(process), checkpoint, .. } = self.machine_mut(id) else {
             return;
@@ -130,6 +181,9 @@ impl Cluster {
             Next::Read(after) => match log_feed::read(&mut process.wal, after, damaged) {
                 Ok(Found::Entries(_, entries)) => {
                     rebuild.apply(&entries, true).expect("files in memory do not fail");
+                }
+                Err(_) if process.damage.has_hole => {
+                    return process.shared.comparison.note_failed_rebuild();
                 }
                 _ => {
                     let what = format!(
@@ -196,6 +250,9 @@ impl Cluster {
         let process = machine.process.as_ref()?;
         if process.shared.comparison.trust() != Trust::Full || process.damage.flip.is_some() {
             return Some("state");
+        }
+        if process.damage.has_hole {
+            return Some("log");
         }
         machine.checkpoint.as_ref().filter(|it| it.is_damaged).map(|_| "checkpoint")
     }

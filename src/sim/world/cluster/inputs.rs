@@ -57,9 +57,14 @@ impl Cluster {
         let now = self.now;
         let Some((process, local)) = self.wind(id) else { return false };
         process.waits.stepped(now, &input);
-        let Conditions { wants_checkpoint, is_checkpoint_damaged, .. } =
+        let Conditions { wants_checkpoint, is_checkpoint_damaged, log_damaged_through, .. } =
             process.replica.host().conditions;
-        let host = Conditions { wants_checkpoint, is_checkpoint_damaged, ..Conditions::default() };
+        let host = Conditions {
+            wants_checkpoint,
+            is_checkpoint_damaged,
+            log_damaged_through,
+            ..Conditions::default()
+        };
         process.schedule.stepped(local, &input, process.replica.node(), &host);
         let is_request = matches!(input, Input::Propose(_) | Input::Read { .. });
         if let (Some(mailbox), Input::Raft(input)) = (&mut process.mailbox, &input) {

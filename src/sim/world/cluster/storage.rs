@@ -80,6 +80,7 @@ impl Cluster {
         let Fetch { peer, after, to, entries, bytes } = fetch;
         let found = match process.wal.fetch(after, to, entries, bytes) {
             Ok(found) => found,
+            Err(_) if process.damage.has_hole && peer != id => None,
             Err(error) => return self.disk_failed(id, &error),
         };
         if found.is_some() {
@@ -153,6 +154,7 @@ impl Cluster {
         if installs {
             self.machine_mut(id).trimmed = true;
             self.machine_mut(id).compared.is_copy_unrecorded = true;
+            self.machine_mut(id).compared.is_copy = true;
             if self.ends_at(id, Point::Installed) {
                 return;
             }
@@ -176,6 +178,8 @@ impl Cluster {
         let retires = is_due && state.verify().is_ok() && files.retire();
         let mends = std::mem::take(&mut process.replica.host().conditions.is_checkpoint_damaged);
         let is_full = retires || std::mem::take(&mut process.damage.needs_full);
+        let is_repeated = changes.is_some()
+            && checkpoint.as_ref().is_some_and(|it| it.position() == state.position());
         let saved = match (checkpoint, changes.filter(|_| !is_full)) {
             (Some(checkpoint), Some(changes)) => checkpoint.advance(state, changes, files),
             (checkpoint, _) => Checkpoint::of(state, files).map(|new| *checkpoint = Some(new)),
@@ -184,6 +188,7 @@ impl Cluster {
             (retires, Sometimes::FilesRetired),
             (mends && saved.is_ok(), Sometimes::CheckpointMended),
             (saved.is_err(), Sometimes::CheckpointMetABit),
+            (is_repeated && saved.is_ok(), Sometimes::CheckpointRepeated),
         ] {
             if hit {
                 self.observer.sometimes(what);
@@ -249,6 +254,7 @@ impl Cluster {
         let joins = machine.joins;
         let Some(process) = &mut machine.process else { return };
         let first = joins && process.state.applied().0 == 0;
+        let is_repeated = process.state.position() == position;
         let has_stream = process.mailbox.is_some() && process.publisher.count() > 0;
         process.publisher.replaced(&mut state);
         process.state = state;
@@ -261,6 +267,9 @@ impl Cluster {
         self.observer.tell(now, &Fact::Installed { node: id, position, hash });
         if has_stream {
             self.observer.sometimes(Sometimes::StreamMetASnapshot);
+        }
+        if is_repeated {
+            self.observer.sometimes(Sometimes::SnapshotRepeated);
         }
         if first {
             self.observer.sometimes(Sometimes::AddedNodeGotASnapshot);

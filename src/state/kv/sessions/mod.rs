@@ -141,14 +141,14 @@ impl Sessions {
         Ok(known.forgotten.max(newest).saturating_add(1))
     }
 
-    /// Lists a session's replies that were cached in `period`, as (session, id).
-    pub(super) fn replies_of_period(
+    /// Lists a session's replies that were cached in `period` or later, as (session, id).
+    pub(super) fn replies_since(
         &self,
         session: u64,
         period: u64,
     ) -> impl Iterator<Item = (u64, u64)> + '_ {
         let replies = self.map.get(&session).into_iter().flat_map(|of| of.replies.iter());
-        let kept = replies.filter(move |reply| reply.period == period);
+        let kept = replies.filter(move |reply| reply.period >= period);
         kept.map(move |reply| (session, reply.id))
     }
 

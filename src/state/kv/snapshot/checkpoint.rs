@@ -66,9 +66,7 @@ pub trait CheckpointStore: Send {
     fn load(&mut self) -> Result<StateMachine, String>;
 
     /// Whether the checkpoint's database is known to be damaged. The next `save` replaces it.
-    fn is_damaged(&self) -> bool {
-        false
-    }
+    fn is_damaged(&self) -> bool;
 
     /// Estimates how many bytes of free disk space `save` needs.
     fn room(&self, state: &StateMachine, changes: Option<&Changes>) -> u64;
@@ -192,7 +190,7 @@ impl Changes {
         let parts = self.changed_parts(state.history());
         let mut replies = self.gone;
         for session in &self.sessions {
-            replies.extend(state.sessions.replies_of_period(*session, self.period));
+            replies.extend(state.sessions.replies_since(*session, self.period));
         }
         replies.sort_unstable();
         replies.dedup();

@@ -45,7 +45,8 @@ pub(crate) struct Schedule {
     is_installing: bool,
     by_request: Due,
     by_time: Due,
-    /// Whether the checkpoint is damaged, or the last one has failed. I56 checks that another follows.
+    /// Whether the checkpoint or the log is damaged, or the last checkpoint has failed. I56 checks that
+    /// another follows.
     is_owed: bool,
 }
 
@@ -62,7 +63,7 @@ impl Schedule {
                 let work = self.work * if is_idle { 20 } else { 1 };
                 let times = work.as_micros() / self.time_limit().as_micros();
                 self.by_time = self.by_time.max(self.due(now, times, node));
-                self.is_owed |= host.is_checkpoint_damaged;
+                self.is_owed |= host.is_checkpoint_damaged || host.log_damaged_through.is_some();
                 if host.wants_checkpoint {
                     self.by_request = Due::Yes;
                 }
