@@ -110,6 +110,8 @@ impl Excerpt {
         }
         let mut rest = bytes.slice_ref(rest);
         let head = next_part(&mut rest).and_then(|head| deserialize::from_slice(&head).ok());
+        // No log gets that far, and the indexes of the entries must not overflow.
+        let head = head.filter(|head: &Head| i64::try_from(head.after.0).is_ok());
         let mut excerpt = Self { head: head.ok_or("its head cannot be read")?, entries: vec![] };
         if excerpt.head.format != FORMAT {
             let format = excerpt.head.format;

@@ -29,3 +29,11 @@ mod routing;
 pub mod run;
 mod sockets;
 pub mod ui;
+
+/// The parsers of what clients send, for `tests/parsers`.
+pub mod parsers {
+    pub use crate::accept::request_heads::RewrittenHeads;
+    pub use crate::etcd::grpc::framing::Framing;
+    pub use crate::etcd::grpc::invalid_authority::AnyAuthority;
+    pub use crate::etcd::json::object_splitter::json_objects;
+}

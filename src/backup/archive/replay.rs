@@ -74,6 +74,7 @@ pub(super) fn state_at(
     loop {
         let choice =
             catalog.choose(timeline, goal).map_err(|failed| locked.take().unwrap_or(failed))?;
+        let discarded = catalog.damaged.len();
         let skip = |unread| {
             let file = match unread {
                 Unread::Failed(failed) => return Err(failed),
@@ -89,7 +90,14 @@ pub(super) fn state_at(
             catalog.discard(file);
             Ok(())
         };
-        let Some((head, replay)) = replay(reader, &choice, goal, skip)? else { continue };
+        let Some((head, replay)) = replay(reader, &choice, goal, skip)? else {
+            // Each attempt must discard a file, or the next one would fail in the same way.
+            if catalog.damaged.len() == discarded {
+                warn(&format!("{} is damaged: no log continues it", choice.base.name()));
+                catalog.discard(choice.base);
+            }
+            continue;
+        };
         let state = checked(replay, goal, &choice.span)?;
         if matches!(goal, Goal::Time(_)) && state.history().time_ms().is_none() {
             warn(
@@ -238,7 +246,10 @@ impl Replay {
                 && !window.plausible_ms().contains(&time_ms)
         });
         // Times are rounded down, so a change may be up to a tick later than its time.
-        if !is_wrong && timed.is_some_and(|(window, time_ms)| time_ms + TICK_MS > window.time_ms) {
+        if !is_wrong
+            && timed
+                .is_some_and(|(window, time_ms)| time_ms.saturating_add(TICK_MS) > window.time_ms)
+        {
             return Ok(false);
         }
         // Tokens and leases may change within a revision, so the goal is the last state before the

@@ -101,9 +101,9 @@ fn verify(from: &impl ReadAt, mut progress: impl FnMut(u64)) -> Result<bool, Str
         _ => return Err("it is cut short, or bytes were added to it".to_owned()),
     };
     let mut digest = Sha256::new();
-    let mut buffer = vec![0; READ_BYTES];
+    let mut buffer = Vec::new();
     for offset in (0..end).step_by(READ_BYTES) {
-        buffer.truncate(usize::try_from(end - offset).unwrap_or(READ_BYTES));
+        buffer.resize(usize::try_from(end - offset).unwrap_or(READ_BYTES).min(READ_BYTES), 0);
         from.read_at(&mut buffer, offset)?;
         digest.update(&buffer);
         progress(offset);

@@ -5,7 +5,7 @@ use std::fmt;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, general_purpose};
 use base64::{DecodeError, Engine, alphabet};
 use bytes::Bytes;
-use serde::de::{Error, Visitor};
+use serde::de::{Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// How the error for invalid base64 begins.
@@ -32,13 +32,9 @@ pub(crate) fn list<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
     Option::deserialize(from).map(Option::unwrap_or_default)
 }
 
-/// Reads a password. The usual error for a wrong type would quote it.
+/// Reads a password, which may be `null`.
 pub(crate) fn password<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
-    match serde_json::Value::deserialize(from)? {
-        serde_json::Value::Null => Ok(String::new()),
-        serde_json::Value::String(text) => Ok(text),
-        _ => Err(D::Error::custom("the password must be a string")),
-    }
+    from.deserialize_any(PasswordVisitor)
 }
 
 /// Writes and reads a [`Scalar`] field, which may be `null`.
@@ -168,6 +164,51 @@ impl Visitor<'_> for IntegerVisitor {
         let is_whole = number.fract() == 0.0 && number.abs() < EXACT;
         #[expect(clippy::cast_possible_truncation, reason = "it has no fraction")]
         is_whole.then_some(number as i128).ok_or_else(|| E::custom("expected a 64-bit integer"))
+    }
+}
+
+/// The usual error for a wrong type would quote the password.
+struct PasswordVisitor;
+
+const NO_STRING: &str = "the password must be a string";
+
+impl<'de> Visitor<'de> for PasswordVisitor {
+    type Value = String;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a string")
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<String, E> {
+        Ok(text.to_owned())
+    }
+
+    fn visit_unit<E: Error>(self) -> Result<String, E> {
+        Ok(String::new())
+    }
+
+    fn visit_bool<E: Error>(self, _: bool) -> Result<String, E> {
+        Err(E::custom(NO_STRING))
+    }
+
+    fn visit_u64<E: Error>(self, _: u64) -> Result<String, E> {
+        Err(E::custom(NO_STRING))
+    }
+
+    fn visit_i64<E: Error>(self, _: i64) -> Result<String, E> {
+        Err(E::custom(NO_STRING))
+    }
+
+    fn visit_f64<E: Error>(self, _: f64) -> Result<String, E> {
+        Err(E::custom(NO_STRING))
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, _: A) -> Result<String, A::Error> {
+        Err(A::Error::custom(NO_STRING))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, _: A) -> Result<String, A::Error> {
+        Err(A::Error::custom(NO_STRING))
     }
 }
 

@@ -58,7 +58,8 @@ fn next_within<T: DeserializeOwned>(
         return Err(Error::new(Code::InvalidArgument, "a request must be a JSON object"));
     }
     // A message within `most` bytes cannot have too many brackets, so try that without counting.
-    if let Some(found) = first_message(&input[..input.len().min(most)])? {
+    // An error there proves nothing, because the cut may be within a number.
+    if let Ok(Some(found)) = first_message(&input[..input.len().min(most)]) {
         return Ok(Some(found));
     }
     let mut brackets = (0..).zip(input).filter(|(_, byte)| matches!(byte, b'{' | b'['));

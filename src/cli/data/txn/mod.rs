@@ -1,7 +1,7 @@
 //! `txn`: runs a transaction read from a file.
 
 mod json;
-mod parse;
+pub mod parse;
 
 use quorate_protocol::wire::client::Success;
 use quorate_tools::files::read_bounded;

@@ -14,7 +14,10 @@ use crate::cli::shared::output::{Failed, unescape};
 use crate::cli::shared::suggestions::meant;
 
 /// Parses a transaction in either format.
-pub(super) fn transaction(text: &[u8]) -> Result<Transaction, Failed> {
+///
+/// # Errors
+/// If it is not a valid transaction. The message says where.
+pub fn transaction(text: &[u8]) -> Result<Transaction, Failed> {
     if is_utf16(text) {
         return Err(Failed::usage("the transaction is UTF-16: save it as UTF-8"));
     }

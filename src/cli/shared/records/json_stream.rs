@@ -16,7 +16,7 @@ pub(super) struct Objects {
     line: u64,
     read: u64,
     /// The number of open arrays.
-    open: u32,
+    open: u64,
     /// Whether the reader is inside an etcd response.
     in_answer: bool,
     /// Whether a limit cut the latest etcd response short.

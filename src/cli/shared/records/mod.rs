@@ -1,6 +1,7 @@
 //! Parses the input of `import` and `verify`: JSON objects with `key` and `value` (or `key_base64`
 //! and `value_base64`) as written by `export`, `KEY<tab>VALUE` lines, and etcd or Consul exports.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
@@ -49,7 +50,7 @@ pub struct Records {
     /// Suppresses warnings, so that reading a file twice does not print them twice.
     quiet: bool,
     /// The warnings already printed.
-    remarks: Vec<String>,
+    remarks: BTreeSet<String>,
     origin: Origin,
     /// The next line that is not blank names the columns.
     skip_header: bool,
@@ -93,7 +94,11 @@ impl Records {
         Self::of(name, source, total, cells)
     }
 
-    fn of(
+    /// Reads from `source`, which messages call `name`. `total` is its size, if that is known.
+    ///
+    /// # Errors
+    /// If it cannot be read, or has an unsupported format.
+    pub fn of(
         name: &str,
         mut source: Source,
         total: Option<u64>,
@@ -116,7 +121,7 @@ impl Records {
             limits: None,
             line: 0,
             quiet: false,
-            remarks: Vec::new(),
+            remarks: BTreeSet::new(),
             origin: Origin::default(),
             skip_header: false,
             header: Header::default(),
@@ -167,8 +172,8 @@ impl Records {
 
     /// Prints a warning about suspicious input, unless it was printed before.
     fn remark(&mut self, what: &str) {
-        if !self.quiet && !self.remarks.iter().any(|made| made == what) {
-            self.remarks.push(what.to_owned());
+        if !self.quiet && !self.remarks.contains(what) {
+            self.remarks.insert(what.to_owned());
             say(format_args!("quorate: {}:{}: {what}", self.name, self.line));
         }
     }
@@ -224,12 +229,15 @@ impl Records {
     /// Reads the rest of the table's row that begins with this line.
     fn row(&mut self, mut line: Vec<u8>) -> Result<Vec<u8>, Failed> {
         let first = self.line;
-        while self.cells == Cells::Quoted && tsv::is_open(&line) {
+        let mut is_open = self.cells == Cells::Quoted && tsv::is_open(&line);
+        while is_open {
             // A quoted cell may have several lines.
-            let Some(more) = self.next_line()? else {
+            let Some(more) = self.next_line()?.filter(|_| (line.len() as u64) < LONGEST_BYTES)
+            else {
                 self.line = first;
                 return Err(self.wrong("a quoted cell has no closing quote"));
             };
+            is_open = !tsv::is_open(&more);
             line.push(b'\n');
             line.extend(more);
         }

@@ -109,8 +109,8 @@ impl Log {
 
     fn add_entry(&mut self, entry: &Entry) {
         let at = Position { term: Term(entry.term), index: Index(entry.index) };
-        if at.index > self.last.index.next() || at.index <= self.base {
-            self.base = Index(entry.index.saturating_sub(1));
+        if at.index.previous() > self.last.index || at.index <= self.base {
+            self.base = at.index.previous();
         }
         // A new leader's entry replaces those from its index on.
         self.changes.truncate(self.changes.partition_point(|(it, _)| it.index < at.index));

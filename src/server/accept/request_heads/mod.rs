@@ -34,7 +34,7 @@ const HEAD_BYTES: usize = 128 << 10;
 const THE_REST: u64 = u64::MAX;
 
 /// A connection whose requests are rewritten.
-pub(crate) struct RewrittenHeads<S> {
+pub struct RewrittenHeads<S> {
     pub(crate) socket: S,
     /// The part of a rewritten head that was not yet passed on. It precedes `held`.
     rewritten: Bytes,
@@ -57,7 +57,8 @@ enum Verdict {
 }
 
 impl<S> RewrittenHeads<S> {
-    pub(crate) fn new(socket: S) -> Self {
+    /// Wraps a socket whose input begins with a request.
+    pub fn new(socket: S) -> Self {
         Self { socket, rewritten: Bytes::new(), held: BytesMut::new(), cleared: 0, place: None }
     }
 
@@ -218,7 +219,9 @@ fn rewrite(request: &Request<'_, '_>, needs_length: bool) -> Result<Vec<u8>> {
     };
     for Header { name, value } in request.headers.iter().filter(|it| !is_websocket(it)) {
         if name.eq_ignore_ascii_case("connection") {
-            options(value).filter(|it| !is_upgrade(it)).for_each(|option| add(name, option));
+            // The server refuses a head with that many, so further ones would only take memory.
+            let kept = options(value).filter(|it| !is_upgrade(it)).take(HEADERS + 1);
+            kept.for_each(|option| add(name, option));
         } else {
             add(name, value);
         }

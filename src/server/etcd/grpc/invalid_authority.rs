@@ -15,7 +15,7 @@ use std::ops::Range;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use httlib_huffman::DecoderSpeed;
 use http::uri::Authority;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -36,8 +36,10 @@ const EMPTY_AUTHORITY: u8 = 0x81;
 const LITERAL_AUTHORITY: u8 = 0x01;
 
 /// An HTTP/2 client's socket, from which invalid authorities are removed.
-pub(crate) struct AnyAuthority<S> {
+pub struct AnyAuthority<S> {
     socket: S,
+    /// The part of a repaired frame that was not yet passed on. It precedes `held`.
+    repaired: Bytes,
     /// Bytes that were read and not yet passed on.
     held: BytesMut,
     /// How many more bytes need no inspection.
@@ -47,11 +49,14 @@ pub(crate) struct AnyAuthority<S> {
 }
 
 impl<S> AnyAuthority<S> {
-    pub(crate) fn new(socket: S) -> Self {
-        Self { socket, held: BytesMut::new(), cleared: PREFACE_BYTES, is_needed: None }
+    /// Wraps a socket from which the preface is still to be read.
+    pub fn new(socket: S) -> Self {
+        let (repaired, held) = Default::default();
+        Self { socket, repaired, held, cleared: PREFACE_BYTES, is_needed: None }
     }
 
-    /// Inspects the next frame and returns its length, or `None` if more of it must arrive.
+    /// Inspects the next frame. Returns how many bytes can be passed on as they are, or `None` if
+    /// more of it must arrive.
     fn clear_frame(&mut self) -> Option<usize> {
         let [high, middle, low, kind, flags, ..] = *self.held.first_chunk::<FRAME_HEAD_BYTES>()?;
         let length = u32::from_be_bytes([0, high, middle, low]) as usize;
@@ -63,8 +68,8 @@ impl<S> AnyAuthority<S> {
         self.is_needed.get_or_insert(repaired.is_some());
         let Some(frame) = repaired else { return Some(end) };
         self.held.advance(end);
-        self.held = [&frame[..], &self.held].concat()[..].into();
-        Some(frame.len())
+        self.repaired = frame.into();
+        Some(0)
     }
 }
 
@@ -82,8 +87,13 @@ impl<S: AsyncRead + Unpin> AsyncRead for AnyAuthority<S> {
                     return Pin::new(&mut this.socket).poll_read(context, buffer);
                 }
                 this.cleared = this.held.len();
-            } else if this.cleared == 0 {
+            } else if this.cleared == 0 && this.repaired.is_empty() {
                 this.cleared = this.clear_frame().unwrap_or(0);
+            }
+            if !this.repaired.is_empty() {
+                let count = this.repaired.len().min(buffer.remaining());
+                buffer.put_slice(&this.repaired.split_to(count));
+                return Poll::Ready(Ok(()));
             }
             let count = this.cleared.min(this.held.len()).min(buffer.remaining());
             if count > 0 {

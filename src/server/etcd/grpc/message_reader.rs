@@ -1,16 +1,18 @@
 //! Reads a call's messages, with limits on their size, on the time they take to arrive, and on
-//! their total memory. Each message follows a compression flag and four bytes of length.
+//! their total memory.
 
+use std::pin::Pin;
 use std::rc::Rc;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
-use futures_util::{StreamExt, stream};
+use bytes::Bytes;
+use futures_util::{Stream, StreamExt, stream};
 use h2::RecvStream;
 use quorate_actors::shared::budget::{Charge, Purpose, SMALL_REQUEST_BYTES};
 use quorate_etcd::{Code, Error};
 
-use super::gzip;
+use super::framing::{Framing, malformed};
 use super::unread_requests::{CALL_BYTES, Intake};
 use crate::etcd::encoding::Messages;
 use crate::etcd::method::{Handler, Method};
@@ -22,13 +24,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 const OPEN_BYTES: usize = SMALL_REQUEST_BYTES;
 
 pub(super) struct Requests {
-    body: RecvStream,
-    /// The rest of the last frame.
-    unread: Bytes,
-    limit: usize,
-    takes_gzip: bool,
-    /// Whether the message whose length was read last is compressed.
-    is_packed: bool,
+    framing: Framing<Body>,
     intake: Rc<Intake>,
     /// The memory of the last message, unless a turn counts it.
     memory: Option<Charge>,
@@ -56,16 +52,9 @@ impl Requests {
                 usize::try_from(2 * api.gateway.limits.key_bytes + (16 << 10)).unwrap_or(usize::MAX)
             }
         };
-        let intake = Rc::clone(intake);
-        Self {
-            body,
-            unread: Bytes::new(),
-            limit,
-            takes_gzip,
-            is_packed: false,
-            intake,
-            memory: None,
-        }
+        let body = Body { stream: body, intake: Rc::clone(intake) };
+        let framing = Framing::new(body, limit, takes_gzip);
+        Self { framing, intake: Rc::clone(intake), memory: None }
     }
 
     /// Reads the request of a call that needs no token, and then waits for its slot. Anybody could
@@ -80,7 +69,7 @@ impl Requests {
         let request = self.in_time(read).await?;
         drop(reading);
         call.client.take_slot().await?;
-        self.unpacked(request)
+        self.framing.unpacked(request)
     }
 
     /// Waits for the slot of a call that has exactly one request, and reads the request. A large
@@ -99,27 +88,20 @@ impl Requests {
             ((), Ok(request)) => return self.unpacked_in_turn(call, request).await,
             ((), Err(large)) => large,
         };
-        call.client.take_large_request(if self.is_packed { self.limit } else { length }).await?;
+        call.client.take_large_request(self.framing.most_bytes(length)).await?;
         drop(unread);
         let request = self.in_time(async |this| this.last(length).await).await?;
-        self.unpacked(request)
+        self.framing.unpacked(request)
     }
 
     /// A small request may unpack to a large one, which needs a turn.
     async fn unpacked_in_turn(&self, call: &Call, request: Bytes) -> Result<Bytes, Error> {
-        if self.is_packed && gzip::claimed_length(&request) > SMALL_REQUEST_BYTES {
-            let length = self.within_limit(gzip::claimed_length(&request))?;
+        if let Some(length) = self.framing.unpacked_length(&request)?
+            && length > SMALL_REQUEST_BYTES
+        {
             call.client.take_large_request(length).await?;
         }
-        self.unpacked(request)
-    }
-
-    fn unpacked(&self, request: Bytes) -> Result<Bytes, Error> {
-        if !self.is_packed {
-            return Ok(request);
-        }
-        self.within_limit(gzip::claimed_length(&request))?;
-        gzip::unpack(&request)
+        self.framing.unpacked(request)
     }
 
     async fn in_time<T>(
@@ -133,24 +115,24 @@ impl Requests {
     }
 
     async fn first_length(&mut self) -> Result<usize, Error> {
-        if self.has_more().await? { self.length().await } else { Err(not_one()) }
+        if self.framing.has_more().await? { self.framing.length().await } else { Err(not_one()) }
     }
 
     async fn last(&mut self, length: usize) -> Result<Bytes, Error> {
         let request = self.message(length).await?;
-        if self.has_more().await? { Err(not_one()) } else { Ok(request) }
+        if self.framing.has_more().await? { Err(not_one()) } else { Ok(request) }
     }
 
     /// The requests of a stream.
     pub(super) fn all(self) -> Messages {
         let requests = stream::try_unfold(self, async |mut requests| {
             requests.memory = None;
-            if !requests.has_more().await? {
+            if !requests.framing.has_more().await? {
                 return Ok(None);
             }
-            let length = requests.length().await?;
+            let length = requests.framing.length().await?;
             let message = requests.message(length).await?;
-            Ok(Some((requests.unpacked(message)?, requests)))
+            Ok(Some((requests.framing.unpacked(message)?, requests)))
         });
         requests.boxed_local()
     }
@@ -159,60 +141,32 @@ impl Requests {
         let is_counted = (CALL_BYTES..=SMALL_REQUEST_BYTES).contains(&length);
         self.memory =
             is_counted.then(|| self.intake.account.charge(Purpose::Requests, length as u64));
-        // A copy, because a key that is kept would keep the connection's whole buffer alive.
-        let mut message = Vec::with_capacity(length);
-        while message.len() < length {
-            self.need_more().await?;
-            let count = self.unread.len().min(length - message.len());
-            message.extend_from_slice(&self.unread.split_to(count));
-            self.intake.progress.made();
-        }
+        let message = self.framing.message(length, || self.intake.progress.made()).await?;
         self.intake.api.shared.series.received.add(length);
-        Ok(message.into())
+        Ok(message)
     }
+}
 
-    async fn length(&mut self) -> Result<usize, Error> {
-        let mut prefix = [0; 5];
-        for byte in &mut prefix {
-            self.need_more().await?;
-            *byte = self.unread.get_u8();
-        }
-        let [flag, length @ ..] = prefix;
-        if flag > u8::from(self.takes_gzip) {
-            return Err(Error::COMPRESSED);
-        }
-        self.is_packed = flag == 1;
-        self.within_limit(u32::from_be_bytes(length) as usize)
-    }
+/// The data frames of a call. Taking one lets the client send as many bytes again.
+struct Body {
+    stream: RecvStream,
+    intake: Rc<Intake>,
+}
 
-    fn within_limit(&self, length: usize) -> Result<usize, Error> {
-        if length > self.limit {
-            return Err(Error::message_too_large(length as u64, self.limit as u64));
-        }
-        Ok(length)
-    }
+impl Stream for Body {
+    type Item = Result<Bytes, Error>;
 
-    async fn need_more(&mut self) -> Result<(), Error> {
-        if self.has_more().await? { Ok(()) } else { Err(malformed("the request is incomplete")) }
-    }
-
-    /// Waits for at least one byte, or for the end of the input.
-    async fn has_more(&mut self) -> Result<bool, Error> {
-        while self.unread.is_empty() {
-            let Some(frame) = self.body.data().await else { return Ok(false) };
-            self.unread = frame.map_err(|_| Error::CANCELED)?;
-            self.intake.account.remove_input(self.unread.len());
-            let released = self.body.flow_control().release_capacity(self.unread.len());
-            released.map_err(|_| Error::CANCELED)?;
-        }
-        Ok(true)
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let frame = ready!(self.stream.poll_data(context));
+        Poll::Ready(frame.map(|frame| {
+            let frame = frame.map_err(|_| Error::CANCELED)?;
+            self.intake.account.remove_input(frame.len());
+            let released = self.stream.flow_control().release_capacity(frame.len());
+            released.map(|()| frame).map_err(|_| Error::CANCELED)
+        }))
     }
 }
 
 fn not_one() -> Error {
     malformed("this call takes exactly one request")
-}
-
-fn malformed(why: &str) -> Error {
-    Error::new(Code::Internal, format!("quorate: {why}"))
 }

@@ -7,9 +7,10 @@ use std::sync::atomic::AtomicUsize;
 
 mod batched_writes;
 mod connection;
+pub(crate) mod framing;
 mod gzip;
 pub(super) mod health;
-mod invalid_authority;
+pub(crate) mod invalid_authority;
 mod keepalive_pings;
 mod message_reader;
 mod message_writer;

@@ -15,7 +15,7 @@ use crate::http::{acked, idempotency, meter};
 
 mod body;
 mod chunked;
-mod object_splitter;
+pub(crate) mod object_splitter;
 mod probes;
 mod routes;
 mod streams;

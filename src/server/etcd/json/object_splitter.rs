@@ -13,6 +13,11 @@ use crate::etcd::encoding::Messages;
 pub(super) fn requests(api: &Api, pieces: Messages) -> Messages {
     let limit =
         usize::try_from(3 * api.gateway.limits.key_bytes + (16 << 10)).unwrap_or(usize::MAX);
+    json_objects(pieces, limit)
+}
+
+/// The objects in `pieces`, each of at most `limit` bytes. The stream ends with its first error.
+pub fn json_objects(pieces: Messages, limit: usize) -> Messages {
     let splitter = Splitter { limit, ..Splitter::default() };
     let objects = stream::try_unfold((splitter, pieces), async |(mut splitter, mut pieces)| {
         loop {

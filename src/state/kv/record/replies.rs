@@ -11,6 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{RecordError, decode, encode};
 
+/// The most levels of transactions in a reply. No command that can be decoded has that many.
+const MOST_LEVELS: usize = 64;
+
 /// A cached reply. Names and order are part of the format.
 #[derive(Serialize, Deserialize)]
 enum ReplyRecord {
@@ -193,6 +196,10 @@ fn reply_record(reply: &OpResult) -> ReplyRecord {
 /// # Errors
 /// If the bytes are not a reply.
 pub fn decode_reply(bytes: &[u8]) -> Result<OpResult, RecordError> {
+    decode_within(bytes, MOST_LEVELS)
+}
+
+fn decode_within(bytes: &[u8], levels: usize) -> Result<OpResult, RecordError> {
     let asked = |asked: bool, item: Option<EntryRecord>| asked.then(|| item.map(KeyValue::from));
     Ok(match decode::<ReplyRecord>(bytes)? {
         ReplyRecord::Empty => Ok(Success::Empty),
@@ -224,7 +231,9 @@ pub fn decode_reply(bytes: &[u8]) -> Result<OpResult, RecordError> {
         }
         ReplyRecord::Transaction { revision, index, succeeded, results } => {
             let failed = || RecordError("a successful transaction holds a failure".to_owned());
-            let result = |bytes: &Bytes| decode_reply(bytes)?.map_err(|_| failed());
+            let too_deep = || RecordError("a reply is nested too deeply".to_owned());
+            let levels = levels.checked_sub(1).ok_or_else(too_deep)?;
+            let result = |bytes: &Bytes| decode_within(bytes, levels)?.map_err(|_| failed());
             let results = results.iter().map(result).collect::<Result<_, _>>()?;
             Ok(Success::Transaction { revision, index, succeeded, results })
         }
