@@ -1,6 +1,7 @@
 //! `cargo xtask`: the commands of Quorate's developers. [`steps`] lists what they run.
 
 mod due_steps;
+mod fuzz;
 mod mutants;
 mod prerequisites;
 mod progress;
@@ -21,6 +22,7 @@ Usage: cargo xtask COMMAND
   ci [OPTION] [STEP..]          the steps of CI that are due, or the given ones
   release [OPTION] [STEP..]     check and build a release, or resume that on the same commit
   bench [NAME [ARGUMENT..]]     a benchmark: side_by_side (the default) or operations
+  fuzz [NAME..] [--minutes N]   fuzz each handwritten parser, by default for 10 minutes
   mutants [OPTION..]            run or resume a round of bugs that cargo-mutants chooses
 
 Options of ci and release:
@@ -37,7 +39,7 @@ Options of mutants, besides --install:
 ";
 
 /// The test programs that start no node, besides the unit tests.
-const QUICK: [&str; 4] = ["quorate_*", "simulator", "specification", "tidy"];
+const QUICK: [&str; 5] = ["quorate_*", "parsers", "simulator", "specification", "tidy"];
 /// tests/core has the unit tests of these packages, and `--lib` would build them a second time.
 const CORE: [&str; 4] = ["quorate-protocol", "quorate-raft", "quorate-state", "quorate-core"];
 
@@ -55,6 +57,7 @@ fn main() -> ExitCode {
         ["ci", rest @ ..] => run_steps(&CI.iter().collect::<Vec<_>>(), rest, Purpose::Ci),
         ["release", rest @ ..] => release(rest),
         ["bench", rest @ ..] => bench(rest),
+        ["fuzz", rest @ ..] => fuzz::run(rest),
         ["mutants", rest @ ..] => mutants::run(rest),
         [] | ["help" | "--help" | "-h"] => {
             print!("{USAGE}");

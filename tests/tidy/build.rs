@@ -10,7 +10,7 @@ fn each_file_or_folder_of_tests_is_a_module_and_has_a_row_in_the_table() {
     let files = all();
     let names = files.iter().filter_map(|(name, _)| name.strip_prefix("tests/"));
     let names = names.filter_map(|name| name.split(['/', '.']).next());
-    let crates = ["core", "harness", "second_opinion"];
+    let crates = ["core", "harness", "parsers", "second_opinion"];
     let groups: BTreeSet<&str> = names.filter(|it| *it != "main" && !crates.contains(it)).collect();
     let (modules, manifest) = (read("tests/main.rs"), read("Cargo.toml"));
     for group in &groups {

@@ -1,0 +1,61 @@
+//! What people give to `import` and `txn`.
+
+use std::io::Cursor;
+
+use quorate::cli::data::txn::parse::transaction;
+use quorate::cli::shared::records::{Cells, Records};
+use quorate_client::Limits;
+
+use super::{Target, Verdict, samples_of};
+
+pub(super) const IMPORT: Target = Target {
+    name: "import",
+    samples: || {
+        samples_of([
+            "0\u{feff}a\t1\r\n\n{\"key\":\"b\",\"value_base64\":\"Mg==\",\"lease\":null}\n",
+            "5key\tvalue\na\t\"1\n",
+            "2a\\tb\t\\x00\\\\\\n\n",
+            "7\"Key\"\tValue\na\t\"say \"\"hi\"\"\n\t\"\r\n\"b\"\t2",
+            r#"0{"header":{"revision":"3"},"kvs":[{"key":"YQ==","value":"MQ==","lease":7}],"more":true}
+               {"count":1,"kvs":[{"key":"Yg==","mod_revision":4}]}"#,
+            r#"0{"key":"YQ==","create_revision":2,"mod_revision":3,"version":2,"lease":"7"}"#,
+            "0[\n{\"Key\": \"a\\\"\", \"Flags\": 1, \"Value\": \"MQ==\"},{\"key\":\"b\",\"flags\":0}]",
+        ])
+    },
+    repair: None,
+    parse: import,
+    fixed_kib: 64,
+    bytes_per_byte: JSON_VALUE_FACTOR,
+};
+
+pub(super) const TXN: Target = Target {
+    name: "txn",
+    samples: || {
+        let paragraphs = "mod(\"a\") > \"4\"\nvalue('b (x)') != 1\n\nput a \"\\\"\\x00\\n\"\n\
+                          incr n -2\nappend a é\n\nget --prefix p/\ndel a";
+        samples_of([TXN_AS_JSON, paragraphs])
+    },
+    repair: None,
+    parse: |input| transaction(input).map(drop).map_err(|failed| failed.message),
+    fixed_kib: 64,
+    bytes_per_byte: JSON_VALUE_FACTOR,
+};
+
+/// The five bytes of a nested `{"":..}` take a whole node of a B-tree in a `serde_json::Value`.
+const JSON_VALUE_FACTOR: usize = 200;
+
+pub(super) const TXN_AS_JSON: &str = r#"{"compare": [{"key": "a", "target": "version", "op": ">", "version": 0}],
+  "success": [{"append": {"key_base64": "YQ==", "value": "2"}}, {"range": {"prefix": "a"}},
+    {"transaction": {"success": [{"increment": {"key": "n", "by": -2}}, {"get": {"key": "b"}}]}}],
+  "failure": [{"delete_range": {"start": "a", "end": "b"}}]}"#;
+
+/// The first byte stands for the flags: two bits for the kind of cells, and one for `--header`.
+fn import(input: &[u8]) -> Verdict {
+    let (flags, text) = input.split_first().ok_or("it is empty")?;
+    let cells = [Cells::Undecided, Cells::Plain, Cells::Escaped, Cells::Quoted];
+    let source = Box::new(Cursor::new(text.to_vec()));
+    let records = Records::of("input", source, None, cells[usize::from(flags & 3)]);
+    let records = records.map_err(|failed| failed.message)?;
+    let mut records = records.with_header(flags & 4 != 0).within(Limits::default()).silent();
+    records.try_for_each(|record| record.map(drop)).map_err(|failed| failed.message)
+}
