@@ -59,8 +59,8 @@ pub(crate) fn intact_message(bytes: &[u8]) -> Option<Head> {
 
 /// The offset in its segment at which the message after this one begins.
 pub(crate) fn after(offset: usize, head: Head) -> usize {
-    let end = offset + head.all_bytes;
-    if head.kind == CAP || end + MESSAGE_HEAD >= SEGMENT_BYTES { SEGMENT_BYTES } else { end }
+    let end = offset.saturating_add(head.all_bytes);
+    if head.kind == CAP || end >= SEGMENT_BYTES - MESSAGE_HEAD { SEGMENT_BYTES } else { end }
 }
 
 /// A segment's place in sled's log; `None` unless it has a valid head.

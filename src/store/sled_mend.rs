@@ -1,7 +1,8 @@
-//! Mends a copy of sled's file for `quorate recover`, so that sled reads on after the damage.
+//! Mends sled's file, so that sled reads on after the damage.
 //!
-//! A single flipped bit is corrected, because the checksum shows where it is. Wider damage is turned
-//! into a message that sled skips. The checksums of the pieces and the state's hash check the result.
+//! A single flipped bit is corrected, because the checksum shows where it is. For `quorate recover`,
+//! wider damage is turned into a message that sled skips. The checksums of the pieces and the state's
+//! hash check the result.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -17,25 +18,37 @@ use crate::sled_format::{
 const POLYNOMIAL: u32 = 0xedb8_8320;
 const BLOCK: usize = 4_096;
 
-/// Mends the file, if it exists.
-pub(crate) fn mend(path: &Path) -> io::Result<()> {
+/// What is mended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Extent {
+    /// Flipped bits. A write that a crash has torn stays as it is.
+    Bits,
+    /// Also wider damage, whose records are lost.
+    All,
+}
+
+/// Mends the file, if it exists. Returns whether that has changed it.
+pub(crate) fn mend(path: &Path, extent: Extent) -> io::Result<bool> {
     let file = match File::options().read(true).write(true).open(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
         file => file?,
     };
+    let mut is_changed = false;
     for start in (0..file.metadata()?.len()).step_by(SEGMENT_BYTES) {
         let mut found = Vec::with_capacity(SEGMENT_BYTES);
         (&file).take(SEGMENT).read_to_end(&mut found)?;
         let mut segment = found.clone();
-        mend_segment(&mut segment);
-        if segment != found {
-            file.write_all_at(&segment, start)?;
+        mend_segment(&mut segment, extent);
+        let blocks = segment.chunks(BLOCK).zip(found.chunks(BLOCK)).zip((start..).step_by(BLOCK));
+        for ((block, _), offset) in blocks.filter(|((mended, found), _)| mended != found) {
+            file.write_all_at(block, offset)?;
+            is_changed = true;
         }
     }
-    Ok(())
+    Ok(is_changed)
 }
 
-fn mend_segment(segment: &mut [u8]) {
+fn mend_segment(segment: &mut [u8], extent: Extent) {
     let base = base_of(segment).or_else(|| try_each_bit(segment, SEGMENT_HEAD, base_of));
     let Some(number) = base.map(|base| base / SEGMENT) else { return };
     // Most of the last segment is zeros, in which no message begins.
@@ -43,13 +56,28 @@ fn mend_segment(segment: &mut [u8]) {
     let used = last_block.map_or(0, |last| (last + 1) * BLOCK).min(segment.len());
     let mut offset = SEGMENT_HEAD;
     while let Some(rest) = segment.get_mut(offset..) {
-        let head = intact_message(rest)
-            .or_else(|| try_each_bit(rest, MESSAGE_HEAD, intact_message))
-            .or_else(|| correct_body(rest))
-            .or_else(|| cancel(rest, number, used.saturating_sub(offset)));
+        let found =
+            intact_message(rest).or_else(|| try_each_bit(rest, MESSAGE_HEAD, intact_message));
+        let head = found.or_else(|| match extent {
+            Extent::Bits if may_be_torn(rest, offset) => None,
+            Extent::Bits => correct_body(rest),
+            Extent::All => {
+                correct_body(rest).or_else(|| cancel(rest, number, used.saturating_sub(offset)))
+            }
+        });
         let Some(head) = head else { return };
         offset = after(offset, head);
     }
+}
+
+/// Whether the message at `offset` is long, and is the last one. About one in a thousand long messages
+/// that are torn would seem to have one flipped bit.
+fn may_be_torn(message: &[u8], offset: usize) -> bool {
+    Head::of(message).is_none_or(|head| {
+        let next = after(offset, head);
+        let follower = || message.get(next - offset..).and_then(intact_message);
+        head.all_bytes > BLOCK && next < SEGMENT_BYTES && follower().is_none()
+    })
 }
 
 /// Flips the one bit among the first `count` bytes that makes `parse` succeed.

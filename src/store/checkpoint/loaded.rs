@@ -12,7 +12,7 @@ use super::{CheckpointError, SledCheckpoints, damaged, full, has_places, opening
 use crate::scratch_copy::{ScratchCopy, WithoutRoom};
 use crate::sled_db::{catching, io_error};
 use crate::sled_files;
-use crate::sled_mend::mend;
+use crate::sled_mend::{Extent, mend};
 use crate::values::ValueFiles;
 use crate::values::loading::load;
 
@@ -22,6 +22,9 @@ pub struct Loaded {
     pub state: StateMachine,
     /// Whether the state is newer than the checkpoint, because the log has replaced damaged values.
     pub is_ahead: bool,
+    /// Whether a flipped bit was corrected in the copy of the database, and in a value.
+    has_flipped_bit: bool,
+    has_corrected_value: bool,
     path: PathBuf,
     values: Arc<ValueFiles>,
     current: Current,
@@ -51,6 +54,7 @@ impl Loaded {
         };
         let is_clean = link.is_some();
         let mut scratch = link.map_or_else(|| ScratchCopy::of(data_dir, path, without_room), Ok)?;
+        let has_flipped_bit = !is_clean && mend_in(&scratch.path, Extent::Bits)?;
         let (loaded, mut database) = opening(path, || {
             let mut database = Database::open(&scratch.path, cache_bytes)?;
             Ok((empty.filled_from(&mut database)?, database))
@@ -59,7 +63,8 @@ impl Loaded {
         database.takes_runs &= is_clean;
         let original =
             scratch.of_original(path).map_err(|it| io_error("remove", &scratch.path, &it))?;
-        Ok(Self { opened: original.map(|scratch| (database, scratch)), ..loaded })
+        let opened = original.map(|scratch| (database, scratch));
+        Ok(Self { has_flipped_bit, opened, ..loaded })
     }
 
     /// Like [`records`](Self::records), for a checkpoint that may be damaged. Returns all that can
@@ -73,8 +78,7 @@ impl Loaded {
         }
         let values: Arc<dyn ValueStore> = Arc::new(ValueFiles::open(path)?);
         let scratch = ScratchCopy::of(path.parent().unwrap_or(path), path, WithoutRoom::Fail)?;
-        let db = scratch.path.join("db");
-        mend(&db).map_err(|error| io_error("write", &db, &error))?;
+        mend_in(&scratch.path, Extent::All)?;
         opening(path, || {
             let mut database = Database::open(&scratch.path, cache_bytes)?;
             // This needs less memory than salvaging.
@@ -89,6 +93,8 @@ impl Loaded {
         Ok(Self {
             state: StateMachine::default(),
             is_ahead: false,
+            has_flipped_bit: false,
+            has_corrected_value: false,
             path: path.to_owned(),
             values: Arc::new(ValueFiles::open(path)?),
             current: Current::default(),
@@ -104,16 +110,22 @@ impl Loaded {
         Ok(Self { state, current, whole, changed, ..self })
     }
 
-    /// Reads the keys' current values into memory. If one cannot be read, `replay` applies the
-    /// committed entries after the checkpoint. They may overwrite its key, so that only the history
-    /// lacks the value.
+    /// Reads the keys' current values into memory. If one can be neither read nor corrected,
+    /// `replay` applies the committed entries after the checkpoint. They may overwrite its key, so that
+    /// only the history lacks the value.
     pub(crate) fn with_values(
         mut self,
         threads: usize,
         replay: impl FnOnce(&mut StateMachine),
     ) -> Result<Self, CheckpointError> {
         let state = &mut self.state;
-        let Err(error) = load(state.current_values(), threads) else { return Ok(self) };
+        let error = loop {
+            match load(state.current_values(), threads) {
+                Ok(()) => return Ok(self),
+                Err(_) if state.current_values().correct() => self.has_corrected_value = true,
+                Err(error) => break error,
+            }
+        };
         let before = state.applied();
         let has_advanced = catching(|| replay(state)).is_ok() && state.applied() > before;
         if has_advanced && load(state.current_values(), threads).is_ok() {
@@ -137,6 +149,15 @@ impl Loaded {
         cache_bytes: u64,
     ) -> Result<(SledCheckpoints, StateMachine), CheckpointError> {
         let path = self.path.clone();
+        if self.has_flipped_bit {
+            log::warn!(
+                "checkpoint: a flipped bit in {} was corrected: check the disk",
+                path.display()
+            );
+        }
+        if self.has_flipped_bit && self.opened.is_none() {
+            mend_in(&path, Extent::Bits)?;
+        }
         opening(&path, || {
             let database = match self.opened.take() {
                 Some((mut database, scratch)) => {
@@ -161,8 +182,10 @@ impl Loaded {
         database: Database,
         cache_bytes: u64,
     ) -> Result<(SledCheckpoints, StateMachine), CheckpointError> {
-        let Self { mut state, is_ahead, whole, changed, values, path, .. } = self;
-        let database = Database { whole, changed, ..database };
+        let Self { mut state, is_ahead, has_corrected_value, whole, changed, values, path, .. } =
+            self;
+        let takes_runs = database.takes_runs && !state.history().was_doubted();
+        let database = Database { whole, changed, takes_runs, ..database };
         let mut store = SledCheckpoints::new(database, values, cache_bytes);
         full::remove_leftover(&path)?;
         if store.database.current.generation > 0 {
@@ -176,6 +199,8 @@ impl Loaded {
                 "checkpoint: damaged values were replaced by replaying the log up to {}",
                 state.position()
             );
+        }
+        if is_ahead || has_corrected_value {
             drop(state.take_changes());
             store.save(state.point_in_time(), None).map_err(|error| store.store_error(error))?;
         } else {
@@ -183,6 +208,12 @@ impl Loaded {
         }
         Ok((store, state))
     }
+}
+
+/// Mends the database in a folder. Returns whether that has changed it.
+fn mend_in(folder: &Path, extent: Extent) -> Result<bool, StoreError> {
+    let db = folder.join("db");
+    mend(&db, extent).map_err(|error| io_error("write", &db, &error))
 }
 
 /// A link to nowhere is a volume that is not mounted, and not a new directory.

@@ -74,9 +74,17 @@ fn one_flipped_bit_in_the_file_costs_no_key() {
     for place in [1, 9, 21, 24, 25, used - 1].into_iter().chain(drawn) {
         let mut bytes = whole.clone();
         bytes[usize::try_from(place).unwrap()] ^= 1 << (place % 8);
-        std::fs::write(path.join("db"), bytes).unwrap();
+        std::fs::write(path.join("db"), &bytes).unwrap();
         let (found, flaws) = Loaded::salvage(&path, CACHE).unwrap();
         assert_eq!((found.recompute_hash(), flaws), (state.hash(), vec![]), "at {place}");
+        let loaded = Loaded::records(&path, CACHE, WithoutRoom::Fail).unwrap();
+        assert!(std::fs::read(path.join("db")).unwrap() == bytes, "a check changes nothing");
+        assert_eq!(loaded.state.recompute_hash(), state.hash(), "at {place}");
+    }
+    for _ in 0..2 {
+        let loaded = Loaded::records(&path, CACHE, WithoutRoom::Fail).unwrap();
+        same(Some(&loaded.open(CACHE).unwrap().1), &state);
+        crate::locks::await_release(&path.join("db"));
     }
 }
 

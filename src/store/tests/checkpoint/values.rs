@@ -33,9 +33,10 @@ fn files(path: &Path) -> Vec<PathBuf> {
     files
 }
 
+/// Flips two bits, because a start corrects one.
 fn flip_first_byte(path: &Path) {
     let mut bytes = std::fs::read(path).unwrap();
-    bytes[0] ^= 1;
+    bytes[0] ^= 3;
     std::fs::write(path, bytes).unwrap();
 }
 
@@ -110,6 +111,24 @@ fn a_missing_short_or_changed_file_is_damage() {
         harm(&files(dir.path())[0]);
         assert!(is_damaged(dir.path()));
     }
+}
+
+#[test]
+fn a_start_corrects_one_bit_in_each_current_value_and_writes_them_again() {
+    let dir = TempDir::new().unwrap();
+    let (mut store, _) = open(dir.path()).unwrap();
+    let mut state = retaining(MIB);
+    (0..3).for_each(|key| put(&mut state, key, 1_000));
+    save(&mut store, &mut state);
+    drop(store);
+    let file = files(dir.path()).remove(0);
+    let mut bytes = std::fs::read(&file).unwrap();
+    bytes[0] ^= 1;
+    bytes[2_999] ^= 128;
+    std::fs::write(&file, bytes).unwrap();
+    same(open(dir.path()).unwrap().1.as_ref(), &state);
+    drop(std::fs::remove_file(file));
+    same(open(dir.path()).unwrap().1.as_ref(), &state);
 }
 
 #[test]
