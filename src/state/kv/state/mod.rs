@@ -19,7 +19,7 @@ use super::sessions::request_hash::RequestHash;
 use super::sessions::session::Request;
 use super::space_accounting::{Account, REMOVAL_BYTES};
 use super::value::spill::Replaced;
-use crate::feature_levels::{V0_2, V0_3, V0_4, V0_5, of_command};
+use crate::feature_levels::{V0_2, V0_3, V0_4, V0_5, V0_8, of_command};
 
 pub(super) mod authorize;
 mod dry_run;
@@ -144,6 +144,7 @@ impl StateMachine {
         let history = self.history();
         let has_limits = self.sessions.reply_limit() != 0 || !self.data.quotas().is_empty();
         let needs = [
+            (self.access.has_resources(), V0_8),
             (has_limits || history.stores_lost_value(), V0_5),
             (history.retention().is_some() || history.time_ms().is_some(), V0_4),
             (self.copy().is_some() || self.access.users().has_bcrypt(), V0_4),
@@ -256,6 +257,9 @@ impl StateMachine {
                 let result = self.execute(index, command);
                 self.overwrites.note(token, appends, before, self.extent());
                 self.settle_history();
+                if let Some(cause) = self.history().damage() {
+                    _ = self.data.damage.set(cause);
+                }
                 Some(self.data.require_intact().and(result))
             }
             Err(error) => panic!(

@@ -27,7 +27,8 @@ pub const AUDITS: [(&str, &str); 5] = [
     ("I54", "each checkpoint and snapshot reads back as the state that it was made from"),
     (
         "I56",
-        "a bit that flips in memory reaches no checkpoint or snapshot, and a node repairs its \
-         damaged state or checkpoint by itself, even in a cluster of one",
+        "a bit that flips in a value or in a change of the history reaches no checkpoint or \
+         snapshot, and a running node repairs such a state or a damaged checkpoint by itself, even \
+         in a cluster of one",
     ),
 ];
