@@ -23,6 +23,9 @@ pub(super) enum Greeting {
     Proves(Option<u64>),
     /// The node decides whether to relay the connection. Holds the requested session.
     Binds(Option<u64>),
+    /// The node ignores the token, and catches up before it asks for a session without one. Holds
+    /// the requested session.
+    Settles(Option<u64>),
     /// A session with this number is being opened. With 0, its log index becomes its number.
     Opens(u64),
     /// An existing session is being renewed through the log.
@@ -49,7 +52,7 @@ impl ClientSessionActor {
         if hello.session == Some(0) && !self.gateway.view.shared.has_store() {
             return self.enter(hello.session, ctx);
         }
-        if self.client.caller().is_ok() {
+        if self.client.is_known() {
             return self.bind(hello.session, ctx);
         }
         self.phase = Phase::Greeting(Greeting::Proves(hello.session));
@@ -91,6 +94,10 @@ impl ClientSessionActor {
 
     /// Opens or resumes the session.
     fn enter(&mut self, session: Option<u64>, ctx: &mut Context<Self>) {
+        if session != Some(0) && self.client.must_settle_token() {
+            self.phase = Phase::Greeting(Greeting::Settles(session));
+            return self.spawn(0, async |it| it.settle_token().await.map(|()| Success::Empty), ctx);
+        }
         self.client.identify();
         let (command, greeting) = match session {
             Some(0) => {
@@ -143,6 +150,7 @@ impl ClientSessionActor {
         }
         let (session, next_id) = match greeting {
             Greeting::Proves(session) => return self.bind(session, ctx),
+            Greeting::Settles(session) => return self.enter(session, ctx),
             Greeting::Binds(session) => {
                 if let tunnel @ 1.. = outcome.index.0 {
                     self.client.bind(Some(Bound { connection: self.connection, tunnel }));

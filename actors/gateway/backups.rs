@@ -8,7 +8,7 @@ use quorate_core::log_feed::{Excerpt, FORMAT, Found, Head, StateStamp};
 use quorate_core::replica::refusals::leaving;
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{Index, StoreId};
-use quorate_protocol::wire::client::{Admin, ErrorCode, Failure, KeyRange, Op, Range};
+use quorate_protocol::wire::client::{Admin, ErrorCode, Failure, Op};
 use quorate_state::kv::StateMachine;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -21,8 +21,7 @@ use crate::runtime::clock::unix_ms;
 const EXCERPT_BYTES: usize = 2 << 20;
 
 fn may_back_up(caller: &Caller) -> Result<(), Failure> {
-    let needed = [Op::Range(Range::of(KeyRange::all())), Op::Admin(Admin::Snapshot)];
-    needed.iter().try_for_each(|op| caller.may(op))
+    caller.may(&Op::Admin(Admin::Snapshot))
 }
 
 fn not_now(why: &str) -> Failure {

@@ -22,6 +22,7 @@ const CHECKS: u32 = 20;
 impl Client {
     /// Executes a write at most once.
     pub async fn write(&self, op: WriteOp, id: WriteId) -> OpResult {
+        self.settle_token().await?;
         self.refresh(|caller| caller.may_write(&op)).await?;
         if id.session != 0
             && self.may_lack_space_or_level()
@@ -76,6 +77,9 @@ impl Client {
         let caller = self.caller()?;
         if let Success::Lease(lease) = &mut success {
             caller.restrict(lease);
+        }
+        if let Success::Tokens(all) = &mut success {
+            all.tokens.retain(|token| caller.grant().is_some_and(|own| own.includes(&token.grant)));
         }
         Ok(success)
     }
@@ -149,6 +153,7 @@ impl Client {
 
     /// Opens a session, and returns its number.
     pub async fn open_session(&self) -> Result<u64, Failure> {
+        self.settle_token().await?;
         self.caller()?;
         let (command, number) = self.new_session()?;
         let outcome = self.send(|batch, reply| batch.session(command, reply)).await;

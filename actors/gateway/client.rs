@@ -4,6 +4,7 @@ use std::cell::{Cell, Ref, RefCell};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use crate::runtime::logging::is_unprintable;
 use bytes::Bytes;
@@ -11,13 +12,17 @@ use quorate_core::gateway::{Admission, Way, WriteRoute};
 use quorate_protocol::types::Index;
 use quorate_protocol::wire::client::KeyRange;
 use quorate_protocol::wire::client::rights::Need;
-use quorate_protocol::wire::client::{Admin, Failure, Op};
+use quorate_protocol::wire::client::{Failure, Mode, Op, Role};
+use tokio::time::timeout;
 
 use super::Gateway;
 use super::metering::Metering;
 use super::permits::Turns;
 use crate::gateway::auth::audit::AuditedAction;
 use crate::gateway::auth::caller::Caller;
+
+/// How long a request waits for a leader that it does not need.
+const BRIEF_WAIT: Duration = Duration::from_secs(1);
 
 /// A write's id in its client's session. The default is a write without a session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -46,6 +51,8 @@ pub struct Client {
     way: Way,
     caller: RefCell<Caller>,
     bound: Cell<Option<Bound>>,
+    /// Whether this node ignores the token, and could not confirm that the cluster does.
+    doubts_token: Cell<bool>,
     /// The number of the client's socket, which may serve many clients.
     pub(super) socket: u64,
     pub(super) turns: Turns,
@@ -73,6 +80,7 @@ impl Client {
             way,
             caller: RefCell::new(caller),
             bound: Cell::new(None),
+            doubts_token: Cell::new(false),
             socket,
             turns: Turns::default(),
             metering: Metering::default(),
@@ -102,8 +110,45 @@ impl Client {
     /// Checks the token. Before refusing it, this node catches up, because the token may be newer
     /// than the node's state.
     pub async fn authenticate(&self) -> Result<(), Failure> {
+        let is_new = self.verify_jwt().await;
+        let checked = self.check_token().await;
+        if let (Some(jwt), Some(verifier)) = (&self.known_caller().jwt, &self.gateway.view.jwt) {
+            jwt.record(verifier, is_new, self.from);
+        }
+        checked
+    }
+
+    /// Has the caller's JWT verified on another thread, if it has one that this node does not know.
+    /// Returns whether it had.
+    pub async fn verify_jwt(&self) -> bool {
+        let Some(verifier) = &self.gateway.view.jwt else { return false };
+        let is_new =
+            self.caller.borrow_mut().jwt.as_mut().is_some_and(|it| !it.has_verdict(Some(verifier)));
+        let new = self.known_caller().jwt.as_ref().filter(|_| is_new).cloned();
+        let Some(jwt) = new else { return false };
+        let verified = Box::pin(jwt.verified(Arc::clone(verifier), self.from)).await;
+        self.caller.borrow_mut().jwt = Some(Box::new(verified));
+        true
+    }
+
+    /// Whether the client has sent a JWT.
+    pub fn has_jwt(&self) -> bool {
+        self.known_caller().jwt.is_some()
+    }
+
+    /// How long the last check of the token holds, unless the tokens change. `None` if it has failed,
+    /// or the token does not expire.
+    pub fn time_left(&self) -> Option<Duration> {
+        self.known_caller().time_left()
+    }
+
+    async fn check_token(&self) -> Result<(), Failure> {
         if !self.gateway.view.shared.has_store() {
             Box::pin(self.await_store()).await?;
+        }
+        if self.caller().is_ok_and(|caller| caller.has_ignored_token()) {
+            // The token, or the mode in which it counts, may be newer than this node's state.
+            self.doubts_token.set(!Box::pin(self.catch_up_briefly()).await);
         }
         if self.caller().is_ok() {
             self.identify();
@@ -116,8 +161,45 @@ impl Client {
         self.meter().filter(|it| it.exceeds_address_share()).inspect(|it| it.dismiss());
         let Gateway { failed_logins, view, .. } = &*self.gateway;
         Box::pin(failed_logins.slow_down(self.from, view.clock.now())).await;
-        self.catch_up().await?;
+        let requires_token =
+            view.state.access.get().is_some_and(|(it, _)| it.mode() == Mode::Require);
+        let is_hopeless = self.known_caller().is_anonymous() || self.known_caller().has_bad_jwt();
+        if requires_token && is_hopeless {
+            // Tokens may just have been turned off. But during an outage, the client must learn
+            // that it needs a token, or it cannot even read the status.
+            Box::pin(self.catch_up_briefly()).await;
+        } else {
+            self.catch_up().await?;
+        }
         self.caller().map(drop).inspect_err(|_| failed_logins.failed(self.from, view.clock.now()))
+    }
+
+    /// Whether [`Self::authenticate`] would succeed without asking the leader.
+    pub(crate) fn is_known(&self) -> bool {
+        self.caller().is_ok_and(|caller| !caller.has_ignored_token())
+    }
+
+    /// Catches up if that is possible at once, and returns whether it was.
+    async fn catch_up_briefly(&self) -> bool {
+        let view = &self.gateway.view;
+        let is_possible = view.leader().is_some() && view.raft().inability.is_none();
+        is_possible && matches!(timeout(BRIEF_WAIT, self.catch_up()).await, Ok(Ok(())))
+    }
+
+    /// Whether [`Self::settle_token`] has to wait. A client that will be redirected need not.
+    pub(crate) fn must_settle_token(&self) -> bool {
+        self.doubts_token.get() && self.reaches_leader()
+    }
+
+    /// Finds out whether the token counts, before a command that needs the leader anyway. Otherwise
+    /// the command would enter the log without the token, and be refused there.
+    pub(crate) async fn settle_token(&self) -> Result<(), Failure> {
+        if self.must_settle_token() {
+            self.catch_up().await?;
+            self.doubts_token.set(false);
+            self.caller()?;
+        }
+        Ok(())
     }
 
     /// The caller with the rights that it has now, if its token is still valid.
@@ -146,8 +228,8 @@ impl Client {
         let Gateway { view, limits, has_space_alarm, .. } = &*self.gateway;
         let has_space_alarm = has_space_alarm.load(Ordering::Relaxed);
         view.shared.with_upgrade(|upgrade| {
-            let name = caller.name();
-            ask(&Admission { way: self.way(), name, rights, limits, upgrade, has_space_alarm })
+            let (way, name, ends_at) = (self.way(), caller.name(), caller.token_ends_at());
+            ask(&Admission { way, name, rights, ends_at, limits, upgrade, has_space_alarm })
         })
     }
 
@@ -174,10 +256,15 @@ impl Client {
         self.permit(|caller| caller.may(op)).await
     }
 
-    /// Checks that the caller is an operator, and writes a refusal to the audit log.
+    /// Checks that the caller is an operator of all keys, and writes a refusal to the audit log.
     pub async fn may_operate(&self, what: &str) -> Result<(), Failure> {
-        let allowed = self.may(&Op::Admin(Admin::Snapshot)).await;
-        allowed.inspect_err(|failure| self.audit(what, Err(failure)))
+        self.require(what, &Need::for_cluster(Role::Operator)).await
+    }
+
+    /// Checks the rights for an action, and writes a refusal to the audit log.
+    pub(super) async fn require(&self, what: &str, needs: &[Need]) -> Result<(), Failure> {
+        let check = |caller: &Caller| caller.rights()?.check(caller.name(), || needs.to_vec());
+        self.permit(check).await.inspect_err(|failure| self.audit(what, Err(failure)))
     }
 
     /// Raises or clears etcd's NOSPACE alarm by calling `change`, which returns whether the alarm
@@ -210,6 +297,11 @@ impl Client {
     }
 
     pub(super) fn act(&self, what: &str) -> AuditedAction {
-        AuditedAction::new(&self.gateway.view, what, self.caller.borrow().name(), self.from)
+        let caller = self.caller.borrow();
+        // Many subjects may stand for one token.
+        let subject = caller.jwt.as_ref().and_then(|jwt| jwt.subject());
+        let signed = subject.map(|subject| format!("{what} (with a JWT of {subject:?})"));
+        let what = signed.as_deref().unwrap_or(what);
+        AuditedAction::new(&self.gateway.view, what, caller.name(), self.from)
     }
 }

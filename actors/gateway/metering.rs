@@ -7,7 +7,8 @@ use std::task::Poll;
 use std::time::Instant;
 
 use quorate_protocol::types::Moment;
-use quorate_protocol::wire::client::{ErrorCode, Failure, LeaseOp, Op};
+use quorate_protocol::wire::client::rights::Need;
+use quorate_protocol::wire::client::{ErrorCode, Failure, LeaseOp, Op, Role};
 
 use super::{Client, Gateway};
 use crate::monitoring::client_stats::{Activity, Meter, Question, Scope, Top};
@@ -102,7 +103,7 @@ impl Client {
         if self.token() != 0 {
             self.catch_up().await?;
         }
-        self.may_operate(what).await?;
+        self.require(what, &[Need::Role(Role::Operator)]).await?;
         self.scope().await
     }
 }

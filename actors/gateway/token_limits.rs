@@ -40,7 +40,7 @@ impl Client {
         self.meter().filter(|_| number != ANYBODY).map_or(Ok(()), |meter| meter.charge_to(number))
     }
 
-    /// Whether the caller was an operator at its last check.
+    /// Whether the caller was an operator of all keys at its last check.
     pub fn is_operator(&self) -> bool {
         self.known_caller().may(&Op::Admin(Admin::Snapshot)).is_ok()
     }

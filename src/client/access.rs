@@ -16,7 +16,8 @@ impl Client {
     /// is the only copy: the cluster stores a hash. The token expires at `ends_at`, if given.
     ///
     /// # Errors
-    /// See [`Client::call`]. `bad_request` if a token with this name exists.
+    /// See [`Client::call`]. `bad_request` if a token with this name exists. `permission_denied` if
+    /// the token would have more rights than the client's own, or would expire later.
     pub async fn create_token(
         &self,
         name: impl Into<String>,
@@ -39,7 +40,8 @@ impl Client {
         self.call(Op::Access(AccessOp::Revoke(name.into())), None).await.map(drop)
     }
 
-    /// Lists all tokens, without their secrets, and says whether the cluster requires tokens.
+    /// Lists the tokens within the client's own grant, without their secrets, and says whether the
+    /// cluster requires tokens.
     ///
     /// # Errors
     /// See [`Client::call`].

@@ -162,6 +162,7 @@ pub use queue_item::Taken;
 pub use quorate_net::tls::Security;
 pub use quorate_protocol::client::Resume;
 pub use quorate_protocol::types::NodeId;
+pub use quorate_protocol::wire::client::rights::{Resource, ResourceKind};
 pub use quorate_protocol::wire::client::{
     AccessOp, Admin, Append, Compare, CompareAndSwap, Conflict, Consistency, Delete, DeleteRange,
     ErrorCode, Event, EventKind, Events, Expect, Failure, Get, Grant, Increment, KeyRange,

@@ -45,6 +45,9 @@ pub fn grant_of(client: u64) -> Grant {
     Grant { role, prefixes: areas.into_iter().map(Bytes::from).collect() }
 }
 
+/// When limited tokens expire. No node of the simulator compares this with a clock.
+pub const ENDS_AT: u64 = 1_000;
+
 /// A stand-in for the hash of a client's token.
 #[must_use]
 pub fn hash(client: u64) -> TokenHash {
@@ -103,7 +106,8 @@ impl TokenWorkload {
             return Op::Access(AccessOp::Revoke(name(client)));
         }
         let grant = if limited_tokens { grant_of(client) } else { Grant::of(Role::Writer) };
-        let token = Token { name: name(client), grant, ends_at: 0 };
+        let ends_at = if limited_tokens { ENDS_AT } else { 0 };
+        let token = Token { name: name(client), grant, ends_at };
         Op::Access(AccessOp::Create { token, hash: hash(client) })
     }
 }

@@ -30,8 +30,12 @@ pub const V0_4: u64 = 3;
 /// The level of version 0.5.0: quotas of prefixes, and a limit on the bytes of replies.
 pub const V0_5: u64 = 4;
 
+/// The level of version 0.8.0: tokens for one queue, lock or election. Older versions can decode
+/// such a token, but would refuse its writes.
+pub const V0_8: u64 = 5;
+
 /// The level of this version.
-pub const LEVEL: u64 = V0_5;
+pub const LEVEL: u64 = V0_8;
 
 /// The level that all members need before a client may request this operation.
 #[must_use]
@@ -110,8 +114,11 @@ pub fn of_write(op: &WriteOp) -> u64 {
         WriteOp::Users(op) => of_users(op),
         WriteOp::Copy(_) | WriteOp::EndLeaseWhenEmpty { lease: _ } => V0_4,
         WriteOp::SetQuota { prefix: _, bytes: _ } => V0_5,
-        WriteOp::Access(access) => match **access {
-            AccessOp::Create { token: _, hash: _ } | AccessOp::Revoke(_) | AccessOp::Set(_) => V0_2,
+        WriteOp::Access(access) => match &**access {
+            AccessOp::Create { token, hash: _ } => {
+                of_optional(token.grant.resources().next().is_some(), V0_8).max(V0_2)
+            }
+            AccessOp::Revoke(_) | AccessOp::Set(_) => V0_2,
         },
     }
 }

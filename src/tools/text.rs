@@ -2,7 +2,9 @@
 
 use std::fmt::Write as _;
 
-/// Escapes bytes for a terminal: printable text is kept, and other bytes become `\xNN`.
+use quorate_actors::runtime::logging::is_unprintable;
+
+/// Escapes a name, a key or a value for a terminal: printable text is kept, and other bytes become `\xNN`.
 #[must_use]
 pub fn escape(bytes: &[u8]) -> String {
     let mut out = String::new();
@@ -12,7 +14,7 @@ pub fn escape(bytes: &[u8]) -> String {
                 '\\' => out.push_str("\\\\"),
                 '\n' => out.push_str("\\n"),
                 '\t' => out.push_str("\\t"),
-                control if control.is_control() || changes_layout(control) => {
+                control if is_unprintable(control) => {
                     let mut buffer = [0; 4];
                     for byte in control.encode_utf8(&mut buffer).bytes() {
                         let _ = write!(out, "\\x{byte:02x}");
@@ -28,9 +30,33 @@ pub fn escape(bytes: &[u8]) -> String {
     out
 }
 
-/// Whether a character breaks the line or changes the direction of the text after it.
-fn changes_layout(character: char) -> bool {
-    matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+/// Makes finished output safe for a terminal, whatever a server or a file has put into it. Lines,
+/// tabs and the result of [`escape`] are kept. The rest is escaped as in JSON, so JSON keeps its
+/// meaning.
+#[must_use]
+pub fn printable(text: &str) -> String {
+    let mut out = String::with_capacity(text.len());
+    for character in text.chars() {
+        if is_unprintable(character) && !matches!(character, '\n' | '\t') {
+            let _ = write!(out, "\\u{:04x}", u32::from(character));
+        } else {
+            out.push(character);
+        }
+    }
+    out
+}
+
+/// Quotes a word for a command that the user is advised to run, unless no shell would change it.
+#[must_use]
+pub fn shell_word(word: &str) -> String {
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "_-./:,@%+=".contains(letter);
+    if !word.is_empty() && word.chars().all(is_plain) {
+        word.to_owned()
+    } else if word.contains(is_unprintable) {
+        format!("$'{}'", escape(word.as_bytes()).replace('\'', "\\'"))
+    } else {
+        format!("'{}'", word.replace('\'', "'\\''"))
+    }
 }
 
 /// Detects UTF-16 by its byte order mark, or by the zero in every second byte of ASCII text.
@@ -75,6 +101,28 @@ pub fn waiting(word: &str) -> Result<u64, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn printable_text_keeps_its_lines_and_json_its_meaning() {
+        assert_eq!(printable("a\tb\\x1b\n\x1b[2J\r"), "a\tb\\x1b\n\\u001b[2J\\u000d");
+        let value = serde_json::json!("a\u{202e}\u{9b}\\\u{200f}");
+        let text = printable(&value.to_string());
+        assert!(text.is_ascii(), "{text}");
+        assert_eq!(serde_json::from_str::<serde_json::Value>(&text).unwrap(), value);
+    }
+
+    #[test]
+    fn a_word_in_advice_is_one_printable_word_for_the_shell() {
+        for (word, wanted) in [
+            ("jobs/a-1", "jobs/a-1"),
+            ("", "''"),
+            ("a b;$(c)", "'a b;$(c)'"),
+            ("it's", r"'it'\''s'"),
+            ("\x1b'\\\n", r"$'\x1b\'\\\n'"),
+        ] {
+            assert_eq!(shell_word(word), wanted);
+        }
+    }
 
     #[test]
     fn times_have_units_and_a_bare_number_is_milliseconds() {

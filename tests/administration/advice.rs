@@ -152,16 +152,21 @@ async fn a_missing_or_unknown_token_is_named_first_and_empty_nodes_do_not_hide_i
     init_tokens(&other, unknown);
     cluster.kill(2);
     let first = format!("the token is missing, or unknown to {}.", cluster.endpoint(3));
-    for token in [&[][..], &["--token-file", unknown]] {
-        let ask = |command| cluster.quorate(&[token, &[command]].concat());
-        wait_until("the token in status", || {
-            ask("status").out.split("\n! ").nth(1).is_some_and(|it| it.starts_with(&first))
-        });
-        wait_until("the token in doctor, and no other advice", || {
-            let said = ask("doctor").err;
-            eprintln!("{said}");
-            said.starts_with(&format!("quorate: {first}"))
-                && ["recover", "restore", "peer addresses"].iter().all(|it| !said.contains(it))
+    let has_no_advice =
+        |said: &str| ["recover", "restore", "peer addresses"].iter().all(|it| !said.contains(it));
+    let ask = |command| cluster.quorate(&["--token-file", unknown, command]);
+    wait_until("the token in status", || {
+        ask("status").out.split("\n! ").nth(1).is_some_and(|it| it.starts_with(&first))
+    });
+    wait_until("the token in doctor, and no other advice", || {
+        let said = ask("doctor").err;
+        eprintln!("{said}");
+        said.starts_with(&format!("quorate: {first}")) && has_no_advice(&said)
+    });
+    for command in ["status", "doctor"] {
+        wait_until("the refusal of a missing token", || {
+            let (code, said) = cluster.quorate(&[command]).code_and_text();
+            code == Some(77) && said.contains("Do not stop or empty") && has_no_advice(&said)
         });
     }
 }

@@ -215,6 +215,7 @@ impl<'a> Stage<'a> {
             (_, "pause followers") => self.pause(time, false).await,
             (_, "pause client") => self.drivers[0].pause(time).await,
             (_, "issue token") => secured::issue_token(&self.cluster, argument).await,
+            (_, "limit token") => secured::limit_token(&self.cluster, argument).await,
             (_, "revoke token") => secured::revoke_token(&self.cluster, argument).await,
             ("replace CA", _) => secured::replace_ca(&mut self.cluster).await,
             (_, "wait") => tokio::time::sleep(time).await,

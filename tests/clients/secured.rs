@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use quorate_client::{Grant, Security};
+use quorate_client::{Grant, ResourceKind, Security};
 use quorate_harness::{Cluster, Setup};
 use quorate_net::tls::{Files, Keyring, Role};
 
@@ -40,6 +40,19 @@ pub(crate) async fn issue_token(cluster: &Cluster, name: &str) {
     let grant = Grant::of(quorate_client::Role::Writer);
     let token = cluster.client().await.create_token(name, grant, None).await.unwrap();
     replace_token(cluster, &token);
+}
+
+/// Replaces all tokens of the client by one for the queue, the lock and the election of this name.
+pub(crate) async fn limit_token(cluster: &Cluster, name: &str) {
+    let root = cluster.client().await;
+    let old = root.tokens().await.unwrap().tokens;
+    let kinds = [ResourceKind::Queue, ResourceKind::Lock, ResourceKind::Election];
+    let prefixes = kinds.map(|kind| kind.only(name).unwrap()).into();
+    let grant = Grant { role: quorate_client::Role::Writer, prefixes };
+    replace_token(cluster, &root.create_token(name, grant, None).await.unwrap());
+    for token in old.iter().filter(|token| token.name != "root") {
+        root.revoke_token(&token.name).await.unwrap();
+    }
 }
 
 pub(crate) fn replace_token(cluster: &Cluster, token: &str) {

@@ -116,8 +116,16 @@ impl Store for InMemory {
         let rights = &Rights::Grant(Grant::of(Role::Admin));
         let way = Way::EtcdGrpc;
         let limits = &self.limits();
-        Admission { way, name: "root", rights, limits, upgrade: None, has_space_alarm: false }
-            .write(&op)?;
+        Admission {
+            way,
+            name: "root",
+            rights,
+            ends_at: None,
+            limits,
+            upgrade: None,
+            has_space_alarm: false,
+        }
+        .write(&op)?;
         assert_eq!(self.level.replace(Some(feature_levels::of_write(&op))), None, "a second write");
         Ok(self.execute(op))
     }

@@ -126,25 +126,27 @@ const FOR_OPERATORS: &str = "
     /kv/compaction /cluster/member/add /cluster/member/remove /cluster/member/update
     /cluster/member/promote /maintenance/transfer-leadership /maintenance/defragment
     /maintenance/hash /maintenance/hashkv /maintenance/downgrade";
-const FOR_ADMINS: &str = "/auth/user/get /auth/user/list /auth/role/get /auth/role/list";
+const FOR_ADMINS: &str = "/auth/user/list /auth/role/list";
 const FOR_ADMINS_OF_ALL_KEYS: &str = "
     /auth/enable /auth/disable /auth/user/add /auth/user/delete /auth/user/changepw /auth/user/grant
-    /auth/user/revoke /auth/role/add /auth/role/delete /auth/role/grant /auth/role/revoke";
+    /auth/user/revoke /auth/role/add /auth/role/delete /auth/role/grant /auth/role/revoke
+    /auth/user/get /auth/role/get";
 
 fn administrative_calls() -> Vec<Row> {
     let request = json!({"ID": UNKNOWN, "targetID": UNKNOWN, "revision": 1 << 30});
     let disarm = json!({"action": "DEACTIVATE", "alarm": "NOSPACE", "memberID": 1});
     let mut rows = vec![
-        ("/maintenance/alarm", disarm, AtLeast(Role::Operator)),
+        ("/maintenance/alarm", disarm, Unlimited(Role::Operator)),
         ("/maintenance/snapshot", json!({}), Unlimited(Role::Operator)),
     ];
-    for (paths, role) in
-        [(FOR_READERS, Role::Reader), (FOR_OPERATORS, Role::Operator), (FOR_ADMINS, Role::Admin)]
-    {
-        rows.extend(paths.split_whitespace().map(|path| (path, request.clone(), AtLeast(role))));
+    for (paths, right) in [
+        (FOR_READERS, AtLeast(Role::Reader)),
+        (FOR_OPERATORS, Unlimited(Role::Operator)),
+        (FOR_ADMINS, AtLeast(Role::Admin)),
+        (FOR_ADMINS_OF_ALL_KEYS, Unlimited(Role::Admin)),
+    ] {
+        rows.extend(paths.split_whitespace().map(|path| (path, request.clone(), right)));
     }
-    let changes = FOR_ADMINS_OF_ALL_KEYS.split_whitespace();
-    rows.extend(changes.map(|path| (path, request.clone(), Unlimited(Role::Admin))));
     rows
 }
 

@@ -7,7 +7,7 @@ use quorate_harness::disk::Shim;
 use quorate_harness::json::Gateway;
 use quorate_harness::load::Load;
 use quorate_harness::{Cluster, Setup, TIMEOUT, free_addresses, run, split, wait_for};
-use quorate_state::feature_levels::LEVEL;
+use quorate_state::feature_levels::{LEVEL, V0_5};
 use serde_json::{Value, json};
 
 use super::etcd_load::{EtcdLoad, lock_and_unlock};
@@ -15,7 +15,7 @@ use super::path;
 use super::status::status_with;
 use crate::quorate;
 
-/// The released commits. A commit's position is its level, up to today's level.
+/// The released commits. A commit's position is its level, up to level 4.
 const COMMITS: [&str; 7] =
     ["764dd5a", "e00ce1b", "327b7e1", "d37b82d", "20ec8794", "ab0b2f05", "27c23041"];
 /// Stands for this version, whose level may be that of the last release.
@@ -114,7 +114,8 @@ impl Upgrade {
     }
 
     async fn check_level(&self) {
-        let levels = self.levels.map(|level| LEVEL.min(level as u64));
+        let levels =
+            self.levels.map(|level| if level == TODAY { LEVEL } else { V0_5.min(level as u64) });
         let old = (1..).zip(levels).filter(|(_, level)| *level < LEVEL);
         let old: Vec<u64> = old.map(|(id, _)| id).collect();
         let lowest = levels.iter().min();
@@ -232,6 +233,27 @@ async fn no_write_fails_in_upgrading_0_6_0_and_going_back_with_a_quota() {
 #[ignore = "needs the binaries that tests/released/build makes"]
 async fn no_write_fails_in_upgrading_0_7_0_and_going_back_with_a_quota() {
     upgrade_and_go_back_with_a_quota(VERSION_0_7_0).await;
+}
+
+#[tokio::test]
+#[ignore = "needs the binaries that tests/released/build makes"]
+async fn a_token_for_one_queue_waits_for_the_last_0_7_0_and_closes_the_way_back() {
+    let mut cluster = Setup::new(&binary(TODAY), 3).prepare();
+    cluster.start_node_with(1, &binary(VERSION_0_7_0));
+    (2..=3).for_each(|id| cluster.start_node(id));
+    let create = split("token create mailer --role writer --queue mail");
+    for leader in [1, 2] {
+        if cluster.leader().await != leader {
+            cluster.quorate(&["leader", "transfer", "--to", &leader.to_string()]).success();
+        }
+        let (code, said) = cluster.quorate(&create).code_and_text();
+        assert!(code == Some(2) && said.contains("upgrade"), "{said}");
+    }
+    cluster.stop(1);
+    cluster.start_node(1);
+    let created = async || (cluster.quorate(&create).code == Some(0)).then_some(());
+    wait_for("the token", TIMEOUT, created).await;
+    status_with(&cluster, &["way back  closed"]);
 }
 
 async fn upgrade_and_go_back_with_a_quota(old: usize) {

@@ -1,6 +1,6 @@
 //! Authenticates a caller as a token or a user, and notices when its rights change or end.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorate_core::gateway;
 use quorate_protocol::types::StoreId;
@@ -10,9 +10,11 @@ use quorate_state::kv::users::ROOT;
 use quorate_state::kv::{Access, ReadOp, WriteOp};
 use subtle::ConstantTimeEq;
 
+use super::jwt_login::Login;
 use super::login_token::Presented;
 use crate::gateway::View;
 use crate::runtime::clock::unix_ms;
+use crate::shared::jwt::Refusal;
 use crate::shared::node_status::LOGINS_AWAITED;
 
 /// The name in messages and logs for a caller without a token.
@@ -22,13 +24,15 @@ const ANYBODY: &str = "anybody";
 #[derive(Clone, Debug)]
 pub struct Caller {
     shown: Option<Proof>,
+    /// The same token once more, if it looks like a JWT. It counts unless it is a stored token's secret.
+    pub(in crate::gateway) jwt: Option<Box<Login>>,
     /// The number of the token or user; 0 without a valid token.
     token: u64,
     name: String,
     /// The caller's rights; `None` until it is authenticated.
     rights: Option<Rights>,
     ends_at: u64,
-    /// The tokens' change counter at the last successful check.
+    /// [`View::access_changes`] at the last successful check.
     seen: Option<u64>,
     narrowings: u64,
     /// Whether its login had expired at the first check. A stream or a waiting call outlasts its
@@ -53,10 +57,10 @@ enum Proof {
 }
 
 /// The token or user that a proof stands for.
-struct Identity<'a> {
-    number: u64,
-    name: &'a str,
-    ends_at: u64,
+pub(super) struct Identity<'a> {
+    pub(super) number: u64,
+    pub(super) name: &'a str,
+    pub(super) ends_at: u64,
 }
 
 impl Proof {
@@ -90,12 +94,24 @@ impl Proof {
 impl Caller {
     /// Creates a caller whose token is not checked yet.
     pub fn with_token(token: Option<&str>) -> Self {
-        Self::with(token.map(|token| Proof::Token(Presented::of(token))))
+        token.map_or_else(|| Self::with(None), |token| Self::with_text(token, Proof::Token))
     }
 
     /// Like [`Self::with_token`], but the token may also be the login token of any user.
     pub fn with_login(token: &str) -> Self {
-        Self::with(Some(Proof::Login(Presented::of(token))))
+        Self::with_text(token, Proof::Login)
+    }
+
+    /// Creates a caller that sends a token in place of a password. A JWT may stand for any user.
+    pub fn with_password(token: &str) -> Self {
+        let caller = Self::with_login(token);
+        if caller.jwt.is_some() { caller } else { Self::with_token(Some(token)) }
+    }
+
+    fn with_text(token: &str, proof: fn(Presented) -> Proof) -> Self {
+        let presented = Presented::of(token);
+        let jwt = Login::of(token, presented.hash).map(Box::new);
+        Self { jwt, ..Self::with(Some(proof(presented))) }
     }
 
     /// Creates a caller whose verified certificate stands for the user or token with this name.
@@ -113,6 +129,7 @@ impl Caller {
         let name = ANYBODY.to_owned();
         Self {
             shown,
+            jwt: None,
             token: 0,
             name,
             rights: None,
@@ -133,19 +150,25 @@ impl Caller {
         &self.name
     }
 
-    /// Checks the token. The result is cached until the tokens change or this token expires.
+    /// Checks the token. The result is cached until the tokens or keys change, or this token expires.
     ///
     /// # Errors
     /// If the token is not valid, a token is required and none was presented, or the node has no
     /// store and so cannot tell.
     pub fn authenticate(&mut self, view: &View) -> Result<(), Failure> {
-        let is_over = self.ends_at != 0 && now() >= self.ends_at;
-        if self.seen == Some(view.state.access.changes()) && !is_over {
+        let is_over = self.end().is_some_and(|end| now() >= end);
+        if self.seen == Some(view.access_changes()) && !is_over {
             return Ok(());
         }
         let was_limited = self.is_limited();
         self.rights = None;
+        self.seen = None;
         view.shared.require_store()?;
+        if self.jwt.as_mut().is_some_and(|jwt| !jwt.has_verdict(view.jwt.as_deref())) {
+            // A client reconnects after this code, but would give up after `unauthenticated`.
+            return Err(Failure::new(ErrorCode::Overloaded, "the JWT has not been verified yet"));
+        }
+        let key_changes = view.key_changes();
         // Read this before the tokens, which may otherwise be those from before the wait ended.
         let awaits_logins = view.awaits_logins();
         let Some((access, changes)) = view.state.access.get() else {
@@ -161,7 +184,11 @@ impl Caller {
         {
             return Err(unknown("the login has expired"));
         }
-        if let Some(token) = user.or_else(|| shown?.token(&access)) {
+        let found = match user.or_else(|| shown?.token(&access)) {
+            None => self.named_by_jwt(&access, view)?,
+            found => found,
+        };
+        if let Some(token) = found {
             if token.ends_at != 0 && now() >= token.ends_at {
                 return Err(unknown(&format!("token \"{}\" has expired", token.name)));
             }
@@ -176,17 +203,58 @@ impl Caller {
             self.rights = access.of_anybody().map(Rights::Grant);
         }
         if self.rights.is_none() {
-            return Err(unknown(match &self.shown {
-                Some(Proof::Token(token)) if token.user(&access, view.store()).is_some() => {
-                    "a user's login token works only in etcd's API, while users are enabled"
-                }
-                Some(_) => "the token is not known here, or was revoked",
-                None => "the cluster asks for a token, but the client sent none",
-            }));
+            return Err(self.refusal(&access, view));
         }
-        self.seen = Some(changes);
+        self.seen = Some(changes + key_changes);
         self.narrowings += u64::from(!was_limited && self.is_limited());
         Ok(())
+    }
+
+    /// As with stored tokens, only an expired JWT is refused while callers without a token are served.
+    fn named_by_jwt<'a>(
+        &mut self,
+        access: &'a Access,
+        view: &View,
+    ) -> Result<Option<Identity<'a>>, Failure> {
+        let Some(jwt) = &mut self.jwt else { return Ok(None) };
+        let admits_all = matches!(self.shown, Some(Proof::Login(_)));
+        let admits_user = |name: &str| admits_all || name == ROOT;
+        let found = jwt.identity(view.jwt.as_deref(), access, admits_user, now());
+        if jwt.refusal() == Some(Refusal::Expired) {
+            return Err(self.refusal(access, view));
+        }
+        Ok(found)
+    }
+
+    fn refusal(&self, access: &Access, view: &View) -> Failure {
+        if let Some(text) = self.jwt.as_ref().and_then(|jwt| jwt.refusal_text()) {
+            return unknown(&text);
+        }
+        unknown(match &self.shown {
+            Some(Proof::Token(token)) if token.user(access, view.store()).is_some() => {
+                "a user's login token works only in etcd's API, while users are enabled"
+            }
+            Some(_) => "the token is not known here, or was revoked",
+            None => "the cluster asks for a token, but the client sent none",
+        })
+    }
+
+    /// When the caller's token or JWT expires, in seconds since 1970.
+    fn end(&self) -> Option<u64> {
+        let of_jwt = self.jwt.as_ref().and_then(|jwt| jwt.ends_at());
+        self.token_ends_at().into_iter().chain(of_jwt).min()
+    }
+
+    /// How long the last check holds, if it has succeeded and the token or JWT expires.
+    pub(crate) fn time_left(&self) -> Option<Duration> {
+        let end = self.end().filter(|_| self.is_authenticated())?;
+        Some(Duration::from_millis(end.saturating_mul(1_000).saturating_sub(unix_ms())))
+    }
+
+    /// Whether the caller's JWT is refused for a cause that newer tokens or users cannot remove.
+    pub(crate) fn has_bad_jwt(&self) -> bool {
+        let refusal = self.jwt.as_ref().and_then(|jwt| jwt.refusal());
+        refusal.is_some_and(|it| !matches!(it, Refusal::UnknownName | Refusal::UserOutsideEtcd))
     }
 
     /// Checks that the caller may perform `op`.
@@ -205,6 +273,22 @@ impl Caller {
     /// Like [`Self::may`], for a write.
     pub fn may_write(&self, op: &WriteOp) -> Result<(), Failure> {
         self.rights()?.check(&self.name, || op.needs())
+    }
+
+    /// Whether the caller has presented neither a token nor a certificate.
+    pub(crate) fn is_anonymous(&self) -> bool {
+        self.shown.is_none()
+    }
+
+    /// Whether the caller has sent a token, but counted as anybody at the last check.
+    pub(crate) fn has_ignored_token(&self) -> bool {
+        self.token == 0
+            && !matches!(self.shown, None | Some(Proof::Certificate(_) | Proof::UserName(_)))
+    }
+
+    /// When the stored token that the caller stands for expires, in seconds since 1970.
+    pub(crate) fn token_ends_at(&self) -> Option<u64> {
+        Some(self.ends_at).filter(|end| *end != 0)
     }
 
     /// Whether the caller has a genuine login token that is too old.

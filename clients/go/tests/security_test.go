@@ -10,6 +10,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/client/v3/concurrency"
 	"google.golang.org/grpc/metadata"
 )
 
@@ -82,4 +83,40 @@ func TestEachTokenInAContextHasItsOwnRenewedSession(t *testing.T) {
 	equal(t, "sessions", c.sent("/Open"), 2)
 	c.ctx = as(app)
 	equal(t, "writes", c.executed("a"), 4)
+}
+
+func TestATokenForOneLockAndElectionIsEnoughForThem(t *testing.T) {
+	t.Parallel()
+	cluster := start(t, 1, "")
+	root := cluster.quorate("auth", "init")
+	check(t, os.WriteFile(filepath.Join(cluster.folder, "root"), []byte(root), 0o600))
+	token := cluster.quorate("--token-file", "root", "token", "create", "app", "--role", "writer",
+		"--lock", "mail", "--election", "mail")
+	c := connect(t, clientv3.Config{Endpoints: cluster.endpoints, Username: "app", Password: token}, patient)
+	first, err := concurrency.NewSession(c.Client)
+	check(t, err)
+	second, err := concurrency.NewSession(c.Client)
+	check(t, err)
+	holder := concurrency.NewMutex(first, "lock/mail")
+	check(t, holder.Lock(c.ctx))
+	locked := make(chan error)
+	go func() { locked <- concurrency.NewMutex(second, "lock/mail").Lock(c.ctx) }()
+	until(t, "the second client waits", func() bool {
+		places, err := c.Get(c.ctx, "lock/mail/", clientv3.WithPrefix())
+		check(t, err)
+		return places.Count == 2
+	})
+	check(t, holder.Unlock(c.ctx))
+	check(t, <-locked)
+
+	election := concurrency.NewElection(first, "election/mail")
+	check(t, election.Campaign(c.ctx, "ann"))
+	check(t, election.Proclaim(c.ctx, "bob"))
+	equal(t, "leader", string((<-election.Observe(c.ctx)).Kvs[0].Value), "bob")
+	check(t, election.Resign(c.ctx))
+	check(t, c.ActiveConnection().Invoke(c.ctx, "/v3lockpb.Lock/Lock",
+		&named{[]byte("lock/mail"), int64(second.Lease())}, &ignored{}))
+	for _, name := range []string{"lock/mail-payroll", "lock/mail/x"} {
+		equal(t, name, concurrency.NewMutex(first, name).Lock(c.ctx), rpctypes.ErrPermissionDenied)
+	}
 }

@@ -63,7 +63,7 @@ pub enum TokenCommand {
         /// The token's name
         name: String,
     },
-    /// List the tokens, without their secrets
+    /// List the tokens within your own rights, without their secrets
     List,
 }
 
@@ -72,13 +72,22 @@ pub enum TokenCommand {
 pub struct CreateArgs {
     /// The token's name in lists and logs
     pub name: String,
-    /// What the token permits. A writer can also read, an operator also manages members and
-    /// backups, and an admin also creates and revokes tokens
+    /// What the token permits. A writer can also read, an operator of all keys also manages members
+    /// and backups, and an admin also creates and revokes tokens within its own rights
     #[arg(long, value_parser = role())]
     pub role: Role,
     /// Restrict the token to keys with this prefix; may be repeated
     #[arg(long, value_name = "P")]
     pub prefix: Vec<String>,
+    /// Restrict the token to this queue and its dead queue NAME/dead; may be repeated
+    #[arg(long, value_name = "NAME")]
+    pub queue: Vec<String>,
+    /// Restrict the token to this lock; may be repeated
+    #[arg(long, value_name = "NAME")]
+    pub lock: Vec<String>,
+    /// Restrict the token to this election; may be repeated
+    #[arg(long, value_name = "NAME")]
+    pub election: Vec<String>,
     /// How long the token is valid, such as 8h or 90d [default: until it is revoked]
     #[arg(long, value_name = "TIME", value_parser = milliseconds)]
     pub ttl: Option<u64>,

@@ -24,7 +24,7 @@ pub async fn snapshot(common: &Common) -> Result<(), Failed> {
     let mut last = String::from("no endpoint belongs to the cluster");
     // A failure to print must not prevent checkpoints on the remaining nodes.
     let mut printed = Ok(());
-    let mut is_in_doubt = false;
+    let (mut is_in_doubt, mut refusal) = (false, None);
     // Keep only one disk busy at a time.
     for (address, client) in connect_to_each(common).await? {
         let asked = match client {
@@ -32,14 +32,14 @@ pub async fn snapshot(common: &Common) -> Result<(), Failed> {
                 Ok(true) => {
                     let answer = client.call(Op::Admin(Admin::Snapshot), Some(WRITING)).await;
                     is_in_doubt |= answer.as_ref().is_err_and(|error| !error.is_certain());
-                    answer.map(drop).map_err(|error| error.to_string())
+                    answer.map(drop)
                 }
                 Ok(false) => {
                     last = format!("{address} has no store, so it has nothing to write");
                     warn(common.json(), &last);
                     continue;
                 }
-                Err(error) => Err(error.to_string()),
+                Err(error) => Err(error),
             },
             Err(error) => Err(error),
         };
@@ -52,7 +52,9 @@ pub async fn snapshot(common: &Common) -> Result<(), Failed> {
                 done.push(address);
             }
             Err(error) => {
-                last = error;
+                last = error.to_string();
+                refusal = refusal
+                    .or(Some(Failed::from(error)).filter(|it| it.exit == exit::NOT_PERMITTED));
                 warn(common.json(), &format!("{address}: {last}"));
                 failed.push(address);
             }
@@ -62,11 +64,8 @@ pub async fn snapshot(common: &Common) -> Result<(), Failed> {
         return Err(Failed::unknown_change("no checkpoint is confirmed", "it is safe to repeat"));
     }
     if done.is_empty() {
-        return Err(Failed::new(
-            exit::UNREACHABLE,
-            "unreachable",
-            format!("no checkpoint: {last}"),
-        ));
+        let text = format!("no checkpoint: {last}");
+        return Err(refusal.unwrap_or_else(|| Failed::new(exit::UNREACHABLE, "unreachable", text)));
     }
     if common.json() {
         printed = print_line(json!({"checkpoints": done}));
@@ -79,7 +78,7 @@ pub async fn snapshot(common: &Common) -> Result<(), Failed> {
 }
 
 /// A client for each endpoint that belongs to the cluster, or why it could not connect.
-async fn connect_to_each(common: &Common) -> Result<Vec<(String, Result<Client, String>)>, Failed> {
+async fn connect_to_each(common: &Common) -> Result<Vec<(String, Result<Client, Error>)>, Failed> {
     let mut filter = ClusterFilter::new(common)?;
     let deadline = Duration::from_millis(common.timeout_ms);
     let connect = |address: String| {
@@ -98,7 +97,7 @@ async fn connect_to_each(common: &Common) -> Result<Vec<(String, Result<Client, 
                 filter.hear(&address, &cluster);
                 reached.push((address, cluster, client));
             }
-            Ok(Err(error)) => clients.push((address, Err(error.to_string()))),
+            Ok(Err(error)) => clients.push((address, Err(error))),
             Err(_) => {}
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate_server::ui::{Events, NodeEvent};
-use quorate_tools::text::escape;
+use quorate_tools::text::{escape, printable};
 use serde_json::{Value, json};
 
 use crate::cli::args::{Common, EventsArgs, Format};
@@ -96,7 +96,7 @@ fn print(common: &Common, event: &NodeEvent) -> Result<(), Failed> {
     let kind = escape(record.kind.as_bytes());
     print_line(format_args!(
         "{time}  n{node}  {kind:10}  {}",
-        record.text.replace(char::is_control, "?")
+        printable(&record.text).replace(char::is_control, "?")
     ))
 }
 

@@ -12,12 +12,15 @@ use quorate_core::health::{Condition, Health, Verdict, quorum};
 use quorate_core::replica::refusals::is_change_refusal;
 use quorate_protocol::types::{ChangeRefusal, NodeId, addresses_collide};
 use quorate_protocol::wire::client::MemberInfo;
+use quorate_tools::text::shell_word;
 use serde_json::json;
 use ureq::http::Method;
 
 use crate::cli::args::{AddArgs, Common, LeaderCommand, MemberCommand, ReplaceArgs};
 use crate::cli::cluster::only_copy::require_no_only_copy;
-use crate::cli::cluster::status::{Survey, ask_endpoints, filter_by_name};
+use crate::cli::cluster::status::{
+    Survey, admitted, ask_endpoints, filter_by_name, refused_by_some,
+};
 use crate::cli::shared::config_file::load;
 use crate::cli::shared::confirm::confirm;
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
@@ -307,7 +310,7 @@ async fn replace(common: &Common, client: &Client, args: &ReplaceArgs) -> Result
 
 /// The command that adds a node.
 fn add_line(id: NodeId, peer: &str, client: &str) -> String {
-    format!("quorate member add {id} --peer {peer} --client {client}")
+    format!("quorate member add {id} --peer {} --client {}", shell_word(peer), shell_word(client))
 }
 
 /// Extends a failure's message when a replacement removed the node but could not add it back.
@@ -386,11 +389,16 @@ pub async fn leadership(common: &Common, command: Option<&LeaderCommand>) -> Res
     let mut filter = ClusterFilter::new(common)?;
     let mut answers = ask_endpoints(common, &filter.endpoints).await;
     filter_by_name(&mut filter, &mut answers)?;
+    admitted(&answers)?;
     // A new leader's own status may predate its election, so use any node's view of the leader.
     let newest = answers.iter().filter_map(|answer| answer.status.as_ref().ok());
     let newest = newest.filter(|status| status.leader.is_some()).max_by_key(|status| status.term);
     match newest.and_then(|status| Some((status.leader.as_ref()?, status.term))) {
         Some((leader, term)) => print_leader(common, leader, term),
+        None if refused_by_some(&answers) => {
+            let text = "no node names a leader, but the token is missing, or unknown to some";
+            Err(Failed::new(exit::UNREACHABLE, "no_leader", text))
+        }
         None => Err(Failed::new(exit::UNREACHABLE, "no_leader", "no node knows a leader")),
     }
 }

@@ -10,11 +10,12 @@ use quorate_tools::text::escape;
 use serde_json::{Value, json};
 
 use crate::cli::args::{Common, DelArgs, Format, Freshness, ListArgs, RangeArgs};
-use crate::cli::data::pattern_hints;
+use crate::cli::data::{level, pattern_hints};
 use crate::cli::shared::confirm::confirm;
 use crate::cli::shared::connect::{key, short_lived};
 use crate::cli::shared::output::{
-    Failed, entry_json, exit, hint, insert_bytes, is_read, print_line, print_table, unread_is_fine,
+    Failed, entry_json, exit, hint, insert_bytes, is_read, print_line, print_part, print_table,
+    unread_is_fine,
 };
 use crate::cli::shared::stderr::say;
 
@@ -36,7 +37,10 @@ pub async fn list(common: &Common, args: &ListArgs) -> Result<(), Failed> {
         at: None,
         escapes: args.escapes.clone(),
     };
-    range(common, &range_args).await
+    match &args.delimiter {
+        Some(delimiter) => level::list(common, &range_args, delimiter).await,
+        None => range(common, &range_args).await,
+    }
 }
 
 /// Runs `quorate range`.
@@ -106,7 +110,7 @@ async fn pages(
             print_entries(common, args, &entries)?;
         }
         is_empty &= entries.is_empty();
-        unclear += entries.iter().filter(|entry| is_unclear(entry, args.keys)).count();
+        unclear += count_unclear(&entries, args.keys);
     }
     if one_value {
         let torn = if pages.is_torn() { ",\"torn\":true" } else { "" };
@@ -118,6 +122,12 @@ async fn pages(
     }
     warn_if_torn(common, &pages);
     hint(common, pattern_hints::for_range(args, is_empty));
+    warn_if_unclear(common, unclear);
+    Ok(())
+}
+
+/// Prints a warning if a program reads lines of which some are ambiguous.
+pub(super) fn warn_if_unclear(common: &Common, unclear: usize) {
     if unclear > 0
         && !common.json()
         && common.output != Format::Table
@@ -128,7 +138,6 @@ async fn pages(
              use `-o jsonl`"
         ));
     }
-    Ok(())
 }
 
 /// Prints a warning if the pages were read at different revisions.
@@ -142,10 +151,13 @@ pub(super) fn warn_if_torn(common: &Common, pages: &Pages) {
     }
 }
 
-/// Whether a tab or line break in the entry makes its `KEY<tab>VALUE` line ambiguous.
-fn is_unclear(entry: &KeyValue, keys_only: bool) -> bool {
+/// Counts the entries in which a tab or line break makes the `KEY<tab>VALUE` line ambiguous.
+pub(super) fn count_unclear(entries: &[KeyValue], keys_only: bool) -> usize {
     let breaks = |bytes: &Bytes| bytes.iter().any(|byte| matches!(byte, b'\n' | b'\r'));
-    breaks(&entry.key) || entry.key.contains(&b'\t') || (!keys_only && breaks(&entry.value))
+    let is_unclear = |entry: &&KeyValue| {
+        breaks(&entry.key) || entry.key.contains(&b'\t') || (!keys_only && breaks(&entry.value))
+    };
+    entries.iter().filter(is_unclear).count()
 }
 
 /// Prints one page of entries as elements of an open JSON array.
@@ -158,12 +170,8 @@ fn print_elements(args: &RangeArgs, entries: &[KeyValue], are_first: bool) -> Re
     print_part(&text)
 }
 
-fn print_part(text: &str) -> Result<(), Failed> {
-    std::io::stdout().lock().write_all(text.as_bytes()).or_else(unread_is_fine)
-}
-
 /// An entry as JSON, without its value if `keys_only` is set.
-fn entry_value(entry: &KeyValue, keys_only: bool) -> Value {
+pub(super) fn entry_value(entry: &KeyValue, keys_only: bool) -> Value {
     let mut map = entry_json(entry);
     if keys_only {
         map.remove("value");

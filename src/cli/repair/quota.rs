@@ -10,7 +10,7 @@ use ureq::http::Method;
 use crate::cli::args::{Common, Format, QuotaCommand};
 use crate::cli::shared::connect::http::{Nodes, decode, percent};
 use crate::cli::shared::connect::key;
-use crate::cli::shared::output::{Failed, exit, print_line};
+use crate::cli::shared::output::{Failed, exit, print_line, warn_if_limited};
 use crate::cli::shared::stderr::say;
 
 const PATH: &str = "/v1/quotas";
@@ -45,8 +45,13 @@ pub fn quota(common: &Common, command: &QuotaCommand) -> Result<(), Failed> {
         }
         QuotaCommand::Remove { prefix, escapes } => {
             let prefix = key(prefix.text(), escapes)?;
-            let text = "this prefix has no quota: see quorate quota list";
-            find(&mut nodes, &prefix)?.ok_or_else(|| Failed::new(exit::NO, "not_found", text))?;
+            let listed: Value = nodes.retry(PATH)?;
+            // A limited token may not see the quota. The node then refuses the removal.
+            if listed["is_limited"] != true && rows(&listed)?.iter().all(|row| row.prefix != prefix)
+            {
+                let text = "this prefix has no quota: see quorate quota list";
+                return Err(Failed::new(exit::NO, "not_found", text));
+            }
             let answer =
                 nodes.change(Method::DELETE, &format!("{PATH}?prefix={}", percent(&prefix)))?;
             if common.json() { print_line(answer) } else { Ok(()) }
@@ -71,6 +76,7 @@ fn rows(answer: &Value) -> Result<Vec<Row>, Failed> {
 }
 
 fn list(common: &Common, answer: &Value) -> Result<(), Failed> {
+    warn_if_limited(common, answer);
     if common.output == Format::Jsonl {
         return answer["quotas"].as_array().into_iter().flatten().try_for_each(print_line);
     }

@@ -44,6 +44,7 @@ pub fn recover(common: &Common, args: &RecoverArgs) -> Result<(), Failed> {
     );
     line(to_stderr, from)?;
     let file = if to_stderr { "FILE".into() } else { args.out.to_string_lossy() };
+    let file = quorate_tools::text::shell_word(&file);
     line(to_stderr, format_args!("next: quorate restore {file} --config NEW.toml"))?;
     if missing.is_empty() {
         return Ok(());

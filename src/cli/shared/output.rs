@@ -1,6 +1,7 @@
 //! Output helpers, exit codes and the error type of all commands.
 
 use std::io::{self, IsTerminal, Write};
+use std::sync::LazyLock;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -8,7 +9,7 @@ use comfy_table::Table;
 use comfy_table::presets::NOTHING;
 use quorate_net::secrets::redact;
 use quorate_protocol::wire::client::{ErrorCode, KeyValue, Leader, Success};
-use quorate_tools::text::escape;
+use quorate_tools::text::{escape, printable};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde_json::{Map, Value, json};
 
@@ -259,6 +260,15 @@ pub fn warn(json: bool, message: &str) {
     }
 }
 
+/// Warns if a node has left out of its answer what the token does not cover. Returns whether it has.
+pub(crate) fn warn_if_limited(common: &Common, answer: &Value) -> bool {
+    let is_limited = answer["is_limited"] == true;
+    if is_limited {
+        warn(common.json(), "your token covers only some keys, so the others are left out");
+    }
+    is_limited
+}
+
 /// Writes advice about a valid command to stderr, unless only the result or JSON is wanted.
 pub(crate) fn hint(common: &Common, advice: Option<String>) {
     if let Some(advice) = advice.filter(|_| !common.quiet && !common.json()) {
@@ -326,12 +336,22 @@ pub fn print_bytes(bytes: &[u8], raw: bool) -> Result<(), Failed> {
     written.and_then(|()| out.flush()).or_else(unread_is_fine)
 }
 
-/// Writes a line to stdout.
+/// Writes a line to stdout. Nothing in it can control a terminal.
 ///
 /// # Errors
 /// If stdout cannot be written.
 pub fn print_line(line: impl std::fmt::Display) -> Result<(), Failed> {
-    writeln!(io::stdout().lock(), "{line}").or_else(unread_is_fine)
+    print_part(&format!("{line}\n"))
+}
+
+/// Like [`print_line`], without the end of the line.
+pub(crate) fn print_part(text: &str) -> Result<(), Failed> {
+    static IS_TERMINAL: LazyLock<bool> = LazyLock::new(|| io::stdout().is_terminal());
+    let safe = IS_TERMINAL.then(|| printable(text));
+    io::stdout()
+        .lock()
+        .write_all(safe.as_deref().unwrap_or(text).as_bytes())
+        .or_else(unread_is_fine)
 }
 
 /// Writes a list: as one JSON value `{"NAME": [..]}`, or each element on a line of its own.
@@ -433,7 +453,12 @@ fn cell(value: &Value) -> String {
         Value::Null => "-".to_owned(),
         Value::String(text) => escape(text.as_bytes()),
         Value::Array(items) => items.iter().map(cell).collect::<Vec<_>>().join(" "),
-        Value::Object(fields) if fields.len() == 1 => fields.values().map(cell).collect(),
+        // A token's queue must not look like a prefix.
+        Value::Object(fields)
+            if fields.len() == 1 && fields.keys().all(|it| it.starts_with("prefix")) =>
+        {
+            fields.values().map(cell).collect()
+        }
         other => escape(other.to_string().as_bytes()),
     }
 }

@@ -8,7 +8,8 @@
 //! A stalled reader would block the writer. Node logs therefore go through [`Lines`], which waits
 //! only briefly, both for the reader and for another thread that is writing.
 //!
-//! Both remove secrets, so a message may quote whatever the user typed.
+//! Both remove secrets, so a message may quote whatever the user typed. [`say`] also escapes what
+//! would control a terminal, so a message may quote whatever a server sent.
 
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
@@ -17,6 +18,7 @@ use std::time::{Duration, Instant};
 
 use env_logger::WriteStyle;
 use quorate_net::secrets::redact;
+use quorate_tools::text::printable;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 
@@ -41,7 +43,7 @@ pub fn say(line: impl Display) {
 /// Writes a prompt without a newline to standard error, ignoring errors.
 pub fn ask(question: impl Display) {
     // Use a single write, so that lines from several processes do not interleave.
-    let text = redact(&question.to_string());
+    let text = printable(&redact(&question.to_string()));
     let _ = io::stderr().lock().write_all(text.as_bytes());
 }
 

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use quorate_net::secrets;
 use quorate_tools::text::is_utf16;
+use quorate_tools::text::shell_word;
 use serde_json::json;
 
 use crate::cli::args::Common;
@@ -78,7 +79,8 @@ impl Destination {
         };
         self.file.write_all(line.as_bytes()).and_then(|()| self.file.finish()).map_err(|error| {
             let failed = Failed::file(&self.name, &error);
-            let message = format!("{}. Run `quorate token revoke {name}`", failed.message);
+            let message =
+                format!("{}. Run `quorate token revoke {}`", failed.message, shell_word(name));
             Failed { message, ..failed }
         })
     }

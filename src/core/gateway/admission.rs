@@ -52,6 +52,8 @@ pub struct Admission<'a> {
     pub name: &'a str,
     /// The caller's rights, as applied on this node.
     pub rights: &'a Rights,
+    /// When the caller's token expires, in seconds since 1970.
+    pub ends_at: Option<u64>,
     /// This node's limits.
     pub limits: &'a Limits,
     /// The members' versions.
@@ -66,7 +68,9 @@ impl Admission<'_> {
     /// has executed the write.
     pub fn write(&self, op: &WriteOp) -> Result<(), Failure> {
         Rule::ALL.into_iter().try_for_each(|rule| match rule {
-            Rule::Rights => self.rights.check(self.name, || op.needs()),
+            Rule::Rights => {
+                self.rights.check(self.name, || op.needs()).and_then(|()| self.lifetime(op))
+            }
             Rule::Size => {
                 let has_margin = self.way.is_etcd() && matches!(op, WriteOp::Transaction(_));
                 let margin = if has_margin { VALUE_MARGIN_BYTES } else { 0 };
@@ -93,6 +97,19 @@ impl Admission<'_> {
     pub fn other(&self, op: &Op) -> Result<(), Failure> {
         self.rights.check(self.name, || needs(op))?;
         self.level(|| of_op(op))
+    }
+
+    /// Refuses a write by which an expiring token would outlive itself. The state machine does not
+    /// check this, because old logs contain such writes.
+    fn lifetime(&self, op: &WriteOp) -> Result<(), Failure> {
+        if !self.ends_at.is_some_and(|end| op.gives_access_beyond(end)) {
+            return Ok(());
+        }
+        let text = format!(
+            "token {:?} expires, so it may not give access that lasts longer than its own",
+            self.name
+        );
+        Err(Failure::new(ErrorCode::PermissionDenied, text))
     }
 
     fn level(&self, needed: impl FnOnce() -> u64) -> Result<(), Failure> {

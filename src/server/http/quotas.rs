@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::body::no_body;
 use super::etags::unconditional;
 use super::params::{Params, acked, bad_request, idempotency};
-use super::usage_queries::{serve, with_bytes};
+use super::usage_queries::{marked, serve, with_bytes};
 use super::{Web, at, respond};
 
 pub(super) fn route() -> Resource {
@@ -29,7 +29,8 @@ fn list(state: &StateMachine, rights: &Rights, _: &Params) -> Result<Value, Fail
         let row = json!({"size_bytes": quota.size_bytes, "quota_bytes": quota.quota_bytes});
         with_bytes(row, &[("prefix", prefix)])
     });
-    Ok(json!({"revision": state.revision(), "quotas": rows.collect::<Value>()}))
+    let answer = json!({"revision": state.revision(), "quotas": rows.collect::<Value>()});
+    Ok(marked(answer, rights, KeyRange::all()))
 }
 
 async fn change(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {

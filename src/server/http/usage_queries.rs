@@ -71,6 +71,14 @@ pub(super) fn with_bytes(row: Value, fields: &[(&str, &[u8])]) -> Value {
     row.into()
 }
 
+/// Marks an answer about `keys` as partial, if the caller may not read them all.
+pub(super) fn marked(mut answer: Value, rights: &Rights, keys: KeyRange) -> Value {
+    if !rights.meets(&Need::Read(keys)) {
+        answer["is_limited"] = true.into();
+    }
+    answer
+}
+
 fn usage(state: &StateMachine, rights: &Rights, params: &Params) -> Result<Value, Failure> {
     let prefix = params.bytes("prefix").unwrap_or_default();
     let depth = count(params, "depth", 1)?;
@@ -91,12 +99,13 @@ fn usage(state: &StateMachine, rights: &Rights, params: &Params) -> Result<Value
             "largest_session": largest,
         })
     };
-    Ok(json!({
+    let answer = json!({
         "revision": state.revision(), "total": row(&found.total),
         "rows": found.rows.iter().map(row).collect::<Value>(), "omitted": found.omitted,
         "others": others.iter().take(most).map(other).collect::<Value>(),
         "others_omitted": others.len().saturating_sub(most),
-    }))
+    });
+    Ok(marked(answer, rights, KeyRange::prefix(prefix)))
 }
 
 /// One page of an owner's leases, with the total number of its leases and of their keys.
@@ -126,7 +135,8 @@ fn locks(state: &StateMachine, rights: &Rights, params: &Params) -> Result<Value
         with_bytes(row, &[("name", name)])
     };
     let locks: Value = lines.iter().map(row).collect();
-    Ok(json!({"revision": state.revision(), "locks": locks, "omitted": omitted}))
+    let answer = json!({"revision": state.revision(), "locks": locks, "omitted": omitted});
+    Ok(marked(answer, rights, KeyRange::all()))
 }
 
 fn contender(state: &StateMachine, Contender { entry, since }: &Contender) -> Value {

@@ -1,4 +1,5 @@
-//! I33: a token limited to some keys cannot read or change others in any way.
+//! I33: a token limited to some keys cannot read or change others in any way. An expiring token
+//! creates none that lasts longer.
 //!
 //! This file checks the answers that clients get. Refusals by the state machine, such as for
 //! revoking a lease with another owner's keys, are also modelled by the oracle, so I11 finds those
@@ -13,7 +14,7 @@ use super::Invariant;
 use crate::facts::Fact;
 use crate::global_state::Known;
 use crate::oracle::rights::{allows, owns};
-use crate::token_workload::{WARDEN, whose};
+use crate::token_workload::{ENDS_AT, WARDEN, whose};
 
 /// An open call of a client with a limited token.
 #[derive(Debug)]
@@ -34,6 +35,11 @@ pub(super) struct TokenPrefixes {
 fn judge(known: &Known, grant: &Grant, call: &Call, success: &Success) -> Result<(), &'static str> {
     if !allows(grant, &call.op) {
         return Err("may not ask for it");
+    }
+    if let Op::Access(AccessOp::Create { token, .. }) = &call.op
+        && !(1..=ENDS_AT).contains(&token.ends_at)
+    {
+        return Err("creates a token that outlives its own");
     }
     let Success::Lease(lease) = success else { return Ok(()) };
     if lease.keys.iter().flatten().any(|key| !owns(grant, key)) {

@@ -42,7 +42,9 @@ pub fn allows(grant: &Grant, op: &Op) -> bool {
         // Only clients without a token watch in the simulator.
         Op::Lease(LeaseOp::List(_)) | Op::Watch(_) => grant.prefixes.is_empty(),
         Op::Lease(_) | Op::Resolve { .. } => writes,
-        Op::Compact { .. } | Op::Admin(_) => grant.role >= Role::Operator,
+        Op::Compact { .. } | Op::Admin(_) => {
+            grant.role >= Role::Operator && grant.prefixes.is_empty()
+        }
         Op::Tokens | Op::Access(_) => grant.role == Role::Admin,
         Op::Hello(_) | Op::Ping | Op::Bye | Op::Status | Op::Members => true,
     }

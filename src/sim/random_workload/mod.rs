@@ -12,7 +12,7 @@ use quorate_protocol::wire::client::{
 };
 
 use crate::random::Chance;
-use crate::token_workload::{AREAS, grant_of, hash};
+use crate::token_workload::{AREAS, ENDS_AT, grant_of, hash};
 
 pub mod etcd;
 
@@ -107,12 +107,20 @@ impl Explorer {
     fn administer(&mut self) -> Op {
         let number = self.chance.between(100, 102);
         let name = format!("spare{number}");
-        match self.chance.below(6) {
+        let kind = self.chance.below(6);
+        match kind {
             0 => Op::Lease(LeaseOp::List(0)),
             1 => Op::Compact { revision: self.old_revision().div_ceil(2) },
             2 => Op::Access(AccessOp::Revoke(name)),
             _ => {
-                let token = Token { name, grant: grant_of(self.chance.below(6)), ends_at: 0 };
+                let grant = grant_of(self.chance.below(6));
+                // Some of the tokens would outlive their creator.
+                let ends_at = match kind {
+                    3 => 0,
+                    4 if number == 100 => ENDS_AT + 1,
+                    _ => ENDS_AT,
+                };
+                let token = Token { name, grant, ends_at };
                 Op::Access(AccessOp::Create { token, hash: hash(number) })
             }
         }

@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use quorate_protocol::wire::client::rights::Need;
-use quorate_protocol::wire::client::{KeyRange, Role};
+use quorate_protocol::wire::client::{AccessOp, KeyRange, Mode, Role};
 
 use super::copy::CopyOp;
+use super::users::{UserChange, UserOp};
 use super::{ReadOp, Step, Transaction, WriteOp};
 
 impl ReadOp {
@@ -32,6 +33,25 @@ impl WriteOp {
         add_write(self, &mut all);
         all
     }
+
+    /// Whether this write gives somebody access that lasts beyond `end`, in seconds since 1970.
+    #[must_use]
+    pub fn gives_access_beyond(&self, end: u64) -> bool {
+        if let Self::Access(op) = self {
+            return match &**op {
+                AccessOp::Create { token, .. } => token.ends_at == 0 || token.ends_at > end,
+                AccessOp::Set(mode) => *mode != Mode::Require,
+                AccessOp::Revoke(_) => false,
+            };
+        }
+        // Users, their passwords and their roles never expire.
+        let Self::Users(op) = self else { return false };
+        op.adds()
+            || matches!(
+                **op,
+                UserOp::Enable | UserOp::Disable | UserOp::User(_, UserChange::SetPassword(_))
+            )
+    }
 }
 
 fn add_write(op: &WriteOp, all: &mut Vec<Need>) {
@@ -58,22 +78,18 @@ fn add_write(op: &WriteOp, all: &mut Vec<Need>) {
         | WriteOp::EndLeaseWhenEmpty { .. } => {
             all.push(Need::Role(Role::Writer));
         }
-        WriteOp::Compact { .. } => all.push(Need::Role(Role::Operator)),
-        // Which tokens this admin may manage is checked when the command is applied.
-        WriteOp::Access(_) => all.push(Need::Role(Role::Admin)),
-        WriteOp::Users(op) if op.is_rehash() => {}
-        // A tenant must not lift the quota of its own prefix.
-        WriteOp::SetQuota { .. } => {
-            all.extend([Need::Role(Role::Operator), Need::Write(KeyRange::all())]);
+        // A compaction discards the history of all keys, and a tenant must not lift its own quota.
+        WriteOp::Compact { .. } | WriteOp::SetQuota { .. } => {
+            all.extend(Need::for_cluster(Role::Operator));
         }
-        // Like a compaction, this discards the history of all keys.
+        WriteOp::Access(op) => all.extend(op.needs()),
+        WriteOp::Users(op) if op.is_rehash() => {}
+        // This discards the history too.
         WriteOp::Copy(op) if matches!(**op, CopyOp::Raise(_)) => {
-            all.extend([Need::Role(Role::Operator), Need::Write(KeyRange::all())]);
+            all.extend(Need::for_cluster(Role::Operator));
         }
         // A user can be given rights to any key, and a copy imports users.
-        WriteOp::Users(_) | WriteOp::Copy(_) => {
-            all.extend([Need::Role(Role::Admin), Need::Write(KeyRange::all())]);
-        }
+        WriteOp::Users(_) | WriteOp::Copy(_) => all.extend(Need::for_cluster(Role::Admin)),
     }
 }
 

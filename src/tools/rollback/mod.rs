@@ -117,7 +117,8 @@ impl<'a> Rollback<'a> {
         if !is_named && age.is_none_or(|age| age > SAME_MEANING) {
             return Err(Error::usage(format!(
                 "this command was interrupted over an hour ago, while rolling back to {source}. \
-                 Finish it with `quorate rollback --resume {name}`, or delete that file"
+                 Finish it with `quorate rollback --resume {}`, or delete that file",
+                crate::text::shell_word(&name)
             )));
         }
         self.frontend

@@ -55,9 +55,16 @@ fn only_with_users(column: Column) -> Option<&'static str> {
 
 fn rights() -> Stage {
     let mut stage = Stage::start();
+    let mut scene = stage.scene("tokens were just turned on", &[Put(1)]);
+    // With any token here, the clients wait for their own before they connect.
+    stage.admin = Some("qt_ignored".to_owned());
+    stage.lag(&mut scene);
     let admin = stage.cluster.quorate(&["auth", "init"]).trimmed().success();
     std::fs::write(stage.cluster.dir.path().join("admin.token"), &admin).unwrap();
+    scene.show(&admin);
     stage.admin = Some(admin);
+    stage.play(scene, served);
+
     // Test grants first: after many wrong tokens, a node delays requests with unknown tokens.
     let mut scene = stage.scene("a token was just created", &NEW);
     stage.lag(&mut scene);
@@ -76,6 +83,11 @@ fn rights() -> Stage {
     scene.show(&operator);
     stage.lag(&mut scene);
     token_command(&stage, &["revoke", "ops"]);
+    stage.play(scene, |_, _| Answer::Denied);
+
+    let mut scene = stage.scene("an admin has only some keys", &[Operate]);
+    scene.show(&token_command(&stage, &["create", "team", "--role", "admin", "--prefix", "app/"]));
+    stage.lag(&mut scene);
     stage.play(scene, |_, _| Answer::Denied);
 
     let mut scene = stage.scene("a token lacks the right", &[&NEW[..], &[Operate]].concat());

@@ -1,5 +1,6 @@
 //! Access control on a running cluster: on the command line, over websockets and over HTTP.
 
+mod scopes;
 mod shares;
 
 use std::path::{Path, PathBuf};
@@ -450,15 +451,18 @@ async fn restart_alone_after_auth_init(megabytes_written_since: usize) {
         cluster.start_node(1);
         let listens = async || TcpStream::connect(cluster.endpoint(1)).await.is_ok().then_some(());
         wait_for("the node", TIMEOUT, listens).await;
-        assert_eq!(http(&cluster, 1, stale, None).await.0, 503, "nobody leads");
+        let without_token = async || http(&cluster, 1, stale, None).await.0;
+        assert!([401, 503].contains(&without_token().await));
         let with_token = async || http(&cluster, 1, stale, Some(&secret)).await.0;
         if knows_what_it_has_applied {
             let is_served = async || (with_token().await == 200).then_some(());
             wait_for("the tokens of its own log", TIMEOUT, is_served).await;
+            assert_eq!(without_token().await, 401);
             cluster.kill(1);
             std::fs::remove_file(cluster.data_dir(1).join("applied")).unwrap();
         } else {
             assert_eq!(with_token().await, 503, "nobody leads, and nobody is known");
+            assert_eq!(without_token().await, 503, "the mode is not known either");
         }
     }
     [2, 3].into_iter().for_each(|id| cluster.start_node(id));

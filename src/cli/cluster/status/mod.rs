@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use crate::cli::args::Common;
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
 use crate::cli::shared::connect::{client, http_get};
-use crate::cli::shared::output::{Failed, exit, is_read, print_line};
+use crate::cli::shared::output::{Failed, exit, is_read, print_bytes, print_line};
 use downgrade::Downgrade;
 use feature_level::Level;
 use safe_to_stop::Stop;
@@ -34,7 +34,7 @@ mod tokens;
 
 pub use query_nodes::{Survey, ask_endpoints};
 pub use safe_to_stop::safe_to_stop;
-pub use tokens::admitted;
+pub use tokens::{admitted, refused_by_some};
 
 /// The failure of a command whose output has described a split.
 pub const SPLIT_ABOVE: &str =
@@ -217,7 +217,7 @@ pub async fn watch(common: &Common) -> Result<(), Failed> {
     loop {
         if std::io::stdout().is_terminal() {
             // Clear the screen and move the cursor to the top.
-            print_line("\x1b[2J\x1b[H")?;
+            print_bytes(b"\x1b[2J\x1b[H\n", true)?;
         }
         match status(common).await {
             Err(failed) if matches!(failed.exit, exit::UNREACHABLE | exit::NO) => {

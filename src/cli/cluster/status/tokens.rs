@@ -12,8 +12,8 @@ impl Answer {
         self.is_refused_with(ErrorCode::Unauthenticated)
     }
 
-    /// Whether the node has not accepted the token. A status needs no leader, but the refusal of a
-    /// token does, because the token may be newer than the node's state.
+    /// Whether the node has not accepted the token. A status needs no leader, but the refusal of an
+    /// unknown token does, because the token may be newer than the node's state.
     fn lacks_token(&self) -> bool {
         self.wants_token() || (self.runs.is_some() && self.is_refused_with(ErrorCode::NoLeader))
     }
@@ -51,7 +51,20 @@ pub fn admitted(answers: &[Answer]) -> Result<(), Failed> {
     if answers.iter().any(admits) || !answers.iter().any(Answer::wants_token) {
         return Ok(());
     }
-    let text = "the nodes are running, but they require a token: pass --token-file FILE or set \
-         QUORATE_TOKEN_FILE. If you did, they do not accept that token";
+    let refusal = "nodes are running, but they require a token: pass --token-file FILE or set \
+                   QUORATE_TOKEN_FILE. If you did, they do not accept that token";
+    let text = if answers.iter().all(Answer::wants_token) {
+        format!("the {refusal}")
+    } else {
+        format!(
+            "some {refusal}. Do not stop or empty such a node: it may have the only copy of the data"
+        )
+    };
     Err(Failed::new(exit::NOT_PERMITTED, ErrorCode::Unauthenticated.as_str(), text))
+}
+
+/// Whether a running node has withheld its status because of the token.
+#[must_use]
+pub fn refused_by_some(answers: &[Answer]) -> bool {
+    answers.iter().any(|it| it.wants_token() || it.is_refused_with(ErrorCode::NoLeader))
 }

@@ -2,14 +2,16 @@
 
 use std::time::{Duration, SystemTime};
 
-use quorate_client::{Bytes, Client, Grant, Mode, Token, Tokens};
+use quorate_client::{
+    Bytes, Client, Error, ErrorCode, Grant, Mode, Resource, ResourceKind, Token, Tokens,
+};
 use quorate_net::tls::certificate::day;
-use quorate_tools::text::escape;
+use quorate_tools::text::{escape, shell_word};
 use serde_json::{Value, json};
 
 use crate::cli::args::{AuthCommand, Common, CreateArgs, Escapes, TokenCommand};
 use crate::cli::shared::connect::{builder, key, short_lived};
-use crate::cli::shared::output::{Failed, exit, insert_bytes, print_line, print_list, warn};
+use crate::cli::shared::output::{Failed, exit, hint, insert_bytes, print_line, print_list, warn};
 use crate::cli::shared::stderr::say;
 use crate::cli::shared::token_file::Destination;
 
@@ -50,9 +52,10 @@ async fn init(
         return Err(Failed::new(exit::NO, "exists", text));
     }
     if tokens.iter().any(|token| token.name == name) {
+        let (name, word) = (escape(name.as_bytes()), shell_word(name));
         let text = format!(
             "a token \"{name}\" already exists. If you have it: quorate --token-file FILE auth \
-             mode require. If not: quorate token revoke {name}, then run this command again"
+             mode require. If not: quorate token revoke {word}, then run this command again"
         );
         return Err(Failed::new(exit::NO, "exists", text));
     }
@@ -90,7 +93,13 @@ pub async fn token(common: &Common, command: &TokenCommand) -> Result<(), Failed
 }
 
 async fn create(common: &Common, client: &Client, args: &CreateArgs) -> Result<(), Failed> {
-    let prefixes = prefixes(&args.prefix, &args.escapes)?;
+    let prefixes = [prefixes(&args.prefix, &args.escapes)?, resources(args)?].concat();
+    if prefixes.len() > Token::PREFIXES {
+        let most = Token::PREFIXES;
+        return Err(Failed::usage(format!(
+            "a token has at most {most} prefixes, queues, locks and elections"
+        )));
+    }
     for prefix in &args.prefix {
         if let Some(doubt) = doubt(prefix) {
             let text = format!(
@@ -98,8 +107,12 @@ async fn create(common: &Common, client: &Client, args: &CreateArgs) -> Result<(
                  exactly these characters"
             );
             warn(common.json(), &text);
+        } else {
+            hint(common, neighbours(prefix));
         }
     }
+    let are_valid =
+        prefixes.iter().all(|it| it.len() <= Token::PREFIX_BYTES || Resource::parse(it).is_some());
     let grant = Grant { role: args.role, prefixes };
     let end = args.ttl.map(|ttl| SystemTime::now().checked_add(Duration::from_millis(ttl)));
     let ends_at = match end {
@@ -108,8 +121,52 @@ async fn create(common: &Common, client: &Client, args: &CreateArgs) -> Result<(
         None => None,
     };
     let out = Destination::open(common, args.out.as_deref())?;
-    let secret = client.create_token(&args.name, grant, ends_at).await?;
-    out.write(&args.name, &secret)
+    match client.create_token(&args.name, grant, ends_at).await {
+        Ok(secret) => out.write(&args.name, &secret),
+        // An old node takes a resource for a prefix that is too long.
+        Err(Error::NotExecuted { code: ErrorCode::TooLarge, .. }) if are_valid => {
+            let text = "--queue, --lock and --election need version 0.8.0 on all nodes: upgrade them first, or use --prefix";
+            Err(Failed::new(exit::USAGE, ErrorCode::Unsupported.as_str(), text))
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// The entries of a grant for `--queue`, `--lock` and `--election`.
+fn resources(args: &CreateArgs) -> Result<Vec<Bytes>, Failed> {
+    let kinds = [
+        (ResourceKind::Queue, &args.queue),
+        (ResourceKind::Lock, &args.lock),
+        (ResourceKind::Election, &args.election),
+    ];
+    let named = kinds.into_iter().flat_map(|(kind, names)| names.iter().map(move |it| (kind, it)));
+    let entry = |(kind, name): (ResourceKind, &String)| {
+        let name = if name.is_empty() { Bytes::new() } else { key(name, &args.escapes)? };
+        kind.only(name).ok_or_else(|| {
+            let most = ResourceKind::NAME_BYTES;
+            Failed::usage(format!("--{} needs a name of 1 to {most} bytes", kind.as_str()))
+        })
+    };
+    named.map(entry).collect()
+}
+
+/// Says what else a prefix covers, if it ends within a name.
+fn neighbours(prefix: &str) -> Option<String> {
+    if !prefix.ends_with(char::is_alphanumeric) {
+        return None;
+    }
+    let instead = match prefix.split_once('/') {
+        Some((kind @ ("queue" | "lock" | "election"), name)) => {
+            format!("For that {kind} alone: --{kind} {}", shell_word(name))
+        }
+        Some(_) | None => {
+            format!("For the keys below it alone: --prefix {}", shell_word(&format!("{prefix}/")))
+        }
+    };
+    let prefix = escape(prefix.as_bytes());
+    Some(format!(
+        "--prefix {prefix} ends within a name, so it also covers {prefix}-other. {instead}"
+    ))
 }
 
 /// Describes a character in a prefix that is taken literally but is probably a mistake.
@@ -137,7 +194,10 @@ fn prefixes(words: &[String], escapes: &Escapes) -> Result<Vec<Bytes>, Failed> {
 fn as_json(token: &Token) -> Value {
     let keys = |prefix: &Bytes| {
         let mut object = serde_json::Map::new();
-        insert_bytes(&mut object, "prefix", prefix);
+        match Resource::parse(prefix) {
+            Some(resource) => insert_bytes(&mut object, resource.kind().as_str(), resource.name()),
+            None => insert_bytes(&mut object, "prefix", prefix),
+        }
         Value::from(object)
     };
     let Token { name, grant: Grant { role, prefixes }, ends_at } = token;
@@ -148,8 +208,12 @@ fn as_json(token: &Token) -> Value {
 
 fn in_words(token: &Token) -> String {
     let Token { name, grant: Grant { role, prefixes }, ends_at } = token;
-    let keys: Vec<String> = prefixes.iter().map(|prefix| escape(prefix)).collect();
+    let entry = |prefix: &Bytes| match Resource::parse(prefix) {
+        Some(resource) => format!("{} \"{}\"", resource.kind().as_str(), escape(resource.name())),
+        None => escape(prefix),
+    };
+    let keys: Vec<String> = prefixes.iter().map(entry).collect();
     let keys = if keys.is_empty() { "all keys".to_owned() } else { keys.join(" ") };
     let end = if *ends_at == 0 { String::new() } else { format!("  until {}", day(*ends_at)) };
-    format!("{name}  {}  {keys}{end}", role.as_str())
+    format!("{}  {}  {keys}{end}", escape(name.as_bytes()), role.as_str())
 }

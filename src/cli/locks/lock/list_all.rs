@@ -8,11 +8,12 @@ use serde_json::Value;
 use crate::cli::args::Common;
 use crate::cli::locks::holders::{Holders, address, text};
 use crate::cli::shared::connect::http::{Nodes, decode};
-use crate::cli::shared::output::{Failed, print_line, print_list, warn};
+use crate::cli::shared::output::{Failed, print_line, print_list, warn, warn_if_limited};
 use crate::cli::shared::stderr::say;
 
 pub(super) fn list(common: &Common) -> Result<(), Failed> {
     let mut answer: Value = Nodes::new(common)?.retry("/v1/locks?limit=10000")?;
+    let is_limited = warn_if_limited(common, &answer);
     let holders = Holders::of(common, 0);
     for lock in answer["locks"].as_array_mut().into_iter().flatten() {
         let add = |place: &mut Value| {
@@ -29,7 +30,8 @@ pub(super) fn list(common: &Common) -> Result<(), Failed> {
         return print_list(common, "locks", locks, Value::clone, Value::to_string);
     }
     if locks.is_empty() {
-        say("no lock or election is held");
+        let among = if is_limited { " among your keys" } else { "" };
+        say(format_args!("no lock or election is held{among}"));
         return Ok(());
     }
     let mut table = Table::new();

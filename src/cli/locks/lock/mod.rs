@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_client::{Client, Contender, Error, Held, Lock};
-use quorate_tools::text::escape;
+use quorate_tools::text::{escape, shell_word};
 use serde_json::{Map, Value};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use tokio::time::timeout;
@@ -49,13 +49,14 @@ pub async fn lock(common: &Common, args: &LockArgs) -> Result<(), Failed> {
         }
     };
     let Some(held) = wait(&client, &mut endings, ask).await? else {
+        let (name, word) = (escape(name.as_bytes()), shell_word(name));
         if !leave(&client).await {
             let text = format!("the lock \"{name}\" was not acquired in time, and no node answers");
             return Err(Failed::new(exit::OVERLOADED, "locked", text));
         }
         let slots = if args.slots > 1 { format!(" -n {}", args.slots) } else { String::new() };
         let text =
-            format!("somebody else has the lock \"{name}\": `quorate lock {name}{slots} --list`");
+            format!("somebody else has the lock \"{name}\": `quorate lock {word}{slots} --list`");
         return Err(Failed::new(exit::OVERLOADED, "locked", text));
     };
     let done = work(held, &mut endings, &args.command).await;

@@ -116,7 +116,10 @@ impl Command<'_> {
         self.record(&head, "begins");
         let timeout = Duration::from_millis(self.common.timeout_ms);
         let written = self.rollback.apply(changes, timeout).map_err(Failed::from);
-        let again = format!("run the same command again, or `quorate rollback --resume {name}`");
+        let again = format!(
+            "run the same command again, or `quorate rollback --resume {}`",
+            quorate_tools::text::shell_word(&name)
+        );
         let written = written.map_err(|it| Failed {
             message: format!("{}. The rollback is not complete: {again}", it.message),
             ..it

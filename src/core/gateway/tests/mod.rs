@@ -58,7 +58,8 @@ fn a_maximum_age_needs_a_recent_confirmation_and_a_recent_leader() {
 fn admit(way: Way, has_space_alarm: bool, op: &WriteOp) -> Result<(), Failure> {
     let rights = &Rights::Grant(Grant::of(Role::Admin));
     let limits = &Limits::default();
-    Admission { way, name: "root", rights, limits, upgrade: None, has_space_alarm }.write(op)
+    Admission { way, name: "root", rights, ends_at: None, limits, upgrade: None, has_space_alarm }
+        .write(op)
 }
 
 fn append() -> WriteOp {

@@ -75,6 +75,7 @@ fn every_kind_of_request_needs_its_rights_and_members_that_can_read_it() {
         way: Way::Native,
         name: "app",
         rights,
+        ends_at: None,
         limits,
         upgrade: None,
         has_space_alarm: false,
@@ -131,4 +132,43 @@ fn a_follower_confirms_a_read_unless_its_way_needs_the_leader_or_the_node_is_una
     let unable = Status { inability: Some(Inability::DiskHangs), ..leader };
     assert_eq!(routes(unable, false), [Elsewhere, Elsewhere, Elsewhere, Retried]);
     assert_eq!(stale(Way::Native, Some(u64::MAX), &heard(), Moment(0)), Confirmed);
+}
+
+#[test]
+fn an_expiring_admin_gives_no_access_that_lasts_longer() {
+    use quorate_protocol::wire::client::{Mode, Token};
+    use quorate_state::kv::users::{UserChange, UserOp};
+    let access = |op| WriteOp::Access(Box::new(op));
+    let create = |ends_at| {
+        let token = Token { name: "new".into(), grant: Grant::of(Role::Reader), ends_at };
+        access(AccessOp::Create { token, hash: [0; 32] })
+    };
+    let user = |change| WriteOp::Users(Box::new(UserOp::User("ann".into(), change)));
+    let (rights, limits) = (&Rights::Grant(Grant::all()), &Limits::default());
+    let lasting = Admission {
+        way: Way::Native,
+        name: "on-call",
+        rights,
+        ends_at: None,
+        limits,
+        upgrade: None,
+        has_space_alarm: false,
+    };
+    for (op, lasts_longer) in [
+        (create(100), false),
+        (create(101), true),
+        (create(0), true),
+        (access(AccessOp::Revoke("old".into())), false),
+        (access(AccessOp::Set(Mode::Require)), false),
+        (access(AccessOp::Set(Mode::Accept)), true),
+        (access(AccessOp::Set(Mode::Off)), true),
+        (user(UserChange::Add(None)), true),
+        (user(UserChange::Grant("root".into())), true),
+        (user(UserChange::Delete), false),
+        (WriteOp::Users(Box::new(UserOp::Disable)), true),
+    ] {
+        assert_eq!(lasting.write(&op), Ok(()));
+        let refusal = code(Admission { ends_at: Some(100), ..lasting }.write(&op));
+        assert_eq!(refusal, lasts_longer.then_some(ErrorCode::PermissionDenied), "{op:?}");
+    }
 }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::KeyRange;
+use super::rights::Resource;
 
 /// The SHA-256 of a token. The cluster never stores the token itself.
 pub type TokenHash = [u8; 32];
@@ -18,7 +19,7 @@ pub enum Role {
     /// Also writes keys.
     #[serde(rename = "w")]
     Writer,
-    /// Also manages the cluster: members, leadership and backups.
+    /// With rights to all keys, also manages the cluster: members, leadership and backups.
     #[serde(rename = "o")]
     Operator,
     /// Also creates and revokes tokens.
@@ -31,7 +32,9 @@ pub enum Role {
 pub struct Grant {
     /// The role, which decides the allowed operations.
     pub role: Role,
-    /// The token may use only keys with one of these prefixes. An empty list means all keys.
+    /// The token may use only keys with one of these prefixes. An empty list means all keys. An
+    /// entry from [`ResourceKind::only`](super::rights::ResourceKind::only) stands for one queue,
+    /// lock or election.
     pub prefixes: Vec<Bytes>,
 }
 
@@ -86,7 +89,7 @@ pub enum AccessOp {
 pub struct Tokens {
     /// Whether clients need a token.
     pub mode: Mode,
-    /// All tokens, in order of creation.
+    /// The tokens within the caller's own grant, in order of creation.
     pub tokens: Vec<Token>,
 }
 
@@ -171,19 +174,31 @@ impl Grant {
     /// Whether the grant covers a whole range. The range must be within a single prefix.
     #[must_use]
     pub fn has(&self, keys: &KeyRange) -> bool {
-        self.is_for_all_keys() || self.prefixes.iter().any(|prefix| is_within_prefix(prefix, keys))
+        self.is_for_all_keys()
+            || self.prefixes.iter().any(|prefix| is_within_prefix(prefix, keys))
+            || self.resources().any(|resource| resource.has(keys))
     }
 
     /// Whether the grant covers `key`.
     #[must_use]
     pub fn has_key(&self, key: &[u8]) -> bool {
-        self.is_for_all_keys() || self.prefixes.iter().any(|prefix| key.starts_with(prefix))
+        self.is_for_all_keys()
+            || self.prefixes.iter().any(|prefix| key.starts_with(prefix))
+            || self.resources().any(|resource| resource.has_key(key))
+    }
+
+    /// The queues, locks and elections that the grant names.
+    pub fn resources(&self) -> impl Iterator<Item = Resource<'_>> {
+        self.prefixes.iter().filter_map(|prefix| Resource::parse(prefix))
     }
 
     /// Whether this grant allows everything that `other` allows.
     #[must_use]
     pub fn includes(&self, other: &Self) -> bool {
-        let is_within = |prefix: &Bytes| self.has_key(prefix);
+        let is_within = |prefix: &Bytes| {
+            let start = Resource::parse(prefix).map_or(&prefix[..], |it| it.common_prefix());
+            self.prefixes.iter().any(|own| own == prefix || start.starts_with(own))
+        };
         let all = self.is_for_all_keys();
         self.role >= other.role
             && (all || !other.is_for_all_keys() && other.prefixes.iter().all(is_within))

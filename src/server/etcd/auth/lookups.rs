@@ -1,16 +1,18 @@
 //! Reads users and roles. Each of Quorate's own tokens appears as a user with a role of the same
-//! name, unless a real user or role has that name.
+//! name, unless a real user or role has that name. An admin of some keys sees only the tokens
+//! within its own grant.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use quorate_actors::gateway::auth::caller::Caller;
 use quorate_etcd::Error;
 use quorate_etcd::messages::{
     self, AuthRoleGetRequest, AuthRoleGetResponse, AuthRoleListRequest, AuthRoleListResponse,
     AuthStatusRequest, AuthStatusResponse, AuthUserGetRequest, AuthUserGetResponse,
     AuthUserListRequest, AuthUserListResponse, PermissionType,
 };
-use quorate_protocol::wire::client::{Grant, KeyRange, Mode, Op, Role, Token};
+use quorate_protocol::wire::client::{ErrorCode, Failure, Grant, KeyRange, Mode, Op, Role, Token};
 use quorate_state::kv::Access;
 use quorate_state::kv::users::{Keys, Permission};
 
@@ -37,7 +39,7 @@ pub(in crate::etcd) async fn users(
 ) -> Result<AuthUserListResponse, Error> {
     let (access, revision) = newest(call).await?;
     call.client.may(&Op::Tokens).await?;
-    let users = with_tokens(&access, access.users().users.keys());
+    let users = visible_names(&*call.client.caller()?, &access, access.users().users.keys());
     Ok(AuthUserListResponse { header: Some(call.header(revision)), users })
 }
 
@@ -47,7 +49,7 @@ pub(in crate::etcd) async fn roles(
 ) -> Result<AuthRoleListResponse, Error> {
     let (access, revision) = newest(call).await?;
     call.client.may(&Op::Tokens).await?;
-    let roles = with_tokens(&access, access.users().roles.keys());
+    let roles = visible_names(&*call.client.caller()?, &access, access.users().roles.keys());
     Ok(AuthRoleListResponse { header: Some(call.header(revision)), roles })
 }
 
@@ -60,7 +62,7 @@ pub(in crate::etcd) async fn user(
     let caller = call.client.caller()?;
     let user = access.users().users.get(&request.name);
     if user.is_none_or(|user| user.number != caller.token()) {
-        caller.may(&Op::Tokens)?;
+        may_see(&caller, token(&access, &request.name).filter(|_| user.is_none()))?;
     }
     let roles = match user {
         Some(user) => user.roles.iter().cloned().collect(),
@@ -77,19 +79,41 @@ pub(in crate::etcd) async fn role(
     let (access, revision) = newest(call).await?;
     let caller = call.client.caller()?;
     let user = access.users().users.get(caller.name()).filter(|user| user.number == caller.token());
+    let role = access.users().roles.get(&request.role);
     if user.is_none_or(|user| !user.roles.contains(&request.role)) {
-        caller.may(&Op::Tokens)?;
+        may_see(&caller, token(&access, &request.role).filter(|_| role.is_none()))?;
     }
-    let perm = match access.users().roles.get(&request.role) {
+    let perm = match role {
         Some(role) => role.iter().map(|(keys, has)| message(keys.clone(), *has)).collect(),
         None => permissions(&token(&access, &request.role).ok_or(Error::ROLE_NOT_FOUND)?.grant),
     };
     Ok(AuthRoleGetResponse { header: Some(call.header(revision)), perm })
 }
 
-fn with_tokens<'a>(access: &'a Access, names: impl Iterator<Item = &'a String>) -> Vec<String> {
-    let tokens = access.tokens().map(|(_, known)| &known.token.name);
-    names.chain(tokens).collect::<BTreeSet<_>>().into_iter().cloned().collect()
+/// Checks the right to see a token. `None` stands for a user or a role, which can have any keys.
+fn may_see(caller: &Caller, token: Option<&Token>) -> Result<(), Failure> {
+    caller.may(&Op::Tokens)?;
+    let all = Grant::all();
+    if caller.grant().is_some_and(|own| own.includes(token.map_or(&all, |token| &token.grant))) {
+        return Ok(());
+    }
+    Err(Failure::new(
+        ErrorCode::PermissionDenied,
+        "an admin of some keys sees only the tokens for those keys",
+    ))
+}
+
+/// The names of those tokens, and of those users or roles in `names`, that the caller may see.
+fn visible_names<'a>(
+    caller: &Caller,
+    access: &'a Access,
+    names: impl Iterator<Item = &'a String>,
+) -> Vec<String> {
+    let tokens = access.tokens().map(|(_, known)| &known.token);
+    let tokens = tokens.filter(|token| may_see(caller, Some(token)).is_ok());
+    let names = names.filter(|_| may_see(caller, None).is_ok());
+    let all: BTreeSet<_> = names.chain(tokens.map(|token| &token.name)).collect();
+    all.into_iter().cloned().collect()
 }
 
 pub(super) fn token<'a>(access: &'a Access, name: &str) -> Option<&'a Token> {

@@ -222,6 +222,7 @@ impl Server<'_> {
     ) -> Result<Option<WriteOp>, Failure> {
         let all = &Rights::Grant(Grant::of(Role::Admin));
         let own = self.limited_token(conn).map(|token| Rights::Grant(token.grant.clone()));
+        let ends_at = self.limited_token(conn).map(|token| token.ends_at).filter(|end| *end != 0);
         let way = self.way(conn);
         let limits = &self.cluster.limits();
         // When a node resends a write of etcd's API, it does not check the members' level again.
@@ -233,8 +234,15 @@ impl Server<'_> {
         let shared = self.cluster.shared(node).expect("a node that takes a request runs");
         let checked = shared.with_upgrade(|upgrade| {
             let upgrade = upgrade.filter(|_| !skips_levels);
-            let admission =
-                Admission { way, name: "client", rights, limits, upgrade, has_space_alarm: false };
+            let admission = Admission {
+                way,
+                name: "client",
+                rights,
+                ends_at,
+                limits,
+                upgrade,
+                has_space_alarm: false,
+            };
             match &write {
                 // A translation may widen a comparison beyond the token's keys. Leave that check to
                 // the state machine, so that the oracle can verify it there.

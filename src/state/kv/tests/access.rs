@@ -268,3 +268,38 @@ fn a_token_is_found_by_its_name() {
     let found = ["ann", "bob", "eve"].map(|name| replica.state.access().number(name));
     assert_eq!(found, [Some(ann), Some(bob), None]);
 }
+
+/// Nodes refuse these writes before they propose them. Older nodes did not, and their logs remain.
+#[test]
+fn entries_that_older_nodes_admitted_keep_their_effect() {
+    let mut replica = Replica::default();
+    let grant = Grant { role: Role::Admin, prefixes: vec![bytes("a/")] };
+    let team = Token { name: "team".to_owned(), grant, ends_at: 10 };
+    replica.access(AccessOp::Create { token: team, hash: [1; 32] }).unwrap();
+    let team = replica.state.applied().0;
+    replica.apply(&Command::KeepHistory { bytes: 1 << 20 }).unwrap();
+    replica.write(put("b", "1")).unwrap();
+    let compact = WriteOp::Compact { revision: replica.state.revision() };
+    for op in [access(token("lasting", Role::Admin, "a/")), compact] {
+        replica.by(team, write(0, 0, op)).unwrap();
+    }
+}
+
+#[test]
+fn a_token_for_one_lock_needs_version_0_8_0_and_cannot_revoke_a_nested_lock() {
+    use quorate_protocol::wire::client::rights::ResourceKind;
+    let mut replica = Replica::default();
+    let grant = Grant { role: Role::Writer, prefixes: vec![ResourceKind::Lock.only("a").unwrap()] };
+    let token = Token { name: "a".to_owned(), grant, ends_at: 0 };
+    replica.access(AccessOp::Create { token, hash: [1; 32] }).unwrap();
+    let token = replica.state.applied().0;
+    let levels = [replica.state.used_level(), replica.state.stored_level()];
+    assert_eq!(levels, [crate::feature_levels::V0_8; 2]);
+    for (lease, key, is_own) in [(1, "lock/a/1", true), (2, "lock/a/b/2", false)] {
+        replica.write(WriteOp::GrantLease { lease, ttl_ms: 9_000 }).unwrap();
+        let (key, value) = (bytes(key), bytes(""));
+        replica.write(WriteOp::Put { key, value, lease, return_previous: false }).unwrap();
+        let revoked = replica.by(token, write(0, 0, WriteOp::RevokeLease { lease }));
+        assert_eq!(revoked.is_ok(), is_own, "{revoked:?}");
+    }
+}

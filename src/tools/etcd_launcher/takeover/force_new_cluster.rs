@@ -53,7 +53,7 @@ pub(super) fn force(context: &Context<'_>) -> Result<(), Error> {
         return Err(not_changed(&format!(
             "--force-new-cluster is refused, because this node's data is damaged. Use another \
              member, or save what is left: `quorate recover --from {} --out FILE`",
-            dir.display()
+            crate::text::shell_word(&dir.to_string_lossy())
         )));
     }
     let former = data.cluster_id();

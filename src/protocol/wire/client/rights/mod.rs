@@ -1,6 +1,8 @@
 //! The rights that each operation needs. A node checks a write in its log form
 //! (`src/state/kv/rights.rs`). A test there shows that the log form and the wire form need the same
 //! rights.
+//!
+//! Whatever affects or shows all keys needs the right to all keys, whatever the role.
 
 use std::borrow::Cow;
 
@@ -13,9 +15,11 @@ use super::{
 
 mod held;
 mod ranges;
+mod resource;
 
 pub use held::Rights;
 pub use ranges::{KeySet, RoleKeys};
+pub use resource::{Resource, ResourceKind};
 
 /// How many bytes of a key appear in error messages and logs.
 const SHOWN_BYTES: usize = 64;
@@ -33,6 +37,14 @@ pub enum Need {
     WriteKey(Bytes),
     /// At least this role, regardless of keys.
     Role(Role),
+}
+
+impl Need {
+    /// The rights for an action that affects the whole cluster, and so the owners of all keys.
+    #[must_use]
+    pub fn for_cluster(role: Role) -> Vec<Self> {
+        vec![Self::Role(role), Self::Write(KeyRange::all())]
+    }
 }
 
 /// Lists the rights that an operation and its nested operations need.
@@ -73,8 +85,22 @@ pub fn needs(op: &Op) -> Vec<Need> {
             | LeaseOp::KeepAlive(_),
         )
         | Op::Resolve { .. } => vec![Need::Role(Role::Writer)],
-        Op::Compact { .. } | Op::Admin(_) => vec![Need::Role(Role::Operator)],
-        Op::Tokens | Op::Access(_) => vec![Need::Role(Role::Admin)],
+        Op::Compact { .. } | Op::Admin(_) => Need::for_cluster(Role::Operator),
+        // The reply must also pass `Grant::includes`.
+        Op::Tokens => vec![Need::Role(Role::Admin)],
+        Op::Access(op) => op.needs(),
+    }
+}
+
+impl AccessOp {
+    /// Lists the rights that this change needs. Whether a token is within the admin's own grant is
+    /// checked when the change is applied.
+    #[must_use]
+    pub fn needs(&self) -> Vec<Need> {
+        match self {
+            Self::Create { .. } | Self::Revoke(_) => vec![Need::Role(Role::Admin)],
+            Self::Set(_) => Need::for_cluster(Role::Admin),
+        }
     }
 }
 
@@ -96,6 +122,9 @@ fn denied(caller: &str, need: &Need) -> Failure {
         Need::ReadKey(key) => format!("read {}", shown(key)),
         Need::WriteKey(key) => format!("write {}", shown(key)),
         Need::Read(keys) => format!("read {}", shown_range(keys)),
+        Need::Write(keys) if *keys == KeyRange::all() => {
+            "do this: it affects all keys, so it needs the right to write all keys".to_owned()
+        }
         Need::Write(keys) => format!("write {}", shown_range(keys)),
         Need::Role(role) => format!("do this: it needs the role {}", role.as_str()),
     };
@@ -109,7 +138,7 @@ impl Grant {
         match need {
             Need::ReadKey(key) => self.has_key(key),
             Need::WriteKey(key) => self.role >= Role::Writer && self.has_key(key),
-            Need::Read(keys) => self.has(keys),
+            Need::Read(keys) => self.has(keys) || self.resources().any(|it| it.is_listed_by(keys)),
             Need::Write(keys) => self.role >= Role::Writer && self.has(keys),
             Need::Role(role) => self.role >= *role,
         }
@@ -145,7 +174,11 @@ impl Grant {
     /// Describes a token for messages, for example `token "app" (writer of "app/")`.
     #[must_use]
     pub fn named(&self, name: &str) -> String {
-        let prefixes: Vec<String> = self.prefixes.iter().map(|prefix| shown(prefix)).collect();
+        let in_words = |prefix: &Bytes| match Resource::parse(prefix) {
+            Some(resource) => format!("{} {}", resource.kind().as_str(), shown(resource.name())),
+            None => shown(prefix),
+        };
+        let prefixes: Vec<String> = self.prefixes.iter().map(in_words).collect();
         let of = if prefixes.is_empty() { "all keys".to_owned() } else { prefixes.join(", ") };
         format!("token {name:?} ({} of {of})", self.role.as_str())
     }

@@ -14,23 +14,30 @@ struct Row {
     op: Op,
     /// The lowest role that may run the operation.
     role: Option<Role>,
-    /// Whether the operation uses keys, which the token must cover.
-    has_keys: bool,
+    keys: Keys,
 }
 
-fn row(op: Op, role: Role, has_keys: bool) -> Row {
-    Row { op, role: Some(role), has_keys }
+/// The keys that the token must cover.
+#[derive(Clone, Copy, PartialEq)]
+enum Keys {
+    None,
+    Named,
+    All,
+}
+
+fn row(op: Op, role: Role, keys: Keys) -> Row {
+    Row { op, role: Some(role), keys }
 }
 
 /// One of each operation, and more where arguments matter; keys begin with `at`.
 fn rows(at: &str) -> Vec<Row> {
-    use Role::{Admin as Admins, Operator, Reader, Writer};
+    use Role::{Admin as Admins, Reader, Writer};
     let key = || Bytes::from(format!("{at}1"));
     let value = Bytes::new;
     let range = || KeyRange::between(format!("{at}1"), format!("{at}2"));
     let free = [Op::Hello(Hello::default()), Op::Ping, Op::Bye, Op::Status, Op::Members];
     let free = free.into_iter().chain([Op::Watch(WatchOp::End(1))]);
-    let free = free.map(|op| Row { op, role: None, has_keys: false });
+    let free = free.map(|op| Row { op, role: None, keys: Keys::None });
     let compare = Compare { key: key(), relation: Relation::Equal, target: Target::Version(0) };
     let nested = |op: Op| {
         let inner = Transaction { failure: vec![op], ..Transaction::default() };
@@ -59,7 +66,7 @@ fn rows(at: &str) -> Vec<Row> {
         (nested(Op::Get(Get { key: key(), ..Get::default() })), Reader),
         (nested(Op::Put(Put { key: key(), ..Put::default() })), Writer),
     ];
-    let keyed = keyed.into_iter().map(|(op, role)| row(op, role, true));
+    let keyed = keyed.into_iter().map(|(op, role)| row(op, role, Keys::Named));
     let others = [
         (Op::Lease(LeaseOp::Grant { lease: 0, ttl_ms: 1_000 }), Writer),
         (Op::Lease(LeaseOp::KeepAlive(7)), Writer),
@@ -67,6 +74,17 @@ fn rows(at: &str) -> Vec<Row> {
         (Op::Lease(LeaseOp::EndWhenEmpty(7)), Writer),
         (Op::Lease(LeaseOp::Info(7)), Reader),
         (Op::Resolve { session: 1, id: 1 }, Writer),
+        (Op::Tokens, Admins),
+        (Op::Access(AccessOp::Create { token, hash: [0; 32] }), Admins),
+        (Op::Access(AccessOp::Revoke("t".into())), Admins),
+    ];
+    let others = others.into_iter().map(|(op, role)| row(op, role, Keys::None));
+    free.chain(keyed).chain(others).chain(rows_for_the_cluster()).collect()
+}
+
+fn rows_for_the_cluster() -> impl Iterator<Item = Row> {
+    use Role::{Admin as Admins, Operator};
+    let all = [
         (Op::Compact { revision: 1 }, Operator),
         (Op::Admin(Admin::Snapshot), Operator),
         (Op::Admin(Admin::TransferLeadership { to: NodeId(0) }), Operator),
@@ -82,12 +100,9 @@ fn rows(at: &str) -> Vec<Row> {
             }),
             Operator,
         ),
-        (Op::Tokens, Admins),
-        (Op::Access(AccessOp::Create { token, hash: [0; 32] }), Admins),
-        (Op::Access(AccessOp::Revoke("t".into())), Admins),
         (Op::Access(AccessOp::Set(Mode::Off)), Admins),
     ];
-    free.chain(keyed).chain(others.into_iter().map(|(op, role)| row(op, role, false))).collect()
+    all.into_iter().map(|(op, role)| row(op, role, Keys::All))
 }
 
 fn grant(role: Role, prefix: &str) -> Grant {
@@ -98,8 +113,9 @@ fn grant(role: Role, prefix: &str) -> Grant {
 fn every_operation_is_for_its_role_and_for_the_tokens_keys() {
     for role in Role::ALL {
         for (at, is_inside) in [("app/", true), ("ap", false), ("b", false)] {
-            for Row { op, role: least, has_keys } in rows(at) {
-                let wanted = least.is_none_or(|least| role >= least) && (is_inside || !has_keys);
+            for Row { op, role: least, keys } in rows(at) {
+                let has_keys = keys == Keys::None || keys == Keys::Named && is_inside;
+                let wanted = least.is_none_or(|least| role >= least) && has_keys;
                 let permitted = grant(role, "app/").permits("t", &op).is_ok();
                 assert_eq!(permitted, wanted, "{role:?} of app/: {op:?}");
                 let everywhere = Grant::of(role).permits("t", &op).is_ok();
@@ -162,4 +178,87 @@ fn a_refusal_shows_keys_as_one_short_line() {
     assert_eq!(failure.code, ErrorCode::PermissionDenied);
     assert!(failure.message.starts_with("token \"ann\" (reader of \"app/\") may not read \"x\\n"));
     assert!(failure.message.len() < 200 && !failure.message.contains(char::is_control));
+}
+
+fn only(kind: ResourceKind, name: &str) -> Grant {
+    Grant { role: Role::Admin, prefixes: vec![kind.only(name).unwrap()] }
+}
+
+#[test]
+fn a_grant_of_a_queue_or_a_lock_covers_its_keys_and_none_of_a_neighbour() {
+    let of_queue = |name: &str| {
+        let item = format!("queue/{name}/{:019}", 7);
+        vec![format!("queue/{name}"), format!("{item}/taker"), item]
+    };
+    let of_lock = |name: &str| vec![format!("lock/{name}/{:016x}", 171), format!("lock/{name}/ab")];
+    let (queue, lock) = (only(ResourceKind::Queue, "mail"), only(ResourceKind::Lock, "mail"));
+    let election = only(ResourceKind::Election, "mail");
+    for name in
+        "mail mail/dead mail-payroll mail/x mail/7 mail/ mai mail/taker mail/deadly mail/dead/x"
+            .split(' ')
+    {
+        for key in of_queue(name) {
+            assert_eq!(
+                queue.has_key(key.as_bytes()),
+                ["mail", "mail/dead"].contains(&name),
+                "{key}"
+            );
+            assert!(!lock.has_key(key.as_bytes()), "{key}");
+        }
+        for key in of_lock(name) {
+            let single = KeyRange::between(key.clone(), format!("{key}\0"));
+            assert_eq!(
+                [lock.has_key(key.as_bytes()), lock.has(&single)],
+                [name == "mail"; 2],
+                "{key}"
+            );
+            assert!(!election.has_key(key.as_bytes()), "{key}");
+        }
+    }
+}
+
+#[test]
+fn a_grant_of_a_queue_or_a_lock_reads_its_listing_and_deletes_no_range() {
+    let (queue, lock) = (only(ResourceKind::Queue, "mail"), only(ResourceKind::Lock, "mail"));
+    let (items, places) =
+        (KeyRange::between("queue/mail/0", "queue/mail/:"), KeyRange::prefix("lock/mail/"));
+    for (grant, keys, is_listing) in [
+        (&queue, items.behind(b"queue/mail/0007"), true),
+        (&queue, items, true),
+        (&queue, KeyRange::between("queue/mail/dead/0", "queue/mail/dead/:"), true),
+        (&queue, KeyRange::prefix("queue/mail"), false),
+        (&queue, KeyRange::prefix("queue/mail/"), false),
+        (&queue, KeyRange::between("queue/mail", "queue/mail/:"), false),
+        (&queue, KeyRange::between("queue/mail/0", ""), false),
+        (&queue, KeyRange::between("queue/mail/x/0", "queue/mail/x/:"), false),
+        (&lock, places.behind(b"lock/mail/ab"), true),
+        (&lock, KeyRange::between("lock/mail/", "lock/mail/ab"), true),
+        (&lock, places, true),
+        (&lock, KeyRange::prefix("lock/mail"), false),
+        (&lock, KeyRange::prefix("lock/mail/x/"), false),
+    ] {
+        assert_eq!(grant.meets(&Need::Read(keys.clone())), is_listing, "{keys:?}");
+        assert!(!grant.meets(&Need::Write(keys.clone())), "{keys:?}");
+    }
+}
+
+#[test]
+fn a_queue_is_granted_only_by_an_admin_that_has_all_of_it() {
+    let queue = only(ResourceKind::Queue, "mail");
+    assert!(queue.includes(&queue) && grant(Role::Admin, "queue/mail").includes(&queue));
+    assert!(!grant(Role::Admin, "queue/mail/").includes(&queue), "it lacks the counter");
+    assert!(grant(Role::Admin, "lock/mail/").includes(&only(ResourceKind::Lock, "mail")));
+    for more in [grant(Role::Reader, "queue/mail"), only(ResourceKind::Queue, "mail/x")] {
+        assert!(!queue.includes(&more), "{more:?}");
+    }
+}
+
+#[test]
+fn a_resource_keeps_its_name_and_is_longer_than_any_prefix_of_an_old_version() {
+    for name in ["a", "a ", "a/(only)", &"n".repeat(ResourceKind::NAME_BYTES)] {
+        let stored = ResourceKind::Election.only(name).unwrap();
+        assert_eq!(Resource::parse(&stored).unwrap().name(), name.as_bytes());
+        assert_eq!(Resource::parse(&stored[..Token::PREFIX_BYTES]), None);
+    }
+    assert_eq!(ResourceKind::Lock.only(""), None);
 }

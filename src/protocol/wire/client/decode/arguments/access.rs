@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::{Arguments, Raw, echo, given, mistyped, uint};
 use crate::wire::client::decode::{bad, scan};
+use crate::wire::client::rights::Resource;
 use crate::wire::client::{AccessOp, Failure, Grant, Mode, Op, Role, Token, TokenHash};
 use crate::wire::scan::{Reader, Token as Piece};
 
@@ -80,6 +81,10 @@ impl<'a> Arguments<'a, '_> {
             return Err(bad(format!("{}: {text}", self.op)));
         }
         // Copy the prefix, because it outlives the message.
-        self.bounded("a prefix", Bytes::copy_from_slice(prefix), Token::PREFIX_BYTES as u64)
+        let prefix = Bytes::copy_from_slice(prefix);
+        if Resource::parse(&prefix).is_some() {
+            return Ok(prefix);
+        }
+        self.bounded("a prefix", prefix, Token::PREFIX_BYTES as u64)
     }
 }

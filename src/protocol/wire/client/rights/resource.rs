@@ -1,0 +1,162 @@
+//! One queue, lock or election as the subject of a grant.
+//!
+//! No prefix covers just one of these: the counter `queue/mail` is a prefix of `queue/mail-payroll`,
+//! and `lock/mail/` is a prefix of the lock `mail/x`. A [`Grant`](crate::wire::client::Grant) has
+//! only prefixes, so a resource is written as one: `queue/mail/(only)`, filled with spaces to one
+//! byte more than any ordinary prefix may have. That form is safe with versions before 0.8.0:
+//!
+//! * their nodes refuse to create it, so no old log contains it;
+//! * whoever takes it for an ordinary prefix sees a grant of keys that nobody uses.
+
+use bytes::Bytes;
+
+use crate::wire::client::{KeyRange, Token};
+
+const MARK: &[u8] = b"/(only)";
+const STORED_BYTES: usize = Token::PREFIX_BYTES + 1;
+
+/// The most hexadecimal digits of a place in a lock. etcd's clients leave out leading zeros.
+const PLACE_DIGITS: usize = 16;
+/// The decimal digits of an item in a queue.
+const ITEM_DIGITS: usize = 19;
+/// What follows a queue's name in the name of its default dead queue.
+const DEAD: &[u8] = b"/dead";
+
+/// What a [`Resource`] is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ResourceKind {
+    /// A work queue, with its default dead queue `NAME/dead`.
+    Queue,
+    /// A lock.
+    Lock,
+    /// An election.
+    Election,
+}
+
+impl ResourceKind {
+    /// The longest name that a grant can have, in bytes.
+    pub const NAME_BYTES: usize = 200;
+
+    const ALL: [Self; 3] = [Self::Queue, Self::Lock, Self::Election];
+
+    /// The word with which the keys of this kind begin.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Queue => "queue",
+            Self::Lock => "lock",
+            Self::Election => "election",
+        }
+    }
+
+    /// The entry for a grant's `prefixes` that covers just the resource with this name. `None` if
+    /// the name is empty, or longer than [`Self::NAME_BYTES`].
+    #[must_use]
+    pub fn only(self, name: impl AsRef<[u8]>) -> Option<Bytes> {
+        let name = name.as_ref();
+        if !(1..=Self::NAME_BYTES).contains(&name.len()) {
+            return None;
+        }
+        let mut stored = [self.as_str().as_bytes(), b"/", name, MARK].concat();
+        stored.resize(STORED_BYTES, b' ');
+        Some(stored.into())
+    }
+}
+
+/// One queue, lock or election that a grant names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Resource<'a> {
+    kind: ResourceKind,
+    name: &'a [u8],
+    /// `KIND/NAME/`.
+    folder: &'a [u8],
+}
+
+impl<'a> Resource<'a> {
+    /// Reads an entry of a grant's `prefixes`. `None` for an ordinary prefix.
+    #[must_use]
+    pub fn parse(prefix: &'a [u8]) -> Option<Self> {
+        if prefix.len() != STORED_BYTES {
+            return None;
+        }
+        let marked = prefix.get(..=prefix.iter().rposition(|byte| *byte != b' ')?)?;
+        let path = marked.strip_suffix(MARK)?;
+        let folder = prefix.get(..=path.len())?;
+        ResourceKind::ALL.into_iter().find_map(|kind| {
+            let name = path.strip_prefix(kind.as_str().as_bytes())?.strip_prefix(b"/")?;
+            Some(Self { kind, name, folder })
+        })
+    }
+
+    /// What it is.
+    #[must_use]
+    pub fn kind(&self) -> ResourceKind {
+        self.kind
+    }
+
+    /// Its name.
+    #[must_use]
+    pub fn name(&self) -> &'a [u8] {
+        self.name
+    }
+
+    /// The longest prefix that all its keys share.
+    pub(crate) fn common_prefix(&self) -> &'a [u8] {
+        match self.kind {
+            ResourceKind::Queue => self.folder.strip_suffix(b"/").unwrap_or(self.folder),
+            ResourceKind::Lock | ResourceKind::Election => self.folder,
+        }
+    }
+
+    /// Whether a key is a place in this lock or election, or a counter, an item or a claim of this
+    /// queue. Replicas must agree on the answer, so it must never change.
+    pub(crate) fn has_key(&self, key: &[u8]) -> bool {
+        let Some(rest) = key.strip_prefix(self.common_prefix()) else { return false };
+        match self.kind {
+            ResourceKind::Queue => is_of_queue(rest.strip_prefix(DEAD).unwrap_or(rest)),
+            ResourceKind::Lock | ResourceKind::Election => {
+                let is_digit = |byte: &u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+                (1..=PLACE_DIGITS).contains(&rest.len()) && rest.iter().all(is_digit)
+            }
+        }
+    }
+
+    /// Whether a range consists of a single key of this resource, as etcd's API writes one.
+    pub(crate) fn has(&self, keys: &KeyRange) -> bool {
+        let KeyRange::Between { start, end } = keys else { return false };
+        end.strip_suffix(b"\0") == Some(start) && self.has_key(start)
+    }
+
+    /// Whether a range is the one that clients read and watch to use this resource, or a later page
+    /// of it, in either direction. Keys of resources with nested names may sort into that range.
+    pub(crate) fn is_listed_by(&self, keys: &KeyRange) -> bool {
+        let bounds = |first: &[u8], last: &[u8]| {
+            KeyRange::between([self.folder, first].concat(), [self.folder, last].concat())
+        };
+        match self.kind {
+            ResourceKind::Queue => {
+                is_page_of(&bounds(b"0", b":"), keys)
+                    || is_page_of(&bounds(b"dead/0", b"dead/:"), keys)
+            }
+            ResourceKind::Lock | ResourceKind::Election => {
+                is_page_of(&KeyRange::prefix(self.folder.to_vec()), keys)
+            }
+        }
+    }
+}
+
+/// Whether what follows `queue/NAME` makes the key that queue's counter, item or claim.
+fn is_of_queue(rest: &[u8]) -> bool {
+    match rest.strip_suffix(b"/taker").unwrap_or(rest) {
+        [b'/', item @ ..] => item.len() == ITEM_DIGITS && item.iter().all(u8::is_ascii_digit),
+        _ => rest.is_empty(),
+    }
+}
+
+/// Whether `page` is within `whole`, and shares its start or its end.
+fn is_page_of(whole: &KeyRange, page: &KeyRange) -> bool {
+    let (Some(last), Some(end)) = (whole.end(), page.end()) else { return false };
+    let (first, start) = (whole.start(), page.start());
+    start == first && end <= last || start >= first && end == last
+}
