@@ -188,7 +188,9 @@ export class Security {
  */
 function checkFileName(name, path) {
   if (path === undefined) return;
-  if (typeof path === "string" && path !== "" && !/\n|-----BEGIN/.test(path)) return;
+  // A later error would quote a key or a token that is given in place of its file.
+  const isContent = /\n|-----BEGIN|qt_[0-9a-f]{16}|eyJ[\w-]*\.ey/;
+  if (typeof path === "string" && path !== "" && !isContent.test(path)) return;
   throw new TypeError(`the setting ${name} must be the name of a file`);
 }
 

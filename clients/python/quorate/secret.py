@@ -14,6 +14,7 @@ HIDDEN = "<hidden>"
 SECRETS = re.compile(
     r"""
       qt_[0-9a-f]{16,}     # a token as `quorate token create` prints it
+    | eyJ[\w-]*\.ey[\w.-]* # a JWT
     | [^\s/'"]+(?=@)       # user and password in a URL
     | (?<=\?)[^\s'"]+      # the query of a URL
     """,
@@ -61,7 +62,11 @@ class TokenSource:
     def of_file(cls, name: str | os.PathLike[str]) -> TokenSource:
         """Follow the token in a file. A pipe is read once, because a second read would block."""
         path = Path(name).absolute()
-        return cls(_read_token(path) if path.is_fifo() else lambda: _read_token(path))
+        try:
+            is_pipe = path.is_fifo()
+        except OSError:  # The name may be a JWT, which is too long. Reading says so, and hides it.
+            is_pipe = False
+        return cls(_read_token(path) if is_pipe else lambda: _read_token(path))
 
     def current(self) -> Token:
         """Return the token. If it cannot be read, as during its replacement, keep the last one."""
