@@ -144,6 +144,7 @@ impl Gateway {
                 node_status: Arc::clone(&local.node_status),
                 state: Arc::clone(&local.state),
                 logins: Logins::new(&settings.web),
+                jwt: settings.jwt.clone(),
             }),
             limits: settings.limits,
             failed_logins: FailedLogins::default(),

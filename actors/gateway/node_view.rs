@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::auth::logins::Logins;
 use crate::shared::applied_state::SharedState;
+use crate::shared::jwt::Verifier;
 use crate::shared::node_status::NodeStatus;
 
 /// A node's status, together with its applied state and its logins.
@@ -16,6 +17,19 @@ pub struct View {
     /// The keys and tokens, as applied here.
     pub state: Arc<SharedState>,
     pub(super) logins: Logins,
+    pub(super) jwt: Option<Arc<Verifier>>,
+}
+
+impl View {
+    /// A number that rises whenever the tokens, the users or the keys for JWTs change.
+    #[must_use]
+    pub fn access_changes(&self) -> u64 {
+        self.state.access.changes() + self.key_changes()
+    }
+
+    pub(super) fn key_changes(&self) -> u64 {
+        self.jwt.as_ref().map_or(0, |verifier| verifier.changes())
+    }
 }
 
 impl Deref for View {

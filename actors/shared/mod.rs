@@ -6,8 +6,10 @@
 //! | [`node_status`] | what the parts of a node publish; reading it never waits |
 //! | [`applied_state`] | the keys and tokens; reading the keys takes a lock |
 //! | [`budget`] | each client's share of what can run out |
+//! | [`jwt`] | the keys for JWTs, and the JWTs that they have verified |
 
 pub mod applied_state;
 pub mod budget;
+pub mod jwt;
 pub mod node_status;
 pub mod settings;

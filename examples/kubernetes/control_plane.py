@@ -105,7 +105,8 @@ class ControlPlane:
     def _wait_until_ready(self, server: Api) -> None:
         self._machine.wait_for(f"{server.name} to be ready", lambda: server.answers("/readyz"))
 
-    def _start_controller(self, program: str, server: Api, own_flags: list[str]) -> None:
+    def write_kubeconfig(self, server: Api) -> Path:
+        """Writes the administrator's configuration for one API server."""
         cluster = {"server": server.url, "certificate-authority": f"{self._certificates}/ca.crt"}
         config = {
             "apiVersion": "v1",
@@ -117,6 +118,10 @@ class ControlPlane:
         }
         file = self._machine.directory / f"{server.name}.kubeconfig"
         file.write_text(json.dumps(config, indent=2))
+        return file
+
+    def _start_controller(self, program: str, server: Api, own_flags: list[str]) -> None:
+        file = self.write_kubeconfig(server)
         # With port 0 the program does not listen.
         common_flags = flags(kubeconfig=file, secure_port=0) + LEADER_ELECTION
         self._machine.start(program, [find_kubernetes(program), *common_flags, *own_flags])

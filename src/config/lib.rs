@@ -26,6 +26,7 @@ mod defaults;
 mod diagnostics;
 mod environment;
 mod hosts;
+mod jwt;
 pub mod keys;
 pub mod multi_machine;
 mod odd_spaces;
@@ -125,6 +126,13 @@ section!(
     }
 );
 section!(
+    /// The `[jwt]` section.
+    Jwt, "jwt" {
+        keys: text, issuer: text, audience: text, claim: text, names: list, rsa_algorithm: text,
+        format: text,
+    }
+);
+section!(
     /// The `[listen]` section.
     Listen, "listen" { clients: list, http: list, peers: list, probes: list }
 );
@@ -139,6 +147,7 @@ section!(
     Etcd, "etcd" {
         enabled: bool, json: bool, check_peer_source: bool, version: text, name: text,
         login_ttl_ms: integer, login_idle_ms: integer, progress_ms: integer, streams: integer,
+        passwords: bool,
     }
 );
 section!(
@@ -194,6 +203,8 @@ pub struct Config {
     pub session: Session,
     /// `[tls]`.
     pub tls: Tls,
+    /// `[jwt]`.
+    pub jwt: Jwt,
     /// `[listen]`.
     pub listen: Listen,
     /// `[http]`.
@@ -315,6 +326,7 @@ impl Config {
         let nodes = check.nodes();
         check.further_addresses(&nodes);
         check.certificate_rules();
+        check.jwt();
         let mut problems = read.problems.clone();
         problems.append(&mut check.problems);
         if problems.iter().any(|problem| !problem.warning) {
@@ -342,6 +354,7 @@ impl Config {
             limits: Limits::of(&values),
             session: Session::of(&values),
             tls: Tls::of(&values),
+            jwt: Jwt::of(&values),
             listen: Listen::of(&values),
             http: Http::of(&values),
             etcd: Etcd::of(&values),

@@ -114,6 +114,10 @@ fn described(key: &Key, name: &str) -> String {
         }
         (_, Some(default)) => out.push_str(&format!("# {name} = {default}\n")),
         ("metrics.address", _) => out.push_str("# address = \"127.0.0.1:7301\"\n"),
+        ("jwt.keys", _) => out.push_str("# keys = \"jwks.json\"\n"),
+        ("jwt.issuer", _) => out.push_str("# issuer = \"https://kubernetes.default.svc\"\n"),
+        ("jwt.audience", _) => out.push_str("# audience = \"quorate\"\n"),
+        ("jwt.claim", _) => out.push_str("# claim = \"sub\"\n"),
         ("etcd.name", _) => out.push_str("# name = \"db1\"\n"),
         ("cluster.other_secret_file", _) => out.push_str(&format!("# {name} = \"other.secret\"\n")),
         (_, None) => out.push_str(&format!("# {name} = \"peer.secret\"\n")),

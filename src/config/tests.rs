@@ -94,6 +94,7 @@ fn every_key_has_a_field_and_every_field_a_key() {
         Http::FIELDS,
         Etcd::FIELDS,
         Tls::FIELDS,
+        Jwt::FIELDS,
         Listen::FIELDS,
         Runtime::FIELDS,
         Log::FIELDS,

@@ -1,16 +1,17 @@
 //! Keeps secrets out of messages. People put a token or a key where its file name belongs, and a
 //! message that quotes their input ends up in a log for good.
 //!
-//! Secrets are recognized by their form: tokens, private keys in PEM or base64, and the password
-//! of a URL. Code that reads a secret's file must not quote its content in the first place.
+//! Secrets are recognized by their form: tokens, JWTs, private keys in PEM or base64, and the
+//! password of a URL. Code that reads a secret's file must not quote its content in the first place.
 
 use std::ops::Range;
 
 /// Finds the first secret of one form.
 type Finder = fn(&str) -> Option<Range<usize>>;
 
-const FORMS: [(Finder, &str); 4] = [
+const FORMS: [(Finder, &str); 5] = [
     (find_pem_key, "a private key"),
+    (find_jwt, "a token"),
     (find_base64_key, "a key or certificate in base64"),
     (find_token, "a token"),
     (find_password, "a password"),
@@ -56,6 +57,7 @@ pub fn token_of_file(text: &str) -> Result<&str, &'static str> {
     // The token may be in quotes, in NAME=TOKEN, or in the JSON that `token create --json` prints.
     if let Some(token) = find_token(text)
         && !text.starts_with("qt_")
+        && find_jwt(text).is_none()
         && !text[..token.start].contains('#')
         && find_token(&text[token.end..]).is_none()
     {
@@ -68,6 +70,15 @@ pub fn token_of_file(text: &str) -> Result<&str, &'static str> {
         return Err("it has more than one word");
     }
     Ok(text)
+}
+
+/// A header in base64, which begins with `{"`, and at least the start of the claims.
+fn find_jwt(text: &str) -> Option<Range<usize>> {
+    let is_part = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_.".contains(byte);
+    text.match_indices("eyJ").find_map(|(start, _)| {
+        let end = start + text[start..].bytes().take_while(is_part).count();
+        text[start..end].contains(".ey").then_some(start..end)
+    })
 }
 
 fn find_pem_key(text: &str) -> Option<Range<usize>> {

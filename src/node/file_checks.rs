@@ -15,7 +15,7 @@ use quorate_store::data_dir::{DataDir, Wanted};
 use quorate_store::open_file_check::Presence;
 
 use crate::start::{Launcher, decide_opened};
-use crate::{exposure, last_heard, timeline_file, tls};
+use crate::{exposure, jwt, last_heard, timeline_file, tls};
 
 /// Users filter the log by this name, so it does not follow the module's path.
 const LOG_TARGET: &str = "quorate_node::inspector";
@@ -82,6 +82,7 @@ impl NodeFiles for Files {
         }
         let loaded = settings.tls.as_ref();
         let taken = loaded.map_or(Ok(false), |tls| tls::reload(&self.config, &self.node, tls));
+        let keys = settings.jwt.as_ref().map_or(Ok(()), |verifier| verifier.reload());
         let check = || {
             reread.iter().try_for_each(|read| read.as_ref().map(drop).map_err(String::clone))?;
             let node = next.node(self.node.id)?;
@@ -95,6 +96,11 @@ impl NodeFiles for Files {
                     "cluster.secret_file was removed, but running nodes still require the secret"
                         .to_owned(),
                 );
+            }
+            if next.jwt == self.config.jwt {
+                keys.map_err(|why| jwt::unusable(&why).to_string())?;
+            } else {
+                jwt::open(next, node).map_err(|error| error.to_string())?;
             }
             if next.tls != self.config.tls {
                 return tls::judge_files(next, node);

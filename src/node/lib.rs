@@ -24,6 +24,8 @@ pub mod founding;
 #[doc(hidden)]
 pub mod join;
 #[doc(hidden)]
+pub mod jwt;
+#[doc(hidden)]
 pub mod last_heard;
 #[doc(hidden)]
 pub mod open_files;

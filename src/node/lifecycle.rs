@@ -21,7 +21,7 @@ use crate::loopback::{self, Addresses};
 use crate::open_files::Share;
 use crate::owner_requests::{Question, answer_all, await_ready};
 use crate::start::{self, Launcher};
-use crate::{Config, Ended, Error, ErrorKind, boot, exposure, founding, join, tls};
+use crate::{Config, Ended, Error, ErrorKind, boot, exposure, founding, join, jwt, tls};
 
 /// Users filter the log by this name, so it does not follow the module's path.
 const LOG_TARGET: &str = "quorate_node::life";
@@ -90,11 +90,13 @@ async fn prepare(resolved: &mut Resolved) -> Result<Prepared, Error> {
     exposure::check(config, node)?;
     this_machine::warn_of_unreachable(config, node);
     let keyrings = tls::keyrings(config, node)?;
+    let verifier = jwt::load(config, node)?;
     let security = tls::client_security(config, node)?;
     let joins = cluster_to_join(config, node, &security).await?;
     let mut start =
         boot::prepare(config, node, Launcher::Config, joins, Share::Half, reread.take())?;
     start.settings.tls = keyrings;
+    start.settings.jwt = verifier;
     let first_start = founding::prepare(config, node, &start)?;
     let listeners =
         listeners.take().map_or_else(|| Listeners::bind(&node.client, &node.peer), Ok)?;

@@ -11,6 +11,7 @@ const RARE: [(&str, &[&str]); 4] = [
         "kubernetes",
         &[
             ".ci/kubernetes",
+            "docs/operate/jwt.md",
             "examples/kubernetes/",
             "packaging/container/",
             "packaging/kubernetes/",

@@ -19,6 +19,7 @@ use crate::quorate;
 mod checkpoints;
 mod etcd_flags;
 mod etcd_load;
+mod jwt;
 mod large_results;
 mod level_4;
 mod status;

@@ -1,4 +1,5 @@
 //! Who may connect, and what they may do.
 
+pub(crate) mod jwt;
 mod tls;
 mod tokens;

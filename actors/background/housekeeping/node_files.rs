@@ -21,7 +21,7 @@ pub trait NodeFiles: Send + Sync {
     /// Whether the data directory has this file.
     fn has_file(&self, path: &str) -> bool;
 
-    /// Reads the configuration again, and puts usable certificates and secrets into `settings`.
+    /// Reads the configuration again, and puts usable certificates, keys and secrets into `settings`.
     fn reload(&self, settings: &Settings, members: &Membership) -> Reloaded;
 
     /// Whether the node listens at a host name, and not only at IP addresses.

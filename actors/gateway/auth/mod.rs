@@ -6,5 +6,6 @@ pub(crate) mod audit;
 pub mod caller;
 pub mod enable_logins;
 pub mod failed_logins;
+pub(crate) mod jwt_login;
 pub mod login_token;
 pub mod logins;

@@ -25,6 +25,7 @@ pub(crate) fn settings(id: u64, secret: Option<&[u8]>) -> Settings {
         dial: BTreeMap::new(),
         configured: BTreeMap::new(),
         tls: None,
+        jwt: None,
         secrets: Secrets::new(secret.map(<[u8]>::to_vec), None),
         step_aside: true,
         raft: raft::Config::new(NodeId(id), 1),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::capacity::{Capacity, Policy};
@@ -13,6 +14,7 @@ use quorate_state::watch::Bounds;
 
 use crate::runtime::sockets::tls::Tls;
 use crate::shared::budget::MemoryTable;
+use crate::shared::jwt::Verifier;
 
 #[cfg(test)]
 pub(crate) mod fixture;
@@ -53,6 +55,8 @@ pub struct Settings {
     pub configured: BTreeMap<NodeId, String>,
     /// The TLS certificates and mode.
     pub tls: Tls,
+    /// The keys and rules for JWTs; `None` if the node accepts none.
+    pub jwt: Option<Arc<Verifier>>,
     /// The secrets that peers share.
     pub secrets: Secrets,
     /// Raft's own settings.
@@ -262,6 +266,8 @@ pub struct Web {
     pub login_ttl_ms: u64,
     /// How long a login lasts without a call at this node, in milliseconds; 0 for no limit.
     pub login_idle_ms: u64,
+    /// Whether etcd's users cannot log in with their passwords.
+    pub refuses_passwords: bool,
     /// If present, the node serves nobody until logins are enabled.
     pub root_password: Option<RootPassword>,
     /// The addresses for probes and metrics alone.

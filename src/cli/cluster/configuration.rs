@@ -5,6 +5,7 @@ use std::io::{ErrorKind, Write};
 use std::path::Path;
 
 use quorate_net::secrets::redact;
+use quorate_node::jwt::check_keys;
 use quorate_node::tls::check_certificates;
 use quorate_tools::files::LOCAL_CONFIG;
 use serde_json::json;
@@ -40,11 +41,13 @@ pub fn config(common: &Common, command: &ConfigCommand) -> Result<(), Failed> {
             let (config, warnings) = load_for(common, None)?;
             let mut warnings: Vec<_> = warnings.iter().map(ToString::to_string).collect();
             warnings.extend(quorate_node::settings::memory_warning(&config));
+            let keys = check_keys(&config)?;
             if common.json() {
                 let warnings: Vec<_> = warnings.iter().map(|it| redact(it)).collect();
                 return print_line(json!({
                     "file": config.name(), "cluster": config.cluster.name, "nodes": config.nodes.len(),
                     "warnings": warnings, "certificates": check_certificates(&config)?,
+                    "jwt_keys": keys,
                 }));
             }
             warn(&warnings);
@@ -55,7 +58,7 @@ pub fn config(common: &Common, command: &ConfigCommand) -> Result<(), Failed> {
                 config.cluster.name,
                 config.nodes.len()
             ))?;
-            certificates.iter().try_for_each(print_line)
+            certificates.iter().chain(&keys).try_for_each(print_line)
         }
         ConfigCommand::Print { origin } => {
             let (config, warnings) = load_for(common, None)?;

@@ -370,6 +370,41 @@ pub const KEYS: &[Key] = &[
         "If any are listed, only these suites of TLS 1.2 are used, by IANA's names. Quorate has those with ECDHE and GCM or ChaCha20.",
     ),
     key(
+        "jwt.keys",
+        Kind::Text { optional: true },
+        "A file with the public keys of a service whose JWTs are accepted in place of tokens: a JWK set, or PEM with keys or certificates. The path is relative to this file, with {id} replaced by the node's id. The file is reloaded when it changes. Give all nodes the same section [jwt].",
+    ),
+    key(
+        "jwt.issuer",
+        Kind::Text { optional: true },
+        "What a JWT's `iss` must be. Required with jwt.keys.",
+    ),
+    key(
+        "jwt.audience",
+        Kind::Text { optional: true },
+        "What a JWT's `aud` must be or contain. Required with jwt.keys. Choose a text that no other service or cluster accepts.",
+    ),
+    key(
+        "jwt.claim",
+        Kind::Text { optional: true },
+        "The claim that holds a JWT's subject, in place of `sub`.",
+    ),
+    key(
+        "jwt.names",
+        Kind::List,
+        "Rules such as \"system:serviceaccount:*=k8s:*\". The first that matches a JWT's subject names the token or user whose rights it gets, and other subjects are refused. A subject may end with *, and a * in the name stands for the same text. Without rules the subject is the name, so the issuer can name any token.",
+    ),
+    key(
+        "jwt.rsa_algorithm",
+        Kind::Choice(&["RS256", "RS384", "RS512", "PS256", "PS384", "PS512"]),
+        "The algorithm of RSA keys that have no `alg`, such as those in PEM. Each key is used with only one algorithm.",
+    ),
+    key(
+        "jwt.format",
+        Kind::Choice(&["standard", "etcd"]),
+        "With etcd, JWTs are those of etcd's --auth-token: the claim `username` names one of etcd's users, and jwt.issuer and jwt.audience may be left out. The keys must then sign for nothing else.",
+    ),
+    key(
         "listen.clients",
         Kind::List,
         "Further addresses (host:port) on which a node serves clients. One that begins with http:// has no TLS and asks for no certificate, whatever tls.mode is.",
@@ -434,6 +469,11 @@ pub const KEYS: &[Key] = &[
         "etcd.name",
         Kind::Text { optional: true },
         "This node's name in etcd's list of members, in place of n1, n2 and so on. A node with a name also announces its client address at each start.",
+    ),
+    key(
+        "etcd.passwords",
+        Kind::Bool(true),
+        "Whether users may log in with their passwords. If not, they need a JWT or a certificate.",
     ),
     key(
         "etcd.login_ttl_ms",

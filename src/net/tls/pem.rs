@@ -52,6 +52,20 @@ pub fn read(file: &Path, content: Content) -> Result<String, String> {
     strict(&bytes, content).map_err(|cause| format!("{name} {cause}"))
 }
 
+/// The label and the DER of each section, whatever it holds.
+///
+/// # Errors
+/// The cause, in words that follow the file's name.
+pub fn decode(text: &str) -> Result<Vec<(String, Vec<u8>)>, &'static str> {
+    let decode = |section: &Section<'_>| {
+        // rustls skips a label that it does not know.
+        let pem = section.strict("CERTIFICATE")?;
+        let decoded = <(SectionKind, Vec<u8>)>::from_pem_slice(pem.as_bytes());
+        decoded.map(|(_, der)| (section.label.to_owned(), der)).map_err(|_| "is damaged")
+    };
+    sections(&text.replace('\r', "\n"))?.iter().map(decode).collect()
+}
+
 fn strict(bytes: &[u8], content: Content) -> Result<String, &'static str> {
     // Without its zero bytes, UTF-16 of ASCII letters is ASCII.
     let text = String::from_utf8_lossy(bytes).replace('\0', "").replace('\r', "\n");

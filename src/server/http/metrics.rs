@@ -52,6 +52,9 @@ pub(crate) fn text(
     let Gateway { metrics, view, settings, .. } = gateway;
     let mut registry = Registry::default();
     register_limits(&mut registry, gateway, connections);
+    if let Some(verifier) = &settings.jwt {
+        verifier.register_metrics(&mut registry);
+    }
     if settings.web.etcd {
         api.register_series(&mut registry, status);
     }

@@ -141,7 +141,7 @@ pub(super) const GROUPS: &[Group] = &[
     ),
     (
         Translated,
-        "the `ttl` of `jwt` is `etcd.login_ttl_ms`. Tokens that others sign are refused",
+        "with `jwt`, `pub-key` is `jwt.keys`, and `ttl` is `etcd.login_ttl_ms`. Without `priv-key`, `etcd.passwords` is off",
         &[("auth-token", Text)],
     ),
     (Translated, "`etcd.login_idle_ms`", &[("auth-token-ttl", Number)]),

@@ -139,6 +139,7 @@ impl<'a> Launcher<'a> {
     /// If that is refused, or the disk fails.
     pub fn prepare(self, frontend: &dyn Frontend) -> Result<(Config, FromFlags), Error> {
         let Self { flag_set, mut config, overrides, mut translation, preparation, .. } = self;
+        quorate_node::jwt::open(&config, &config.nodes[0])?;
         if preparation.run(frontend, &translation, &config)? {
             drop(std::fs::remove_dir_all(auto_tls::in_takeover(&translation.data_dir)));
             translation = Translation::of(&flag_set, None, Purpose::Start, &mut Vec::new())?;

@@ -72,13 +72,14 @@ pub(super) fn translate(
         ("limits.value_bytes", request),
         ("limits.request_bytes", request.map(|bytes| bytes.min(64 << 20) + REQUEST_OVERHEAD)),
         ("limits.txn_ops", flag_set.number("max-txn-ops")),
-        ("etcd.login_ttl_ms", login_flags::ttl(flag_set, notes)?.map(millis)),
+        ("etcd.login_ttl_ms", login_flags::ttl(flag_set)?.map(millis)),
         ("etcd.login_idle_ms", login_flags::idle(flag_set).map(millis)),
         ("etcd.streams", flag_set.number("max-concurrent-streams")),
         ("etcd.progress_ms", flag_set.duration("watch-progress-notify-interval").map(millis)),
     ] {
         number.into_iter().for_each(|number| settings.number(key, number, notes));
     }
+    login_flags::translate_keys(flag_set, settings, notes)?;
     match flag_set.text("log-level").filter(|_| !flag_set.is_on("debug")) {
         Some("dpanic" | "panic" | "fatal") => settings.set("log.level", "error"),
         Some(level) => settings.set("log.level", level.to_ascii_lowercase()),

@@ -145,7 +145,7 @@ fn a_flag_that_protects_something_is_honoured_or_refused() {
             "--listen-peer-urls https://a:1 --peer-cert-file c --peer-key-file k --peer-client-cert-auth",
             "--peer-trusted-ca-file is needed",
         ),
-        ("--auth-token jwt,pub-key=k,sign-method=RS256", "others sign"),
+        ("--auth-token jwt,pub-key=k,sign-method=none", "needs priv-key"),
         ("--auth-token jwt,priv-key=k,ttl=0s", "takes a time"),
         ("--auth-token jtw", "takes simple"),
         ("--bcrypt-cost 12", "above 10"),
@@ -196,6 +196,20 @@ fn logins_last_as_long_as_in_etcd_if_a_flag_asks_for_that() {
     ] {
         let etcd = config(line).unwrap().etcd;
         assert_eq!([etcd.login_ttl_ms, etcd.login_idle_ms], wanted, "{line}");
+    }
+}
+
+#[test]
+fn a_public_key_alone_lets_only_jwts_log_in() {
+    let only_verifies = config("--auth-token jwt,pub-key=/p,sign-method=PS384,odd=1").unwrap();
+    let jwt = &only_verifies.jwt;
+    assert_eq!([&*jwt.keys, &*jwt.format, &*jwt.rsa_algorithm], ["/p", "etcd", "PS384"]);
+    assert!(!only_verifies.etcd.passwords);
+    let signs = config("--auth-token jwt,pub-key=/missing,priv-key=k,sign-method=ES256").unwrap();
+    assert!(signs.jwt.keys.is_empty() && signs.etcd.passwords);
+    for options in ["pub-key=p", "sign-method=RS256", "pub-key=p,sign-method=HS256"] {
+        let refusal = config(&format!("--auth-token jwt,{options}")).unwrap_err();
+        assert!(refusal.contains("pub-key and a sign-method"), "{refusal}");
     }
 }
 

@@ -1,8 +1,9 @@
-//! Logins that expire, and that a variable enables.
+//! Logins that expire, that others sign, and that a variable enables.
 
 use super::*;
 use crate::etcd::chunks::Chunks;
-use crate::etcd::users::{enable, key, log_in, user};
+use crate::etcd::users::{enable, key, log_in, setup_calls, user};
+use crate::security::jwt::issuer::{Issuer, now};
 
 fn refusal(node: &Gateway, token: &str) -> Value {
     node.with("Authorization", token).post("/kv/range", &key("key")).1["message"].clone()
@@ -77,4 +78,48 @@ fn with_bitnamis_variables_no_anonymous_client_is_ever_served() {
             assert_eq!(refusal(&node, &log_in(&node, "root")), Value::Null);
         }
     }
+}
+
+/// What users of etcd's verify-only mode have asked for: a client sends a JWT and never logs in, an
+/// issuer need not know the revision of the users, and it can read that revision with an expired JWT.
+#[test]
+fn with_a_public_key_alone_users_log_in_by_jwts_of_any_revision() {
+    const INVALID: &str = "etcdserver: invalid auth token";
+    let machine = Machine::new();
+    let [client, peer] = free_addresses(2).try_into().unwrap();
+    let flags = machine.flags("http", &client, &peer);
+    let flags = format!("{flags} --auth-token jwt,pub-key=key.pem,sign-method=EdDSA");
+    let refused = run(machine.etcd(&format!("--name one {flags}")));
+    assert!(
+        refused.err.contains("key.pem") && !machine.path("one.etcd").exists(),
+        "{}",
+        refused.err
+    );
+
+    let issuer = Issuer::new();
+    fs::write(machine.path("key.pem"), issuer.pem()).unwrap();
+    let _running = machine.serve("one", &flags);
+    let node = Gateway::at(&client);
+    for (path, request) in setup_calls() {
+        node.ok(path, &request);
+    }
+    let sign = |name, end: u64| issuer.sign(&json!({"username": name, "revision": 1, "exp": end}));
+    let [root, ann] = ["root", "ann"].map(|name| sign(name, now() + 3_600));
+    assert_eq!(node.post("/auth/authenticate", &user("root")).1["code"], 9);
+    node.with("Authorization", &root).ok("/auth/role/add", &json!({"name": "new"}));
+    node.with("Authorization", &ann).ok("/kv/put", &key("app/a"));
+    assert_eq!(refusal(&node, &ann), "etcdserver: permission denied");
+    let over_http =
+        |token| node.with("Authorization", &format!("Bearer {token}")).get("/v1/status");
+    assert_eq!([over_http(&root).0, over_http(&ann).0], [200, 401]);
+
+    let expired = sign("root", now());
+    assert_eq!(refusal(&node, &expired), INVALID);
+    assert!(
+        node.with("Authorization", &expired).ok("/auth/status", &json!({}))["authRevision"]
+            .is_string()
+    );
+    assert_eq!(refusal(&node, &issuer.sign(&json!({"username": "root"}))), INVALID);
+    node.with("Authorization", &root).ok("/auth/user/delete", &json!({"name": "ann"}));
+    assert_eq!(refusal(&node, &ann), INVALID);
 }

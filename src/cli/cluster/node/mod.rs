@@ -8,7 +8,7 @@ use quorate_core::start::{Answers, Decision, Flags, Question, RunningCluster};
 use quorate_node::open_files::Share;
 use quorate_node::settings::membership;
 use quorate_node::start::{self, Launcher};
-use quorate_node::{boot, exposure, founding, join, tls};
+use quorate_node::{boot, exposure, founding, join, jwt, tls};
 use quorate_protocol::types::{ClusterId, NodeId};
 use quorate_server::run::{Listeners, Probe};
 use quorate_store::ownership::act_as_owner;
@@ -104,6 +104,7 @@ pub(super) fn serve(common: &Common, args: &NodeArgs, launch: Launch) -> Result<
     exposure::check(&config, node)?;
     crate::config::this_machine::warn_of_unreachable(&config, node);
     let tls = tls::keyrings(&config, node)?;
+    let verifier = jwt::load(&config, node)?;
     let root_password = if etcd.is_some() { bitnami::root_password()? } else { None };
     let (launcher, joins, reread) = match &etcd {
         Some(etcd) => (Launcher::Etcd, etcds_cluster_to_join(&config, node, etcd)?, None),
@@ -120,6 +121,7 @@ pub(super) fn serve(common: &Common, args: &NodeArgs, launch: Launch) -> Result<
     allocator::fit(start.settings.room.table.total);
     reloads.serve(common.clone(), config.clone(), id, log, tls.clone()).map_err(no_signals)?;
     start.settings.tls = tls;
+    start.settings.jwt = verifier;
     start.settings.web.root_password = root_password;
     let first_start = founding::prepare(&config, node, &start)?;
     if let Some(folder) = &args.playground {

@@ -75,6 +75,7 @@ pub async fn cluster(common: &Common) -> Result<(), Failed> {
     if findings.problems.is_empty() {
         scrapes.drop_past_trouble(&survey).await.iter().try_for_each(|line| findings.note(line))?;
     }
+    check_jwt_keys(common, &mut findings)?;
     let warnings = [scrapes.warnings(), warnings].concat();
     warnings.iter().try_for_each(|line| findings.note(format_args!("warning: {line}")))?;
     let code = match survey.health.verdict {
@@ -85,6 +86,16 @@ pub async fn cluster(common: &Common) -> Result<(), Failed> {
     let mut details = as_json(&survey);
     details["warnings"] = warnings.into();
     findings.finish(details, fine, code)
+}
+
+/// A running node reports its own file, but one that this file keeps from starting cannot.
+fn check_jwt_keys(common: &Common, findings: &mut Findings) -> Result<(), Failed> {
+    let Some(config) = found_config(common) else { return Ok(()) };
+    match quorate_node::jwt::check_keys(&config) {
+        Ok(lines) => lines.iter().try_for_each(|line| findings.note(line))?,
+        Err(error) => findings.problems.push(format!("{error}. No node can start with that file")),
+    }
+    Ok(())
 }
 
 /// Opens and closes a session. That is committed and applied like any write, but changes no key

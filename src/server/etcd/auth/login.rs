@@ -1,5 +1,6 @@
 //! Exchanges a name and a password for a token. It writes nothing to the log, except for `rehash.rs`.
 
+use quorate_actors::gateway::Client;
 use quorate_actors::gateway::auth::caller::Caller;
 use quorate_actors::gateway::auth::login_token;
 use quorate_actors::shared::node_status::LOGINS_AWAITED;
@@ -21,7 +22,7 @@ pub(in crate::etcd) async fn authenticate(
     // Logins of users are not slowed down here, because `Hashing` limits them. A password change
     // causes many refused tokens, and logins must work right after that.
     let has_users = view.state.access.get().is_some_and(|(access, _)| access.users().is_enabled);
-    if !has_users && !is_named_token(call, &request) {
+    if !has_users && !is_named_token(call, &request).await {
         failed_logins.slow_down(call.client.from, view.clock.now()).await;
     }
     let awaits_logins = view.awaits_logins();
@@ -32,8 +33,13 @@ pub(in crate::etcd) async fn authenticate(
     if access.mode() == Mode::Off {
         return Err(Error::AUTH_NOT_ENABLED);
     }
-    let token = match is_named_token(call, &request) {
+    let token = match is_named_token(call, &request).await {
         true => Some(request.password),
+        false if call.gateway().settings.web.refuses_passwords => {
+            failed_logins.failed(call.client.from, view.clock.now());
+            let text = "quorate: this node takes no passwords (etcd.passwords): send a valid JWT";
+            return Err(Error::new(Code::FailedPrecondition, text));
+        }
         false => {
             let name = request.name.clone();
             let secret = log_in(call, access.users(), request).await?;
@@ -50,12 +56,12 @@ pub(in crate::etcd) async fn authenticate(
     Ok(AuthenticateResponse { header: Some(call.header(revision)), token })
 }
 
-/// Whether the request has the name of one of Quorate's own tokens, and that token as its password.
-fn is_named_token(call: &Call, request: &AuthenticateRequest) -> bool {
-    let mut caller = Caller::with_token(Some(&request.password));
-    caller.authenticate(&call.gateway().view).is_ok()
-        && caller.token() != 0
-        && caller.name() == request.name
+/// Whether the request's password is one of Quorate's own tokens or a JWT, and stands for its name.
+async fn is_named_token(call: &Call, request: &AuthenticateRequest) -> bool {
+    let caller = Caller::with_password(&request.password);
+    let client = Client::new(&call.api.gateway, call.client.way(), caller, call.client.from);
+    client.verify_jwt().await;
+    client.caller().is_ok_and(|caller| caller.token() != 0 && caller.name() == request.name)
 }
 
 /// If the password changes during the hash, the returned token belongs to the old password and is

@@ -62,7 +62,7 @@ async fn run(api: Rc<Api>) {
             is_stopping: view.shutdown_stage.is_leaving(),
             lacks_leader,
             is_left_behind: is_left_behind || supervisor::refusal().is_some(),
-            token_changes: view.state.access.changes(),
+            token_changes: view.access_changes(),
         };
         monitor.sender.send_if_modified(|known| std::mem::replace(known, now) != now);
         sleep(INTERVAL).await;

@@ -1,7 +1,9 @@
 //! Calls that last: watches, keep-alives, and the waits of locks and elections. Nothing here knows
 //! the transport. A stream works only while it is polled, and frees everything when it is dropped.
 
-use std::future::ready;
+use std::borrow::Cow;
+use std::future::{pending, ready};
+use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, stream};
 use quorate_actors::gateway::StreamMemory;
@@ -20,6 +22,14 @@ use end_conditions::Conditions;
 pub(super) use end_conditions::Monitor;
 pub(super) use subscription::Subscription;
 pub(super) use watch::watch;
+
+const LOGIN_ENDED: Error = Error {
+    code: Code::Unavailable,
+    message: Cow::Borrowed("quorate: the login of this stream has ended: log in again"),
+};
+
+/// The longest sleep until a token expires, because the machine's clock may be set meanwhile.
+const LONGEST_SLEEP: Duration = Duration::from_secs(60);
 
 /// A call that counts among the node's streams instead of its waiting requests.
 pub(super) struct OpenStream {
@@ -51,9 +61,27 @@ impl OpenStream {
         })
     }
 
-    /// Waits until the tokens may have changed. Fails when the stream must end for another reason.
+    /// A stream cannot change its JWT. After `LOGIN_ENDED` clients open another, with their newest one.
+    fn check_token(&self) -> Result<(), Error> {
+        let checked = self.call.authenticate();
+        checked.map_err(|error| if self.call.client.has_jwt() { LOGIN_ENDED } else { error })
+    }
+
+    /// Waits until the tokens may have changed, or the stream's own may have expired. Fails when the
+    /// stream must end for another reason.
     async fn changed(&mut self) -> Result<(), Error> {
-        self.conditions.changed().await.map_err(|_| Error::STOPPED)?;
+        let time_left = self.call.client.time_left();
+        let expiry = async {
+            match time_left {
+                // Boxed, because most streams have no use for a timer.
+                Some(time) => Box::pin(tokio::time::sleep(time.min(LONGEST_SLEEP))).await,
+                None => pending().await,
+            }
+        };
+        tokio::select! {
+            changed = self.conditions.changed() => changed.map_err(|_| Error::STOPPED)?,
+            () = expiry => return Ok(()),
+        }
         let conditions = *self.conditions.borrow();
         if conditions.is_stopping {
             return Err(Error::STOPPED);
@@ -86,7 +114,7 @@ impl OpenStream {
                 result = &mut work => return result,
                 changed = self.changed() => changed?,
             }
-            self.call.authenticate()?;
+            self.check_token()?;
         }
     }
 }

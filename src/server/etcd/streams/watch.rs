@@ -1,6 +1,5 @@
 //! Runs a [`WatchStream`] between a client and the node's watches.
 
-use std::borrow::Cow;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,24 +7,19 @@ use futures_util::stream::{self, Fuse, StreamExt};
 use quorate_actors::gateway::answer::ChargedAnswer;
 use quorate_actors::messages::WatchEnd;
 use quorate_actors::runtime::value_reads;
+use quorate_etcd::Error;
 use quorate_etcd::messages::Response;
 use quorate_etcd::watch::{Message, WatchStream};
-use quorate_etcd::{Code, Error};
 use quorate_protocol::wire::client::ErrorCode;
 use tokio::time::{Instant, sleep_until};
 
-use super::{OpenStream, Subscription};
+use super::{LOGIN_ENDED, OpenStream, Subscription};
 use crate::etcd::call::{Call, nearest_code};
 use crate::etcd::encoding::{Encoding, Messages};
 use crate::etcd::outgoing::{self, Responses};
 
 /// How long a stream without a valid token stays open, so that its client can read the refusals.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
-
-const LOGIN_ENDED: Error = Error {
-    code: Code::Unavailable,
-    message: Cow::Borrowed("quorate: the login of this stream has ended: log in again"),
-};
 
 /// Serves a watch stream. It goes on after its requests have ended.
 pub(in crate::etcd) fn watch(call: Call, encoding: Encoding, requests: Messages) -> Responses {
@@ -126,7 +120,7 @@ impl Watching {
             return Ok(());
         }
         let access = &call.gateway().view.state.access;
-        if let Err(error) = call.authenticate() {
+        if let Err(error) = self.open.check_token() {
             // A client that logged in as a user logs in again if its stream breaks, but treats
             // other errors as final.
             let has_users = access.get().is_some_and(|(access, _)| access.users().is_enabled);

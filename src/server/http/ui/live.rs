@@ -21,8 +21,8 @@ use crate::ui::Feed;
 const PAUSE: Duration = Duration::from_millis(250);
 /// How long a page has to send its token.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// The size limit of the message that carries the token.
-const LONGEST: usize = 4_096;
+/// The size limit of the message that carries the token. A JWT may have 8 KiB.
+const LONGEST: usize = 9 << 10;
 
 /// The first message of a page.
 #[derive(Default, Deserialize)]

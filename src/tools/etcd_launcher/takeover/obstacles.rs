@@ -13,7 +13,7 @@ use quorate_config::{Config, without_scheme};
 use quorate_etcd::takeover::{Action, Input, Takeover};
 use quorate_net::tls::Keyring;
 use quorate_node::settings::quota_bytes;
-use quorate_node::{exposure, tls};
+use quorate_node::{exposure, jwt, tls};
 use quorate_protocol::types::{Moment, Position};
 use quorate_server::run::{NodeError, listen_on};
 use quorate_state::kv::in_words;
@@ -58,6 +58,12 @@ impl Findings {
         let node = &config.nodes[0];
         match tls::verdict(config, node) {
             Ok(verdict) => findings.add_certificates(config, verdict, has_peers),
+            Err(error) => findings.add(Err(error.into())),
+        }
+        match jwt::open(config, node) {
+            Ok(verifier) => {
+                findings.passed.extend(verifier.map(|it| format!("JWTs: {}", it.describe())))
+            }
             Err(error) => findings.add(Err(error.into())),
         }
         findings.add(exposure::check(config, node).map_err(Error::from));

@@ -1,0 +1,116 @@
+//! What the claims of a JWT must say, and which name they stand for.
+
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::Refusal;
+use super::public_key::Algorithm;
+use super::token::Object;
+
+/// The end of the year 9999. A later `exp` is in milliseconds by mistake, and would never come.
+const LAST_SECOND: u64 = 253_402_300_799;
+/// How far the issuer's clock may be ahead. A JWT is used as soon as it is issued.
+const CLOCK_SKEW_SECONDS: u64 = 60;
+/// This bounds the cache and the log's lines. A service account's subject has at most 339 bytes.
+const SUBJECT_BYTES: usize = 512;
+
+/// The section `[jwt]` of the configuration, without its file.
+#[derive(Clone, Debug)]
+pub struct Rules {
+    /// What `iss` must be; `None` for anything.
+    pub issuer: Option<String>,
+    /// What `aud` must be or contain; `None` for anything.
+    pub audience: Option<String>,
+    /// The claim that holds the subject.
+    pub claim: String,
+    /// The first rule that matches a subject gives its name. Without rules, the subject is the name.
+    pub names: Vec<NameRule>,
+    /// Whether a name can stand only for one of etcd's users, and not for a token.
+    pub only_users: bool,
+    /// The algorithm of RSA keys that name none.
+    pub rsa: Algorithm,
+}
+
+/// Gives some subjects the name of a token or user.
+#[derive(Clone, Debug)]
+pub struct NameRule {
+    /// A subject, or the start of subjects and then `*`.
+    pub subject: String,
+    /// The name. A `*` in it stands for the rest of the subject.
+    pub name: String,
+}
+
+impl NameRule {
+    fn name_of(&self, subject: &str) -> Option<String> {
+        match self.subject.strip_suffix('*') {
+            Some(start) => Some(self.name.replace('*', subject.strip_prefix(start)?)),
+            None => (self.subject == subject).then(|| self.name.clone()),
+        }
+    }
+}
+
+/// What a node keeps of a JWT that follows the rules.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Claims {
+    pub(crate) subject: String,
+    /// The name of a token or user, which need not exist.
+    pub(crate) name: String,
+    /// In seconds since 1970.
+    pub(crate) ends_at: u64,
+    begins_at: u64,
+}
+
+impl Claims {
+    pub(crate) fn check_time(&self, now_seconds: u64) -> Result<(), Refusal> {
+        if now_seconds >= self.ends_at {
+            return Err(Refusal::Expired);
+        }
+        if now_seconds + CLOCK_SKEW_SECONDS < self.begins_at { Err(Refusal::Early) } else { Ok(()) }
+    }
+}
+
+impl Rules {
+    /// Checks all that does not depend on the time. etcd's claim `revision` is not read: a name has
+    /// the rights that it has now.
+    pub(super) fn check(&self, claims: &Object) -> Result<Claims, Refusal> {
+        let claim = |name: &str| claims.get(name).unwrap_or(&Value::Null);
+        if self.issuer.as_ref().is_some_and(|issuer| claim("iss") != issuer) {
+            return Err(Refusal::Issuer);
+        }
+        let audience = claim("aud");
+        let audiences = audience.as_array().map_or(std::slice::from_ref(audience), Vec::as_slice);
+        if self.audience.as_ref().is_some_and(|own| !audiences.iter().any(|it| it == own)) {
+            return Err(Refusal::Audience);
+        }
+        let ends_at = seconds(claim("exp")).ok_or(Refusal::NoExpiry)?;
+        let begins_at = claims.get("nbf").map_or(Some(0), seconds).ok_or(Refusal::Malformed)?;
+        let subject = claim(&self.claim).as_str();
+        let subject = subject.filter(|it| (1..=SUBJECT_BYTES).contains(&it.len()));
+        let subject = subject.ok_or(Refusal::NoSubject)?.to_owned();
+        let name = match &self.names[..] {
+            [] => subject.clone(),
+            rules => rules.iter().find_map(|it| it.name_of(&subject)).ok_or(Refusal::NoRule)?,
+        };
+        Ok(Claims { subject, name, ends_at, begins_at })
+    }
+}
+
+/// A date may have a fraction (RFC 7519 §2).
+fn seconds(date: &Value) -> Option<u64> {
+    let since_1970 = Duration::try_from_secs_f64(date.as_f64()?).ok()?;
+    Some(since_1970.as_secs()).filter(|seconds| *seconds <= LAST_SECOND)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_jwt_ends_on_the_second_and_may_begin_a_minute_early() {
+        let claims =
+            Claims { subject: String::new(), name: String::new(), ends_at: 200, begins_at: 100 };
+        let checked = [39, 40, 199, 200].map(|now| claims.check_time(now));
+        assert_eq!(checked, [Err(Refusal::Early), Ok(()), Ok(()), Err(Refusal::Expired)]);
+    }
+}
