@@ -5,6 +5,7 @@ mod du_and_locks;
 mod events;
 mod first_mistakes;
 mod first_steps;
+mod folders;
 mod history_and_rollback;
 mod inputs;
 mod leases;

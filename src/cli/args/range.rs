@@ -1,6 +1,7 @@
 //! The arguments of `ls`, `du`, `range` and `txn`.
 
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 
 use super::past_time::{PastTime, past_time};
 use super::{Escapes, Freshness};
@@ -11,6 +12,9 @@ pub struct ListArgs {
     /// List only keys with this prefix
     #[command(flatten)]
     pub prefix: super::Prefix,
+    /// List one level: keys with this text after the prefix are printed once, as their folder
+    #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
+    pub delimiter: Option<String>,
     /// The most keys to print
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub limit: Option<u64>,

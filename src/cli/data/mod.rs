@@ -4,6 +4,7 @@ pub mod export;
 pub mod history;
 pub mod import;
 pub mod keys;
+mod level;
 pub(crate) mod pattern_hints;
 pub mod range;
 pub(crate) mod read_ahead;
