@@ -5,7 +5,7 @@ use serde_json::json;
 use super::*;
 
 /// Lists the text in the header and the view whose contrast is below WCAG's 4.5.
-const PALE_TEXT: &str = "(() => {
+pub(super) const PALE_TEXT: &str = "(() => {
     const canvas = new OffscreenCanvas(1, 1).getContext('2d');
     const luminance = (layers) => {
         for (const colour of layers) { canvas.fillStyle = colour; canvas.fillRect(0, 0, 1, 1); }

@@ -13,7 +13,7 @@ const STAMPS: &str = "[...document.querySelectorAll('.stamp')]\
 const LOCK: &str = "[...document.querySelector('.locks tbody tr').children].toSpliced(4, 1)\
      .map((it) => it.textContent.replace(/(about )?\\d+\\ss$/, 'T')).join('|')";
 const FACTS: &str = "[...document.querySelectorAll('.facts dd')].map((it) => it.innerText).join()";
-const VISIBLE_VALUES: &str = "[...document.querySelectorAll('.keypane div pre')].filter((it) => it.checkVisibility())\
+const VISIBLE_VALUES: &str = "[...document.querySelectorAll('.keypane :is(pre, .row, .codebox)')].filter((it) => it.checkVisibility())\
      .filter((it) => it.textContent.includes('hunter')).length";
 const HEX_SCROLLS: &str =
     "((it) => it.scrollWidth > it.clientWidth)(document.querySelector('pre.hex'))";
@@ -40,8 +40,8 @@ async fn each_folder_shows_what_it_holds() {
     browser.open(&format!("http://{}/ui/#keys", cluster.endpoint(1))).await;
     for (folder, size) in [
         ("▸ a/", "4 keys · 40 KiB · history "),
-        ("▸ a/\\xff\\x20+/", "3 keys · 30 KiB · history "),
-        ("▸ a/\\xff\\x20+/b/", "1 key · 10 KiB · history "),
+        ("▸ \\xff\\x20+/", "3 keys · 30 KiB · history "),
+        ("▸ b/", "1 key · 10 KiB · history "),
     ] {
         let note = format!("getComputedStyle({}, '::after').content", button(folder));
         browser.until(&format!("{note}.includes('{size}')")).await;

@@ -22,6 +22,7 @@ pub(super) fn get(address: &str, path: &str, headers: &str) -> String {
 
 /// The page is embedded in every binary and may be loaded over slow links. The budgets cover every
 /// file that the browser loads, as the browser counts them: on the wire with headers, and unpacked.
+/// The editor and the comparison take a sixth of them; a library for editing would double the page.
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn the_page_is_small_and_a_second_visit_transfers_no_file() {
@@ -30,11 +31,11 @@ async fn the_page_is_small_and_a_second_visit_transfers_no_file() {
     cluster.leader().await;
     let files =
         "performance.getEntries().filter((it) => it.initiatorType && it.initiatorType !== 'fetch')";
-    for wire_budget in [10_000..80_000, 1..1_000] {
+    for wire_budget in [10_000..100_000, 1..1_000] {
         browser.open(&format!("http://{}/ui/", cluster.endpoint(1))).await;
         browser.until(&format!("{HEALTH} === 'healthy'")).await;
         assert_eq!(browser.value(&format!("{files}.length")).await, 3);
-        for (size, budget) in [("transferSize", wire_budget), ("decodedBodySize", 0..250_000)] {
+        for (size, budget) in [("transferSize", wire_budget), ("decodedBodySize", 0..300_000)] {
             let sum = format!("{files}.reduce((sum, file) => sum + file.{size}, 0)");
             let bytes = browser.value(&sum).await.as_u64().unwrap();
             println!("{size}: {bytes}");

@@ -17,31 +17,31 @@ async fn the_list_stays_in_place_beside_writes_and_finds_text_within_names() {
     let puts = (0..1_200).map(|number| client.put(format!("many/{number:04}"), "1").into_future());
     futures_util::future::try_join_all(puts).await.unwrap();
     browser.open(&format!("http://{}/ui/#keys/many/", cluster.endpoint(1))).await;
-    for last in ["many/0199", "many/0299"] {
+    for last in ["0199", "0299"] {
         press(&mut browser, "More…").await;
         browser.until(&button(last)).await;
     }
-    let row = button("many/0250");
+    let row = button("0250");
     browser.value(&format!("{row}.focus()")).await;
     let top = format!("{row}.getBoundingClientRect().top");
     let before = browser.value(&top).await;
     client.delete("many/0010").await.unwrap();
     client.put("many/0250+", "1").await.unwrap();
-    browser.until(&format!("{} && !{}", button("many/0250+"), button("many/0010"))).await;
+    browser.until(&format!("{} && !{}", button("0250+"), button("0010"))).await;
     assert_eq!(browser.value(&format!("{ROWS}.length")).await, 302);
     assert_eq!(browser.value(&format!("Math.abs({top} - {before}) < 2")).await, true);
-    assert_eq!(browser.value("document.activeElement.textContent").await, "many/0250");
+    assert_eq!(browser.value("document.activeElement.textContent").await, "0250");
 
     browser.click("input[type=search]").await;
     browser.write("199").await;
-    let found = ["◂ all keys", "many/0199", "many/1199"];
+    let found = ["◂ all keys", "0199", "1199"];
     until_rows(&mut browser, &found).await;
     reload(&mut browser).await;
     until_rows(&mut browser, &found).await;
 
     // A link to a key beyond the first page shows its row, too.
     browser.value("location.hash = '#keys/many/1100'").await;
-    browser.until(&format!("{}.ariaCurrent === 'true'", button("many/1100"))).await;
+    browser.until(&format!("{}.ariaCurrent === 'true'", button("1100"))).await;
     browser.value("history.back()").await;
     until_rows(&mut browser, &found).await;
     browser.value("location.hash = '#nonsense'").await;
@@ -78,7 +78,7 @@ async fn any_key_has_an_address_and_a_name_that_hides_nothing() {
     assert_eq!(browser.value("document.body.textContent.includes('\\u202e')").await, false);
     press(&mut browser, "As a tree").await;
     press(&mut browser, "▸ \\xff/").await;
-    until_rows(&mut browser, &["◂ all keys", "\\xff/\\x00'"]).await;
+    until_rows(&mut browser, &["◂ all keys", "U+0000'"]).await;
     assert!(browser.complaints.is_empty(), "{:#?}", browser.complaints);
 }
 
@@ -91,6 +91,7 @@ async fn a_token_is_offered_only_its_own_keys_and_actions() {
     for key in ["app/a", "queue/jobs/1", "queue/mail/1", "secret"] {
         client.put(key, "1").await.unwrap();
     }
+    cluster.quorate(&["put", "app/a", "1", "--ttl", "2h"]).success();
     let root = cluster.dir.path().join("root.token");
     let root = root.to_str().unwrap();
     cluster.quorate(&["auth", "init", "--out", root]).success();
@@ -99,15 +100,23 @@ async fn a_token_is_offered_only_its_own_keys_and_actions() {
         cluster.quorate(&words).trimmed().success()
     };
     let reader = run("token create one --role reader --prefix app/");
-    let writer = run("token create two --role writer --prefix queue/jobs --prefix app/");
+    let writer =
+        run("token create two --role writer --prefix queue/jobs --prefix app/ --prefix app/a");
     browser.open(&format!("http://{}/ui/#keys", cluster.endpoint(1))).await;
     enter_token(&mut browser, "qt_wrong").await;
     let why = "Not accepted: the token is not known here, or was revoked.";
     browser.until(&format!("document.getElementById('why').textContent === '{why}'")).await;
     enter_token(&mut browser, &reader).await;
-    press(&mut browser, "app/a").await;
+    press(&mut browser, "a").await;
     until_shown(&mut browser, "1").await;
     assert_eq!(browser.value(&format!("!{}", button("Edit"))).await, true);
+    assert_eq!(browser.value(&format!("!{}", button("Delete folder"))).await, true);
+    until_text(&mut browser, "Expires in 1 h 5").await;
+    for (view, text) in [("held", "Only a token for all keys"), ("events", "Timeline")] {
+        browser.click(&format!("nav a[href='#{view}']")).await;
+        until_text(&mut browser, text).await;
+        assert_eq!(browser.value("document.querySelectorAll('main p.bad').length").await, 0);
+    }
     browser.click("nav a[href='#members']").await;
     let action = "document.querySelector('[data-operate]')";
     browser.until(&format!("getComputedStyle({action}).display === 'none'")).await;
@@ -120,9 +129,39 @@ async fn a_token_is_offered_only_its_own_keys_and_actions() {
     until_rows(&mut browser, &["▸ app/", "▸ queue/"]).await;
     press(&mut browser, "As a list").await;
     until_rows(&mut browser, &["app/a", "queue/jobs/1"]).await;
+    let file = download(&mut browser, &cluster, "Export all").await;
+    assert_eq!(
+        std::fs::read_to_string(file).unwrap(),
+        run("export app/") + "\n" + &run("export queue/jobs") + "\n"
+    );
     browser.click("#signed").await;
     browser.click("#forget").await;
     browser.until("document.getElementById('signed').textContent === 'Enter a token'").await;
+}
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn without_a_leader_a_new_tab_can_enter_a_token() {
+    let mut browser = Browser::start().await;
+    let mut cluster = Cluster::start(quorate(), 2, "");
+    cluster.leader().await;
+    let secret = cluster.quorate(&["auth", "init"]).trimmed().success();
+    cluster.show(&secret);
+    let status = || quorate_harness::raw::http(cluster.endpoint(1), "GET /v1/status", b"");
+    quorate_harness::wait_until("tokens", || status().is_ok_and(|(code, _)| code == 401));
+    cluster.kill(2);
+    let without_leader = async || cluster.status(1).await.filter(|it| it.leader.is_none());
+    wait_for("loss of the leader", TIMEOUT, without_leader).await;
+    browser.open(&format!("http://{}/ui/", cluster.endpoint(1))).await;
+    // Without a leader, the node cannot say that this token is wrong: it may be new.
+    enter_token(&mut browser, "qt_wrong").await;
+    browser.until("document.getElementById('say').textContent.includes('no leader')").await;
+    // After a reload, only that refusal can have brought the button.
+    reload(&mut browser).await;
+    browser.until("document.getElementById('signed').textContent === 'Enter a token'").await;
+    browser.click("#signed").await;
+    enter_token(&mut browser, &secret).await;
+    browser.until(&format!("{HEALTH} === 'no quorum'")).await;
 }
 
 async fn enter_token(browser: &mut Browser, token: &str) {

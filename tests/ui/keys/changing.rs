@@ -8,7 +8,7 @@ async fn edit(browser: &mut Browser, text: &str) {
     browser.write(text).await;
 }
 
-async fn write(browser: &mut Browser, text: &str) {
+pub(super) async fn write(browser: &mut Browser, text: &str) {
     edit(browser, text).await;
     press(browser, "Write").await;
     until_shown(browser, text).await;
@@ -91,8 +91,7 @@ async fn undo_and_restore_never_overwrite_a_later_write() {
     reload(&mut browser).await;
     press(&mut browser, "History").await;
     until_text(&mut browser, "The key was created then.").await;
-    let past = "[...document.querySelectorAll('main pre')].map((it) => it.textContent).join()";
-    assert_eq!(browser.value(past).await, "theirs,third,third,first,second,second,first");
+    assert_eq!(browser.value(PAST).await, "theirs,third,third,first,second,second,first");
     client.put("a", "later").await.unwrap();
     press(&mut browser, "Restore this value").await;
     until_text(&mut browser, "Somebody else wrote it").await;
@@ -106,7 +105,7 @@ async fn undo_and_restore_never_overwrite_a_later_write() {
     until_shown(&mut browser, "x").await;
     delete(&mut browser).await;
     press(&mut browser, "Undo").await;
-    until_text(&mut browser, "Deleted when lease").await;
+    until_text(&mut browser, "Expires in ").await;
     assert!(browser.complaints.is_empty(), "{:#?}", browser.complaints);
 }
 

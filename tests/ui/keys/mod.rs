@@ -1,15 +1,23 @@
 //! The key editor shows any key or value as plain text, and never loses a concurrent write.
 
+use std::path::PathBuf;
+
 use bytes::Bytes;
+use quorate_client::Client;
 use serde_json::json;
 
 use super::*;
 
 mod browsing;
 mod changing;
+mod editing;
+mod folders;
 
 /// An expression for the value that the page shows.
 const SHOWN: &str = "document.querySelector('.keypane pre')?.textContent";
+/// The values in the history, newest first, if each has one line.
+const PAST: &str = "[...document.querySelectorAll('.history :is(pre, ins, .same > :last-child)')]\
+     .map((it) => it.textContent).join()";
 
 #[tokio::test]
 #[ignore = "needs Chromium"]
@@ -90,6 +98,22 @@ pub(super) async fn until_text(browser: &mut Browser, text: &str) {
     browser.until(&format!("document.querySelector('main').innerText.includes({text})")).await;
 }
 
+/// Presses the button of that name, and returns the file that it saves.
+async fn download(browser: &mut Browser, cluster: &Cluster, name: &str) -> PathBuf {
+    let folder = cluster.dir.path().join("downloads");
+    let behaviour = json!({"behavior": "allow", "downloadPath": folder});
+    browser.call("Page.setDownloadBehavior", behaviour).await;
+    press(browser, name).await;
+    // Until it is complete, the file has another name, beside which an empty one may exist.
+    let complete = async || {
+        let files = std::fs::read_dir(&folder).ok()?.flatten().map(|file| file.path());
+        let [file] = <[_; 1]>::try_from(files.collect::<Vec<_>>()).ok()?;
+        let has_name = matches!(file.extension()?.to_str()?, "bin" | "jsonl");
+        (has_name && file.metadata().ok()?.len() > 0).then_some(file)
+    };
+    wait_for("the download", TIMEOUT, complete).await
+}
+
 /// Opens the current address in a fresh page.
 async fn reload(browser: &mut Browser) {
     let address = browser.value("location.href").await;
@@ -106,9 +130,8 @@ async fn a_value_is_shown_and_written_as_it_is() {
     let client = cluster.client().await;
     client.put("a", r#"{"id":9007199254740993,"of":[1.10,{}],"text":"a,{b} \" c"}"#).await.unwrap();
     client.put("b", "one\r\ntwo\r\n").await.unwrap();
-    client.put("c", "one\r\ntwo\n").await.unwrap();
     browser.open(&format!("http://{}/ui/#keys", cluster.endpoint(1))).await;
-    browser.until("document.querySelectorAll('.keylist button').length === 3").await;
+    browser.until("document.querySelectorAll('.keylist button').length === 2").await;
     browser.click(".keylist button").await;
     press(&mut browser, "json").await;
     let laid_out = "{\n  \"id\": 9007199254740993,\n  \"of\": [\n    1.10,\n    {}\n  ],\n  \"text\": \"a,{b} \\\" c\"\n}";
@@ -119,8 +142,6 @@ async fn a_value_is_shown_and_written_as_it_is() {
     press(&mut browser, "Write").await;
     browser.until(&format!("{SHOWN}?.endsWith('three')")).await;
     assert_eq!(client.get("b").await.unwrap().entry.unwrap().value, "one\r\ntwo\r\nthree");
-    browser.click(".keylist button:nth-child(3)").await;
-    browser.until("[...document.querySelectorAll('main button')].some((it) => it.disabled && it.textContent === 'Edit')").await;
 }
 
 #[tokio::test]
@@ -144,10 +165,7 @@ async fn a_conflicting_edit_shows_both_values_and_loses_nothing() {
     browser
         .until("document.querySelector('main').innerText.includes('Somebody else wrote it')")
         .await;
-    let both = browser
-        .value("[...document.querySelectorAll('main pre')].map((it) => it.textContent).join()")
-        .await;
-    assert_eq!(both, "20,30");
+    editing::until_changed(&mut browser, "-10|+20|-20|+30").await;
     browser.picture("conflict").await;
     assert_eq!(client.get("config/limit").await.unwrap().entry.unwrap().value, "20");
     press(&mut browser, "Write").await;
@@ -156,10 +174,7 @@ async fn a_conflicting_edit_shows_both_values_and_loses_nothing() {
     browser
         .until("document.querySelector('main').innerText.includes('The key was created then.')")
         .await;
-    let past = browser
-        .value("[...document.querySelectorAll('main pre')].map((it) => it.textContent).join()")
-        .await;
-    assert_eq!(past, "30,20,10");
+    assert_eq!(browser.value(PAST).await, "30,20,10");
     // Another program's write appears without a reload.
     client.put("config/more", "1").await.unwrap();
     browser.until("document.querySelectorAll('.keylist button').length === 3").await;

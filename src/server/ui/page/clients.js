@@ -1,9 +1,10 @@
 // The Clients view: who uses the cluster, the busiest keys, and the slowest requests.
 
 import { counted, element } from "./draw.js";
+import { notLoaded } from "./key-parts.js";
 import { notify } from "./notice.js";
 import { table } from "./tables.js";
-import { knownRights } from "./token.js";
+import { mayOperate } from "./token.js";
 
 /**
  * @typedef {{node: number, address: string, user: string, program: string, protocol: string}} Who
@@ -77,7 +78,7 @@ export class Clients {
     const answer = await this.nodes.json(`/v1/top?sort=${this.#order}`).catch((error) => error);
     if (this.#askedHost !== host) return;
     this.#askedHost = "";
-    if (answer instanceof Error) return this.put(element("p", { class: "bad" }, answer.message));
+    if (answer instanceof Error) return this.put(notLoaded("the clients", answer));
     this.#top = answer;
     this.#draw();
   }
@@ -199,7 +200,7 @@ function clientRow(client) {
 /** @param {Client} client */
 function connection(client) {
   if (client.connections === 0) return `${counted(client.closed_connections)} closed`;
-  if (!["operator", "admin"].includes(knownRights()?.role ?? "")) return "open";
+  if (!mayOperate()) return "open";
   const name = nameOf(client);
   return element("button", { "data-close": name, "aria-label": `Close ${name}` }, "Close");
 }

@@ -85,6 +85,9 @@ const TIMES = new Intl.DateTimeFormat("en-GB", { timeStyle: "medium" });
 /** @param {number} number */
 export const counted = (number) => NUMBERS.format(number);
 
+/** @param {number} number @param {string} noun */
+export const countOf = (number, noun) => `${counted(number)} ${noun}${number === 1 ? "" : "s"}`;
+
 /** @param {number} ms since 1970 */
 export const clock = (ms) => (Number.isNaN(new Date(ms).getTime()) ? "?" : TIMES.format(ms));
 

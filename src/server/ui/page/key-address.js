@@ -3,6 +3,7 @@
 // Keys are bytes, so they are percent-encoded byte by byte. Options follow a question mark.
 
 import { asBytes, sameBytes } from "./client/wire.js";
+import { bytewise } from "./values.js";
 
 /**
  * @typedef {object} Place What the view shows.
@@ -11,28 +12,27 @@ import { asBytes, sameBytes } from "./client/wire.js";
  * @property {boolean} isFlat whether the list leaves out folders
  * @property {Uint8Array} [key] the open key
  * @property {string} form how its value is shown
- * @property {"value" | "history" | "new"} pane
+ * @property {"value" | "history" | "new" | "delete"} pane
  */
 
 export const SLASH = 47;
 export const FORMS = ["auto", "text", "json", "hex"];
 
-/** @param {number} byte */
-const percent = (byte) => `%${byte.toString(16).toUpperCase().padStart(2, "0")}`;
+const PERCENTS = Array.from({ length: 256 }, (_, byte) =>
+  `%${byte.toString(16).padStart(2, "0")}`.toUpperCase(),
+);
 
 /** @param {Uint8Array} bytes */
 export function encoded(bytes) {
-  const text = Array.from(bytes, (byte) => String.fromCharCode(byte)).join("");
   // Chat programs take a final dot for the end of the sentence.
-  return text.replace(/[^\w./-]|\.$/g, (character) => percent(character.charCodeAt(0)));
+  return bytewise(bytes).replace(/[^\w./-]|\.$/g, (byte) => PERCENTS[byte.charCodeAt(0)]);
 }
 
 /** A percent sign without two digits stands for itself. @param {string} text */
 export function decoded(text) {
-  const parts = text.split(/%([\da-f]{2})/i);
-  return Uint8Array.from(
-    parts.flatMap((part, index) => (index % 2 ? [parseInt(part, 16)] : [...asBytes(part)])),
-  );
+  const byteOf = (/** @type {string} */ code) => String.fromCharCode(parseInt(code.slice(1), 16));
+  const bytes = bytewise(asBytes(text)).replace(/%[\da-f]{2}/gi, byteOf);
+  return new Uint8Array(bytes.length).map((_, at) => bytes.charCodeAt(at));
 }
 
 /** The key up to its last slash. @param {Uint8Array} key */
@@ -67,7 +67,8 @@ export function placeOf(address) {
   );
   const isNew = options.has("new");
   const key = isNew || path === "" || path.endsWith("/") ? undefined : decoded(path);
-  const pane = key && options.has("history") ? "history" : "value";
+  const other = key ? "history" : "delete";
+  const pane = options.has(other) ? other : "value";
   return {
     folder: options.get("in") ?? folderOf(decoded(path)),
     find: new TextDecoder().decode(options.get("find")),

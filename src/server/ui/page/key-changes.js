@@ -1,6 +1,7 @@
-// The user's own changes, which can be undone one by one, newest first.
+// The user's own changes: those under way, and those done, which can be undone one by one.
 
 import { sameBytes } from "./client/wire.js";
+import { comparison } from "./comparison.js";
 import { element } from "./draw.js";
 import { button, errorLine } from "./key-parts.js";
 import { Conflict } from "./key-store.js";
@@ -14,6 +15,10 @@ const KEPT = 50;
 export class Changes {
   /** @type {Done[]} */
   #done = [];
+  /** The last change, until the user begins something else. @type {Done | undefined} */
+  #newest;
+  /** The bars of the work under way. @type {Set<HTMLElement>} */
+  #pending = new Set();
   element = element("div", { class: "changes", role: "status", tabindex: -1 });
 
   /** @param {import("./keys.js").Keys} keys */
@@ -23,9 +28,38 @@ export class Changes {
 
   /** @param {string} verb @param {import("./key-store.js").Change} change */
   add(verb, change) {
-    this.#done = [...this.#done, { ...change, verb }].slice(-KEPT);
+    this.#newest = { ...change, verb };
+    this.#done = [...this.#done, this.#newest].slice(-KEPT);
     this.#draw();
     this.keys.refresh();
+  }
+
+  /**
+   * Shows work until it ends, instead of the last change, which could be taken for its result.
+   * @template T
+   * @param {(Node | string)[]} words
+   * @param {Promise<T>} work
+   * @param {...Node} controls
+   */
+  async during(words, work, ...controls) {
+    const text = element("span", {}, ...words, "…");
+    const bar = element("div", { class: "keybar pending" }, text, ...controls);
+    this.#newest = undefined;
+    this.#pending.add(bar);
+    this.#draw();
+    try {
+      return await work;
+    } finally {
+      this.#pending.delete(bar);
+      this.#draw();
+    }
+  }
+
+  /** Reports long work. It stays when the user moves on. @param {...(Node | string)} words */
+  note(...words) {
+    const dismiss = button("Dismiss", () => this.#draw(), { class: "quiet" });
+    this.#draw(element("div", { class: "keybar" }, element("span", {}, ...words), dismiss));
+    this.element.scrollIntoView({ block: "nearest" });
   }
 
   /** @param {unknown} error */
@@ -38,10 +72,13 @@ export class Changes {
   async #undo(done) {
     const { key, before, after, revision } = done;
     const { store } = this.keys;
-    try {
+    const revert = async () => {
       // An absent key has no revision to compare: it may have been created and deleted again.
       if (!after && (await store.deletions(key, revision + 1)).length > 0) throw new Conflict(null);
-      const undone = await store.change(key, after, before);
+      return store.change(key, after, before);
+    };
+    try {
+      const undone = await this.during(["Undoing the change of ", keyName(key)], revert());
       this.#drop(done, element("p", { class: "soft" }, "Undid the change of ", keyName(key), "."));
       await this.#continueFrom(done, undone);
     } catch (error) {
@@ -70,23 +107,45 @@ export class Changes {
 
   /** Removes the notes about what the user did at another place. */
   clearNotes() {
-    for (const note of this.element.querySelectorAll("p")) note.remove();
+    for (const note of this.element.querySelectorAll(":scope > p")) note.remove();
   }
 
   /** @param {...Node} notes */
   #draw(...notes) {
     if (this.element.contains(document.activeElement)) this.element.focus();
-    this.element.replaceChildren(...notes);
     const done = this.#done.at(-1);
-    if (!done) return;
-    this.element.prepend(
+    const bars = this.#pending.size === 0 && done ? this.#drawDone(done) : this.#pending;
+    this.element.replaceChildren(...bars, ...notes);
+  }
+
+  /** @param {Done} done */
+  #drawDone(done) {
+    const { key, before, after, verb } = done;
+    // A screen reader would otherwise read out the whole comparison when it opens.
+    const shown = element("div", { "aria-live": "off" });
+    const toggle = () => {
+      const opens = !shown.firstChild;
+      const { form } = this.keys.place;
+      shown.replaceChildren(...(opens ? [comparison(key, before?.value, after?.value, form)] : []));
+      show.ariaExpanded = String(opens);
+    };
+    const show = button("Show changes", toggle, { class: "quiet", "aria-expanded": "false" });
+    const isNewest = done === this.#newest;
+    const bar = element(
+      "div",
+      { class: isNewest ? "keybar" : "keybar earlier" },
       element(
-        "div",
-        { class: "keybar" },
-        element("span", {}, `${done.verb} `, keyName(done.key), "."),
-        button("Undo", () => this.#undo(done)),
-        button("Dismiss", () => this.#drop(done), { class: "quiet" }),
+        "span",
+        {},
+        isNewest ? verb : `Earlier: ${verb.toLowerCase()}`,
+        " ",
+        keyName(key),
+        ".",
       ),
+      show,
+      button("Undo", () => this.#undo(done)),
+      button("Dismiss", () => this.#drop(done), { class: "quiet" }),
     );
+    return [bar, shown];
   }
 }

@@ -1,8 +1,7 @@
 // The list of keys. While the store changes, it rereads the names around the visible ones. A watch
 // would send every written value, so its cost would grow with the cluster's load.
-//
-// A watch would send every written value, so its cost would grow with the cluster's load.
 
+import { hasCode } from "./client/errors.js";
 import { asBytes, sameBytes } from "./client/wire.js";
 import { counted, element } from "./draw.js";
 import { encoded, folderOf } from "./key-address.js";
@@ -20,6 +19,7 @@ const MARGIN = 400;
 const MIN_PAUSE_MS = 700;
 /** The extra pause while the store has as many keys as before: most likely only values changed. */
 const SAME_COUNT_MS = 4000;
+const NOT_READABLE = "Your token may not read this folder.";
 
 export class KeyList {
   /** @type {Row[]} */
@@ -54,6 +54,7 @@ export class KeyList {
   open(wanted) {
     const { store, place, prefixes } = this.keys;
     if (this.#listing) this.#listing.isDropped = true;
+    if (this.#listing && !sameBytes(this.#listing.folder, place.folder)) this.#view.forgetLabels();
     this.#listing = new Listing(store, place, prefixes);
     this.#turn = Promise.resolve();
     this.#rows = [];
@@ -102,6 +103,8 @@ export class KeyList {
       // Each folder can take a request of its own.
       const isCheap = this.#rows.filter((row) => row.isFolder).length < 10;
       if (!isCheap || !(await this.#reread(listing, MARGIN))) await this.#reread(listing, 0);
+      // All loaded keys may have been deleted.
+      if (this.#rows.length === 0) await this.#readMore(listing);
     });
   }
 
@@ -126,12 +129,11 @@ export class KeyList {
     return true;
   }
 
-  #more() {
-    this.#run(async (listing) => {
-      if (!this.#next) return;
-      const page = await listing.read(this.#next, undefined, PAGE);
-      if (!listing.isDropped) this.#show([...this.#rows, ...page.rows], page.next);
-    });
+  /** @param {Listing} listing */
+  async #readMore(listing) {
+    if (!this.#next || listing.isDropped) return;
+    const page = await listing.read(this.#next, undefined, PAGE);
+    if (!listing.isDropped) this.#show([...this.#rows, ...page.rows], page.next);
   }
 
   /** @param {(listing: Listing) => Promise<void>} read */
@@ -141,9 +143,11 @@ export class KeyList {
     this.#turn = this.#turn.then(async () => {
       if (!listing || listing.isDropped) return;
       listing.cost = 0;
-      const problem = await read(listing).catch(sentence);
+      const problem = await read(listing).catch((error) => error);
       if (listing.isDropped) return;
-      this.#say(problem ?? this.#summary(listing), problem ? "bad" : "soft");
+      if (hasCode(problem, "permission_denied")) this.#say(NOT_READABLE);
+      else if (problem) this.#say(sentence(problem), "bad");
+      else this.#say(this.#summary(listing));
       // The pause grows with the work, which keeps the load on browser and node small.
       this.#dueAt = performance.now() + Math.max(MIN_PAUSE_MS, problem ? 0 : 2 * listing.cost);
       if (!problem) return;
@@ -155,7 +159,7 @@ export class KeyList {
   /** @param {Listing} listing */
   #summary({ prefixes, find, folder }) {
     const count = this.#rows.length;
-    if (prefixes.length === 0) return "Your token may not read this folder.";
+    if (prefixes.length === 0) return NOT_READABLE;
     if (this.#start) return "";
     const where = folder.length > 0 ? " in this folder" : "";
     if (!find) return count > 0 ? "" : `There are no keys${where} yet.`;
@@ -193,16 +197,20 @@ export class KeyList {
   #show(rows, next) {
     this.#rows = rows;
     this.#next = next;
+    const depth = folderOf(this.keys.place.folder).length;
+    const nameOf = (/** @type {Uint8Array} */ key) =>
+      key.length > depth ? [keyName(key.slice(depth))] : [keyName(key), " (the folder's own key)"];
     /** @type {Item[]} */
     const items = rows.map(({ key, isFolder }) => ({
       id: `${isFolder ? "folder" : "key"} ${encoded(key)}`,
-      label: () => (isFolder ? ["▸ ", keyName(key)] : [keyName(key)]),
+      label: () => (isFolder ? ["▸ ", ...nameOf(key)] : nameOf(key)),
       click: () => (isFolder ? this.keys.openFolder(key) : this.keys.openKey(key)),
     }));
     if (next) {
       // With a new id for each page, the focus goes to the first new row.
       const id = `more ${encoded(next)}`;
-      items.push({ id, label: () => ["More…"], click: () => this.#more() });
+      const click = () => this.#run((listing) => this.#readMore(listing));
+      items.push({ id, label: () => ["More…"], click });
     }
     if (rows.length === 0 && this.keys.place.find) items.push(this.#historyLink());
     this.#view.show([...this.#links(), ...items]);

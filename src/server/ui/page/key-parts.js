@@ -20,6 +20,17 @@ export function sentence(error) {
 /** @param {unknown} error */
 export const errorLine = (error) => element("p", { class: "bad", role: "alert" }, sentence(error));
 
+/**
+ * For a view's data. What the token may not list is not an error.
+ * @param {string} what
+ * @param {unknown} error
+ */
+export function notLoaded(what, error) {
+  return hasCode(error, "permission_denied")
+    ? element("p", { class: "soft none" }, `Your token may not list ${what}.`)
+    : element("p", { class: "bad none" }, `Could not load ${what}. ${sentence(error)}`);
+}
+
 /** @param {...(Node | string)} children */
 export const tools = (...children) => element("div", { class: "tools" }, ...children);
 

@@ -4,10 +4,11 @@ import { Caller, openSession } from "./client/caller.js";
 import { encode } from "./client/encode.js";
 import { Compacted, errorFrom, hasCode } from "./client/errors.js";
 import { sleep } from "./client/waiting.js";
-import { entryOrNull, sameBytes } from "./client/wire.js";
+import { after, entryOrNull, prefixEnd, sameBytes } from "./client/wire.js";
 
 /** @typedef {import("./client/wire.js").Entry} Entry */
 /** @typedef {Pick<Entry, "modRevision" | "value">} Seen A key as the user saw it. */
+/** @typedef {Pick<Entry, "key" | "modRevision">} Counted A key when it was counted. */
 /**
  * @typedef {{key: Uint8Array, before: Entry | null, after: Entry | null, revision: number}} Change
  */
@@ -15,6 +16,9 @@ import { entryOrNull, sameBytes } from "./client/wire.js";
 /** How long reads wait for their node to apply the page's own write. */
 const CATCH_UP_MS = 2000;
 const HISTORY_MS = 8000;
+const LEASE_MS = 3000;
+/** The keys that one transaction deletes: the default of `limits.txn_ops`. */
+const BATCH = 128;
 
 /** The key is not as the user saw it, so nothing was written. */
 export class Conflict extends Error {
@@ -63,7 +67,15 @@ export class KeyStore {
     const { host, token } = this.nodes;
     if (this.#reader?.host !== host || this.#reader.token !== token) this.close();
     this.#reader ??= { store: new Caller(this.#open(true)), host, token };
-    const { store } = this.#reader;
+    return this.#readFrom(this.#reader.store, name, args);
+  }
+
+  /**
+   * @param {Caller} store
+   * @param {"get" | "range"} name
+   * @param {import("./client/wire.js").Arguments} args
+   */
+  async #readFrom(store, name, args) {
     for (;;) {
       const reply = await store.call(name, { ...args, consistency: "stale" });
       const { revision, until } = this.#written;
@@ -75,6 +87,79 @@ export class KeyStore {
   /** @param {Uint8Array} key @param {number} [revision] */
   async get(key, revision) {
     return entryOrNull((await this.read("get", { key, revision })).entry);
+  }
+
+  /**
+   * Reads all keys with these prefixes, and returns the first page's revision. Values are all of
+   * that revision. Names may be newer, so they need no history.
+   * @param {Uint8Array[]} prefixes
+   * @param {"names" | "values"} what
+   * @param {(entries: any[]) => void} onPage
+   */
+  async scan(prefixes, what, onPage) {
+    // With a connection of its own, it goes on if the user leaves the view.
+    const reader = new Caller(this.#open(true));
+    const read = (/** @type {object} */ args) => this.#readFrom(reader, "range", args);
+    let revision;
+    try {
+      for (const prefix of prefixes) {
+        for (let start = prefix, more = true; more;) {
+          const range = { start, end: prefixEnd(prefix), keys_only: what === "names" };
+          const page = await readAt(read, range, what === "values" ? revision : undefined);
+          revision ??= page.revision;
+          onPage(page.entries);
+          more = page.more;
+          if (more) start = after(page.entries.at(-1).key);
+        }
+      }
+      return revision ?? 0;
+    } finally {
+      reader.close();
+    }
+  }
+
+  /** @param {Uint8Array[]} prefixes */
+  async count(prefixes) {
+    const pages = prefixes.map((prefix) => this.read("range", { prefix, count_only: true }));
+    return (await Promise.all(pages)).reduce((sum, page) => sum + page.count, 0);
+  }
+
+  /** @param {number} lease @returns {Promise<number>} */
+  async leaseLeftMs(lease) {
+    // Not the reader, which must stay at the page's node.
+    const asker = new Caller(this.#open(true));
+    try {
+      return (await asker.call("lease_info", { lease }, { deadline: LEASE_MS })).left_ms;
+    } finally {
+      asker.close();
+    }
+  }
+
+  /**
+   * Deletes the keys that have not changed, and reports each transaction. The session executes each
+   * at most once, also if it is sent again to a new leader.
+   * @param {Counted[]} keys
+   */
+  async *deleteUnchanged(keys) {
+    const writer = new Caller(this.#open(false));
+    try {
+      for (let from = 0, size = BATCH; from < keys.length;) {
+        const success = keys.slice(from, from + size).map(deleteIfUnchanged);
+        try {
+          const { results, revision } = await writer.call("transaction", { success });
+          this.#written = { revision, until: performance.now() + CATCH_UP_MS };
+          const deleted = results.filter((/** @type {any} */ result) => result.succeeded).length;
+          from += success.length;
+          yield { checked: success.length, deleted, revision };
+        } catch (error) {
+          // The keys are very long, or the node's limits are lower.
+          if (size === 1 || !hasCode(error, "too_large")) throw error;
+          size /= 2;
+        }
+      }
+    } finally {
+      writer.close();
+    }
   }
 
   /**
@@ -121,6 +206,35 @@ export class KeyStore {
 }
 
 /**
+ * Reads a page at a revision. Without a history, that works while nobody writes.
+ * @param {(args: object) => Promise<any>} read
+ * @param {object} range
+ * @param {number | undefined} revision
+ */
+async function readAt(read, range, revision) {
+  try {
+    return await read({ ...range, revision });
+  } catch (cause) {
+    if (!revision || !hasCode(cause, "compacted", "unsupported")) throw cause;
+    const page = await read(range);
+    if (page.revision === revision) return page;
+    const message = "Keys changed meanwhile, and the history is too short. Use quorate export.";
+    throw new Error(message, { cause });
+  }
+}
+
+/**
+ * Unlike `delete`, `delete_range` keeps the key's lease for a rollback.
+ * @param {Counted} counted
+ */
+const deleteIfUnchanged = ({ key, modRevision }) => ({
+  transaction: {
+    compare: [{ key, target: "mod_revision", op: "=", mod_revision: modRevision }],
+    success: [{ delete_range: { start: key, end: after(key) } }],
+  },
+});
+
+/**
  * Also compares the value, because a recreated cluster uses the same revisions again.
  * @param {Entry | null} entry
  * @param {Seen | null} seen
@@ -145,7 +259,7 @@ async function swap(writer, key, before, wanted) {
   // A lease may end with its last key. Only `delete_range` removes the key and keeps the lease.
   const write = wanted
     ? { put: { key, value: wanted.value, lease: wanted.lease } }
-    : { delete_range: { start: key, end: Uint8Array.from([...key, 0]) } };
+    : { delete_range: { start: key, end: after(key) } };
   try {
     const { succeeded, results, revision } = await writer.call("transaction", {
       compare: [{ key, target: "mod_revision", op: "=", ...expect }],

@@ -1,6 +1,6 @@
 // Finds out how much each folder of a list holds. The node scans for it, so it is asked rarely.
 
-import { counted } from "./draw.js";
+import { countOf } from "./draw.js";
 import { encoded } from "./key-address.js";
 import { fromBase64 } from "./values.js";
 
@@ -55,7 +55,7 @@ export class Usage {
 
 /** @param {Size} size */
 function described({ prefix_base64: prefix, keys, bytes, history_bytes: history }) {
-  const count = keys === 1 ? "1 key" : `${counted(keys)} keys`;
+  const count = countOf(keys, "key");
   return [encoded(fromBase64(prefix)), `${count} · ${amount(bytes)} · history ${amount(history)}`];
 }
 

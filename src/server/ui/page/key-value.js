@@ -1,13 +1,15 @@
 // The open key's value, which follows the writes of others.
 
-import { counted, element, morph } from "./draw.js";
-import { editable } from "./editor.js";
+import { counted, countOf, element, morph } from "./draw.js";
+import { downloadButton, uploadButton } from "./files.js";
+import { described, firstMistake } from "./json.js";
 import { FORMS } from "./key-address.js";
+import { Expiry } from "./key-expiry.js";
 import { button, copyButton, errorLine, heading, tools } from "./key-parts.js";
 import { LAST, Stamps } from "./key-stamps.js";
 import { mayWrite } from "./token.js";
 import { valueBox } from "./value-box.js";
-import { command, keyName, laidOut, toCopy, valueText } from "./values.js";
+import { asText, commandOn, keyName, toCopy } from "./values.js";
 
 /** @typedef {import("./client/wire.js").Entry} Entry */
 
@@ -22,6 +24,8 @@ export class ValuePane {
   #dueAt = 0;
   /** @type {Stamps | undefined} */
   #stamps;
+  /** @type {Expiry | undefined} */
+  #expiry;
   element = element("div");
 
   /** @param {import("./keys.js").Keys} keys @param {Uint8Array} key */
@@ -32,6 +36,7 @@ export class ValuePane {
   }
 
   async update() {
+    this.#countDown();
     if (this.#revision === this.keys.revision || performance.now() < this.#dueAt) return;
     this.#revision = this.keys.revision;
     this.#dueAt = Infinity;
@@ -46,6 +51,20 @@ export class ValuePane {
     this.#dueAt = performance.now() + MIN_PAUSE_MS + bytes / BYTES_PER_MS;
   }
 
+  async #countDown() {
+    const write = () => {
+      const line = this.element.querySelector(".expiry");
+      if (line) morph(line, this.#drawExpiry());
+    };
+    write();
+    await this.#expiry?.update();
+    write();
+  }
+
+  #drawExpiry() {
+    return element("p", { class: "expiry" }, ...(this.#expiry ? [this.#expiry.sentence] : []));
+  }
+
   /** @param {Entry | null} entry */
   async #show(entry) {
     const old = this.#entry;
@@ -54,10 +73,14 @@ export class ValuePane {
     await stamps.load(entry?.modRevision ?? LAST, 1);
     this.#stamps = stamps;
     this.#entry = entry;
+    if (entry?.lease !== this.#expiry?.lease) {
+      this.#expiry = entry?.lease ? new Expiry(this.keys.store, entry.lease) : undefined;
+    }
     const parts = entry ? this.#draw(entry) : this.#drawMissing(Boolean(old));
     // The buttons stay while the value changes, so their handlers must use `#entry`.
     if (old && entry) morph(this.element, element("div", {}, ...parts));
     else this.element.replaceChildren(...parts);
+    this.#countDown();
   }
 
   /** @param {boolean} wasThere */
@@ -78,11 +101,16 @@ export class ValuePane {
   #draw(entry) {
     const { keys, key } = this;
     const written = `written at revision ${counted(entry.modRevision)}`;
-    const size = entry.value.length === 1 ? "1 byte" : `${counted(entry.value.length)} bytes`;
-    const lease = entry.lease ? `Deleted when lease ${entry.lease} expires.` : "";
-    const text = valueText(laidOut(entry.value, keys.place.form));
+    const size = countOf(entry.value.length, "byte");
+    const text = asText(entry.value);
+    const command = commandOn("get", "-- ", key);
+    const notText = {
+      disabled: true,
+      title: "This value is not text. Upload a file to change it.",
+    };
     const writes = [
-      button("Edit", () => keys.edit(this.#entry ?? null), editable(entry)),
+      button("Edit", () => keys.edit(this.#entry ?? null), text === undefined ? notText : {}),
+      uploadButton((upload) => keys.edit(this.#entry ?? null, upload)),
       button("Delete", () => this.#delete()),
     ];
     return [
@@ -93,18 +121,20 @@ export class ValuePane {
         ...(mayWrite() ? writes : []),
         button("History", () => keys.go({ pane: "history" })),
       ),
-      element("p", { class: "soft" }, lease),
+      this.#drawExpiry(),
       tools(
         heading("Value", size),
         copyButton("link", () => location.href),
         copyButton("value", () => toCopy((this.#entry ?? entry).value)),
+        downloadButton(() => this.#entry ?? entry),
       ),
-      valueBox(entry, keys.place.form, element("pre", { tabindex: 0 }, ...text)),
+      element("p", { class: "bad" }, ...(keys.place.form === "json" ? whyNotJson(text) : [])),
+      valueBox(entry, keys.place.form),
       tools(
         heading("Command that reads this key", ""),
-        copyButton("command", () => command(key)),
+        copyButton("command", () => command),
       ),
-      element("pre", {}, command(key)),
+      element("pre", {}, command),
     ];
   }
 
@@ -122,9 +152,18 @@ export class ValuePane {
     const entry = this.#entry;
     if (!entry || !confirm(`Delete this key?\n\n${keyName(key).textContent}`)) return;
     try {
-      keys.changes.add("Deleted", await keys.store.change(key, entry, null));
+      const deleting = keys.store.change(key, entry, null);
+      keys.changes.add("Deleted", await keys.changes.during(["Deleting ", keyName(key)], deleting));
     } catch (error) {
       keys.changes.fail(error);
     }
   }
+}
+
+/** @param {string | undefined} stored */
+function whyNotJson(stored) {
+  const text = stored?.replace(/^\uFEFF/, "");
+  if (text === undefined) return [];
+  const mistake = firstMistake(text);
+  return mistake ? [`Not valid JSON at ${described(text, mistake)}.`] : [];
 }

@@ -3,22 +3,28 @@
 import { drafts } from "./drafts.js";
 import { element } from "./draw.js";
 import { Editor } from "./editor.js";
-import { addressOf, decoded, encoded, folderOf, placeOf } from "./key-address.js";
+import { FolderDeletion } from "./folder-deletion.js";
+import { exportFolder } from "./folder-export.js";
+import { addressOf, decoded, encoded, folderOf, placeOf, SLASH } from "./key-address.js";
 import { Changes } from "./key-changes.js";
 import { HistoryPane } from "./key-history.js";
 import { KeyList } from "./key-list.js";
 import { button, tools } from "./key-parts.js";
 import { KeyStore } from "./key-store.js";
 import { ValuePane } from "./key-value.js";
+import { readableParts } from "./listing.js";
 import { knownRights, mayWrite } from "./token.js";
 import { keyName } from "./values.js";
 
 /** @typedef {import("./key-address.js").Place} Place */
+/** @typedef {ValuePane | HistoryPane | Editor | FolderDeletion} Pane */
 
 /** How long typing must pause before a search starts. */
 const TYPING_MS = 200;
 /** How often the view checks whether the store has changed. */
 const CHECK_MS = 500;
+/** A longer entry among a token's prefixes stands for one queue, lock or election. */
+const PREFIX_BYTES = 256;
 
 export class Keys {
   place = placeOf("#keys");
@@ -26,7 +32,7 @@ export class Keys {
   prefixes = [];
   changes = new Changes(this);
   #list = new KeyList(this);
-  /** @type {ValuePane | HistoryPane | Editor | undefined} */
+  /** @type {Pane | undefined} */
   #pane;
   /** The rights that the view was drawn for, as JSON. */
   #rights = "";
@@ -37,7 +43,7 @@ export class Keys {
   #search = /** @type {HTMLInputElement} */ (
     element("input", {
       type: "search",
-      placeholder: "Names that contain…",
+      placeholder: "Search names",
       "aria-label": "Search within names",
       autocapitalize: "off",
       input: () => this.#searchAfter(TYPING_MS),
@@ -46,6 +52,7 @@ export class Keys {
   );
   #kind = button("As a list", () => this.adjust({ isFlat: !this.place.isFlat }));
   #create = button("New key", () => this.#openDraft(""));
+  #folderBar = element("div", { class: "folderbar" });
   #drafts = element("div");
   #content = element("div", { class: "keypane", tabindex: -1 });
   #side = element(
@@ -62,6 +69,7 @@ export class Keys {
       "section",
       { class: "keynames", "aria-label": "Names of keys" },
       tools(this.#search, this.#kind, this.#create),
+      this.#folderBar,
       this.#list.status,
       this.#list.element,
     ),
@@ -125,7 +133,8 @@ export class Keys {
   refresh() {
     if (!this.#root.isConnected) return;
     this.#list.refresh();
-    if (this.#pane instanceof Editor) this.#drawDrafts();
+    // A folder's count must stay the one that the user has seen.
+    if (this.#pane instanceof Editor || this.#pane instanceof FolderDeletion) this.#drawDrafts();
     else this.#setPane(this.#newPane());
   }
 
@@ -154,9 +163,13 @@ export class Keys {
     this.go({ folder, key: undefined, pane: "value" });
   }
 
-  /** Edits the open key. @param {import("./client/wire.js").Entry | null} entry */
-  edit(entry) {
-    const editor = new Editor(this, this.place.key, entry);
+  /**
+   * Edits the open key.
+   * @param {import("./client/wire.js").Entry | null} entry
+   * @param {import("./files.js").Upload} [upload]
+   */
+  edit(entry, upload) {
+    const editor = new Editor(this, this.place.key, entry, upload);
     this.#setPane(editor);
     editor.focus();
   }
@@ -181,7 +194,9 @@ export class Keys {
   #applyRights(granted) {
     this.#rights = JSON.stringify(granted);
     this.#listed = "";
-    this.prefixes = granted.prefixes.map((prefix) => Uint8Array.from(prefix));
+    this.prefixes = granted.prefixes
+      .filter((prefix) => prefix.length <= PREFIX_BYTES)
+      .map((prefix) => Uint8Array.from(prefix));
     this.#create.hidden = !mayWrite();
     if (this.prefixes.length === 1 && addressOf(this.place) === "#keys") {
       this.adjust({ folder: folderOf(this.prefixes[0]) });
@@ -202,19 +217,42 @@ export class Keys {
   #drawList(wanted) {
     const listed = addressOf({ ...this.place, key: undefined, form: "auto", pane: "value" });
     this.#kind.textContent = this.place.isFlat ? "As a tree" : "As a list";
-    if (listed === this.#listed) this.#list.mark();
-    else this.#list.open(wanted);
+    if (listed === this.#listed) return void this.#list.mark();
     this.#listed = listed;
+    this.#list.open(wanted);
+    this.#drawFolderBar();
+  }
+
+  #drawFolderBar() {
+    const { folder, find } = this.place;
+    const isRoot = folder.length === 0;
+    this.#folderBar.replaceChildren(element("h2", {}, isRoot ? "All keys" : keyName(folder)));
+    // Beside the results of a search, the buttons would seem to mean those.
+    if (find || readableParts(folder, this.prefixes).length === 0) return;
+    const askToDelete = () => {
+      this.go({ key: undefined, pane: "delete" });
+      if (this.#pane instanceof FolderDeletion) this.#pane.focus();
+    };
+    const quiet = { class: "quiet" };
+    this.#folderBar.append(
+      button(isRoot ? "Export all" : "Export folder", () => exportFolder(this, folder), quiet),
+      this.#mayDeleteFolder ? button("Delete folder", askToDelete, quiet) : "",
+    );
+  }
+
+  get #mayDeleteFolder() {
+    return mayWrite() && this.place.folder.at(-1) === SLASH;
   }
 
   #newPane() {
-    const { key, pane } = this.place;
+    const { folder, key, pane } = this.place;
+    if (pane === "delete" && this.#mayDeleteFolder) return new FolderDeletion(this, folder);
     if (!key) return pane === "new" ? new Editor(this, undefined, null) : undefined;
     if (pane === "history") return new HistoryPane(this, key);
     return drafts.has(encoded(key)) ? new Editor(this, key, null) : new ValuePane(this, key);
   }
 
-  /** @param {ValuePane | HistoryPane | Editor | undefined} pane */
+  /** @param {Pane | undefined} pane */
   #setPane(pane) {
     this.#pane = pane;
     const content = this.#content;

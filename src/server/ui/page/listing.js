@@ -19,6 +19,17 @@ export function compare(key, other) {
 /** @param {Uint8Array} key @param {Uint8Array} prefix */
 export const startsWith = (key, prefix) => prefix.every((byte, index) => byte === key[index]);
 
+/**
+ * The prefixes within a folder that may be read, in order. A request must stay within one.
+ * @param {Uint8Array} folder
+ * @param {Uint8Array[]} allowed the token's prefixes; none means all keys
+ */
+export function readableParts(folder, allowed) {
+  if (allowed.length === 0 || allowed.some((prefix) => startsWith(folder, prefix))) return [folder];
+  const parts = allowed.filter((prefix) => startsWith(prefix, folder)).sort(compare);
+  return parts.filter((part, at) => !parts.slice(0, at).some((wider) => startsWith(part, wider)));
+}
+
 /** @param {string} text */
 const folded = (text) => text.normalize().toLowerCase();
 
@@ -38,11 +49,7 @@ export class Listing {
     this.folder = folder;
     this.find = folded(find);
     this.isTree = !isFlat && !find;
-    const isAllowed = allowed.length === 0 || allowed.some((prefix) => startsWith(folder, prefix));
-    /** The parts of the folder that may be read. A request must stay within one. */
-    this.prefixes = isAllowed
-      ? [folder]
-      : allowed.filter((prefix) => startsWith(prefix, folder)).sort(compare);
+    this.prefixes = readableParts(folder, allowed);
   }
 
   /**
@@ -57,7 +64,7 @@ export class Listing {
     const rows = [];
     let start = from;
     let limit = this.isTree ? PAGE : Math.max(most + 1, this.find ? LONG_PAGE : 0);
-    for (let range; !this.isDropped && (range = this.#range(start, until)); ) {
+    for (let range; !this.isDropped && (range = this.#range(start, until));) {
       const page = await this.store.read("range", { ...range, limit, keys_only: true });
       this.cost += 100 + page.entries.length;
       const known = rows.length;
@@ -81,7 +88,10 @@ export class Listing {
     return this.prefixes
       .map((prefix) => ({
         start: compare(from, prefix) > 0 ? from : prefix,
-        end: [prefixEnd(prefix), until].filter((end) => end !== undefined).sort(compare).at(0),
+        end: [prefixEnd(prefix), until]
+          .filter((end) => end !== undefined)
+          .sort(compare)
+          .at(0),
       }))
       .find(({ start, end }) => !end || compare(start, end) < 0);
   }

@@ -2,6 +2,7 @@
 
 import { sleep } from "./client/waiting.js";
 import { counted, element } from "./draw.js";
+import { notLoaded } from "./key-parts.js";
 import { part } from "./tables.js";
 import { fromBase64, keyName, valueText } from "./values.js";
 
@@ -47,8 +48,7 @@ export class Locks {
       const answer = await this.nodes.jsonIfKnown("/v1/locks");
       this.draw = () => (answer ? drawLocks(answer) : element("section"));
     } catch (error) {
-      const text = `Could not load the locks: ${/** @type {Error} */ (error).message}`;
-      this.draw = () => element("p", { class: "bad none" }, text);
+      this.draw = () => notLoaded("the locks", error);
     }
     this.#dueAt = began + Math.min(10_000, PAUSE_FACTOR * (performance.now() - began));
   }

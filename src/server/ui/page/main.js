@@ -6,6 +6,7 @@ import { drawCluster } from "./cluster.js";
 import { curve, element, morph } from "./draw.js";
 import { endReplay, showReplay } from "./replay.js";
 import { drawHeader } from "./header.js";
+import { notLoaded } from "./key-parts.js";
 import { Keys } from "./keys.js";
 import { Locks } from "./locks.js";
 import { remember } from "./memory.js";
@@ -17,7 +18,7 @@ import { currentView } from "./router.js";
 import { drawEvents } from "./recent-history.js";
 import { drawHeld, drawMembers, drawMetrics } from "./tables.js";
 import { Timeline } from "./timeline.js";
-import { askForToken, loadRights } from "./token.js";
+import { askForToken, isLimited, knownRights, loadRights, offerToken } from "./token.js";
 
 /**
  * @typedef {{away?: string | null, role?: string, term?: number, leader?: number | null,
@@ -69,6 +70,7 @@ const leader = () =>
 const nodes = new Nodes({
   onUpdate,
   onNeedsToken: (why) => askForToken(nodes, why.message),
+  onRefusal: () => offerToken(nodes),
   onTick: () => drawHeader(scene, nodes),
 });
 const keys = new Keys(scene, nodes);
@@ -87,10 +89,15 @@ function forgetNode() {
 /** When the first update from the current node arrived. */
 let since = 0;
 
+function onRights() {
+  keys.update();
+  if (currentView() === "held") showHeld();
+}
+
 /** @param {any} update @param {boolean} isFirst */
 function onUpdate({ events = [], ...changes }, isFirst) {
   if (isFirst) forgetNode();
-  if (isFirst) loadRights(nodes).then(() => keys.update());
+  if (isFirst) loadRights(nodes).then(onRights);
   merge(scene, changes);
   if (changes.story) remember(scene.story);
   scene.events = [...events.toReversed(), ...scene.events].slice(0, EVENTS);
@@ -139,8 +146,12 @@ function put(name, drawn) {
 }
 
 async function showHeld() {
-  const failed = (/** @type {Error} */ error) => element("p", { class: "bad" }, error.message);
-  const held = nodes.json("/ui/held").then(drawHeld).catch(failed);
+  if (!knownRights()) return;
+  const what = "leases, watches and sessions";
+  const note = `Only a token for all keys can list ${what}. Keys shows when a key expires.`;
+  const held = isLimited()
+    ? element("p", { class: "soft none" }, note)
+    : nodes.json("/ui/held").then(drawHeld, (error) => notLoaded(what, error));
   const [drawn] = await Promise.all([held, locks.update()]);
   put("held", element("div", { class: "held" }, locks.draw(), drawn));
 }

@@ -2,11 +2,12 @@
 // less than another might, the page asks all members and moves to the best informed one.
 
 import { Channel, TICK } from "./channel.js";
+import { NotExecuted } from "./client/errors.js";
 
 /**
  * @typedef {import("./channel.js").Failure} Failure
  * @typedef {{onUpdate: (body: any, isFirst: boolean) => void, onNeedsToken: (why: Failure) => void,
- *   onTick: () => void}} Page the page's callbacks
+ *   onRefusal: () => void, onTick: () => void}} Page the page's callbacks
  */
 
 /** How many ticks a node may see less than others before the page leaves it. */
@@ -91,7 +92,7 @@ export class Nodes {
   /** @param {Failure} why */
   #onRefusal(why) {
     this.members = why.members ?? this.members;
-    if (!["unauthenticated", "permission_denied"].includes(why.code)) return;
+    if (!["unauthenticated", "permission_denied"].includes(why.code)) return this.page.onRefusal();
     this.needsToken = true;
     this.#listenTo([]);
     this.page.onNeedsToken(why);
@@ -173,6 +174,8 @@ export class Nodes {
 /** @param {Response} answer */
 async function bodyOf(answer) {
   const body = await answer.json();
-  if (!answer.ok) throw new Error(body.message);
-  return body;
+  if (answer.ok) return body;
+  const { code, message } = body;
+  if (code !== "permission_denied") throw new Error(message);
+  throw Object.assign(new NotExecuted(code, message), { message });
 }

@@ -43,6 +43,11 @@ export class Rows {
     buttons[Math.min(focused, buttons.length - 1)]?.focus({ preventScroll: true });
   }
 
+  /** Makes the next `show` draw every row again. */
+  forgetLabels() {
+    this.#buttons.clear();
+  }
+
   /** Marks one row as the open one, and returns it. @param {string} id */
   mark(id) {
     const row = this.#buttons.get(id);

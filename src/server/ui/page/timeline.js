@@ -1,6 +1,7 @@
 // The timeline of all nodes, as `quorate events` prints it, and the facts of the first view.
 
 import { element } from "./draw.js";
+import { notLoaded } from "./key-parts.js";
 
 /**
  * @typedef {{is_limited: boolean, nodes: {node: number, missing: string | null}[],
@@ -31,8 +32,7 @@ export class Timeline {
       const answer = await this.nodes.jsonIfKnown("/v1/events");
       this.draw = () => (answer ? drawTimeline(answer) : element("div"));
     } catch (error) {
-      const text = `Could not load the timeline: ${/** @type {Error} */ (error).message}`;
-      this.draw = () => element("div", { class: "bad" }, text);
+      this.draw = () => notLoaded("the timeline", error);
     }
     this.#dueAt = performance.now() + PAUSE_MS;
   }

@@ -1,5 +1,6 @@
 // Asks for a token, and finds out what it allows, so that the page offers only what will work.
 
+import { forgetDrafts } from "./drafts.js";
 import { element } from "./draw.js";
 
 /** @typedef {import("./nodes.js").Nodes} Nodes */
@@ -16,6 +17,13 @@ const part = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
 
 export const knownRights = () => rights;
 export const mayWrite = () => rights?.role !== "reader";
+/** Whatever affects the whole cluster needs rights to all keys. */
+export const mayOperate = () => ["operator", "admin"].includes(rights?.role ?? "") && !isLimited();
+/** Whether the token covers only some keys. */
+export function isLimited() {
+  const prefixes = rights?.prefixes ?? [];
+  return prefixes.length > 0 && prefixes.every((prefix) => prefix.length > 0);
+}
 
 /** @param {Nodes} nodes */
 export async function loadRights(nodes) {
@@ -24,7 +32,7 @@ export async function loadRights(nodes) {
     ? await nodes.json("/ui/rights").catch(() => rights ?? UNLIMITED)
     : UNLIMITED;
   rights = loaded;
-  document.body.dataset.role = loaded.role;
+  document.body.classList.toggle("no-operator", !mayOperate());
   if (!nodes.token) return part("signed")?.remove();
   const label = loaded.name ? `Token: ${loaded.name} (${loaded.role})` : "Token";
   showButton(label, () => openDialog(nodes, "Use another token", ""));
@@ -42,6 +50,13 @@ export function askForToken(nodes, refusal) {
   ask();
 }
 
+/** For other refusals. A node without a leader may be unable to say that it wants a token. */
+export function offerToken(/** @type {Nodes} */ nodes) {
+  const label = "Enter a token";
+  if (part("signed")?.textContent === label) return;
+  showButton(label, () => openDialog(nodes, label, ""));
+}
+
 /** @param {string} label @param {() => void} click */
 function showButton(label, click) {
   part("signed")?.remove();
@@ -57,6 +72,7 @@ function openDialog(nodes, title, why) {
   part("forget").hidden = !nodes.token;
   part("forget").onclick = () => {
     // Drafts go, too, and the reload removes all that was read with the token.
+    forgetDrafts();
     sessionStorage.clear();
     location.reload();
   };

@@ -1,6 +1,7 @@
 // Formats keys and values for display.
 
 import { element } from "./draw.js";
+import { BOM, indentedLines, isJson } from "./json.js";
 
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
@@ -16,9 +17,10 @@ export function asText(bytes) {
 /** @param {string} text */
 export const fromBase64 = (text) => Uint8Array.from(atob(text), (byte) => byte.charCodeAt(0));
 
+const HEX = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, "0"));
+
 /** @param {Uint8Array} bytes @param {string} [before] a prefix for each byte */
-const digits = (bytes, before = "") =>
-  [...bytes].map((byte) => before + byte.toString(16).padStart(2, "0")).join("");
+const digits = (bytes, before = "") => bytes.reduce((text, byte) => text + before + HEX[byte], "");
 
 /** Characters that are invisible, look like a space or reorder text, and spaces at an end. */
 const HIDDEN_IN_KEYS = /((?! )[\p{Cc}\p{Cf}\p{Z}\p{DI}]|^ +|(?<! ) +$)/u;
@@ -26,8 +28,6 @@ const HIDDEN_IN_KEYS = /((?! )[\p{Cc}\p{Cf}\p{Z}\p{DI}]|^ +|(?<! ) +$)/u;
 const HIDDEN_IN_VALUES = /((?![\n\t\p{Join_C}]|\r\n)[\p{Cc}\p{Cf}\p{Zl}\p{Zp}])/u;
 /** The most marks in one text that get an element of their own. */
 const MARKS = 2000;
-/** The most levels of JSON that are indented, which bounds the size of the text. */
-const DEEPEST = 32;
 /** @type {Record<string, string>} */
 const SIGNS = { " ": "␣", "\n": "\\n", "\r": "\\r", "\t": "\\t" };
 
@@ -39,7 +39,14 @@ const signOf = (character) =>
 const byteSign = (character) => digits(Uint8Array.of(character.charCodeAt(0)), "\\x");
 
 /** One character for each byte. @param {Uint8Array} bytes */
-const bytewise = (bytes) => Array.from(bytes, (byte) => String.fromCharCode(byte)).join("");
+export function bytewise(bytes) {
+  let text = "";
+  // A call takes only so many arguments.
+  for (let from = 0; from < bytes.length; from += 8192) {
+    text += Reflect.apply(String.fromCharCode, null, bytes.subarray(from, from + 8192));
+  }
+  return text;
+}
 
 /**
  * Replaces the characters that `hidden` captures with visible marks.
@@ -73,12 +80,11 @@ export const toCopy = (value) => asText(value) ?? digits(value);
 
 /** @param {Uint8Array} bytes */
 function hex(bytes) {
+  const printable = bytewise(bytes.map((byte) => (byte > 31 && byte < 127 ? byte : 46)));
   const rows = [];
   for (let from = 0; from < bytes.length; from += 16) {
-    const row = bytes.slice(from, from + 16);
-    const text = [...row]
-      .map((byte) => (byte > 31 && byte < 127 ? String.fromCharCode(byte) : "."))
-      .join("");
+    const row = bytes.subarray(from, from + 16);
+    const text = printable.slice(from, from + 16);
     rows.push(`${from.toString(16).padStart(6, "0")} ${digits(row, " ").padEnd(48)}  ${text}`);
   }
   return rows.join("\n");
@@ -102,80 +108,32 @@ export function isHex(value, form) {
 export function laidOut(value, form) {
   const text = asText(value);
   if (text === undefined || isHex(value, form)) return hex(value);
-  if (form === "text") return text;
-  try {
-    JSON.parse(text);
-  } catch {
-    return form === "json" ? `This value is not valid JSON.\n\n${text}` : text;
-  }
-  return indented(text);
-}
-
-/** Indents JSON without parsing its numbers, which could lose digits. @param {string} json */
-function indented(json) {
-  let depth = 0;
-  const line = (/** @type {number} */ by) => {
-    depth += by;
-    return `\n${"  ".repeat(Math.min(depth, DEEPEST))}`;
-  };
-  const parts = json.match(/"(?:[^"\\]|\\.)*"|\[\s*\]|\{\s*\}|[[\]{}:,]|[^\s[\]{}:,"]+/g) ?? [];
-  return parts
-    .map((part) => {
-      if (part === "{" || part === "[") return part + line(1);
-      if (part === "}" || part === "]") return line(-1) + part;
-      if (part === ",") return part + line(0);
-      return part === ":" ? ": " : part;
-    })
-    .join("");
+  if (!isIndented(text, form)) return text;
+  const lines = indentedLines(text).map((line) => line.text);
+  return (text.startsWith(BOM) ? BOM : "") + lines.join("\n");
 }
 
 /**
- * Detects a text's line endings, which a text area would otherwise normalize.
+ * "auto" leaves JSON alone if its author gave it lines.
  * @param {string} text
+ * @param {string} form
  */
-export function lineEnds(text) {
-  if (!text.includes("\r")) return "\n";
-  return /\r(?!\n)|(?<!\r)\n/.test(text) ? "mixed" : "\r\n";
-}
-
-/**
- * Highlights the part of `text` that differs from `before`.
- * @param {string} text
- * @param {string} before
- */
-export function marked(text, before) {
-  let head = 0;
-  let tail = 0;
-  const shorter = Math.min(text.length, before.length);
-  while (head < shorter && text[head] === before[head]) head += 1;
-  while (tail < shorter - head && text.at(-1 - tail) === before.at(-1 - tail)) tail += 1;
-  if (isWithinPair(text, head)) head -= 1;
-  if (isWithinPair(text, text.length - tail)) tail -= 1;
-  const middle = text.slice(head, text.length - tail);
-  return element(
-    "pre",
-    {},
-    ...valueText(text.slice(0, head)),
-    ...(middle ? [element("mark", {}, ...valueText(middle))] : []),
-    ...valueText(text.slice(text.length - tail)),
-  );
-}
-
-/**
- * Whether a cut would split a surrogate pair or a line ending.
- * @param {string} text
- * @param {number} at
- */
-const isWithinPair = (text, at) =>
-  at > 0 && (Number(text.codePointAt(at - 1)) > 0xffff || text.startsWith("\r\n", at - 1));
+export const isIndented = (text, form) =>
+  (form === "json" || (form === "auto" && !/[\r\n]/.test(text.trim()))) && isJson(text);
 
 /** Quotes a word for a POSIX shell. @param {string} word */
 const quoted = (word) =>
   /^[\w./:@%+-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 
-/** The command that reads a key. @param {Uint8Array} key */
-export function command(key) {
+/**
+ * A command line that ends with a key.
+ * @param {string} words the command and its other options
+ * @param {string} before what comes directly before the key
+ * @param {Uint8Array} key
+ */
+export function commandOn(words, before, key) {
   const text = asText(key);
-  if (text !== undefined && !HIDDEN_IN_KEYS.test(text)) return `quorate get -- ${quoted(text)}`;
-  return `quorate get --escaped -- ${quoted(bytewise(key).replace(/[^!-~]|\\/g, byteSign))}`;
+  const isPlain = text !== undefined && !HIDDEN_IN_KEYS.test(text);
+  const word = quoted(isPlain ? text : bytewise(key).replace(/[^!-~]|\\/g, byteSign));
+  return `quorate ${words} ${isPlain ? "" : "--escaped "}${before}${word}`;
 }
