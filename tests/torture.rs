@@ -2,6 +2,7 @@
 //! acknowledged write may be lost or doubled, no read may be stale, and all nodes must end in the
 //! same state. No lease may end early, no lock may have two holders, no watch may miss a change, and
 //! no member may go back to an older revision. The clients use the native protocol and etcd's API.
+//! `.ci/actor-bugs` checks that the mixed run finds bugs that are planted in the actors.
 //!
 //! ```console
 //! $ cargo test --test nodes torture::mixed -- --ignored   # half a minute
@@ -16,12 +17,13 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorate_harness::disk::Shim;
 use quorate_harness::etcd::Member;
-use quorate_harness::judge::{EVERY_CALL, Judgement, judge_run};
+use quorate_harness::judge::{EVERY_CALL, Judgement, first_harm, judge_run};
 use quorate_harness::nemesis::{Happened, Nemesis};
 use quorate_harness::observer::Observer;
 use quorate_harness::ops::put;
@@ -42,12 +44,15 @@ const GAP_MS: u64 = 2_880;
 
 /// The mean time between faults in the short default run.
 const SHORT_GAP_MS: u64 = 700;
-const SHORT_FAULTS: u64 = 34;
+const SHORT_FAULTS: u64 = 36;
 
 const NODES: u64 = 5;
 
 /// The fewest answered calls for each second of a plan.
 const ANSWERS_PER_SECOND: u64 = 100;
+
+/// How many calls are answered before the first fault, so that it strikes a cluster under load.
+const WARM_UP_ANSWERS: u64 = 200;
 
 /// How long the load may go on after the last fault.
 const EXTRA_TIME: Duration = Duration::from_secs(90);
@@ -77,7 +82,8 @@ fn settings(threads: u64) -> String {
 const CALLS: &str = "etcd's put, etcd's get, etcd's range, etcd's delete, etcd's delete_range, \
     etcd's compare_and_swap, etcd's transaction, etcd's lease_grant, etcd's lease_keep_alive, \
     etcd's lock, abandoned lock call, native lock, serializable read, stale read, status, \
-    etcd's status, watch from now, relayed put, resolved write";
+    etcd's status, watch from now, relayed put, resolved write, native read after a write, \
+    etcd's read after a write";
 
 /// The messages by which followers answer after one round trip.
 const ONE_TRIP: [&str; 4] = ["Stored", "Ask", "Offer", "Confirm"];
@@ -93,19 +99,42 @@ struct Run {
     covered: BTreeMap<String, u64>,
 }
 
+/// Like [`run_to_end`], but panics at the first lost write or stale read.
+async fn run(plan: &Plan, threads: u64, answers: u64, needed: &[&str]) -> Run {
+    let recorder = Arc::new(Recorder::default());
+    // It outlives the choice, so that a panic drops the cluster, which then shows its logs.
+    let mut whole = pin!(run_to_end(plan, threads, answers, needed, &recorder));
+    tokio::select! {
+        run = &mut whole => run,
+        harm = first_harm(&recorder) => {
+            keep_history(&recorder.history(), plan);
+            panic!("{harm}");
+        }
+    }
+}
+
 /// Runs a plan against real processes and checks the history. After the last fault, the load
 /// continues until `answers` calls were answered and the `needed` situations have occurred. That
 /// takes longer on a busy machine.
-async fn run(plan: &Plan, threads: u64, answers: u64, needed: &[&str]) -> Run {
+async fn run_to_end(
+    plan: &Plan,
+    threads: u64,
+    answers: u64,
+    needed: &[&str],
+    recorder: &Arc<Recorder>,
+) -> Run {
     let shim = Shim::compile().unwrap();
     let setup = Setup::new(quorate(), plan.nodes).proxies(plan.seed).disk_faults(shim);
     let mut cluster = setup.more(&settings(threads)).start();
     cluster.leader().await;
     let started = Instant::now();
-    let recorder = Arc::new(Recorder::default());
-    let observer = Observer::start(&cluster, plan.seed, &recorder);
-    let load = Load::start(&cluster, &plan.workload, plan.seed, &recorder);
+    let observer = Observer::start(&cluster, plan.seed, recorder);
+    let load = Load::start(&cluster, &plan.workload, plan.seed, recorder);
+    while recorder.acked() < WARM_UP_ANSWERS {
+        recorder.next_ack(EXTRA_TIME).await;
+    }
     let happened = Nemesis::new(&mut cluster, plan.seed).run(plan).await;
+    happened.power_cuts.iter().for_each(|(member, at)| recorder.lost_power(*member, *at));
     let is_enough =
         || recorder.acked() >= answers && missing(&recorder.record().covered, needed).is_empty();
     let deadline = Instant::now() + EXTRA_TIME;
@@ -114,17 +143,20 @@ async fn run(plan: &Plan, threads: u64, answers: u64, needed: &[&str]) -> Run {
     }
     load.stop().await;
     let time = started.elapsed();
-    let record = finish(&cluster, &recorder, observer).await;
+    let record = finish(&cluster, recorder, observer).await;
     let state = cluster.settled().await;
     history::keep_if_asked(&record.operations);
     let mut judgement = judge_run(&record, EVERY_CALL);
     judgement.failures.extend(happened.failures.iter().cloned());
-    keep_history(&judgement, &record.operations, plan);
+    if !judgement.is_ok() {
+        keep_history(&record.operations, plan);
+    }
     let events = record.changes.iter().map(|change| change.events.len()).sum();
     let mut covered = record.covered;
     let messages = cluster.net().total();
     covered.extend(ONE_TRIP.map(|it| (it.into(), messages.of(it))));
     covered.insert("expired lease".into(), judgement.expired_leases);
+    covered.insert("undone write to a file".into(), happened.undone_writes as u64);
     Run { time, judgement, happened, state, events, covered }
 }
 
@@ -135,7 +167,7 @@ async fn finish(cluster: &Cluster, recorder: &Recorder, observer: Observer) -> R
     let last = recorder.call(0, &calm, put("last", "of all writes")).await;
     let Outcome::Done(Success::Put { revision, .. }) = last else { panic!("{last:?}") };
     observer.finish(revision).await;
-    std::mem::take(&mut recorder.record())
+    recorder.record().clone()
 }
 
 fn missing<'a>(covered: &BTreeMap<String, u64>, needed: &[&'a str]) -> Vec<&'a str> {
@@ -152,10 +184,7 @@ async fn calm_client(cluster: &Cluster) -> quorate_client::Client {
 }
 
 /// Saves the history of a failed run for debugging.
-fn keep_history(judgement: &Judgement, operations: &[Operation], plan: &Plan) {
-    if judgement.is_ok() {
-        return;
-    }
+fn keep_history(operations: &[Operation], plan: &Plan) {
     let dir = std::env::var_os("QUORATE_KEEP").map_or_else(std::env::temp_dir, PathBuf::from);
     let name = format!("torture-{}-{}", plan.seed, std::process::id());
     std::fs::create_dir_all(&dir).unwrap();
@@ -257,7 +286,9 @@ async fn mixed_faults_lose_nothing_double_nothing_and_show_nothing_stale() {
     }
     run.judgement.assert_ok();
     if is_generated {
-        run.assert_covers(&[&calls[..], &ONE_TRIP, &["expired lease"]].concat());
+        run.assert_covers(
+            &[&calls[..], &ONE_TRIP, &["expired lease", "undone write to a file"]].concat(),
+        );
     }
     assert!(run.happened.kinds.len() >= 14 || !plan.more.is_empty(), "too few kinds of faults");
     assert!(run.judgement.all_acked() >= answers, "fewer than {answers} calls were answered");

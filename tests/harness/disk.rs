@@ -1,8 +1,8 @@
 //! Injects disk and wall-clock faults into one process. A shim (`shim/faults.c`) is loaded with
 //! `LD_PRELOAD`, and the test controls it through a shared memory page.
 //!
-//! The shim changes the results of system calls. It does not model data lost in a power failure;
-//! the simulator does that.
+//! The shim fails, delays and holds system calls. It also keeps a journal, from which
+//! [`Disk::lose_unsynced`] undoes the writes that a power failure may lose.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -12,6 +12,9 @@ use std::process::Command;
 use std::sync::Arc;
 
 use tempfile::TempDir;
+
+use crate::power;
+use crate::wait::{TIMEOUT, wait_for};
 
 /// The compiled shim. Clones are cheap, and dropping the last one deletes the file.
 #[derive(Clone, Debug)]
@@ -69,6 +72,20 @@ enum Number {
     WritesFailed,
     WritesFull,
     BadByte,
+    Hold,
+    Waiting,
+    Journals,
+    JournalEnd,
+    HeldPath,
+}
+
+/// The system calls that [`Disk::hold`] can stop.
+#[derive(Clone, Copy, Debug)]
+pub enum Calls {
+    /// `fsync` and `fdatasync`.
+    Syncs = 1,
+    /// All kinds of `write`.
+    Writes,
 }
 
 /// The shim's counters.
@@ -130,6 +147,42 @@ impl Disk {
         self.set(Number::Stall, i64::from(stalled));
     }
 
+    /// Makes these calls wait until [`Self::release`], if their file's path contains `part`. The
+    /// path begins after the data directory, with a slash.
+    pub fn hold(&self, calls: Calls, part: &str) {
+        let text = format!("{part}\0");
+        let written = self.page.write_all_at(text.as_bytes(), Number::HeldPath as u64 * 8);
+        written.expect("the page can be written");
+        self.set(Number::Waiting, 0);
+        self.set(Number::Hold, calls as i64);
+    }
+
+    /// Waits until [`Self::hold`] has stopped a call.
+    pub async fn await_held_call(&self) {
+        let is_held = async || (self.get(Number::Waiting) > 0).then_some(());
+        wait_for("write or sync of the held file", TIMEOUT, is_held).await;
+    }
+
+    /// Ends a [`Self::hold`].
+    pub fn release(&self) {
+        self.set(Number::Hold, 0);
+    }
+
+    /// Starts the journal for [`Self::lose_unsynced`]. Earlier writes count as durable.
+    pub fn track_writes(&self) {
+        self.set(Number::Journals, 1);
+    }
+
+    /// Undoes every tracked write that no sync has followed, and returns their number. The process
+    /// must have ended.
+    pub fn lose_unsynced(&self) -> usize {
+        assert!(self.get(Number::Journals) != 0, "the writes were not tracked");
+        let mut journal = std::fs::read(self.beside_page(".journal")).expect("the shim was loaded");
+        journal.truncate(usize::try_from(self.get(Number::JournalEnd)).expect("a length"));
+        self.set(Number::JournalEnd, 0);
+        power::undo_unsynced(&journal, &self.root).expect("the files can be changed")
+    }
+
     /// Delays each sync by `delay` microseconds.
     pub fn delay_us(&self, delay: i64) {
         self.set(Number::DelayUs, delay);
@@ -160,6 +213,7 @@ impl Disk {
     pub fn heal(&self) {
         self.fail_syncs(0);
         self.stall(false);
+        self.release();
         self.delay_us(0);
         self.fail_writes(0);
         self.bad_byte(0);
@@ -174,9 +228,8 @@ impl Disk {
     /// When the process did not run.
     #[must_use]
     pub fn unsynced_directories(&self) -> BTreeSet<PathBuf> {
-        let mut names = self.path.clone().into_os_string();
-        names.push(".names");
-        let names = std::fs::read_to_string(names).expect("the shim was loaded");
+        let names = std::fs::read_to_string(self.beside_page(".names"));
+        let names = names.expect("the shim was loaded");
         let mut unsynced = BTreeSet::new();
         for line in names.lines() {
             match line.split_once(' ') {
@@ -198,6 +251,12 @@ impl Disk {
             writes_failed: self.get(Number::WritesFailed),
             writes_full: self.get(Number::WritesFull),
         }
+    }
+
+    fn beside_page(&self, ending: &str) -> PathBuf {
+        let mut path = self.path.clone().into_os_string();
+        path.push(ending);
+        path.into()
     }
 
     fn set(&self, number: Number, value: i64) {

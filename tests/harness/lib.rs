@@ -10,7 +10,8 @@
 //! * [`Cluster`] runs node processes from a generated configuration.
 //! * [`Cluster::quorate`] runs a command and returns its exit code and output.
 //! * [`proxy`] relays websocket frames, and delays, drops, duplicates, holds or corrupts them.
-//! * [`disk`] makes a process's syncs and writes fail or wait, and shifts its wall clock.
+//! * [`disk`] makes a process's syncs and writes fail or wait, loses its unsynced writes, and shifts
+//!   its wall clock.
 //! * [`plan`] describes faults as data, and [`nemesis`] injects them.
 //! * [`raw`] has misbehaving clients, and measures a process's memory.
 //! * [`browser`] drives a real browser, for the web UI.
@@ -24,8 +25,7 @@
 //! * [`history`] writes the recorded calls to a file, for independent checkers.
 //!
 //! The integration tests and the examples use this crate. The simulator injects the same faults in
-//! one process and in virtual time. Only the simulator can lose data that was written but not
-//! synced.
+//! one process and in virtual time. Only the simulator tears writes, and loses the names of files.
 #![expect(
     clippy::missing_panics_doc,
     reason = "whatever cannot go on ends the test with the reason"
@@ -55,6 +55,7 @@ pub mod ops;
 pub mod plan;
 pub mod playground;
 mod ports;
+mod power;
 pub mod raw;
 pub mod recorder;
 mod running;

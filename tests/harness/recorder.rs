@@ -27,6 +27,8 @@ pub struct Record {
     pub sightings: Vec<(u64, u64)>,
     /// The revisions that a known member answered with.
     pub served: Vec<Served>,
+    /// The members that lost power, each with a time at which it was down.
+    pub power_cuts: Vec<(u64, u64)>,
     /// The times during which a client was entitled to regard a lock as its own.
     pub holds: Vec<Hold>,
     /// Counts the situations that occurred but are not visible in the operations.
@@ -132,6 +134,11 @@ impl Recorder {
         self.record().served.push(Served { member, call, invoked, ended, revision });
     }
 
+    /// Records that a member was down at this moment, after losing power.
+    pub fn lost_power(&self, member: u64, at: Instant) {
+        self.record().power_cuts.push((member, self.time_of(at)));
+    }
+
     /// Counts a situation.
     pub fn cover(&self, situation: impl Into<String>) {
         *self.record().covered.entry(situation.into()).or_default() += 1;
@@ -179,7 +186,11 @@ impl Recorder {
     /// The time in microseconds.
     #[must_use]
     pub fn now(&self) -> u64 {
-        u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX)
+        self.time_of(Instant::now())
+    }
+
+    fn time_of(&self, moment: Instant) -> u64 {
+        u64::try_from((moment - self.started).as_micros()).unwrap_or(u64::MAX)
     }
 }
 

@@ -40,6 +40,8 @@ mod unanswered_writes;
 mod violation;
 pub mod wgl;
 
+pub use multi_key_model::has_written;
+
 /// One call of a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operation {

@@ -157,7 +157,8 @@ impl<'a> Draft<'a> {
 }
 
 /// Whether the answer shows that the operation increased the revision.
-pub(super) fn has_written(op: &Op, told: &Success) -> bool {
+#[must_use]
+pub fn has_written(op: &Op, told: &Success) -> bool {
     match (op, told) {
         (Op::Transaction(transaction), Success::Transaction { succeeded, results, .. }) => {
             let ops = if *succeeded { &transaction.success } else { &transaction.failure };

@@ -7,7 +7,8 @@
 //! failure, and so is a kind of call that never succeeded.
 //!
 //! A torture run also has every change of the store, which makes the witness check exact, and adds
-//! the rules for leases, locks and single members: see [`judge_run`].
+//! the rules for leases, locks and single members: see [`judge_run`]. While it runs, [`first_harm`]
+//! already looks for lost writes and stale reads.
 
 use std::collections::BTreeMap;
 
@@ -21,8 +22,11 @@ use quorate_sim::history::{Operation, reported_order, wgl};
 use crate::recorder::Record;
 use crate::workload::{TOKENS, is_lock_key};
 
+mod harm;
 mod members;
 mod timed;
+
+pub use harm::{Harm, first_harm};
 
 /// The most search steps for one key.
 const SEARCH_STEPS: u64 = 2_000_000;
@@ -111,7 +115,7 @@ pub fn judge_run(record: &Record, needed: &[&str]) -> Judgement {
     judgement.failures.extend(record.failures.iter().cloned());
     judgement.failures.extend(ends.early_leases());
     judgement.failures.extend(ends.broken_locks());
-    judgement.failures.extend(members::steps_back(&record.served));
+    judgement.failures.extend(members::steps_back(&record.served, &record.power_cuts));
     judgement
 }
 

@@ -13,14 +13,16 @@ pub(super) fn place(random: &mut Random, length: usize) -> usize {
     usize::try_from(random.below(length as u64)).unwrap_or(0)
 }
 
-/// One generator for each kind of fault.
+/// One generator for each kind of fault. A plan begins with the first.
 pub(super) const KINDS: &[Draw] = &[
+    |r, _| shared(Fault::CrashAll { power: Power::Synced, down_ms: 200 + r.below(300) }),
+    |r, n| shared(Fault::Crash { node: node(r, n), power: Power::Synced, down_ms: ms(r) }),
     |r, n| shared(Fault::Crash { node: node(r, n), power: Power::Process, down_ms: ms(r) }),
     |r, n| {
         let node = node(r, n);
         let times = 2 + r.below(2);
         let every_ms = 200 + r.below(400);
-        shared(Fault::CrashLoop { node, times, every_ms, power: Power::Process })
+        shared(Fault::CrashLoop { node, times, every_ms, power: Power::Synced })
     },
     |r, _| shared(Fault::CrashAll { power: Power::Process, down_ms: 200 + r.below(300) }),
     |r, n| shared(Fault::Pause { node: node(r, n), ms: ms(r) }),

@@ -7,7 +7,7 @@
 use std::path::Path;
 
 use quorate_raft::Random;
-use quorate_sim::plan::{Fault, Target, Timed, Workload};
+use quorate_sim::plan::{Fault, Power, Target, Timed, Workload};
 use serde::{Deserialize, Serialize};
 
 mod draw;
@@ -155,11 +155,14 @@ pub enum Any {
 
 impl Any {
     /// The name under which the ledger counts this fault. A fault that cannot be injected into a
-    /// process (a power failure) is counted as the fault that replaces it.
+    /// process (a crash at a named point) is counted as the fault that replaces it.
     #[must_use]
     pub fn kind(&self) -> &'static str {
         match self {
-            Any::Shared(Fault::Crash { .. } | Fault::CrashAt { .. }) => "process killed",
+            Any::Shared(Fault::CrashAt { .. }) => "process killed",
+            Any::Shared(Fault::CrashAll { power, .. }) if *power != Power::Process => {
+                "power lost at all nodes"
+            }
             Any::Shared(Fault::StepDown { .. }) => "stopped and started",
             Any::Shared(fault) => fault.kind(),
             Any::Real(more) => more.kind(),
@@ -190,7 +193,8 @@ impl Plan {
     }
 
     /// Generates a plan of `faults` faults, about `gap_ms` apart. A quarter of them start together
-    /// with the previous one. The kinds take turns, so that none is left out.
+    /// with the previous one. The kinds take turns, so that none is left out. The first fault cuts
+    /// the power of all nodes, because that shows most while no other fault holds up the writes.
     #[must_use]
     pub fn torture(seed: u64, nodes: u64, faults: u64, gap_ms: u64) -> Self {
         let mut random = Random::new(seed);
@@ -209,7 +213,8 @@ impl Plan {
             if kinds.is_empty() {
                 kinds = draw::KINDS.to_vec();
             }
-            let kind = kinds.swap_remove(draw::place(&mut random, kinds.len()));
+            let place = if id == 0 { 0 } else { draw::place(&mut random, kinds.len()) };
+            let kind = kinds.swap_remove(place);
             if id % 4 != 3 {
                 at_ms = id * gap_ms + random.below(gap_ms / 2 + 1);
             }

@@ -11,6 +11,14 @@
  *   6 clock_ms     is added to CLOCK_REALTIME (signed)
  *   7.. counters   syncs, syncs failed, syncs held up, writes failed, writes without space
  *  12 bad_byte     if it is not 0, reads of that byte of a file named `db` fail with EIO
+ *  13 hold         while it is 1, syncs of the files whose path contains `held_path` wait; 2: writes
+ *  14 waiting      how many calls that hold has stopped
+ *  15 journals     if it is not 0, writes and syncs go into the journal
+ *  16 journal_end  the journal's length. Further bytes are of a record that a kill has interrupted
+ *  17 held_path    a text that ends with a zero
+ *
+ * The journal is the file beside the page whose name ends in `.journal`. It has what each write has
+ * overwritten, so that the test can undo the unsynced ones (power.rs).
  *
  * Each directory that is made, and each that is synced, is a line of the file beside the page whose
  * name ends in `.names`.
@@ -20,6 +28,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <pthread.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -34,18 +43,31 @@
 struct page {
     _Atomic int64_t fail_syncs, stall, delay_us, fail_writes, is_full, space, clock_ms;
     _Atomic int64_t syncs, syncs_failed, syncs_held, writes_failed, writes_full;
-    _Atomic int64_t bad_byte;
+    _Atomic int64_t bad_byte, hold, waiting, journals, journal_end;
+    char held_path[256];
+};
+
+enum { HOLD_SYNCS = 1, HOLD_WRITES };
+
+/* A record of the journal. Inodes are reused, so a file is also known by its time of birth. */
+struct record {
+    int64_t inode, born_ns;
+    /* Not 0 for a sync: the file's writes before this place in the journal are durable. */
+    int64_t durable_before;
+    /* For a write: the file's length before it, and the place of the old bytes that follow. */
+    int64_t length, offset, bytes;
 };
 
 static struct page *page;
 static char root[4096];
 static size_t root_length;
-static int names = -1;
+static int names = -1, journal = -1;
+static pthread_mutex_t journal_lock = PTHREAD_MUTEX_INITIALIZER;
 
 static int (*real_clock_gettime)(clockid_t, struct timespec *);
 static int (*real_fdatasync)(int);
 static int (*real_fsync)(int);
-static int (*real_sync_file_range)(int, off64_t, off64_t, unsigned);
+static int (*real_ftruncate)(int, off64_t);
 static int (*real_mkdir)(const char *, mode_t);
 static ssize_t (*real_read)(int, void *, size_t);
 static ssize_t (*real_pread)(int, void *, size_t, off64_t);
@@ -58,7 +80,7 @@ __attribute__((constructor)) static void start(void) {
     real_clock_gettime = dlsym(RTLD_NEXT, "clock_gettime");
     real_fdatasync = dlsym(RTLD_NEXT, "fdatasync");
     real_fsync = dlsym(RTLD_NEXT, "fsync");
-    real_sync_file_range = dlsym(RTLD_NEXT, "sync_file_range");
+    real_ftruncate = dlsym(RTLD_NEXT, "ftruncate64");
     real_mkdir = dlsym(RTLD_NEXT, "mkdir");
     real_read = dlsym(RTLD_NEXT, "read");
     real_pread = dlsym(RTLD_NEXT, "pread64");
@@ -78,6 +100,8 @@ __attribute__((constructor)) static void start(void) {
     char beside[4096];
     snprintf(beside, sizeof beside, "%s.names", file);
     names = open(beside, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0600);
+    snprintf(beside, sizeof beside, "%s.journal", file);
+    journal = open(beside, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
     if (memory != MAP_FAILED) page = memory;
 }
 
@@ -119,8 +143,68 @@ static int take_for(int fd, _Atomic int64_t *left) {
     return take(left);
 }
 
+static void wait_while_held(int fd, int64_t hold) {
+    char path[4096];
+    if (!page || page->hold != hold || !is_ours(fd)) return;
+    if (path_of(fd, path) <= 0 || !strstr(path + root_length, page->held_path)) return;
+    page->waiting++;
+    while (page->hold == hold) usleep(1000);
+}
+
+/* Begins a record about a file. Returns 0 if the file is not journalled. */
+static int describe(int fd, struct record *record) {
+    struct statx have = {0};
+    if (!page || !page->journals || statx(fd, "", AT_EMPTY_PATH, STATX_BASIC_STATS | STATX_BTIME, &have)) return 0;
+    if (!S_ISREG(have.stx_mode) || !is_ours(fd)) return 0;
+    int64_t born_ns = have.stx_mask & STATX_BTIME ? have.stx_btime.tv_sec * 1000000000 + have.stx_btime.tv_nsec : 0;
+    *record = (struct record){.inode = (int64_t)have.stx_ino, .born_ns = born_ns, .length = (int64_t)have.stx_size};
+    return 1;
+}
+
+static void append(struct record *record, void *old) {
+    struct iovec parts[] = {{record, sizeof *record}, {old, (size_t)record->bytes}};
+    ssize_t length = (ssize_t)sizeof *record + record->bytes;
+    pthread_mutex_lock(&journal_lock);
+    if (real_pwritev(journal, parts, 2, page->journal_end) != length) abort();
+    page->journal_end += length;
+    pthread_mutex_unlock(&journal_lock);
+}
+
+static void note_durable(int fd, int64_t before) {
+    struct record record;
+    if (before == 0 || !describe(fd, &record)) return;
+    record.durable_before = before;
+    append(&record, NULL);
+}
+
+static void note_write(int fd, off64_t offset, size_t bytes) {
+    struct record record;
+    if (!describe(fd, &record)) return;
+    /* The file is new, or was emptied when it was opened. Its earlier records are void. */
+    if (record.length == 0) note_durable(fd, page->journal_end);
+    record.offset = offset < 0 ? lseek64(fd, 0, SEEK_CUR) : offset;
+    void *old = NULL;
+    if (record.offset < record.length && bytes > 0) {
+        /* The node's own descriptor may not be readable. */
+        char link[64];
+        snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+        int reader = open(link, O_RDONLY | O_CLOEXEC);
+        if (!(old = malloc(bytes)) || (record.bytes = real_pread(reader, old, bytes, record.offset)) < 0) abort();
+        close(reader);
+    }
+    append(&record, old);
+    free(old);
+}
+
+/* A power failure may keep any write. Keeping those before a change of length spares undoing that. */
+int ftruncate64(int fd, off64_t length) {
+    if (page) note_durable(fd, page->journal_end);
+    return real_ftruncate(fd, length);
+}
+
 static int before_sync(int fd) {
     if (!page || !is_ours(fd)) return 0;
+    wait_while_held(fd, HOLD_SYNCS);
     page->syncs++;
     if (page->stall || page->delay_us > 0) page->syncs_held++;
     if (page->delay_us > 0) usleep((useconds_t)page->delay_us);
@@ -131,11 +215,19 @@ static int before_sync(int fd) {
     return -1;
 }
 
-int fdatasync(int fd) { return before_sync(fd) ? -1 : real_fdatasync(fd); }
+/* A sync promises nothing about the writes that other threads make meanwhile. */
+static int sync_with(int (*real)(int), int fd) {
+    int64_t began = page ? page->journal_end : 0;
+    if (before_sync(fd) || real(fd)) return -1;
+    note_durable(fd, began);
+    return 0;
+}
+
+int fdatasync(int fd) { return sync_with(real_fdatasync, fd); }
 int fsync(int fd) {
     struct stat64 have;
     char path[4096];
-    if (before_sync(fd) || real_fsync(fd)) return -1;
+    if (sync_with(real_fsync, fd)) return -1;
     if (!fstat64(fd, &have) && S_ISDIR(have.st_mode) && path_of(fd, path) > 0) tell("synced", path);
     return 0;
 }
@@ -164,7 +256,7 @@ ssize_t pread64(int fd, void *to, size_t bytes, off64_t offset) {
 }
 
 /* A write needs space only beyond the blocks that the file already has. */
-static int before_write(int fd, off64_t offset, size_t bytes) {
+static int fail_write(int fd, off64_t offset, size_t bytes) {
     if (!page || (page->fail_writes <= 0 && !page->is_full) || !is_ours(fd)) return 0;
     if (take_for(fd, &page->fail_writes)) {
         page->writes_failed++;
@@ -183,6 +275,13 @@ static int before_write(int fd, off64_t offset, size_t bytes) {
     page->writes_full++;
     errno = ENOSPC;
     return -1;
+}
+
+static int before_write(int fd, off64_t offset, size_t bytes) {
+    wait_while_held(fd, HOLD_WRITES);
+    if (fail_write(fd, offset, bytes)) return -1;
+    note_write(fd, offset, bytes);
+    return 0;
 }
 
 static size_t bytes_of(const struct iovec *parts, int count) {

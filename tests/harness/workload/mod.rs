@@ -5,6 +5,7 @@
 //! | the plan's native clients | follow the leader, are relayed by a follower, or read at one node |
 //! | one client of etcd's API at each member | the same calls on the same keys, as far as that API has them |
 //! | `contenders.rs` | compete for a native lock, and for one of etcd's Lock service |
+//! | `fresh_reads.rs` | read at each member as soon as a write at the leader is answered |
 //! | `probes.rs` | ask each member for what it answers from its own state |
 //!
 //! `choices.rs` chooses the calls.
@@ -29,6 +30,7 @@ pub use contenders::is_lock_key;
 
 mod choices;
 mod contenders;
+mod fresh_reads;
 mod probes;
 
 /// The client of etcd's API at each member has this number plus the member's id.
@@ -67,6 +69,7 @@ impl Load {
             load.start_worker(ETCD_CLIENTS + member.id, Link::Etcd(member), workload.clone());
         }
         contenders::start(&mut load, cluster, workload);
+        fresh_reads::start(&mut load, cluster, workload);
         probes::start(&mut load, cluster);
         load
     }
