@@ -13,6 +13,7 @@ mod faults;
 mod kv;
 mod limits;
 mod members;
+mod order;
 mod protocols;
 mod released;
 mod security;

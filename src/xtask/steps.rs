@@ -63,7 +63,7 @@ pub(crate) static CI: [Step; 12] = [
     SLOW,
     Step {
         name: "simulate",
-        summary: "1,000 seeds of the simulator, every twentieth twice",
+        summary: "1,000 seeds of the simulator, and the budget of each small simulation",
         needs: &[prerequisites::C],
         work: Work::Beside("cargo run --quiet --bin sim -- --seeds 1000 --twice-every 20"),
     },
@@ -182,7 +182,7 @@ const PACKAGING_A_RELEASE: &[Need] = &[
 ];
 
 /// A release runs the first of these, then all of [`CI`], then the others.
-pub(crate) static RELEASE: [Step; 11] = [
+pub(crate) static RELEASE: [Step; 12] = [
     Step {
         name: "versions",
         summary: "everything is committed, and the packages, the changelog and the tag agree",
@@ -266,6 +266,12 @@ pub(crate) static RELEASE: [Step; 11] = [
         needs: &[prerequisites::C],
         // Only a debug build checks for overflows.
         work: Work::Last("cargo run --quiet --bin sim -- --seeds 4000 --twice-every 20"),
+    },
+    Step {
+        name: "actors",
+        summary: "the tests of order and the torture find each bug that is planted in the actors",
+        needs: &[prerequisites::C],
+        work: Work::Last(".ci/actor-bugs"),
     },
     Step {
         name: "hunt",

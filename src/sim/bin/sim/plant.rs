@@ -1,8 +1,8 @@
 //! Adds the planted bugs to a copy of the sources.
 //!
 //! Each `.diff` in `bugs/` adds switchable bugs to one source file. For example,
-//! `bugs/raft/leader/mod.diff` changes `src/raft/leader/mod.rs`. The format is a diff without
-//! line numbers:
+//! `bugs/raft/leader/mod.diff` changes `src/raft/leader/mod.rs`, and those in `bugs/actors/` change
+//! `actors/`. The format is a diff without line numbers:
 //!
 //! ```text
 //! @@ advance_commit                           a label for readers
@@ -47,9 +47,21 @@ const NAMES: [&str; 6] = [
     include_str!("../../bugs/names/plans.txt"),
 ];
 
-/// The name and the description of each planted bug.
+/// The bugs in the actors. No seed can find them, so `.ci/actor-bugs` hunts them.
+const IN_ACTORS: &str = include_str!("../../bugs/names/actors.txt");
+
+/// The name and the description of each planted bug that the simulator hunts.
 pub(crate) fn all_bugs() -> impl Iterator<Item = (&'static str, &'static str)> {
-    let lines = NAMES.into_iter().flat_map(str::lines);
+    NAMES.into_iter().flat_map(bugs_in)
+}
+
+/// Like [`all_bugs`], with those in the actors.
+fn planted_bugs() -> impl Iterator<Item = (&'static str, &'static str)> {
+    all_bugs().chain(bugs_in(IN_ACTORS))
+}
+
+fn bugs_in(list: &'static str) -> impl Iterator<Item = (&'static str, &'static str)> {
+    let lines = list.lines();
     let lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
     lines.map(|line| line.split_once(": ").expect("a bug has a name and a description"))
 }
@@ -70,7 +82,8 @@ pub(crate) fn plant(root: &Path, to: &Path) -> Result<(), String> {
         }
     }
     let switch = read(&root.join(BUGS).join("mutant.rs"))?;
-    let bugs: String = all_bugs().map(|(name, what)| format!("    {name}: {what:?},\n")).collect();
+    let bugs: String =
+        planted_bugs().map(|(name, what)| format!("    {name}: {what:?},\n")).collect();
     let place = to.join("src/protocol/mutant.rs");
     write(&place, &[switch, format!("\nmutants! {{\n{bugs}}}\n").into_bytes()].concat())?;
     copied.insert(place);
@@ -89,8 +102,8 @@ pub(crate) fn plant(root: &Path, to: &Path) -> Result<(), String> {
 
 /// The contents of a file with its diff applied, if it has one.
 fn with_bugs(root: &Path, place: &Path, bytes: Vec<u8>) -> Result<Vec<u8>, String> {
-    let Ok(in_src) = place.strip_prefix("src") else { return Ok(bytes) };
-    let diff = root.join(BUGS).join(in_src).with_extension("diff");
+    let in_bugs = place.strip_prefix("src").unwrap_or(place);
+    let diff = root.join(BUGS).join(in_bugs).with_extension("diff");
     if place.extension().is_none_or(|kind| kind != "rs") || !diff.exists() {
         return Ok(bytes);
     }
@@ -172,7 +185,7 @@ mod tests {
     #[test]
     fn every_bug_on_purpose_has_its_place_and_its_name() {
         let root = Path::new(ROOT);
-        let named: BTreeSet<&str> = all_bugs().map(|(name, _)| name).collect();
+        let named: BTreeSet<&str> = planted_bugs().map(|(name, _)| name).collect();
         let mut planted = BTreeSet::new();
         let diffs = files(&root.join(BUGS)).unwrap();
         let diffs: Vec<_> =
@@ -180,7 +193,8 @@ mod tests {
         assert!(diffs.len() > 20, "{diffs:?}");
         for diff in diffs {
             let place = diff.strip_prefix(root.join(BUGS)).unwrap().with_extension("rs");
-            let source = fs::read_to_string(root.join("src").join(&place)).unwrap();
+            let above = if place.starts_with("actors") { "." } else { "src" };
+            let source = fs::read_to_string(root.join(above).join(&place)).unwrap();
             assert!(!source.contains("mutant!"), "{} has a bug of its own", place.display());
             let diff = fs::read_to_string(diff).unwrap();
             changed(&source, &diff).unwrap_or_else(|error| panic!("{}: {error}", place.display()));
