@@ -22,6 +22,7 @@
 //! | Check linearizability | [`history`] |
 //! | Explain a failure | [`run_log`], [`shrink`] |
 //! | Test the simulator itself | [`canary`], [`coverage`], `bugs/` |
+//! | Share a campaign or a hunt among the simulations | [`small`], [`trial`] |
 //! | Check wipes and restores of a cluster | [`lifecycle`] |
 //! | Check users and roles | [`users`] |
 //! | Check the copy of another store | [`copy`] |
@@ -77,9 +78,11 @@ pub mod random_workload;
 pub mod run_log;
 pub mod search;
 pub mod shrink;
+pub mod small;
 pub mod streams;
 pub mod takeover;
 pub mod token_workload;
+pub mod trial;
 pub mod users;
 mod watch_slices;
 pub mod world;

@@ -134,12 +134,6 @@ impl Observer {
         self.invariants.sole = Some(claim.to_owned());
     }
 
-    /// The only claim that is checked, if not all are.
-    #[must_use]
-    pub fn only_claim(&self) -> Option<&str> {
-        self.invariants.sole.as_deref()
-    }
-
     /// Stops checking these invariants.
     pub fn ignore(&mut self, ids: &[&str]) {
         self.invariants.ignore(ids);

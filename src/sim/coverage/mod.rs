@@ -1,7 +1,12 @@
 //! Situations that the simulation must reach for its result to mean anything. A large campaign
 //! fails if one of them never occurs.
 
+use std::collections::BTreeSet;
+
+use quorate_core::start::Decision;
+
 pub mod limits_in_recovery;
+pub mod start_decisions;
 
 macro_rules! sometimes {
     ($($(#[doc = $doc:literal])+ $name:ident,)*) => {
@@ -187,6 +192,10 @@ sometimes! {
     RebuildNeededASnapshot,
     /// a full checkpoint replaced a damaged one
     CheckpointMended,
+    /// a checkpoint replaced one of the same entry
+    CheckpointRepeated,
+    /// a snapshot replaced a state of the same entry
+    SnapshotRepeated,
     /// a node finished a pass that repacks its memory
     Repacked,
     /// a node came back with a new disk
@@ -453,35 +462,51 @@ sometimes! {
     OldReportOfAPeer,
 }
 
-/// How often each situation occurred.
+/// How often each situation occurred, and which decisions were taken at starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Coverage(Vec<u64>);
+pub struct Coverage {
+    counts: Vec<u64>,
+    starts: BTreeSet<&'static str>,
+}
 
 impl Default for Coverage {
     fn default() -> Self {
-        Self(vec![0; Sometimes::ALL.len()])
+        Self { counts: vec![0; Sometimes::ALL.len()], starts: BTreeSet::new() }
     }
 }
 
 impl Coverage {
     /// Counts one occurrence.
     pub fn hit(&mut self, what: Sometimes) {
-        if let Some(count) = self.0.get_mut(what as usize) {
+        if let Some(count) = self.counts.get_mut(what as usize) {
             *count += 1;
         }
+    }
+
+    /// Notes a decision at a start.
+    pub fn hit_start(&mut self, decision: &Decision) {
+        self.starts.insert(start_decisions::kind(decision));
     }
 
     /// How often the situation occurred.
     #[must_use]
     pub fn count(&self, what: Sometimes) -> u64 {
-        self.0.get(what as usize).copied().unwrap_or(0)
+        self.counts.get(what as usize).copied().unwrap_or(0)
     }
 
     /// Adds the counts of another run.
     pub fn add(&mut self, other: &Coverage) {
-        for (count, more) in self.0.iter_mut().zip(&other.0) {
+        for (count, more) in self.counts.iter_mut().zip(&other.counts) {
             *count += more;
         }
+        self.starts.extend(&other.starts);
+    }
+
+    /// The kinds of decision that no start has taken.
+    #[must_use]
+    pub fn missing_starts(&self) -> Vec<&'static str> {
+        let kinds = start_decisions::KINDS.iter().map(|(name, _)| *name);
+        kinds.filter(|name| !self.starts.contains(name)).collect()
     }
 
     /// The situations that never occurred.

@@ -103,9 +103,10 @@ impl Invariant for Priorities {
     }
 
     fn claim(&self) -> &'static str {
-        "a leader hands over by itself only to a voter that can lead, reaches a majority, and has \
-         less trouble, or equal trouble and a higher priority; it waits first, but only briefly \
-         if it refuses writes; a stuck leader may hand over at once, whatever the priorities"
+        "a leader hands over by itself only to a better voter that can lead and reaches a majority. \
+         Better means less trouble, or equal trouble and a higher priority. The leader waits first, \
+         but only briefly if it refuses writes. A stuck leader may hand over at once, whatever the \
+         priorities"
     }
 
     fn check(&mut self, _: &Known, fact: &Fact<'_>) -> Result<(), String> {

@@ -52,7 +52,9 @@ impl Site {
         let cluster = asked.map(|it| RunningCluster { id: it.cluster_id(), ..Default::default() });
         let answers = Answers { cluster, ..Answers::default() };
         loop {
-            match decide(&files(id, directory), &flags, &answers) {
+            let decision = decide(&files(id, directory), &flags, &answers);
+            self.coverage.hit_start(&decision);
+            match decision {
                 Decision::Start => return Ok(()),
                 Decision::Found => self.create(directory, LISTED, false)?,
                 Decision::Join(cluster_id) => self.create(directory, cluster_id, true)?,

@@ -22,6 +22,7 @@ use std::time::Duration;
 
 use quorate_protocol::types::{Member, Membership, Moment, NodeId};
 
+use crate::coverage::Coverage;
 use crate::invariants::Violation;
 use crate::random::Chance;
 use directory::{Checkpoint, Directory};
@@ -38,7 +39,7 @@ mod links;
 mod node;
 mod operator;
 
-/// What [`run`] checks.
+/// What [`run`] and [`run_by_advice`] check.
 pub const CLAIMS: [(&str, &str); 6] = [
     ("O1", "members of different stores never form one group"),
     ("O2", "no node that knows its store destroys the last copy of an acknowledged write"),
@@ -76,23 +77,26 @@ struct Site {
     backup: Option<Checkpoint>,
     copies: BTreeMap<NodeId, Directory>,
     history: History,
+    coverage: Coverage,
 }
 
 /// Runs the life that a seed describes. Returns the first violation of each claim, in their order of
 /// occurrence.
 #[must_use]
-pub fn run(seed: u64) -> Vec<Violation> {
+pub fn run(seed: u64, coverage: &mut Coverage) -> Vec<Violation> {
     let mut site = Site::new(Chance::stream(seed, "lifecycle", 0, 0));
     site.live();
-    let mut violations = site.history.violations;
-    let mut advised = Site::new(Chance::stream(seed, "advice", 0, 0));
-    advised.live_by_advice();
-    for new in advised.history.violations {
-        if violations.iter().all(|known| known.invariant != new.invariant) {
-            violations.push(new);
-        }
-    }
-    violations
+    coverage.add(&site.coverage);
+    site.history.violations
+}
+
+/// Like [`run`], for the life whose operator follows the diagnosis.
+#[must_use]
+pub fn run_by_advice(seed: u64, coverage: &mut Coverage) -> Vec<Violation> {
+    let mut site = Site::new(Chance::stream(seed, "advice", 0, 0));
+    site.live_by_advice();
+    coverage.add(&site.coverage);
+    site.history.violations
 }
 
 impl Site {
@@ -107,6 +111,7 @@ impl Site {
             backup: None,
             copies: BTreeMap::new(),
             history: History::default(),
+            coverage: Coverage::default(),
         }
     }
 

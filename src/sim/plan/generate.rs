@@ -51,6 +51,17 @@ impl Plan {
     /// The plan of a seed without its [`Swarm`].
     #[must_use]
     pub fn plain(seed: u64, wish: Wish) -> Self {
+        let mut plan = Self::without_theme(seed, wish);
+        let seed = plan.seed;
+        plan.draw_theme(&mut Chance::stream(seed, "theme", 0, 0));
+        plan.draw_storage(&mut Chance::stream(seed, "storage", 0, 0));
+        if super::Theme::of_seed(seed) == Some(super::Theme::Wrong) && plan.nodes >= 3 {
+            plan.wrong_state(&mut Chance::stream(seed, "wrong", 0, 0));
+        }
+        plan
+    }
+
+    pub(super) fn without_theme(seed: u64, wish: Wish) -> Self {
         let seed = seed & (u64::MAX >> 1);
         let mut chance = Chance::stream(seed, "plan", 0, 0);
         let drawn_nodes = chance.pick(&[1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 5, 5, 5, 5, 6, 7]);
@@ -88,6 +99,7 @@ impl Plan {
             slowness: None,
             freeze: None,
             wrong: None,
+            quiet_from_ms: None,
         };
         plan.members.names = seed % 5 == 1;
         plan.faults.extend(orders);
@@ -117,11 +129,6 @@ impl Plan {
         let mut chance = Chance::stream(seed, "lengths", 0, 0);
         if chance.percent(25) {
             plan.refuse_long_writes(&mut chance);
-        }
-        plan.draw_theme(&mut Chance::stream(seed, "theme", 0, 0));
-        plan.draw_storage(&mut Chance::stream(seed, "storage", 0, 0));
-        if super::Theme::of_seed(seed) == Some(super::Theme::Wrong) && plan.nodes >= 3 {
-            plan.wrong_state(&mut Chance::stream(seed, "wrong", 0, 0));
         }
         plan
     }
@@ -405,7 +412,7 @@ fn two(chance: &mut Chance, nodes: u64) -> (Target, Target) {
     }
 }
 
-fn power(chance: &mut Chance) -> Power {
+pub(super) fn power(chance: &mut Chance) -> Power {
     chance.pick(&[Power::Process, Power::Synced, Power::Prefix, Power::Subset, Power::Torn])
 }
 

@@ -9,6 +9,7 @@ mod freeze;
 mod generate;
 mod members;
 mod presets;
+mod quiet;
 mod repeated_faults;
 mod slowness;
 mod storage;
@@ -83,6 +84,9 @@ pub struct Plan {
     /// A node that executes an entry wrongly.
     #[serde(default)]
     pub wrong: Option<WrongState>,
+    /// When the clients leave. They come back only after the cluster has mended itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quiet_from_ms: Option<u64>,
     /// What the world does to drive the seed's features hard.
     #[serde(default)]
     pub swarm: Swarm,

@@ -59,6 +59,9 @@ impl Plan {
         for (key, value) in lines.into_iter().chain(optional).chain(wrong) {
             writeln!(text, "{key} = {value}").expect("writes into memory cannot fail");
         }
+        if let Some(ms) = self.quiet_from_ms {
+            writeln!(text, "quiet_from_ms = {ms}").expect("writes into memory cannot fail");
+        }
         if self.swarm != Swarm::default() {
             writeln!(text, "swarm = {}", inline(&self.swarm))
                 .expect("writes into memory cannot fail");

@@ -14,9 +14,10 @@ use quorate_sim::{bank, world};
 #[test]
 fn a_plan_survives_its_text() {
     for seed in 0..300 {
-        let plan = Plan::of_seed(seed, Wish::default());
-        let text = plan.to_text();
-        assert_eq!(Plan::from_text(&text).unwrap(), plan, "{text}");
+        for plan in [Plan::of_seed(seed, Wish::default()), Plan::quiet(seed)] {
+            let text = plan.to_text();
+            assert_eq!(Plan::from_text(&text).unwrap(), plan, "{text}");
+        }
     }
 }
 

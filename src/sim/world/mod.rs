@@ -19,10 +19,10 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use crate::invariants::Violation;
 use crate::observer::Observer;
 use crate::plan::Plan;
-use crate::{streams, users};
 use clients::Clients;
 use cluster::Cluster;
 pub use cluster::audit::AUDITS;
+pub use ending::quiet::QUIET_CLAIMS;
 pub use gateways::CLAIMS;
 use gateways::Gateways;
 use operator::Operators;
@@ -36,17 +36,6 @@ mod gateways;
 mod operator;
 mod queue;
 mod server;
-
-/// One in this many seeds also has a run with gateways.
-const GATEWAYS_EVERY: u64 = 4;
-/// One in this many seeds also runs the [`users`] simulation.
-const USERS_EVERY: u64 = 4;
-/// One in this many seeds also runs the [`streams`] simulation.
-const STREAMS_EVERY: u64 = 4;
-/// One seed in this many also runs the simulation of a copy of another store.
-const COPY_EVERY: u64 = 4;
-/// One seed in this many also runs the simulation of a takeover.
-const TAKEOVER_EVERY: u64 = 2;
 
 /// The result of a run.
 pub struct Run {
@@ -64,20 +53,16 @@ pub fn run(plan: &Plan, story: bool) -> Run {
     run_to_its_end(World::new(plan.clone(), story, None), World::run)
 }
 
-/// Runs a plan and ignores violations of other claims, to see whether `claim` detects a planted
-/// bug.
+/// Runs a plan. With `only_claim`, it ignores violations of other claims, to see whether that one
+/// detects a planted bug.
 #[must_use]
-pub fn run_with_one_claim(plan: &Plan, claim: &str) -> Run {
-    run_to_its_end(World::new(plan.clone(), false, Some(claim)), World::run)
+pub fn run_checking(plan: &Plan, only_claim: Option<&str>) -> Run {
+    run_to_its_end(World::new(plan.clone(), false, only_claim), World::run)
 }
 
 /// Runs a seed's gateway workload, in which every member forwards calls and speaks etcd's API.
 #[must_use]
-pub fn run_gateways(seed: u64, story: bool) -> Run {
-    run_gateways_with(seed, story, None)
-}
-
-fn run_gateways_with(seed: u64, story: bool, only_claim: Option<&str>) -> Run {
+pub fn run_gateways(seed: u64, story: bool, only_claim: Option<&str>) -> Run {
     let (plan, gateways) = Gateways::of_seed(seed);
     run_to_its_end(World::new(plan, story, only_claim), |world| gateways.run(world))
 }
@@ -94,40 +79,6 @@ fn run_to_its_end(mut world: World, run: impl FnOnce(&mut World)) -> Run {
         story.tell(now, format!("** {invariant} is violated: {what}"));
     }
     Run { plan, watch, virtual_us: now }
-}
-
-/// Runs the additional, smaller simulation that belongs to a seed.
-fn run_smaller(seed: u64, observer: &mut Observer) {
-    if seed % GATEWAYS_EVERY == 1 && observer.violation.is_none() {
-        let other = run_gateways_with(seed, false, observer.only_claim()).watch;
-        observer.coverage.add(&other.coverage);
-        if let Some(Violation { invariant, what }) = other.violation {
-            observer.violated(&invariant, format!("{what} (sim --gateways 1 --from {seed})"));
-        }
-    }
-    for Violation { invariant, what } in crate::lifecycle::run(seed) {
-        observer.violated(&invariant, what);
-    }
-    if seed.is_multiple_of(TAKEOVER_EVERY)
-        && let Err((claim, what)) = crate::takeover::run(seed)
-    {
-        observer.violated(claim, what);
-    }
-    if seed % USERS_EVERY == 3
-        && let Err(what) = users::run(seed)
-    {
-        observer.violated(users::ID, what);
-    }
-    if seed % COPY_EVERY == 2
-        && let Err(what) = crate::copy::run(seed)
-    {
-        observer.violated(crate::copy::ID, what);
-    }
-    if seed.is_multiple_of(STREAMS_EVERY)
-        && let Err(what) = streams::run(seed, &mut observer.coverage)
-    {
-        observer.violated(streams::ID, what);
-    }
 }
 
 /// The complete state of a simulation.
@@ -153,12 +104,14 @@ impl World {
         clients.add_warden(cluster);
         clients.add_janitor(cluster);
         clients.add_watchers(cluster);
-        self.until(self.cluster.plan.run_ms * 1_000, |_| false);
+        match self.cluster.plan.quiet_from_ms {
+            Some(from_ms) => self.run_quietly(from_ms),
+            None => _ = self.until(self.cluster.plan.run_ms * 1_000, |_| false),
+        }
         self.end();
         if self.cluster.plan.made_anew && self.cluster.observer.violation.is_none() {
             self.make_anew();
         }
-        run_smaller(self.cluster.plan.seed, &mut self.cluster.observer);
     }
 
     /// Runs events until the time `end` or until `done` holds, which is checked every few

@@ -19,8 +19,8 @@ const SETTINGS: &str = "CARGO_TARGET_DIR=../build CARGO_INCREMENTAL=1 CARGO_TERM
     CARGO_PROFILE_DEV_CODEGEN_UNITS=256 RUST_BACKTRACE=0 \
     PROPTEST_RNG_SEED=1 PROPTEST_MAX_SHRINK_ITERS=0 PROPTEST_DISABLE_FAILURE_PERSISTENCE=1";
 
-/// Together, these take less than a minute of processor time.
-const SEEDS: [&str; 3] = ["--seeds 10", "--gateways 20", "--from 11 --seeds 50"];
+/// Together, these take less than a minute of processor time. The first two include small simulations.
+const SEEDS: [&str; 3] = ["--seeds 10", "--from 11 --seeds 50", "--small --from 61 --seeds 190"];
 
 const SPECIFICATION: &str = "-p quorate-core-tests --test specification";
 
@@ -43,7 +43,9 @@ impl Bench {
         lock.try_lock().map_err(|_| "another round is running in target/mutants")?;
         let bench = Self { commit: commit.to_owned(), jobs, _lock: lock };
         bench.restore()?;
-        if read("passed") != commit {
+        // A simulator that does not know an option would seem to catch every mutant.
+        let checked = format!("{commit} {SEEDS:?}");
+        if read("passed") != checked {
             println!("checking the copy without a mutant; the output is in target/mutants/log");
             let units = "-p quorate-raft -p quorate-state -p quorate-core --lib --run-ignored all";
             if bench.check(&[units.to_owned(), SPECIFICATION.to_owned()])?.0
@@ -51,7 +53,7 @@ impl Bench {
             {
                 return Err(format!("{}\ncommit {commit} fails without a mutant", read("log")));
             }
-            write("passed", commit)?;
+            write("passed", &checked)?;
         }
         Ok(bench)
     }

@@ -1,4 +1,5 @@
-//! Runs a campaign: the canary, then many seeds on all cores, then the coverage check.
+//! Runs a campaign: the canary, then many seeds on all cores, then the coverage check. Each seed of the
+//! large simulation brings its [share](Small::share) of the small ones.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -8,12 +9,15 @@ use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
 use quorate_sim::canary;
-use quorate_sim::coverage::{Coverage, Sometimes};
+use quorate_sim::coverage::{Coverage, Sometimes, start_decisions};
+use quorate_sim::invariants::Violation;
 use quorate_sim::ledger::{Campaign, Seen};
 use quorate_sim::observer::Tally;
 use quorate_sim::plan::{Plan, Theme};
+use quorate_sim::small::Small;
 use quorate_sim::world::{self, Run};
 use quorate_sync::Mutex;
+use rustix::time::ClockId;
 
 use crate::watchdog::watched;
 use crate::{Args, ledger, replay};
@@ -24,17 +28,39 @@ const ENOUGH_FAILURES: usize = 3;
 /// The smallest campaign that must reach every coverage situation.
 const SEES_EVERYTHING: u64 = 4_000;
 
-/// What a campaign found.
+/// A seed, of a small simulation or else of the large one.
+#[derive(Clone, Copy)]
+struct Seed(Option<Small>, u64);
+
+/// The options that replay it.
+impl std::fmt::Display for Seed {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self(Some(small), seed) => write!(f, "--only {} --seed {seed}", small.name()),
+            Self(None, seed) => write!(f, "--seed {seed}"),
+        }
+    }
+}
+
+/// What a campaign has spent on a small simulation.
+#[derive(Default)]
+struct Spent {
+    runs: u64,
+    cpu_us: u64,
+}
+
+/// What a campaign found. The figures before `small` are those of the large simulation.
 #[derive(Default)]
 struct Findings {
     runs: u64,
     twice: u64,
     virtual_us: u64,
     tally: Tally,
+    small: BTreeMap<Small, Spent>,
     coverage: Coverage,
-    failures: Vec<(u64, String)>,
+    failures: Vec<(Seed, String)>,
     /// Seeds whose two runs differed.
-    nondeterministic: Vec<u64>,
+    nondeterministic: Vec<Seed>,
 }
 
 impl Findings {
@@ -44,8 +70,12 @@ impl Findings {
         self.tally.add(&run.watch.tally);
         self.coverage.add(&run.watch.coverage);
         if let Some(violation) = &run.watch.violation {
-            self.failures.push((seed, format!("{}: {}", violation.invariant, violation.what)));
+            self.fail(Seed(None, seed), violation);
         }
+    }
+
+    fn fail(&mut self, seed: Seed, Violation { invariant, what }: &Violation) {
+        self.failures.push((seed, format!("{invariant}: {what}")));
     }
 }
 
@@ -57,25 +87,29 @@ pub(crate) fn campaign(args: &Args) -> ExitCode {
     }
     println!("canary: disks that fake their syncs were detected, as expected");
     let started = Instant::now();
-    let cpu = cpu_time();
+    let cpu = cpu_time(ClockId::ProcessCPUTime);
     let commit = ledger::commit();
     let findings = run_all(args);
-    let cpu = cpu_time().saturating_sub(cpu);
+    let cpu = cpu_time(ClockId::ProcessCPUTime).saturating_sub(cpu);
     report(&findings, started.elapsed(), cpu);
     if args.ledger {
         append(args, &findings, cpu, commit);
     }
     if let Some((seed, _)) = findings.failures.first() {
-        replay::shrunk(&Plan::of_seed(*seed, args.wish()), args);
-        println!("\nreplay it with: sim --seed {seed}");
+        match *seed {
+            Seed(None, seed) => replay::shrunk(&Plan::of_seed(seed, args.wish()), args),
+            Seed(Some(Small::Quiet), seed) => replay::shrunk(&Plan::quiet(seed), args),
+            Seed(Some(_), _) => {}
+        }
+        println!("\nreplay it with: sim {seed}");
         return ExitCode::FAILURE;
     }
     if !findings.nondeterministic.is_empty() {
-        println!("seeds whose two runs differ: {:?}", findings.nondeterministic);
+        findings.nondeterministic.iter().for_each(|seed| println!("two runs differ: sim {seed}"));
         return ExitCode::from(2);
     }
     let missing = findings.coverage.missing();
-    if args.theme.is_none() && !missing.is_empty() {
+    if args.theme.is_none() && findings.runs > 0 && !missing.is_empty() {
         let words: Vec<&str> = missing.iter().map(|what| what.words()).collect();
         println!("never seen: {}", words.join("; "));
         if findings.runs >= SEES_EVERYTHING {
@@ -84,27 +118,6 @@ pub(crate) fn campaign(args: &Args) -> ExitCode {
         println!("that is a failure only in a campaign of {SEES_EVERYTHING} seeds or more");
     }
     ExitCode::SUCCESS
-}
-
-/// Runs only the workload with gateways, on one core. For a single seed, it also prints the last
-/// events of the run.
-pub(crate) fn gateways(seeds: Range<u64>, last: usize) -> ExitCode {
-    let mut coverage = Coverage::default();
-    let mut failures = 0;
-    for seed in seeds.clone() {
-        let observer = world::run_gateways(seed, seeds.end - seeds.start == 1).watch;
-        coverage.add(&observer.coverage);
-        observer.story.iter().for_each(|story| println!("{}", story.render(last)));
-        if let Some(violation) = observer.violation {
-            println!("seed {seed}: {}: {}", violation.invariant, violation.what);
-            failures += 1;
-        }
-    }
-    for what in Sometimes::ALL.iter().filter(|what| coverage.count(**what) > 0) {
-        println!("{:>12}  {}", coverage.count(*what), what.words());
-    }
-    println!("{failures} violations");
-    if failures == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 fn run_all(args: &Args) -> Findings {
@@ -132,13 +145,57 @@ fn run_all(args: &Args) -> Findings {
     std::mem::take(&mut findings.lock())
 }
 
-/// Runs one seed. Returns whether the campaign should continue.
+/// Runs one seed of the campaign. Returns whether the campaign should continue.
 fn run_seed(args: &Args, seed: u64, findings: &Mutex<Findings>, bar: &ProgressBar) -> bool {
-    let plan = Plan::of_seed(seed, args.wish());
-    if args.theme.is_some() && args.theme != Theme::of_seed(plan.seed) {
-        bar.inc(1);
-        return true;
+    let own = seed..seed.saturating_add(1);
+    if let Some(small) = args.only {
+        run_small(args, small, own, findings);
+    } else if args.theme.is_none() {
+        if !args.small {
+            run_large(args, seed, findings);
+        }
+        Small::ALL.into_iter().for_each(|it| run_small(args, it, it.share(&own), findings));
+    } else if args.theme == Theme::of_seed(seed) {
+        run_large(args, seed, findings);
     }
+    let findings = findings.lock();
+    let faults = findings.tally.fault_count();
+    bar.set_message(format!(
+        "{:.1} cluster-hours, {faults} faults, {} failed",
+        hours(findings.virtual_us),
+        findings.failures.len()
+    ));
+    bar.inc(1);
+    findings.failures.len() < ENOUGH_FAILURES
+}
+
+fn run_small(args: &Args, small: Small, seeds: Range<u64>, findings: &Mutex<Findings>) {
+    // The watchdog's thread costs nearly as much as the quickest run, so one serves for all.
+    watched(format!("one of the seeds {seeds:?} of `{}`", small.name()), || {
+        seeds.for_each(|number| run_small_seed(args, small, number, findings));
+    });
+}
+
+fn run_small_seed(args: &Args, small: Small, number: u64, findings: &Mutex<Findings>) {
+    let seed = Seed(Some(small), number);
+    let began = cpu_time(ClockId::ThreadCPUTime);
+    let outcome = small.run(number, None);
+    let cpu_us = cpu_time(ClockId::ThreadCPUTime).saturating_sub(began);
+    let runs_twice = number.is_multiple_of(args.twice_every.max(1));
+    let differs = runs_twice && small.run(number, None) != outcome;
+    let mut findings = findings.lock();
+    let spent = findings.small.entry(small).or_default();
+    spent.runs += 1;
+    spent.cpu_us += cpu_us;
+    findings.coverage.add(&outcome.coverage);
+    findings.nondeterministic.extend(differs.then_some(seed));
+    if let Some(violation) = outcome.violations.first() {
+        findings.fail(seed, violation);
+    }
+}
+
+fn run_large(args: &Args, seed: u64, findings: &Mutex<Findings>) {
+    let plan = Plan::of_seed(seed, args.wish());
     let run = watched(format!("seed {seed}"), || world::run(&plan, false));
     let again = seed.is_multiple_of(args.twice_every.max(1));
     let again = again.then(|| world::run(&plan, false));
@@ -148,17 +205,9 @@ fn run_seed(args: &Args, seed: u64, findings: &Mutex<Findings>, bar: &ProgressBa
         findings.twice += 1;
         let same = again.watch.trace == run.watch.trace && again.virtual_us == run.virtual_us;
         if !same || again.watch.tally != run.watch.tally {
-            findings.nondeterministic.push(seed);
+            findings.nondeterministic.push(Seed(None, seed));
         }
     }
-    let faults = findings.tally.fault_count();
-    bar.set_message(format!(
-        "{:.1} cluster-hours, {faults} faults, {} failed",
-        hours(findings.virtual_us),
-        findings.failures.len()
-    ));
-    bar.inc(1);
-    findings.failures.len() < ENOUGH_FAILURES
 }
 
 fn progress(args: &Args) -> ProgressBar {
@@ -173,19 +222,45 @@ pub(crate) fn hours(us: u64) -> f64 {
     us as f64 / 3.6e9
 }
 
-/// The processor time of this process, in microseconds.
-fn cpu_time() -> u64 {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
+/// The processor time of this process or this thread, in microseconds.
+fn cpu_time(clock: ClockId) -> u64 {
+    let time = rustix::time::clock_gettime(clock);
     let whole = u64::try_from(time.tv_sec).unwrap_or(0) * 1_000_000;
     whole + u64::try_from(time.tv_nsec / 1_000).unwrap_or(0)
 }
 
 fn report(findings: &Findings, took: Duration, cpu_us: u64) {
-    let Findings { tally, coverage, .. } = findings;
+    let coverage = &findings.coverage;
     println!("\ncoverage (how often each situation occurred):");
-    for what in Sometimes::ALL {
+    for what in Sometimes::ALL.iter().filter(|it| findings.runs > 0 || coverage.count(**it) > 0) {
         println!("{:>12}  {}", coverage.count(*what), what.words());
     }
+    let missing = coverage.missing_starts();
+    let all = start_decisions::KINDS.len();
+    if missing.len() < all {
+        let count = missing.len();
+        println!("\nno seed reached {count} of {all} decisions at a start: {}", missing.join("; "));
+    }
+    if findings.runs > 0 {
+        report_large(findings);
+    }
+    for (small, Spent { runs, cpu_us }) in &findings.small {
+        let seconds = Duration::from_micros(*cpu_us).as_secs_f64();
+        println!("{runs} runs of `{}` in {seconds:.1} s of processor time", small.name());
+    }
+    println!(
+        "in all {:.1} s, and {:.1} s of processor time",
+        took.as_secs_f64(),
+        Duration::from_micros(cpu_us).as_secs_f64(),
+    );
+    println!("{} violations", findings.failures.len());
+    for (seed, what) in &findings.failures {
+        println!("sim {seed}: {what}");
+    }
+}
+
+fn report_large(findings: &Findings) {
+    let tally = &findings.tally;
     println!("\nfaults, by the role of the node they struck:");
     let mut kinds: Vec<&str> = tally.faults.keys().map(|(kind, _)| *kind).collect();
     kinds.dedup();
@@ -207,16 +282,6 @@ fn report(findings: &Findings, took: Duration, cpu_us: u64) {
         tally.messages,
         tally.facts
     );
-    println!(
-        "{:.1} s, {:.1} s of processor time: {} simulated cluster-seconds per processor-second",
-        took.as_secs_f64(),
-        Duration::from_micros(cpu_us).as_secs_f64(),
-        findings.virtual_us / cpu_us.max(1)
-    );
-    println!("{} violations", findings.failures.len());
-    for (seed, what) in &findings.failures {
-        println!("seed {seed}: {what}");
-    }
 }
 
 /// Adds a campaign to the ledger.

@@ -6,7 +6,7 @@
 //! sim --seeds 1000              run a campaign on all cores
 //! sim --minutes 10 --ledger     run for ten minutes and add the result to docs/design/reliability.json
 //! sim --page                    regenerate the figures in the docs and the README
-//! sim --gateways 1000           run only the workload of etcd's API
+//! sim --only users --seeds 500  run one small simulation; with --seed, replay a seed of it
 //! sim --record                  hunt the planted bugs that have no recorded run, and record them
 //! sim --hunt sample             check that planted bugs are still found as recorded
 //! sim --hunt plans              check that each saved plan fails with its planted bug
@@ -22,6 +22,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use quorate_sim::plan::{Plan, Theme, Wish};
+use quorate_sim::small::Small;
 
 mod campaign;
 mod generate_docs;
@@ -51,9 +52,12 @@ struct Args {
     /// Run a campaign for N minutes
     #[arg(long, value_name = "N")]
     minutes: Option<u64>,
-    /// Run only the workload of etcd's API and forwarded calls, for N seeds
-    #[arg(long, value_name = "N", conflicts_with_all = ["seed", "plan", "seeds", "minutes"])]
-    gateways: Option<u64>,
+    /// Run only this small simulation, with its own seeds
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["plan", "theme", "ledger", "nodes", "run_ms"])]
+    only: Option<Small>,
+    /// Run only the small simulations of a campaign
+    #[arg(long, conflicts_with_all = ["seed", "plan", "only", "theme", "ledger"])]
+    small: bool,
     /// The campaign's first seed
     #[arg(long, value_name = "SEED", default_value_t = 1)]
     from: u64,
@@ -119,11 +123,11 @@ fn main() -> ExitCode {
     if let Some(choice) = args.hunt.as_ref().or(args.record.as_ref()) {
         return record_bugs::hunt(choice, args.record.is_some());
     }
-    if let Some(seeds) = args.gateways {
-        return campaign::gateways(args.from..args.from.saturating_add(seeds), args.last);
-    }
     if let Some(seed) = args.seed {
-        return replay::replay(&Plan::of_seed(seed, args.wish()), &args);
+        return match args.only {
+            Some(small) => replay::replay_small(small, seed, &args),
+            None => replay::replay(&Plan::of_seed(seed, args.wish()), &args),
+        };
     }
     if let Some(path) = &args.plan {
         return replay::replay_file(path, &args);

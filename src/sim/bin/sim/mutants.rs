@@ -10,16 +10,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use quorate_core::mutant::{self, Mutant};
 use quorate_sim::ledger::MutantResult;
-use quorate_sim::plan::{Plan, Wish};
-use quorate_sim::world;
+use quorate_sim::plan::Plan;
+use quorate_sim::trial::Trial;
 
 use crate::record_bugs::{Finder, finder_of, keep};
 use crate::saved_plans::{self, Saved};
 use crate::watchdog::watched;
 use crate::{ledger, replay};
-
-/// The most seeds that are tried on one bug.
-const SEEDS: u64 = 4_000;
 
 /// How many other seeds are tried for a saved plan that no longer finds its bug.
 const SEEDS_OF_A_PLAN: u64 = 100;
@@ -140,8 +137,8 @@ impl Hunt<'_> {
     fn check_plan(&self, saved: &Saved) -> bool {
         let Saved { name, bug, claim, plan } = saved;
         let finds = |seed: &u64| {
-            let plan = Plan { seed: *seed, ..plan.clone() };
-            let found = watched(format!("plan {name}"), || self.broken_claim(&plan, Some(claim)));
+            let trial = Trial::of_plan(Plan { seed: *seed, ..plan.clone() });
+            let found = watched(format!("plan {name}"), || self.broken_claim(&trial, Some(claim)));
             found.as_ref() == Some(claim)
         };
         if finds(&plan.seed) {
@@ -161,43 +158,27 @@ impl Hunt<'_> {
     }
 
     fn by_seeds(&self, claim: Option<&str>) -> Option<Finding> {
-        // A record does not say whether its run had a swarm, or quiet followers.
-        let wish = Wish::default;
-        let recorded: Vec<Plan> =
-            self.recorded_seed.into_iter().flat_map(Plan::on_record).collect();
-        let answering = recorded.clone().into_iter().map(|mut plan| {
-            plan.knobs.quiet_followers = false;
-            plan
-        });
-        let quiet = recorded.into_iter().filter(|plan| plan.knobs.quiet_followers);
-        let mut plans =
-            answering.chain(quiet).chain((1..=SEEDS).map(|it| Plan::of_seed(it, wish())));
-        plans.find_map(|plan| {
-            watched(format!("seed {} with {}", plan.seed, self.bug.name()), || {
-                self.by_seed(&plan, claim)
-            })
+        Trial::of_hunt(self.recorded_seed, claim).find_map(|trial| {
+            let seed = trial.seed();
+            let run = format!("seed {seed} with {}", self.bug.name());
+            let found = watched(run, || self.broken_claim(&trial, claim))?;
+            Some(Finding { seed: Some(seed), by: format!("{found}: {}", replay::claim(&found)) })
         })
     }
 
-    fn by_seed(&self, plan: &Plan, claim: Option<&str>) -> Option<Finding> {
-        let seed = plan.seed;
-        let found = self.broken_claim(plan, claim)?;
-        Some(Finding { seed: Some(seed), by: format!("{found}: {}", replay::claim(&found)) })
-    }
-
-    /// The claim that a plan breaks with the bug, if it breaks none without the bug.
-    fn broken_claim(&self, plan: &Plan, claim: Option<&str>) -> Option<String> {
+    /// The claim that a run breaks with the bug, if it breaks none without the bug.
+    fn broken_claim(&self, trial: &Trial, claim: Option<&str>) -> Option<String> {
         mutant::arm(Some(self.bug));
-        let mut found = world::run(plan, false).watch.violation?.invariant;
+        let mut found = trial.violation(None)?.invariant;
         // A run ends at its first violation, so another claim may have failed before the expected
         // one.
         if let Some(claim) = claim.filter(|claim| *claim != found) {
-            found = world::run_with_one_claim(plan, claim).watch.violation?.invariant;
+            found = trial.violation(Some(claim))?.invariant;
         }
         // Rerun without the planted bug. Otherwise a real bug would make every hunt succeed.
         mutant::arm(None);
-        if let Some(real) = world::run(plan, false).watch.violation {
-            println!("seed {} breaks {} without a planted bug", plan.seed, real.invariant);
+        if let Some(real) = trial.violation(None) {
+            println!("seed {} breaks {} without a planted bug", trial.seed(), real.invariant);
             return None;
         }
         Some(found)

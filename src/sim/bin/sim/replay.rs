@@ -3,9 +3,10 @@
 use std::path::Path;
 use std::process::ExitCode;
 
-use quorate_sim::invariants;
+use quorate_sim::invariants::{self, Violation};
 use quorate_sim::plan::Plan;
 use quorate_sim::shrink::shrink;
+use quorate_sim::small::Small;
 use quorate_sim::world::{self, Run};
 
 use crate::Args;
@@ -39,6 +40,21 @@ pub(crate) fn replay(plan: &Plan, args: &Args) -> ExitCode {
     ExitCode::FAILURE
 }
 
+/// Runs one seed of a small simulation, and prints as much as that can tell.
+pub(crate) fn replay_small(small: Small, seed: u64, args: &Args) -> ExitCode {
+    let violations = match small {
+        Small::Quiet => return replay(&Plan::quiet(seed), args),
+        Small::Gateways => {
+            let observer = world::run_gateways(seed, true, None).watch;
+            observer.story.iter().for_each(|story| println!("{}", story.render(args.last)));
+            observer.violation.into_iter().collect()
+        }
+        _ => small.run(seed, None).violations,
+    };
+    verdict(&violations);
+    if violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
 fn report(run: &Run, last: usize) {
     println!("{}", run.plan.to_text());
     if let Some(story) = &run.watch.story {
@@ -54,12 +70,15 @@ fn report(run: &Run, last: usize) {
         tally.done,
         run.watch.trace
     );
-    match &run.watch.violation {
-        None => println!("every claim held"),
-        Some(violation) => {
-            println!("\n{} does not hold: {}", violation.invariant, claim(&violation.invariant));
-            println!("{}", violation.what);
-        }
+    verdict(run.watch.violation.as_slice());
+}
+
+fn verdict(violations: &[Violation]) {
+    if violations.is_empty() {
+        println!("every claim held");
+    }
+    for Violation { invariant, what } in violations {
+        println!("\n{invariant} does not hold: {}\n{what}", claim(invariant));
     }
 }
 
@@ -69,7 +88,7 @@ pub(crate) fn claim(id: &str) -> String {
     if let Some(invariant) = known {
         return invariant.claim().to_owned();
     }
-    let listed = world::CLAIMS.into_iter().chain(world::AUDITS);
+    let listed = world::CLAIMS.into_iter().chain(world::AUDITS).chain(world::QUIET_CLAIMS);
     let mut listed =
         listed.chain(quorate_sim::lifecycle::CLAIMS).chain(quorate_sim::takeover::CLAIMS);
     if let Some((_, claim)) = listed.find(|(known, _)| *known == id) {

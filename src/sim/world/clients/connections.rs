@@ -1,13 +1,14 @@
 //! The client's side of connections, including probes and the attempts that race each other to
 //! connect.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_protocol::client::{Dial, Session};
 use quorate_protocol::types::{Moment, NodeId};
 
-use super::Clients;
+use super::{Client, Clients};
 use crate::random::Chance;
 use crate::world::clients::other_clusters::OtherClusters;
 use crate::world::cluster::Cluster;
@@ -179,6 +180,15 @@ impl Clients {
             }
             self.noticed(cluster, client, &Noticed::Lost);
         }
+    }
+
+    /// The programs of all calling clients are suspended, and lose their connections. Returns them.
+    pub(crate) fn leave(&mut self, cluster: &mut Cluster) -> BTreeMap<u64, Client> {
+        for id in self.calling.keys().copied().collect::<Vec<_>>() {
+            self.end_probe(cluster, id);
+            self.hang_up(cluster, id);
+        }
+        std::mem::take(&mut self.calling)
     }
 
     /// The client disconnects. The node notices after receiving the data sent before.

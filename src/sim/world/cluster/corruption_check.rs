@@ -26,6 +26,10 @@ pub(crate) struct Compared {
     /// How long it takes to set a wrong state aside, and when that ends.
     pub(crate) set_aside_us: u64,
     pub(crate) heals_at: u64,
+    /// Whether it has ever saved a snapshot.
+    pub(crate) is_copy: bool,
+    /// If it executes its next entry wrongly, how long it takes to set that state aside.
+    pub(crate) awaits_entry_ms: Option<u64>,
 }
 
 impl Machine {
@@ -37,8 +41,16 @@ impl Machine {
 }
 
 impl Cluster {
-    /// Makes a state wrong, unless too few right ones would be left.
+    /// Makes a state wrong, unless too few right ones would be left. In a quiet cluster that waits for
+    /// the next entry, or the node would report the right hash of its last entry for ever.
     pub(crate) fn go_wrong(&mut self, id: NodeId, set_aside_ms: u64) {
+        match self.plan.quiet_from_ms {
+            Some(_) => self.machine_mut(id).compared.awaits_entry_ms = Some(set_aside_ms),
+            None => self.go_wrong_now(id, set_aside_ms),
+        }
+    }
+
+    fn go_wrong_now(&mut self, id: NodeId, set_aside_ms: u64) {
         let error = self.now | 1;
         let may_lose = self.may_lose(id);
         let machine = self.machine_mut(id);
@@ -49,8 +61,13 @@ impl Cluster {
         }
     }
 
-    /// Makes the state wrong, if the plan's theme says that this entry is executed wrongly.
+    /// Makes the state wrong, if the plan says that this entry is executed wrongly.
     pub(super) fn go_wrong_if_due(&mut self, id: NodeId, entry: &Entry) {
+        if let Some(set_aside_ms) = self.machine_mut(id).compared.awaits_entry_ms.take()
+            && !self.calm
+        {
+            self.go_wrong_now(id, set_aside_ms);
+        }
         let Some(wrong) = self.plan.wrong.filter(|_| entry.payload == Payload::Noop) else {
             return;
         };

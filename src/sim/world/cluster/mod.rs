@@ -145,7 +145,7 @@ impl Cluster {
     pub(crate) fn next_event(&mut self, end: u64) -> Option<Event> {
         let Some((at, event)) = self.queue.pop_by(end) else {
             self.judge_waits(end);
-            self.now = if self.queue.is_empty() { self.now } else { end };
+            self.now = if self.queue.is_empty() { self.now } else { end.max(self.now) };
             return None;
         };
         self.judge_waits(at);

@@ -60,12 +60,7 @@ impl World {
 
     /// Waits until the report shows every healed member as healthy. A false alarm must not persist.
     fn await_health(&mut self, core: &[NodeId]) -> Option<Health> {
-        let shows_core = |world: &Self| {
-            let health = world.health(core);
-            let mut healed = health.members.iter().filter(|it| core.contains(&it.member.id));
-            let is_known = health.may_lose.is_some() && health.broken_links.is_empty();
-            is_known && world.is_still(core) && healed.all(|it| it.condition == Condition::Well)
-        };
+        let shows_core = |world: &Self| world.is_still(core) && world.is_reported_well(core);
         let is_shown = self.until(self.cluster.now + self.time_limit(), shows_core);
         let health = self.health(core);
         if !is_shown && self.cluster.observer.violation.is_none() {
@@ -75,8 +70,16 @@ impl World {
         self.cluster.observer.violation.is_none().then_some(health)
     }
 
+    /// Whether the report shows no fault of these nodes, or of a link.
+    pub(super) fn is_reported_well(&self, core: &[NodeId]) -> bool {
+        let health = self.health(core);
+        let mut healed = health.members.iter().filter(|it| core.contains(&it.member.id));
+        let is_known = health.may_lose.is_some() && health.broken_links.is_empty();
+        is_known && healed.all(|it| it.condition == Condition::Well)
+    }
+
     /// Only healed nodes are asked: the leader must find out about the others.
-    fn health(&self, core: &[NodeId]) -> Health {
+    pub(super) fn health(&self, core: &[NodeId]) -> Health {
         let machines = core.iter().map(|id| self.cluster.machine(*id));
         let reports =
             machines.filter_map(|it| Some(report(it.status()?, it.clock.at(self.cluster.now))));

@@ -23,6 +23,7 @@ mod final_checks;
 mod health;
 mod idle_client;
 mod priorities;
+pub(super) mod quiet;
 mod recreate;
 mod self_repair;
 
