@@ -88,6 +88,19 @@ fn a_later_term_among_emptied_nodes_does_not_outrank_the_data() {
 }
 
 #[test]
+fn a_node_that_has_not_applied_its_log_is_a_source_if_that_has_all_applied_entries() {
+    for (term, index, source) in [
+        (3, 8, Source::Memory(NodeId(2))),
+        (2, 9, Source::Directory(NodeId(1))),
+        (2, 10, Source::Directory(NodeId(1))),
+    ] {
+        let starting = Status { has_store: Some(false), ..on_disk(1, term, index) };
+        let last = advice(&[&starting, &in_memory(2, 2, 9)]).pop();
+        assert_eq!(last, Some(Advice::Rebuild(source)), "up to {index}");
+    }
+}
+
+#[test]
 fn a_wiped_learner_is_replaced_and_a_new_one_is_not() {
     let mut members = voters(4);
     members.members[3].role = MemberRole::Learner;

@@ -39,6 +39,22 @@ fn what_is_after_any_entry_is_read_back_in_pieces() {
     assert_eq!(all_after(&mut wal, Index(30), (9, 9_999)), entries[30..]);
 }
 
+/// Each fetch is a read and a message, so short ones would slow down a follower that catches up.
+#[test]
+fn a_fetch_is_full_wherever_it_begins() {
+    let fs = MemoryFs::default();
+    let (mut wal, _) = open(&fs, 1 << 20).unwrap();
+    let entries: Vec<Entry> = (1..=200).map(|index| entry(index, 1, 100)).collect();
+    wal.append(&entries).unwrap();
+    wal.sync().unwrap();
+    for (place, after) in (0..180).enumerate() {
+        for (count, bytes) in [(20, 1 << 20), (1_000, 20 * entries[0].weight())] {
+            let found = wal.fetch(Index(after), Index(200), count, bytes).unwrap().unwrap();
+            assert_eq!(found.entries, entries[place..place + 20], "after {after}");
+        }
+    }
+}
+
 #[test]
 fn an_entry_larger_than_all_that_is_asked_for_comes_alone() {
     let fs = MemoryFs::default();

@@ -360,6 +360,38 @@ mod tests {
     }
 
     #[test]
+    fn only_a_result_with_a_list_or_with_many_steps_is_packed() {
+        let entry = KeyValue {
+            key: "k".into(),
+            value: Bytes::new(),
+            create_revision: 1,
+            mod_revision: 1,
+            version: 1,
+            lease: 0,
+        };
+        let put = || Success::Put { revision: 7, index: 9, previous: None };
+        let range = |count| {
+            let entries = vec![entry.clone(); count];
+            Success::Range { revision: 7, index: 9, entries, count: 9, more: false }
+        };
+        let delete =
+            |previous| Success::DeleteRange { revision: 7, index: 9, deleted: 2, previous };
+        for (success, is_packed) in [
+            (put(), false),
+            (delete(None), false),
+            (delete(Some(vec![entry.clone()])), false),
+            (delete(Some(vec![entry.clone(); 2])), true),
+            (transaction(true, vec![put(), range(1)]), false),
+            (transaction(true, vec![put(), range(2)]), true),
+            (transaction(true, vec![put(); 3]), true),
+            (transaction(true, vec![transaction(true, vec![])]), true),
+        ] {
+            let kept = Kept::of(&Ok(success));
+            assert_eq!(matches!(kept, Kept::Packed(_)), is_packed, "{kept:?}");
+        }
+    }
+
+    #[test]
     fn a_tiny_entry_takes_a_few_bytes_and_a_plain_step_one() {
         let entry = KeyValue {
             key: "k".into(),

@@ -192,6 +192,7 @@ fn a_leader_founds_a_store_that_lacks_something_and_waits_for_it() {
     assert!(!proposer.founds_store(at(20), true, true), "it is under way");
     proposer.founding_refused();
     assert!(proposer.founds_store(at(30), true, true));
+    assert!(!proposer.founds_store(at(8_029), true, true), "a slow commit is awaited");
     assert!(proposer.founds_store(at(8_030), true, true), "it was lost");
     assert!(!proposer.founds_store(at(8_040), false, true));
     assert!(proposer.founds_store(at(8_050), true, true), "of another leadership");

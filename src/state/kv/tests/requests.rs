@@ -56,6 +56,31 @@ fn the_payload_of_a_write_is_its_keys_and_values() {
 }
 
 #[test]
+fn the_memory_of_a_result_is_predicted_by_the_entries_that_it_lists() {
+    // The entry, its key, and one for the visit.
+    const ENTRY: u64 = 160 + 2 + 1;
+    let mut replica = Replica::after([WriteOp::GrantLease { lease: 7, ttl_ms: 100 }]);
+    replica.write_all((0..10).map(|number| lend(&format!("k{number}"), 7)));
+    let all = || Scan::from(&Range::of(KeyRange::from("k")));
+    let listing = || WriteOp::DeleteRange { keys: "k".into(), return_previous: true };
+    let failure = vec![Step::WholeScan(all())];
+    for (op, entries) in [
+        (put("a", ""), 0),
+        (clear("k".into()), 0),
+        (listing(), 10),
+        (steps(vec![Step::Scan(all())]), 10),
+        (steps(vec![Step::Scan(Scan { limit: 3, ..all() })]), 3),
+        (steps(vec![Step::Scan(Scan { count_only: true, ..all() })]), 0),
+        (steps(vec![scan(KeyRange::between("k2", "k4")), Step::Write(listing())]), 12),
+        (WriteOp::Transaction(Box::new(Transaction { failure, ..Transaction::default() })), 10),
+    ] {
+        assert_eq!(replica.state.listed_bytes_of(&op, 1 << 20), entries * ENTRY, "{op:?}");
+    }
+    assert_eq!(replica.state.listed_bytes_of(&listing(), 500), 500, "no more than the limit");
+    assert_eq!([7, 8].map(|lease| replica.state.listed_bytes_of_lease(lease)), [1_600, 0]);
+}
+
+#[test]
 fn a_write_is_long_work_by_the_keys_that_it_visits() {
     let mut replica = Replica::after([WriteOp::GrantLease { lease: 7, ttl_ms: 100 }]);
     replica.write_all((0..1_250).map(|number| lend(&format!("k{number}"), 7)));
