@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::election::leadership_bids::Surroundings;
 use super::events::Note;
 use super::leader::duplicates::Proposal;
 use super::message::Message;
 use crate::log::store::{Fetched, LogStore};
 use crate::store::StoreError;
+use crate::succession::bid::Surroundings;
 use crate::types::{
     Change, ChangeRefusal, Entry, HardState, Index, Membership, NodeId, Position, Ticket,
 };

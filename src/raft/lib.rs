@@ -34,20 +34,22 @@
 //!
 //! # Files
 //!
-//! `node.rs` defines the node, `step` and `drain`. The other files add its methods, by topic:
+//! A [`Node`] consists of parts with private fields. Work that needs several parts is a type that
+//! borrows just those, such as `Election` or `Replication`; `node/handlers.rs` lists them all.
 //!
 //! | file or folder | contents |
 //! |---|---|
 //! | `config`, `effects`, `message` | the start; inputs and outputs; messages between nodes |
-//! | `follower` | the term check for all incoming messages; storing the leader's entries |
-//! | `election/` | pre-votes and votes; leadership transfer; priorities; a stuck or wrong state machine |
-//! | `leader/` | proposals, commits and stepping down; appends; heartbeats; each follower's progress |
-//! | `log/` | the entries in memory; writing and applying them; checkpoints, trimming, and what lagging members get |
-//! | `shared_delay` | telling a delay that all nodes share from the failure of one |
-//! | `reads` | ReadIndex on leaders and followers; the read lease |
-//! | `follower_commit` | followers that count a majority themselves, for commits and for reads |
-//! | `members` | membership changes |
-//! | `next_tick` | when a node needs its next tick |
+//! | `node/` | `step` and `drain`; the term check for all incoming messages; what a caller can ask |
+//! | `state`, `role`, `outbox` | the term, vote, log and commit index; the role; the effects so far |
+//! | `election/` | pre-votes and votes, the timer, and every change of the role |
+//! | `leader/` | proposals and commits; appends; heartbeats and reads; membership changes |
+//! | `follower_log`, `follower_reads` | storing the leader's entries; reads at a follower |
+//! | `log/` | the entries in memory; writing and applying them; checkpoints and trimming |
+//! | `succession/` | leadership transfer, priorities, and a stuck state machine |
+//! | `shortcut`, `early_commits` | followers that count a majority themselves |
+//! | `links` | the connections, and narrow links |
+//! | `write_delay`, `inability` | telling a delay that all nodes share from the failure of one |
 //! | `status`, `events`, `caught_up` | what a node reports about itself |
 //!
 //! # Roles
@@ -106,7 +108,7 @@
 //!
 //! Heartbeats are a separate message type. They carry a round number and the commit index, capped
 //! at the follower's match index. Their replies promise nothing about the disk, so neither reads
-//! nor check-quorum wait for a sync. `leader/appends.rs` lets them pass large appends.
+//! nor check-quorum wait for a sync. `links.rs` lets them pass large appends.
 //!
 //! # Deviations and omissions
 //!
@@ -140,39 +142,42 @@
 
 mod caught_up;
 mod config;
+mod early_commits;
 mod effects;
 mod election;
 mod events;
-mod fingerprint;
-mod follower;
-mod follower_commit;
+mod follower_log;
+mod follower_reads;
+mod inability;
 mod leader;
+mod links;
 mod log;
-mod members;
 mod message;
-mod next_tick;
 mod node;
-mod reads;
-mod shared_delay;
+mod outbox;
+mod role;
+mod shortcut;
+mod state;
 mod status;
+mod succession;
 #[cfg(test)]
 mod tests;
+mod write_delay;
 
 pub use config::{Boot, Config};
 pub use effects::{Apply, Effects, Fetch, Input, Install, Persist, Refusal};
-pub use election::leadership_bids::{Bid, PriorityStep, Rank, Surroundings, Trouble};
-pub use election::quarantine::Trust;
 pub use events::{NoVote, Note, StepDownReason, TransferCause};
+pub use inability::Inability;
 pub use leader::duplicates::Proposal;
-pub use leader::heartbeats::longest_lag;
+pub use leader::keeping_up::longest_lag;
 pub use leader::progress::ProgressState;
 pub use log::store::{Fetched, LogFindings, LogPlace, LogStore};
+pub use log::trust::Trust;
 pub use message::{AppendOutcome, Message};
 pub use node::Node;
-
-pub use follower_commit::{Offer, Shortcut};
 pub use quorate_protocol::random::Random;
 pub use quorate_protocol::types::WriteId;
 use quorate_protocol::{quorum, random, store, types};
-pub use shared_delay::Inability;
+pub use shortcut::{Offer, Shortcut};
 pub use status::{Follower, RoleKind, Status};
+pub use succession::bid::{Bid, PriorityStep, Rank, Surroundings, Trouble};

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::election::leadership_bids::PriorityStep;
-use super::follower_commit::Shortcut;
+use crate::shortcut::Shortcut;
+use crate::succession::bid::PriorityStep;
 use crate::types::{Entry, Index, Position, Term};
 
 /// A message from one node to another. Variants are named as in the paper, with short wire names.

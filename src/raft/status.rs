@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use super::election::leadership_bids::Trouble;
-use super::leader::progress::ProgressState;
-use super::node::{Node, Role};
-use super::shared_delay::{HANGS, Inability, PAUSE};
+use crate::inability::{HANGS, Inability};
+use crate::leader::progress::{Progress, ProgressState};
+use crate::succession::bid::Trouble;
 use crate::types::{Index, Membership, Moment, NodeId, Term};
+use crate::write_delay::PAUSE;
 
 /// A node's state, for people, metrics and tests.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -136,7 +136,7 @@ pub struct Follower {
 }
 
 /// The most terms in [`Status::newest_terms`].
-const NEWEST: usize = 14;
+pub(crate) const NEWEST_TERMS: usize = 14;
 
 impl Status {
     /// Whether the node has waited for its disk far longer than it or the others usually need.
@@ -169,57 +169,19 @@ impl Status {
     pub fn is_kept_up(&self, now: Moment) -> bool {
         self.leader.is_some() && !self.lacks_state && !self.disk_hangs(now) && !self.state_hangs()
     }
+}
 
-    /// Collects a node's current status. Raft itself never reads it.
-    pub(super) fn of(node: &Node) -> Self {
-        let (role, followers, settled) = match &node.role {
-            Role::Follower => (RoleKind::Follower, vec![], false),
-            Role::PreCandidate(_) => (RoleKind::PreCandidate, vec![], false),
-            Role::Candidate(_) => (RoleKind::Candidate, vec![], false),
-            Role::Leader(leader) => {
-                (RoleKind::Leader, leader.followers(), node.commit >= leader.term_start)
-            }
-        };
-        let is_missed = |id: &NodeId| node.connected.get(id) == Some(&false);
+impl Follower {
+    pub(crate) fn of((id, progress): (NodeId, &Progress)) -> Self {
         Self {
-            id: node.config.id,
-            role,
-            term: node.term(),
-            leader: node.leader,
-            commit: node.commit,
-            applied: node.applied_index(),
-            known_commit: node.caught_up.known(),
-            caught_up: node.caught_up.is_reached_by(node.applied_index()),
-            first_index: node.log.first_index(),
-            last_index: node.log.last().index,
-            last_term: node.log.last().term,
-            applied_term: node.log.term_at(node.applied_index()),
-            newest_terms: node.log.newest_terms(NEWEST),
-            durable_index: node.log.durable(),
-            disk_silent_since: node.disk.silent_since(),
-            drained_at: node.last_drain,
-            disk_lags: matches!(&node.role, Role::Leader(it) if it.own_disk.is_overdue()),
-            write_delay: node.slowness.write_delay,
-            inability: node.inability(node.last_drain),
-            membership: node.membership.clone(),
-            added: node.added(),
-            membership_committed: node.log.membership_index() <= node.commit,
-            leader_contact: node.contact(),
-            settled,
-            followers,
-            checkpoint_index: node.compaction.checkpoint,
-            log_bytes: node.log.bytes(),
-            snapshot_floor: node.snapshot_floor(),
-            lacks_state: node.lacks_state(),
-            disconnected: node.membership.ids().filter(is_missed).collect(),
-            election_timeout: node.config.election_timeout,
-            priority: node.config.priority,
-            trouble: node.trouble(),
-            successor: node.next_by_rank(node.last_drain),
-            transfers_to: match &node.role {
-                Role::Leader(leader) => leader.transfer.as_ref().map(|transfer| transfer.to),
-                Role::Follower | Role::PreCandidate(_) | Role::Candidate(_) => None,
-            },
+            id,
+            match_index: progress.match_index,
+            next_index: progress.next_index,
+            state: progress.state,
+            connected: progress.connected,
+            last_contact: progress.last_contact,
+            keeps_up: progress.keeping_up.is_confirmed(),
+            went_back: progress.went_back,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! CheckpointActor writes the state to disk, on its own thread, which may block for seconds. It
 //! works on a point-in-time copy, so no other actor waits for it.
 //!
-//! Raft decides when a checkpoint is due, in `src/raft/log/compaction.rs`.
+//! Raft decides when a checkpoint is due, in `src/raft/log/checkpoints.rs`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

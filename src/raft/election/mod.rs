@@ -1,151 +1,217 @@
-//! Elections: requesting and granting pre-votes and votes (Raft §5.2, §5.4.1). See dissertation
-//! §9.6 for pre-vote, and §6.2 and §4.2.3 for why a live leader is not voted out.
+//! Elections, and every change of a node's role (Raft §5.2, §5.4.1). See dissertation §9.6 for
+//! pre-vote, and §6.2 and §4.2.3 for why a live leader is not voted out.
 
-mod failed_leaders;
-pub(super) mod leadership_bids;
-pub(super) mod quarantine;
-pub(super) mod stuck_apply;
-#[cfg(test)]
-mod tests;
-pub(super) mod transfer;
+pub(crate) mod candidacy;
+mod timer;
+mod turns;
 
+use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
-use super::events::{NoVote, Note, StepDownReason};
-use super::message::Message;
-use super::node::{Node, Role, Votes};
-use crate::types::{HardState, Index, Membership, Moment, NodeId, Position, Term};
+use crate::config::Config;
+use crate::events::{NoVote, Note, StepDownReason};
+use crate::follower_reads::FollowerReads;
+use crate::leader::Leader;
+use crate::links::Links;
+use crate::log::disk::Disk;
+use crate::message::Message;
+use crate::outbox::Outbox;
+use crate::random::Random;
+use crate::role::{Role, Votes};
+use crate::state::RaftState;
+use crate::succession::transfers::Handover;
+use crate::types::{Moment, NodeId, Payload, Position, Term};
+use crate::write_delay::{WriteDelay, is_slow};
+use timer::Timer;
 
-impl Node {
-    /// Sets the first election deadline. A cluster's only member has no leader to wait for. It
-    /// waits only for the end of a read lease promise that it may have made before the restart.
-    pub(super) fn begin_election_timer(&mut self, now: Moment) {
-        self.reset_election_deadline(now);
-        if self.membership.ids().eq([self.config.id]) {
-            self.election_deadline = self.no_vote_before;
-        }
+/// What a node remembers about elections in every role.
+#[derive(Clone, Debug)]
+pub(crate) struct ElectionState {
+    timer: Timer,
+    /// Whether a node with an older log has asked for a pre-vote since this node last led or followed.
+    has_newer_log: bool,
+    /// When this node last began to campaign.
+    campaigned: Moment,
+    /// When the voters should have stored their votes, if their disks are as slow as this one.
+    votes_due: Moment,
+}
+
+impl ElectionState {
+    pub(crate) fn new(
+        now: Moment,
+        config: &Config,
+        state: &RaftState,
+        random: &mut Random,
+    ) -> Self {
+        let timer = Timer::start(now, config, state, random);
+        Self { timer, has_newer_log: false, campaigned: now, votes_due: now }
     }
 
-    /// Draws the next election's timeout from `[T, 2T)` (Raft §5.2). After a slow election that this
-    /// node did not win, it first waits for its turn.
-    pub(super) fn reset_election_deadline(&mut self, now: Moment) {
-        let base = u64::try_from(self.config.election_timeout.as_micros()).unwrap_or(u64::MAX / 4);
-        let drawn = Duration::from_micros(base + self.random.below(base));
-        self.election_deadline = now + self.wait_for_winner() + self.wait_for_turn() + drawn;
+    pub(crate) fn timer(&self) -> &Timer {
+        &self.timer
     }
+
+    pub(crate) fn fingerprint(&self, into: &mut impl Hasher) {
+        self.has_newer_log.hash(into);
+    }
+}
+
+/// A candidate's request for a vote.
+#[derive(Clone, Copy)]
+pub(crate) struct VoteRequest {
+    pub(crate) candidate: NodeId,
+    pub(crate) term: Term,
+    pub(crate) last: Position,
+    /// Whether the leader asked the candidate to campaign.
+    pub(crate) is_transfer: bool,
+}
+
+/// Campaigns, votes, and changes the role.
+pub(crate) struct Election<'a> {
+    pub(crate) config: &'a Config,
+    pub(crate) links: &'a Links,
+    pub(crate) disk: &'a Disk,
+    pub(crate) state: &'a mut RaftState,
+    pub(crate) role: &'a mut Role,
+    pub(crate) own: &'a mut ElectionState,
+    /// A slow election counts as a slow write.
+    pub(crate) write_delay: &'a mut WriteDelay,
+    /// They are refused when the leader changes.
+    pub(crate) follower_reads: &'a mut FollowerReads,
+    /// It takes the transfer that ends this node's leadership.
+    pub(crate) handover: &'a mut Handover,
+    pub(crate) random: &'a mut Random,
+    pub(crate) out: &'a mut Outbox,
+}
+
+impl Election<'_> {
+    // ---- campaigning ----
 
     /// Asks for pre-votes after an election timeout. The term and the vote do not change.
-    pub(super) fn ask_pre_votes(&mut self, now: Moment) {
-        self.reset_election_deadline(now);
-        if !self.may_campaign(now) {
-            // This node cannot lead, but must stop redirecting clients to a leader that is gone.
-            if self.leader.is_some() && !self.hears_a_leader(now) {
-                self.follow(now, self.term(), None);
-            }
-            return;
-        }
-        self.leader = None;
-        self.stop_asking();
-        self.campaign_asked = false;
-        let term = self.term().next();
-        self.note(Note::AsksPreVotes { term });
-        let asking = Role::PreCandidate(Votes::from([(self.config.id, true)]));
-        if let Role::Candidate(votes) = std::mem::replace(&mut self.role, asking) {
-            self.open_ballot = Some(votes);
-        }
-        for peer in self.other_voters() {
-            self.ask_for_vote(peer);
-        }
+    pub(crate) fn ask_pre_votes(&mut self, now: Moment) {
+        self.reset_timer(now);
+        self.follower_reads.refuse_all(self.out);
+        self.out.note(Note::AsksPreVotes { term: self.state.term().next() });
+        let open_ballot = self.ballot().cloned();
+        let votes = Votes::from([(self.state.id(), true)]);
+        *self.role = Role::PreCandidate { votes, open_ballot };
+        self.ask_voters();
         self.count_votes(now);
     }
 
-    /// Whether this node could lead: it has not been removed, its disk responds, and it has a state
-    /// to apply entries to. If its state machine is stuck, it campaigns only when another voter
-    /// lacks its entries: that voter may be unable to win until this node has led and handed over.
-    pub(super) fn may_campaign(&self, now: Moment) -> bool {
-        (self.membership.votes(self.config.id) || self.removal_is_pending() || self.is_needed())
-            && self.disk_waits(now) < self.config.election_timeout
-            && (!self.awaits_state() || self.must_hand_over_log())
-            && (!self.state_pace.is_stuck() || self.has_newer_log)
-    }
-
-    /// Whether this node's removal is in its log but not known to be committed. It may be the only
-    /// node with that entry, so the cluster may need it to lead (dissertation §4.2.2). Its own vote
-    /// does not count.
-    fn removal_is_pending(&self) -> bool {
-        self.uncommitted_change().is_some_and(|old| old.votes(self.config.id))
-    }
-
-    /// Whether the cluster needs this node to lead although it is not a voter.
-    ///
-    /// Another node's log may end with an entry that promotes this node, although the rest of the
-    /// cluster lost that entry. That node needs this node's vote, so the voters may be unable to
-    /// elect one of their own. This node has the newest log, and leads until the voters have it
-    /// too.
-    fn is_needed(&self) -> bool {
-        self.has_newer_log && self.membership.member(self.config.id).is_some()
-    }
-
-    /// The previous membership, if the newest one is not known to be committed.
-    fn uncommitted_change(&self) -> Option<&Membership> {
-        let pending = self.log.membership_index() > self.commit;
-        self.log.replaced_membership().filter(|_| pending)
-    }
-
-    /// The index of the entry that added this node; see [`Status::added`](super::Status).
-    pub(super) fn added(&self) -> Option<Index> {
-        if self.membership.members.is_empty() {
-            return None;
+    /// Lets an election timeout pass, because this node cannot lead. It must still stop redirecting
+    /// clients to a leader that is gone.
+    pub(crate) fn sit_out(&mut self, now: Moment) {
+        self.reset_timer(now);
+        if self.role.knows_leader() && !self.hears_a_leader(now) {
+            self.follow(now, self.state.term(), None);
         }
-        let id = self.config.id;
-        let before = || self.uncommitted_change()?.member(id);
-        let own = self.membership.member(id).or_else(before);
-        Some(own.map_or(Index(0), |own| own.added))
     }
 
-    /// Starts an election: raises the term and votes for this node. The vote requests are sent once
-    /// both are durable.
-    pub(super) fn campaign(&mut self, now: Moment) {
-        self.hard_state = HardState { term: self.term().next(), vote: Some(self.config.id) };
-        self.leader = None;
-        self.stop_asking();
-        self.reset_election_deadline(now);
-        self.open_ballot = None;
-        self.slowness.campaigned = now;
-        self.note(Note::Campaigns { term: self.term() });
-        // The node's own vote is added once it is durable.
-        self.role = Role::Candidate(Votes::new());
-        for peer in self.other_voters() {
+    /// Campaigns at the leader's request. Pre-votes are skipped, because nodes that hear the leader
+    /// would refuse them. The vote requests are marked as part of a transfer.
+    pub(crate) fn take_over(&mut self, now: Moment) {
+        self.enter_next_term(now);
+        self.campaign(Role::Candidate { votes: Votes::new(), is_transfer: true });
+    }
+
+    /// Raises the term and votes for this node.
+    fn enter_next_term(&mut self, now: Moment) {
+        self.state.enter_term(self.state.term().next());
+        self.state.vote_for(self.state.id());
+        self.follower_reads.refuse_all(self.out);
+        self.reset_timer(now);
+        self.own.campaigned = now;
+    }
+
+    /// Asks for votes once the term and the node's own vote are durable. Only then does that vote
+    /// count.
+    fn campaign(&mut self, candidate: Role) {
+        self.out.note(Note::Campaigns { term: self.state.term() });
+        *self.role = candidate;
+        self.ask_voters();
+    }
+
+    fn ask_voters(&mut self) {
+        for peer in self.state.other_voters() {
             self.ask_for_vote(peer);
         }
     }
 
     /// Sends a PreVote or RequestVote to a peer that has not answered yet. Called when an election
     /// starts, and when a peer connects during one.
-    pub(super) fn ask_for_vote(&mut self, peer: NodeId) {
-        let last = self.log.last();
-        match &self.role {
-            Role::PreCandidate(votes) if !votes.contains_key(&peer) => {
-                self.send(peer, Message::PreVote { term: self.term().next(), last });
+    pub(crate) fn ask_for_vote(&mut self, peer: NodeId) {
+        let (term, last) = (self.state.term(), self.state.log().last());
+        match &*self.role {
+            Role::PreCandidate { votes, .. } if !votes.contains_key(&peer) => {
+                self.out.send(peer, Message::PreVote { term: term.next(), last });
             }
-            Role::Candidate(votes) if !votes.contains_key(&peer) => {
-                let transfer = self.campaign_asked;
-                let request = Message::RequestVote { term: self.term(), last, transfer };
-                self.send_when_durable(peer, request);
+            Role::Candidate { votes, is_transfer } if !votes.contains_key(&peer) => {
+                let request = Message::RequestVote { term, last, transfer: *is_transfer };
+                self.out.send_when_durable(peer, request);
             }
-            Role::PreCandidate(_) | Role::Candidate(_) | Role::Follower | Role::Leader(_) => {}
+            Role::PreCandidate { .. }
+            | Role::Candidate { .. }
+            | Role::Follower { .. }
+            | Role::Leader(_) => {}
         }
     }
 
-    /// Counts the candidate's own vote once it is durable. After an earlier crash the node would
-    /// forget the vote and could vote again in the same term.
-    pub(super) fn own_vote_durable(&mut self, now: Moment) {
-        if self.disk.durable != self.hard_state {
+    /// Counts a pre-vote. A grant for another term is a late reply and is ignored.
+    pub(crate) fn pre_vote_answered(
+        &mut self,
+        now: Moment,
+        from: NodeId,
+        term: Term,
+        granted: bool,
+    ) {
+        if let Role::PreCandidate { votes, .. } = self.role
+            && (!granted || term == self.state.term().next())
+        {
+            votes.entry(from).or_insert(granted);
+            self.count_votes(now);
+        }
+    }
+
+    /// Counts a vote of this term.
+    ///
+    /// A new answer after the timeout resumes the election. Otherwise no election would ever finish
+    /// if storing or delivering a vote takes longer than the timeout.
+    pub(crate) fn vote_answered(&mut self, now: Moment, from: NodeId, granted: bool) {
+        if let Role::PreCandidate { open_ballot, .. } = self.role
+            && let Some(votes) = open_ballot.take_if(|votes| !votes.contains_key(&from))
+        {
+            *self.role = Role::Candidate { votes, is_transfer: false };
+            self.record_vote(now, from, granted);
+            // This node's own vote may have become durable while the node was not a candidate.
+            self.count_own_vote(now);
+        } else if let Role::Candidate { .. } = self.role {
+            self.record_vote(now, from, granted);
+            self.count_votes(now);
+        }
+    }
+
+    /// Records a voter's first answer. A slow refusal makes the voters take turns.
+    fn record_vote(&mut self, now: Moment, from: NodeId, granted: bool) {
+        let Role::Candidate { votes, .. } = self.role else { return };
+        if votes.contains_key(&from) {
             return;
         }
-        let own = self.config.id;
-        if let Role::Candidate(votes) = &mut self.role {
-            votes.insert(own, true);
+        votes.insert(from, granted);
+        let took = now.since(self.own.campaigned);
+        if !granted && is_slow(self.config, took) {
+            self.own.timer.take_turns(self.config, self.state, took);
+            self.reset_timer(now);
+        }
+    }
+
+    /// Counts a candidate's own vote if it is durable. After an earlier crash the node would
+    /// forget the vote and could vote again in the same term.
+    pub(crate) fn count_own_vote(&mut self, now: Moment) {
+        if let Role::Candidate { votes, .. } = self.role
+            && self.disk.durable() == self.state.hard_state()
+        {
+            votes.insert(self.state.id(), true);
             self.count_votes(now);
         }
     }
@@ -153,218 +219,242 @@ impl Node {
     /// Campaigns after a majority of pre-votes, or becomes leader after a majority of votes. A
     /// joint membership needs majorities of both the old and the new voters (Raft §6).
     fn count_votes(&mut self, now: Moment) {
-        let (Role::PreCandidate(votes) | Role::Candidate(votes)) = &self.role else { return };
-        if self.membership.reached(|id| u8::from(votes.get(&id) == Some(&true))) == 0 {
-            return;
-        }
-        match &self.role {
-            Role::PreCandidate(_) => self.campaign(now),
-            Role::Candidate(_) => self.become_leader(now),
-            Role::Follower | Role::Leader(_) => {}
+        let has_quorum =
+            |votes: &Votes| self.state.membership().reached(|id| votes.get(&id) == Some(&true));
+        match &*self.role {
+            Role::PreCandidate { votes, .. } if has_quorum(votes) => {
+                self.enter_next_term(now);
+                self.campaign(Role::Candidate { votes: Votes::new(), is_transfer: false });
+            }
+            Role::Candidate { votes, .. } if has_quorum(votes) => self.become_leader(now),
+            Role::PreCandidate { .. }
+            | Role::Candidate { .. }
+            | Role::Follower { .. }
+            | Role::Leader(_) => {}
         }
     }
 
-    /// Whether this node has heard from a leader within the election timeout. Always true on a
-    /// leader, because check-quorum makes an isolated leader step down.
-    pub(super) fn hears_a_leader(&self, now: Moment) -> bool {
-        if matches!(self.role, Role::Leader(_)) {
-            return true;
+    /// The votes that this node has collected in this term, if it has campaigned.
+    fn ballot(&self) -> Option<&Votes> {
+        match &*self.role {
+            Role::Candidate { votes, .. } => Some(votes),
+            Role::PreCandidate { open_ballot, .. } => open_ballot.as_ref(),
+            Role::Follower { .. } | Role::Leader(_) => None,
         }
-        self.leader.is_some()
-            && self
-                .leader_contact
-                .is_some_and(|contact| now.since(contact) < self.config.election_timeout)
     }
 
-    /// Brings the election forward if the leader's connection broke, as it does when its process
-    /// exits. A live leader reconnects within a heartbeat or two, so the node waits only that long.
-    /// A false alarm is harmless: nodes that still hear the leader refuse the pre-vote.
-    pub(super) fn peer_silenced(&mut self, now: Moment, peer: NodeId) {
-        self.bytes_arrived.remove(&peer);
-        self.priorities.bidders.remove(&peer);
-        // With read leases, the promise not to elect another leader must be kept to its end.
-        if self.leader != Some(peer) || self.config.lease_reads {
-            return;
-        }
-        self.leader_contact = None;
-        let heartbeat = u64::try_from(self.config.heartbeat.as_micros()).unwrap_or(u64::MAX / 4);
-        let wait = Duration::from_micros(heartbeat + self.random.below(heartbeat));
-        self.election_deadline = self.election_deadline.min(now + wait);
-    }
+    // ---- voting ----
 
-    /// Answers whether this node would vote for the sender in `term` (dissertation §9.6). The
+    /// Answers whether this node would vote for the candidate in `term` (dissertation §9.6). The
     /// answer is not binding: term and vote do not change, and several nodes may get a yes.
-    pub(super) fn pre_vote_asked(&mut self, now: Moment, from: NodeId, term: Term, last: Position) {
-        // If the leader itself asks, it has stepped down.
-        let live = self.hears_a_leader(now) && self.leader != Some(from);
-        let would = !live && term > self.term();
-        let is_undecided = would && self.awaits_election_result(now);
-        let granted = would && !is_undecided && self.is_up_to_date(last);
-        // This node has to lead if the others cannot elect each other; see `is_needed`.
-        self.has_newer_log |= would && last < self.log.last();
-        self.note(match (granted, live, would) {
-            (true, _, _) => Note::WouldVote { term, candidate: from },
-            (_, true, _) => {
-                Note::NoVote { term, would: true, candidate: from, why: NoVote::HearsLeader }
-            }
-            (_, _, false) => {
-                Note::NoVote { term, would: true, candidate: from, why: NoVote::LateTerm }
-            }
-            (_, _, true) if is_undecided => {
-                Note::NoVote { term, would: true, candidate: from, why: NoVote::Given }
-            }
-            (_, _, true) => {
-                Note::NoVote { term, would: true, candidate: from, why: self.lacks(last) }
-            }
-        });
-        let term = if granted { term } else { self.term() };
-        self.send(from, Message::PreVoteReply { term, granted });
-    }
-
-    /// Counts a pre-vote. A grant for another term is a late reply and is ignored.
-    pub(super) fn pre_vote_answered(
+    pub(crate) fn pre_vote_asked(
         &mut self,
         now: Moment,
-        from: NodeId,
+        candidate: NodeId,
         term: Term,
-        granted: bool,
+        last: Position,
     ) {
-        let asked = self.term().next();
-        if let Role::PreCandidate(votes) = &mut self.role
-            && (!granted || term == asked)
-        {
-            votes.entry(from).or_insert(granted);
-            self.count_votes(now);
+        let has_leader = self.hears_a_leader_besides(now, candidate);
+        let objection = if has_leader {
+            Some(NoVote::HearsLeader)
+        } else if term <= self.state.term() {
+            Some(NoVote::LateTerm)
+        } else {
+            // This node has to lead if the others cannot elect each other; see `Candidacy`.
+            self.own.has_newer_log |= last < self.state.log().last();
+            if self.awaits_result(now) { Some(NoVote::Given) } else { self.objection_to_log(last) }
+        };
+        let Some(why) = objection else {
+            self.out.note(Note::WouldVote { term, candidate });
+            self.out.send(candidate, Message::PreVoteReply { term, granted: true });
+            return;
+        };
+        self.out.note(Note::NoVote { term, would: true, candidate, why });
+        self.out.send(candidate, Message::PreVoteReply { term: self.state.term(), granted: false });
+    }
+
+    /// Whether this node's vote may still decide the election of its term. It then refuses
+    /// pre-votes. A winner and its voters are a majority, so if their disks are equally slow, no
+    /// node can start a campaign that would depose the winner at once.
+    fn awaits_result(&self, now: Moment) -> bool {
+        let hard_state = self.state.hard_state();
+        if hard_state.vote.is_none() || self.role.knows_leader() {
+            return false;
         }
+        let may_still_win =
+            |votes: &Votes| self.state.membership().reached(|id| votes.get(&id) != Some(&false));
+        let awaits_votes = hard_state.vote == Some(self.state.id()) && now < self.own.votes_due;
+        self.disk.durable() != hard_state
+            || (awaits_votes && self.ballot().is_some_and(may_still_win))
     }
 
     /// Handles a vote request. The vote is granted if this node has not voted for another node in
     /// the term, the candidate's log is up to date (Raft §5.2, §5.4.1), and no leader is heard. The
     /// last rule keeps a node that was cut off from deposing a working leader (dissertation
     /// §4.2.3). The reply is sent once the vote is durable.
-    pub(super) fn vote_asked(
-        &mut self,
-        now: Moment,
-        from: NodeId,
-        term: Term,
-        last: Position,
-        transfer: bool,
-    ) {
-        // A leader may still hold a read lease that relies on this node not voting.
-        let promised = now < self.no_vote_before;
-        if term > self.term() {
-            let heard = self.hears_a_leader(now) && self.leader != Some(from);
-            if (heard || promised) && !transfer {
-                let why = if heard { NoVote::HearsLeader } else { NoVote::Promised };
-                self.note(Note::NoVote { term, would: false, candidate: from, why });
-                return; // neither a vote nor a new term
+    pub(crate) fn vote_asked(&mut self, now: Moment, request: VoteRequest) {
+        let VoteRequest { candidate, term, last, is_transfer } = request;
+        let no_vote = |why| Note::NoVote { term, would: false, candidate, why };
+        let has_promised = self.own.timer.has_promised(now) && !is_transfer;
+        if term > self.state.term() {
+            // These two answer with neither a vote nor a new term.
+            if self.hears_a_leader_besides(now, candidate) && !is_transfer {
+                return self.out.note(no_vote(NoVote::HearsLeader));
+            }
+            if has_promised {
+                return self.out.note(no_vote(NoVote::Promised));
             }
             self.follow(now, term, None);
         }
-        // At most one vote per term, and none if the term already has a leader.
-        let free = match self.hard_state.vote {
-            None => self.leader.is_none(),
-            Some(voted) => voted == from,
+        let objection = if term != self.state.term() {
+            Some(NoVote::LateTerm)
+        } else if has_promised || !self.is_free_to_vote_for(candidate) {
+            Some(NoVote::Given)
+        } else {
+            self.objection_to_log(last)
         };
-        let free = free && (!promised || transfer);
-        let granted = term == self.term() && free && self.is_up_to_date(last);
-        // Restart the election timer, to give the candidate time to win (Raft §5.2).
-        if granted && self.hard_state.vote.is_none() {
-            self.hard_state.vote = Some(from);
-            self.reset_election_deadline(now);
-            self.note(Note::Voted { term, candidate: from });
+        let granted = objection.is_none();
+        if let Some(why) = objection {
+            self.out.note(no_vote(why));
+        } else if self.state.hard_state().vote.is_none() {
+            self.state.vote_for(candidate);
+            // Give the candidate time to win (Raft §5.2).
+            self.reset_timer(now);
+            self.out.note(Note::Voted { term, candidate });
         }
-        if !granted {
-            let why = if term != self.term() {
-                NoVote::LateTerm
-            } else if free {
-                self.lacks(last)
-            } else {
-                NoVote::Given
-            };
-            self.note(Note::NoVote { term, would: false, candidate: from, why });
-        }
-        let reply = Message::RequestVoteReply { term: self.term(), granted };
-        self.send_when_durable(from, reply);
+        let reply = Message::RequestVoteReply { term: self.state.term(), granted };
+        self.out.send_when_durable(candidate, reply);
     }
 
-    /// Whether the candidate's log is at least as up to date as this node's (Raft §5.4.1). A node
-    /// with an empty log cannot know, and says no.
-    fn is_up_to_date(&self, last: Position) -> bool {
-        !self.is_blank() && last >= self.log.last()
+    /// A node has one vote in a term, and none if the term already has a leader.
+    fn is_free_to_vote_for(&self, candidate: NodeId) -> bool {
+        match self.state.hard_state().vote {
+            None => !self.role.knows_leader(),
+            Some(voted) => voted == candidate,
+        }
     }
 
-    /// The reason for refusing a candidate whose log is out of date.
-    fn lacks(&self, theirs: Position) -> NoVote {
-        NoVote::Lacks { own: self.log.last(), theirs }
+    /// The refusal for a candidate whose log is less up to date than this node's (Raft §5.4.1). A
+    /// node with an empty log cannot know, and refuses too.
+    fn objection_to_log(&self, theirs: Position) -> Option<NoVote> {
+        let own = self.state.log().last();
+        let is_up_to_date = !self.state.is_blank() && theirs >= own;
+        if is_up_to_date { None } else { Some(NoVote::Lacks { own, theirs }) }
     }
 
-    /// Counts a vote. `received` has already dropped replies from other terms.
-    ///
-    /// A new answer after the timeout resumes the election. Otherwise no election would ever finish
-    /// if storing or delivering a vote takes longer than the timeout.
-    pub(super) fn vote_answered(&mut self, now: Moment, from: NodeId, granted: bool) {
-        let resumed = self.open_ballot.take_if(|votes| !votes.contains_key(&from));
-        let is_late = resumed.is_some();
-        if let Some(votes) = resumed {
-            self.role = Role::Candidate(votes);
+    fn hears_a_leader(&self, now: Moment) -> bool {
+        self.own.timer.hears_a_leader(now, self.config, self.role)
+    }
+
+    /// If the leader itself campaigns, it has stepped down.
+    fn hears_a_leader_besides(&self, now: Moment, candidate: NodeId) -> bool {
+        self.hears_a_leader(now) && self.role.followed() != Some(candidate)
+    }
+
+    // ---- the timer ----
+
+    fn reset_timer(&mut self, now: Moment) {
+        self.own.timer.reset(now, self.config, self.state, self.random);
+    }
+
+    /// Gives this process time to read its sockets after a pause.
+    pub(crate) fn resume(&mut self, now: Moment) {
+        self.own.timer.postpone_to(now + self.config.heartbeat);
+    }
+
+    /// Handles the end of a peer's own connection to this node.
+    pub(crate) fn peer_silenced(&mut self, now: Moment, peer: NodeId) {
+        if self.role.followed() == Some(peer) {
+            self.own.timer.leader_silenced(now, self.config, self.random);
         }
-        let Role::Candidate(votes) = &mut self.role else { return };
-        let is_new = !votes.contains_key(&from);
-        votes.entry(from).or_insert(granted);
-        if is_new && !granted {
-            self.spread_elections(now);
-        }
-        // This node's own vote may have become durable while the node was not a candidate.
-        if is_late { self.own_vote_durable(now) } else { self.count_votes(now) }
     }
 
     /// Restarts the election timer after a slow write of the term or vote, because the messages
     /// that waited for that write are only sent now.
-    pub(super) fn hard_state_stored(&mut self, now: Moment, took: Duration) {
-        if self.is_slow(took) {
-            self.set_write_delay(took);
-            self.slowness.votes_due = now + self.slowness.write_delay + self.config.heartbeat;
-            if self.leader.is_none() {
-                self.reset_election_deadline(now);
+    pub(crate) fn hard_state_stored(&mut self, now: Moment, took: Duration) {
+        if is_slow(self.config, took) {
+            self.write_delay.record(self.config, took);
+            self.own.votes_due = now + self.write_delay.latest() + self.config.heartbeat;
+            if !self.role.knows_leader() {
+                self.reset_timer(now);
             }
         }
     }
 
-    /// Withholds votes for an election timeout after the last contact with the leader, even in a
-    /// new term. That leader's read lease may last that long (dissertation §6.4.1).
-    fn keep_promise(&mut self) {
-        if let Some(contact) = self.leader_contact
-            && self.config.lease_reads
-        {
-            let until = contact + self.config.election_timeout;
-            self.no_vote_before = self.no_vote_before.max(until);
+    // ---- following and leading ----
+
+    /// Records contact with the term's leader. Panics on a second leader in the same term: some
+    /// node has voted twice, so nothing that follows could be trusted.
+    pub(crate) fn hear_leader(&mut self, now: Moment, from: NodeId, term: Term) {
+        let is_new_term = term > self.state.term();
+        if !is_new_term && let Some(known) = self.role.known_leader(self.state.id()) {
+            assert!(known == from, "two leaders in term {term}: node {known} and node {from}");
         }
+        // A candidate in this same term also steps back: another node has won (Raft §5.2).
+        if is_new_term || self.role.followed() != Some(from) {
+            self.follow(now, term, Some(from));
+        }
+        self.own.timer.hear_leader(now);
+        self.reset_timer(now);
+        let patience = self.links.extra_patience(now, self.config);
+        self.own.timer.postpone_to(self.own.timer.deadline() + patience);
     }
 
     /// Becomes a follower in `term`, which must not be lower than the current term. A leader first
     /// answers its pending requests.
-    pub(super) fn follow(&mut self, now: Moment, term: Term, leader: Option<NodeId>) {
-        assert!(term >= self.term(), "terms never fall");
-        let changed = term > self.term() || self.leader != leader;
-        if term > self.term() {
-            if matches!(self.role, Role::Leader(_)) {
-                self.resign(StepDownReason::HigherTerm);
-            }
-            self.hard_state = HardState { term, vote: None };
-            self.reset_election_deadline(now);
-            self.keep_promise();
+    pub(crate) fn follow(&mut self, now: Moment, term: Term, leader: Option<NodeId>) {
+        let is_new_term = term != self.state.term();
+        let is_news = is_new_term || self.role.known_leader(self.state.id()) != leader;
+        if is_new_term {
+            self.resign(StepDownReason::HigherTerm);
+            self.state.enter_term(term);
+            self.reset_timer(now);
+            self.own.timer.keep_promise(self.config);
         }
-        self.role = Role::Follower;
-        self.open_ballot = None;
-        self.leader = leader;
-        self.has_newer_log &= leader.is_none();
+        assert!(!self.role.is_leader(), "a leader follows without answering its requests");
+        *self.role = Role::Follower { leader };
         if leader.is_some() {
-            self.slowness.extra_spread = Duration::ZERO;
+            self.own.has_newer_log = false;
+            self.own.timer.end_turns();
         }
-        if changed {
-            self.stop_asking();
-            self.note(Note::Follows { term, leader });
+        if is_news {
+            self.follower_reads.refuse_all(self.out);
+            self.out.note(Note::Follows { term, leader });
+        }
+    }
+
+    /// Takes the lead after winning an election (Raft §5.2). The leader appends a no-op, whose commit
+    /// also commits the entries of earlier terms.
+    fn become_leader(&mut self, now: Moment) {
+        self.write_delay.record(self.config, now.since(self.own.campaigned));
+        self.own.timer.end_turns();
+        // Allow extra time after a slow election: the first replies will be as slow as the votes.
+        let grace = now + (self.write_delay.time_limit(self.config) - self.config.election_timeout);
+        *self.role = Role::Leader(Box::new(Leader::new(now, grace, self.state, self.links)));
+        self.follower_reads.refuse_all(self.out);
+        // A voter that still lacks entries after this term will ask for a pre-vote again.
+        self.own.has_newer_log = false;
+        self.out
+            .note(Note::Leads { term: self.state.term(), from: self.state.last_index().next() });
+        // Entries of earlier terms commit with this one, never by counting (Raft §5.4.2).
+        self.state.append_own(Payload::Noop);
+    }
+
+    /// Makes this leader a follower without a leader, in the same term.
+    pub(crate) fn step_down(&mut self, now: Moment, why: StepDownReason) {
+        self.resign(why);
+        self.reset_timer(now);
+        self.own.timer.forget_leader();
+        self.out.note(Note::Follows { term: self.state.term(), leader: None });
+    }
+
+    /// Ends this node's role. A leader answers all pending requests.
+    fn resign(&mut self, why: StepDownReason) {
+        let role = std::mem::replace(self.role, Role::Follower { leader: None });
+        if let Role::Leader(leader) = role
+            && let Some(transfer) = leader.resign(self.state.term(), why, self.out)
+        {
+            self.handover.begin(transfer, why, self.write_delay.time_limit(self.config), self.out);
         }
     }
 }

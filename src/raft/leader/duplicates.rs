@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::node::{Node, Role};
+use crate::log::applying::Applying;
 use crate::types::{Index, Moment, Ticket, WriteId};
 
 /// How long the applied writes of an idle session are remembered, at least.
@@ -28,7 +28,7 @@ pub(crate) struct Duplicates {
     appended: BTreeMap<(u64, u64), VecDeque<(u64, Index)>>,
     /// The repeats, by the index of their first copy.
     waiting: BTreeMap<(Index, Ticket), Bytes>,
-    pub(super) waiting_bytes: usize,
+    waiting_bytes: usize,
     last_sweep: Sweep,
 }
 
@@ -89,20 +89,20 @@ impl Duplicates {
             self.last_sweep = Sweep { at: now, applied, sessions: self.appended.len() };
         }
     }
-}
 
-impl Node {
+    pub(super) fn waiting_bytes(&self) -> usize {
+        self.waiting_bytes
+    }
+
     /// Takes the repeats whose first copy was handed to the state machine.
-    pub(crate) fn release_repeats(&mut self, now: Moment) -> Vec<(Ticket, Bytes)> {
-        let Role::Leader(leader) = &mut self.role else { return vec![] };
-        let repeats = &mut leader.repeats;
-        repeats.sweep_when_due(now, self.applying.applied);
+    pub(super) fn release(&mut self, now: Moment, applying: &Applying) -> Vec<(Ticket, Bytes)> {
+        self.sweep_when_due(now, applying.applied());
         let mut released = Vec::new();
-        while let Some(oldest) = repeats.waiting.first_entry()
-            && oldest.key().0 <= self.applying.handed
+        while let Some(oldest) = self.waiting.first_entry()
+            && oldest.key().0 <= applying.handed()
         {
             let ((_, ticket), command) = oldest.remove_entry();
-            repeats.waiting_bytes -= command.len();
+            self.waiting_bytes -= command.len();
             released.push((ticket, command));
         }
         released

@@ -11,9 +11,11 @@
 //! ```
 
 use std::collections::VecDeque;
+use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
-use super::heartbeats::KeepingUp;
+use super::keeping_up::KeepingUp;
+use crate::config::Config;
 use crate::types::{Index, Moment};
 
 /// How the leader replicates to a follower.
@@ -41,12 +43,12 @@ impl ProgressState {
 
 /// An append in flight.
 #[derive(Clone, Debug)]
-pub(crate) struct Flight {
-    pub(crate) last: Index,
+struct Flight {
+    last: Index,
     bytes: usize,
     /// The newest heartbeat round at the time when the append was sent. If the reply to a later
     /// round shows that the follower lacks these entries, the append was lost.
-    pub(crate) round: u64,
+    round: u64,
     sent: Moment,
     /// When a reply first showed that the follower has these entries.
     delivered: Option<Moment>,
@@ -60,20 +62,20 @@ pub(crate) struct Progress {
     pub(crate) match_index: Index,
     /// The highest match index so far, and a round that began after it was acknowledged. Replies to
     /// earlier rounds may have been overtaken, so they say nothing about that entry.
-    pub(super) promised: (Index, u64),
+    promised: (Index, u64),
     /// The follower has lost entries that it had acknowledged. It may have forgotten a vote too, so
     /// it gets no appends, and its replies count for nothing.
-    pub(super) went_back: bool,
+    pub(crate) went_back: bool,
     /// The next entry to send.
     pub(crate) next_index: Index,
     pub(crate) connected: bool,
     pub(crate) last_contact: Moment,
     /// The newest heartbeat round that the follower answered in this term.
     pub(crate) acked_round: u64,
-    pub(crate) flights: VecDeque<Flight>,
+    flights: VecDeque<Flight>,
     flight_bytes: usize,
     /// In `Probe`, the append in flight, if any.
-    pub(crate) probe: Option<Flight>,
+    probe: Option<Flight>,
     /// The follower reported that it has lost its state.
     pub(crate) wants_snapshot: bool,
     /// The last index of the snapshot being sent. The entries after it are kept.
@@ -132,6 +134,14 @@ impl Progress {
         }
     }
 
+    pub(super) fn fingerprint(&self, into: &mut impl Hasher) {
+        (self.state.as_str(), self.match_index, self.next_index, self.connected).hash(into);
+        (self.acked_round, self.flights.len(), self.probe.is_some(), self.fetching).hash(into);
+        for flight in self.flights.iter().chain(&self.probe) {
+            (flight.last, flight.round).hash(into);
+        }
+    }
+
     /// Whether the follower needs a snapshot.
     pub(crate) fn needs_snapshot(&self) -> bool {
         self.wants_snapshot || self.state == ProgressState::Snapshot
@@ -161,15 +171,28 @@ impl Progress {
     }
 
     /// Whether an append may go out now.
-    pub(crate) fn may_send(&self, max_flights: usize, max_bytes: usize) -> bool {
+    pub(crate) fn may_send(&self, config: &Config) -> bool {
         let open = match self.state {
             ProgressState::Probe => self.probe.is_none(),
             ProgressState::Replicate => {
-                self.flights.len() < max_flights && self.flight_bytes < max_bytes
+                self.flights.len() < config.inflight_batches
+                    && self.flight_bytes < config.inflight_bytes
             }
             ProgressState::Snapshot => false,
         };
         self.connected && open && !self.went_back
+    }
+
+    /// Whether an append would bring the follower nothing. A probe is sent even without entries.
+    pub(super) fn was_sent_all(&self, last: Index) -> bool {
+        self.next_index > last
+            && (self.state == ProgressState::Replicate || self.match_index == last)
+    }
+
+    /// Whether the follower still needs to hear of `commit`. It must have the entries first, because a
+    /// heartbeat may commit only entries that are known to match.
+    pub(crate) fn awaits_announcement(&self, commit: Index) -> bool {
+        self.connected && self.match_index >= commit && self.announced < commit
     }
 
     /// Whether to delay the next append to collect more entries. The delay ends `pause` after the

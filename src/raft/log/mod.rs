@@ -6,12 +6,14 @@
 //! ```
 //!
 //! Entries up to `base` are applied, and are read again only for a follower that lacks them.
-//! Unloaded entries exist after a start, and while the state machine is far behind (`disk.rs`).
+//! Unloaded entries exist after a start, and while the state machine is far behind (`applying.rs`).
 
-pub(super) mod compaction;
-pub(super) mod disk;
-mod lagging_members;
-pub(super) mod store;
+pub(crate) mod applying;
+pub(crate) mod checkpoints;
+pub(crate) mod disk;
+pub(crate) mod lagging_members;
+pub(crate) mod store;
+pub(crate) mod trust;
 
 use std::collections::{BTreeMap, VecDeque};
 

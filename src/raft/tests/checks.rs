@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::machine::{Disk, Machine};
-use crate::node::Role;
 use crate::types::{Entry, Index, NodeId, Payload, Term, Ticket};
 use crate::{AppendOutcome, Apply, Message, Node, Persist, Refusal};
 
@@ -231,10 +230,10 @@ impl Checks {
         let held = disk.term_at(index);
         assert!(held.is_some(), "node {from} acknowledges {index}, which is not durable");
         if let Some(leader) = &machines[&to.0].node
-            && leader.term() == term
-            && matches!(leader.role, Role::Leader(_))
+            && leader.state().term() == term
+            && leader.leads()
         {
-            let theirs = leader.log.term_at(index);
+            let theirs = leader.log().term_at(index);
             assert_eq!(held, theirs, "node {from} acknowledges another entry at {index}");
         }
     }
@@ -244,13 +243,13 @@ impl Checks {
     pub(super) fn look_at(&mut self, id: u64, machines: &BTreeMap<u64, Machine>) {
         let node = machines[&id].node.as_ref().expect("it has just drained");
         let before = self.reached[&id];
-        let now = Reached { term: node.term(), commit: node.commit };
+        let now = Reached { term: node.state().term(), commit: node.state().commit() };
         assert!(now.term >= before.term, "node {id}: the term falls");
         assert!(now.commit >= before.commit, "node {id}: the commit falls");
         self.reached.insert(id, now);
-        if matches!(node.role, Role::Leader(_)) {
-            let known = self.leaders.insert(node.term(), id);
-            assert!(known.is_none_or(|k| k == id), "two leaders in term {}", node.term());
+        if node.leads() {
+            let known = self.leaders.insert(node.state().term(), id);
+            assert!(known.is_none_or(|k| k == id), "two leaders in term {}", node.state().term());
             if known.is_none() {
                 self.holds_all_committed(id, node);
             }
@@ -263,11 +262,16 @@ impl Checks {
     fn holds_all_committed(&self, id: u64, node: &Node) {
         for (index, entry) in &self.committed {
             // A late vote may make a node the leader of a term that is already over.
-            if self.committed_in[index] >= node.term() {
+            if self.committed_in[index] >= node.state().term() {
                 continue;
             }
-            let own = node.log.get(*index);
-            assert_eq!(own, Some(entry), "leader {id} of term {} lacks {index}", node.term());
+            let own = node.log().get(*index);
+            assert_eq!(
+                own,
+                Some(entry),
+                "leader {id} of term {} lacks {index}",
+                node.state().term()
+            );
         }
     }
 
@@ -278,7 +282,7 @@ impl Checks {
         index: Index,
         machines: &BTreeMap<u64, Machine>,
     ) {
-        let entry = node.log.get(index).expect("committed within the log");
+        let entry = node.log().get(index).expect("committed within the log");
         if let Some(known) = self.committed.get(&index) {
             assert_eq!(known, entry, "node {id} commits another entry at {index}");
             return;
@@ -290,7 +294,7 @@ impl Checks {
         let quorum = held * 2 > self.size;
         assert!(quorum, "node {id} commits {} with {held} durable copies", entry.position());
         self.committed.insert(index, entry.clone());
-        self.committed_in.insert(index, node.term());
+        self.committed_in.insert(index, node.state().term());
     }
 }
 

@@ -102,7 +102,7 @@ fn slow_applying_bounds_what_is_handed_out() {
     cluster.machine(1).apply_delay = 50;
     let tickets: Vec<Ticket> = (0..30).map(|_| cluster.propose(1)).collect();
     cluster.run(20);
-    assert_eq!(cluster.node(1).status().commit, cluster.node(1).log.last().index);
+    assert_eq!(cluster.node(1).status().commit, cluster.node(1).log().last().index);
     assert!(cluster.machines[&1].applied < 10);
     cluster.settle();
     tickets.iter().for_each(|ticket| cluster.assert_done(*ticket));
@@ -115,7 +115,7 @@ fn the_commit_index_is_found_again_after_all_restart() {
     let leader = cluster.elect();
     cluster.propose(leader);
     cluster.settle();
-    let committed = cluster.node(leader).commit;
+    let committed = cluster.node(leader).state().commit();
     for id in 1..=3 {
         cluster.crash(id, 0);
     }
@@ -124,7 +124,7 @@ fn the_commit_index_is_found_again_after_all_restart() {
     }
     cluster.elect();
     cluster.settle();
-    assert!(cluster.node(1).commit > committed);
+    assert!(cluster.node(1).state().commit() > committed);
 }
 
 // The read waits for the term's first commit, and then gets that commit index.

@@ -5,17 +5,21 @@ use std::time::Duration;
 use super::members::member;
 use super::solo::{Solo, at};
 use crate::leader::progress::Progress;
-use crate::node::Role;
-use crate::types::{Change, Index, MemberRole, Membership, Moment, NodeId, Term, Ticket};
+use crate::log::applying::Applying;
+use crate::types::{Change, Index, Member, MemberRole, Membership, Moment, NodeId, Term, Ticket};
 use crate::{AppendOutcome, Boot, Config, Input, Message, Node, Refusal, WriteId};
 
 fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-fn progress(node: &mut Node, id: u64) -> &mut Progress {
-    let Role::Leader(leader) = &mut node.role else { panic!("it does not lead") };
-    leader.progress.get_mut(&NodeId(id)).unwrap()
+/// A settled leader whose third member is a standby.
+fn leader_with_a_standby() -> (Node, Moment) {
+    let standby = Member { role: MemberRole::Standby, ..member(3) };
+    let boot = Boot::first(Membership::of(vec![member(1), member(2), standby]));
+    let mut solo = Solo::new(3, &[], 1, None);
+    solo.node = Node::new(Config::new(NodeId(1), 7), boot, Moment(0));
+    solo.settle()
 }
 
 /// A follower of node 2 that has applied its whole log.
@@ -32,7 +36,7 @@ fn follower() -> Solo {
 #[test]
 fn a_leaders_contact_is_when_it_last_heard_a_quorum() {
     let (mut node, now) = Solo::settled_leader();
-    progress(&mut node, 2).last_contact = now + ms(7);
+    node.progress(2).last_contact = now + ms(7);
     assert_eq!(node.status().leader_contact, Some(now + ms(7)));
     assert!(node.status().followers.iter().all(|it| it.keeps_up));
     assert_eq!((node.serving_term(), follower().node.serving_term()), (Some(Term(2)), None));
@@ -42,17 +46,18 @@ fn a_leaders_contact_is_when_it_last_heard_a_quorum() {
 fn a_read_lease_ends_with_its_time_a_pause_or_a_transfer() {
     let holds = |drained, asked, change: fn(&mut Node)| {
         let (mut node, now) = Solo::settled_leader();
-        node.config.lease_reads = true;
-        progress(&mut node, 2).acked_sent = now;
-        node.last_drain = now + ms(drained);
+        node.parts().config.lease_reads = true;
+        node.progress(2).acked_sent = now;
+        *node.parts().last_drain = now + ms(drained);
         change(&mut node);
         node.step(now + ms(asked), Input::LeaseRead(vec![Ticket(1)]));
-        !node.out.reads.is_empty()
+        !node.parts().out.take().reads.is_empty()
     };
     assert_eq!([250, 251].map(|asked| holds(0, asked, |_| ())), [true, false]);
     assert_eq!([399, 400].map(|asked| holds(399, asked, |_| ())), [true, false]);
-    assert!(!holds(0, 0, |it| it.config.lease_reads = false));
-    assert!(!holds(0, 0, |it| it.transfer_leadership(it.last_drain, Ticket(2), None)));
+    assert!(!holds(0, 0, |it| it.parts().config.lease_reads = false));
+    assert!(!holds(0, 0, |it| it
+        .step(it.status().drained_at, Input::TransferLeadership { ticket: Ticket(2), to: None })));
 }
 
 #[test]
@@ -60,9 +65,9 @@ fn a_followers_read_waits_one_timeout_for_its_index_and_ten_for_the_commit() {
     for (index, end) in [(None, 500), (Some(Index(9)), 5_000)] {
         let mut solo = follower();
         solo.feed([Input::Read(vec![Ticket(1)])]);
-        solo.node.asking.sent.values_mut().for_each(|it| it.replies.index = index);
+        solo.node.parts().follower_reads.confirm_all(index);
         let refused = [end - 1, end].map(|after| {
-            solo.node.ask_read_index(Moment(0) + ms(after));
+            solo.node.check_follower_reads(Moment(0) + ms(after));
             solo.node.refused().len()
         });
         assert_eq!(refused, [0, 1]);
@@ -72,11 +77,14 @@ fn a_followers_read_waits_one_timeout_for_its_index_and_ten_for_the_commit() {
 #[test]
 fn a_member_is_promoted_only_if_it_is_heard_and_has_nearly_the_whole_log() {
     let is_promoted = |after, change: fn(&mut Progress)| {
-        let (mut node, now) = Solo::settled_leader();
-        node.membership.members[2].role = MemberRole::Standby;
-        change(progress(&mut node, 3));
-        progress(&mut node, 2).last_contact = now + ms(after);
-        node.change_members(now + ms(after), Ticket(1), &[Change::Promote(NodeId(3))], false);
+        let (mut node, now) = leader_with_a_standby();
+        change(node.progress(3));
+        node.progress(2).last_contact = now + ms(after);
+        let changes = vec![Change::Promote(NodeId(3))];
+        node.step(
+            now + ms(after),
+            Input::ChangeMembers { ticket: Ticket(1), changes, force: false },
+        );
         node.refused().is_empty()
     };
     assert_eq!([499, 500].map(|after| is_promoted(after, |_| ())), [true, false]);
@@ -89,12 +97,12 @@ fn a_member_is_promoted_only_if_it_is_heard_and_has_nearly_the_whole_log() {
 #[test]
 fn any_one_kind_of_work_keeps_a_node_awake() {
     let changes: [fn(&mut Node); 6] = [
-        |it| it.applying.applied = Index(0),
-        |it| it.loading.asked = Some(Moment(0)),
-        |it| it.read(vec![Ticket(1)]),
-        |it| it.state_pace.is_silent = true,
-        |it| it.compaction.installing = Some((at(9, 1), Membership::default())),
-        Node::checkpoint_asked,
+        |it| Applying::KINDS_OF_WORK[0](it.parts().applying),
+        |it| Applying::KINDS_OF_WORK[1](it.parts().applying),
+        |it| Applying::KINDS_OF_WORK[2](it.parts().applying),
+        |it| it.step(Moment(0), Input::Read(vec![Ticket(1)])),
+        |it| it.step(Moment(0), Input::StateSilent(true)),
+        |it| it.step(Moment(0), Input::Checkpoint),
     ];
     for (number, change) in changes.into_iter().enumerate() {
         for ((mut node, now), rest) in
@@ -112,7 +120,7 @@ fn a_restarted_node_knows_its_checkpoint_and_rests_after_the_next() {
     let boot =
         Boot { state: at(1, 1), ..Boot::first(Membership::of((1..=3).map(member).collect())) };
     let mut node = Node::new(Config::new(NodeId(1), 7), boot, Moment(0));
-    node.checkpoint_asked();
+    node.step(Moment(0), Input::Checkpoint);
     assert!(node.drain(Moment(0)).is_empty() && !node.is_capturing());
     assert_eq!(node.status().checkpoint_index, Index(1));
 
@@ -125,16 +133,19 @@ fn a_restarted_node_knows_its_checkpoint_and_rests_after_the_next() {
     ]);
     let percents = [8, 9].map(|it| solo.node.checkpoint_due_at(Moment(0) + ms(it)));
     assert!(matches!(percents, [Some(300..=500), Some(100)]), "{percents:?}");
-    assert_eq!([499, 500].map(|it| solo.node.expects_state(Moment(0) + ms(it))), [true, false]);
+    assert_eq!(
+        [499, 500].map(|it| solo.node.waits_for_snapshot(Moment(0) + ms(it))),
+        [true, false]
+    );
 }
 
 #[test]
 fn a_follower_that_stores_nothing_is_behind_after_four_timeouts_and_two_slow_syncs() {
     let (mut node, now) = Solo::settled_leader();
-    node.set_write_delay(ms(300));
+    node.record_write_delay(ms(300));
     node.step(now, Input::Propose(vec![(Ticket(1), "a".into())]));
     let keeps_up = [0, 2_599, 2_600].map(|after| {
-        progress(&mut node, 2).last_contact = now + ms(after);
+        node.progress(2).last_contact = now + ms(after);
         node.drain(now + ms(after));
         node.status().followers[0].keeps_up
     });
@@ -157,8 +168,10 @@ fn a_repeated_write_takes_no_entry_and_shares_the_outcome_of_the_first() {
 fn a_refusal_by_a_voter_without_a_log_is_no_contact() {
     for (hint, counts) in [(at(0, 0), false), (at(1, 1), true)] {
         let (mut node, then) = Solo::settled_leader();
-        node.append_answered(then + ms(1), NodeId(2), Index(2), AppendOutcome::Rejected(hint));
-        assert_eq!(progress(&mut node, 2).last_contact > then, counts);
+        let outcome = AppendOutcome::Rejected(hint);
+        let message = Message::AppendEntriesReply { term: Term(2), prev: Index(2), outcome };
+        node.step(then + ms(1), Input::Received { from: NodeId(2), message });
+        assert_eq!(node.progress(2).last_contact > then, counts);
     }
 }
 
@@ -169,7 +182,30 @@ fn a_candidate_awaits_slow_votes_until_they_are_due() {
     solo.hear(2, Message::PreVoteReply { term: Term(2), granted: true });
     solo.now += 300;
     solo.sync();
-    let due = solo.node.slowness.votes_due;
-    assert!(solo.node.awaits_election_result(Moment(due.0 - 1)));
-    assert!(!solo.node.awaits_election_result(due));
+    let granted = [399, 400].map(|after| {
+        let mut node = solo.node.clone();
+        let message = Message::PreVote { term: Term(3), last: at(1, 1) };
+        node.step(
+            Moment(solo.now * 1_000) + ms(after),
+            Input::Received { from: NodeId(3), message },
+        );
+        let answers = node.parts().out.take().messages;
+        matches!(answers[..], [(_, Message::PreVoteReply { granted: true, .. })])
+    });
+    assert_eq!(granted, [false, true]);
+}
+
+#[test]
+fn only_a_slow_refusal_makes_a_candidate_wait_for_its_turn() {
+    let restarts_timer = [249, 250].map(|took| {
+        let mut solo = Solo::new(3, &[], 1, None);
+        solo.time_out();
+        solo.hear(2, Message::PreVoteReply { term: Term(2), granted: true });
+        solo.sync();
+        let deadline = solo.node.election_deadline();
+        solo.now += took;
+        solo.hear(2, Message::RequestVoteReply { term: Term(2), granted: false });
+        solo.node.election_deadline() != deadline
+    });
+    assert_eq!(restarts_timer, [false, true]);
 }

@@ -28,7 +28,7 @@ fn a_node_waits_a_full_timeout_of_its_own_before_it_campaigns() {
     for seed in 1..=50 {
         let cluster = Cluster::with(3, seed, |_| {});
         for id in 1..=3 {
-            let ms = (cluster.node(id).election_deadline.0 - cluster.moment().0) / 1_000;
+            let ms = (cluster.node(id).election_deadline().0 - cluster.moment().0) / 1_000;
             assert!((500..1_000).contains(&ms), "{ms}");
             drawn.push(ms);
         }
@@ -44,7 +44,7 @@ fn each_election_draws_a_new_timeout() {
     let mut drawn = BTreeSet::new();
     for _ in 0..10 {
         solo.time_out();
-        drawn.insert(solo.node.election_deadline.0 - solo.now * 1_000);
+        drawn.insert(solo.node.election_deadline().0 - solo.now * 1_000);
     }
     assert!(drawn.len() > 8, "{drawn:?}");
 }
@@ -120,7 +120,7 @@ fn a_split_vote_resolves_in_a_later_round() {
     for seed in 1..=30 {
         let mut cluster = Cluster::with(4, seed, |_| {});
         for id in 1..=4 {
-            cluster.machine(id).node.as_mut().unwrap().election_deadline = Moment(0);
+            cluster.machine(id).node.as_mut().unwrap().parts().election.set_deadline(Moment(0));
         }
         cluster.run_until(5_000, "a leader", |cluster| cluster.leader().is_some());
     }

@@ -15,7 +15,7 @@ use crate::{
 /// Node 1 leads three nodes with a tiny memory limit. Node 3 lacks the entries after index 2.
 fn with_a_laggard(count: u64) -> Solo {
     let mut solo = leader();
-    solo.node.config.memory_bytes = 100;
+    solo.node.parts().config.memory_bytes = 100;
     lose_node_3(&mut solo);
     write(&mut solo, count);
     accept(&mut solo, 2);
@@ -67,7 +67,7 @@ fn what_memory_does_not_hold_is_read_from_the_disk() {
     let mut solo = with_a_laggard(100);
     let back = solo.feed([Input::Connected { peer: NodeId(3) }]);
     let [fetch] = back.fetches.as_slice() else { panic!("no fetch: {back:?}") };
-    let base = solo.node.log.base().index;
+    let base = solo.node.log().base().index;
     assert_eq!((fetch.peer, fetch.after, fetch.to), (NodeId(3), Index(2), base));
     assert!(solo.wait(10).fetches.is_empty(), "it is asked once");
     let sent = solo.feed([read(fetch)]);
@@ -100,7 +100,7 @@ fn a_leader_does_not_rest_while_its_disk_owes_what_a_follower_has_got_meanwhile(
 #[test]
 fn a_state_that_is_shorter_than_what_a_follower_lacks_is_sent_instead() {
     let mut solo = with_a_laggard(100);
-    let lacks = solo.node.log.bytes_after(Index(2));
+    let lacks = solo.node.log().bytes_after(Index(2));
     checkpoint_of(&mut solo, lacks);
     let back = solo.feed([Input::Connected { peer: NodeId(3) }]);
     assert_eq!((back.fetches.len(), back.snapshots), (1, None), "as long as it: the log");
@@ -113,7 +113,7 @@ fn a_state_that_is_shorter_than_what_a_follower_lacks_is_sent_instead() {
 #[test]
 fn a_node_that_is_slow_and_was_not_away_gets_the_log() {
     let mut solo = leader();
-    solo.node.config.memory_bytes = 100;
+    solo.node.parts().config.memory_bytes = 100;
     accept(&mut solo, 3);
     write(&mut solo, 100);
     accept(&mut solo, 2);
@@ -219,7 +219,7 @@ fn with_something_to_apply() -> (Solo, Effects) {
 fn nothing_is_applied_while_the_state_that_holds_it_comes_in() {
     let (mut solo, effects) = with_something_to_apply();
     assert!(effects.apply.is_none());
-    let timeout = solo.node.config.election_timeout.as_millis();
+    let timeout = solo.node.config().election_timeout.as_millis();
     let beat = || Message::Heartbeat {
         term: Term(1),
         commit: Index(101),
@@ -242,7 +242,7 @@ fn nothing_is_applied_while_the_state_that_holds_it_comes_in() {
 #[test]
 fn a_future_leader_applies_its_entries_while_a_snapshot_arrives() {
     let (mut solo, _) = with_something_to_apply();
-    let deadline = 3 * solo.node.config.election_timeout.as_millis();
+    let deadline = 3 * solo.node.config().election_timeout.as_millis();
     let mut waited = 0;
     while solo.wait(10).apply.is_none() {
         assert!(solo.feed([Input::SnapshotComes]).apply.is_none());
@@ -318,7 +318,7 @@ fn kept_at_most(solo: &mut Solo) -> u64 {
         if solo.node.status().first_index > Index(3) {
             return kept;
         }
-        kept = solo.node.log.bytes_after(Index(2));
+        kept = solo.node.log().bytes_after(Index(2));
     }
     panic!("{kept} bytes are kept, and there is no end to it");
 }
@@ -326,7 +326,7 @@ fn kept_at_most(solo: &mut Solo) -> u64 {
 #[test]
 fn the_log_kept_for_a_lagging_member_is_bounded() {
     let mut solo = with_a_laggard(0);
-    solo.node.config.catch_up_bytes = 5_000;
+    solo.node.parts().config.catch_up_bytes = 5_000;
     let kept = kept_at_most(&mut solo);
     assert!((4_500..=5_000).contains(&kept), "{kept}");
 }
@@ -334,7 +334,7 @@ fn the_log_kept_for_a_lagging_member_is_bounded() {
 #[test]
 fn less_log_is_kept_for_a_member_that_is_away() {
     let mut solo = with_a_laggard(0);
-    solo.node.config.snapshot_bytes = 1_000;
+    solo.node.parts().config.snapshot_bytes = 1_000;
     solo.wait(10_001);
     accept(&mut solo, 2);
     let kept = kept_at_most(&mut solo);
@@ -355,8 +355,8 @@ fn nothing_is_kept_for_anybody_where_the_disk_is_short_of_space() {
 #[test]
 fn a_follower_keeps_on_disk_what_its_leader_says() {
     let mut solo = Solo::new(3, &[], 1, None);
-    solo.node.config.trailing_entries = TAIL;
-    solo.node.config.memory_bytes = 100;
+    solo.node.parts().config.trailing_entries = TAIL;
+    solo.node.parts().config.memory_bytes = 100;
     let entries = (2..=101).map(|index| foreign(index, 1)).collect();
     let term = Term(1);
     let prev = at(1, 1);

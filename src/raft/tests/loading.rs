@@ -132,7 +132,7 @@ fn a_leader_that_cannot_read_its_own_log_steps_down() {
 fn a_follower_that_lacks_no_applied_entry_gets_the_log_however_short_the_state_is() {
     let (base, state_membership) = (at(20, 1), Some(members()));
     let mut solo = started_after(Boot { base, state: base, state_membership, ..Boot::default() });
-    solo.node.compaction.state_bytes = Some(1);
+    solo.node.parts().checkpoints.captured(base.index, 1);
     let term = solo.lead();
     solo.feed([Input::Connected { peer: NodeId(3) }]);
     let outcome = AppendOutcome::Rejected(base);

@@ -303,7 +303,7 @@ fn a_read_lease_answers_at_once_for_a_while_and_never_after_a_transfer() {
         let last = solo.node.status().last_index;
         solo.hear(2, Message::HeartbeatReply { term: Term(2), round, last });
     };
-    solo.node.config.lease_reads = true;
+    solo.node.parts().config.lease_reads = true;
     round(&mut solo);
     assert!(lease_read(&mut solo, 2));
     // The read lease lasts 400 ms from when the round was sent. A pause of the node also ends it.
@@ -331,7 +331,7 @@ fn a_read_lease_answers_at_once_for_a_while_and_never_after_a_transfer() {
 #[test]
 fn the_log_is_not_trimmed_beyond_what_the_disk_was_given() {
     let mut solo = Solo::new(3, &[], 1, None);
-    solo.node.config.trailing_entries = 0;
+    solo.node.parts().config.trailing_entries = 0;
     let membership = Membership::of((1..=3).map(member).collect());
     let position = at(4, 1);
     let heartbeat =

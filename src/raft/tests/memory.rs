@@ -16,7 +16,7 @@ pub(super) const TAIL: u64 = 10;
 /// Node 1 as the leader of three nodes, keeping only a short tail.
 pub(super) fn leader() -> Solo {
     let mut solo = settled_leader(3);
-    solo.node.config.trailing_entries = TAIL;
+    solo.node.parts().config.trailing_entries = TAIL;
     solo
 }
 
@@ -35,7 +35,7 @@ pub(super) fn apply(solo: &mut Solo) -> Effects {
 
 /// The first entry in memory.
 fn first_in_memory(solo: &Solo) -> u64 {
-    solo.node.log.base().index.0 + 1
+    solo.node.log().base().index.0 + 1
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn what_follows_a_snapshot_on_its_way_is_kept() {
 #[test]
 fn a_follower_keeps_what_another_lacks_for_it_may_lead_next() {
     let mut solo = Solo::new(3, &[], 1, None);
-    solo.node.config.trailing_entries = TAIL;
+    solo.node.parts().config.trailing_entries = TAIL;
     let entries = (2..=101).map(|index| foreign(index, 1)).collect();
     let term = Term(1);
     let prev = at(1, 1);
@@ -150,7 +150,7 @@ fn a_leader_says_what_somebody_lacks() {
 #[test]
 fn few_large_entries_are_kept() {
     let mut solo = leader();
-    solo.node.config.memory_bytes = 200;
+    solo.node.parts().config.memory_bytes = 200;
     write(&mut solo, 100);
     all_accept(&mut solo, 3);
     apply(&mut solo);
@@ -162,7 +162,7 @@ fn few_large_entries_are_kept() {
 #[test]
 fn what_a_follower_lacks_is_kept_in_memory_only_as_far_as_there_is_room() {
     let mut solo = leader();
-    solo.node.config.memory_bytes = 1_000;
+    solo.node.parts().config.memory_bytes = 1_000;
     solo.feed([Input::Disconnected { peer: NodeId(3) }]);
     for _ in 0..10 {
         write(&mut solo, 20);
@@ -201,7 +201,7 @@ fn stored(solo: &mut Solo) {
 #[test]
 fn a_checkpoint_that_took_long_is_not_followed_by_another_at_once() {
     let mut solo = leader();
-    solo.node.config.snapshot_entries = 20;
+    solo.node.parts().config.snapshot_entries = 20;
     assert!(!write_on(&mut solo, 10));
     assert!(write_on(&mut solo, 10), "the first one is due at once");
     stored(&mut solo);
@@ -220,8 +220,8 @@ fn a_checkpoint_that_took_long_is_not_followed_by_another_at_once() {
 /// checkpoints.
 fn rests_for(seed: u64) -> u64 {
     let mut solo = leader();
-    solo.node.config.snapshot_entries = 1_000;
-    solo.node.config.seed = seed;
+    solo.node.parts().config.snapshot_entries = 1_000;
+    solo.node.parts().config.seed = seed;
     assert!(write_on(&mut solo, 1_000));
     stored(&mut solo);
     let mut writes = (1..).filter(|_| write_on(&mut solo, 20));
@@ -238,9 +238,9 @@ fn nodes_that_apply_the_same_do_not_make_their_checkpoints_at_the_same_moment() 
 #[test]
 fn a_checkpoint_that_came_as_a_snapshot_is_not_followed_by_another_at_once() {
     let mut solo = Solo::new(3, &[], 2, None);
-    solo.node.config.snapshot_entries = 20;
+    solo.node.parts().config.snapshot_entries = 20;
     let position = at(100, 2);
-    let membership = solo.node.membership.clone();
+    let membership = solo.node.state().membership().clone();
     let install = solo.feed([Input::SnapshotReceived { position, membership }]).install;
     assert!(install.expect("a verdict").accept);
     solo.feed([Input::Installed { position, rest: Duration::from_millis(90) }]);

@@ -11,7 +11,7 @@ use super::checks::Outcome;
 #[test]
 fn a_pre_vote_changes_nothing_on_either_side() {
     let mut solo = Solo::new(3, &[], 3, Some(3));
-    let before = solo.node.hard_state;
+    let before = solo.node.state().hard_state();
     let effects = solo.hear(2, Message::PreVote { term: Term(4), last: at(5, 3) });
     let granted = Message::PreVoteReply { term: Term(4), granted: true };
     assert_eq!(messages(&effects).0, [&granted]);
@@ -19,7 +19,7 @@ fn a_pre_vote_changes_nothing_on_either_side() {
     let effects = solo.time_out();
     assert!(effects.persist.is_none());
     assert!(matches!(effects.messages[0].1, Message::PreVote { term: Term(4), .. }));
-    assert_eq!(solo.node.hard_state, before);
+    assert_eq!(solo.node.state().hard_state(), before);
 }
 
 // The node's term does not rise, so its return does not depose the leader.
@@ -27,7 +27,7 @@ fn a_pre_vote_changes_nothing_on_either_side() {
 fn an_isolated_node_comes_back_without_disturbing() {
     let mut cluster = Cluster::new(3);
     cluster.elect_node(1);
-    let term = cluster.node(1).term();
+    let term = cluster.node(1).state().term();
     cluster.isolate(3);
     cluster.run(10_000);
     cluster.propose(1);
@@ -35,7 +35,7 @@ fn an_isolated_node_comes_back_without_disturbing() {
     cluster.heal();
     cluster.run(3_000);
     assert!(cluster.is_leader(1) && cluster.all_equal());
-    assert!(cluster.ids().iter().all(|id| cluster.node(*id).term() == term));
+    assert!(cluster.ids().iter().all(|id| cluster.node(*id).state().term() == term));
 }
 
 // The request is answered, not dropped, so that its sender does not get stuck.
@@ -49,7 +49,7 @@ fn a_pre_vote_of_a_lower_term_is_answered_with_the_current_one() {
     let mut solo = Solo::new(3, &[], 2, None);
     solo.time_out();
     solo.hear(2, reply);
-    assert_eq!(solo.node.term(), Term(6));
+    assert_eq!(solo.node.state().term(), Term(6));
 }
 
 // Only two nodes can talk: one has the longer log, the other the higher term.
@@ -97,11 +97,11 @@ fn a_follower_grants_a_pre_vote_to_its_own_leader_only() {
 fn a_leader_without_a_quorum_steps_down() {
     let mut cluster = Cluster::new(5);
     cluster.elect_node(1);
-    let term = cluster.node(1).term();
+    let term = cluster.node(1).state().term();
     cluster.isolate(4);
     cluster.isolate(5);
     cluster.run(5_000);
-    assert!(cluster.is_leader(1) && cluster.node(1).term() == term);
+    assert!(cluster.is_leader(1) && cluster.node(1).state().term() == term);
     cluster.isolate(3);
     cluster.run(700);
     assert!(!cluster.is_leader(1), "{}", cluster.picture());
@@ -118,7 +118,7 @@ fn a_follower_of_a_live_leader_ignores_requests_of_a_higher_term() {
     let ask = Message::RequestVote { term: Term(8), last: at(9, 7), transfer: false };
     let effects = solo.hear(3, ask.clone());
     assert!(effects.messages.is_empty() && effects.persist.is_none(), "{effects:?}");
-    assert_eq!(solo.node.term(), Term(3));
+    assert_eq!(solo.node.state().term(), Term(3));
     // An election timeout later the follower may vote again.
     solo.now += 500;
     let effects = solo.hear(3, ask);
@@ -136,7 +136,7 @@ fn a_stuck_candidate_of_a_higher_term_is_freed() {
     cluster.machine(3).disk.hard_state.term = Term(50);
     cluster.restart(3);
     cluster.run_until(5_000, "all in one term", |cluster| {
-        cluster.all_equal() && cluster.node(3).term() > Term(50)
+        cluster.all_equal() && cluster.node(3).state().term() > Term(50)
     });
 }
 
@@ -158,10 +158,10 @@ fn stays(cluster: &mut Cluster, ms: u64) {
     cluster.run(2_000);
     let leader = cluster.leader();
     let leader = leader.unwrap_or_else(|| panic!("none: {}", cluster.picture()));
-    let term = cluster.node(leader).term();
+    let term = cluster.node(leader).state().term();
     cluster.run(ms);
     assert_eq!(cluster.leader(), Some(leader), "{}", cluster.picture());
-    assert_eq!(cluster.node(leader).term(), term);
+    assert_eq!(cluster.node(leader).state().term(), term);
     let ticket = cluster.propose(leader);
     cluster.run(500);
     cluster.assert_done(ticket);
@@ -212,12 +212,12 @@ fn a_leader_that_reaches_only_the_bridge_gives_way() {
 fn a_follower_that_only_hears_does_not_campaign() {
     let mut cluster = Cluster::new(3);
     cluster.elect_node(1);
-    let term = cluster.node(1).term();
+    let term = cluster.node(1).state().term();
     cluster.cut(3, 1);
     cluster.cut(3, 2);
     cluster.run(5_000);
     assert_eq!(cluster.node(3).status().role, RoleKind::Follower);
-    assert_eq!((cluster.node(1).term(), cluster.node(3).term()), (term, term));
+    assert_eq!((cluster.node(1).state().term(), cluster.node(3).state().term()), (term, term));
 }
 
 // A follower that receives no messages does not disturb the other nodes.
@@ -225,11 +225,11 @@ fn a_follower_that_only_hears_does_not_campaign() {
 fn a_follower_that_cannot_hear_deposes_nobody() {
     let mut cluster = Cluster::new(3);
     cluster.elect_node(1);
-    let term = cluster.node(1).term();
+    let term = cluster.node(1).state().term();
     cluster.cut(1, 3);
     cluster.cut(2, 3);
     cluster.run(5_000);
-    assert!(cluster.is_leader(1) && cluster.node(1).term() == term);
+    assert!(cluster.is_leader(1) && cluster.node(1).state().term() == term);
 }
 
 // A leader whose connections break is replaced within a few heartbeats if it is dead. If it is

@@ -54,7 +54,7 @@ fn transfer(cluster: &mut Cluster, from: u64, to: Option<u64>) {
 #[test]
 fn the_highest_priority_takes_over_in_one_step_under_load_and_no_write_is_unknown() {
     let mut cluster = cluster(&[0, 1, 2, 9, 9]);
-    let term = cluster.node(1).term();
+    let term = cluster.node(1).state().term();
     let mut writes = vec![];
     for _ in 0..1_000 {
         writes.push(cluster.propose(1));
@@ -63,7 +63,7 @@ fn the_highest_priority_takes_over_in_one_step_under_load_and_no_write_is_unknow
     let leader = cluster.elect();
     assert!(leader >= 4, "{leader}");
     stays(&mut cluster, leader, 5_000);
-    assert_eq!(cluster.node(1).term(), term.next());
+    assert_eq!(cluster.node(1).state().term(), term.next());
     for write in writes {
         assert!(!matches!(cluster.outcome(write), None | Some(Outcome::Refused(Refusal::Unknown))));
     }
@@ -251,7 +251,7 @@ fn a_voter_whose_minor_trouble_comes_and_goes_relieves_a_leader_that_refuses_wri
 #[test]
 fn a_leader_expects_no_relief_from_voters_that_cannot_reach_each_other() {
     let mut cluster = cluster(&[0; 3]);
-    let expects_relief = |it: &Cluster| it.node(1).expects_relief(it.node(1).last_drain);
+    let expects_relief = |it: &Cluster| it.node(1).expects_relief(it.node(1).status().drained_at);
     cluster.cut(2, 3);
     cluster.run(1_000);
     trouble(&mut cluster, 1, Trouble::Severe);

@@ -217,7 +217,7 @@ fn a_transfer_is_done_when_its_target_leads_and_failed_when_another_does() {
 #[test]
 fn a_promise_to_a_leader_outlives_its_term() {
     let mut solo = Solo::new(3, &[], 1, None);
-    solo.node.config.lease_reads = true;
+    solo.node.parts().config.lease_reads = true;
     solo.now = 2_000;
     solo.hear(
         2,
@@ -245,7 +245,7 @@ fn a_promise_to_a_leader_outlives_its_term() {
 #[test]
 fn a_read_lease_holds_through_more_rounds_than_a_follower_answers_at_once() {
     let mut solo = settled_leader(3);
-    solo.node.config.lease_reads = true;
+    solo.node.parts().config.lease_reads = true;
     let effects = solo.wait(100);
     let rounds = effects.messages.iter().filter_map(|(_, m)| match m {
         Message::Heartbeat { round, .. } => Some(*round),

@@ -59,7 +59,7 @@ fn entries_that_are_there_already_are_not_removed() {
         let effects = solo.hear(2, late);
         assert!(effects.persist.unwrap().truncate_from.is_none());
     }
-    assert_eq!(solo.node.log.last(), at(6, 3));
+    assert_eq!(solo.node.log().last(), at(6, 3));
 }
 
 // The entries before the conflict stay.
@@ -69,7 +69,7 @@ fn a_conflict_removes_from_the_first_conflicting_entry() {
     let persist = solo.hear(2, append(3, (1, 1), 0, &[(2, 2), (3, 3)])).persist.unwrap();
     assert_eq!(persist.truncate_from, Some(Index(3)));
     assert_eq!(persist.entries, [foreign(3, 3)]);
-    assert_eq!(solo.node.log.last(), at(3, 3));
+    assert_eq!(solo.node.log().last(), at(3, 3));
 }
 
 // This safety violation must never pass silently.
@@ -81,7 +81,7 @@ fn a_conflict_with_committed_entries_is_reported_and_changes_no_entry() {
         let effects = solo.hear(3, append(3, prev, 0, entries));
         let note = crate::Note::Diverged { theirs: at(3, 3), commit: Index(3) };
         assert!(effects.notes.contains(&note), "{:?}", effects.notes);
-        assert_eq!(solo.node.log.last(), at(3, 2));
+        assert_eq!(solo.node.log().last(), at(3, 2));
     }
 }
 
@@ -177,7 +177,7 @@ fn appends_are_pipelined_and_not_repeated() {
         cluster.propose(1);
     }
     cluster.run_until(20, "all there, before any timer", |cluster| {
-        cluster.node(3).log.durable() == cluster.node(1).log.last().index
+        cluster.node(3).log().durable() == cluster.node(1).log().last().index
     });
     cluster.settle();
     let mut seen = std::collections::BTreeSet::new();
@@ -228,18 +228,18 @@ fn an_append_of_an_old_term_is_refused_with_the_current_one() {
     let effects = solo.hear(2, append(4, (1, 1), 0, &[(2, 4)]));
     let reply = messages(&effects).1[0].clone();
     assert_eq!(reply.term(), Term(9));
-    assert_eq!(solo.node.log.last(), at(1, 1));
+    assert_eq!(solo.node.log().last(), at(1, 1));
     let mut solo = Solo::new(3, &[], 1, None);
     solo.lead();
     solo.hear(2, reply);
-    assert_eq!(solo.node.term(), Term(9));
+    assert_eq!(solo.node.state().term(), Term(9));
 }
 
 // A full window blocks appends. An acknowledgement frees it up to the acknowledged index.
 #[test]
 fn the_window_in_flight_is_bounded_and_acknowledgements_free_it() {
     let mut solo = Solo::new(3, &[], 1, None);
-    solo.node.config.inflight_batches = 3;
+    solo.node.parts().config.inflight_batches = 3;
     let term = solo.lead();
     let accept = |index| {
         let outcome = AppendOutcome::Accepted(Index(index));
@@ -298,7 +298,7 @@ fn uncommitted_bytes_are_bounded() {
 fn a_long_command_is_taken_where_a_short_one_would_be() {
     for bytes in [1, 900, 100_000] {
         let mut solo = Solo::new(3, &[], 1, None);
-        solo.node.config.uncommitted_bytes = 1_000;
+        solo.node.parts().config.uncommitted_bytes = 1_000;
         solo.lead();
         let mut propose =
             |n, bytes| solo.feed([Input::Propose(vec![(Ticket(n), vec![0; bytes].into())])]);
@@ -311,7 +311,7 @@ fn a_long_command_is_taken_where_a_short_one_would_be() {
 #[test]
 fn after_a_refused_command_none_of_the_same_batch_is_taken() {
     let mut solo = Solo::new(3, &[], 1, None);
-    solo.node.config.uncommitted_bytes = 1_000;
+    solo.node.parts().config.uncommitted_bytes = 1_000;
     solo.lead();
     let lengths = [100, 1_000, 100, 100];
     let commands = (1..).zip(lengths).map(|(n, bytes)| (Ticket(n), vec![0; bytes].into()));
@@ -324,7 +324,7 @@ fn after_a_refused_command_none_of_the_same_batch_is_taken() {
 #[test]
 fn the_tail_of_earlier_terms_neither_fills_nor_frees_the_bound() {
     let mut solo = Solo::new(3, &[2; 50], 2, None);
-    solo.node.config.uncommitted_bytes = 1_000;
+    solo.node.parts().config.uncommitted_bytes = 1_000;
     let term = solo.lead();
     let propose = |n: u64| Input::Propose(vec![(Ticket(n), vec![0; 68].into())]);
     let refused = |effects: Effects| !effects.refused.is_empty();

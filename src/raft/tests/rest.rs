@@ -58,9 +58,9 @@ fn followers_learn_the_last_commit_before_the_next_heartbeat() {
     cluster.settle();
     for _ in 0..10 {
         cluster.propose(leader);
-        let last = cluster.node(leader).log.last().index;
+        let last = cluster.node(leader).log().last().index;
         cluster.run_until(30, "all know the commit", |cluster| {
-            cluster.ids().into_iter().all(|id| cluster.node(id).commit == last)
+            cluster.ids().into_iter().all(|id| cluster.node(id).state().commit() == last)
         });
     }
     cluster.settle();

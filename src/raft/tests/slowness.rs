@@ -30,7 +30,7 @@ fn a_leader_stays_when_all_disks_become_slow() {
         let mut cluster = Cluster::new(3);
         cluster.elect_node(1);
         cluster.run(200);
-        let term = cluster.node(1).term();
+        let term = cluster.node(1).state().term();
         slow_down(&mut cluster, &[1, 2, 3], ms);
         for _ in 0..100 {
             cluster.propose(1);

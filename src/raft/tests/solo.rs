@@ -29,15 +29,19 @@ impl Solo {
 
     /// A leader of three whose followers have just stored its whole log, and that moment.
     pub(crate) fn settled_leader() -> (Node, Moment) {
-        let mut solo = Self::new(3, &[], 1, None);
-        solo.feed([2, 3].map(|id| Input::Connected { peer: NodeId(id) }));
-        let term = solo.lead();
+        Self::new(3, &[], 1, None).settle()
+    }
+
+    /// Makes this node such a leader.
+    pub(crate) fn settle(mut self) -> (Node, Moment) {
+        self.feed([2, 3].map(|id| Input::Connected { peer: NodeId(id) }));
+        let term = self.lead();
         for from in [2, 3] {
             let outcome = AppendOutcome::Accepted(Index(2));
-            solo.hear(from, Message::AppendEntriesReply { term, prev: Index(1), outcome });
+            self.hear(from, Message::AppendEntriesReply { term, prev: Index(1), outcome });
         }
-        solo.feed([Input::Applied { index: Index(2) }]);
-        (solo.node, Moment(solo.now * 1_000))
+        self.feed([Input::Applied { index: Index(2) }]);
+        (self.node, Moment(self.now * 1_000))
     }
 
     /// Steps through all inputs, then drains once.
@@ -84,12 +88,12 @@ impl Solo {
     /// accepted the no-op yet.
     pub(crate) fn lead(&mut self) -> Term {
         self.time_out();
-        let term = self.node.term().next();
-        for from in 2..=self.node.membership.members.len() as u64 {
+        let term = self.node.state().term().next();
+        for from in 2..=self.node.state().membership().members.len() as u64 {
             self.hear(from, Message::PreVoteReply { term, granted: true });
         }
         self.sync();
-        for from in 2..=self.node.membership.members.len() as u64 {
+        for from in 2..=self.node.state().membership().members.len() as u64 {
             self.hear(from, Message::RequestVoteReply { term, granted: true });
         }
         self.sync();

@@ -67,8 +67,8 @@ fn a_node_without_a_leader_is_cut_off_later_if_timeouts_or_syncs_are_long() {
     for (timeout_ms, delay_ms, after_ms) in [(500, 0, 2_500), (500, 300, 3_100), (2_000, 0, 4_000)]
     {
         let mut node = Solo::new(3, &[], 1, None).node;
-        node.config.election_timeout = Duration::from_millis(timeout_ms);
-        node.set_write_delay(Duration::from_millis(delay_ms));
+        node.parts().config.election_timeout = Duration::from_millis(timeout_ms);
+        node.record_write_delay(Duration::from_millis(delay_ms));
         let found = [after_ms - 1, after_ms].map(|ms| node.inability(Moment(ms * 1_000)));
         assert_eq!(found, [None, Some(Inability::CutOff)]);
         assert_eq!(node.time_limit(), Duration::from_millis(timeout_ms + 3 * delay_ms));

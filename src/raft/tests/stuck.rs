@@ -42,9 +42,9 @@ fn await_leader(cluster: &mut Cluster, id: u64, ms: u64) {
 }
 
 fn stays(cluster: &mut Cluster, id: u64, ms: u64) {
-    let term = cluster.node(id).term();
+    let term = cluster.node(id).state().term();
     cluster.run(ms);
-    assert_eq!((cluster.leader(), cluster.node(id).term()), (Some(id), term));
+    assert_eq!((cluster.leader(), cluster.node(id).state().term()), (Some(id), term));
 }
 
 fn transfer(cluster: &mut Cluster, from: u64, to: Option<u64>) {

@@ -3,18 +3,17 @@
 use super::checks::Outcome;
 use super::harness::Cluster;
 use super::machine::Machine;
-use crate::node::Role;
 use crate::types::{Index, Moment, Ticket};
 
 impl Cluster {
     pub(super) fn is_leader(&self, id: u64) -> bool {
-        self.machines[&id].node.as_ref().is_some_and(|n| matches!(n.role, Role::Leader(_)))
+        self.machines[&id].node.as_ref().is_some_and(|n| n.leads())
     }
 
     /// The leader of the highest term, among the leaders that have committed in their own term.
     pub(super) fn leader(&self) -> Option<u64> {
         let settled = |id: &u64| self.is_leader(*id) && self.node(*id).status().settled;
-        self.ids().into_iter().filter(settled).max_by_key(|id| self.node(*id).term())
+        self.ids().into_iter().filter(settled).max_by_key(|id| self.node(*id).state().term())
     }
 
     /// Runs until there is a leader that has committed in its term.
@@ -28,7 +27,7 @@ impl Cluster {
         for other in self.ids() {
             if let Some(node) = &mut self.machine(other).node {
                 let due = if other == id { 0 } else { u64::MAX };
-                node.election_deadline = Moment(due);
+                node.parts().election.set_deadline(Moment(due));
             }
         }
     }
@@ -46,20 +45,20 @@ impl Cluster {
 
     pub(super) fn all_equal(&self) -> bool {
         let Some(leader) = self.leader() else { return false };
-        let last = self.node(leader).log.last();
+        let last = self.node(leader).log().last();
         let up = self.machines.values().filter_map(|machine| machine.node.as_ref());
         up.clone().all(|node| {
-            node.log.last() == last
-                && node.commit == last.index
-                && node.applied_index() == last.index
-                && node.log.durable() == last.index
+            node.log().last() == last
+                && node.state().commit() == last.index
+                && node.status().applied == last.index
+                && node.log().durable() == last.index
         })
     }
 
     /// The terms of a node's log after the first entry.
     pub(super) fn terms(&self, id: u64) -> Vec<u64> {
         let node = self.node(id);
-        (2..=node.log.last().index.0).map(|i| node.log.term_at(Index(i)).unwrap().0).collect()
+        (2..=node.log().last().index.0).map(|i| node.log().term_at(Index(i)).unwrap().0).collect()
     }
 
     /// One line per node, for failure messages.
@@ -69,9 +68,9 @@ impl Cluster {
             Some(node) => {
                 let s = node.status();
                 let term = s.term;
-                let last = node.log.last();
+                let last = node.log().last();
                 let durable = s.durable_index;
-                let deadline = node.election_deadline.0 / 1_000;
+                let deadline = node.election_deadline().0 / 1_000;
                 format!(
                     "  {id}: {:?} term {term} last {last} durable {durable} commit {} applied {} \
                      leader {:?} deadline {deadline} followers {:?}\n",

@@ -1,5 +1,5 @@
 //! Checkpoints: the durable copy of the state, stored in sled. Raft decides when one is due, in
-//! `src/raft/log/compaction.rs`.
+//! `src/raft/log/checkpoints.rs`.
 //!
 //! A *run* is a sequence of records ([`quorate_state::kv::Record`]), stored in pieces in its own
 //! sled trees (`pieces.rs`). A database holds one *generation*: a run with the whole state, followed

@@ -11,7 +11,7 @@ use crate::shell;
 /// Lists the mutants, except in the files that only tests and the simulator use.
 const LIST: &str = "../tool/bin/cargo-mutants mutants --list --diff --colors never \
     -p quorate-raft -p quorate-state -p quorate-core \
-    -e src/core/fs/memory.rs -e src/state/kv/value/in_memory_store.rs -e src/raft/fingerprint.rs";
+    -e src/core/fs/memory.rs -e src/state/kv/value/in_memory_store.rs -E fingerprint -e src/raft/node/test_access.rs";
 
 /// With small codegen units, a mutant rebuilds little. Property tests draw the same cases for each
 /// mutant, and neither shrink nor save a failure.
