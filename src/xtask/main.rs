@@ -40,8 +40,6 @@ Options of mutants, besides --install:
 
 /// The test programs that start no node, besides the unit tests.
 const QUICK: [&str; 5] = ["quorate_*", "parsers", "simulator", "specification", "tidy"];
-/// tests/core has the unit tests of these packages, and `--lib` would build them a second time.
-const CORE: [&str; 4] = ["quorate-protocol", "quorate-raft", "quorate-state", "quorate-core"];
 
 #[derive(Clone, Copy, PartialEq)]
 enum Purpose {
@@ -76,9 +74,7 @@ fn main() -> ExitCode {
 
 fn quick(names: &[&str]) -> Result<(), String> {
     let programs = QUICK.iter().flat_map(|name| ["--test", name]);
-    let excluded = CORE.iter().flat_map(|name| ["--exclude", name]);
-    let words = ["test", "--quiet", "--workspace", "--lib", "--bins"].into_iter();
-    let words = words.chain(excluded).chain(programs);
+    let words = ["test", "--quiet", "--lib", "--bins"].into_iter().chain(programs);
     shell::cargo(&words.chain(["--"]).chain(names.iter().copied()).collect::<Vec<_>>())
 }
 

@@ -51,3 +51,19 @@ fn the_binary_and_the_tests_share_one_build_of_each_crate() {
     let twice: Vec<&String> = binary.difference(&tests).collect();
     assert!(twice.is_empty(), "the tests turn on more features of {twice:#?}");
 }
+
+/// With `test = false`, `cargo test -p CRATE` would run nothing, and succeed.
+#[test]
+fn each_crates_tests_run_by_its_name_and_by_the_plain_command() {
+    let (workspace, core_tests) = (read("Cargo.toml"), read("tests/core/Cargo.toml"));
+    let list = |key: &str| {
+        let line = workspace.lines().find(|line| line.starts_with(key)).unwrap();
+        Vec::from_iter(line.split('"').skip(1).step_by(2))
+    };
+    let default_members = list("default-members");
+    for member in list("members") {
+        assert!(!read(&format!("{member}/Cargo.toml")).contains("\ntest = false"), "{member}");
+        let is_in_core_tests = core_tests.contains(&format!("\"../../{member}/lib.rs\""));
+        assert!(default_members.contains(&member) != is_in_core_tests, "{member}: never or twice");
+    }
+}
