@@ -87,12 +87,6 @@ impl Checks {
         self.requests[&ticket].outcome
     }
 
-    /// The requests that wait for an answer.
-    pub(super) fn open(&self) -> Vec<Ticket> {
-        let open = self.requests.iter().filter(|(_, request)| request.outcome.is_none());
-        open.map(|(ticket, _)| *ticket).collect()
-    }
-
     fn end(&mut self, ticket: Ticket, outcome: Outcome) -> &Request {
         let request = self.requests.get_mut(&ticket).expect("a ticket nobody gave");
         let earlier = request.outcome.replace(outcome);

@@ -1,8 +1,8 @@
 //! Commit and apply, reads, and how requests end.
 
 use super::checks::Outcome;
-use super::harness::{Cluster, foreign};
-use super::solo::{Solo, at, received};
+use super::harness::Cluster;
+use super::solo::{Solo, received};
 use crate::types::{Index, NodeId, Term, Ticket};
 use crate::{AppendOutcome, Input, Message, Refusal, RoleKind, StepDownReason};
 
@@ -22,17 +22,6 @@ fn round(messages: &[(NodeId, Message)]) -> Option<u64> {
         _ => None,
     };
     messages.iter().filter_map(beat).max()
-}
-
-// An entry of an older term is not committed just because it is on a quorum.
-#[test]
-fn entries_of_earlier_terms_commit_only_with_one_of_the_own() {
-    let mut solo = Solo::new(3, &[2, 3], 3, None);
-    let term = solo.lead();
-    solo.hear(2, accepted(term, 3));
-    assert_eq!(solo.node.status().commit, Index(0), "counted copies of an older term");
-    solo.hear(2, accepted(term, 4));
-    assert_eq!(solo.node.status().commit, Index(4));
 }
 
 // Figure 8 of the paper, scripted: what is on a majority in (c) may be overwritten in (d).
@@ -63,101 +52,6 @@ fn figure_8_commits_nothing_that_can_be_overwritten() {
     cluster.restart(2);
     cluster.settle();
     assert_eq!(cluster.terms(1)[0], 3, "the entry of term 2 was overwritten");
-}
-
-// Entries after the last known match may conflict.
-#[test]
-fn a_follower_commits_no_further_than_what_matches() {
-    let mut solo = Solo::new(3, &[2, 2, 2], 3, None);
-    let entries = vec![foreign(2, 2)];
-    let term = Term(4);
-    let message = Message::AppendEntries { term, prev: at(1, 1), commit: Index(4), entries };
-    solo.hear(2, message);
-    assert_eq!(solo.node.status().commit, Index(2));
-}
-
-// A heartbeat commits what is known to match, and no more.
-#[test]
-fn a_heartbeat_carries_the_commit_clamped_to_the_match() {
-    let mut solo = Solo::new(3, &[], 1, None);
-    let term = solo.lead();
-    solo.hear(2, accepted(term, 2));
-    let beats = solo.wait(100).messages;
-    let commit = |to| {
-        let beat = |(peer, message): &(NodeId, Message)| match message {
-            Message::Heartbeat { commit, .. } if *peer == NodeId(to) => Some(*commit),
-            _ => None,
-        };
-        beats.iter().find_map(beat)
-    };
-    assert_eq!((commit(2), commit(3)), (Some(Index(2)), Some(Index(0))));
-}
-
-// Entries are applied in order and in pieces, while commits continue.
-#[test]
-fn slow_applying_bounds_what_is_handed_out() {
-    let mut cluster = Cluster::with(3, 1, |config| config.apply_bytes = 200);
-    cluster.elect_node(1);
-    cluster.settle();
-    cluster.machine(1).apply_delay = 50;
-    let tickets: Vec<Ticket> = (0..30).map(|_| cluster.propose(1)).collect();
-    cluster.run(20);
-    assert_eq!(cluster.node(1).status().commit, cluster.node(1).log().last().index);
-    assert!(cluster.machines[&1].applied < 10);
-    cluster.settle();
-    tickets.iter().for_each(|ticket| cluster.assert_done(*ticket));
-}
-
-// The commit index is not stored; the next leader establishes it again.
-#[test]
-fn the_commit_index_is_found_again_after_all_restart() {
-    let mut cluster = Cluster::new(3);
-    let leader = cluster.elect();
-    cluster.propose(leader);
-    cluster.settle();
-    let committed = cluster.node(leader).state().commit();
-    for id in 1..=3 {
-        cluster.crash(id, 0);
-    }
-    for id in 1..=3 {
-        cluster.restart(id);
-    }
-    cluster.elect();
-    cluster.settle();
-    assert!(cluster.node(1).state().commit() > committed);
-}
-
-// The read waits for the term's first commit, and then gets that commit index.
-#[test]
-fn no_read_is_answered_before_the_term_has_a_commit() {
-    let mut solo = Solo::new(3, &[2], 2, None);
-    let term = solo.lead();
-    solo.feed([Input::Read(vec![Ticket(1)])]);
-    for _ in 0..5 {
-        let round = round(&solo.wait(100).messages).expect("a heartbeat is due");
-        assert!(solo.hear(2, answered(term, round, 1)).reads.is_empty());
-    }
-    let effects = solo.hear(2, accepted(term, 3));
-    assert!(effects.reads.is_empty(), "the rounds before are no confirmation");
-    let round = round(&effects.messages).expect("the read's round starts with the commit");
-    let effects = solo.hear(2, answered(term, round, 3));
-    assert_eq!(effects.reads, [(Ticket(1), Index(3))]);
-}
-
-// A reply to an earlier round does not prove that the node still leads.
-#[test]
-fn a_read_is_confirmed_by_a_round_that_started_after_it() {
-    let mut solo = Solo::new(3, &[], 1, None);
-    let term = solo.lead();
-    solo.hear(2, accepted(term, 2));
-    let before = round(&solo.wait(100).messages).expect("a heartbeat is due");
-    let effects = solo.feed([Input::Read(vec![Ticket(1)]), Input::Read(vec![Ticket(2)])]);
-    let after = round(&effects.messages).expect("a read starts a round at once");
-    assert!(after > before && effects.reads.is_empty());
-    assert!(solo.hear(2, answered(term, before, 2)).reads.is_empty());
-    assert!(solo.hear(3, answered(term, before, 1)).reads.is_empty());
-    let reads = solo.hear(3, answered(term, after, 1)).reads;
-    assert_eq!(reads, [(Ticket(1), Index(2)), (Ticket(2), Index(2))]);
 }
 
 #[test]
@@ -239,20 +133,4 @@ fn stepping_down_answers_every_pending_request() {
         );
         assert!(noted, "{:?}", effects.notes);
     }
-}
-
-// A different entry at the awaited index must not be reported as success.
-#[test]
-fn an_overwritten_write_is_not_reported_as_done() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect_node(1);
-    cluster.isolate(1);
-    let lost = cluster.propose(1);
-    cluster.elect_node(2);
-    let won = cluster.propose(2);
-    cluster.run(100);
-    cluster.heal();
-    cluster.settle();
-    cluster.assert_done(won);
-    assert_eq!(cluster.outcome(lost), Some(Outcome::Refused(Refusal::Unknown)));
 }

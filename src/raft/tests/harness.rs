@@ -1,6 +1,6 @@
 //! A small deterministic cluster of real nodes, with a virtual clock. Disks are slow and lose
-//! unsynced writes. The network cuts, delays, drops, duplicates and reorders messages. [`Checks`]
-//! runs after every event.
+//! unsynced writes. The network cuts links, and delays or holds messages. [`Checks`] runs after
+//! every event.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::checks::{Checks, Outcome};
 use super::machine::{Disk, Machine};
 use crate::types::{Entry, HardState, Index, Member, Membership, Moment, NodeId, Term, Ticket};
-use crate::{Boot, Config, Effects, Input, Message, Node, Persist, Random};
+use crate::{Boot, Config, Effects, Input, Message, Node, Persist};
 
 /// How often every node gets a `Tick`, in milliseconds.
 const TICK: u64 = 10;
@@ -22,17 +22,6 @@ pub(super) struct Packet {
     pub(super) message: Message,
 }
 
-/// The network's faults. Probabilities are in percent.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Faults {
-    pub(super) drop: u64,
-    pub(super) double: u64,
-    /// Delays are drawn from `1..=delay`, so that messages overtake each other.
-    pub(super) delay: u64,
-    /// The chance that a node does not drain right after an input.
-    pub(super) lazy: u64,
-}
-
 /// The cluster.
 #[derive(Debug)]
 pub(super) struct Cluster {
@@ -43,10 +32,10 @@ pub(super) struct Cluster {
     pub(super) held: Vec<Packet>,
     pub(super) cut: BTreeSet<(u64, u64)>,
     hold: BTreeSet<(u64, u64)>,
-    pub(super) faults: Faults,
-    /// The milliseconds that every message takes, before the delay of `faults`.
+    /// Whether a node drains only at the end of the millisecond, and not after each input.
+    pub(super) drains_late: bool,
+    /// The milliseconds that every message takes, beyond the first.
     pub(super) latency: u64,
-    pub(super) random: Random,
     pub(super) checks: Checks,
     /// Every message that was sent, when a test asks for it.
     pub(super) sent: Vec<Packet>,
@@ -78,9 +67,8 @@ impl Cluster {
             held: vec![],
             cut: BTreeSet::new(),
             hold: BTreeSet::new(),
-            faults: Faults { delay: 1, ..Faults::default() },
+            drains_late: false,
             latency: 0,
-            random: Random::new(seed),
             checks: Checks::new(size),
             sent: vec![],
             record: false,
@@ -130,10 +118,6 @@ impl Cluster {
         self.machines[&id].node.as_ref().expect("the node is up")
     }
 
-    pub(super) fn is_up(&self, id: u64) -> bool {
-        self.machines[&id].node.is_some()
-    }
-
     pub(super) fn ids(&self) -> Vec<u64> {
         self.machines.keys().copied().collect()
     }
@@ -169,10 +153,6 @@ impl Cluster {
                 }
             }
         }
-    }
-
-    pub(super) fn mend(&mut self, from: u64, to: u64) {
-        self.cut.remove(&(from, to));
     }
 
     /// Restores every link and delivers the held messages.
@@ -266,15 +246,14 @@ impl Cluster {
 
     // ---- time ----
 
-    /// Gives one input to a running node, which drains at once unless `lazy` delays it.
+    /// Gives one input to a running node, which drains at once unless `drains_late` is set.
     pub(super) fn feed(&mut self, id: u64, input: Input) {
         let now = self.moment();
-        let lazy = self.random.below(100) < self.faults.lazy;
         let machine = self.machine(id);
         let Some(node) = machine.node.as_mut() else { return };
         node.step(now, input);
         machine.dirty = true;
-        if !lazy {
+        if !self.drains_late {
             self.drain(id);
         }
     }
@@ -335,16 +314,7 @@ impl Cluster {
         if self.record {
             self.sent.push(packet.clone());
         }
-        let Faults { drop, double, delay, .. } = self.faults;
-        if self.random.below(100) < drop {
-            return;
-        }
-        if self.random.below(100) < double {
-            let late = 1 + self.random.below(delay * 3);
-            self.transmit(packet.clone(), late);
-        }
-        let wait = self.latency + 1 + self.random.below(delay);
-        self.transmit(packet, wait);
+        self.transmit(packet, self.latency + 1);
     }
 
     fn transmit(&mut self, packet: Packet, wait: u64) {

@@ -1,9 +1,9 @@
-//! Raft's tests: scenarios named after the claim that they check, and random faults. They run on
-//! one scripted node (`solo`) or on a deterministic cluster (`harness`).
+//! Raft's tests: scenarios named after the claim that they check. They run on one scripted node
+//! (`solo`) or on a deterministic cluster (`harness`). A claim that a golden script shows
+//! (`tests/core/scripts`) is not repeated here, and random faults are left to the simulator.
 
 mod blank;
 mod bounds;
-mod chaos;
 mod checks;
 mod commits;
 mod durability;

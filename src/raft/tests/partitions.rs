@@ -3,78 +3,9 @@
 use super::harness::Cluster;
 use super::solo::{Solo, at, messages};
 use crate::types::{Index, NodeId, Term};
-use crate::{Input, Message, Refusal, RoleKind};
+use crate::{Input, Message, Refusal};
 
 use super::checks::Outcome;
-
-// Neither asking nor answering touches term, vote or disk.
-#[test]
-fn a_pre_vote_changes_nothing_on_either_side() {
-    let mut solo = Solo::new(3, &[], 3, Some(3));
-    let before = solo.node.state().hard_state();
-    let effects = solo.hear(2, Message::PreVote { term: Term(4), last: at(5, 3) });
-    let granted = Message::PreVoteReply { term: Term(4), granted: true };
-    assert_eq!(messages(&effects).0, [&granted]);
-    assert!(effects.persist.is_none());
-    let effects = solo.time_out();
-    assert!(effects.persist.is_none());
-    assert!(matches!(effects.messages[0].1, Message::PreVote { term: Term(4), .. }));
-    assert_eq!(solo.node.state().hard_state(), before);
-}
-
-// The node's term does not rise, so its return does not depose the leader.
-#[test]
-fn an_isolated_node_comes_back_without_disturbing() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect_node(1);
-    let term = cluster.node(1).state().term();
-    cluster.isolate(3);
-    cluster.run(10_000);
-    cluster.propose(1);
-    cluster.run(100);
-    cluster.heal();
-    cluster.run(3_000);
-    assert!(cluster.is_leader(1) && cluster.all_equal());
-    assert!(cluster.ids().iter().all(|id| cluster.node(*id).state().term() == term));
-}
-
-// The request is answered, not dropped, so that its sender does not get stuck.
-#[test]
-fn a_pre_vote_of_a_lower_term_is_answered_with_the_current_one() {
-    let mut solo = Solo::new(3, &[], 6, None);
-    let effects = solo.hear(2, Message::PreVote { term: Term(3), last: at(9, 2) });
-    let reply = Message::PreVoteReply { term: Term(6), granted: false };
-    assert_eq!(messages(&effects).0, [&reply]);
-    // The sender then adopts the higher term.
-    let mut solo = Solo::new(3, &[], 2, None);
-    solo.time_out();
-    solo.hear(2, reply);
-    assert_eq!(solo.node.state().term(), Term(6));
-}
-
-// Only two nodes can talk: one has the longer log, the other the higher term.
-#[test]
-fn a_higher_term_and_a_longer_log_do_not_wait_for_each_other() {
-    let mut cluster = Cluster::from_logs(&[vec![2, 2], vec![], vec![]], 1, |_| {});
-    cluster.crash(3, 0);
-    cluster.crash(2, 0);
-    cluster.machine(2).disk.hard_state.term = Term(9);
-    cluster.restart(2);
-    assert_eq!(cluster.elect(), 1);
-}
-
-// Clients are not redirected to a leader that is presumed dead.
-#[test]
-fn a_pre_candidate_forgets_its_leader() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect_node(1);
-    let told = cluster.propose(2);
-    assert_eq!(cluster.outcome(told), Some(Outcome::Refused(Refusal::NotLeader(NodeId(1)))));
-    cluster.isolate(2);
-    cluster.run(1_100);
-    let told = cluster.propose(2);
-    assert_eq!(cluster.outcome(told), Some(Outcome::Refused(Refusal::NoLeader)));
-}
 
 // Hearing a leader blocks pre-votes for other nodes, but not for that leader.
 #[test]
@@ -90,21 +21,6 @@ fn a_follower_grants_a_pre_vote_to_its_own_leader_only() {
         let term = if expected { Term(4) } else { Term(3) };
         assert_eq!(messages(&effects).0, [&Message::PreVoteReply { term, granted: expected }]);
     }
-}
-
-// The leader stays as long as it hears a quorum.
-#[test]
-fn a_leader_without_a_quorum_steps_down() {
-    let mut cluster = Cluster::new(5);
-    cluster.elect_node(1);
-    let term = cluster.node(1).state().term();
-    cluster.isolate(4);
-    cluster.isolate(5);
-    cluster.run(5_000);
-    assert!(cluster.is_leader(1) && cluster.node(1).state().term() == term);
-    cluster.isolate(3);
-    cluster.run(700);
-    assert!(!cluster.is_leader(1), "{}", cluster.picture());
 }
 
 // The follower neither votes nor adopts the term.
@@ -124,20 +40,6 @@ fn a_follower_of_a_live_leader_ignores_requests_of_a_higher_term() {
     let effects = solo.hear(3, ask);
     let reply = Message::RequestVoteReply { term: Term(8), granted: true };
     assert_eq!(messages(&effects).1, [&reply]);
-}
-
-// The leader learns the higher term from the candidate's replies, and the next election includes
-// the candidate.
-#[test]
-fn a_stuck_candidate_of_a_higher_term_is_freed() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect_node(1);
-    cluster.crash(3, 0);
-    cluster.machine(3).disk.hard_state.term = Term(50);
-    cluster.restart(3);
-    cluster.run_until(5_000, "all in one term", |cluster| {
-        cluster.all_equal() && cluster.node(3).state().term() > Term(50)
-    });
 }
 
 // Check-quorum also covers the leader's own disk.
@@ -205,31 +107,6 @@ fn a_leader_that_reaches_only_the_bridge_gives_way() {
         cluster.leader().is_some_and(|leader| leader != 1) && !cluster.is_leader(1)
     });
     stays(&mut cluster, 5_000);
-}
-
-// The follower cannot send, but it hears the leader, so it does not campaign.
-#[test]
-fn a_follower_that_only_hears_does_not_campaign() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect_node(1);
-    let term = cluster.node(1).state().term();
-    cluster.cut(3, 1);
-    cluster.cut(3, 2);
-    cluster.run(5_000);
-    assert_eq!(cluster.node(3).status().role, RoleKind::Follower);
-    assert_eq!((cluster.node(1).state().term(), cluster.node(3).state().term()), (term, term));
-}
-
-// A follower that receives no messages does not disturb the other nodes.
-#[test]
-fn a_follower_that_cannot_hear_deposes_nobody() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect_node(1);
-    let term = cluster.node(1).state().term();
-    cluster.cut(1, 3);
-    cluster.cut(2, 3);
-    cluster.run(5_000);
-    assert!(cluster.is_leader(1) && cluster.node(1).state().term() == term);
 }
 
 // A leader whose connections break is replaced within a few heartbeats if it is dead. If it is

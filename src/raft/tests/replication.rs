@@ -2,9 +2,9 @@
 
 use super::checks::Outcome;
 use super::harness::{Cluster, foreign};
-use super::solo::{Solo, at, messages, received};
-use crate::types::{Entry, Index, NodeId, Term, Ticket};
-use crate::{AppendOutcome, Config, Effects, Input, Message, ProgressState, Refusal};
+use super::solo::{Solo, at};
+use crate::types::{Index, Term, Ticket};
+use crate::{AppendOutcome, Effects, Input, Message, Refusal};
 
 fn append(term: u64, prev: (u64, u64), commit: u64, entries: &[(u64, u64)]) -> Message {
     let entries = entries.iter().map(|(index, term)| foreign(*index, *term)).collect();
@@ -13,63 +13,8 @@ fn append(term: u64, prev: (u64, u64), commit: u64, entries: &[(u64, u64)]) -> M
     Message::AppendEntries { term: Term(term), prev, commit, entries }
 }
 
-fn outcome(effects: &Effects) -> AppendOutcome {
-    match messages(effects).1[..] {
-        [Message::AppendEntriesReply { outcome, .. }] => *outcome,
-        ref other => panic!("{other:?}"),
-    }
-}
-
-fn appends(effects: &Effects, to: u64) -> Vec<&Vec<Entry>> {
-    let of = |(peer, message): &'_ (NodeId, Message)| *peer == NodeId(to) && is_append(message);
-    let sent = effects.messages.iter().filter(|packet| of(packet));
-    sent.map(|(_, message)| match message {
-        Message::AppendEntries { entries, .. } => entries,
-        other => panic!("{other:?}"),
-    })
-    .collect()
-}
-
 fn is_append(message: &Message) -> bool {
     matches!(message, Message::AppendEntries { .. })
-}
-
-// This also holds for an empty append. The hint is the last entry that could match.
-#[test]
-fn an_append_is_accepted_only_after_a_matching_entry() {
-    let cases = [
-        (append(6, (4, 3), 0, &[(5, 6)]), AppendOutcome::Accepted(Index(5))),
-        (append(6, (4, 2), 0, &[(5, 6)]), AppendOutcome::Rejected(at(3, 2))),
-        (append(6, (7, 6), 0, &[(8, 6)]), AppendOutcome::Rejected(at(5, 3))),
-        (append(6, (7, 6), 0, &[]), AppendOutcome::Rejected(at(5, 3))),
-        (append(6, (5, 3), 0, &[]), AppendOutcome::Accepted(Index(5))),
-    ];
-    for (message, expected) in cases {
-        let mut solo = Solo::new(3, &[2, 2, 3, 3], 4, None);
-        assert_eq!(outcome(&solo.hear(2, message.clone())), expected, "{message:?}");
-    }
-}
-
-// A short append that arrives late must not remove later entries.
-#[test]
-fn entries_that_are_there_already_are_not_removed() {
-    let mut solo = Solo::new(3, &[2, 2], 2, None);
-    solo.hear(2, append(3, (3, 2), 0, &[(4, 3), (5, 3), (6, 3)]));
-    for late in [append(3, (1, 1), 0, &[(2, 2)]), append(3, (3, 2), 0, &[(4, 3)])] {
-        let effects = solo.hear(2, late);
-        assert!(effects.persist.unwrap().truncate_from.is_none());
-    }
-    assert_eq!(solo.node.log().last(), at(6, 3));
-}
-
-// The entries before the conflict stay.
-#[test]
-fn a_conflict_removes_from_the_first_conflicting_entry() {
-    let mut solo = Solo::new(3, &[2, 2, 2], 2, None);
-    let persist = solo.hear(2, append(3, (1, 1), 0, &[(2, 2), (3, 3)])).persist.unwrap();
-    assert_eq!(persist.truncate_from, Some(Index(3)));
-    assert_eq!(persist.entries, [foreign(3, 3)]);
-    assert_eq!(solo.node.log().last(), at(3, 3));
 }
 
 // This safety violation must never pass silently.
@@ -115,27 +60,6 @@ fn a_conflict_is_repaired_one_term_a_round_trip() {
     assert!(sent <= 8, "{sent} appends");
 }
 
-// Figure 7 of the paper, each of its followers.
-#[test]
-fn figure_7_heals_in_a_few_messages() {
-    // Every log already has the first entry, of term 1.
-    let leader = vec![1, 1, 4, 4, 5, 5, 6, 6, 6];
-    let followers: [&[u64]; 6] = [
-        &[1, 1, 4, 4, 5, 5, 6, 6],
-        &[1, 1, 4],
-        &[1, 1, 4, 4, 5, 5, 6, 6, 6, 6],
-        &[1, 1, 4, 4, 5, 5, 6, 6, 6, 7, 7],
-        &[1, 1, 4, 4, 4, 4],
-        &[1, 1, 2, 2, 2, 3, 3, 3, 3, 3],
-    ];
-    for (name, follower) in ('a'..).zip(followers) {
-        // The other nodes elect the leader, even if followers (c) and (d) refuse their votes.
-        let logs = [leader.clone(), vec![], follower.to_vec()];
-        let sent = repair(&logs, 3);
-        assert!(sent <= 6, "({name}): {sent} appends");
-    }
-}
-
 // A late rejection carries outdated information.
 #[test]
 fn a_stale_rejection_moves_nothing() {
@@ -154,16 +78,6 @@ fn a_stale_rejection_moves_nothing() {
         solo.hear(2, message.clone());
         assert_eq!(solo.node.status().followers[0], before, "{message:?}");
     }
-}
-
-// No correct follower sends such an acknowledgement.
-#[test]
-#[should_panic(expected = "beyond this log")]
-fn an_acknowledgement_beyond_the_log_is_an_assertion() {
-    let mut solo = Solo::new(3, &[], 1, None);
-    let term = solo.lead();
-    let outcome = AppendOutcome::Accepted(Index(99));
-    solo.hear(2, Message::AppendEntriesReply { term, prev: Index(1), outcome });
 }
 
 // Each entry is sent once, and an acknowledgement releases the next append.
@@ -188,90 +102,6 @@ fn appends_are_pipelined_and_not_repeated() {
         }
     }
     assert_eq!(seen.len(), 40);
-}
-
-// A heartbeat reply reveals the loss, even without new writes.
-#[test]
-fn a_lost_append_is_noticed_and_sent_again() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect_node(1);
-    cluster.settle();
-    cluster.cut(1, 3);
-    cluster.propose(1);
-    cluster.run(5);
-    cluster.mend(1, 3);
-    cluster.run_until(250, "the second heartbeat shows it", Cluster::all_equal);
-}
-
-// A lost connection starts probing, and a match resumes pipelining.
-#[test]
-fn a_follower_is_probed_again_after_its_connection_was_lost() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect_node(1);
-    cluster.settle();
-    let state = |cluster: &Cluster| cluster.node(1).status().followers[1].state;
-    assert_eq!(state(&cluster), ProgressState::Replicate);
-    cluster.feed(1, Input::Disconnected { peer: NodeId(3) });
-    cluster.propose(1);
-    cluster.run(300);
-    assert_eq!(state(&cluster), ProgressState::Probe);
-    cluster.feed(1, Input::Connected { peer: NodeId(3) });
-    cluster.run_until(50, "in step", Cluster::all_equal);
-    cluster.run(5);
-    assert_eq!(state(&cluster), ProgressState::Replicate);
-}
-
-// The reply carries the term that deposes the sender.
-#[test]
-fn an_append_of_an_old_term_is_refused_with_the_current_one() {
-    let mut solo = Solo::new(3, &[], 9, None);
-    let effects = solo.hear(2, append(4, (1, 1), 0, &[(2, 4)]));
-    let reply = messages(&effects).1[0].clone();
-    assert_eq!(reply.term(), Term(9));
-    assert_eq!(solo.node.log().last(), at(1, 1));
-    let mut solo = Solo::new(3, &[], 1, None);
-    solo.lead();
-    solo.hear(2, reply);
-    assert_eq!(solo.node.state().term(), Term(9));
-}
-
-// A full window blocks appends. An acknowledgement frees it up to the acknowledged index.
-#[test]
-fn the_window_in_flight_is_bounded_and_acknowledgements_free_it() {
-    let mut solo = Solo::new(3, &[], 1, None);
-    solo.node.parts().config.inflight_batches = 3;
-    let term = solo.lead();
-    let accept = |index| {
-        let outcome = AppendOutcome::Accepted(Index(index));
-        received(2, Message::AppendEntriesReply { term, prev: Index(index - 1), outcome })
-    };
-    solo.feed([accept(2)]);
-    let mut sent = 0;
-    for ticket in 0..10 {
-        let effects = solo.feed([Input::Propose(vec![(Ticket(ticket), "x".into())])]);
-        sent += appends(&effects, 2).len();
-    }
-    assert_eq!(sent, 3, "more than the window");
-    let effects = solo.feed([accept(4)]);
-    // All waiting entries are sent in one append.
-    let lengths: Vec<usize> = appends(&effects, 2).iter().map(|entries| entries.len()).collect();
-    assert_eq!(lengths, [7]);
-}
-
-// Lost appends must not block the window permanently.
-#[test]
-fn a_full_window_of_lost_appends_does_not_wedge() {
-    let tiny = |config: &mut Config| (config.inflight_batches, config.batch_entries) = (1, 1);
-    let mut cluster = Cluster::with(3, 1, tiny);
-    cluster.elect_node(1);
-    cluster.settle();
-    cluster.cut(1, 3);
-    for _ in 0..10 {
-        cluster.propose(1);
-    }
-    cluster.run(400);
-    cluster.mend(1, 3);
-    cluster.run_until(1_000, "all equal", Cluster::all_equal);
 }
 
 // An isolated leader accepts proposals up to the limit, and refuses the rest.

@@ -57,7 +57,7 @@ fn a_follower_learns_the_delay_from_the_first_entry_of_a_batch() {
     // The second entry waits for the first one's sync, except at the node that gets both at once.
     [1, 2].into_iter().for_each(|id| cluster.machine(id).disk.delay = Some(6_000));
     cluster.propose(1);
-    cluster.faults.lazy = 100;
+    cluster.drains_late = true;
     cluster.release();
     cluster.run(3_500);
     assert!(cluster.node(3).status().write_delay >= Duration::from_secs(3));
