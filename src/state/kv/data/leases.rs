@@ -1,4 +1,5 @@
-//! Client leases and the keys attached to them. (The leader's read lease is in `raft/reads.rs`.)
+//! Client leases and the keys attached to them. (The leader's read lease is in
+//! `src/raft/leader/reads.rs`.)
 //!
 //! A lease expires when the cluster clock has advanced by its time to live since its last renewal.
 //! The clock never runs ahead of real time (see [`ClockProposer`](crate::kv::ClockProposer)), and a
