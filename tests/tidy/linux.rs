@@ -2,7 +2,6 @@
 //!
 //! This only reads text. It follows calls within a file, and knows the harness's functions by name.
 
-use crate::skips::is_test_attribute;
 use crate::{all, code};
 
 const ATTRIBUTE: &str = r#"#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]"#;
@@ -104,4 +103,8 @@ fn the_check_for_linux_follows_calls_and_accepts_the_attribute() {
         unmarked(&format!("{mark}\n#[test]\nfn a() {{\n {call}();\n}}\n{helpers}")).len()
     };
     assert_eq!([count("", "b"), count("", "job"), count(ATTRIBUTE, "b")], [1, 0, 0]);
+}
+
+fn is_test_attribute(line: &str) -> bool {
+    ["#[test]", "#[tokio::test", "#[actix_rt::test"].iter().any(|it| line.trim().starts_with(it))
 }

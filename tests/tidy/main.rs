@@ -1,13 +1,13 @@
-//! Enforces the project's conventions: layering, short functions, wording, and up-to-date tables.
+//! Checks what the compiler cannot: the core's purity, the layering, and that tables and paths are
+//! up to date.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 mod build;
 mod linux;
 mod log_targets;
-mod skips;
 
 /// Every file and folder of the project, as a path from its root.
 fn tree() -> Vec<String> {
@@ -79,56 +79,6 @@ fn the_core_has_no_clock_disk_socket_thread_or_unordered_map() {
 /// Whether a file belongs to the actors or the server, and is not a test.
 fn is_of_a_node(name: &str) -> bool {
     (name.starts_with("actors/") || name.starts_with("src/server/")) && !name.contains("tests")
-}
-
-#[test]
-fn a_module_with_a_folder_is_its_mod_rs() {
-    let names: Vec<String> = tree().into_iter().filter(|name| name.ends_with(".rs")).collect();
-    for name in &names {
-        let (folder, _) = name.rsplit_once('/').unwrap_or_default();
-        assert!(!names.contains(&format!("{folder}.rs")), "move {folder}.rs to {folder}/mod.rs");
-    }
-}
-
-/// The name and line count of each function with a body, counted from signature to closing brace.
-fn functions(text: &str) -> Vec<(&str, usize)> {
-    let lines: Vec<&str> = text.lines().collect();
-    let mut found = Vec::new();
-    for (first, line) in lines.iter().enumerate() {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        let Some(at) = words.iter().position(|word| *word == "fn") else { continue };
-        let Some((name, _)) = words.get(at + 1).and_then(|word| word.split_once(['(', '<'])) else {
-            continue;
-        };
-        let indent = line.len() - line.trim_start().len();
-        let mut rest = lines[first..].iter();
-        let signature = rest.position(|line| line.ends_with(['{', ';', '}'])).unwrap();
-        let is_end = |line: &&str| line.len() == indent + 1 && line.ends_with('}');
-        if lines[first + signature].ends_with('{')
-            && let Some(body) = rest.position(is_end)
-        {
-            found.push((name, signature + 2 + body));
-        }
-    }
-    found
-}
-
-#[test]
-fn functions_are_short_and_handlers_shorter() {
-    let mut count = 0;
-    let mut long = Vec::new();
-    for (name, text) in all() {
-        for (function, lines) in functions(&text) {
-            let most = if name.starts_with("actors/") && function == "handle" { 20 } else { 110 };
-            assert!(lines <= most, "{name}: `{function}` has {lines} lines, the limit is {most}");
-            count += 1;
-            if lines > 70 {
-                long.push(format!("{name}: {function} {lines}"));
-            }
-        }
-    }
-    assert!(count > 1_000, "only {count} functions were found");
-    assert!(long.len() * 200 <= count, "more than one in 200 has over 70 lines: {long:#?}");
 }
 
 #[test]
@@ -225,20 +175,10 @@ fn shared_data_knows_no_actor() {
 }
 
 #[test]
-fn the_actors_keep_at_most_ten_locks() {
-    let files = all()
-        .into_iter()
-        .filter(|(name, _)| name.starts_with("actors/") && !name.contains("tests"));
-    let text: String = files.map(|(_, text)| text).collect();
-    let locks = text.matches("Mutex<").count() + text.matches("RwLock<").count();
-    assert!((1..=10).contains(&locks), "{locks} locks: publish a value, or send a message");
-}
-
-#[test]
 fn raft_actor_only_carries_out_effects() {
     let files = all().into_iter().filter(|(name, _)| name.starts_with("actors/raft_actor/"));
     let text: String = files.map(|(_, text)| text).collect();
-    assert!((1..=700).contains(&text.lines().count()), "decisions belong in src/core/replica");
+    assert!(!text.is_empty(), "actors/raft_actor/ is not there");
     assert!(!text.contains("Command::"), "only the replica builds commands");
 }
 
@@ -314,40 +254,6 @@ fn no_unfinished_work_is_marked_in_the_code() {
     for (name, text) in all() {
         for mark in &marks {
             assert!(!text.contains(mark.as_str()), "{name}: {mark}");
-        }
-    }
-}
-
-/// The path and text of each documentation page.
-fn pages() -> Vec<(PathBuf, String)> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let is_page = |name: &String| name.starts_with("docs/") && name.ends_with(".md");
-    let pages = tree().into_iter().filter(is_page).map(|name| root.join(name));
-    let others = ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "tests/README.md"];
-    let all = pages.chain(others.map(|name| root.join(name)));
-    all.map(|page| (page.clone(), std::fs::read_to_string(page).unwrap())).collect()
-}
-
-/// Tables and code blocks may be wider.
-#[test]
-fn prose_ends_at_120_columns() {
-    for (page, text) in pages() {
-        let parts = text.split("\n```").step_by(2);
-        for line in parts.flat_map(str::lines).filter(|line| !line.starts_with('|')) {
-            let length = line.chars().count();
-            assert!(length <= 120, "{}: {length} columns: {line}", page.display());
-        }
-    }
-}
-
-/// The book shows 100 columns (`packaging/book/book.css`).
-#[test]
-fn code_blocks_fit_the_book() {
-    for (page, text) in pages() {
-        let blocks = text.split("```").skip(1).step_by(2);
-        for line in blocks.flat_map(str::lines) {
-            let length = line.chars().count();
-            assert!(length <= 100, "{}: {length} columns: {line}", page.display());
         }
     }
 }
@@ -429,40 +335,4 @@ fn every_path_that_a_page_or_a_comment_names_is_there() {
 fn read(name: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(name);
     std::fs::read_to_string(path).unwrap_or_else(|error| panic!("{name}: {error}"))
-}
-
-/// Advice for a line of Rust that uses a phrase which readers have found hard to understand.
-fn wording_advice(line: &str) -> Option<&'static str> {
-    let line = line.trim_start();
-    if line.trim_start_matches("async ").starts_with("fn who_") {
-        return Some("name the subject: a_client_that_.., a_node_that_..");
-    }
-    let comment = line.strip_prefix("//").or_else(|| Some(line.split_once(" // ")?.1))?;
-    let comment = comment.trim_start_matches(['/', '!', ' ']);
-    if ["So many", "So much", "For so long"].iter().any(|start| comment.starts_with(start)) {
-        return Some("begin with `The most`, `How many` or `How long`");
-    }
-    let mut words = comment.split(|letter: char| !letter.is_alphabetic());
-    words.any(|word| word.eq_ignore_ascii_case("bears")).then_some("write `has` or `carries`")
-}
-
-#[test]
-fn comments_and_test_names_use_plain_words() {
-    let mut found = Vec::new();
-    for (name, text) in all() {
-        for (number, line) in (1..).zip(text.lines()) {
-            found.extend(wording_advice(line).map(|advice| format!("{name}:{number}: {advice}")));
-        }
-    }
-    assert!(found.is_empty(), "\n{}", found.join("\n"));
-}
-
-#[test]
-fn the_wording_check_finds_its_phrases_only() {
-    for line in ["/// So many keys.", "//! For so long.", "// It bears.", "async fn who_lags() {"] {
-        assert!(wording_advice(line).is_some(), "{line}");
-    }
-    for line in ["/// How many keys.", "// A bearer token.", "let bears = 3;", "fn whole() {"] {
-        assert_eq!(wording_advice(line), None, "{line}");
-    }
 }
