@@ -1,6 +1,7 @@
 //! Counts each answer, and hands answers and events to the connection's output.
 
 use actix::prelude::*;
+use quorate_protocol::types::SessionId;
 use quorate_protocol::wire::client::OpResult;
 
 use super::output::AHEAD_BYTES;
@@ -45,9 +46,10 @@ impl ClientSessionActor {
     /// Hands answers and events to the socket, until `most` bytes wait there.
     pub(super) fn flush_until(&mut self, most: usize) {
         let Gateway { view, metrics, .. } = &*self.gateway;
-        let has_session = self.phase != Phase::Open(0);
+        let has_session = self.phase != Phase::Open(None);
         self.output.flush_answers(most, has_session, view, |id, is_ok| {
             if let Phase::Open(session) = self.phase {
+                let session = SessionId::or_zero(session);
                 log::trace!(
                     target: log_target::SESSION,
                     "request {session}:{id} answered, ok: {is_ok}"

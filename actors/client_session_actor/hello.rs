@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use actix::prelude::*;
 use quorate_core::gateway::Way;
+use quorate_protocol::types::SessionId;
 use quorate_protocol::wire::client::{Failure, Hello, Relay, Success, Welcome};
 use quorate_state::kv::Command;
 
@@ -15,23 +16,41 @@ use crate::messages::reply::Outcome;
 use crate::messages::{Bind, Unbind};
 use crate::runtime::log_target;
 
+/// The session that a `hello` asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Wanted {
+    New,
+    Existing(SessionId),
+    Sessionless,
+}
+
+impl Wanted {
+    fn of(hello: &Hello) -> Self {
+        match hello.session.map(SessionId::new) {
+            None => Self::New,
+            Some(Some(session)) => Self::Existing(session),
+            Some(None) => Self::Sessionless,
+        }
+    }
+}
+
 /// The current step in answering `hello`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Greeting {
     /// The token is unknown, so the node catches up before it checks again. Holds the requested
     /// session.
-    Proves(Option<u64>),
+    Proves(Wanted),
     /// The node decides whether to relay the connection. Holds the requested session.
-    Binds(Option<u64>),
+    Binds(Wanted),
     /// The node ignores the token, and catches up before it asks for a session without one. Holds
     /// the requested session.
-    Settles(Option<u64>),
-    /// A session with this number is being opened. With 0, its log index becomes its number.
-    Opens(u64),
+    Settles(Wanted),
+    /// A session with this number is being opened. Without one, its log index becomes its number.
+    Opens(Option<SessionId>),
     /// An existing session is being renewed through the log.
-    Resumes(u64),
+    Resumes(SessionId),
     /// The session exists, and the state machine is asked for its next unused request id.
-    Recalls(u64),
+    Recalls(SessionId),
 }
 
 impl ClientSessionActor {
@@ -48,19 +67,20 @@ impl ClientSessionActor {
         let caller = Caller::with_token(hello.token.as_deref());
         let client = Client::new(&self.gateway, Way::Native, caller, self.client.from);
         self.client = Rc::new(client.metered(self.client.meter().cloned()));
+        let session = Wanted::of(hello);
         // This is how the client gets to the status of a node that cannot check its token.
-        if hello.session == Some(0) && !self.gateway.view.shared.has_store() {
-            return self.enter(hello.session, ctx);
+        if session == Wanted::Sessionless && !self.gateway.view.shared.has_store() {
+            return self.enter(session, ctx);
         }
         if self.client.is_known() {
-            return self.bind(hello.session, ctx);
+            return self.bind(session, ctx);
         }
-        self.phase = Phase::Greeting(Greeting::Proves(hello.session));
+        self.phase = Phase::Greeting(Greeting::Proves(session));
         self.spawn(0, async |client| client.authenticate().await.map(|()| Success::Empty), ctx);
     }
 
     /// Takes a slot in the token's share, and one in the tunnel if the client wants that.
-    fn bind(&mut self, session: Option<u64>, ctx: &mut Context<Self>) {
+    fn bind(&mut self, session: Wanted, ctx: &mut Context<Self>) {
         self.slot = None;
         match self.client.charge_websocket() {
             Ok(slot) => self.slot = slot,
@@ -93,22 +113,24 @@ impl ClientSessionActor {
     }
 
     /// Opens or resumes the session.
-    fn enter(&mut self, session: Option<u64>, ctx: &mut Context<Self>) {
-        if session != Some(0) && self.client.must_settle_token() {
+    fn enter(&mut self, session: Wanted, ctx: &mut Context<Self>) {
+        if session != Wanted::Sessionless && self.client.must_settle_token() {
             self.phase = Phase::Greeting(Greeting::Settles(session));
             return self.spawn(0, async |it| it.settle_token().await.map(|()| Success::Empty), ctx);
         }
         self.client.identify();
         let (command, greeting) = match session {
-            Some(0) => {
-                self.phase = Phase::Open(0);
-                return self.answer(0, Ok(Success::Hello(self.welcome(0, 0))), ctx);
+            Wanted::Sessionless => {
+                self.phase = Phase::Open(None);
+                return self.answer(0, Ok(Success::Hello(self.welcome(None, 0))), ctx);
             }
-            None => match self.client.new_session() {
+            Wanted::New => match self.client.new_session() {
                 Ok((command, number)) => (command, Greeting::Opens(number)),
                 Err(failure) => return self.refuse(failure, ctx),
             },
-            Some(session) => (Command::KeepAlive { session }, Greeting::Resumes(session)),
+            Wanted::Existing(session) => {
+                (Command::KeepAlive { session: session.get() }, Greeting::Resumes(session))
+            }
         };
         self.phase = Phase::Greeting(greeting);
         let reply = self.reply(0, ctx);
@@ -124,10 +146,10 @@ impl ClientSessionActor {
         self.answer(0, Err(failure), ctx);
     }
 
-    fn welcome(&self, session: u64, next_id: u64) -> Welcome {
+    fn welcome(&self, session: Option<SessionId>, next_id: u64) -> Welcome {
         let view = &self.gateway.view;
         Welcome {
-            session,
+            session: SessionId::or_zero(session),
             node: view.node(),
             leader: view.leader(),
             cluster: view.cluster().to_owned(),
@@ -160,8 +182,7 @@ impl ClientSessionActor {
                 }
                 return self.enter(session, ctx);
             }
-            Greeting::Opens(0) => (outcome.index.0, 0),
-            Greeting::Opens(number) => (number, 0),
+            Greeting::Opens(number) => (number.or(SessionId::new(outcome.index.0)), 0),
             Greeting::Resumes(session) => {
                 self.phase = Phase::Greeting(Greeting::Recalls(session));
                 let reply = self.reply(0, ctx);
@@ -169,7 +190,7 @@ impl ClientSessionActor {
                 batch.next_id(session, reply);
                 return batch.send();
             }
-            Greeting::Recalls(session) => (session, outcome.index.0),
+            Greeting::Recalls(session) => (Some(session), outcome.index.0),
         };
         self.phase = Phase::Open(session);
         self.kept_alive = self.gateway.view.clock.now();

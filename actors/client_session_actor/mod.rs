@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use quorate_core::gateway::Way;
-use quorate_protocol::types::Moment;
+use quorate_protocol::types::{Moment, SessionId};
 use quorate_protocol::wire::client::{Decoded, Failure, Malformed, Relay, Requests};
 use tokio::sync::mpsc;
 
@@ -57,8 +57,8 @@ enum Phase {
     New,
     /// `hello` is being answered.
     Greeting(Greeting),
-    /// In a session; 0 is sessionless.
-    Open(u64),
+    /// `hello` has succeeded, with a session or without one.
+    Open(Option<SessionId>),
     /// `bye` is being answered, or the socket is to be closed.
     Leaving,
 }

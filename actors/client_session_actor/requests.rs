@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use actix::prelude::*;
 use quorate_core::gateway::RenewalCheck;
-use quorate_protocol::types::{Index, Moment};
+use quorate_protocol::types::{Index, Moment, SessionId};
 use quorate_protocol::wire::client::{
     ErrorCode, Failure, LeaseOp, Op, OpResult, Request, Success, WatchOp,
 };
@@ -35,7 +35,8 @@ impl ClientSessionActor {
             (Phase::Open(session), op) if !matches!(op, Op::Hello(_)) => {
                 log::trace!(
                     target: log_target::SESSION_REQUESTS,
-                    "request {session}:{id} {name} came in on connection {}",
+                    "request {}:{id} {name} came in on connection {}",
+                    SessionId::or_zero(session),
                     self.connection
                 );
                 self.take(session, request, batch, ctx);
@@ -55,7 +56,7 @@ impl ClientSessionActor {
     /// Starts a request whose answer has room. `write` is its operation, if it is a write.
     pub(super) fn start(
         &mut self,
-        session: u64,
+        session: Option<SessionId>,
         Request { id, op, acked }: Request,
         write: Option<WriteOp>,
         batch: &mut Batch<'_>,
@@ -112,14 +113,14 @@ impl ClientSessionActor {
             batch.session(command, Reply::nobody());
         }
         let reply = self.reply_to_read(id, &read, ctx);
-        batch.read(read, session != 0, reply);
+        batch.read(read, session.is_some(), reply);
     }
 
     /// Takes a request that is about the session, the node or the connection's watches.
     #[expect(clippy::wildcard_enum_match_arm, reason = "`start` names all operations")]
     fn take_other(
         &mut self,
-        session: u64,
+        session: Option<SessionId>,
         id: u64,
         op: Op,
         batch: &mut Batch<'_>,
@@ -149,13 +150,13 @@ impl ClientSessionActor {
             Op::Resolve { session, id } => Some(Command::Resolve { session, id }),
             Op::Bye => {
                 self.bye = Some(id);
-                (session != 0).then_some(Command::CloseSession { session })
+                session.map(|session| Command::CloseSession { session: session.get() })
             }
             _ => self.keep_alive(session, batch.now()),
         };
         match command {
             Some(command) => batch.session(command, self.reply(id, ctx)),
-            None if session != 0 && !self.client.reaches_leader() => {
+            None if session.is_some() && !self.client.reaches_leader() => {
                 self.answer(id, Err(self.gateway.view.not_leader()), ctx);
             }
             None => self.answer(id, Ok(Success::Empty), ctx),
@@ -178,8 +179,9 @@ impl ClientSessionActor {
 
     /// Returns a keep-alive command if one is due. Reads and pings keep a session alive, but only
     /// occasionally write to the log.
-    fn keep_alive(&mut self, session: u64, now: Moment) -> Option<Command> {
-        if session == 0 || now.since(self.kept_alive) < self.gateway.limits.keep_alive_interval() {
+    fn keep_alive(&mut self, session: Option<SessionId>, now: Moment) -> Option<Command> {
+        let session = session?.get();
+        if now.since(self.kept_alive) < self.gateway.limits.keep_alive_interval() {
             return None;
         }
         self.kept_alive = now;

@@ -44,7 +44,7 @@ impl ClientSessionActor {
     pub(super) fn close_if_stuck(&mut self, ctx: &mut Context<Self>) {
         let needs_log = match self.phase {
             Phase::New | Phase::Leaving | Phase::Greeting(Greeting::Proves(_)) => false,
-            Phase::Open(0) => self.client.tunnel().is_some(),
+            Phase::Open(None) => self.client.tunnel().is_some(),
             Phase::Greeting(_) | Phase::Open(_) => true,
         };
         if needs_log && supervisor::refusal().is_some() {

@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 use actix::prelude::*;
+use quorate_protocol::types::SessionId;
 use quorate_protocol::wire::client::{Op, Request};
 use quorate_state::kv::WriteOp;
 
@@ -83,7 +84,7 @@ impl ClientSessionActor {
     /// Starts a request of an open session, or lets it wait.
     pub(super) fn take(
         &mut self,
-        session: u64,
+        session: Option<SessionId>,
         request: Request,
         batch: &mut Batch<'_>,
         ctx: &mut Context<Self>,

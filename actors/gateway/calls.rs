@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use quorate_core::gateway::{RenewalCheck, Way, WriteRoute, is_lack_of_space_or_level};
+use quorate_protocol::types::SessionId;
 use quorate_protocol::wire::client::{
     Admin, ErrorCode, Failure, LeaseOp, Op, OpResult, Status, Success,
 };
@@ -24,7 +25,7 @@ impl Client {
     pub async fn write(&self, op: WriteOp, id: WriteId) -> OpResult {
         self.settle_token().await?;
         self.refresh(|caller| caller.may_write(&op)).await?;
-        if id.session != 0
+        if let Some(session) = id.session
             && self.may_lack_space_or_level()
             && self
                 .admit(|admission| admission.write(&op))
@@ -32,7 +33,7 @@ impl Client {
         {
             // The batch will probably refuse the write too, and then looks for its first reply in
             // this node's state. So apply any earlier attempts first.
-            Box::pin(self.apply_earlier_attempts(id)).await?;
+            Box::pin(self.apply_earlier_attempts(session)).await?;
         }
         self.reserve(self.expected_of_write(&op)).await?;
         let _turn = self.take_work(&op).await?;
@@ -87,7 +88,7 @@ impl Client {
     /// Which check is required before this client renews a lease.
     pub(crate) fn renewal_check(&self) -> Result<RenewalCheck, Failure> {
         let caller = self.caller()?;
-        Ok(self.way().renewal_check(caller.token() != 0, caller.is_limited()))
+        Ok(self.way().renewal_check(caller.token().is_some(), caller.is_limited()))
     }
 
     /// Renews a lease, unless it has keys outside the caller's rights.
@@ -152,25 +153,27 @@ impl Client {
     }
 
     /// Opens a session, and returns its number.
-    pub async fn open_session(&self) -> Result<u64, Failure> {
+    pub async fn open_session(&self) -> Result<SessionId, Failure> {
         self.settle_token().await?;
         self.caller()?;
         let (command, number) = self.new_session()?;
         let outcome = self.send(|batch, reply| batch.session(command, reply)).await;
-        outcome.result.map(|_| if number == 0 { outcome.index.0 } else { number })
+        outcome.result?;
+        let unnamed = || Failure::new(ErrorCode::Internal, "the new session has no number");
+        number.or(SessionId::new(outcome.index.0)).ok_or_else(unnamed)
     }
 
     /// Gives a session its full time to live again.
-    pub async fn renew_session(&self, session: u64) -> OpResult {
+    pub async fn renew_session(&self, session: SessionId) -> OpResult {
         self.caller()?;
-        let command = Command::KeepAlive { session };
+        let command = Command::KeepAlive { session: session.get() };
         self.send(|batch, reply| batch.session(command, reply)).await.result
     }
 
     /// Closes a session. Closing a missing one succeeds.
-    pub async fn close_session(&self, session: u64) -> OpResult {
+    pub async fn close_session(&self, session: SessionId) -> OpResult {
         self.caller()?;
-        let command = Command::CloseSession { session };
+        let command = Command::CloseSession { session: session.get() };
         self.send(|batch, reply| batch.session(command, reply)).await.result
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::runtime::logging::is_unprintable;
 use bytes::Bytes;
 use quorate_core::gateway::{Admission, Way, WriteRoute};
-use quorate_protocol::types::Index;
+use quorate_protocol::types::{Index, SessionId, TokenId};
 use quorate_protocol::wire::client::KeyRange;
 use quorate_protocol::wire::client::rights::Need;
 use quorate_protocol::wire::client::{Failure, Mode, Op, Role};
@@ -27,8 +27,8 @@ const BRIEF_WAIT: Duration = Duration::from_secs(1);
 /// A write's id in its client's session. The default is a write without a session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WriteId {
-    /// The session; 0 for none.
-    pub session: u64,
+    /// The session.
+    pub session: Option<SessionId>,
     /// The id within the session.
     pub id: u64,
     /// The client has the answers to all ids up to this one.
@@ -213,8 +213,8 @@ impl Client {
         self.caller.borrow()
     }
 
-    /// The token's number at the last check; 0 for none.
-    pub(super) fn token(&self) -> u64 {
+    /// The token or user at the last check.
+    pub(super) fn token(&self) -> Option<TokenId> {
         self.caller.borrow().token()
     }
 
@@ -274,7 +274,7 @@ impl Client {
         what: &str,
         change: impl FnOnce() -> Result<bool, Failure>,
     ) -> Result<(), Failure> {
-        if self.token() != 0 {
+        if self.token().is_some() {
             self.catch_up().await?;
         }
         self.may_operate(what).await?;

@@ -91,8 +91,8 @@ impl Client {
     pub async fn scope(&self) -> Result<Scope, Failure> {
         match self.may(&Op::Lease(LeaseOp::List(0))).await {
             Ok(()) => Ok(Scope::All),
-            Err(failure) if failure.code == ErrorCode::PermissionDenied && self.token() != 0 => {
-                Ok(Scope::Token(self.token()))
+            Err(failure) if failure.code == ErrorCode::PermissionDenied => {
+                self.token().map(|token| Scope::Token(token.get())).ok_or(failure)
             }
             Err(failure) => Err(failure),
         }
@@ -100,7 +100,7 @@ impl Client {
 
     /// The connections that the caller may close. A refusal is written to the audit log as `what`.
     pub async fn scope_for_closing(&self, what: &str) -> Result<Scope, Failure> {
-        if self.token() != 0 {
+        if self.token().is_some() {
             self.catch_up().await?;
         }
         self.require(what, &[Need::Role(Role::Operator)]).await?;

@@ -48,7 +48,7 @@ impl Turns {
 impl Client {
     /// The owner that this client's turns are charged to.
     pub fn owner(&self) -> Owner {
-        Owner { token: self.token(), connection: self.socket }
+        Owner { holder: self.token().into(), connection: self.socket }
     }
 
     /// Waits for the client's turn to take `amount` of a budget.

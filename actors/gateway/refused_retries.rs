@@ -5,6 +5,7 @@
 use std::sync::atomic::Ordering;
 
 use quorate_core::gateway::is_lack_of_space_or_level;
+use quorate_protocol::types::SessionId;
 use quorate_protocol::wire::client::{Failure, OpResult};
 use quorate_state::kv::{Command, WriteOp};
 
@@ -16,8 +17,10 @@ impl Client {
     /// and is refused only for lack of space or because a member's level is too low, the answer is
     /// the reply to its first attempt.
     pub async fn first_reply(&self, op: WriteOp, id: WriteId, refusal: Failure) -> OpResult {
-        if id.session != 0 && is_lack_of_space_or_level(&refusal) {
-            self.apply_earlier_attempts(id).await?;
+        if let Some(session) = id.session
+            && is_lack_of_space_or_level(&refusal)
+        {
+            self.apply_earlier_attempts(session).await?;
         }
         self.refused(op, id, refusal).result
     }
@@ -32,14 +35,14 @@ impl Client {
     /// Like [`Self::first_reply`], from what this node has applied.
     pub(super) fn refused(&self, op: WriteOp, id: WriteId, refusal: Failure) -> Outcome {
         let WriteId { session, id, acked } = id;
-        if session == 0 || !is_lack_of_space_or_level(&refusal) {
+        let Some(session) = session.filter(|_| is_lack_of_space_or_level(&refusal)) else {
             return Outcome::failed(refusal);
-        }
+        };
         if let Err(failure) = self.gateway.view.shared.require_trust() {
             return Outcome::failed(failure);
         }
         let value_bytes = self.gateway.limits.value_bytes;
-        let write = Command::Write { session, id, acked, value_bytes, op };
+        let write = Command::Write { session: session.get(), id, acked, value_bytes, op };
         let state = self.gateway.view.state.read();
         match state.kept_reply(self.token(), &write) {
             Some(result) => Outcome { index: state.applied(), result },
@@ -50,8 +53,8 @@ impl Client {
     /// Waits until this node has applied all earlier attempts of a write. To do so it renews the
     /// session: the renewal enters the log after every attempt that has reached a leader. Fails if
     /// the session has ended, because it is then unknown what was executed.
-    pub(super) async fn apply_earlier_attempts(&self, id: WriteId) -> Result<(), Failure> {
-        self.renew_session(id.session).await?;
+    pub(super) async fn apply_earlier_attempts(&self, session: SessionId) -> Result<(), Failure> {
+        self.renew_session(session).await?;
         self.catch_up().await
     }
 }

@@ -5,7 +5,7 @@ use quorate_core::gateway::{ReadRoute, WriteRoute};
 use quorate_core::replica::Operation;
 use quorate_core::wire::forward::Request;
 use quorate_core::write_order::WritePosition;
-use quorate_protocol::types::Moment;
+use quorate_protocol::types::{Moment, SessionId};
 use quorate_protocol::wire::client::{Admin, Failure, LeaseOp, Op};
 use quorate_state::kv::copy::{Stage, takes_no_writes};
 use quorate_state::kv::{Command, ReadOp, WriteOp};
@@ -97,12 +97,16 @@ impl<'a> Batch<'a> {
             meter.holds(*lease);
         }
         let WriteId { session, id, acked } = id;
-        if session == 0 && client.way().write_route() == WriteRoute::Forwarder {
+        if session.is_none() && client.way().write_route() == WriteRoute::Forwarder {
             self.calls.push((Call::Write { token: client.token(), op }, reply));
         } else {
-            let place =
-                reply.connection().map(|_| WritePosition { id, acked, in_session: session != 0 });
+            let place = reply.connection().map(|_| WritePosition {
+                id,
+                acked,
+                in_session: session.is_some(),
+            });
             let value_bytes = client.gateway.limits.value_bytes;
+            let session = SessionId::or_zero(session);
             self.add(Command::Write { session, id, acked, value_bytes, op }, place, reply);
         }
         true
@@ -222,7 +226,7 @@ impl<'a> Batch<'a> {
     }
 
     /// Asks for a request id above all that a session has executed.
-    pub(crate) fn next_id(&mut self, session: u64, reply: Reply) {
+    pub(crate) fn next_id(&mut self, session: SessionId, reply: Reply) {
         self.questions.push((ReadRoute::Here, Question::NextId { session, reply }));
     }
 

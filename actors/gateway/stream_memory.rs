@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quorate_protocol::wire::client::Failure;
+use quorate_state::fair_shares::Shareholder;
 
 use super::{Client, Gateway};
 use crate::shared::budget::{Account, Charge, ConnectionSlots, Kind, Purpose};
@@ -14,7 +15,7 @@ const MODEST_BYTES: u64 = 32 << 10;
 /// The memory of some streams or watches. It counts for their connection and for their token.
 pub struct StreamMemory {
     slots: Arc<ConnectionSlots>,
-    token: u64,
+    holder: Shareholder,
     charge: Charge,
 }
 
@@ -32,17 +33,17 @@ impl Client {
         let Gateway { view, slots, .. } = &*self.gateway;
         // Near the limit, only a token that holds as little in all is still modest.
         let held = match view.pool().is_tight() {
-            true => slots.shares(Kind::Memory).of(self.token()),
+            true => slots.shares(Kind::Memory).of(self.token().into()),
             false => self.account().bytes(Purpose::Streams),
         };
-        if held < MODEST_BYTES { Ok(()) } else { slots.check(Kind::Memory, self.token()) }
+        if held < MODEST_BYTES { Ok(()) } else { slots.check(Kind::Memory, self.token().into()) }
     }
 
     /// Counts memory of streams or watches until the result is dropped.
     pub fn hold(&self, bytes: u64) -> StreamMemory {
         let charge = self.account().charge(Purpose::Streams, 0);
         let slots = Arc::clone(&self.gateway.slots);
-        let memory = StreamMemory { slots, token: self.token(), charge };
+        let memory = StreamMemory { slots, holder: self.token().into(), charge };
         memory.set(bytes);
         memory
     }
@@ -54,8 +55,8 @@ impl StreamMemory {
         if bytes != before {
             self.charge.set(bytes);
             self.slots.change(Kind::Memory, |shares| {
-                shares.remove(self.token, before);
-                shares.add(self.token, bytes);
+                shares.remove(self.holder, before);
+                shares.add(self.holder, bytes);
             });
         }
     }

@@ -2,8 +2,9 @@
 //! sessions.
 
 use quorate_core::gateway::Way;
+use quorate_protocol::types::SessionId;
 use quorate_protocol::wire::client::{Admin, ErrorCode, Failure, Op};
-use quorate_state::fair_shares::{self, ANYBODY};
+use quorate_state::fair_shares::{self, Shareholder};
 use quorate_state::kv::{Command, DEFAULT_CLOCK_INTERVAL, session_lifetime_ms};
 
 use super::Client;
@@ -21,8 +22,8 @@ impl Client {
     /// # Errors
     /// If that token has its whole share. The connection is then closed.
     pub fn charge_connection(&self) -> Result<(), Failure> {
-        let meter = self.meter().filter(|_| self.token() != ANYBODY && !self.is_repairing());
-        meter.map_or(Ok(()), |meter| meter.charge_to(self.token()))
+        let token = self.token().filter(|_| !self.is_repairing());
+        self.meter().zip(token).map_or(Ok(()), |(meter, token)| meter.charge_to(token))
     }
 
     /// Keeps the connection open while a password is checked.
@@ -36,8 +37,8 @@ impl Client {
     /// See [`Self::charge_connection`].
     pub fn charge_login(&self, token: &str) -> Result<(), Failure> {
         let user = Self::new(&self.gateway, self.way(), Caller::with_login(token), self.from);
-        let number = user.caller().map_or(ANYBODY, |caller| caller.token());
-        self.meter().filter(|_| number != ANYBODY).map_or(Ok(()), |meter| meter.charge_to(number))
+        let number = user.caller().ok().and_then(|caller| caller.token());
+        self.meter().zip(number).map_or(Ok(()), |(meter, number)| meter.charge_to(number))
     }
 
     /// Whether the caller was an operator of all keys at its last check.
@@ -47,42 +48,49 @@ impl Client {
 
     /// Also charges a websocket to the token's share of its address.
     pub(crate) fn charge_websocket(&self) -> Result<Option<ConnectionSlot>, Failure> {
-        if self.token() == ANYBODY || self.is_repairing() {
+        if self.token().is_none() || self.is_repairing() {
             return Ok(None);
         }
-        let slot = self.gateway.slots.take(Kind::Websocket(self.from), self.token())?;
+        let slot = self.gateway.slots.take(Kind::Websocket(self.from), self.token().into())?;
         self.charge_connection()?;
         Ok(Some(slot))
     }
 
     /// Returns the command that opens a session, and the session's number. While a member is too
-    /// old for random numbers, the number is 0 and the session is named by its log index.
-    pub(crate) fn new_session(&self) -> Result<(Command, u64), Failure> {
+    /// old for random numbers, there is no number, and the session is named by its log index.
+    pub(crate) fn new_session(&self) -> Result<(Command, Option<SessionId>), Failure> {
         let max_sessions = self.most_sessions()?;
         let limits = &self.gateway.limits;
         let number = session_number(&self.gateway.view);
         let ttl_ms = session_lifetime_ms(limits.session_ttl_ms, DEFAULT_CLOCK_INTERVAL);
-        Ok((Command::OpenSession { ttl_ms, window: limits.window, max_sessions, number }, number))
+        let open = Command::OpenSession {
+            ttl_ms,
+            window: limits.window,
+            max_sessions,
+            number: SessionId::or_zero(number),
+        };
+        Ok((open, number))
     }
 
     /// The number of sessions in the cluster at which this client gets no more. It is checked again
     /// when the command is applied, so neither a burst nor a node that lags exceeds the share.
     fn most_sessions(&self) -> Result<u64, Failure> {
-        let (limit, token) = (self.gateway.settings.queues.sessions, self.token());
+        let limit = self.gateway.settings.queues.sessions;
+        let holder = Shareholder::from(self.token());
         if self.is_repairing() {
             // The nodes' own sessions may have taken the first spare ones.
             return Ok(limit + 2 * SPARE as u64);
         }
-        if token == ANYBODY {
+        if holder == Shareholder::Anybody {
             let is_websocket = matches!(self.way(), Way::Native | Way::Tunnel);
             return Ok(if is_websocket { limit } else { limit - limit / KEPT_FOR_WEBSOCKETS });
         }
         let shares = self.gateway.view.state.read().session_shares().clone();
-        if shares.total() < limit && !shares.allows(token, limit) {
-            let text = fair_shares::refusal(shares.of(token), "sessions", "limits.sessions");
+        if shares.total() < limit && !shares.allows(holder, limit) {
+            let text = fair_shares::refusal(shares.of(holder), "sessions", "limits.sessions");
             return Err(Failure::new(ErrorCode::Overloaded, text));
         }
-        Ok(shares.limit_for(token, limit))
+        Ok(shares.limit_for(holder, limit))
     }
 
     /// Whether an operator runs a command that frees a resource.

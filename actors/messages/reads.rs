@@ -6,7 +6,7 @@ use std::sync::Weak;
 use actix::Message;
 use bytes::Bytes;
 use quorate_core::replica::Asked;
-use quorate_protocol::types::Moment;
+use quorate_protocol::types::{Moment, SessionId};
 use quorate_protocol::wire::client::{Failure, Lease};
 use quorate_state::kv::{Holder, ReadOp, StateMachine};
 
@@ -71,7 +71,7 @@ pub enum Question {
     /// A request id above all that a session has executed. It is returned as the outcome's index.
     NextId {
         /// The session's number.
-        session: u64,
+        session: SessionId,
         /// Receives the answer.
         reply: Reply,
     },

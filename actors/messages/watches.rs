@@ -3,6 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use actix::{Message, Recipient};
+use quorate_protocol::types::TokenId;
 use quorate_protocol::wire::client::WatchOp;
 use quorate_state::kv::Loan;
 use quorate_state::watch::{Notice, StreamOp};
@@ -44,7 +45,7 @@ pub(crate) struct Listener {
     /// The socket's number. All streams of a gRPC connection have the same number.
     pub(crate) socket: u64,
     /// The token whose share has these watches.
-    pub(crate) token: u64,
+    pub(crate) token: Option<TokenId>,
     /// Only a client thread may upgrade it; see [`WatchCount`].
     pub(crate) meter: Weak<Meter>,
     /// The watches of the whole socket, and those of this listener.

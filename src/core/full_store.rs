@@ -4,7 +4,7 @@
 //! always takes a write that cannot add anything. Beyond that it has a small [`Reserve`].
 
 use quorate_protocol::types::NodeId;
-use quorate_state::fair_shares::{Shares, may_take};
+use quorate_state::fair_shares::{Shareholder, Shares, may_take};
 use quorate_state::kv::{Account, Claim, LEASE_BYTES, in_words, reserve_bytes};
 
 /// Extra bytes beyond the reserve for changes to tokens and users, so that no client can lock an
@@ -116,16 +116,17 @@ impl Reserve {
 
     /// Whether the reserve has room for a write. If so, the write's growth is subtracted from it.
     pub fn admits(&mut self, claim: Claim) -> bool {
-        let Claim { growth, token, .. } = claim;
+        let growth = claim.growth;
+        let holder = Shareholder::from(claim.token);
         let Some(left) = self.left.checked_sub(growth.most_bytes) else { return false };
-        let held = claim.overwrites.min(self.used) + self.taken.of(token);
+        let held = claim.overwrites.min(self.used) + self.taken.of(holder);
         // What is free when the write takes its last byte.
         let free = (left + 1).saturating_sub(ACCESS_BYTES);
         let is_exempt = growth.changes_access || growth.most_bytes == 0;
-        let fits = growth.is_small && (is_exempt || may_take(token, held, free));
+        let fits = growth.is_small && (is_exempt || may_take(holder, held, free));
         if fits {
             self.left = left;
-            self.taken.add(token, growth.most_bytes);
+            self.taken.add(holder, growth.most_bytes);
         }
         fits
     }
@@ -154,8 +155,9 @@ impl LeaseRoom {
 
     /// Whether a token may have another lease. If so, the lease is counted.
     pub fn admits(&mut self, Claim { token, leases, .. }: Claim) -> bool {
-        let fits = may_take(token, leases + self.taken.of(token), self.free - self.taken.total());
-        self.taken.add(token, fits.into());
+        let holder = Shareholder::from(token);
+        let fits = may_take(holder, leases + self.taken.of(holder), self.free - self.taken.total());
+        self.taken.add(holder, fits.into());
         fits
     }
 }
@@ -168,6 +170,8 @@ pub fn free_leases(account: Account, quota_bytes: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use quorate_protocol::types::TokenId;
+
     use super::*;
     use quorate_state::kv::Growth;
 
@@ -185,6 +189,7 @@ mod tests {
 
     /// How many single bytes a token gets in the current round.
     fn take_all(reserve: &mut Reserve, token: u64, overwrites: u64) -> usize {
+        let token = TokenId::new(token);
         (0..200).filter(|_| reserve.admits(Claim { token, overwrites, ..small(1) })).count()
     }
 
@@ -218,6 +223,7 @@ mod tests {
         assert!(room(39).is_none());
         let mut room = room(40).unwrap();
         let granted = [(1, 40), (2, 0)].map(|(token, leases)| {
+            let token = TokenId::new(token);
             (0..80).filter(|_| room.admits(Claim { token, leases, ..Claim::default() })).count()
         });
         assert_eq!(granted, [30, 9]);

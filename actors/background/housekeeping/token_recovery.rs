@@ -63,7 +63,7 @@ async fn change(
     user: u32,
 ) -> Result<(), String> {
     let access = gateway.view.state.access.get();
-    let token = access.and_then(|(access, _)| access.admin_except(except)).unwrap_or(0);
+    let token = access.and_then(|(access, _)| access.admin_except(except));
     let act = AuditedAction::local(&gateway.view, &told(&op), user);
     let outcome = gateway.forward(Call::Write { token, op: WriteOp::Access(Box::new(op)) }).await;
     act.ended(outcome.index, outcome.result.as_ref().map(drop));

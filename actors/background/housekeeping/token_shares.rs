@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use quorate_core::health::Greed;
 use quorate_core::wire::forward::Request;
+use quorate_protocol::types::SessionId;
 use quorate_state::kv::Command;
 
 use crate::gateway::Gateway;
@@ -63,6 +64,8 @@ fn greed(Gateway { view, settings, slots, .. }: &Gateway) -> Option<String> {
 fn close_abandoned_sessions(gateway: &Gateway) {
     let least = gateway.settings.queues.sessions / FEW_SESSIONS;
     let sessions = gateway.view.state.read().abandoned_sessions(least);
-    let close = |session| Request::Propose(Command::CloseSession { session }.encode());
+    let close = |session: SessionId| {
+        Request::Propose(Command::CloseSession { session: session.get() }.encode())
+    };
     gateway.local.execute(sessions.take(CLOSED_AT_ONCE).map(|it| (close(it), Reply::nobody())));
 }

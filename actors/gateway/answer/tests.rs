@@ -5,6 +5,7 @@ use quorate_protocol::random::Random;
 use quorate_protocol::wire::client::{
     ErrorCode, Failure, KeyValue, Lease, OpResult, Resolved, Success, encode_answer,
 };
+use quorate_state::fair_shares::Shareholder;
 
 use super::*;
 use crate::shared::budget::Pool;
@@ -92,7 +93,8 @@ impl Dice {
 }
 
 fn charged(account: &Arc<Account>, body: Body) -> ChargedAnswer {
-    let loads = || (Budget::new(1, 1, "none"), Owner { token: 0, connection: 1 });
+    let loads =
+        || (Budget::new(1, 1, "none"), Owner { holder: Shareholder::Anybody, connection: 1 });
     ChargedAnswer::new(account, body, loads)
 }
 

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorate_core::gateway;
-use quorate_protocol::types::StoreId;
+use quorate_protocol::types::{StoreId, TokenId};
 use quorate_protocol::wire::client::rights::{Rights, needs};
 use quorate_protocol::wire::client::{ErrorCode, Failure, Grant, Lease, Mode, Op};
 use quorate_state::kv::users::ROOT;
@@ -26,8 +26,8 @@ pub struct Caller {
     shown: Option<Proof>,
     /// The same token once more, if it looks like a JWT. It counts unless it is a stored token's secret.
     pub(in crate::gateway) jwt: Option<Box<Login>>,
-    /// The number of the token or user; 0 without a valid token.
-    token: u64,
+    /// The token or user; `None` without a valid token.
+    token: Option<TokenId>,
     name: String,
     /// The caller's rights; `None` until it is authenticated.
     rights: Option<Rights>,
@@ -58,7 +58,7 @@ enum Proof {
 
 /// The token or user that a proof stands for.
 pub(super) struct Identity<'a> {
-    pub(super) number: u64,
+    pub(super) number: TokenId,
     pub(super) name: &'a str,
     pub(super) ends_at: u64,
 }
@@ -72,7 +72,7 @@ impl Proof {
             Self::Certificate(name) | Self::UserName(name) => name,
         };
         let (name, user) = access.users().users.get_key_value(name)?;
-        access.users().is_enabled.then_some(Identity { number: user.number, name, ends_at: 0 })
+        access.users().is_enabled.then_some(Identity { number: user.id()?, name, ends_at: 0 })
     }
 
     fn token<'a>(&self, access: &'a Access) -> Option<Identity<'a>> {
@@ -130,7 +130,7 @@ impl Caller {
         Self {
             shown,
             jwt: None,
-            token: 0,
+            token: None,
             name,
             rights: None,
             ends_at: 0,
@@ -140,8 +140,8 @@ impl Caller {
         }
     }
 
-    /// The token's number, for the log.
-    pub fn token(&self) -> u64 {
+    /// The token or user, if the last check found one.
+    pub fn token(&self) -> Option<TokenId> {
         self.token
     }
 
@@ -192,12 +192,12 @@ impl Caller {
             if token.ends_at != 0 && now() >= token.ends_at {
                 return Err(unknown(&format!("token \"{}\" has expired", token.name)));
             }
-            self.token = token.number;
+            self.token = Some(token.number);
             self.name = token.name.to_owned();
             self.ends_at = token.ends_at;
             self.rights = access.rights(token.number).cloned();
         } else {
-            self.token = 0;
+            self.token = None;
             self.name = ANYBODY.to_owned();
             self.ends_at = 0;
             self.rights = access.of_anybody().map(Rights::Grant);
@@ -282,7 +282,7 @@ impl Caller {
 
     /// Whether the caller has sent a token, but counted as anybody at the last check.
     pub(crate) fn has_ignored_token(&self) -> bool {
-        self.token == 0
+        self.token.is_none()
             && !matches!(self.shown, None | Some(Proof::Certificate(_) | Proof::UserName(_)))
     }
 

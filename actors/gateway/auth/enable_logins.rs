@@ -14,5 +14,5 @@ use crate::gateway::forward::Call;
 pub async fn prepare(gateway: &Gateway, op: UserOp) -> OpResult {
     let admin = gateway.view.state.access.get().and_then(|(access, _)| access.admin_except(None));
     let op = WriteOp::Users(Box::new(op));
-    gateway.forward(Call::Write { token: admin.unwrap_or(0), op }).await.result
+    gateway.forward(Call::Write { token: admin, op }).await.result
 }

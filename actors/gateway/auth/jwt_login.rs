@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use quorate_protocol::types::TokenId;
 use quorate_protocol::wire::client::{Mode, TokenHash};
 use quorate_state::kv::Access;
 
@@ -17,7 +18,7 @@ pub(crate) struct Login {
     verdict: Option<Verdict>,
     /// The number that the name had at first. A new token with that name may have other rights, and
     /// must not inherit a connection's watches.
-    number: Option<u64>,
+    number: Option<TokenId>,
     /// Why the last check has failed.
     refusal: Option<Refusal>,
 }
@@ -120,7 +121,8 @@ fn find<'a>(
     let users = access.users();
     if let Some((name, user)) = users.users.get_key_value(&claims.name).filter(|_| users.is_enabled)
     {
-        let identity = Identity { number: user.number, name, ends_at: 0 };
+        let number = user.id().ok_or(Refusal::UnknownName)?;
+        let identity = Identity { number, name, ends_at: 0 };
         return if admits_user(name) { Ok(identity) } else { Err(Refusal::UserOutsideEtcd) };
     }
     let token = access.tokens().find(|(_, known)| known.token.name == claims.name);

@@ -4,13 +4,14 @@
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use quorate_core::gateway::Way;
-use quorate_protocol::types::Moment;
+use quorate_protocol::types::{Moment, TokenId};
 use quorate_protocol::wire::client::{Failure, Mode};
-use quorate_state::fair_shares::is_greedy;
+use quorate_state::fair_shares::{Shareholder, is_greedy};
 
 use super::{Meter, Register};
 use crate::runtime::tasks;
@@ -29,17 +30,36 @@ const LOGIN: Duration = Duration::from_secs(15);
 /// A gRPC client whose connection is closed dials again within this time.
 const REDIAL: Duration = Duration::from_millis(100);
 
-pub(super) fn of_address(address: IpAddr) -> u64 {
-    BuildHasherDefault::<DefaultHasher>::default().hash_one(address) | FIRST_ADDRESS
+/// The [`Shareholder`] of a connection, in one word that other threads can read.
+#[derive(Debug)]
+pub(super) struct ConnectionOwner(AtomicU64);
+
+impl ConnectionOwner {
+    pub(super) fn of_address(address: IpAddr) -> Self {
+        let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(address);
+        Self(AtomicU64::new(hash | FIRST_ADDRESS))
+    }
+
+    pub(super) fn get(&self) -> Shareholder {
+        match self.0.load(Relaxed) {
+            hash @ FIRST_ADDRESS.. => Shareholder::Address(hash),
+            token => TokenId::new(token).into(),
+        }
+    }
+
+    fn set(&self, token: TokenId) {
+        self.0.store(token.get(), Relaxed);
+    }
 }
 
 impl Meter {
     /// Charges the connection to a token, unless it has shown one before.
-    pub(crate) fn charge_to(self: &Arc<Self>, token: u64) -> Result<(), Failure> {
-        let holder = self.holder.load(Relaxed);
-        if holder >= FIRST_ADDRESS {
-            self.register.slots.pass_connection(holder, token).inspect_err(|_| self.dismiss())?;
-            self.holder.store(token, Relaxed);
+    pub(crate) fn charge_to(self: &Arc<Self>, token: TokenId) -> Result<(), Failure> {
+        let holder = self.holder.get();
+        if let Shareholder::Address(_) = holder {
+            let to = Shareholder::Token(token);
+            self.register.slots.pass_connection(holder, to).inspect_err(|_| self.dismiss())?;
+            self.holder.set(token);
         }
         Ok(())
     }
@@ -65,7 +85,7 @@ impl Meter {
             return false;
         }
         let is_silent = |other: &Arc<Self>| {
-            other.holder.load(Relaxed) == self.holder.load(Relaxed)
+            other.holder.get() == self.holder.get()
                 && other.speaks_grpc()
                 && !other.is_closed()
                 && now > Moment(other.safe_until.load(Relaxed))
@@ -88,8 +108,10 @@ impl Meter {
     /// eighth than is free.
     pub(crate) fn exceeds_address_share(&self) -> bool {
         let access = self.register.state.access.get();
-        let holder = self.holder.load(Relaxed);
-        if holder < FIRST_ADDRESS || access.is_none_or(|(it, _)| it.mode() != Mode::Require) {
+        let holder = self.holder.get();
+        if !matches!(holder, Shareholder::Address(_))
+            || access.is_none_or(|(it, _)| it.mode() != Mode::Require)
+        {
             return false;
         }
         let (held, free) = self.register.held_and_free(holder);
@@ -98,7 +120,7 @@ impl Meter {
 
     /// Closes a refused connection: soon, or at once if many others wait for that.
     pub(crate) fn dismiss(self: &Arc<Self>) {
-        let (held, free) = self.register.held_and_free(self.holder.load(Relaxed));
+        let (held, free) = self.register.held_and_free(self.holder.get());
         if held > free {
             return self.cut();
         }
@@ -111,7 +133,7 @@ impl Meter {
 }
 
 impl Register {
-    fn held_and_free(&self, holder: u64) -> (u64, u64) {
+    fn held_and_free(&self, holder: Shareholder) -> (u64, u64) {
         let shares = self.slots.shares(Kind::Connection);
         (shares.of(holder), self.slots.limit(Kind::Connection).saturating_sub(shares.total()))
     }
@@ -123,12 +145,13 @@ impl super::ClientStats {
     /// which would dial again.
     pub(crate) fn close_abandoned(&self) {
         let Some((holder, _)) = self.own.slots.shares(Kind::Connection).largest() else { return };
+        let Some(token) = holder.token() else { return };
         let (held, free) = self.own.held_and_free(holder);
-        let is_gone = || self.own.state.access.get().is_some_and(|(it, _)| it.is_gone(holder));
-        if holder < FIRST_ADDRESS && is_greedy(held, free) && is_gone() {
+        let is_gone = || self.own.state.access.get().is_some_and(|(it, _)| it.is_gone(token));
+        if is_greedy(held, free) && is_gone() {
             let meters = self.registers().into_iter().flat_map(|register| register.meters());
             meters
-                .filter(|it| it.holder.load(Relaxed) == holder && !it.speaks_grpc())
+                .filter(|it| it.holder.get() == holder && !it.speaks_grpc())
                 .for_each(|meter| meter.cut());
         }
     }

@@ -11,10 +11,11 @@ use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
 use quorate_core::gateway::Way;
-use quorate_protocol::types::Moment;
+use quorate_protocol::types::{Moment, TokenId};
 use quorate_protocol::wire::client::REPAIR_PROGRAM;
 use quorate_sync::{Mutex, MutexGuard};
 
+use super::connection_owner::ConnectionOwner;
 use super::counters::{Counts, Identity, Owner, Slow, Tally};
 use super::report::Scope;
 use super::request_summary::Activity;
@@ -33,7 +34,7 @@ pub struct Meter {
     account: Arc<Account>,
     pub(super) register: Arc<Register>,
     /// The address or token whose share has this connection.
-    pub(super) holder: AtomicU64,
+    pub(super) holder: ConnectionOwner,
     /// No other connection displaces this one before that moment.
     pub(super) safe_until: AtomicU64,
     pub(super) opened: Moment,
@@ -65,12 +66,12 @@ impl Meter {
         let host = Some(from.ip().to_canonical());
         let mut tally = Tally::of(Identity { host, ..Identity::default() });
         tally.current.samples = Samples::new(opened.0);
-        let holder = connection_owner::of_address(from.ip());
-        register.slots.change(Kind::Connection, |shares| shares.add(holder, 1));
+        let holder = ConnectionOwner::of_address(from.ip());
+        register.slots.change(Kind::Connection, |shares| shares.add(holder.get(), 1));
         Self {
             from,
             account: Account::of(register.node_status.pool()),
-            holder: AtomicU64::new(holder),
+            holder,
             safe_until: AtomicU64::new((opened + connection_owner::FIRST_CALL).0),
             register,
             opened,
@@ -145,8 +146,9 @@ impl Meter {
         self.is_repair.store(program.starts_with(REPAIR_PROGRAM.as_bytes()), Relaxed);
     }
 
-    /// Records an accepted token or user; 0 for none.
-    pub(crate) fn shows(&self, token: u64, name: &str) {
+    /// Records an accepted token or user, or that there was none.
+    pub(crate) fn shows(&self, token: Option<TokenId>, name: &str) {
+        let token = TokenId::or_zero(token);
         if self.token.load(Relaxed) != token {
             self.token.store(token, Relaxed);
             let who = &mut self.tally().who;
@@ -265,7 +267,7 @@ impl Drop for Meter {
         if !tally.who.protocol.is_empty() {
             self.register.connections.dec();
         }
-        let holder = self.holder.load(Relaxed);
+        let holder = self.holder.get();
         self.register.slots.change(Kind::Connection, |shares| shares.remove(holder, 1));
         self.register.depart(self.from, tally);
     }

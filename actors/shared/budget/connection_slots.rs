@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use quorate_protocol::wire::client::{ErrorCode, Failure};
-use quorate_state::fair_shares::{self, Shares};
+use quorate_state::fair_shares::{self, Shareholder, Shares};
 use quorate_sync::Mutex;
 
 use super::Pool;
@@ -55,7 +55,7 @@ pub struct ConnectionSlots {
 pub struct ConnectionSlot {
     slots: Arc<ConnectionSlots>,
     kind: Kind,
-    holder: u64,
+    holder: Shareholder,
 }
 
 impl ConnectionSlots {
@@ -82,7 +82,11 @@ impl ConnectionSlots {
     ///
     /// # Errors
     /// If the holder has its whole share, or no slot is free.
-    pub fn take(self: &Arc<Self>, kind: Kind, holder: u64) -> Result<ConnectionSlot, Failure> {
+    pub fn take(
+        self: &Arc<Self>,
+        kind: Kind,
+        holder: Shareholder,
+    ) -> Result<ConnectionSlot, Failure> {
         self.change(kind, |shares| {
             self.check_share(kind, shares, holder).map(|()| shares.add(holder, 1))
         })?;
@@ -90,12 +94,16 @@ impl ConnectionSlots {
     }
 
     /// Checks that a holder may take more of a resource.
-    pub(crate) fn check(&self, kind: Kind, holder: u64) -> Result<(), Failure> {
+    pub(crate) fn check(&self, kind: Kind, holder: Shareholder) -> Result<(), Failure> {
         self.change(kind, |shares| self.check_share(kind, shares, holder))
     }
 
     /// Charges a connection to another holder, if that one's share has room.
-    pub(crate) fn pass_connection(&self, from: u64, to: u64) -> Result<(), Failure> {
+    pub(crate) fn pass_connection(
+        &self,
+        from: Shareholder,
+        to: Shareholder,
+    ) -> Result<(), Failure> {
         self.change(Kind::Connection, |shares| {
             // The connection is open already, so its own slot is free, even on a full node.
             let free = self.limit(Kind::Connection).saturating_sub(shares.total()) + 1;
@@ -131,12 +139,12 @@ impl ConnectionSlots {
         result
     }
 
-    fn check_share(&self, kind: Kind, shares: &Shares, holder: u64) -> Result<(), Failure> {
+    fn check_share(&self, kind: Kind, shares: &Shares, holder: Shareholder) -> Result<(), Failure> {
         let is_allowed = shares.allows(holder, self.limit(kind));
         if is_allowed { Ok(()) } else { Err(self.refusal(kind, shares, holder)) }
     }
 
-    fn refusal(&self, kind: Kind, shares: &Shares, holder: u64) -> Failure {
+    fn refusal(&self, kind: Kind, shares: &Shares, holder: Shareholder) -> Failure {
         let (limit, (what, setting)) = (self.limit(kind), kind.words());
         let text = if shares.total() >= limit {
             format!("this node has reached its limit of {limit} {what} ({setting})")

@@ -9,15 +9,14 @@
 
 use std::collections::{HashMap, VecDeque};
 
-use quorate_state::fair_shares::may_take;
+use quorate_state::fair_shares::{Shareholder, may_take};
 use tokio::sync::oneshot;
 
 /// The token and the connection that a turn is charged to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Owner {
-    /// The token's number. 0 stands for all callers without a token, and the limit per token does
-    /// not apply to it.
-    pub token: u64,
+    /// The token, or what stands in for it.
+    pub holder: Shareholder,
     /// The connection's number.
     pub connection: u64,
 }
@@ -29,10 +28,10 @@ pub(super) struct Accounts<T> {
     waiting: usize,
     waiting_connections: usize,
     /// Each token's account, with its waiting connections.
-    tokens: HashMap<u64, Account<u64>>,
+    tokens: HashMap<Shareholder, Account<u64>>,
     connections: HashMap<Owner, Account<Waiter<T>>>,
     /// The tokens that wait, in the order of their turns.
-    turns: VecDeque<u64>,
+    turns: VecDeque<Shareholder>,
 }
 
 #[derive(Debug)]
@@ -54,14 +53,14 @@ impl<T> Accounts<T> {
         let waits =
             |it: &Account<Waiter<T>>| it.waiting.back().is_some_and(|(_, to)| !to.is_closed());
         let is_next = !self.connections.get(&owner).is_some_and(waits);
-        let fits = is_next && self.token_has_room(owner.token) && self.fits(owner, amount);
+        let fits = is_next && self.token_has_room(owner.holder) && self.fits(owner, amount);
         if fits {
             self.hold(owner, amount);
         }
         fits
     }
 
-    fn token_has_room(&self, token: u64) -> bool {
+    fn token_has_room(&self, token: Shareholder) -> bool {
         let held = self.tokens.get(&token).map_or(0, |account| account.held);
         may_take(token, held as u64, self.free as u64)
     }
@@ -73,13 +72,13 @@ impl<T> Accounts<T> {
 
     fn hold(&mut self, owner: Owner, amount: usize) {
         self.free -= amount;
-        self.tokens.entry(owner.token).or_default().held += amount;
+        self.tokens.entry(owner.holder).or_default().held += amount;
         self.connections.entry(owner).or_default().held += amount;
     }
 
     pub(super) fn give_back(&mut self, owner: Owner, amount: usize) {
         self.free += amount;
-        self.tokens.entry(owner.token).or_default().held -= amount;
+        self.tokens.entry(owner.holder).or_default().held -= amount;
         self.connections.entry(owner).or_default().held -= amount;
         self.forget_if_idle(owner);
     }
@@ -88,8 +87,8 @@ impl<T> Accounts<T> {
         if self.connections.get(&owner).is_some_and(Account::is_idle) {
             self.connections.remove(&owner);
         }
-        if self.tokens.get(&owner.token).is_some_and(Account::is_idle) {
-            self.tokens.remove(&owner.token);
+        if self.tokens.get(&owner.holder).is_some_and(Account::is_idle) {
+            self.tokens.remove(&owner.holder);
         }
     }
 
@@ -103,9 +102,9 @@ impl<T> Accounts<T> {
         let queue = &mut self.connections.entry(owner).or_default().waiting;
         if queue.is_empty() {
             self.waiting_connections += 1;
-            let connections = &mut self.tokens.entry(owner.token).or_default().waiting;
+            let connections = &mut self.tokens.entry(owner.holder).or_default().waiting;
             if connections.is_empty() {
-                self.turns.push_back(owner.token);
+                self.turns.push_back(owner.holder);
             }
             connections.push_back(owner.connection);
         } else if self.waiting >= most && queue.len() >= most / self.waiting_connections {
@@ -135,10 +134,10 @@ impl<T> Accounts<T> {
         None
     }
 
-    fn next_of(&mut self, token: u64) -> Option<(Owner, Waiter<T>)> {
+    fn next_of(&mut self, token: Shareholder) -> Option<(Owner, Waiter<T>)> {
         for _ in 0..self.tokens.get(&token)?.waiting.len() {
             let connection = self.tokens.get_mut(&token)?.waiting.pop_front()?;
-            let owner = Owner { token, connection };
+            let owner = Owner { holder: token, connection };
             let found = self.first_if_it_fits(owner);
             if self.connections.get(&owner).is_some_and(|account| !account.waiting.is_empty()) {
                 self.tokens.entry(token).or_default().waiting.push_back(connection);

@@ -3,6 +3,7 @@
 use std::pin::Pin;
 
 use futures_util::FutureExt;
+use quorate_protocol::types::TokenId;
 use quorate_protocol::wire::client::Failure;
 
 use super::*;
@@ -10,7 +11,7 @@ use super::*;
 type Taking = Pin<Box<dyn Future<Output = Result<Turn, Failure>>>>;
 
 fn owner(token: u64, connection: u64) -> Owner {
-    Owner { token, connection }
+    Owner { holder: TokenId::new(token).into(), connection }
 }
 
 /// Returns the result if it is ready at once, or else the call that is still waiting.

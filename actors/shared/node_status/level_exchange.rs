@@ -5,7 +5,7 @@
 //! Version 0.1.0 neither sends nor reads it, so a node without the header is at level 0.
 
 use quorate_core::replica::AppliedSummary;
-use quorate_protocol::types::{Membership, NodeId, StoreId};
+use quorate_protocol::types::{Membership, NodeId, SessionId, StoreId};
 use quorate_protocol::wire::client::MemberLevel;
 pub use quorate_state::feature_levels::LEVEL;
 use quorate_state::feature_levels::V0_1;
@@ -80,9 +80,9 @@ impl SavedLevels {
     }
 }
 
-/// The number of a new session; 0 if it must be named by its log index.
-pub(crate) fn session_number(node_status: &NodeStatus) -> u64 {
-    if node_status.shared.numbers_sessions() { draw() } else { 0 }
+/// The number of a new session; `None` if it must be named by its log index.
+pub(crate) fn session_number(node_status: &NodeStatus) -> Option<SessionId> {
+    if node_status.shared.numbers_sessions() { SessionId::new(draw()) } else { None }
 }
 
 /// Builds a websocket request to a peer, with this node's level in a header.

@@ -4,7 +4,7 @@ use super::call::AttemptOutcome;
 use super::own_results::{Stage, missed};
 use super::{Call, Close, Finished, Forwarder, Opening, PAUSE};
 use crate::wire::forward::Answer;
-use quorate_protocol::types::{Index, Moment, Position, Term};
+use quorate_protocol::types::{Index, Moment, Position, SessionId, Term, TokenId};
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 use quorate_state::kv::Command;
 
@@ -114,7 +114,7 @@ impl<W> Forwarder<W> {
             && failure.code == ErrorCode::SessionExpired
         {
             // Close the session: it still exists if the real cause was a revoked token.
-            self.closing.extend(self.sessions.remove(*token, session).then_some(session));
+            self.closing.extend(self.sessions.remove(*token, session).then_some(session.get()));
             if !is_in_doubt {
                 pending.identity = None;
                 pending.own = None;
@@ -133,9 +133,9 @@ impl<W> Forwarder<W> {
     fn opened(&mut self, now: Moment, opening: &Opening, answer: Answer) {
         let Opening { token, number, .. } = *opening;
         let Err(failure) = answer.result else {
-            let session = if number == 0 { answer.index.0 } else { number };
+            let Some(session) = number.or(SessionId::new(answer.index.0)) else { return };
             if self.sessions.has(token) {
-                return self.closing.push(session);
+                return self.closing.push(session.get());
             }
             self.sessions.add(now, token, session);
             self.next_check = now;
@@ -146,7 +146,7 @@ impl<W> Forwarder<W> {
                 self.go_without_session(now, token);
             }
             AttemptOutcome::Refused => {}
-            AttemptOutcome::Unknown => self.closing.push(number),
+            AttemptOutcome::Unknown => self.closing.push(SessionId::or_zero(number)),
             AttemptOutcome::Denied | AttemptOutcome::Final => {
                 for tag in self.waiting_for_session(token) {
                     self.fail(now, tag, failure.clone());
@@ -157,7 +157,7 @@ impl<W> Forwarder<W> {
 
     /// The state has no room for another session. The waiting writes are still executed at most
     /// once, but a failover leaves their outcome unknown.
-    fn go_without_session(&mut self, now: Moment, token: u64) {
+    fn go_without_session(&mut self, now: Moment, token: Option<TokenId>) {
         for tag in self.waiting_for_session(token) {
             if let Some(pending) = self.calls.get_mut(&tag)
                 && let Call::Write { op, .. } = pending.call.clone()
@@ -170,7 +170,7 @@ impl<W> Forwarder<W> {
         self.next_check = now;
     }
 
-    fn waiting_for_session(&self, of: u64) -> Vec<u64> {
+    fn waiting_for_session(&self, of: Option<TokenId>) -> Vec<u64> {
         let waiting = self.calls.iter().filter(|(_, pending)| {
             pending.identity.is_none()
                 && matches!(pending.call, Call::Write { token, .. } if token == of)

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::own_results::{OwnResult, Stage};
-use quorate_protocol::types::Moment;
+use quorate_protocol::types::{Moment, SessionId, TokenId};
 use quorate_protocol::wire::client::{Admin, ErrorCode, Failure};
 use quorate_raft::Inability;
 use quorate_state::kv::{Command, ReadOp, WriteOp};
@@ -19,8 +19,8 @@ const ADMIN_TIMEOUT: Duration = Duration::from_secs(30);
 pub enum Call {
     /// A write that gets an id in one of this node's sessions.
     Write {
-        /// The number of the client's token; 0 for none.
-        token: u64,
+        /// The client's token.
+        token: Option<TokenId>,
         /// What to write.
         op: WriteOp,
     },
@@ -28,8 +28,8 @@ pub enum Call {
     /// closing of that session. A write in a session can always be resent; any other command is
     /// resent only after a refusal.
     Command {
-        /// The number of the client's token; 0 for none.
-        token: u64,
+        /// The client's token.
+        token: Option<TokenId>,
         /// The command.
         command: Command,
     },
@@ -73,7 +73,7 @@ pub(super) struct Pending<W> {
     /// The number of attempts that were not refused. Each may have been executed, or still may be.
     pub(super) unsettled: u32,
     /// Its session and id, once it has them from this node.
-    pub(super) identity: Option<(u64, u64)>,
+    pub(super) identity: Option<(SessionId, u64)>,
     /// The latest refusal, if it was for overload.
     pub(super) overload: Option<Box<Failure>>,
     /// Set once its command is expected in this node's log.

@@ -30,7 +30,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::wire::forward::Request;
-use quorate_protocol::types::{Index, Moment, NodeId, Position, Term};
+use quorate_protocol::types::{Index, Moment, NodeId, Position, SessionId, Term, TokenId};
 use quorate_protocol::wire::client::{ErrorCode, Failure, OpResult};
 use quorate_raft::{Inability, Status};
 use quorate_state::kv::{ReadOp, WriteOp};
@@ -148,8 +148,9 @@ impl<W> Default for Effects<W> {
 /// reopen a closed session, which would no longer recognize the writes that it has executed.
 #[derive(Debug)]
 struct Opening {
-    token: u64,
-    number: u64,
+    token: Option<TokenId>,
+    /// `None` if the entry's index names the session.
+    number: Option<SessionId>,
     sent: Moment,
     route: Option<Route>,
     /// Keeps its command expected.
@@ -199,7 +200,7 @@ pub struct Forwarder<W> {
     awaited: Vec<(Index, u64)>,
     sessions: Sessions,
     openings: BTreeMap<u64, Opening>,
-    /// Sessions to close.
+    /// The numbers to send in [`Command::CloseSession`](quorate_state::kv::Command::CloseSession).
     closing: Vec<u64>,
     unconfirmed: BTreeMap<u64, Close>,
     is_stopping: bool,
@@ -283,12 +284,12 @@ impl<W> Forwarder<W> {
     }
 
     /// Acts on the inputs and the time. `route` is `None` while no leader can be reached.
-    /// `session_number` draws a new session's number, or returns 0 to name it by its log index.
+    /// `session_number` draws a new session's number, or returns `None` to name it by its log index.
     pub fn drain(
         &mut self,
         now: Moment,
         route: Option<Route>,
-        mut session_number: impl FnMut() -> u64,
+        mut session_number: impl FnMut() -> Option<SessionId>,
     ) -> Effects<W> {
         if std::mem::replace(&mut self.route, route) != route {
             for pending in self.calls.values_mut() {
@@ -318,8 +319,8 @@ impl<W> Forwarder<W> {
             self.closing.extend(self.sessions.remove_all());
             // A session may have opened although the answer was lost with its route.
             self.openings.retain(|_, opening| {
-                let is_lost = opening.route != self.route && opening.number != 0;
-                self.closing.extend(is_lost.then_some(opening.number));
+                let is_lost = opening.route != self.route && opening.number.is_some();
+                self.closing.extend(is_lost.then_some(SessionId::or_zero(opening.number)));
                 !is_lost
             });
         }
@@ -375,7 +376,7 @@ impl<W> Forwarder<W> {
         self.awaited.retain(|(_, tag)| self.calls.contains_key(tag));
         self.openings.retain(|_, opening| {
             let is_lost = now.since(opening.sent) >= TIMEOUT + extra;
-            self.closing.extend(is_lost.then_some(opening.number));
+            self.closing.extend(is_lost.then_some(SessionId::or_zero(opening.number)));
             !is_lost
         });
         self.unconfirmed.retain(|_, close| now < close.expires);

@@ -21,6 +21,7 @@ use bytes::{Bytes, BytesMut};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::replica::{Outcome, Shared};
+use quorate_protocol::types::TokenId;
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 use quorate_state::kv::{Command, StateMachine, WriteOp};
 
@@ -83,7 +84,7 @@ impl OwnResult {
     }
 
     /// Takes a command that [is wanted](Self::is_wanted). Every attempt must send [`Self::command`].
-    pub(crate) fn encode(token: u64, mut command: Command, stamp: Stamp) -> Self {
+    pub(crate) fn encode(token: Option<TokenId>, mut command: Command, stamp: Stamp) -> Self {
         // Without a session, no version reads these two fields.
         if let Command::Write { session: 0, id, acked, .. } = &mut command {
             *id = stamp.tag;
@@ -97,9 +98,9 @@ impl OwnResult {
     pub(crate) fn of_encoded(encoded: &Bytes, stamp: Stamp) -> Option<Self> {
         let command = Command::decode(encoded).ok()?;
         let (token, command) = if let Command::By { token, command } = command {
-            (token, *command)
+            (TokenId::new(token), *command)
         } else {
-            (0, command)
+            (None, command)
         };
         Self::is_wanted(&command, true).then(|| {
             if matches!(command, Command::Write { session: 0, .. }) {
@@ -138,7 +139,7 @@ impl OwnResult {
     }
 }
 
-pub(super) fn encode(token: u64, command: &Command) -> Bytes {
+pub(super) fn encode(token: Option<TokenId>, command: &Command) -> Bytes {
     let mut encoded = BytesMut::new();
     command.encode_by(token, &mut encoded);
     encoded.freeze()

@@ -5,12 +5,17 @@ use std::time::Duration;
 use super::own_results::{OwnResult, Stage, Stamp, encode};
 use super::{Call, Close, Config, Distance, Effects, Forwarder, Opening};
 use crate::wire::forward::Request;
-use quorate_protocol::types::Moment;
+use quorate_protocol::types::{Moment, SessionId, TokenId};
 use quorate_state::kv::Command;
 
 impl<W> Forwarder<W> {
     /// Sends a call if that is possible now. Otherwise it stays due.
-    pub(super) fn attempt(&mut self, now: Moment, tag: u64, session_number: impl FnOnce() -> u64) {
+    pub(super) fn attempt(
+        &mut self,
+        now: Moment,
+        tag: u64,
+        session_number: impl FnOnce() -> Option<SessionId>,
+    ) {
         let silence = self.silence();
         let Some(pending) = self.calls.get_mut(&tag) else { return };
         if pending.stage() != Stage::Sent {
@@ -36,7 +41,7 @@ impl<W> Forwarder<W> {
                     return self.open_session(now, token, session_number);
                 };
                 let acked = self.sessions.acked(token, session);
-                let command = Command::Write { session, id, acked, value_bytes, op };
+                let command = Command::Write { session: session.get(), id, acked, value_bytes, op };
                 sender.propose(token, command, &mut pending.own, out);
             }
             Call::Command { token, command } => {
@@ -55,7 +60,12 @@ impl<W> Forwarder<W> {
     }
 
     /// Asks for a session, unless the token has one or is about to get one.
-    fn open_session(&mut self, now: Moment, token: u64, session_number: impl FnOnce() -> u64) {
+    fn open_session(
+        &mut self,
+        now: Moment,
+        token: Option<TokenId>,
+        session_number: impl FnOnce() -> Option<SessionId>,
+    ) {
         let route = self.route;
         let silence = self.silence();
         let is_awaited = |opening: &Opening| {
@@ -66,7 +76,12 @@ impl<W> Forwarder<W> {
         }
         let Config { session_ttl_ms: ttl_ms, window, max_sessions, .. } = self.config;
         let number = session_number();
-        let command = Command::OpenSession { ttl_ms, window, max_sessions, number };
+        let command = Command::OpenSession {
+            ttl_ms,
+            window,
+            max_sessions,
+            number: SessionId::or_zero(number),
+        };
         let tag = self.next_tag();
         let sender =
             Sender { stamp: Stamp { salt: self.config.salt, tag }, distance: self.distance };
@@ -107,7 +122,7 @@ struct Sender {
 impl Sender {
     fn propose<W>(
         self,
-        token: u64,
+        token: Option<TokenId>,
         command: Command,
         own: &mut Option<OwnResult>,
         out: &mut Effects<W>,

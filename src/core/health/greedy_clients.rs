@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use quorate_state::fair_shares::{ANYBODY, Shares, is_greedy};
+use quorate_protocol::types::TokenId;
+use quorate_state::fair_shares::{Shareholder, Shares, is_greedy};
 use quorate_state::kv::{Access, History, LEASE_BYTES, StateMachine, in_words, reserve_bytes};
 
 use crate::full_store::{Full, free_leases};
@@ -38,7 +39,7 @@ impl<'a> Greed<'a> {
     pub fn sessions(&mut self, shares: &Shares, limit: u64) {
         let what = "sessions (limits.sessions)";
         self.count(shares, limit, what);
-        let held = shares.of(ANYBODY);
+        let held = shares.of(Shareholder::Anybody);
         if is_greedy(held, limit.saturating_sub(held)) {
             self.found.push(format!("clients without a token have {held} of {limit} {what}"));
         }
@@ -102,7 +103,7 @@ impl<'a> Greed<'a> {
     }
 
     /// Names a token or user, if it still exists.
-    fn blame(&mut self, holder: u64, what: &str) {
+    fn blame(&mut self, holder: TokenId, what: &str) {
         let Some(name) = self.access.name(holder) else { return };
         self.found.push(format!("{name:?} has {what}"));
         self.remedies.insert(match self.access.is_token(holder) {
@@ -114,9 +115,10 @@ impl<'a> Greed<'a> {
 
 /// The holders that are near their shares, except for small ones. The largest may be innocent, if
 /// another has taken the rest.
-fn greedy(shares: &Shares, free: u64) -> impl Iterator<Item = (u64, u64)> {
+fn greedy(shares: &Shares, free: u64) -> impl Iterator<Item = (TokenId, u64)> {
     let least = shares.total() / 16;
     shares
         .holders()
-        .filter(move |(holder, held)| *holder != ANYBODY && *held > least && is_greedy(*held, free))
+        .filter_map(|(holder, held)| Some((holder.token()?, held)))
+        .filter(move |(_, held)| *held > least && is_greedy(*held, free))
 }

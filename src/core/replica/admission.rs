@@ -37,7 +37,7 @@ impl Shortage {
         match self {
             Self::Disk(reason) | Self::Store(reason) => Some(reason),
             Self::Leases(_) => Command::decode(command)
-                .is_ok_and(|it| it.token() != 0 && it.grants_lease())
+                .is_ok_and(|it| it.token().is_some() && it.grants_lease())
                 .then_some(LeaseRoom::REFUSAL),
         }
     }

@@ -1,6 +1,7 @@
 //! Raft's basic types. Each kind of number has its own type, so that they cannot be mixed up.
 
 mod identities;
+mod ids;
 mod unloaded_entries;
 
 use std::fmt;
@@ -11,6 +12,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 pub use self::identities::{ClusterId, StoreId};
+pub use self::ids::{LeaseId, SessionId, TokenId};
 pub use self::unloaded_entries::Unloaded;
 pub use crate::membership::{
     Change, ChangeRefusal, Member, MemberRole, Membership, addresses_collide,

@@ -3,13 +3,14 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use quorate_actors::gateway::{Client, Gateway, WriteId};
+use quorate_actors::gateway::{Client, Gateway};
 use quorate_etcd::{Code, Error};
 use quorate_protocol::wire::client::{ErrorCode, Failure, OpResult};
 use quorate_state::kv::WriteOp;
 
 use super::outgoing::LeftOut;
 use super::{Api, Credentials};
+use crate::http::idempotency::{IdempotencyKey, write_id};
 
 /// One call or stream of a client. Clones share its slot.
 #[derive(Clone)]
@@ -17,7 +18,7 @@ pub(super) struct Call {
     pub(super) api: Rc<Api>,
     pub(super) client: Rc<Client>,
     pub(super) is_encrypted: bool,
-    pub(super) idempotency: Option<(u64, u64)>,
+    pub(super) idempotency: Option<IdempotencyKey>,
     acked: u64,
     pub(super) requires_leader: bool,
     /// If present, ranges leave their large values here instead of in their entries.
@@ -70,8 +71,7 @@ impl Call {
 
     /// Executes a write, under the call's `Idempotency-Key` if it has one.
     pub(super) async fn execute(&self, op: WriteOp) -> OpResult {
-        let (session, id) = self.idempotency.unwrap_or_default();
-        let result = self.client.write(op, WriteId { session, id, acked: self.acked }).await;
+        let result = self.client.write(op, write_id(self.idempotency, self.acked)).await;
         result.inspect_err(|failure| self.api.shared.series.note_failed_write(failure))
     }
 }

@@ -9,6 +9,8 @@ use quorate_core::gateway::Way;
 use quorate_etcd::Error;
 use quorate_net::tls::certificate::CommonName;
 
+use crate::http::idempotency::IdempotencyKey;
+
 /// What a transport knows about a call before it reads the request.
 #[derive(Clone)]
 pub(super) struct Credentials {
@@ -27,7 +29,7 @@ pub(super) struct Credentials {
     /// Whether the connection uses TLS.
     pub(super) is_encrypted: bool,
     /// The session and request id of `Idempotency-Key`.
-    pub(super) idempotency: Option<(u64, u64)>,
+    pub(super) idempotency: Option<IdempotencyKey>,
     /// The id of `Idempotency-Acked`; 0 for none.
     pub(super) acked: u64,
     /// Whether a stream must end when the node has no leader: the metadata `hasleader`.

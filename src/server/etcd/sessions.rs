@@ -6,6 +6,7 @@
 
 use quorate_etcd::messages::{Empty, Session, SessionRequest};
 use quorate_etcd::{Code, Error};
+use quorate_protocol::types::SessionId;
 use quorate_protocol::wire::client::ErrorCode;
 
 use super::Call;
@@ -13,9 +14,11 @@ use super::Call;
 pub(super) async fn open(call: &Call, _: Empty) -> Result<Session, Error> {
     let gateway = call.gateway();
     match call.client.open_session().await {
-        Ok(id) => {
-            Ok(Session { id, ttl_ms: gateway.limits.session_ttl_ms, window: gateway.limits.window })
-        }
+        Ok(id) => Ok(Session {
+            id: id.get(),
+            ttl_ms: gateway.limits.session_ttl_ms,
+            window: gateway.limits.window,
+        }),
         // etcd's `too many requests` would hide that the cluster has too many sessions.
         Err(failure) if failure.code == ErrorCode::Overloaded => {
             Err(Error::new(Code::ResourceExhausted, failure.message))
@@ -35,7 +38,7 @@ pub(super) async fn close(call: &Call, request: SessionRequest) -> Result<Empty,
     Ok(Empty {})
 }
 
-fn id_of(request: SessionRequest) -> Result<u64, Error> {
+fn id_of(request: SessionRequest) -> Result<SessionId, Error> {
     let missing = || Error::new(Code::InvalidArgument, "quorate: the session's id is not provided");
-    Some(request.id).filter(|id| *id != 0).ok_or_else(missing)
+    SessionId::new(request.id).ok_or_else(missing)
 }

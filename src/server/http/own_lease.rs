@@ -6,7 +6,7 @@ use quorate_actors::shared::node_status::level_exchange;
 use quorate_protocol::wire::client::{ErrorCode, Failure, LeaseOp};
 use quorate_state::kv::{WriteOp, is_reused_id, lease_of_attempt};
 
-use super::idempotency::bytes_for;
+use super::idempotency::{IdempotencyKey, bytes_for};
 use super::params::{bad_request, idempotency};
 
 /// How many numbers are tried. An earlier attempt under the same key may have drawn the same one.
@@ -24,7 +24,7 @@ pub(super) async fn grant(
     LeaseOp::check_ttl(ttl_ms).map_err(bad_request)?;
     let key = idempotency(request.headers())?;
     for _ in 0..DRAWS {
-        let lease = if key == (0, 0) { level_exchange::draw() } else { lease_for(key, ttl_ms) };
+        let lease = lease_for(key, ttl_ms);
         match client.write(WriteOp::GrantLease { lease, ttl_ms }, WriteId::default()).await {
             Err(failure) if failure.code == ErrorCode::BadRequest => {}
             result => return result.map(|_| lease),
@@ -54,7 +54,8 @@ pub(super) async fn give_up(client: &Client, lease: u64, failure: Option<&Failur
 
 /// A lease number derived from the `Idempotency-Key` and the time to live, so that the session
 /// recognizes a repeated write.
-pub(super) fn lease_for(key: (u64, u64), ttl_ms: u64) -> u64 {
+pub(super) fn lease_for(key: Option<IdempotencyKey>, ttl_ms: u64) -> u64 {
+    let Some(key) = key else { return level_exchange::draw() };
     let bits = bytes_for(key).first_chunk().copied().map_or(0, u64::from_le_bytes);
     // The lease number ignores the lowest and the highest twelve bits, so `ttl_ms` is shifted.
     lease_of_attempt(bits ^ (ttl_ms << 12), level_exchange::draw())

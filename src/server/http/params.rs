@@ -13,6 +13,8 @@ use bytes::Bytes;
 use quorate_protocol::wire::client::{Consistency, ErrorCode, Failure};
 use serde_json::{Map, Value};
 
+use crate::http::idempotency::IdempotencyKey;
+
 /// A query string, decoded to bytes.
 pub(super) struct Params(Vec<(String, Vec<u8>)>);
 
@@ -124,7 +126,7 @@ pub(super) fn key_of(request: &RequestHead) -> Result<Bytes, Failure> {
 static IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
 /// Parses `Idempotency-Key: SESSION/ID`. Without the header, the write has no session.
-pub(crate) fn idempotency(headers: &HeaderMap) -> Result<(u64, u64), Failure> {
+pub(crate) fn idempotency(headers: &HeaderMap) -> Result<Option<IdempotencyKey>, Failure> {
     crate::http::idempotency::parse(headers.get_all(&IDEMPOTENCY_KEY).map(AsRef::as_ref))
 }
 

@@ -2,7 +2,6 @@
 
 use actix_web::http::Method;
 use actix_web::{HttpRequest, HttpResponse, Resource, web};
-use quorate_actors::gateway::WriteId;
 use quorate_protocol::wire::client::rights::{Need, Rights};
 use quorate_protocol::wire::client::{Failure, KeyRange};
 use quorate_state::kv::{StateMachine, WriteOp};
@@ -10,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::body::no_body;
 use super::etags::unconditional;
+use super::idempotency::write_id;
 use super::params::{Params, acked, bad_request, idempotency};
 use super::usage_queries::{marked, serve, with_bytes};
 use super::{Web, at, respond};
@@ -47,8 +47,7 @@ async fn change(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
         if !removes && bytes == 0 {
             return Err(bad_request("this request needs `bytes`, above 0; DELETE removes a quota"));
         }
-        let (session, id) = idempotency(request.headers())?;
-        let id = WriteId { session, id, acked: acked(request.headers())? };
+        let id = write_id(idempotency(request.headers())?, acked(request.headers())?);
         client.write(WriteOp::SetQuota { prefix: prefix.clone(), bytes }, id).await?;
         let row = json!({"quota_bytes": Some(bytes).filter(|_| !removes)});
         Ok(HttpResponse::Ok().json(with_bytes(row, &[("prefix", &prefix)])))

@@ -1,6 +1,7 @@
 //! Sessions for programs that speak HTTP.
 
 use actix_web::{HttpRequest, HttpResponse, web};
+use quorate_protocol::types::SessionId;
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 use serde_json::json;
 
@@ -18,7 +19,7 @@ pub(super) async fn open(
         nothing(&request, body).await?;
         unconditional(request.headers())?;
         let client = web.client(request.head()).await?;
-        let session = client.open_session().await.map_err(with_advice)?;
+        let session = client.open_session().await.map_err(with_advice)?.get();
         let session_ttl_ms = web.gateway.limits.session_ttl_ms;
         Ok(HttpResponse::Ok().json(json!({"session": session, "session_ttl_ms": session_ttl_ms})))
     };
@@ -35,11 +36,11 @@ pub(super) async fn close(
         nothing(&request, body).await?;
         unconditional(request.headers())?;
         let client = web.client(request.head()).await?;
-        let session = request.match_info().query("id").parse().ok().filter(|id| *id != 0);
+        let session = request.match_info().query("id").parse().ok().and_then(SessionId::new);
         let session =
             session.ok_or_else(|| bad_request("the path must end with a session's number"))?;
         client.close_session(session).await?;
-        Ok(HttpResponse::Ok().json(json!({"session": session})))
+        Ok(HttpResponse::Ok().json(json!({"session": session.get()})))
     };
     respond(&request, web.gateway.metrics.measure("bye", answer).await)
 }

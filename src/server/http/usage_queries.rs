@@ -175,8 +175,8 @@ fn change((change, stamp): (&KeyChange, Option<&Stamp>)) -> Value {
         "revision": change.revision(), "kind": change.kind().as_str(),
         "time_ms": stamp.map(|stamp| stamp.unix_ms), "by": stamp.map(|stamp| &*stamp.by),
     });
-    if change.ended_lease() != 0 {
-        row["lease"] = change.ended_lease().to_string().into();
+    if let Some(lease) = change.ended_lease() {
+        row["lease"] = lease.to_string().into();
     }
     row
 }

@@ -18,6 +18,7 @@ use serde_json::json;
 use super::body::no_body;
 use super::conditional_writes::{Guarded, Revisions, unwrap};
 use super::etags::{Conditions, entry_tag};
+use super::idempotency::write_id;
 use super::increments::increment_key;
 use super::own_lease::{give_up, grant, lease_for};
 use super::params::{Params, acked, bad_request, idempotency};
@@ -145,7 +146,8 @@ pub(super) async fn delete_key(request: &RequestHead, web: &Web, body: Payload) 
 /// request had already used its `Idempotency-Key`.
 pub(super) fn refused(request: &RequestHead, outcome: &Guarded) -> Answer {
     let Guarded::Refused { revision, index, found } = outcome else {
-        let (session, id) = idempotency(request.headers())?;
+        let key = idempotency(request.headers())?;
+        let (session, id) = key.map_or((0, 0), |key| (key.session.get(), key.id));
         return Err(bad_request(format!(
             "`Idempotency-Key` {session}/{id} was already used for another request: this one was \
              not executed, and needs a new ID"
@@ -229,9 +231,9 @@ impl Web {
             self.learn_store(client).await?;
         }
         let revisions = self.revisions(request, params, &conditions)?;
-        let (session, id) = idempotency(request.headers())?;
+        let idempotency_key = idempotency(request.headers())?;
         let op = as_write(&revisions.guard(key, op))?;
-        Ok((op, WriteId { session, id, acked: acked(request.headers())? }))
+        Ok((op, write_id(idempotency_key, acked(request.headers())?)))
     }
 
     /// Catches up with the leader if this node does not know the store's number. After a restart,

@@ -129,7 +129,8 @@ impl Heard {
             let held = held.entry(token).or_insert(overwrites.min(size - from));
             let extra = if growth.changes_access { ACCESS_BYTES } else { 0 };
             let left = (reserve + extra).checked_sub(used + growth.most_bytes);
-            let has_room = left.is_some_and(|left| token == 0 || extra > 0 || *held / 7 <= left);
+            let has_room =
+                left.is_some_and(|left| token.is_none() || extra > 0 || *held / 7 <= left);
             let fits = growth.most_bytes == 0 || (growth.is_small && has_room);
             if fits {
                 used += growth.most_bytes;
@@ -206,7 +207,7 @@ impl Heard {
 }
 
 fn is_tenants_lease(command: &Bytes) -> bool {
-    Command::decode(command).is_ok_and(|it| it.token() != 0 && it.grants_lease())
+    Command::decode(command).is_ok_and(|it| it.token().is_some() && it.grants_lease())
 }
 
 fn applied(known: &Known, status: &Status) -> Index {

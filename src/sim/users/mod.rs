@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Bytes, BytesMut};
-use quorate_protocol::types::{Entry, Index, Payload, Term};
+use quorate_protocol::types::{Entry, Index, Payload, Term, TokenId};
 use quorate_protocol::wire::client::ErrorCode;
 use quorate_state::feature_levels::{V0_3, of_write};
 use quorate_state::kv::{Builder, Command, RecordError, StateMachine, WriteOp};
@@ -94,7 +94,7 @@ impl Replicas {
 fn entry(index: Index, login: u64, op: WriteOp) -> Entry {
     let mut bytes = BytesMut::new();
     Command::Write { session: 0, id: 0, acked: 0, value_bytes: 1_024, op }
-        .encode_by(login, &mut bytes);
+        .encode_by(TokenId::new(login), &mut bytes);
     Entry { term: Term(1), index, payload: Payload::Command(bytes.freeze()) }
 }
 

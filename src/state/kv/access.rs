@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use quorate_protocol::types::TokenId;
 use quorate_protocol::wire::client::rights::Rights;
 use quorate_protocol::wire::client::{
     AccessOp, ErrorCode, Failure, Grant, Mode, Role, Token, TokenHash, Tokens,
@@ -14,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::record::encode;
-use super::users::{Refusal, UserOp, Users};
+use super::users::{Refusal, User, UserOp, Users};
 
 /// The maximum number of tokens. Replicas must agree on it, so it must never change.
 const MOST: usize = 1_000;
@@ -27,7 +28,7 @@ const MEMORY_BY_STORED: u64 = 8;
 pub struct Access {
     mode: Mode,
     /// Tokens by number. A token's number is the index of the log entry that created it.
-    tokens: BTreeMap<u64, StoredToken>,
+    tokens: BTreeMap<TokenId, StoredToken>,
     /// Not stored until it is used, so that version 0.2.0 can read the table and computes the same
     /// hash.
     #[serde(default, skip_serializing_if = "Users::is_unused")]
@@ -46,7 +47,7 @@ pub struct Access {
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Lookup {
     /// The rights of tokens and users, by number.
-    rights: BTreeMap<u64, Rights>,
+    rights: BTreeMap<TokenId, Rights>,
     /// The users' names, by the hashes of their login tokens.
     logins: BTreeMap<TokenHash, String>,
     /// See [`Access::has_resources`].
@@ -88,7 +89,10 @@ impl Access {
         for (user, number) in self.users.users.values_mut().zip(Users::FIRST_COPIED..) {
             user.number = number;
         }
-        self.tokens = (2 * Users::FIRST_COPIED..).zip(self.tokens.into_values()).collect();
+        self.tokens = (2 * Users::FIRST_COPIED..)
+            .filter_map(TokenId::new)
+            .zip(self.tokens.into_values())
+            .collect();
         self.with_digest()
     }
 
@@ -99,7 +103,7 @@ impl Access {
     }
 
     /// The tokens, with their numbers.
-    pub fn tokens(&self) -> impl Iterator<Item = (u64, &StoredToken)> {
+    pub fn tokens(&self) -> impl Iterator<Item = (TokenId, &StoredToken)> {
         self.tokens.iter().map(|(number, known)| (*number, known))
     }
 
@@ -118,7 +122,7 @@ impl Access {
 
     /// The number of a token or user that may manage all tokens, except the token with this name.
     #[must_use]
-    pub fn admin_except(&self, name: Option<&String>) -> Option<u64> {
+    pub fn admin_except(&self, name: Option<&String>) -> Option<TokenId> {
         let is_admin = |rights: &Rights| *rights == Rights::Grant(Grant::all());
         let mut admins = self.lookup.rights.iter().filter(|(_, rights)| is_admin(rights));
         admins.find(|(number, _)| self.name(**number) != name).map(|(number, _)| *number)
@@ -136,39 +140,39 @@ impl Access {
 
     /// The rights of the token or user with this number, or `None` if it is not valid.
     #[must_use]
-    pub fn rights(&self, number: u64) -> Option<&Rights> {
+    pub fn rights(&self, number: TokenId) -> Option<&Rights> {
         self.lookup.rights.get(&number)
     }
 
     /// Whether this is the number of a token, and not of a user.
     #[must_use]
-    pub fn is_token(&self, number: u64) -> bool {
+    pub fn is_token(&self, number: TokenId) -> bool {
         self.tokens.contains_key(&number)
     }
 
     /// The name of the token or user with this number.
     #[must_use]
-    pub fn name(&self, number: u64) -> Option<&String> {
-        let user = || self.users.users.iter().find(|(_, user)| user.number == number);
+    pub fn name(&self, number: TokenId) -> Option<&String> {
+        let user = || self.users.users.iter().find(|(_, user)| user.id() == Some(number));
         self.tokens.get(&number).map(|known| &known.token.name).or_else(|| Some(user()?.0))
     }
 
     /// Whether this is the number of a revoked token or a deleted user.
     #[must_use]
-    pub fn is_gone(&self, number: u64) -> bool {
-        number != 0 && self.rights(number).is_none() && self.name(number).is_none()
+    pub fn is_gone(&self, number: TokenId) -> bool {
+        self.rights(number).is_none() && self.name(number).is_none()
     }
 
     /// The number of the token or user with this name.
     #[must_use]
-    pub fn number(&self, name: &str) -> Option<u64> {
+    pub fn number(&self, name: &str) -> Option<TokenId> {
         let token = self.tokens().find(|(_, known)| known.token.name == name).map(|it| it.0);
-        token.or_else(|| Some(self.users.users.get(name)?.number))
+        token.or_else(|| self.users.users.get(name)?.id())
     }
 
     /// Whether another token or user may write, apart from the admins and operators of all keys.
     #[must_use]
-    pub fn has_tenant_beside(&self, number: u64) -> bool {
+    pub fn has_tenant_beside(&self, number: TokenId) -> bool {
         let mut others = self.lookup.rights.iter().filter(|(other, _)| **other != number);
         others.any(|(_, rights)| match rights {
             Rights::Grant(grant) => {
@@ -199,7 +203,7 @@ impl Access {
         self
     }
 
-    fn all_rights(&self) -> BTreeMap<u64, Rights> {
+    fn all_rights(&self) -> BTreeMap<TokenId, Rights> {
         let of_token = |known: &StoredToken| Rights::Grant(known.token.grant.clone());
         let mut all: BTreeMap<_, _> =
             self.tokens().map(|(number, known)| (number, of_token(known))).collect();
@@ -207,7 +211,8 @@ impl Access {
             all.extend(self.users.rights());
         } else if let Some(anybody) = self.of_anybody().map(Rights::Grant) {
             // Writes that were under way when users were disabled count as anonymous.
-            all.extend(self.users.users.values().map(|user| (user.number, anybody.clone())));
+            let users = self.users.users.values().filter_map(User::id);
+            all.extend(users.map(|user| (user, anybody.clone())));
         }
         all
     }
@@ -269,7 +274,7 @@ impl Access {
         if self.tokens.len() >= MOST {
             return Err(bad(format!("the limit of {MOST} tokens is reached: revoke some")));
         }
-        self.tokens.insert(index, known);
+        self.tokens.insert(TokenId::new(index).expect("the log begins at index 1"), known);
         Ok(())
     }
 
@@ -306,7 +311,7 @@ impl Access {
     }
 
     /// Whether a non-expiring admin token for all keys exists, not counting the token `without`.
-    fn has_admin(&self, without: Option<u64>) -> bool {
+    fn has_admin(&self, without: Option<TokenId>) -> bool {
         let lasts =
             |known: &StoredToken| known.token.ends_at == 0 && known.token.grant == Grant::all();
         self.tokens().any(|(number, known)| Some(number) != without && lasts(known))

@@ -3,6 +3,8 @@
 
 use std::ops::RangeInclusive;
 
+use quorate_protocol::types::LeaseId;
+
 use super::item::Item;
 use super::state::StateMachine;
 
@@ -33,6 +35,12 @@ impl BitFlip {
         *number ^= self.pass(64).map_or(0, |bit| 1 << bit);
     }
 
+    pub(super) fn lease(&mut self, lease: &mut Option<LeaseId>) {
+        let mut number = LeaseId::or_zero(*lease);
+        self.number(&mut number);
+        *lease = LeaseId::new(number);
+    }
+
     /// The damaged bytes, if the bit is among them.
     pub(super) fn bytes(&mut self, bytes: &[u8]) -> Option<Vec<u8>> {
         let bit = self.pass(bytes.len() as u64 * 8)?;
@@ -44,9 +52,11 @@ impl BitFlip {
     /// `owns_value` is false if a large value is shared with another item.
     pub(super) fn item(&mut self, item: &mut Item, owns_value: bool) {
         let Item { value, create_revision, mod_revision, version, lease, hash } = item;
-        for number in [create_revision, mod_revision, version, lease, hash] {
+        for number in [create_revision, mod_revision, version] {
             self.number(number);
         }
+        self.lease(lease);
+        self.number(hash);
         let own = value.in_memory().filter(|_| owns_value || value.as_small().is_some());
         if let Some(bytes) = own.and_then(|bytes| self.bytes(&bytes)) {
             *value = value.with_damage(&bytes);

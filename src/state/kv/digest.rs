@@ -8,7 +8,7 @@
 //! represented by its length and its own hash. All rows of one kind have the same length, so the
 //! encoding is unambiguous. The hash detects faults, not deliberate tampering.
 
-use quorate_protocol::types::{Membership, StoreId};
+use quorate_protocol::types::{Membership, SessionId, StoreId, TokenId};
 use quorate_protocol::wire::client::{Failure, KeyValue, OpResult, Success};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -91,8 +91,8 @@ pub(super) fn session(numbers: [u64; 5]) -> u64 {
 }
 
 /// The token's part of a session's hash. It is 0 without a token, to match version 0.1.0.
-pub(super) fn owner(session: u64, token: u64) -> u64 {
-    if token == 0 { 0 } else { row([kind::OWNER, session, token]) }
+pub(super) fn owner(session: SessionId, token: Option<TokenId>) -> u64 {
+    token.map_or(0, |token| row([kind::OWNER, session.get(), token.get()]))
 }
 
 /// The hash of a lease: its number, time to live and deadline.
@@ -134,12 +134,12 @@ pub(super) fn change(earlier: u64, key: &[u8], numbers: [u64; 4]) -> u64 {
 }
 
 /// The hash of a cached reply.
-pub(super) fn reply(session: u64, id: u64, reply: &OpResult) -> u64 {
+pub(super) fn reply(session: SessionId, id: u64, reply: &OpResult) -> u64 {
     let digest = match reply {
         Ok(success) => success_digest(success),
         Err(failure) => failure_digest(failure),
     };
-    row([kind::REPLY, session, id, digest])
+    row([kind::REPLY, session.get(), id, digest])
 }
 
 /// The hash of a whole state. It combines the items' sum, the applied index and its term, the

@@ -12,6 +12,8 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::types::{LeaseId, SessionId};
+
 use super::history::History;
 use super::key_map::Slot;
 use super::key_map::small_bytes::SmallBytes;
@@ -32,10 +34,10 @@ pub struct Changes {
     distinct_slots: usize,
     /// Removed keys that the last checkpoint contains. They may have been created again.
     pub(super) removed: Vec<SmallBytes>,
-    pub(super) sessions: Vec<u64>,
-    pub(super) leases: Vec<u64>,
+    pub(super) sessions: Vec<SessionId>,
+    pub(super) leases: Vec<LeaseId>,
     /// Dropped replies that the last checkpoint contains, as (session, id).
-    pub(super) gone: Vec<(u64, u64)>,
+    pub(super) gone: Vec<(SessionId, u64)>,
     /// How many cached replies were added in this period.
     new_replies: u64,
     /// Recent changes to keys, for watches and reads of old revisions. A checkpoint does not reset
@@ -127,7 +129,7 @@ impl Changes {
     }
 
     /// Tracks a changed or ended session that last changed in `period`. Returns the current period.
-    pub(super) fn session(&mut self, session: u64, period: u64) -> u64 {
+    pub(super) fn session(&mut self, session: SessionId, period: u64) -> u64 {
         if period != self.period {
             self.sessions.push(session);
         }
@@ -135,7 +137,7 @@ impl Changes {
     }
 
     /// Tracks a changed or ended lease that last changed in `period`. Returns the current period.
-    pub(super) fn lease(&mut self, lease: u64, period: u64) -> u64 {
+    pub(super) fn lease(&mut self, lease: LeaseId, period: u64) -> u64 {
         if period != self.period {
             self.leases.push(lease);
         }
@@ -149,7 +151,7 @@ impl Changes {
     }
 
     /// Tracks a dropped reply that was cached in `period`.
-    pub(super) fn reply_gone(&mut self, session: u64, id: u64, period: u64) {
+    pub(super) fn reply_gone(&mut self, session: SessionId, id: u64, period: u64) {
         if period == self.period {
             self.new_replies -= 1;
         } else {
@@ -163,10 +165,10 @@ impl Changes {
     pub fn postponed(mut self) -> Self {
         self.slots.sort_unstable();
         self.slots.dedup();
-        for numbers in [&mut self.sessions, &mut self.leases] {
-            numbers.sort_unstable();
-            numbers.dedup();
-        }
+        self.sessions.sort_unstable();
+        self.sessions.dedup();
+        self.leases.sort_unstable();
+        self.leases.dedup();
         Self { sharers: Arc::default(), ..self }
     }
 

@@ -1,6 +1,7 @@
 //! The value and revisions of one key, in memory. The stored form is [`KeyRecord`].
 
 use bytes::Bytes;
+use quorate_protocol::types::LeaseId;
 use quorate_protocol::wire::client::KeyValue;
 
 use super::digest::{self, Tally};
@@ -23,14 +24,14 @@ pub(super) struct Item {
     pub(super) create_revision: u64,
     pub(super) mod_revision: u64,
     pub(super) version: u64,
-    pub(super) lease: u64,
+    pub(super) lease: Option<LeaseId>,
     /// The item's hash, cached so that it can be subtracted from the state hash later.
     pub(super) hash: u64,
 }
 
 impl Item {
     /// The item of a newly created key.
-    pub(super) fn created(key: &[u8], value: Value, revision: u64, lease: u64) -> Self {
+    pub(super) fn created(key: &[u8], value: Value, revision: u64, lease: Option<LeaseId>) -> Self {
         let create_revision = revision;
         let mod_revision = revision;
         let version = 1;
@@ -38,7 +39,13 @@ impl Item {
     }
 
     /// The item that replaces this one when `key` is written.
-    pub(super) fn rewritten(&self, key: &[u8], value: Value, revision: u64, lease: u64) -> Self {
+    pub(super) fn rewritten(
+        &self,
+        key: &[u8],
+        value: Value,
+        revision: u64,
+        lease: Option<LeaseId>,
+    ) -> Self {
         let mod_revision = revision;
         let version = self.version + 1;
         Self { value, mod_revision, version, lease, hash: 0, ..*self }.hashed(key)
@@ -54,9 +61,13 @@ impl Item {
         self
     }
 
+    /// The numbers that the hash covers.
+    pub(super) fn numbers(&self) -> digest::EntryNumbers {
+        [self.create_revision, self.mod_revision, self.version, LeaseId::or_zero(self.lease)]
+    }
+
     fn digest(&self, key: &[u8]) -> u64 {
-        let numbers = [self.create_revision, self.mod_revision, self.version, self.lease];
-        digest::entry(key, [self.value.len() as u64, self.value.hash()], numbers)
+        digest::entry(key, [self.value.len() as u64, self.value.hash()], self.numbers())
     }
 
     /// Checks the key, the numbers and the value against the cached hash. `None` leaves out the bytes
@@ -69,7 +80,7 @@ impl Item {
 
     /// Converts the item to its stored form.
     pub(super) fn to_stored(&self, form: Form, may_be_lost: bool) -> KeyRecord<Encoded<'_>> {
-        let Self { create_revision, mod_revision, version, lease, .. } = *self;
+        let [create_revision, mod_revision, version, lease] = self.numbers();
         let value = Encoded { value: &self.value, form, may_be_lost };
         KeyRecord { value, create_revision, mod_revision, version, lease }
     }
@@ -83,6 +94,7 @@ impl Item {
     ) -> Result<Self, RecordError> {
         let KeyRecord { value, create_revision, mod_revision, version, lease } = *record;
         let value = loader.value(value, is_replaced)?;
+        let lease = LeaseId::new(lease);
         Ok(Self { value, create_revision, mod_revision, version, lease, hash: 0 }.hashed(key))
     }
 
@@ -111,7 +123,7 @@ impl Item {
             create_revision: self.create_revision,
             mod_revision: self.mod_revision,
             version: self.version,
-            lease: self.lease,
+            lease: LeaseId::or_zero(self.lease),
         }
     }
 }

@@ -4,8 +4,10 @@
 //! how much is left. Older versions drop the counts, so no entry's outcome depends on them, and they
 //! are not hashed.
 
+use quorate_protocol::types::TokenId;
+
 use super::space_accounting::may_use_reserve;
-use crate::fair_shares::Shares;
+use crate::fair_shares::{Shareholder, Shares};
 
 /// A lower total is not stored, so that an ordinary store keeps its short header.
 const LEAST_STORED_BYTES: u64 = 4 << 10;
@@ -22,20 +24,26 @@ pub(super) struct Overwrites(pub(super) Shares);
 
 impl Overwrites {
     /// Counts what one command has done.
-    pub(super) fn note(&mut self, token: u64, appends: bool, before: Extent, after: Extent) {
+    pub(super) fn note(
+        &mut self,
+        token: Option<TokenId>,
+        appends: bool,
+        before: Extent,
+        after: Extent,
+    ) {
         let Some(added) = after.bytes.checked_sub(before.bytes) else {
-            return self.free(token, before.bytes - after.bytes);
+            return self.free(token.into(), before.bytes - after.bytes);
         };
         if may_use_reserve(added, !appends && after.items <= before.items) {
-            self.0.add(token, added);
+            self.0.add(token.into(), added);
         } else {
             self.0 = Shares::default();
         }
     }
 
     /// Credits the token that has freed the bytes first, and then the largest holders.
-    fn free(&mut self, token: u64, bytes: u64) {
-        let mut rest = bytes - self.0.remove(token, bytes);
+    fn free(&mut self, holder: Shareholder, bytes: u64) {
+        let mut rest = bytes - self.0.remove(holder, bytes);
         while rest > 0
             && let Some((largest, _)) = self.0.largest()
         {
@@ -44,6 +52,11 @@ impl Overwrites {
     }
 
     pub(super) fn stored(&self) -> Vec<(u64, u64)> {
-        self.0.holders().filter(|_| self.0.total() >= LEAST_STORED_BYTES).collect()
+        let holders = self.0.holders().filter(|_| self.0.total() >= LEAST_STORED_BYTES);
+        holders.map(|(holder, bytes)| (TokenId::or_zero(holder.token()), bytes)).collect()
+    }
+
+    pub(super) fn of_stored(stored: Vec<(u64, u64)>) -> Self {
+        Self(stored.into_iter().map(|(token, bytes)| (TokenId::new(token).into(), bytes)).collect())
     }
 }

@@ -4,6 +4,8 @@
 //! The figures estimate memory, including the temporary memory that a node needs to delete a key.
 //! `src/store/tests/memory.rs` compares them with the allocator's count.
 
+use quorate_protocol::types::TokenId;
+
 use super::item::ENTRY_OVERHEAD_BYTES;
 
 /// The extra bytes that each key counts, for the temporary memory that its removal needs.
@@ -88,8 +90,8 @@ pub struct Growth {
 pub struct Claim {
     /// What the write would add.
     pub growth: Growth,
-    /// Its token; 0 for none.
-    pub token: u64,
+    /// Its token.
+    pub token: Option<TokenId>,
     /// How many leases that token has.
     pub leases: u64,
     /// That token's part of `all_overwrites`.

@@ -38,7 +38,7 @@ use quorate_protocol::wire::client::{
     Begin, ErrorCode, EventKind, Failure, OpResult, Success, WatchOp,
 };
 
-use crate::fair_shares::{self, ANYBODY, Shares};
+use crate::fair_shares::{self, Shareholder, Shares};
 use crate::kv::{History, KeyChange};
 use index::{Index, Keys};
 use notifications::LargeEvents;
@@ -157,7 +157,7 @@ enum Delivery {
 /// A connection's watch count, and the events queued for it.
 #[derive(Debug, Default)]
 struct Connection {
-    token: u64,
+    holder: Shareholder,
     watches: usize,
     queue: Queue,
     /// The ids of its paused ([`Delivery::Full`]) watches.
@@ -296,7 +296,7 @@ impl Watches {
         let connection = self.connections.entry(name.0).or_default();
         connection.watches += 1;
         self.count += 1;
-        self.shares.add(connection.token, 1);
+        self.shares.add(connection.holder, 1);
         connection.full.insert(name.1);
         self.resume(name);
         Ok(Success::Watch { watch: name.1, revision: self.applied })
@@ -327,10 +327,13 @@ impl Watches {
                 format!("this node has reached its limit of {watches} watches (limits.watches)");
             return Some(Failure::new(ErrorCode::Overloaded, text));
         }
-        let token = self.connections.get(&name.0).map_or(ANYBODY, |connection| connection.token);
-        if !self.shares.allows(token, watches as u64) {
+        let holder = self
+            .connections
+            .get(&name.0)
+            .map_or(Shareholder::Anybody, |connection| connection.holder);
+        if !self.shares.allows(holder, watches as u64) {
             let text =
-                fair_shares::refusal(self.shares.of(token), "watches here", "limits.watches");
+                fair_shares::refusal(self.shares.of(holder), "watches here", "limits.watches");
             return Some(Failure::new(ErrorCode::Overloaded, text));
         }
         (next < history.oldest()).then(|| compacted(next, history.oldest()))
@@ -340,7 +343,7 @@ impl Watches {
     pub fn end(&mut self, connection: u64) {
         let Some(closed) = self.connections.remove(&connection) else { return };
         self.count -= closed.watches;
-        self.shares.remove(closed.token, closed.watches as u64);
+        self.shares.remove(closed.holder, closed.watches as u64);
         self.queued_memory -= closed.queue.memory();
         self.demands.remove(&connection);
         self.ending.insert(connection);
@@ -370,7 +373,7 @@ impl Watches {
             connection.watches -= 1;
             connection.full.remove(&name.1);
             self.count -= 1;
-            self.shares.remove(connection.token, 1);
+            self.shares.remove(connection.holder, 1);
         }
         Some(watch)
     }

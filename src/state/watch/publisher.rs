@@ -1,6 +1,6 @@
 //! Connects the watches to the state machine, and keeps its history open only while watches exist.
 
-use quorate_protocol::types::Moment;
+use quorate_protocol::types::{Moment, TokenId};
 use quorate_protocol::wire::client::{Begin, Watch, WatchOp};
 
 use super::index::Keys;
@@ -46,8 +46,8 @@ impl Publisher {
     }
 
     /// Charges a connection's watches to a token. Call this before its first request.
-    pub fn connect(&mut self, connection: u64, token: u64) {
-        self.watches.connections.entry(connection).or_default().token = token;
+    pub fn connect(&mut self, connection: u64, token: Option<TokenId>) {
+        self.watches.connections.entry(connection).or_default().holder = token.into();
     }
 
     /// Prepares the history of a state that replaces the previous one. Call

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_client::{Client, Error as ClientError, ErrorCode, KeyValue};
+use quorate_protocol::types::LeaseId;
 use quorate_state::kv::WaitQueueKind;
 use serde::{Deserialize, Serialize};
 
@@ -168,7 +169,8 @@ impl Planner<'_> {
 
     async fn roll_back(&mut self, change: Change) -> Result<(), Error> {
         let Options { missing_only, force, .. } = *self.options;
-        let is_place = |it: &Version| WaitQueueKind::of(&change.key, it.lease).is_some();
+        let is_place =
+            |it: &Version| WaitQueueKind::of(&change.key, LeaseId::new(it.lease)).is_some();
         let action = match (&change.earlier, &change.now) {
             (_, Some(_)) if missing_only => return Ok(()),
             (then, now) if then.iter().chain(now).any(is_place) => Action::KeepLock,

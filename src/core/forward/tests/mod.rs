@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::*;
 use crate::wire::forward::{ANSWERS_BYTES, Answer, Decoder, Encoder};
+use quorate_protocol::types::SessionId;
 use quorate_protocol::wire::client::{Admin, Success};
 use quorate_state::kv::{Command, WriteOp};
 
@@ -25,7 +26,7 @@ fn forwarder() -> Forwarder<u64> {
 /// Drains at a time in seconds, while the given node leads.
 fn drain(forwarder: &mut Forwarder<u64>, seconds: u64, leader: u64) -> Effects<u64> {
     let route = Route { leader: NodeId(leader), term: Term(leader), connection: 1 };
-    forwarder.drain(Moment(seconds * 1_000_000), Some(route), || 77)
+    forwarder.drain(Moment(seconds * 1_000_000), Some(route), || SessionId::new(77))
 }
 
 fn answer(tag: u64, result: Result<Success, ErrorCode>) -> Answer {
@@ -68,7 +69,7 @@ fn an_operators_command_ends_soon_after_its_leader_is_gone() {
 fn a_write_in_the_clients_session_is_resent_unchanged_and_never_moves_to_another() {
     let mut forwarder = forwarder();
     let command = Command::Write { session: 5, id: 6, acked: 0, value_bytes: 1, op: append(1) };
-    let call = Call::Command { token: 0, command };
+    let call = Call::Command { token: None, command };
     forwarder.submit(Moment(0), call.clone(), 1);
     let first = drain(&mut forwarder, 0, 1).requests;
     forwarder.submit(Moment(0), call, 2);
@@ -84,7 +85,7 @@ fn a_write_in_the_clients_session_is_resent_unchanged_and_never_moves_to_another
 #[test]
 fn waiting_calls_are_bounded_in_number_and_bytes() {
     let mut forwarder = forwarder();
-    let write = Call::Write { token: 0, op: append(100) };
+    let write = Call::Write { token: None, op: append(100) };
     (1..=2).for_each(|waiter| forwarder.submit(Moment(0), write.clone(), waiter));
     (3..=5).for_each(|waiter| forwarder.submit(Moment(0), Call::Renew { lease: 1 }, waiter));
     let overloaded = Some(ErrorCode::Overloaded);
@@ -115,7 +116,7 @@ fn large_batches_are_split_and_a_repeated_or_damaged_message_is_refused() {
 fn a_write_that_this_node_has_not_applied_is_never_acknowledged() {
     let mut forwarder = forwarder();
     let command = Command::Write { session: 7, id: 1, acked: 0, value_bytes: 1, op: append(1) };
-    let call = Call::Command { token: 0, command };
+    let call = Call::Command { token: None, command };
     forwarder.submit(Moment(0), call, 1);
     let (tag, _) = drain(&mut forwarder, 0, 2).requests.remove(0);
     let executed = Answer { index: Index(9), ..answer(tag, Ok(Success::Empty)) };
@@ -128,7 +129,7 @@ fn a_write_that_this_node_has_not_applied_is_never_acknowledged() {
 fn a_clients_session_is_opened_again_only_after_a_refusal_that_cost_no_entry() {
     let mut forwarder = forwarder();
     let command = Command::OpenSession { ttl_ms: 1, window: 1, max_sessions: 1, number: 7 };
-    forwarder.submit(Moment(0), Call::Command { token: 0, command }, 1);
+    forwarder.submit(Moment(0), Call::Command { token: None, command }, 1);
     let (tag, _) = drain(&mut forwarder, 0, 1).requests.remove(0);
     assert_eq!(drain(&mut forwarder, 1, 2).requests, []);
     forwarder.answered(Moment(0), answer(tag, Err(ErrorCode::NotLeader)), None);
@@ -147,7 +148,7 @@ fn serve(forwarder: &mut Forwarder<u64>, leader: u64) {
 /// A forwarder that has opened session 77, and finished a write in it.
 fn with_session() -> Forwarder<u64> {
     let mut forwarder = forwarder();
-    forwarder.submit(Moment(0), Call::Write { token: 0, op: append(1) }, 1);
+    forwarder.submit(Moment(0), Call::Write { token: None, op: append(1) }, 1);
     (0..2).for_each(|_| serve(&mut forwarder, 1));
     forwarder
 }
@@ -186,7 +187,7 @@ fn a_stopping_node_repeats_the_lost_close_of_an_idle_session_unless_that_has_exp
 #[test]
 fn a_stopping_node_closes_a_session_that_a_former_leader_may_have_opened() {
     let mut forwarder = forwarder();
-    forwarder.submit(Moment(0), Call::Write { token: 0, op: append(1) }, 1);
+    forwarder.submit(Moment(0), Call::Write { token: None, op: append(1) }, 1);
     drain(&mut forwarder, 0, 1);
     (0..2).for_each(|_| serve(&mut forwarder, 2));
     forwarder.wind_down();

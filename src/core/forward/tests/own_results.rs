@@ -30,7 +30,7 @@ pub(crate) fn short(tag: u64, index: u64) -> Answer {
 fn delete(session: u64, key: Bytes) -> Call {
     let op = WriteOp::Delete { key, return_previous: true };
     Call::Command {
-        token: 0,
+        token: None,
         command: Command::Write { session, id: 1, acked: 0, value_bytes: 9, op },
     }
 }
@@ -92,7 +92,7 @@ fn an_entry_answers_every_attempt_of_a_session_but_only_one_write_without_a_sess
 #[test]
 fn resolve_is_answered_only_with_a_result() {
     let mut forwarder = forwarder();
-    let call = Call::Command { token: 0, command: Command::Resolve { session: 7, id: 1 } };
+    let call = Call::Command { token: None, command: Command::Resolve { session: 7, id: 1 } };
     let (mut forwarded, entries) = send(&mut forwarder, vec![call]);
     assert_eq!(answered_by(&mut forwarded, &entries[0], &resolved(Resolved::Forgotten)), [0; 0]);
     let executed = resolved(Resolved::Executed(deleted(1)));
@@ -115,7 +115,7 @@ fn a_command_of_any_size_is_expected_for_as_long_as_its_call_waits() {
 fn a_small_result_is_expected_only_in_a_session_and_from_afar_and_never_for_rights() {
     use quorate_protocol::wire::client::AccessOp;
     let write = |session, op| Call::Command {
-        token: 0,
+        token: None,
         command: Command::Write { session, id: 1, acked: 0, value_bytes: 9, op },
     };
     let revoke = WriteOp::Access(Box::new(AccessOp::Revoke("t".to_owned())));

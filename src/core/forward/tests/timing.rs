@@ -1,5 +1,7 @@
 //! When a call is resent or given up, and what each kind of answer does to it.
 
+use quorate_protocol::types::SessionId;
+
 use super::*;
 use crate::gateway::tests::heard;
 
@@ -9,7 +11,7 @@ fn write() -> Call {
 
 fn at(forwarder: &mut Forwarder<u64>, ms: u64) -> Effects<u64> {
     let route = Route { leader: NodeId(1), term: Term(1), connection: 1 };
-    forwarder.drain(Moment(ms * 1_000), Some(route), || 77)
+    forwarder.drain(Moment(ms * 1_000), Some(route), || SessionId::new(77))
 }
 
 /// A forwarder with a session that has sent a call, and the call's tag.

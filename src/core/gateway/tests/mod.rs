@@ -5,7 +5,7 @@ mod rules;
 use bytes::{Bytes, BytesMut};
 
 use super::*;
-use quorate_protocol::types::{Member, Membership, Moment, NodeId};
+use quorate_protocol::types::{Member, Membership, Moment, NodeId, TokenId};
 use quorate_protocol::wire::client::rights::Rights;
 use quorate_protocol::wire::client::{
     AccessOp, Consistency, ErrorCode, Failure, Grant, Limits, Role,
@@ -73,7 +73,8 @@ fn nested(op: WriteOp) -> WriteOp {
 
 fn encoded(op: WriteOp) -> Bytes {
     let mut out = BytesMut::new();
-    Command::Write { session: 1, id: 1, acked: 0, value_bytes: 1, op }.encode_by(7, &mut out);
+    Command::Write { session: 1, id: 1, acked: 0, value_bytes: 1, op }
+        .encode_by(TokenId::new(7), &mut out);
     out.freeze()
 }
 

@@ -14,6 +14,7 @@ use std::time::Duration;
 use quorate_actors::runtime::tasks;
 use quorate_actors::shared::budget::{Budget, Owner, Turn};
 use quorate_etcd::Error;
+use quorate_state::fair_shares::Shareholder;
 use quorate_state::kv::users::Password;
 use quorate_sync::Mutex;
 use tokio::time::sleep;
@@ -143,7 +144,10 @@ impl Hashing {
 
     /// Logins have no token yet, so the queues give turns by address, and then by connection.
     fn owner(&self, call: &Call) -> Owner {
-        Owner { token: self.fingerprint(call.client.from), ..call.client.owner() }
+        Owner {
+            holder: Shareholder::Address(self.fingerprint(call.client.from)),
+            ..call.client.owner()
+        }
     }
 
     fn queue(&self, from: Option<IpAddr>, name: &str) -> Budget {
@@ -183,7 +187,7 @@ mod tests {
 
     type Login<'a> = LocalBoxFuture<'a, Admission>;
 
-    const OWNER: Owner = Owner { token: 1, connection: 0 };
+    const OWNER: Owner = Owner { holder: Shareholder::Address(1), connection: 0 };
 
     /// The runtime is entered but never run, so no timer fires. A test ends each pause itself.
     fn with_stopped_clock(test: impl FnOnce(&Hashing)) {

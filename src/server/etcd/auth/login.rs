@@ -61,7 +61,7 @@ async fn is_named_token(call: &Call, request: &AuthenticateRequest) -> bool {
     let caller = Caller::with_password(&request.password);
     let client = Client::new(&call.api.gateway, call.client.way(), caller, call.client.from);
     client.verify_jwt().await;
-    client.caller().is_ok_and(|caller| caller.token() != 0 && caller.name() == request.name)
+    client.caller().is_ok_and(|caller| caller.token().is_some() && caller.name() == request.name)
 }
 
 /// If the password changes during the hash, the returned token belongs to the old password and is

@@ -61,7 +61,7 @@ pub(in crate::etcd) async fn user(
     let (access, revision) = newest(call).await?;
     let caller = call.client.caller()?;
     let user = access.users().users.get(&request.name);
-    if user.is_none_or(|user| user.number != caller.token()) {
+    if user.is_none_or(|user| user.id() != caller.token()) {
         may_see(&caller, token(&access, &request.name).filter(|_| user.is_none()))?;
     }
     let roles = match user {
@@ -78,7 +78,7 @@ pub(in crate::etcd) async fn role(
 ) -> Result<AuthRoleGetResponse, Error> {
     let (access, revision) = newest(call).await?;
     let caller = call.client.caller()?;
-    let user = access.users().users.get(caller.name()).filter(|user| user.number == caller.token());
+    let user = access.users().users.get(caller.name()).filter(|user| user.id() == caller.token());
     let role = access.users().roles.get(&request.role);
     if user.is_none_or(|user| !user.roles.contains(&request.role)) {
         may_see(&caller, token(&access, &request.role).filter(|_| role.is_none()))?;

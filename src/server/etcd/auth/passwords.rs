@@ -6,7 +6,7 @@ use quorate_state::kv::users::Password;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
-use crate::http::idempotency::bytes_for;
+use crate::http::idempotency::{IdempotencyKey, bytes_for};
 
 /// The longest password, in bytes.
 pub(super) const MAX_BYTES: usize = 1_024;
@@ -35,7 +35,7 @@ pub(super) const NO_MATCH: Password = Password {
 /// has no random bytes. If `is_for_etcd_too`, it also gets the hash that etcd needs in a snapshot.
 pub(super) fn stored_form(
     password: &str,
-    key: Option<(u64, u64)>,
+    key: Option<IdempotencyKey>,
     is_for_etcd_too: bool,
 ) -> Option<Password> {
     let mut stored = NO_MATCH;

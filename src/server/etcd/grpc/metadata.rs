@@ -70,7 +70,7 @@ fn credentials(headers: &HeaderMap, known: &Credentials) -> Result<Credentials, 
     Ok(Credentials {
         token: token.and_then(|token| Credentials::token_of(&token)),
         requires_leader: headers.get(&HAS_LEADER).is_some_and(|value| value == "true"),
-        idempotency: Some(key).filter(|(session, _)| *session != 0),
+        idempotency: key,
         acked: idempotency::acked(values(&ACKED)).map_err(invalid)?,
         version: ClientVersion::of(headers.get(&VERSION).map(HeaderValue::as_bytes)),
         ..known.clone()

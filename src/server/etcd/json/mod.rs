@@ -53,7 +53,7 @@ fn credentials_of(
         requires_leader: head.headers.get(HAS_LEADER).is_some_and(|value| value == "true"),
         from: head.peer_addr.map(|address| address.ip()),
         is_encrypted: matches!(request.of_connection(), Some(Scheme("https"))),
-        idempotency: Some(key).filter(|(session, _)| *session != 0),
+        idempotency: key,
         acked,
         version: super::metrics::ClientVersion::default(),
     })

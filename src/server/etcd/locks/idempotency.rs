@@ -14,10 +14,10 @@ use quorate_state::kv::drawn;
 use super::requests;
 use crate::etcd::call::Call;
 use crate::etcd::{kv, leases};
-use crate::http::idempotency::bytes_for;
+use crate::http::idempotency::{IdempotencyKey, bytes_for};
 
 /// Grants the lease for a request that names none. All attempts under `key` get the same lease.
-pub(super) async fn lease(call: &Call, key: (u64, u64), ttl: i64) -> Result<i64, Error> {
+pub(super) async fn lease(call: &Call, key: IdempotencyKey, ttl: i64) -> Result<i64, Error> {
     let bits = bytes_for(key).first_chunk().copied().map_or(0, u64::from_le_bytes);
     let id = drawn(bits).cast_signed();
     match leases::grant(call, LeaseGrantRequest { ttl, id }).await {

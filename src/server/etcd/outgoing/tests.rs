@@ -12,6 +12,7 @@ use quorate_etcd::watch::{self, event};
 use quorate_protocol::random::Random;
 use quorate_protocol::types::{Entry, Payload, Term};
 use quorate_protocol::wire::client::{KeyRange, Range, Success};
+use quorate_state::fair_shares::Shareholder;
 use quorate_state::kv::{Command, ReadOp, Selection, StateMachine, WriteOp};
 use quorate_state::watch::SharedEvents;
 
@@ -25,7 +26,8 @@ pub(crate) fn pick<T: Copy>(random: &mut Random, all: &[T]) -> T {
 
 /// The bytes that a transport gets, which asks for pieces of random sizes.
 pub(crate) fn sent(body: Body, random: &mut Random) -> Vec<u8> {
-    let loads = || (Budget::new(1, 1, "none"), Owner { token: 0, connection: 1 });
+    let loads =
+        || (Budget::new(1, 1, "none"), Owner { holder: Shareholder::Anybody, connection: 1 });
     let mut answer = ChargedAnswer::new(&Account::of(&Arc::default()), body, loads);
     let length = answer.length();
     let mut all = Vec::new();

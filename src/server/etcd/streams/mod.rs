@@ -45,7 +45,7 @@ impl OpenStream {
     /// Refuses the call if the node or its token has too many streams, or no memory for more.
     pub(super) fn new(call: Call) -> Result<Self, Error> {
         let kind = if call.client.caller().is_ok() { Kind::Stream } else { Kind::RefusedStream };
-        let slot = call.gateway().slots.take(kind, call.client.owner().token);
+        let slot = call.gateway().slots.take(kind, call.client.owner().holder);
         let slot = slot.map_err(|failure| Error::new(Code::ResourceExhausted, failure.message))?;
         // Clients retry after `UNAVAILABLE`, which suits a shortage that is not their fault.
         let is_tight = call.gateway().view.pool().is_tight();

@@ -8,7 +8,7 @@ use quorate_core::gateway::check_proposal;
 use quorate_core::replica::refusals::held_up;
 use quorate_core::replica::{Conditions, Proposal, Yielding};
 use quorate_core::write_order::WritePosition;
-use quorate_protocol::types::{Index, Moment, NodeId};
+use quorate_protocol::types::{Index, Moment, NodeId, TokenId};
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 use quorate_raft as raft;
 use quorate_raft::Trouble;
@@ -169,7 +169,7 @@ impl Cluster {
         let op = WriteOp::Delete { key: "never written".into(), return_previous: false };
         let write = Command::Write { session, id: used, acked: 0, value_bytes: 1, op };
         let mut command = BytesMut::new();
-        write.encode_by(token, &mut command);
+        write.encode_by(TokenId::new(token), &mut command);
         self.observer.sometimes(Sometimes::IdUsedTwice);
         self.propose_encoded(id, command.freeze(), None, None);
     }

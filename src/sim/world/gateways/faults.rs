@@ -114,7 +114,7 @@ impl FaultInjector {
     fn create_tokens(&mut self, cluster: &Cluster, leader: &mut Gateway, scene: &mut Scene) {
         let Some(process) = &cluster.machine(leader.id).process else { return };
         if scene.tokens.len() == 1 {
-            scene.tokens.extend(process.state.access().tokens().map(|(number, _)| number));
+            scene.tokens.extend(process.state.access().tokens().map(|(number, _)| Some(number)));
         }
         if !std::mem::replace(&mut self.has_created_tokens, true) {
             for (number, name) in (1..).zip(TOKENS) {

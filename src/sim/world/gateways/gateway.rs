@@ -7,7 +7,7 @@ use quorate_core::forward::{self, Distance, Finished, Forwarded, Forwarder, Rout
 use quorate_core::gateway::check_forwarded;
 use quorate_core::replica::{Outcome, Proposal, Yielding};
 use quorate_core::wire::forward::{Answer, Request};
-use quorate_protocol::types::{Index, Moment, NodeId, Term};
+use quorate_protocol::types::{Index, Moment, NodeId, SessionId, Term};
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 use quorate_raft as raft;
 use quorate_state::kv::drawn;
@@ -289,7 +289,8 @@ impl Gateway {
         scene.checks.note_write_delay(status.write_delay);
         let is_closing =
             self.id == STOPPING && now >= STOP_BEGINS && self.forwarder.wind_down() == 0;
-        let mut effects = self.forwarder.drain(now, route, || drawn(scene.chance.draw()));
+        let mut effects =
+            self.forwarder.drain(now, route, || SessionId::new(drawn(scene.chance.draw())));
         if is_closing && now == STOP_BEGINS {
             // The first closes are lost, so only their repetition satisfies F1.
             effects.requests.clear();

@@ -15,7 +15,7 @@
 
 use std::time::Duration;
 
-use quorate_protocol::types::{Moment, NodeId};
+use quorate_protocol::types::{Moment, NodeId, TokenId};
 
 use super::World;
 use super::cluster::Cluster;
@@ -89,8 +89,8 @@ struct Scene {
     own_results: OwnResults,
     checks: Checks,
     timeline: Timeline,
-    /// 0, and the numbers of the tokens that were created.
-    tokens: Vec<u64>,
+    /// No token, and the tokens that were created.
+    tokens: Vec<Option<TokenId>>,
     coverage: Coverage,
 }
 
@@ -118,7 +118,7 @@ impl Gateways {
             own_results: OwnResults::new(seed, faults),
             checks: Checks::default(),
             timeline: Timeline::default(),
-            tokens: vec![0],
+            tokens: vec![None],
             coverage: Coverage::default(),
         };
         (plan, Self { all, saboteur, scene })

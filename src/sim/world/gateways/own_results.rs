@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use quorate_core::forward::Call;
 use quorate_core::wire::forward::shorten;
+use quorate_protocol::types::TokenId;
 use quorate_protocol::wire::client::{OpResult, Success};
 use quorate_state::kv::{Command, Step, Transaction, WriteOp};
 
@@ -45,7 +46,7 @@ impl OwnResults {
     }
 
     /// Draws a call that increments `key`.
-    pub(super) fn counter(&mut self, token: u64, key: Bytes) -> Call {
+    pub(super) fn counter(&mut self, token: Option<TokenId>, key: Bytes) -> Call {
         if self.drops_session(30) {
             without_session(token, count_and_read(key))
         } else if self.are_short && self.chance.percent(70) {
@@ -83,7 +84,7 @@ fn count_and_read(key: Bytes) -> WriteOp {
     WriteOp::Transaction(Box::new(Transaction { success, ..Transaction::default() }))
 }
 
-fn without_session(token: u64, op: WriteOp) -> Call {
+fn without_session(token: Option<TokenId>, op: WriteOp) -> Call {
     Call::Command {
         token,
         command: Command::Write { session: 0, id: 0, acked: 0, value_bytes: 100, op },

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::replica::{Outcome, Shared};
-use quorate_protocol::types::{Index, NodeId};
+use quorate_protocol::types::{Index, NodeId, SessionId};
 use quorate_protocol::wire::client::{ErrorCode, Failure, Hello, OpResult, Success, Welcome};
 use quorate_state::kv::{Command, drawn, session_lifetime_ms};
 
@@ -131,7 +131,11 @@ impl Server<'_> {
         // Version 0.1.0 does not say which ids were used.
         let state = state.filter(|_| !self.cluster.is_old(node));
         // The session may have expired right after its keep-alive.
-        let recalls = |_| state.map_or(Ok(0), |state| state.next_id(session));
+        let recalls = |_| {
+            state
+                .zip(SessionId::new(session))
+                .map_or(Ok(0), |(state, session)| state.next_id(session))
+        };
         let next_id = result.and_then(recalls);
         let now = self.cluster.now;
         if let Some(known) = self.cluster.conns.get_mut(&conn) {

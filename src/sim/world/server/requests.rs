@@ -5,7 +5,7 @@ use bytes::{Bytes, BytesMut};
 use quorate_core::gateway::{Admission, RenewalCheck, Way};
 use quorate_core::wire::forward;
 use quorate_core::write_order::WritePosition;
-use quorate_protocol::types::NodeId;
+use quorate_protocol::types::{NodeId, TokenId};
 use quorate_protocol::wire::client::rights::Rights;
 use quorate_protocol::wire::client::{
     DISK_HANGS, Decoded, ErrorCode, Failure, Grant, LeaseOp, Op, OpResult, Request, Requests, Role,
@@ -151,7 +151,7 @@ impl Server<'_> {
     ) {
         let Some(&Conn { node, token, .. }) = self.cluster.conns.get(&conn) else { return };
         let mut bytes = BytesMut::new();
-        command.encode_by(token, &mut bytes);
+        command.encode_by(TokenId::new(token), &mut bytes);
         let command = bytes.freeze();
         if !self.is_relayed(conn) {
             return self.cluster.propose_encoded(node, command, id.map(|id| (conn, id)), place);
@@ -272,7 +272,7 @@ impl Server<'_> {
         let access = process.map(|process| process.state.access());
         let mut tokens = access.iter().flat_map(|access| access.tokens());
         let found = tokens.find(|(_, known)| known.hash == hash(client));
-        found.map(|(number, _)| number).ok_or_else(|| {
+        found.map(|(number, _)| number.get()).ok_or_else(|| {
             Failure::new(ErrorCode::Unauthenticated, "the token is not known here, or was revoked")
         })
     }
@@ -282,7 +282,10 @@ impl Server<'_> {
         let known =
             self.cluster.conns.get(&conn).filter(|_| self.cluster.plan.workload.limited_tokens)?;
         let access = self.cluster.machine(known.node).process.as_ref()?.state.access();
-        access.tokens().find(|(number, _)| *number == known.token).map(|(_, known)| &known.token)
+        access
+            .tokens()
+            .find(|(number, _)| number.get() == known.token)
+            .map(|(_, known)| &known.token)
     }
 
     /// Renews a lease. If the token is limited to some keys, the lease's keys are read and checked
@@ -328,8 +331,9 @@ impl Server<'_> {
     pub(crate) fn is_turned_out(&mut self, conn: u64, node: NodeId) -> bool {
         let token = self.cluster.conns.get(&conn).map_or(0, |known| known.token);
         let process = self.cluster.machine(node).process.as_ref();
-        let has =
-            |process: &Process| process.state.access().tokens().any(|(number, _)| number == token);
+        let has = |process: &Process| {
+            process.state.access().tokens().any(|(number, _)| number.get() == token)
+        };
         if token == 0 || process.is_none_or(has) {
             return false;
         }

@@ -12,7 +12,7 @@ pub(super) mod write;
 use std::fmt;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use quorate_protocol::types::{StoreId, WriteId};
+use quorate_protocol::types::{StoreId, TokenId, WriteId};
 use quorate_protocol::wire::deserialize::whole;
 use quorate_protocol::wire::pack;
 use quorate_protocol::wire::scan::{Reader, Token};
@@ -177,21 +177,21 @@ impl Command {
     /// # Panics
     /// See [`encode`](Self::encode).
     pub fn encode_to(&self, out: &mut BytesMut) {
-        self.encode_by(0, out);
+        self.encode_by(None, out);
     }
 
-    /// Appends the encoded command to `out`, wrapped in [`Command::By`] unless `token` is 0.
+    /// Appends the encoded command to `out`, wrapped in [`Command::By`] if there is a `token`.
     ///
     /// # Panics
     /// See [`encode`](Self::encode).
-    pub fn encode_by(&self, token: u64, out: &mut BytesMut) {
+    pub fn encode_by(&self, token: Option<TokenId>, out: &mut BytesMut) {
         out.reserve(OVERHEAD_BYTES + self.payload_bytes());
         out.put_u8(FORMAT);
-        if token != 0 {
+        if let Some(token) = token {
             pack::map(out, 1);
             pack::text(out, "u");
             pack::array(out, 2);
-            pack::uint(out, token);
+            pack::uint(out, token.get());
         }
         if !self.write_quickly(out) {
             let mut writer = (&mut *out).writer();
@@ -324,10 +324,10 @@ impl Command {
         matches!(command, Command::Write { op, .. } if op.changes_access())
     }
 
-    /// The token that the command was sent with; 0 for none.
+    /// The token that the command was sent with.
     #[must_use]
-    pub fn token(&self) -> u64 {
-        if let Command::By { token, .. } = self { *token } else { 0 }
+    pub fn token(&self) -> Option<TokenId> {
+        if let Command::By { token, .. } = self { TokenId::new(*token) } else { None }
     }
 
     /// Whether the command may grant a lease.
@@ -350,14 +350,15 @@ impl Command {
         matches!(command, Command::Write { op, .. } if has(op, is_it))
     }
 
-    /// The session that the command uses, if any.
-    pub(super) fn session(&self) -> Option<u64> {
+    /// The number of the session that the command uses, if it uses one. The session need not
+    /// exist: a client can even ask about a write of session 0.
+    pub(super) fn session_number(&self) -> Option<u64> {
         match self {
             Command::KeepAlive { session }
             | Command::CloseSession { session }
             | Command::Resolve { session, .. } => Some(*session),
             Command::Write { session, .. } => Some(*session).filter(|session| *session != 0),
-            Command::By { command, .. } => command.session(),
+            Command::By { command, .. } => command.session_number(),
             Command::OpenSession { .. }
             | Command::NameStore { .. }
             | Command::KeepHistory { .. }

@@ -1,6 +1,7 @@
 //! What one revision did to one key, in the form in which etcd stores it.
 
 use bytes::Bytes;
+use quorate_protocol::types::LeaseId;
 use serde::{Deserialize, Serialize};
 
 use crate::kv::item::Item;
@@ -65,6 +66,7 @@ impl Version {
     pub(in crate::kv) fn item(&self) -> Item {
         let Self { create_revision, mod_revision, version, lease, .. } = *self;
         let value = Value::copied(&self.value);
+        let lease = LeaseId::new(lease);
         Item { value, create_revision, mod_revision, version, lease, hash: 0 }.hashed(&self.key)
     }
 }

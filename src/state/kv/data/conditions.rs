@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use quorate_protocol::types::LeaseId;
 use quorate_protocol::wire::client::{Compare, Relation, Target};
 
 use super::Data;
@@ -62,6 +63,6 @@ fn holds(found: Option<&Item>, relation: Relation, target: &Target) -> bool {
         Target::Version(given) => number(|item| item.version, given),
         Target::CreateRevision(given) => number(|item| item.create_revision, given),
         Target::ModRevision(given) => number(|item| item.mod_revision, given),
-        Target::Lease(given) => number(|item| item.lease, given),
+        Target::Lease(given) => number(|item| LeaseId::or_zero(item.lease), given),
     }
 }

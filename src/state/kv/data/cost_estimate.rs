@@ -2,6 +2,7 @@
 //! share its time among clients. Also predicts the memory of a result. No prediction changes a
 //! result, so replicas and versions need not agree on them.
 
+use quorate_protocol::types::LeaseId;
 use quorate_protocol::wire::client::KeyRange;
 
 use super::Data;
@@ -37,7 +38,7 @@ impl StateMachine {
     /// The memory of the list of a lease's keys.
     #[must_use]
     pub fn listed_bytes_of_lease(&self, lease: u64) -> u64 {
-        self.data.leases.key_count(lease) * LISTED_BYTES
+        LeaseId::new(lease).map_or(0, |lease| self.data.leases.key_count(lease)) * LISTED_BYTES
     }
 }
 
@@ -93,7 +94,7 @@ impl Data {
         } else if let WriteOp::SetQuota { prefix, .. } = op {
             self.visit_range(&KeyRange::Prefix(prefix.clone()), allowance);
         } else if let WriteOp::RevokeLease { lease } = op {
-            allowance.spend(self.leases.key_count(*lease));
+            allowance.spend(LeaseId::new(*lease).map_or(0, |lease| self.leases.key_count(lease)));
         } else if let WriteOp::Copy(op) = op {
             let is_brief =
                 matches!(**op, CopyOp::Step(_, CopyStep::Changes { .. } | CopyStep::Seen { .. }));

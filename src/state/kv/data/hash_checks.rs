@@ -5,6 +5,7 @@
 //! [kept](crate::kv::StateMachine::damage), and no write gets its result from then on.
 //! Nor does any key change, since the map may be out of order.
 
+use quorate_protocol::types::LeaseId;
 use quorate_protocol::wire::client::{ErrorCode, Expect, Failure, KeyRange};
 
 use super::Data;
@@ -53,8 +54,8 @@ impl Data {
     }
 
     /// Checks a key that a lease lists. The list has its own copy of the name.
-    pub(super) fn check_leased(&self, key: &[u8], lease: u64) -> Result<(), Failure> {
-        if self.checked(key, false).is_none_or(|item| item.lease != lease) {
+    pub(super) fn check_leased(&self, key: &[u8], lease: LeaseId) -> Result<(), Failure> {
+        if self.checked(key, false).is_none_or(|item| item.lease != Some(lease)) {
             _ = self.damage.set("a lease in memory lists a key that it does not have");
         }
         self.require_intact()

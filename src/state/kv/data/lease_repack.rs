@@ -1,5 +1,7 @@
 //! The leases' part of a [pass](crate::kv::Repack); see [`trees`].
 
+use quorate_protocol::types::LeaseId;
+
 use super::leases::Leases;
 use crate::kv::item::Item;
 use crate::kv::key_map::KeyMap;
@@ -11,7 +13,7 @@ impl Leases {
     /// The attached keys share their blocks with `keys` again, where those have moved.
     pub(in crate::kv) fn rebuild_keys(
         &mut self,
-        end: &mut Option<(u64, SmallBytes)>,
+        end: &mut Option<(LeaseId, SmallBytes)>,
         keys: &KeyMap<Item>,
         mover: &mut Mover,
     ) -> bool {
@@ -20,13 +22,17 @@ impl Leases {
         })
     }
 
-    pub(in crate::kv) fn rebuild_map(&mut self, end: &mut Option<u64>, mover: &mut Mover) -> bool {
+    pub(in crate::kv) fn rebuild_map(
+        &mut self,
+        end: &mut Option<LeaseId>,
+        mover: &mut Mover,
+    ) -> bool {
         trees::rebuild_map(&mut self.map, end, mover, |number, lease| (*number, lease.clone()))
     }
 
     pub(in crate::kv) fn rebuild_queue(
         &mut self,
-        end: &mut Option<(u64, u64)>,
+        end: &mut Option<(u64, LeaseId)>,
         mover: &mut Mover,
     ) -> bool {
         trees::rebuild_set(&mut self.queue, end, mover, |entry| *entry)

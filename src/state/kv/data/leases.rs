@@ -20,6 +20,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
+use quorate_protocol::types::{LeaseId, TokenId};
 use quorate_protocol::wire::client::{ErrorCode, Failure, Grant, Lease};
 
 use crate::fair_shares::Shares;
@@ -51,20 +52,20 @@ const NOT_QUEUED: u64 = 0;
 /// All leases.
 #[derive(Clone, Debug, Default)]
 pub(in crate::kv) struct Leases {
-    pub(super) map: OrdMap<u64, LeaseState>,
+    pub(super) map: OrdMap<LeaseId, LeaseState>,
     /// The expiry queue, as (time to check, lease number). The time may be before the deadline.
-    pub(super) queue: OrdSet<(u64, u64)>,
+    pub(super) queue: OrdSet<(u64, LeaseId)>,
     /// The leases that get their deadline at the next clock advance.
-    renewed: Vec<u64>,
+    renewed: Vec<LeaseId>,
     /// All attached keys, as (lease number, key). Long keys are shared with the map of keys.
-    pub(super) keys: OrdSet<(u64, SmallBytes)>,
+    pub(super) keys: OrdSet<(LeaseId, SmallBytes)>,
     /// The leases that end when they are empty, and have lost their last key in the current write.
-    emptied: Vec<u64>,
+    emptied: Vec<LeaseId>,
     tally: Tally,
     /// How many leases were granted since the state was loaded.
     grants: u64,
-    /// The token of the current write, which owns the leases that it grants; 0 for none.
-    pub(in crate::kv) caller: u64,
+    /// The token of the current write, which owns the leases that it grants.
+    pub(in crate::kv) caller: Option<TokenId>,
     /// How many leases each token has.
     pub(in crate::kv) shares: Shares,
 }
@@ -79,9 +80,9 @@ pub(super) struct LeaseState {
     keys: u64,
     /// See [`Leases::end_when_empty`]. It is not hashed, so that 0.3.0 can verify a backup.
     ends_when_empty: bool,
-    /// The token that granted it; 0 for none. Older versions drop it, so no entry's outcome
-    /// depends on it, and it is not hashed.
-    owner: u64,
+    /// The token that granted it. Older versions drop it, so no entry's outcome depends on it, and
+    /// it is not hashed.
+    owner: Option<TokenId>,
     /// The period of the lease's last change; see [`Changes`].
     period: u64,
     /// The sequence number of its grant; 0 if it was loaded. Not stored, and only used for sorting.
@@ -89,13 +90,13 @@ pub(super) struct LeaseState {
 }
 
 impl LeaseState {
-    fn tally(&self, number: u64) -> Tally {
-        let hash = digest::lease([number, self.ttl_ms, self.deadline_ms]);
+    fn tally(&self, number: LeaseId) -> Tally {
+        let hash = digest::lease([number.get(), self.ttl_ms, self.deadline_ms]);
         Tally { hash, bytes: LEASE_BYTES }
     }
 
     /// Sets the deadline, and updates the tally of all leases, whose hash covers it.
-    fn set_deadline(&mut self, number: u64, deadline_ms: u64, total: &mut Tally) {
+    fn set_deadline(&mut self, number: LeaseId, deadline_ms: u64, total: &mut Tally) {
         total.remove(self.tally(number));
         self.deadline_ms = deadline_ms;
         total.add(self.tally(number));
@@ -103,7 +104,8 @@ impl LeaseState {
 
     fn encode(&self) -> Bytes {
         let Self { ttl_ms, deadline_ms, ends_when_empty, owner, .. } = *self;
-        LeaseRecord { ttl_ms, deadline_ms, ends_when_empty, owner }.encode()
+        LeaseRecord { ttl_ms, deadline_ms, ends_when_empty, owner: TokenId::or_zero(owner) }
+            .encode()
     }
 }
 
@@ -124,7 +126,7 @@ impl Leases {
     }
 
     /// Iterates over the leases' encoded records in order, starting at `from`.
-    pub(in crate::kv) fn records(&self, from: Bound<u64>) -> impl Iterator<Item = Record> + '_ {
+    pub(in crate::kv) fn records(&self, from: Bound<LeaseId>) -> impl Iterator<Item = Record> + '_ {
         self.map.range((from, Bound::Unbounded)).map(|(number, lease)| Record {
             name: record::lease_name(*number),
             value: lease.encode(),
@@ -132,13 +134,14 @@ impl Leases {
     }
 
     /// The encoded record of a lease, if the lease exists.
-    pub(in crate::kv) fn record(&self, number: u64) -> Option<Bytes> {
+    pub(in crate::kv) fn record(&self, number: LeaseId) -> Option<Bytes> {
         self.map.get(&number).map(LeaseState::encode)
     }
 
     /// Loads a lease from its stored record. Its keys must already be loaded.
-    pub(in crate::kv) fn insert(&mut self, number: u64, record: &LeaseRecord) {
+    pub(in crate::kv) fn insert(&mut self, number: LeaseId, record: &LeaseRecord) {
         let LeaseRecord { ttl_ms, deadline_ms, ends_when_empty, owner } = *record;
+        let owner = TokenId::new(owner);
         let keys = self.keys_of(number).count() as u64;
         let lease = LeaseState {
             ttl_ms,
@@ -151,7 +154,7 @@ impl Leases {
             serial: 0,
         };
         self.tally.add(lease.tally(number));
-        self.shares.add(owner, 1);
+        self.shares.add(owner.into(), 1);
         if deadline_ms == DEADLINE_PENDING {
             self.renewed.push(number);
         } else {
@@ -163,7 +166,7 @@ impl Leases {
     /// Creates a lease. Fails if the number is in use.
     pub(in crate::kv) fn grant(
         &mut self,
-        number: u64,
+        number: LeaseId,
         ttl_ms: u64,
         changes: &mut Changes,
     ) -> Result<Lease, Failure> {
@@ -174,7 +177,7 @@ impl Leases {
         }
         let period = changes.lease(number, 0);
         self.grants += 1;
-        self.shares.add(self.caller, 1);
+        self.shares.add(self.caller.into(), 1);
         let lease = LeaseState {
             serial: self.grants,
             ttl_ms,
@@ -189,13 +192,13 @@ impl Leases {
         self.tally.add(lease.tally(number));
         self.map.insert(number, lease);
         self.renewed.push(number);
-        Ok(Lease { lease: number, ttl_ms, ..Lease::default() })
+        Ok(Lease { lease: number.get(), ttl_ms, ..Lease::default() })
     }
 
     /// Gives every lease its full time to live again. A restore needs this, because it resets the
     /// clock. Also clears `ends_when_empty`, because version 0.3.0 may run the restored store.
     pub(in crate::kv) fn restart_all(&mut self) {
-        let numbers: Vec<u64> = self.map.keys().copied().collect();
+        let numbers: Vec<LeaseId> = self.map.keys().copied().collect();
         self.queue.clear();
         self.renewed.clone_from(&numbers);
         for number in numbers {
@@ -207,8 +210,8 @@ impl Leases {
     }
 
     /// Like [`Self::restart_all`] for some leases, which may have just expired.
-    pub(in crate::kv) fn restart(&mut self, numbers: &[u64], changes: &mut Changes) {
-        self.renew(numbers, changes);
+    pub(in crate::kv) fn restart(&mut self, numbers: &[LeaseId], changes: &mut Changes) {
+        self.renew(numbers.iter().copied(), changes);
         for number in numbers {
             let Some(lease) = self.map.get_mut(number) else { continue };
             self.queue.remove(&(std::mem::replace(&mut lease.queued_ms, NOT_QUEUED), *number));
@@ -216,34 +219,38 @@ impl Leases {
     }
 
     /// The number of each lease, and its time to live in milliseconds.
-    pub(in crate::kv) fn times(&self) -> impl Iterator<Item = (u64, u64)> {
+    pub(in crate::kv) fn times(&self) -> impl Iterator<Item = (LeaseId, u64)> {
         self.map.iter().map(|(number, lease)| (*number, lease.ttl_ms))
     }
 
     /// The number of each lease, and the token that granted it.
-    pub(in crate::kv) fn owners(&self) -> impl Iterator<Item = (u64, u64)> {
+    pub(in crate::kv) fn owners(&self) -> impl Iterator<Item = (LeaseId, Option<TokenId>)> {
         self.map.iter().map(|(number, lease)| (*number, lease.owner))
     }
 
-    pub(in crate::kv) fn owner(&self, number: u64) -> Option<u64> {
-        self.map.get(&number).map(|lease| lease.owner)
+    pub(in crate::kv) fn owner(&self, number: LeaseId) -> Option<TokenId> {
+        self.map.get(&number)?.owner
     }
 
     /// Restarts the time to live of these leases at the next clock advance. Leases that no longer
     /// exist are skipped; the node reports that to the renewing client.
-    pub(in crate::kv) fn renew(&mut self, numbers: &[u64], changes: &mut Changes) {
+    pub(in crate::kv) fn renew(
+        &mut self,
+        numbers: impl Iterator<Item = LeaseId>,
+        changes: &mut Changes,
+    ) {
         for number in numbers {
-            let Some(lease) = self.map.get_mut(number) else { continue };
+            let Some(lease) = self.map.get_mut(&number) else { continue };
             if lease.deadline_ms != DEADLINE_PENDING {
-                lease.set_deadline(*number, DEADLINE_PENDING, &mut self.tally);
-                lease.period = changes.lease(*number, lease.period);
-                self.renewed.push(*number);
+                lease.set_deadline(number, DEADLINE_PENDING, &mut self.tally);
+                lease.period = changes.lease(number, lease.period);
+                self.renewed.push(number);
             }
         }
     }
 
     /// Sets the pending deadlines from `clock_ms`, and returns the expired leases in order.
-    pub(in crate::kv) fn advance(&mut self, clock_ms: u64, changes: &mut Changes) -> Vec<u64> {
+    pub(in crate::kv) fn advance(&mut self, clock_ms: u64, changes: &mut Changes) -> Vec<LeaseId> {
         for number in std::mem::take(&mut self.renewed) {
             let Some(lease) =
                 self.map.get_mut(&number).filter(|lease| lease.deadline_ms == DEADLINE_PENDING)
@@ -280,12 +287,12 @@ impl Leases {
     /// lease does not exist.
     pub(in crate::kv) fn end(
         &mut self,
-        number: u64,
+        number: LeaseId,
         changes: &mut Changes,
     ) -> Option<Vec<SmallBytes>> {
         let lease = self.map.remove(&number)?;
         self.tally.remove(lease.tally(number));
-        self.shares.remove(lease.owner, 1);
+        self.shares.remove(lease.owner.into(), 1);
         self.queue.remove(&(lease.queued_ms, number));
         changes.lease(number, lease.period);
         Some(self.keys_of(number).cloned().collect())
@@ -295,23 +302,23 @@ impl Leases {
     /// to live creates its own lease, which would otherwise remain until that time is over.
     pub(super) fn end_when_empty(
         &mut self,
-        number: u64,
+        number: LeaseId,
         changes: &mut Changes,
     ) -> Result<Lease, Failure> {
-        let lease = self.map.get_mut(&number).ok_or_else(|| no_lease(number))?;
+        let lease = self.map.get_mut(&number).ok_or_else(|| no_lease(number.get()))?;
         lease.ends_when_empty = true;
         lease.period = changes.lease(number, lease.period);
         self.emptied.push(number);
-        Ok(Lease { lease: number, ttl_ms: lease.ttl_ms, ..Lease::default() })
+        Ok(Lease { lease: number.get(), ttl_ms: lease.ttl_ms, ..Lease::default() })
     }
 
     /// Takes the leases that have become empty since the last call.
-    pub(super) fn take_emptied(&mut self) -> Vec<u64> {
+    pub(super) fn take_emptied(&mut self) -> Vec<LeaseId> {
         std::mem::take(&mut self.emptied)
     }
 
     /// Replaces the list of leases that have become empty.
-    pub(super) fn set_emptied(&mut self, emptied: Vec<u64>) {
+    pub(super) fn set_emptied(&mut self, emptied: Vec<LeaseId>) {
         self.emptied = emptied;
     }
 
@@ -336,17 +343,20 @@ impl Leases {
     }
 
     /// How many keys a lease has; 0 if it does not exist.
-    pub(in crate::kv) fn key_count(&self, number: u64) -> u64 {
+    pub(in crate::kv) fn key_count(&self, number: LeaseId) -> u64 {
         self.map.get(&number).map_or(0, |lease| lease.keys)
     }
 
-    /// Checks that the lease exists. A lease of 0 means none.
-    pub(super) fn check_exists(&self, number: u64) -> Result<(), Failure> {
-        if number == 0 || self.map.contains_key(&number) { Ok(()) } else { Err(no_lease(number)) }
+    /// Checks that a key's new lease exists, if it gets one.
+    pub(super) fn check_exists(&self, number: Option<LeaseId>) -> Result<(), Failure> {
+        match number {
+            Some(number) if !self.map.contains_key(&number) => Err(no_lease(number.get())),
+            Some(_) | None => Ok(()),
+        }
     }
 
     /// Checks that the lease has room for another key.
-    pub(super) fn check_room(&self, number: u64) -> Result<(), Failure> {
+    pub(super) fn check_room(&self, number: LeaseId) -> Result<(), Failure> {
         if self.key_count(number) < MOST_KEYS {
             return Ok(());
         }
@@ -355,15 +365,18 @@ impl Leases {
         Err(Failure::new(ErrorCode::TooLarge, message))
     }
 
-    /// Detaches `key` from lease `from` and attaches it to lease `to`. A lease of 0 means none.
-    pub(super) fn reattach(&mut self, key: &SmallBytes, from: u64, to: u64) {
+    /// Detaches `key` from lease `from` and attaches it to lease `to`.
+    pub(super) fn reattach(
+        &mut self,
+        key: &SmallBytes,
+        from: Option<LeaseId>,
+        to: Option<LeaseId>,
+    ) {
         if from == to {
             return;
         }
         for (number, is_new) in [(from, false), (to, true)] {
-            if number == 0 {
-                continue;
-            }
+            let Some(number) = number else { continue };
             let place = (number, key.clone());
             let changed = match is_new {
                 true => self.keys.insert(place).is_none(),
@@ -380,7 +393,7 @@ impl Leases {
 
     /// Whether `grant` covers all keys of a lease. The keys are sorted, so if the first and the
     /// last share a prefix, all of them have it.
-    pub(in crate::kv) fn grant_covers_keys(&self, number: u64, grant: &Grant) -> bool {
+    pub(in crate::kv) fn grant_covers_keys(&self, number: LeaseId, grant: &Grant) -> bool {
         let mut keys = self.keys_of(number);
         let first = keys.next();
         let last = keys.next_back();
@@ -393,49 +406,51 @@ impl Leases {
 
     pub(in crate::kv) fn keys_of(
         &self,
-        number: u64,
+        number: LeaseId,
     ) -> impl DoubleEndedIterator<Item = &SmallBytes> {
         let first = |number| (number, SmallBytes::copied(&[]));
-        let end = number.checked_add(1).map(first).map_or(Bound::Unbounded, Bound::Excluded);
+        let next = number.get().checked_add(1).and_then(LeaseId::new);
+        let end = next.map(first).map_or(Bound::Unbounded, Bound::Excluded);
         self.keys.range((Bound::Included(first(number)), end)).map(|(_, key)| key)
     }
 
     /// Describes a lease for a reply. `with_keys` adds its keys and its remaining time.
     pub(in crate::kv) fn info(
         &self,
-        number: u64,
+        number: LeaseId,
         clock_ms: u64,
         with_keys: bool,
     ) -> Result<Lease, Failure> {
-        let lease = self.map.get(&number).ok_or_else(|| no_lease(number))?;
+        let lease = self.map.get(&number).ok_or_else(|| no_lease(number.get()))?;
         let (left_ms, keys) = if with_keys {
             let keys = self.keys_of(number).map(SmallBytes::bytes).collect();
             (Some(time_left_ms(lease, clock_ms)), Some(keys))
         } else {
             (None, None)
         };
-        Ok(Lease { lease: number, ttl_ms: lease.ttl_ms, left_ms, keys })
+        Ok(Lease { lease: number.get(), ttl_ms: lease.ttl_ms, left_ms, keys })
     }
 
     /// Describes a lease with its remaining time. The cost does not depend on its keys.
-    pub(in crate::kv) fn time(&self, number: u64, clock_ms: u64) -> Result<Lease, Failure> {
+    pub(in crate::kv) fn time(&self, number: LeaseId, clock_ms: u64) -> Result<Lease, Failure> {
         let left_ms = self.map.get(&number).map(|lease| time_left_ms(lease, clock_ms));
         Ok(Lease { left_ms, ..self.info(number, clock_ms, false)? })
     }
 
     /// See [`StateMachine::leases_by_expiry`](crate::kv::StateMachine::leases_by_expiry).
-    pub(in crate::kv) fn by_expiry(&self, clock_ms: u64) -> Vec<u64> {
+    pub(in crate::kv) fn by_expiry(&self, clock_ms: u64) -> Vec<LeaseId> {
         let mut all: Vec<_> = self.map.iter().collect();
         all.sort_by_cached_key(|(_, lease)| (time_left_ms(lease, clock_ms), lease.serial));
         all.into_iter().map(|(number, _)| *number).collect()
     }
 
-    /// Lists one page of the leases whose numbers are greater than `after`.
-    pub(in crate::kv) fn list(&self, after: u64, clock_ms: u64) -> Vec<Lease> {
-        let page = self.map.range((Bound::Excluded(after), Bound::Unbounded)).take(PAGE);
+    /// Lists one page of the leases whose numbers are greater than `after`, or of all.
+    pub(in crate::kv) fn list(&self, after: Option<LeaseId>, clock_ms: u64) -> Vec<Lease> {
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let page = self.map.range((from, Bound::Unbounded)).take(PAGE);
         let info = page.map(|(number, lease)| {
             let left_ms = Some(time_left_ms(lease, clock_ms));
-            Lease { lease: *number, ttl_ms: lease.ttl_ms, left_ms, keys: None }
+            Lease { lease: number.get(), ttl_ms: lease.ttl_ms, left_ms, keys: None }
         });
         info.collect()
     }
@@ -447,6 +462,11 @@ fn time_left_ms(lease: &LeaseState, clock_ms: u64) -> u64 {
     } else {
         lease.deadline_ms.saturating_sub(clock_ms)
     }
+}
+
+/// The lease that a request names. No lease has the number 0.
+pub(in crate::kv) fn named_lease(number: u64) -> Result<LeaseId, Failure> {
+    LeaseId::new(number).ok_or_else(|| no_lease(number))
 }
 
 pub(super) fn no_lease(number: u64) -> Failure {

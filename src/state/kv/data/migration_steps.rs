@@ -1,5 +1,6 @@
 //! Executes the steps of a [copy](crate::kv::copy). A step that is refused has changed nothing.
 
+use quorate_protocol::types::LeaseId;
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 
 use super::Data;
@@ -88,7 +89,7 @@ impl Data {
 
     fn clear_keys(&mut self, changes: &mut Changes) {
         for (key, item) in std::mem::take(&mut self.map).iter() {
-            self.leases.reattach(key, item.lease, 0);
+            self.leases.reattach(key, item.lease, None);
             changes.removed(key, item.create_revision);
             self.sums.remove(key, item);
         }
@@ -120,8 +121,9 @@ impl Data {
             CopyStep::Finish { revision, leases, users } => {
                 require(copy.stage == Stage::Changes, "keys are missing")?;
                 require(revision == self.revision, "the revisions differ")?;
-                require(leases == leases_digest(self.leases.times()), "the leases differ")?;
-                let all: Vec<u64> = self.leases.times().map(|(lease, _)| lease).collect();
+                let times = self.leases.times().map(|(lease, ttl_ms)| (lease.get(), ttl_ms));
+                require(leases == leases_digest(times), "the leases differ")?;
+                let all: Vec<LeaseId> = self.leases.times().map(|(lease, _)| lease).collect();
                 self.leases.restart(&all, changes);
                 copy = CopyState { stage: Stage::Done, source_revision: revision, ..copy };
                 brought = Some(users);
@@ -185,7 +187,7 @@ impl Data {
             changes.history.written(key, current, Some(before));
         } else {
             let key = SmallBytes::copied(key);
-            self.leases.reattach(&key, 0, item.lease);
+            self.leases.reattach(&key, None, item.lease);
             changes.history.written(&key, &item, None);
             changes.written(self.map.insert(key, item), 0);
         }
@@ -197,13 +199,13 @@ impl Data {
             return Ok(());
         }
         require(*revision == self.revision + 1, "earlier revisions are missing")?;
-        let lease = self.map.get(first).map_or(0, |item| item.lease);
+        let lease = self.map.get(first).and_then(|item| item.lease);
         let end = [&last[..], &[0]].concat().max(first.to_vec());
         let in_range = || self.map.keys_between(first, Some(&end)).cloned().collect();
         let of_lease = || {
-            let keys = self
-                .leases
-                .keys_of(lease)
+            let keys = lease
+                .into_iter()
+                .flat_map(|lease| self.leases.keys_of(lease))
                 .filter(|key| (&first[..]..=&last[..]).contains(&&key[..]));
             keys.cloned().collect()
         };
@@ -224,12 +226,15 @@ impl Data {
         changes: &mut Changes,
     ) -> Result<(), Failure> {
         require(granted.iter().all(|(lease, _)| *lease != 0), "a lease has the number 0")?;
-        for lease in ended.iter().chain(granted.iter().map(|(lease, _)| lease)) {
-            self.leases.end(*lease, changes);
+        let granted =
+            granted.iter().filter_map(|(lease, ttl_ms)| Some((LeaseId::new(*lease)?, *ttl_ms)));
+        let ended = ended.iter().copied().filter_map(LeaseId::new);
+        for lease in ended.chain(granted.clone().map(|(lease, _)| lease)) {
+            self.leases.end(lease, changes);
         }
         for (lease, ttl_ms) in granted {
             // This fails only for a lease that is listed twice.
-            _ = self.leases.grant(*lease, *ttl_ms, changes);
+            _ = self.leases.grant(lease, ttl_ms, changes);
         }
         Ok(())
     }

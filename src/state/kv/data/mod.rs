@@ -4,7 +4,7 @@ use std::ops::Bound;
 use std::sync::OnceLock;
 
 use bytes::Bytes;
-use quorate_protocol::types::Index;
+use quorate_protocol::types::{Index, LeaseId};
 use quorate_protocol::wire::client::{ErrorCode, Expect, Failure, KeyValue, OpResult, Success};
 
 use super::command::write::WriteOp;
@@ -19,7 +19,7 @@ use super::record;
 use super::value::Value;
 use super::value::encoding::Form;
 use super::verify::Mismatch;
-use leases::{Leases, no_lease};
+use leases::{Leases, named_lease, no_lease};
 use running_totals::Sums;
 
 mod conditions;
@@ -67,7 +67,25 @@ impl Default for Data {
 struct WriteOutcome {
     create_revision: u64,
     version: u64,
-    lease: u64,
+    lease: Option<LeaseId>,
+}
+
+/// What a write does to its key's lease.
+#[derive(Clone, Copy)]
+enum Attachment {
+    Keep,
+    /// `None` detaches the key.
+    Set(Option<LeaseId>),
+}
+
+impl Attachment {
+    /// The lease of a key that had the lease `current`.
+    fn after(self, current: Option<LeaseId>) -> Option<LeaseId> {
+        match self {
+            Self::Keep => current,
+            Self::Set(lease) => lease,
+        }
+    }
 }
 
 impl Data {
@@ -138,7 +156,7 @@ impl Data {
     pub(super) fn insert(&mut self, key: &[u8], item: Item) -> Slot {
         let key = SmallBytes::copied(key);
         self.sums.add(&key, &item);
-        self.leases.reattach(&key, 0, item.lease);
+        self.leases.reattach(&key, None, item.lease);
         self.map.insert(key, item)
     }
 
@@ -147,7 +165,7 @@ impl Data {
     pub(super) fn load(&mut self, entries: &mut Vec<(SmallBytes, Item)>) {
         for (key, item) in &*entries {
             self.sums.add(key, item);
-            self.leases.reattach(key, 0, item.lease);
+            self.leases.reattach(key, None, item.lease);
         }
         self.map.append(entries.drain(..));
     }
@@ -204,14 +222,15 @@ impl Data {
     ) -> OpResult {
         match op {
             WriteOp::Put { key, value, return_previous, lease } => {
+                let lease = LeaseId::new(lease);
                 self.leases.check_exists(lease)?;
                 Ok(self.put(&key, &value, lease, return_previous, index, changes))
             }
             WriteOp::Update { key, value, lease, return_previous } => {
-                self.leases.check_exists(lease.unwrap_or(0))?;
+                self.leases.check_exists(lease.and_then(LeaseId::new))?;
                 let item = self.existing(&key)?;
                 let value = value.unwrap_or_else(|| item.value.read_or_exit());
-                let lease = lease.unwrap_or(item.lease);
+                let lease = lease.map_or(item.lease, LeaseId::new);
                 Ok(self.put(&key, &value, lease, return_previous, index, changes))
             }
             WriteOp::Append { key, value } => {
@@ -235,17 +254,21 @@ impl Data {
                 self.transact(*transaction, value_bytes, index, changes)
             }
             WriteOp::GrantLease { lease, ttl_ms } => {
+                // The node that took the request has replaced 0 by a random number.
+                let unnumbered = || Failure::new(ErrorCode::BadRequest, "a lease has the number 0");
+                let lease = LeaseId::new(lease).ok_or_else(unnumbered)?;
                 self.leases.grant(lease, ttl_ms, changes).map(Success::Lease)
             }
             WriteOp::RevokeLease { lease } => {
-                let deleted = self.end_lease(lease, changes).ok_or_else(|| no_lease(lease))?;
+                let deleted =
+                    self.end_lease(named_lease(lease)?, changes).ok_or_else(|| no_lease(lease))?;
                 let revision = self.revision;
                 let index = index.0;
                 let previous = None;
                 Ok(Success::Delete { revision, index, deleted, previous })
             }
             WriteOp::EndLeaseWhenEmpty { lease } => {
-                self.leases.end_when_empty(lease, changes).map(Success::Lease)
+                self.leases.end_when_empty(named_lease(lease)?, changes).map(Success::Lease)
             }
             WriteOp::Access(_) | WriteOp::Users(_) | WriteOp::Copy(_) => {
                 Err(Failure::new(ErrorCode::Internal, "this write cannot be in a transaction"))
@@ -274,15 +297,16 @@ impl Data {
         else {
             return Ok(());
         };
-        if *lease == 0 || self.map.get(key).is_some_and(|item| item.lease == *lease) {
+        let Some(lease) = LeaseId::new(*lease) else { return Ok(()) };
+        if self.map.get(key).is_some_and(|item| item.lease == Some(lease)) {
             return Ok(());
         }
-        self.leases.check_room(*lease)
+        self.leases.check_room(lease)
     }
 
     /// Ends a lease and deletes all its keys at one revision. Returns the number of deleted keys,
     /// or `None` if the lease does not exist.
-    pub(super) fn end_lease(&mut self, lease: u64, changes: &mut Changes) -> Option<u64> {
+    pub(super) fn end_lease(&mut self, lease: LeaseId, changes: &mut Changes) -> Option<u64> {
         let keys = self.leases.end(lease, changes)?;
         if keys.iter().any(|key| self.check_leased(key, lease).is_err()) {
             return Some(0);
@@ -290,7 +314,7 @@ impl Data {
         let revision = self.revision;
         for key in &keys {
             self.revision = revision;
-            self.remove_with(key, lease, changes);
+            self.remove_with(key, Some(lease), changes);
         }
         self.revision = revision + u64::from(!keys.is_empty());
         Some(keys.len() as u64)
@@ -300,13 +324,13 @@ impl Data {
         &mut self,
         key: &[u8],
         value: &[u8],
-        lease: u64,
+        lease: Option<LeaseId>,
         return_previous: bool,
         index: Index,
         changes: &mut Changes,
     ) -> Success {
         let mut previous = None;
-        let Ok(_) = self.write(key, Some(lease), changes, |item| {
+        let Ok(_) = self.write(key, Attachment::Set(lease), changes, |item| {
             let asked = return_previous.then(|| copied(key));
             previous = asked.map(|key| item.map(|item| item.entry(key)));
             Ok::<_, std::convert::Infallible>(Value::copied(value))
@@ -323,7 +347,7 @@ impl Data {
         changes: &mut Changes,
     ) -> OpResult {
         let mut length = 0;
-        self.write(key, None, changes, |item| {
+        self.write(key, Attachment::Keep, changes, |item| {
             let head = item.map(|item| &item.value);
             length = head.map_or(0, Value::len) as u64 + tail.len() as u64;
             if length > limit {
@@ -384,7 +408,7 @@ impl Data {
         let held = Value::copied(value);
         // The session caches the reply, which should not hold a second copy of the value.
         let value = held.read_or_exit();
-        let written = self.write(&key, None, changes, |item| {
+        let written = self.write(&key, Attachment::Keep, changes, |item| {
             if is_expected(expect, item) { Ok(held) } else { Err(item.cloned()) }
         })?;
         Ok(KeyValue {
@@ -393,13 +417,13 @@ impl Data {
             create_revision: written.create_revision,
             mod_revision: self.revision,
             version: written.version,
-            lease: written.lease,
+            lease: LeaseId::or_zero(written.lease),
         })
     }
 
     fn increment(&mut self, key: &[u8], by: i64, index: Index, changes: &mut Changes) -> OpResult {
         let mut number = 0;
-        self.write(key, None, changes, |item| {
+        self.write(key, Attachment::Keep, changes, |item| {
             let found = item.map_or(Some(0), |item| item.value.with(parse_number));
             let found = found.ok_or_else(not_a_number)?;
             number = found.checked_add(by).ok_or_else(|| overflow(found, by))?;
@@ -409,18 +433,17 @@ impl Data {
     }
 
     /// Sets `key` to the value that `decide` computes from the current item, and raises the
-    /// revision. Nothing changes if `decide` fails. An existing key is looked up only once. The key
-    /// is attached to `lease`; with `None` it keeps its current lease.
+    /// revision. Nothing changes if `decide` fails. An existing key is looked up only once.
     fn write<E>(
         &mut self,
         key: &[u8],
-        lease: Option<u64>,
+        lease: Attachment,
         changes: &mut Changes,
         decide: impl FnOnce(Option<&Item>) -> Result<Value, E>,
     ) -> Result<WriteOutcome, E> {
         let revision = self.revision + 1;
         let written = if let Some((slot, key, item)) = self.map.get_mut(key) {
-            let new_lease = lease.unwrap_or(item.lease);
+            let new_lease = lease.after(item.lease);
             let next = item.rewritten(key, decide(Some(item))?, revision, new_lease);
             self.leases.reattach(key, item.lease, new_lease);
             changes.written(slot, item.mod_revision);
@@ -432,10 +455,10 @@ impl Data {
             changes.history.written(key, item, Some(previous));
             WriteOutcome { create_revision, version, lease: new_lease }
         } else {
-            let new_lease = lease.unwrap_or(0);
+            let new_lease = lease.after(None);
             let item = Item::created(key, decide(None)?, revision, new_lease);
             let key = SmallBytes::copied(key);
-            self.leases.reattach(&key, 0, new_lease);
+            self.leases.reattach(&key, None, new_lease);
             self.sums.add(&key, &item);
             changes.history.written(&key, &item, None);
             changes.written(self.map.insert(key, item), 0);
@@ -447,13 +470,18 @@ impl Data {
 
     /// Removes `key`, and raises the revision if it was there.
     fn remove(&mut self, key: &[u8], changes: &mut Changes) -> Option<Item> {
-        self.remove_with(key, 0, changes)
+        self.remove_with(key, None, changes)
     }
 
-    /// Like [`remove`](Self::remove). `ended` is the lease whose end caused the removal, or 0.
-    fn remove_with(&mut self, key: &[u8], ended: u64, changes: &mut Changes) -> Option<Item> {
+    /// Like [`remove`](Self::remove). `ended` is the lease whose end caused the removal.
+    fn remove_with(
+        &mut self,
+        key: &[u8],
+        ended: Option<LeaseId>,
+        changes: &mut Changes,
+    ) -> Option<Item> {
         let (key, item) = self.map.remove(key)?;
-        self.leases.reattach(&key, item.lease, 0);
+        self.leases.reattach(&key, item.lease, None);
         changes.removed(&key, item.create_revision);
         self.sums.remove(&key, &item);
         self.revision += 1;

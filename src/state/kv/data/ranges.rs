@@ -191,7 +191,7 @@ impl Data {
         let emptied = self.leases.take_emptied();
         let found = self.map.from(Bound::Included(keys.start()), |item| item.hash);
         for (key, item) in found.take_while(|(key, _)| is_before(key, end.as_deref())) {
-            self.leases.reattach(key, item.lease, 0);
+            self.leases.reattach(key, item.lease, None);
             changes.removed(key, item.create_revision);
             self.sums.remove(key, item);
             changes.history.removed(key, revision, item, 0);

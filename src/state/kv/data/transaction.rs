@@ -336,7 +336,7 @@ impl Data {
             if !self.can_restore(&key) {
                 continue;
             }
-            let lease = |item: Option<&Item>| item.map_or(0, |item| item.lease);
+            let lease = |item: Option<&Item>| item.and_then(|item| item.lease);
             self.leases.reattach(&key, lease(self.map.get(&key)), lease(item.as_ref()));
             let Some(item) = item else {
                 self.map.remove(&key);

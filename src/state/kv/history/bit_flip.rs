@@ -44,7 +44,7 @@ impl KeyChange {
         let Self { revision, kind, second, stamp, ended, key, before, now, is_doubted, checksum } =
             self;
         flip.number(revision);
-        flip.number(ended);
+        flip.lease(ended);
         for number in [second, checksum] {
             *number ^= flip.pass(32).map_or(0, |bit| 1 << bit);
         }

@@ -1,6 +1,7 @@
 //! One change in the history, and the event that it becomes.
 
 use bytes::Bytes;
+use quorate_protocol::types::LeaseId;
 use quorate_protocol::wire::client::{Event, EventKind, KeyValue};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -26,8 +27,8 @@ pub struct KeyChange {
     pub(super) second: u32,
     /// The position of its stamp (time and author) in the chunk's list of stamps.
     pub(super) stamp: Option<u8>,
-    /// The lease whose end removed the key; 0 for none.
-    pub(super) ended: u64,
+    /// The lease whose end removed the key.
+    pub(super) ended: Option<LeaseId>,
     pub(super) key: SmallBytes,
     pub(super) before: Option<Item>,
     /// The item after the change. `None` for a delete, or if the history was closed.
@@ -51,7 +52,7 @@ impl KeyChange {
             kind,
             second: 0,
             stamp: None,
-            ended: 0,
+            ended: None,
             key,
             before,
             now: None,
@@ -67,7 +68,8 @@ impl KeyChange {
         let flags = u64::from(self.kind == EventKind::Delete) << 1 | u64::from(self.is_doubted);
         let small = u64::from(self.second) << 32 | stamp << 2 | flags;
         let before = self.before().map_or(0, |item| item.hash);
-        let all = xxh3_64(&self.key) ^ self.revision ^ self.ended ^ small ^ before;
+        let all =
+            xxh3_64(&self.key) ^ self.revision ^ LeaseId::or_zero(self.ended) ^ small ^ before;
         u32::try_from((all >> 32) ^ (all & u64::from(u32::MAX))).unwrap_or(0)
     }
 
@@ -108,9 +110,9 @@ impl KeyChange {
         self.kind
     }
 
-    /// The lease whose end removed the key; 0 for none.
+    /// The lease whose end removed the key.
     #[must_use]
-    pub fn ended_lease(&self) -> u64 {
+    pub fn ended_lease(&self) -> Option<LeaseId> {
         self.ended
     }
 
@@ -175,7 +177,7 @@ impl KeyChange {
             create_revision: 0,
             mod_revision: self.revision,
             version: 0,
-            lease: self.ended,
+            lease: LeaseId::or_zero(self.ended),
         };
         let previous = || self.before.as_ref().map(|item| item.entry_without_value(key.clone()));
         Event {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use quorate_protocol::types::LeaseId;
 use quorate_protocol::wire::client::EventKind;
 use serde::{Deserialize, Serialize};
 
@@ -63,7 +64,8 @@ impl StoredChunk {
             let new = stamps.next_if(|(place, _)| Some(*place) == stamp.map(usize::from));
             let new = new.map(|(_, stamp)| (stamp.unix_ms, &*stamp.by));
             let is_gone = *kind == EventKind::Delete;
-            ChangeRecord(*revision, is_gone, *ended, RawBytes(key), before, second, *stamp, new)
+            let ended = LeaseId::or_zero(*ended);
+            ChangeRecord(*revision, is_gone, ended, RawBytes(key), before, second, *stamp, new)
         });
         let weight = self.chunk.weight;
         let bytes = if form == Form::Placed { weight.memory } else { weight.bytes };
@@ -130,7 +132,8 @@ impl History {
         self.from(self.oldest()).fold(self.fingerprint(), |earlier, change| {
             let is_gone = u64::from(change.kind == EventKind::Delete);
             let before = change.before().map_or(0, |item| item.hash);
-            digest::change(earlier, change.key(), [change.revision, is_gone, change.ended, before])
+            let ended = LeaseId::or_zero(change.ended);
+            digest::change(earlier, change.key(), [change.revision, is_gone, ended, before])
         })
     }
 
@@ -221,7 +224,7 @@ pub(in crate::kv) fn decode(
         let kind = if is_gone { EventKind::Delete } else { EventKind::Put };
         let second = u32::try_from(second.unwrap_or(0)).unwrap_or(u32::MAX);
         let change = KeyChange::new(revision, kind, SmallBytes::copied(key), before);
-        changes.push(KeyChange { second, stamp, ended, ..change });
+        changes.push(KeyChange { second, stamp, ended: LeaseId::new(ended), ..change });
     }
     Ok((changes, stamps))
 }

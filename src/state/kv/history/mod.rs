@@ -45,6 +45,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use quorate_protocol::types::LeaseId;
 use quorate_protocol::wire::client::{ErrorCode, EventKind, Failure};
 
 use super::item::{FIRST_REVISION, Item};
@@ -320,8 +321,14 @@ impl History {
         });
     }
 
-    /// Records the removal of `key`. `ended` is the lease whose end caused it, or 0.
-    pub(super) fn removed(&mut self, key: &SmallBytes, revision: u64, before: &Item, ended: u64) {
+    /// Records the removal of `key`. `ended` is the lease whose end caused it.
+    pub(super) fn removed(
+        &mut self,
+        key: &SmallBytes,
+        revision: u64,
+        before: &Item,
+        ended: Option<LeaseId>,
+    ) {
         self.note_replaced(before);
         self.add_removal(key, revision, Some(before), ended);
     }
@@ -329,10 +336,16 @@ impl History {
     /// Records the removal of a key whose last item is unknown, because the copied store had
     /// compacted it.
     pub(super) fn removed_unknown(&mut self, key: &[u8], revision: u64) {
-        self.add_removal(&SmallBytes::copied(key), revision, None, 0);
+        self.add_removal(&SmallBytes::copied(key), revision, None, None);
     }
 
-    fn add_removal(&mut self, key: &SmallBytes, revision: u64, before: Option<&Item>, ended: u64) {
+    fn add_removal(
+        &mut self,
+        key: &SmallBytes,
+        revision: u64,
+        before: Option<&Item>,
+        ended: Option<LeaseId>,
+    ) {
         self.counts.removed += 1;
         if self.bound == 0 {
             return self.passed(revision);
@@ -457,7 +470,7 @@ impl History {
     /// Records a write, or a removal if `value` is `None`.
     pub(crate) fn happened(&mut self, revision: u64, key: &[u8], value: Option<&[u8]>) {
         let key = &SmallBytes::copied(key);
-        let record = |value| Item::created(key, super::Value::copied(value), revision, 0);
+        let record = |value| Item::created(key, super::Value::copied(value), revision, None);
         match value {
             Some(value) => self.written(key, &record(value), Some(record(value))),
             None => self.removed(key, revision, &record(b""), 0),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use quorate_protocol::types::LeaseId;
 use quorate_protocol::wire::client::rights::Rights;
 use quorate_protocol::wire::client::{EventKind, KeyValue, is_wait_queue_key};
 
@@ -29,8 +30,9 @@ pub enum WaitQueueKind {
 impl WaitQueueKind {
     /// If this key is a place in a wait queue, returns the kind and name of that queue.
     #[must_use]
-    pub fn of(key: &[u8], lease: u64) -> Option<(Self, &[u8])> {
-        let slash = key.iter().rposition(|byte| *byte == b'/').filter(|_| lease != 0)?;
+    pub fn of(key: &[u8], lease: Option<LeaseId>) -> Option<(Self, &[u8])> {
+        let lease = lease?.get();
+        let slash = key.iter().rposition(|byte| *byte == b'/')?;
         let (name, place) = key.split_at(slash);
         let native = |start: &[u8]| name.strip_prefix(start).filter(|_| is_wait_queue_key(key));
         let lock = native(b"lock/").map(|name| (Self::Lock, name));
@@ -113,10 +115,10 @@ impl StateMachine {
         rights: &Rights,
     ) -> BTreeMap<(WaitQueueKind, &[u8]), QueueEntries<'_>> {
         let mut queues: BTreeMap<_, QueueEntries<'_>> = BTreeMap::new();
-        for (lease, _) in self.lease_times() {
+        for (lease, _) in self.data.leases.times() {
             for key in self.data.leases.keys_of(lease).filter(|key| rights.may_read(key)) {
-                let queue =
-                    WaitQueueKind::of(key, lease).filter(|(_, name)| name.starts_with(prefix));
+                let queue = WaitQueueKind::of(key, Some(lease))
+                    .filter(|(_, name)| name.starts_with(prefix));
                 if let Some((queue, item)) = queue.zip(self.data.map().get(key)) {
                     queues.entry(queue).or_default().all.push((key, item));
                 }

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_protocol::types::Index;
+use quorate_protocol::types::{Index, LeaseId, SessionId};
 use quorate_protocol::wire::client::{ErrorCode, Failure, Get, OpResult, Range, Success};
 
 use super::clock_proposer::Timed;
 use super::command::write::Scan;
 use super::copy::{Stage, lacks_keys};
+use super::data::leases::named_lease;
 use super::data::ranges::{COUNTED, Page, Scanned};
 use super::key_map::PREFETCH_MIN_KEYS;
 use super::space_accounting::Account;
@@ -69,7 +70,7 @@ impl StateMachine {
     /// same advance of the clock are in the order of their grants, if this node has applied them.
     #[must_use]
     pub fn leases_by_expiry(&self) -> Vec<u64> {
-        self.data.leases.by_expiry(self.sessions.clock_ms())
+        self.data.leases.by_expiry(self.sessions.clock_ms()).into_iter().map(LeaseId::get).collect()
     }
 
     /// The index of the last entry applied; 0 before the first.
@@ -90,10 +91,10 @@ impl StateMachine {
         self.data.value_length(key)
     }
 
-    /// Whether the session is open: neither closed nor expired.
+    /// Whether the session with this number is open: neither closed nor expired.
     #[must_use]
     pub fn session_exists(&self, session: u64) -> bool {
-        self.sessions.contains(session)
+        SessionId::new(session).is_some_and(|session| self.sessions.contains(session))
     }
 
     /// Prefetches keys that are about to be read, which is faster than looking them up one by one.
@@ -115,10 +116,14 @@ impl StateMachine {
             ReadOp::Select(selection) => return self.select(selection, None),
             ReadOp::Tokens => Success::Tokens(self.access.told()),
             ReadOp::Lease(lease, with_keys) => {
-                Success::Lease(self.data.leases.info(*lease, clock_ms, *with_keys)?)
+                Success::Lease(self.data.leases.info(named_lease(*lease)?, clock_ms, *with_keys)?)
             }
-            ReadOp::LeaseTime(lease) => Success::Lease(self.data.leases.time(*lease, clock_ms)?),
-            ReadOp::Leases(after) => Success::Leases(self.data.leases.list(*after, clock_ms)),
+            ReadOp::LeaseTime(lease) => {
+                Success::Lease(self.data.leases.time(named_lease(*lease)?, clock_ms)?)
+            }
+            ReadOp::Leases(after) => {
+                Success::Leases(self.data.leases.list(LeaseId::new(*after), clock_ms))
+            }
         };
         Ok(result.into())
     }
@@ -210,7 +215,7 @@ impl StateMachine {
 
     /// The number of each lease, and its time to live in milliseconds.
     pub fn lease_times(&self) -> impl Iterator<Item = (u64, u64)> {
-        self.data.leases.times()
+        self.data.leases.times().map(|(lease, ttl_ms)| (lease.get(), ttl_ms))
     }
 
     /// A view of the data at `revision`, or `None` if `revision` is 0 or the current one.

@@ -1,8 +1,10 @@
 //! Lists sessions and leases for display to an operator.
 
+use quorate_protocol::types::LeaseId;
 use quorate_protocol::wire::client::Lease;
 
 use crate::kv::StateMachine;
+use crate::kv::sessions::SessionSummary;
 
 /// A summary of one session.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,9 +23,11 @@ impl StateMachine {
     /// Lists up to `most` sessions.
     #[must_use]
     pub fn holders(&self, most: usize) -> Vec<Holder> {
-        let name = |number: u64| self.access.name(number).cloned().unwrap_or_default();
-        let holders = self.sessions.list().take(most).map(|[session, token, left_ms, ttl_ms]| {
-            Holder { session, token: name(token), left_ms, ttl_ms }
+        let holders = self.sessions.list().take(most).map(|session| {
+            let SessionSummary { id, token, left_ms, ttl_ms, .. } = session;
+            let token =
+                token.and_then(|token| self.access.name(token)).cloned().unwrap_or_default();
+            Holder { session: id.get(), token, left_ms, ttl_ms }
         });
         holders.collect()
     }
@@ -33,7 +37,9 @@ impl StateMachine {
     pub fn held(&self, most: usize) -> Vec<Lease> {
         let leases = &self.data.leases;
         let clock_ms = self.sessions.clock_ms();
-        let listed = leases.list(0, clock_ms).into_iter().take(most);
-        listed.filter_map(|lease| leases.info(lease.lease, clock_ms, true).ok()).collect()
+        let listed = leases.list(None, clock_ms).into_iter().take(most);
+        listed
+            .filter_map(|lease| leases.info(LeaseId::new(lease.lease)?, clock_ms, true).ok())
+            .collect()
     }
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use bytes::Bytes;
+use quorate_protocol::types::{LeaseId, TokenId};
 use quorate_protocol::wire::client::rights::Rights;
 
 use crate::kv::data::leases::LEASE_BYTES;
@@ -92,11 +93,11 @@ impl StateMachine {
         let leases =
             self.data.leases.owners().map(|(_, token)| ("leases", token, LEASE_BYTES, None));
         let sessions =
-            self.sessions.sizes().map(|[id, token, bytes]| ("sessions", token, bytes, Some(id)));
+            self.sessions.list().map(|it| ("sessions", it.token, it.bytes, Some(it.id.get())));
         let names = self.owner_names();
         let mut all = BTreeMap::<_, (u64, u64, (u64, Option<u64>))>::new();
         for (part, token, bytes, id) in leases.chain(sessions) {
-            let owner = names.get(&token).copied().unwrap_or_default();
+            let owner = token.and_then(|token| names.get(&token).copied()).unwrap_or_default();
             let (count, size, largest) = all.entry((part, owner)).or_default();
             (*count, *size, *largest) = (*count + 1, *size + bytes, (*largest).max((bytes, id)));
         }
@@ -114,13 +115,13 @@ impl StateMachine {
     /// The [owner](Holding::owner) of a lease, if it has one.
     #[must_use]
     pub fn lease_owner(&self, lease: u64) -> Option<&str> {
-        self.owner_names().get(&self.data.leases.owner(lease)?).copied()
+        self.owner_names().get(&self.data.leases.owner(LeaseId::new(lease)?)?).copied()
     }
 
     /// One key of a lease, if it has any.
     #[must_use]
     pub fn first_key_of(&self, lease: u64) -> Option<&[u8]> {
-        self.data.leases.keys_of(lease).next().map(|key| &key[..])
+        self.data.leases.keys_of(LeaseId::new(lease)?).next().map(|key| &key[..])
     }
 
     /// The leases of an [owner](Holding::owner), each with the number of its keys. `#7` is the token
@@ -130,12 +131,13 @@ impl StateMachine {
         let leases = self.data.leases.owners();
         let number = owner
             .strip_prefix('#')
-            .and_then(|it| it.parse().ok())
+            .and_then(|it| TokenId::new(it.parse().ok()?))
             .filter(|it| self.access.is_gone(*it));
         let own = leases.filter(move |(_, token)| {
-            number == Some(*token) || names.get(token).copied().unwrap_or("") == owner
+            let name = token.and_then(|token| names.get(&token).copied());
+            (number.is_some() && number == *token) || name.unwrap_or("") == owner
         });
-        own.map(|(lease, _)| (lease, self.data.leases.key_count(lease)))
+        own.map(|(lease, _)| (lease.get(), self.data.leases.key_count(lease)))
     }
 
     /// The quotas, in the order of their prefixes.
@@ -144,9 +146,14 @@ impl StateMachine {
     }
 
     /// The names of all tokens and users, by number.
-    fn owner_names(&self) -> BTreeMap<u64, &str> {
+    fn owner_names(&self) -> BTreeMap<TokenId, &str> {
         let tokens = self.access.tokens().map(|(number, known)| (number, &known.token.name[..]));
-        let users = self.access.users().users.iter().map(|(name, user)| (user.number, &name[..]));
+        let users = self
+            .access
+            .users()
+            .users
+            .iter()
+            .filter_map(|(name, user)| Some((user.id()?, &name[..])));
         tokens.chain(users).collect()
     }
 }

@@ -16,7 +16,7 @@
 use std::fmt;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use quorate_protocol::types::{Membership, Position, StoreId};
+use quorate_protocol::types::{LeaseId, Membership, Position, SessionId, StoreId};
 use quorate_protocol::wire::client::KeyValue;
 use quorate_protocol::wire::deserialize::whole;
 use serde::{Deserialize, Serialize, Serializer};
@@ -83,9 +83,9 @@ impl std::error::Error for RecordError {}
 pub(super) enum Name<'a> {
     Header,
     Key(&'a [u8]),
-    Session(u64),
-    Reply(u64, u64),
-    Lease(u64),
+    Session(SessionId),
+    Reply(SessionId, u64),
+    Lease(LeaseId),
     History(u64),
 }
 
@@ -99,10 +99,10 @@ impl<'a> Name<'a> {
         match (*name.first()?, rest.len()) {
             (HEADER, 0) => Some(Name::Header),
             (KEY, _) => Some(Name::Key(rest)),
-            (SESSION, 8) => Some(Name::Session(number(0)?)),
+            (SESSION, 8) => Some(Name::Session(SessionId::new(number(0)?)?)),
             (HISTORY, 8) => Some(Name::History(number(0)?)),
-            (LEASE, 8) => Some(Name::Lease(number(0)?)),
-            (REPLY, 16) => Some(Name::Reply(number(0)?, number(8)?)),
+            (LEASE, 8) => Some(Name::Lease(LeaseId::new(number(0)?)?)),
+            (REPLY, 16) => Some(Name::Reply(SessionId::new(number(0)?)?, number(8)?)),
             (_, _) => None,
         }
     }
@@ -119,20 +119,20 @@ pub(super) fn key_name(key: &[u8]) -> Bytes {
     name.freeze()
 }
 
-pub(super) fn session_name(session: u64) -> Bytes {
-    numbered_name(SESSION, session)
+pub(super) fn session_name(session: SessionId) -> Bytes {
+    numbered_name(SESSION, session.get())
 }
 
-pub(super) fn reply_name(session: u64, id: u64) -> Bytes {
+pub(super) fn reply_name(session: SessionId, id: u64) -> Bytes {
     let mut name = BytesMut::with_capacity(17);
     name.put_u8(REPLY);
-    name.put_u64(session);
+    name.put_u64(session.get());
     name.put_u64(id);
     name.freeze()
 }
 
-pub(super) fn lease_name(lease: u64) -> Bytes {
-    numbered_name(LEASE, lease)
+pub(super) fn lease_name(lease: LeaseId) -> Bytes {
+    numbered_name(LEASE, lease.get())
 }
 
 pub(super) fn history_name(number: u64) -> Bytes {

@@ -19,6 +19,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_protocol::types::LeaseId;
 
 use super::key_map::small_bytes::SmallBytes;
 use super::state::StateMachine;
@@ -48,9 +49,9 @@ enum Stage {
     /// The chunks before this position are left. Going backwards ends however fast the history grows.
     History(usize),
     Order(Option<SmallBytes>),
-    LeasedKeys(Option<(u64, SmallBytes)>),
-    Leases(Option<u64>),
-    Expiries(Option<(u64, u64)>),
+    LeasedKeys(Option<(LeaseId, SmallBytes)>),
+    Leases(Option<LeaseId>),
+    Expiries(Option<(u64, LeaseId)>),
     Removals(Option<(SmallBytes, u64)>),
     Samples(Option<(SmallBytes, u64)>),
     Forgotten(Option<Bytes>),

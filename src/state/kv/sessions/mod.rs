@@ -10,6 +10,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
+use quorate_protocol::types::{SessionId, TokenId};
 use quorate_protocol::wire::client::{ErrorCode, Failure, OpResult, Resolved, Success};
 
 use super::digest::Tally;
@@ -24,9 +25,9 @@ use session::{BARRED, Request, Session, reply_tally};
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sessions {
     clock_ms: u64,
-    map: OrdMap<u64, Session>,
+    map: OrdMap<SessionId, Session>,
     /// Every session as (deadline, id): the order of expiry.
-    deadlines: OrdSet<(u64, u64)>,
+    deadlines: OrdSet<(u64, SessionId)>,
     /// How many replies are kept in all.
     replies: u64,
     /// The most bytes of replies in all sessions together; 0 for no limit.
@@ -38,6 +39,19 @@ pub(super) struct Sessions {
     pub(super) shares: Shares,
 }
 
+/// What lists show of a session.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SessionSummary {
+    pub(super) id: SessionId,
+    /// The token that opened it.
+    pub(super) token: Option<TokenId>,
+    /// The time until it expires if it stays idle.
+    pub(super) left_ms: u64,
+    pub(super) ttl_ms: u64,
+    /// Its size, including its replies.
+    pub(super) bytes: u64,
+}
+
 impl Sessions {
     pub(super) fn clock_ms(&self) -> u64 {
         self.clock_ms
@@ -47,15 +61,18 @@ impl Sessions {
         self.map.len() as u64
     }
 
-    /// Lists each session as `[id, token, left_ms, ttl_ms]`.
-    pub(super) fn list(&self) -> impl Iterator<Item = [u64; 4]> + '_ {
-        self.map.values().map(|session| {
-            let left = session.deadline_ms.saturating_sub(self.clock_ms);
-            [session.id, session.token, left, session.ttl_ms]
+    /// Lists the sessions in the order of their ids.
+    pub(super) fn list(&self) -> impl Iterator<Item = SessionSummary> + '_ {
+        self.map.values().map(|session| SessionSummary {
+            id: session.id,
+            token: session.token,
+            left_ms: session.deadline_ms.saturating_sub(self.clock_ms),
+            ttl_ms: session.ttl_ms,
+            bytes: session.tally().bytes,
         })
     }
 
-    pub(super) fn contains(&self, session: u64) -> bool {
+    pub(super) fn contains(&self, session: SessionId) -> bool {
         self.map.contains_key(&session)
     }
 
@@ -80,7 +97,7 @@ impl Sessions {
     }
 
     /// Iterates over the sessions' encoded records in order, starting at `from`.
-    pub(super) fn records(&self, from: Bound<u64>) -> impl Iterator<Item = Record> + '_ {
+    pub(super) fn records(&self, from: Bound<SessionId>) -> impl Iterator<Item = Record> + '_ {
         self.map.range((from, Bound::Unbounded)).map(|(id, session)| Record {
             name: record::session_name(*id),
             value: session.encode(),
@@ -88,10 +105,14 @@ impl Sessions {
     }
 
     /// Iterates over the replies' encoded records in order, after the given (session, id).
-    pub(super) fn replies(&self, after: (u64, u64)) -> impl Iterator<Item = Record> + '_ {
-        let (session, id) = after;
-        self.map.range(session..).flat_map(move |(of, session)| {
-            let replies = session.replies.after(if *of == after.0 { id } else { 0 });
+    pub(super) fn replies(
+        &self,
+        after: Option<(SessionId, u64)>,
+    ) -> impl Iterator<Item = Record> + '_ {
+        let from = after.map_or(Bound::Unbounded, |(session, _)| Bound::Included(session));
+        self.map.range((from, Bound::Unbounded)).flat_map(move |(of, session)| {
+            let last = after.filter(|(session, _)| session == of);
+            let replies = session.replies.after(last.map_or(0, |(_, id)| id));
             replies.map(|reply| Record {
                 name: record::reply_name(*of, reply.id),
                 value: reply.encode(),
@@ -100,18 +121,23 @@ impl Sessions {
     }
 
     /// The encoded record of a session, if the session exists.
-    pub(super) fn record(&self, session: u64) -> Option<Bytes> {
+    pub(super) fn record(&self, session: SessionId) -> Option<Bytes> {
         self.map.get(&session).map(Session::encode)
     }
 
     /// The reply to a request, if it is cached.
-    pub(super) fn reply(&self, session: u64, id: u64) -> Option<&Reply> {
+    pub(super) fn reply(&self, session: SessionId, id: u64) -> Option<&Reply> {
         self.map.get(&session)?.replies.get(id)
     }
 
     /// The cached answer to a repeated write. `None` if the repeat needs a log entry, for example
     /// to extend the session's deadline.
-    pub(super) fn recall(&self, session: u64, id: u64, request: RequestHash) -> Option<OpResult> {
+    pub(super) fn recall(
+        &self,
+        session: SessionId,
+        id: u64,
+        request: RequestHash,
+    ) -> Option<OpResult> {
         let known = self.map.get(&session)?;
         let left_ms = known.deadline_ms.saturating_sub(self.clock_ms);
         let is_fresh = left_ms >= known.ttl_ms - known.ttl_ms / 4;
@@ -120,7 +146,12 @@ impl Sessions {
     }
 
     /// The answer to a write whose id the session has seen. It does not extend the deadline.
-    pub(super) fn kept(&self, session: u64, id: u64, request: RequestHash) -> Option<OpResult> {
+    pub(super) fn kept(
+        &self,
+        session: SessionId,
+        id: u64,
+        request: RequestHash,
+    ) -> Option<OpResult> {
         self.map.get(&session)?.kept(id, request)
     }
 
@@ -130,13 +161,13 @@ impl Sessions {
     }
 
     /// Whether the session exists and would treat a write with this id as new.
-    pub(super) fn would_execute(&self, session: u64, id: u64) -> bool {
+    pub(super) fn would_execute(&self, session: SessionId, id: u64) -> bool {
         self.map.get(&session).is_some_and(|it| id > it.forgotten && it.replies.get(id).is_none())
     }
 
     /// Returns a request id above all ids that the session has executed or blocked.
-    pub(super) fn next_id(&self, session: u64) -> Result<u64, Failure> {
-        let known = self.map.get(&session).ok_or_else(|| session_expired(session))?;
+    pub(super) fn next_id(&self, session: SessionId) -> Result<u64, Failure> {
+        let known = self.map.get(&session).ok_or_else(|| session_expired(session.get()))?;
         let newest = known.replies.last().map_or(0, |reply| reply.id);
         Ok(known.forgotten.max(newest).saturating_add(1))
     }
@@ -144,9 +175,9 @@ impl Sessions {
     /// Lists a session's replies that were cached in `period` or later, as (session, id).
     pub(super) fn replies_since(
         &self,
-        session: u64,
+        session: SessionId,
         period: u64,
-    ) -> impl Iterator<Item = (u64, u64)> + '_ {
+    ) -> impl Iterator<Item = (SessionId, u64)> + '_ {
         let replies = self.map.get(&session).into_iter().flat_map(|of| of.replies.iter());
         let kept = replies.filter(move |reply| reply.period >= period);
         kept.map(move |reply| (session, reply.id))
@@ -158,22 +189,23 @@ impl Sessions {
     }
 
     /// Loads a session from its stored record.
-    pub(super) fn insert(&mut self, id: u64, record: &SessionRecord) {
+    pub(super) fn insert(&mut self, id: SessionId, record: &SessionRecord) {
         let SessionRecord { ttl_ms, window, deadline_ms, forgotten, token } = *record;
         let mut session = Session::new(id, ttl_ms, window, deadline_ms);
+        let token = TokenId::new(token);
         session.forgotten = forgotten;
         session.token = token;
         session.own = session.own_tally();
         self.tally.add(session.tally());
         self.deadlines.insert((deadline_ms, id));
         self.map.insert(id, session);
-        self.shares.add(token, 1);
+        self.shares.add(token.into(), 1);
     }
 
     /// Loads a cached reply. Its session must already be loaded.
     pub(super) fn insert_reply(
         &mut self,
-        session: u64,
+        session: SessionId,
         id: u64,
         stored: &[u8],
     ) -> Result<(), RecordError> {
@@ -192,7 +224,7 @@ impl Sessions {
     /// Opens a session with the given id.
     pub(super) fn open(
         &mut self,
-        id: u64,
+        id: SessionId,
         ttl_ms: u64,
         window: u64,
         max_sessions: u64,
@@ -213,29 +245,28 @@ impl Sessions {
         Ok(Success::Empty)
     }
 
-    /// Makes `token` the owner of a newly opened session. A token of 0 means no owner.
-    pub(super) fn set_owner(&mut self, session: u64, token: u64) {
-        self.shares.add(token, 1);
-        let Some(session) = self.map.get_mut(&session).filter(|_| token != 0) else { return };
+    /// Makes `token` the owner of a newly opened session.
+    pub(super) fn set_owner(&mut self, session: SessionId, token: Option<TokenId>) {
+        self.shares.add(token.into(), 1);
+        let Some(session) = self.map.get_mut(&session).filter(|_| token.is_some()) else { return };
         self.tally.remove(session.tally());
         session.token = token;
         session.own = session.own_tally();
         self.tally.add(session.tally());
     }
 
-    /// The token that opened the session (0 for none), if the session exists.
-    pub(super) fn token_of(&self, session: u64) -> Option<u64> {
-        self.map.get(&session).map(|session| session.token)
+    pub(super) fn get(&self, session: SessionId) -> Option<&Session> {
+        self.map.get(&session)
     }
 
     /// Extends a session's deadline.
-    pub(super) fn keep_alive(&mut self, session: u64, changes: &mut Changes) -> OpResult {
+    pub(super) fn keep_alive(&mut self, session: SessionId, changes: &mut Changes) -> OpResult {
         let touched = self.with(session, changes, |_, _| Success::Empty);
-        touched.ok_or_else(|| session_expired(session))
+        touched.ok_or_else(|| session_expired(session.get()))
     }
 
     /// Closes a session. Does nothing if the session no longer exists.
-    pub(super) fn close(&mut self, session: u64, changes: &mut Changes) {
+    pub(super) fn close(&mut self, session: SessionId, changes: &mut Changes) {
         if let Some(session) = self.map.remove(&session) {
             self.deadlines.remove(&(session.deadline_ms, session.id));
             self.gone(&session, changes);
@@ -246,7 +277,7 @@ impl Sessions {
         self.tally.remove(session.tally());
         self.replies -= session.replies.len();
         self.uncounted_bytes -= session.uncounted_bytes;
-        self.shares.remove(session.token, 1);
+        self.shares.remove(session.token.into(), 1);
         changes.session(session.id, session.period);
         for reply in session.replies.iter() {
             changes.reply_gone(session.id, reply.id, reply.period);
@@ -270,7 +301,7 @@ impl Sessions {
     /// otherwise returns the cached reply.
     pub(super) fn once(
         &mut self,
-        session: u64,
+        session: SessionId,
         request: Request,
         changes: &mut Changes,
         execute: impl FnOnce(&mut Changes) -> OpResult,
@@ -278,12 +309,17 @@ impl Sessions {
         let answered =
             self.with(session, changes, |session, changes| session.once(request, changes, execute));
         self.keep_to_limit(changes);
-        answered.unwrap_or_else(|| Err(session_expired(session)))
+        answered.unwrap_or_else(|| Err(session_expired(session.get())))
     }
 
     /// Returns the outcome of a write. If the write has not been executed, its id is blocked, so
     /// that it never will be.
-    pub(super) fn resolve(&mut self, session: u64, id: u64, changes: &mut Changes) -> Resolved {
+    pub(super) fn resolve(
+        &mut self,
+        session: SessionId,
+        id: u64,
+        changes: &mut Changes,
+    ) -> Resolved {
         let resolved = self.with(session, changes, |session, changes| {
             if id <= session.forgotten {
                 return Resolved::Forgotten;
@@ -305,7 +341,7 @@ impl Sessions {
     /// Extends a session's deadline, runs `act` on it, and updates the tally.
     fn with<R>(
         &mut self,
-        id: u64,
+        id: SessionId,
         changes: &mut Changes,
         act: impl FnOnce(&mut Session, &mut Changes) -> R,
     ) -> Option<R> {

@@ -26,11 +26,6 @@ impl Sessions {
         self.uncounted_bytes
     }
 
-    /// Lists each session's id, its token, and its size including its replies.
-    pub(in crate::kv) fn sizes(&self) -> impl Iterator<Item = [u64; 3]> + '_ {
-        self.map.values().map(|session| [session.id, session.token, session.tally().bytes])
-    }
-
     pub(in crate::kv) fn reply_limit(&self) -> u64 {
         self.reply_limit
     }
@@ -46,7 +41,8 @@ impl Sessions {
             return;
         }
         let goal = self.reply_limit - self.reply_limit / 8;
-        let mut largest: BinaryHeap<_> = self.sizes().map(|[id, _, bytes]| (bytes, id)).collect();
+        let mut largest: BinaryHeap<_> =
+            self.list().map(|session| (session.bytes, session.id)).collect();
         while self.reply_bytes() > goal
             && let Some((_, id)) = largest.pop()
             && let Some(session) = self.map.get_mut(&id)

@@ -5,6 +5,7 @@
 //! reply from such a replica. They still stay equal to the others, because neither a repeat nor its
 //! refusal changes the data. For the same reason the hashes are not part of the state hash.
 
+use quorate_protocol::types::SessionId;
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -78,7 +79,7 @@ fn as_asked(op: WriteOp) -> WriteOp {
 }
 
 /// The refusal of a write whose id belongs to another write.
-pub(super) fn reused_id(session: u64, id: u64) -> Failure {
+pub(super) fn reused_id(session: SessionId, id: u64) -> Failure {
     Failure::new(ErrorCode::BadRequest, format!("id {id} of session {session} {REUSED}"))
 }
 

@@ -15,6 +15,7 @@
 //! under the id of a cached reply is refused too.
 
 use bytes::Bytes;
+use quorate_protocol::types::{SessionId, TokenId};
 use quorate_protocol::wire::client::{ErrorCode, Failure, KeyValue, OpResult, Success};
 
 use super::kept::Kept;
@@ -34,12 +35,12 @@ const REPLY_OVERHEAD_BYTES: u64 = 192;
 /// One client's session.
 #[derive(Clone, Debug)]
 pub(in crate::kv) struct Session {
-    pub(in crate::kv) id: u64,
+    pub(in crate::kv) id: SessionId,
     pub(in crate::kv) ttl_ms: u64,
     window: u64,
     pub(in crate::kv) deadline_ms: u64,
-    /// The token that opened the session, or 0 for none.
-    pub(in crate::kv) token: u64,
+    /// The token that opened the session.
+    pub(in crate::kv) token: Option<TokenId>,
     /// Every id up to this one is forgotten.
     pub(in crate::kv) forgotten: u64,
     /// The period of the session's last change (see [`Changes`]), or 0 if it was loaded from a
@@ -64,11 +65,11 @@ pub(in crate::kv) struct Request {
 }
 
 impl Session {
-    pub(in crate::kv) fn new(id: u64, ttl_ms: u64, window: u64, deadline_ms: u64) -> Self {
+    pub(in crate::kv) fn new(id: SessionId, ttl_ms: u64, window: u64, deadline_ms: u64) -> Self {
         let replies = Replies::default();
         let own = Tally::default();
         let cached = Tally::default();
-        let token = 0;
+        let token = None;
         let forgotten = 0;
         let period = 0;
         let mut session = Self {
@@ -94,12 +95,12 @@ impl Session {
             window: self.window,
             deadline_ms: self.deadline_ms,
             forgotten: self.forgotten,
-            token: self.token,
+            token: TokenId::or_zero(self.token),
         })
     }
 
     pub(super) fn own_tally(&self) -> Tally {
-        let numbers = [self.id, self.ttl_ms, self.window, self.deadline_ms, self.forgotten];
+        let numbers = [self.id.get(), self.ttl_ms, self.window, self.deadline_ms, self.forgotten];
         let hash = digest::session(numbers).wrapping_add(digest::owner(self.id, self.token));
         Tally { hash, bytes: SESSION_OVERHEAD_BYTES }
     }
@@ -191,7 +192,7 @@ impl Session {
     }
 }
 
-pub(super) fn reply_tally(session: u64, id: u64, result: &OpResult) -> Tally {
+pub(super) fn reply_tally(session: SessionId, id: u64, result: &OpResult) -> Tally {
     let bytes = REPLY_OVERHEAD_BYTES + reply_bytes(result);
     Tally { hash: digest::reply(session, id, result), bytes }
 }

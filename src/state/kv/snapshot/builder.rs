@@ -286,7 +286,7 @@ impl Builder {
         let changes = Changes::with_history(data.revision(), self.history);
         let sessions_here = self.sessions;
         let state = StateMachine {
-            overwrites: Overwrites(header.overwrites.into_iter().collect()),
+            overwrites: Overwrites::of_stored(header.overwrites),
             used_level: 0,
             expired_keys: 0,
             members_hash: std::sync::OnceLock::new(),

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_protocol::store::StoreError;
+use quorate_protocol::types::{LeaseId, SessionId};
 
 use crate::kv::Mismatch;
 use crate::kv::dirty_records::Changes;
@@ -152,7 +153,7 @@ pub struct Changed {
     /// later, one at a time.
     removed: Vec<SmallBytes>,
     /// Changed replies as (session, id, reply), not yet encoded, so that long values stay shared.
-    replies: Vec<(u64, u64, Option<Reply>)>,
+    replies: Vec<(SessionId, u64, Option<Reply>)>,
     /// Changed history chunks. They are shared with the state, and encoded one at a time.
     parts: Vec<(u64, Option<StoredChunk>)>,
     others: Vec<Change>,
@@ -194,7 +195,7 @@ impl Changes {
         }
         replies.sort_unstable();
         replies.dedup();
-        let named = [&self.sessions[..], &self.leases, &parts];
+        let named = (&self.sessions[..], &self.leases[..], &parts[..]);
         Changed::of(state, &self.slots, self.removed, named, &replies)
     }
 }
@@ -205,8 +206,8 @@ impl Changed {
         state: &StateMachine,
         slots: &[Slot],
         mut removed: Vec<SmallBytes>,
-        [sessions, leases, parts]: [&[u64]; 3],
-        replies: &[(u64, u64)],
+        (sessions, leases, parts): (&[SessionId], &[LeaseId], &[u64]),
+        replies: &[(SessionId, u64)],
     ) -> Self {
         let mut keys = Vec::with_capacity(slots.len());
         let map = state.data.map();
@@ -224,7 +225,8 @@ impl Changed {
             None => Change::Gone(name),
         });
         let others = others.collect();
-        let reply = |(of, id): &(u64, u64)| (*of, *id, state.sessions.reply(*of, *id).cloned());
+        let reply =
+            |(of, id): &(SessionId, u64)| (*of, *id, state.sessions.reply(*of, *id).cloned());
         let replies = replies.iter().map(reply).collect();
         let form = state.checkpoint_form();
         let sharer = Arc::clone(&state.changes.sharers);

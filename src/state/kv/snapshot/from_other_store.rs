@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_protocol::types::{Index, Position, Term};
+use quorate_protocol::types::{Index, LeaseId, Position, Term};
 
 use super::outline::Outline;
 use crate::kv::access::Access;
@@ -34,6 +34,7 @@ impl Assembler {
 
     /// Adds a lease, which gets its whole time to live. Each lease must be added once.
     pub fn add_lease(&mut self, lease: u64, ttl_ms: u64) {
+        let Some(lease) = LeaseId::new(lease) else { return };
         self.0.state.data.leases.insert(lease, &LeaseRecord { ttl_ms, ..LeaseRecord::default() });
     }
 

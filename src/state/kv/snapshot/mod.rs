@@ -119,27 +119,26 @@ impl StateMachine {
         let place = Name::parse(after);
         let kind = after.first().copied().unwrap_or(0);
         // Take the remaining records of `after`'s kind, and then all records of later kinds.
-        let numbered = |number: Option<u64>| number.map_or(Bound::Unbounded, Bound::Excluded);
         let header = after.is_empty().then(|| self.header_record());
         let from_key = (kind <= record::KEY).then_some(match &place {
             Some(Name::Key(key)) => Bound::Excluded(*key),
             _ => Bound::Unbounded,
         });
         let keys = from_key.map(|from| self.data.records(from, form)).into_iter().flatten();
-        let from_session = (kind <= record::SESSION).then_some(numbered(match &place {
-            Some(Name::Session(session)) => Some(*session),
-            _ => None,
-        }));
+        let from_session = (kind <= record::SESSION).then_some(match &place {
+            Some(Name::Session(session)) => Bound::Excluded(*session),
+            _ => Bound::Unbounded,
+        });
         let sessions = from_session.into_iter().flat_map(|from| self.sessions.records(from));
         let from_reply = (kind <= record::REPLY).then_some(match &place {
-            Some(Name::Reply(session, id)) => (*session, *id),
-            _ => (0, 0),
+            Some(Name::Reply(session, id)) => Some((*session, *id)),
+            _ => None,
         });
         let replies = from_reply.into_iter().flat_map(|from| self.sessions.replies(from));
-        let from_lease = (kind <= record::LEASE).then_some(numbered(match &place {
-            Some(Name::Lease(lease)) => Some(*lease),
-            _ => None,
-        }));
+        let from_lease = (kind <= record::LEASE).then_some(match &place {
+            Some(Name::Lease(lease)) => Bound::Excluded(*lease),
+            _ => Bound::Unbounded,
+        });
         let leases = from_lease.into_iter().flat_map(|from| self.data.leases.records(from));
         let part = if let Some(Name::History(part)) = &place { Some(*part) } else { None };
         let all = header.into_iter().chain(keys).chain(sessions).chain(replies).chain(leases);

@@ -1,6 +1,7 @@
 //! Lists a state's keys and recent changes in the order of their revisions, as etcd stores them.
 
 use bytes::Bytes;
+use quorate_protocol::types::LeaseId;
 
 use crate::kv::copy::Version;
 use crate::kv::item::Item;
@@ -103,7 +104,8 @@ impl Versions {
             Source::Other(other) => (other.0.clone(), other.1.as_ref()),
         };
         let Some(item) = item else { return (Version::removal(key, listed.revision), None) };
-        let Item { create_revision, mod_revision, version, lease, .. } = *item;
+        let Item { create_revision, mod_revision, version, .. } = *item;
+        let lease = LeaseId::or_zero(item.lease);
         let value = Bytes::new();
         (Version { key, value, create_revision, mod_revision, version, lease }, Some(&item.value))
     }

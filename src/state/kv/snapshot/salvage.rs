@@ -8,6 +8,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_protocol::types::LeaseId;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::builder::{Builder, Built};
@@ -129,7 +130,7 @@ fn with_one_bit_flipped(
     item: &Item,
     mut fits: impl FnMut(u64) -> bool,
 ) -> Option<(Vec<u8>, Item)> {
-    let numbers = [item.create_revision, item.mod_revision, item.version, item.lease];
+    let numbers = item.numbers();
     let [length, hash] = [item.value.len() as u64, item.value.hash()];
     if let Some(key) =
         find_flipped_bit(key, |key| fits(digest::entry(key, [length, hash], numbers)))
@@ -141,6 +142,7 @@ fn with_one_bit_flipped(
         *numbers.get_mut(bit / 64)? ^= 1 << (bit % 64);
         if fits(digest::entry(key, [length, hash], numbers)) {
             let [create_revision, mod_revision, version, lease] = numbers;
+            let lease = LeaseId::new(lease);
             let item = Item { create_revision, mod_revision, version, lease, ..item.clone() };
             return Some((key.to_vec(), item));
         }

@@ -3,7 +3,7 @@
 //! The node that received the request has already checked the token, but a log entry may have
 //! revoked the token, or changed a user's rights, since then.
 
-use quorate_protocol::types::{Entry, Index, Payload, Position};
+use quorate_protocol::types::{Entry, Index, LeaseId, Payload, Position, SessionId, TokenId};
 use quorate_protocol::wire::client::rights::{Need, Rights};
 use quorate_protocol::wire::client::{ErrorCode, Failure, Grant, Mode, OpResult, Role};
 
@@ -12,14 +12,20 @@ use crate::feature_levels::{V0_3, of_write};
 use crate::kv::command::Command;
 use crate::kv::command::write::WriteOp;
 use crate::kv::key_map::small_bytes::SmallBytes;
+use crate::kv::sessions::session::Session;
 
 impl StateMachine {
     /// Checks that the token still exists, and may use the command's session and leases.
-    pub(in crate::kv) fn authorize(&self, token: u64, command: &Command) -> Result<(), Failure> {
+    pub(in crate::kv) fn authorize(
+        &self,
+        token: TokenId,
+        command: &Command,
+    ) -> Result<(), Failure> {
         let Some(rights) = self.access.rights(token) else { return Err(invalid_token(command)) };
-        if let Some(session) = command.session() {
-            let owner = self.sessions.token_of(session).unwrap_or(token);
-            may_use(rights, (session, owner), token, command)?;
+        if let Some(session) = command.session_number().and_then(SessionId::new)
+            && let Some(session) = self.sessions.get(session)
+        {
+            may_use(rights, session, token, command)?;
         }
         let Command::Write { op, .. } = command else { return Ok(()) };
         // Older versions lack this check. So that replicas agree, it applies only to commands that
@@ -35,15 +41,16 @@ impl StateMachine {
     /// attaching a key.
     fn owns_leases(&self, rights: &Rights, op: &WriteOp) -> Result<(), Failure> {
         match op {
-            WriteOp::Put { lease: 0, .. } | WriteOp::Update { lease: None | Some(0), .. } => Ok(()),
             WriteOp::Put { lease, .. }
             | WriteOp::Update { lease: Some(lease), .. }
             | WriteOp::RevokeLease { lease }
             | WriteOp::EndLeaseWhenEmpty { lease } => {
+                let Some(lease) = LeaseId::new(*lease) else { return Ok(()) };
                 let is_own = match rights {
-                    Rights::Grant(grant) => self.data.leases.grant_covers_keys(*lease, grant),
-                    Rights::Roles(_) => rights
-                        .may_write_all(self.data.leases.keys_of(*lease).map(SmallBytes::bytes)),
+                    Rights::Grant(grant) => self.data.leases.grant_covers_keys(lease, grant),
+                    Rights::Roles(_) => {
+                        rights.may_write_all(self.data.leases.keys_of(lease).map(SmallBytes::bytes))
+                    }
                 };
                 if is_own {
                     return Ok(());
@@ -54,7 +61,8 @@ impl StateMachine {
             WriteOp::Transaction(transaction) => {
                 transaction.writes().try_for_each(|op| self.owns_leases(rights, op))
             }
-            WriteOp::Append { .. }
+            WriteOp::Update { lease: None, .. }
+            | WriteOp::Append { .. }
             | WriteOp::Delete { .. }
             | WriteOp::CompareAndSwap { .. }
             | WriteOp::Increment { .. }
@@ -92,14 +100,15 @@ impl StateMachine {
 
     /// Authorizes and executes a command that was sent with a token.
     pub(super) fn execute_by(&mut self, index: Index, token: u64, command: Command) -> OpResult {
+        let token = TokenId::new(token).ok_or_else(|| invalid_token(&command))?;
         self.authorize(token, &command)?;
-        self.run(index, token, command)
+        self.run(index, Some(token), command)
     }
 
     /// The grant of `token` for managing access. If there is no such token, the grant of an
     /// anonymous client.
-    pub(super) fn grant_of(&self, token: u64) -> Grant {
-        match self.access.rights(token) {
+    pub(super) fn grant_of(&self, token: Option<TokenId>) -> Grant {
+        match token.and_then(|token| self.access.rights(token)) {
             Some(Rights::Grant(grant)) => grant.clone(),
             Some(Rights::Roles(_)) => Grant::of(Role::Reader),
             None => self.access.of_anybody().unwrap_or_else(|| Grant::of(Role::Reader)),
@@ -122,7 +131,7 @@ pub fn newest_access(entries: &[Entry], applied: Index) -> Option<Position> {
 /// The failure for a missing or revoked token. Within a session an earlier attempt may have been
 /// executed; `session_expired` lets the client report that as unknown.
 fn invalid_token(command: &Command) -> Failure {
-    let code = match command.session() {
+    let code = match command.session_number() {
         Some(_) => ErrorCode::SessionExpired,
         None => ErrorCode::Unauthenticated,
     };
@@ -134,18 +143,18 @@ fn invalid_token(command: &Command) -> Failure {
 /// resolve the writes of any session.
 fn may_use(
     rights: &Rights,
-    (session, owner): (u64, u64),
-    token: u64,
+    session: &Session,
+    token: TokenId,
     command: &Command,
 ) -> Result<(), Failure> {
     let asks = matches!(command, Command::Resolve { .. });
     let is_for_all = rights.is_for_all_keys() && rights.meets(&Need::Role(Role::Writer));
-    if owner == token || if asks { is_for_all } else { owner == 0 } {
+    if session.token == Some(token) || if asks { is_for_all } else { session.token.is_none() } {
         return Ok(());
     }
     let (code, hint) = match asks {
         true => (ErrorCode::PermissionDenied, "ask with that token"),
         false => (ErrorCode::SessionExpired, "open a new one"),
     };
-    Err(Failure::new(code, format!("session {session} was made with another token: {hint}")))
+    Err(Failure::new(code, format!("session {} was made with another token: {hint}", session.id)))
 }

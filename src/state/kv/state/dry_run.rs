@@ -1,6 +1,7 @@
 //! Examines a write without a log entry: finds the cached reply of a retry, or the bytes it would add.
 
 use bytes::Bytes;
+use quorate_protocol::types::{SessionId, TokenId};
 use quorate_protocol::wire::client::{ErrorCode, Failure, OpResult};
 
 use super::StateMachine;
@@ -17,19 +18,20 @@ impl StateMachine {
     #[must_use]
     pub fn recall(&self, command: &Bytes, is_ordered: bool) -> Option<OpResult> {
         let write = Command::write_id(command)?;
+        let session = SessionId::new(write.session)?;
         let command = decode_write(command)?;
         if let Err(failure) = self.data.require_intact() {
             return Some(Err(failure));
         }
-        if let Err(failure) = self.authorize_any(write.token, &command) {
+        if let Err(failure) = self.authorize_any(TokenId::new(write.token), &command) {
             return is_ordered.then_some(Err(failure));
         }
-        if is_ordered && self.sessions.would_execute(write.session, write.id) {
+        if is_ordered && self.sessions.would_execute(session, write.id) {
             let message = "the write was refused before your rights changed: open a new session";
             return Some(Err(Failure::new(ErrorCode::SessionExpired, message)));
         }
         let Command::Write { op, .. } = command else { return None };
-        self.sessions.recall(write.session, write.id, RequestHash::of(&op))
+        self.sessions.recall(session, write.id, RequestHash::of(&op))
     }
 
     /// The answer that an encoded write would get if it went through the log. `None` if the write
@@ -38,16 +40,17 @@ impl StateMachine {
     #[must_use]
     pub fn first_reply(&self, command: &Bytes) -> Option<OpResult> {
         let write = Command::write_id(command)?;
+        let session = SessionId::new(write.session)?;
         if let Err(failure) = self.data.require_intact() {
             return Some(Err(failure));
         }
-        if !self.sessions.contains(write.session) {
+        if !self.sessions.contains(session) {
             return Some(Err(session_expired(write.session)));
         }
-        if self.sessions.would_execute(write.session, write.id) {
+        if self.sessions.would_execute(session, write.id) {
             return None;
         }
-        self.kept_reply(write.token, &decode_write(command)?)
+        self.kept_reply(TokenId::new(write.token), &decode_write(command)?)
     }
 
     /// What an encoded command would add to the store, if it were executed now.
@@ -59,16 +62,19 @@ impl StateMachine {
         }
     }
 
-    /// The answer to a write whose id its session has seen. `token` is the sender's, or 0.
+    /// The answer to a write whose id its session has seen. `token` is the sender's.
     #[must_use]
-    pub fn kept_reply(&self, token: u64, write: &Command) -> Option<OpResult> {
+    pub fn kept_reply(&self, token: Option<TokenId>, write: &Command) -> Option<OpResult> {
         let Command::Write { session, id, op, .. } = write else { return None };
-        let reply = self.sessions.kept(*session, *id, RequestHash::of(op))?;
+        let reply = self.sessions.kept(SessionId::new(*session)?, *id, RequestHash::of(op))?;
         Some(self.data.require_intact().and(self.authorize_any(token, write)).and(reply))
     }
 
-    fn authorize_any(&self, token: u64, command: &Command) -> Result<(), Failure> {
-        if token == 0 { self.authorize_anonymous(command) } else { self.authorize(token, command) }
+    fn authorize_any(&self, token: Option<TokenId>, command: &Command) -> Result<(), Failure> {
+        match token {
+            Some(token) => self.authorize(token, command),
+            None => self.authorize_anonymous(command),
+        }
     }
 }
 

@@ -2,8 +2,10 @@
 
 use std::sync::{Arc, OnceLock};
 
-use quorate_protocol::types::{Entry, Index, Membership, Payload, Position, StoreId, WriteId};
-use quorate_protocol::wire::client::{ErrorCode, Failure, OpResult, Success};
+use quorate_protocol::types::{
+    Entry, Index, LeaseId, Membership, Payload, Position, SessionId, StoreId, TokenId,
+};
+use quorate_protocol::wire::client::{ErrorCode, Failure, OpResult, Resolved, Success};
 
 use super::access::Access;
 use super::command::write::WriteOp;
@@ -14,9 +16,9 @@ use super::digest::{self, Tally};
 use super::dirty_records::Changes;
 use super::key_map::PREFETCH_MIN_KEYS_FOR_WRITES;
 use super::overwrite_budget::Overwrites;
-use super::sessions::Sessions;
 use super::sessions::request_hash::RequestHash;
 use super::sessions::session::Request;
+use super::sessions::{Sessions, session_expired};
 use super::space_accounting::{Account, REMOVAL_BYTES};
 use super::value::spill::Replaced;
 use crate::feature_levels::{V0_2, V0_3, V0_4, V0_5, V0_8, of_command};
@@ -291,12 +293,17 @@ impl StateMachine {
             return self.execute_by(index, token, *command);
         }
         self.authorize_anonymous(&command)?;
-        self.run(index, 0, command)
+        self.run(index, None, command)
     }
 
-    /// Executes an authorized command on behalf of `token`; 0 means no token.
-    pub(super) fn run(&mut self, index: Index, token: u64, command: Command) -> OpResult {
-        let author = (token != 0).then(|| self.access.name(token)).flatten();
+    /// Executes an authorized command on behalf of `token`.
+    pub(super) fn run(
+        &mut self,
+        index: Index,
+        token: Option<TokenId>,
+        command: Command,
+    ) -> OpResult {
+        let author = token.and_then(|token| self.access.name(token));
         self.changes.history.set_author(author.map_or("", String::as_str));
         self.data.leases.caller = token;
         match command {
@@ -304,7 +311,8 @@ impl StateMachine {
                 Err(Failure::new(ErrorCode::BadRequest, "the command has two tokens"))
             }
             Command::OpenSession { ttl_ms, window, max_sessions, number } => {
-                let id = if number == 0 { index.0 } else { number };
+                let id = SessionId::new(number).or(SessionId::new(index.0));
+                let id = id.expect("the log begins at index 1");
                 let opened =
                     self.sessions.open(id, ttl_ms, window, max_sessions, &mut self.changes);
                 if opened.is_ok() {
@@ -312,9 +320,14 @@ impl StateMachine {
                 }
                 opened
             }
-            Command::KeepAlive { session } => self.sessions.keep_alive(session, &mut self.changes),
+            Command::KeepAlive { session } => {
+                let session = SessionId::new(session).ok_or_else(|| session_expired(session))?;
+                self.sessions.keep_alive(session, &mut self.changes)
+            }
             Command::CloseSession { session } => {
-                self.sessions.close(session, &mut self.changes);
+                if let Some(session) = SessionId::new(session) {
+                    self.sessions.close(session, &mut self.changes);
+                }
                 Ok(Success::Empty)
             }
             Command::NameStore { number, revision } => {
@@ -343,19 +356,29 @@ impl StateMachine {
                 Ok(Success::Empty)
             }
             Command::Resolve { session, id } => {
-                let resolved = self.sessions.resolve(session, id, &mut self.changes);
+                let resolved = match SessionId::new(session) {
+                    Some(session) => self.sessions.resolve(session, id, &mut self.changes),
+                    None => Resolved::Forgotten,
+                };
                 Ok(Success::Resolved(Box::new(resolved)))
             }
             Command::Write { session, id, acked, value_bytes, op } => {
-                self.write(index, WriteId { token, session, id, acked }, value_bytes, op)
+                let request = SessionId::new(session)
+                    .map(|session| (session, Request { id, acked, hash: RequestHash::of(&op) }));
+                self.write(index, token, request, value_bytes, op)
             }
         }
     }
 
-    fn write(&mut self, index: Index, write: WriteId, value_bytes: u64, op: WriteOp) -> OpResult {
-        let WriteId { token, session, id, acked } = write;
+    fn write(
+        &mut self,
+        index: Index,
+        token: Option<TokenId>,
+        request: Option<(SessionId, Request)>,
+        value_bytes: u64,
+        op: WriteOp,
+    ) -> OpResult {
         let by = op.changes_access().then(|| self.grant_of(token));
-        let request = (session != 0).then(|| Request { id, acked, hash: RequestHash::of(&op) });
         let Self { data, sessions, access, changes, .. } = self;
         let execute = |changes: &mut Changes| match (op, &by) {
             (WriteOp::Access(op), Some(by)) => {
@@ -378,14 +401,14 @@ impl StateMachine {
             (op, _) => data.execute(op, value_bytes, index, changes),
         };
         // Without a session, retries cannot be detected.
-        let Some(request) = request else { return execute(changes) };
+        let Some((session, request)) = request else { return execute(changes) };
         sessions.once(session, request, changes, execute)
     }
 
     /// Advances the cluster clock, and expires sessions and leases. The `renewed` leases count
     /// their time to live from the new time.
     fn advance(&mut self, advance_ms: u64, renewed: &[u64]) {
-        self.data.leases.renew(renewed, &mut self.changes);
+        self.data.leases.renew(renewed.iter().copied().filter_map(LeaseId::new), &mut self.changes);
         self.sessions.advance(advance_ms, &mut self.changes);
         let expired = self.data.leases.advance(self.sessions.clock_ms(), &mut self.changes);
         if self.data.copying().is_some() {
@@ -421,7 +444,7 @@ impl StateMachine {
     ///
     /// # Errors
     /// When there is no such session: it may have expired right after it was kept alive.
-    pub fn next_id(&self, session: u64) -> Result<u64, Failure> {
+    pub fn next_id(&self, session: SessionId) -> Result<u64, Failure> {
         self.sessions.next_id(session)
     }
 

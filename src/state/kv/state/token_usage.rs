@@ -1,9 +1,10 @@
 //! What each token holds of the replicated resources, for their [shares](crate::fair_shares).
 
 use bytes::Bytes;
+use quorate_protocol::types::SessionId;
 
 use super::StateMachine;
-use crate::fair_shares::{ANYBODY, Shares};
+use crate::fair_shares::{Shareholder, Shares};
 use crate::kv::overwrite_budget::Extent;
 use crate::kv::{Claim, Command};
 
@@ -29,25 +30,27 @@ impl StateMachine {
     /// What an encoded command would add now, and what its token holds.
     #[must_use]
     pub fn claim(&self, command: &Bytes) -> Claim {
-        let token = Command::decode(command).map_or(ANYBODY, |it| it.token());
+        let token = Command::decode(command).ok().and_then(|it| it.token());
         Claim {
             growth: self.growth(command),
             token,
-            leases: self.lease_shares().of(token),
-            overwrites: self.overwrite_shares().of(token),
+            leases: self.lease_shares().of(token.into()),
+            overwrites: self.overwrite_shares().of(token.into()),
             all_overwrites: self.overwrite_shares().total(),
         }
     }
 
     /// The sessions whose token is revoked, or whose user is deleted, if there are more than `few`.
     /// The iterator has its own copy of the sessions, so it needs no lock on the state.
-    pub fn abandoned_sessions(&self, few: u64) -> impl Iterator<Item = u64> + use<> {
-        let is_gone = |(token, _): &(u64, u64)| self.access.is_gone(*token);
+    pub fn abandoned_sessions(&self, few: u64) -> impl Iterator<Item = SessionId> + use<> {
+        let is_gone = |(holder, _): &(Shareholder, u64)| {
+            holder.token().is_some_and(|token| self.access.is_gone(token))
+        };
         let gone: Shares = self.session_shares().holders().filter(is_gone).collect();
         let sessions = (gone.total() > few).then(|| self.sessions.clone());
         sessions.into_iter().flat_map(move |sessions| {
-            let abandoned = sessions.list().filter(|[_, token, ..]| gone.of(*token) > 0);
-            abandoned.map(|[session, ..]| session).collect::<Vec<_>>()
+            let abandoned = sessions.list().filter(|session| gone.of(session.token.into()) > 0);
+            abandoned.map(|session| session.id).collect::<Vec<_>>()
         })
     }
 

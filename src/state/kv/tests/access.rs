@@ -1,6 +1,6 @@
 //! Tests of token revocation, and of who owns sessions and leases.
 
-use quorate_protocol::types::Membership;
+use quorate_protocol::types::{Membership, SessionId, TokenId};
 use quorate_protocol::wire::client::{AccessOp, Grant, Mode, Resolved, Role, Token};
 
 use super::*;
@@ -229,9 +229,13 @@ fn only_the_sessions_of_a_revoked_token_are_abandoned_also_after_a_restart() {
     assert_eq!(replica.state.abandoned_sessions(0).count(), 0);
     replica.access(revoke("gone")).unwrap();
     for state in [replica.reloaded().state, replica.state] {
-        let held: Vec<_> = state.session_shares().holders().collect();
+        let held: Vec<_> = state
+            .session_shares()
+            .holders()
+            .map(|(holder, held)| (TokenId::or_zero(holder.token()), held))
+            .collect();
         assert_eq!(held, [(0, 1), (gone, 1), (kept, 1)]);
-        assert_eq!(state.abandoned_sessions(0).collect::<Vec<_>>(), [left]);
+        assert_eq!(state.abandoned_sessions(0).map(SessionId::get).collect::<Vec<_>>(), [left]);
         assert_eq!(state.abandoned_sessions(1).count(), 0);
     }
 }
@@ -256,7 +260,10 @@ fn small_overwrites_count_for_their_token_until_the_store_takes_new_data() {
     for (token, op, expected) in steps {
         replica.by(token, write(0, 0, op)).unwrap();
         for state in [&replica.state, &replica.reloaded().state] {
-            assert_eq!([a, b].map(|it| state.overwrite_shares().of(it)), expected);
+            assert_eq!(
+                [a, b].map(|it| state.overwrite_shares().of(TokenId::new(it).into())),
+                expected
+            );
         }
     }
 }
@@ -265,7 +272,8 @@ fn small_overwrites_count_for_their_token_until_the_store_takes_new_data() {
 fn a_token_is_found_by_its_name() {
     let mut replica = Replica::default();
     let [ann, bob] = ["ann", "bob"].map(|name| replica.create(name, Role::Writer, name));
-    let found = ["ann", "bob", "eve"].map(|name| replica.state.access().number(name));
+    let found =
+        ["ann", "bob", "eve"].map(|name| replica.state.access().number(name).map(TokenId::get));
     assert_eq!(found, [Some(ann), Some(bob), None]);
 }
 

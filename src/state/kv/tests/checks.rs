@@ -156,7 +156,7 @@ fn a_damaged_state_gives_no_result_and_no_copy() {
         Some(replica.write(put("other", "new"))),
         replica.state.recall(&first.encode(), false),
         replica.state.first_reply(&first.encode()),
-        replica.state.kept_reply(0, &first),
+        replica.state.kept_reply(None, &first),
     ];
     for result in results {
         assert_eq!(effect(&result.unwrap()), Err(ErrorCode::UnknownOutcome));

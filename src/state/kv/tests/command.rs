@@ -1,5 +1,6 @@
 use bytes::BytesMut;
 use proptest::prelude::*;
+use quorate_protocol::types::TokenId;
 use quorate_protocol::wire::client::{Op, Put};
 
 use super::hash::any_asked_command;
@@ -51,7 +52,7 @@ fn the_format_of_the_log_does_not_change_unnoticed() {
 fn the_holder_of_a_token_is_written_before_the_command() {
     let command = Command::Write { session: 5, id: 2, acked: 1, value_bytes: 9, op: put("k", "v") };
     let mut out = BytesMut::new();
-    command.encode_by(300, &mut out);
+    command.encode_by(TokenId::new(300), &mut out);
     let by = Command::By { token: 300, command: Box::new(command) };
     assert_eq!((out.freeze(), Command::decode(&by.encode())), (by.encode(), Ok(by)));
 }

@@ -1,5 +1,6 @@
 //! What operators read about a store: its locks, folders, sessions and leases.
 
+use quorate_protocol::types::{LeaseId, SessionId};
 use quorate_protocol::wire::client::Grant;
 use quorate_protocol::wire::client::rights::Rights;
 
@@ -24,7 +25,7 @@ fn a_key_is_a_place_in_a_line_by_its_name_and_its_lease() {
         ("lock/a/0123456789abcdef", 0, None),
     ] {
         let expected = expected.map(|(kind, name)| (kind, name.as_bytes()));
-        assert_eq!(WaitQueueKind::of(key.as_bytes(), lease), expected, "{key}");
+        assert_eq!(WaitQueueKind::of(key.as_bytes(), LeaseId::new(lease)), expected, "{key}");
     }
 }
 
@@ -97,7 +98,7 @@ fn sessions_and_leases_are_listed_with_their_times_and_sizes() {
     assert_eq!([7, 8].map(|it| state.first_key_of(it)), [Some(&b"k1"[..]), None]);
     assert_eq!([first, 99].map(|it| state.session_exists(it)), [true, false]);
     assert_eq!(
-        (state.value_length(b"a"), state.next_id(first), state.clock_ms()),
+        (state.value_length(b"a"), state.next_id(SessionId::new(first).unwrap()), state.clock_ms()),
         (Some(3), Ok(2), 100)
     );
     replica.advance(900);

@@ -1,5 +1,6 @@
 //! Tests of `resolve`: its answer is true, and stays true.
 
+use quorate_protocol::types::SessionId;
 use quorate_protocol::wire::client::Resolved;
 
 use super::*;
@@ -34,7 +35,11 @@ fn a_write_that_was_not_executed_never_is() {
     }
     replica.write_as(session, 2, 0, put("a", "another")).unwrap();
     assert_eq!(replica.value("a").as_deref(), Some("another"));
-    assert_eq!(replica.state.next_id(session), Ok(4), "whoever goes on does not meet it");
+    assert_eq!(
+        replica.state.next_id(SessionId::new(session).unwrap()),
+        Ok(4),
+        "whoever goes on does not meet it"
+    );
 }
 
 #[test]
@@ -93,5 +98,21 @@ fn a_write_that_is_looked_up_gets_what_the_log_would_answer() {
     }
     for new in [write(session, 5, 1), write(0, 2, 1)] {
         assert_eq!(replica.state.first_reply(&new.encode()), None);
+    }
+}
+
+#[test]
+fn the_number_0_is_answered_like_a_session_or_lease_that_has_ended() {
+    let mut replica = Replica::default();
+    for number in [0, 99] {
+        let resolved = replica.apply(&Command::Resolve { session: number, id: 1 });
+        assert_eq!(resolved, Ok(Success::Resolved(Box::new(Resolved::Forgotten))));
+        assert_eq!(replica.apply(&Command::CloseSession { session: number }), Ok(Success::Empty));
+        let renewed = replica.apply(&Command::KeepAlive { session: number });
+        assert_eq!(renewed.unwrap_err().code, ErrorCode::SessionExpired);
+        let revoke = WriteOp::RevokeLease { lease: number };
+        for op in [revoke, WriteOp::EndLeaseWhenEmpty { lease: number }] {
+            assert_eq!(replica.write(op).unwrap_err().code, ErrorCode::NotFound);
+        }
     }
 }

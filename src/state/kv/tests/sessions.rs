@@ -1,3 +1,5 @@
+use quorate_protocol::types::SessionId;
+
 use super::*;
 use crate::kv::drawn;
 use crate::kv::is_reused_id;
@@ -262,11 +264,12 @@ fn a_time_to_live_without_end_never_expires() {
 #[test]
 fn an_expired_session_has_no_next_id() {
     let (mut replica, session) = with_session(8);
-    assert_eq!(replica.state.next_id(session), Ok(1));
+    assert_eq!(replica.state.next_id(SessionId::new(session).unwrap()), Ok(1));
     replica.write_as(session, 4, 2, increment("n", 1)).unwrap();
-    assert_eq!(replica.state.next_id(session), Ok(5));
+    assert_eq!(replica.state.next_id(SessionId::new(session).unwrap()), Ok(5));
     replica.apply(&Command::Clock { advance_ms: TTL_MS + 1, renewed: vec![] }).unwrap();
-    let gone = replica.state.next_id(session).map_err(|failure| failure.code);
+    let gone =
+        replica.state.next_id(SessionId::new(session).unwrap()).map_err(|failure| failure.code);
     assert_eq!(gone, Err(ErrorCode::SessionExpired));
 }
 

@@ -1,5 +1,6 @@
 //! etcd's users and roles: each change, each refusal, and the rights that follow.
 
+use quorate_protocol::types::TokenId;
 use quorate_protocol::wire::client::rights::Need;
 use quorate_protocol::wire::client::{AccessOp, Grant, Mode, Token};
 
@@ -92,7 +93,9 @@ fn a_permission_covers_one_key_a_range_or_all_keys_from_one() {
         ] {
             let access = enabled([role("app", RoleChange::Grant(keys.clone(), permission))]);
             let may = |need: fn(Bytes) -> Need| {
-                ["a", "b", "b1", "c"].map(|key| access.rights(3).unwrap().meets(&need(bytes(key))))
+                ["a", "b", "b1", "c"].map(|key| {
+                    access.rights(TokenId::new(3).unwrap()).unwrap().meets(&need(bytes(key)))
+                })
             };
             assert_eq!(may(Need::ReadKey), covered.map(|it| it && reads));
             assert_eq!(may(Need::WriteKey), covered.map(|it| it && writes));
@@ -124,13 +127,16 @@ fn users_and_tokens_do_not_open_each_others_cluster_and_never_share_a_number() {
     let all = &Grant::all();
     access.change(20, all, admin_token()).unwrap();
     assert_eq!(
-        [None, Some(&"root".into())].map(|name| access.admin_except(name)),
+        [None, Some(&"root".into())].map(|name| access.admin_except(name).map(TokenId::get)),
         [Some(1), Some(20)]
     );
     assert_eq!((access.told().mode, access.told().tokens.len()), (Mode::Require, 1));
-    assert_eq!([3, 20].map(|it| access.is_token(it)), [false, true]);
+    assert_eq!([3, 20].map(|it| access.is_token(TokenId::new(it).unwrap())), [false, true]);
     let renumbered = access.clone().renumbered();
-    assert_eq!([1 << 48, 2 << 48].map(|it| renumbered.name(it).unwrap()), ["ann", "ci"]);
+    assert_eq!(
+        [1 << 48, 2 << 48].map(|it| renumbered.name(TokenId::new(it).unwrap()).unwrap()),
+        ["ann", "ci"]
+    );
     assert!(access.change(21, all, AccessOp::Set(Mode::Accept)).is_err());
     let disable = |access: &mut Access| access.change_users(22, all, UserOp::Disable);
     assert_eq!(disable(&mut access), Err(Refusal::TokensUnprotected.failure()));

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use quorate_protocol::types::TokenId;
 use quorate_protocol::wire::client::rights::{KeySet, Rights, RoleKeys};
 use quorate_protocol::wire::client::{Grant, TokenHash};
 use serde::{Deserialize, Serialize};
@@ -46,6 +47,15 @@ pub struct User {
     pub roles: BTreeSet<String>,
 }
 
+impl User {
+    /// The id under which the user acts. A user that was read from etcd's file has none until it is
+    /// [renumbered](super::Access::renumbered).
+    #[must_use]
+    pub fn id(&self) -> Option<TokenId> {
+        TokenId::new(self.number)
+    }
+}
+
 impl Users {
     /// The number of the first user that is copied from another store. No log index gets this high.
     pub const FIRST_COPIED: u64 = 1 << 48;
@@ -61,15 +71,15 @@ impl Users {
     }
 
     /// Each user's rights, by its number.
-    pub(super) fn rights(&self) -> impl Iterator<Item = (u64, Rights)> {
+    pub(super) fn rights(&self) -> impl Iterator<Item = (TokenId, Rights)> {
         let roles: BTreeMap<_, _> =
             self.roles.iter().map(|(name, role)| (name, Arc::new(keys_of(role)))).collect();
-        self.users.values().map(move |user| {
+        self.users.values().filter_map(move |user| {
             if user.roles.contains(ROOT) {
-                return (user.number, Rights::Grant(Grant::all()));
+                return Some((user.id()?, Rights::Grant(Grant::all())));
             }
             let keys = user.roles.iter().filter_map(|name| roles.get(name).cloned());
-            (user.number, Rights::Roles(keys.collect()))
+            Some((user.id()?, Rights::Roles(keys.collect())))
         })
     }
 

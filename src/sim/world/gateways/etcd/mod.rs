@@ -162,6 +162,6 @@ impl Store for Port {
     }
 
     fn write(&self, op: WriteOp) -> impl Future<Output = Result<OpResult, Error>> {
-        self.ask(Call::Write { token: 0, op })
+        self.ask(Call::Write { token: None, op })
     }
 }
