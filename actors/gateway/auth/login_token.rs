@@ -7,7 +7,7 @@
 //!   change the time nor make a token of the first form, and a login writes nothing to the log.
 
 use hmac::{Hmac, Mac};
-use quorate_protocol::types::StoreId;
+use quorate_protocol::types::{StoreId, TokenId};
 use quorate_protocol::wire::client::TokenHash;
 use quorate_state::feature_levels::V0_4;
 use quorate_state::kv::Access;
@@ -95,7 +95,7 @@ impl Presented {
             Some((named, _)) if *named != store => return None,
             Some((_, Secret::Hashed(hash))) => *hash,
             Some((_, Secret::Masked(masked, stamp))) => {
-                let user = access.users().users.get(access.name(stamp.user)?)?;
+                let user = access.users().users.get(access.name(TokenId::new(stamp.user)?)?)?;
                 Sha256::digest(stamp.mask(*masked, user.password.as_ref()?)).into()
             }
         };

@@ -1,12 +1,12 @@
 //! When a call is resent or given up, and what each kind of answer does to it.
 
-use quorate_protocol::types::SessionId;
+use quorate_protocol::types::{SessionId, TokenId};
 
 use super::*;
 use crate::gateway::tests::heard;
 
 fn write() -> Call {
-    Call::Write { token: 0, op: append(1) }
+    Call::Write { token: None, op: append(1) }
 }
 
 fn at(forwarder: &mut Forwarder<u64>, ms: u64) -> Effects<u64> {
@@ -152,7 +152,7 @@ fn a_write_goes_without_a_session_only_if_the_state_has_no_room_for_one() {
     let refused = |index, code| {
         let mut forwarder = forwarder();
         forwarder.submit(Moment(0), write(), 1);
-        forwarder.submit(Moment(0), Call::Write { token: 5, op: append(1) }, 2);
+        forwarder.submit(Moment(0), Call::Write { token: TokenId::new(5), op: append(1) }, 2);
         let tag = at(&mut forwarder, 0).requests[0].0;
         forwarder.answered(
             Moment(0),
