@@ -194,7 +194,7 @@ impl Data {
             self.leases.reattach(key, item.lease, None);
             changes.removed(key, item.create_revision);
             self.sums.remove(key, item);
-            changes.history.removed(key, revision, item, 0);
+            changes.history.removed(key, revision, item, None);
             self.revision = revision;
         }
         self.leases.set_emptied(emptied);

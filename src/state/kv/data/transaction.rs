@@ -321,7 +321,7 @@ impl Data {
                 (Some((key, now)), before) if now.mod_revision == self.revision => {
                     changes.history.written(key, now, before);
                 }
-                (None, Some(before)) => changes.history.removed(&key, self.revision, &before, 0),
+                (None, Some(before)) => changes.history.removed(&key, self.revision, &before, None),
                 (_, _) => {}
             }
         }

@@ -473,7 +473,7 @@ impl History {
         let record = |value| Item::created(key, super::Value::copied(value), revision, None);
         match value {
             Some(value) => self.written(key, &record(value), Some(record(value))),
-            None => self.removed(key, revision, &record(b""), 0),
+            None => self.removed(key, revision, &record(b""), None),
         }
     }
 }

@@ -50,7 +50,7 @@ impl Assembler {
         let key = &SmallBytes::copied(key);
         match (change.is_removal(), before.map(Version::item)) {
             (false, before) => history.written(key, &change.item(), before),
-            (true, Some(before)) => history.removed(key, *mod_revision, &before, 0),
+            (true, Some(before)) => history.removed(key, *mod_revision, &before, None),
             (true, None) => history.removed_unknown(key, *mod_revision),
         }
         history.trim();

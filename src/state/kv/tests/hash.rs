@@ -245,12 +245,13 @@ fn the_hash_sees_sessions_marks_and_cached_replies() {
 
 #[test]
 fn the_hash_does_not_depend_on_the_wording_of_failures() {
-    use crate::kv::digest::reply;
+    use quorate_protocol::types::SessionId;
     use quorate_protocol::wire::client::Failure;
+    let reply = |result: &OpResult| crate::kv::digest::reply(SessionId::new(1).unwrap(), 1, result);
     let failed = |text: &str| Err(Failure::new(ErrorCode::BadRequest, text));
-    assert_eq!(reply(1, 1, &failed("a")), reply(1, 1, &failed("b")));
+    assert_eq!(reply(&failed("a")), reply(&failed("b")));
     let other = Err(Failure::new(ErrorCode::TooLarge, "a"));
-    assert_ne!(reply(1, 1, &failed("a")), reply(1, 1, &other));
+    assert_ne!(reply(&failed("a")), reply(&other));
 }
 
 #[test]
