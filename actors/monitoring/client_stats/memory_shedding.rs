@@ -6,9 +6,9 @@
 use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use quorate_state::fair_shares::Shareholder;
 use quorate_state::kv::in_words;
 
 use super::{ClientStats, Meter};
@@ -31,7 +31,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 struct Candidate<T> {
     connection: T,
     /// Its token, or its address.
-    holder: u64,
+    holder: Shareholder,
     bytes: u64,
 }
 
@@ -84,7 +84,7 @@ impl ClientStats {
                 Shortage::OfClients => known,
                 Shortage::Critical => known + suspected(&meter),
             };
-            Candidate { holder: meter.holder.load(Relaxed), bytes, connection: meter }
+            Candidate { holder: meter.holder.get(), bytes, connection: meter }
         };
         let open = meters.filter(|meter| !meter.is_closed()).map(candidate);
         let least = memory.table().least();
@@ -103,7 +103,7 @@ fn suspected(meter: &Meter) -> u64 {
 /// by then, so a token cannot hide its memory in many small connections.
 fn choose<T>(mut candidates: Vec<Candidate<T>>, wanted: u64) -> Vec<Candidate<T>> {
     candidates.sort_by_key(|it| it.bytes);
-    let mut sums: HashMap<u64, u64> = HashMap::new();
+    let mut sums: HashMap<Shareholder, u64> = HashMap::new();
     let with_sum = |it: Candidate<T>| {
         let sum = sums.entry(it.holder).or_default();
         *sum += it.bytes;
@@ -144,8 +144,11 @@ mod tests {
 
     /// The connections are given as their holders and sizes in MiB.
     fn chosen(connections: &[(u64, u64)], wanted_mib: u64) -> Vec<(u64, u64)> {
-        let candidate =
-            |it: &(u64, u64)| Candidate { connection: *it, holder: it.0, bytes: it.1 << 20 };
+        let candidate = |it: &(u64, u64)| Candidate {
+            connection: *it,
+            holder: Shareholder::Address(it.0),
+            bytes: it.1 << 20,
+        };
         let all = choose(connections.iter().map(candidate).collect(), wanted_mib << 20);
         all.into_iter().map(|it| it.connection).collect()
     }

@@ -58,7 +58,7 @@ impl OwnResults {
 
     /// Now and then, draws a twin.
     pub(super) fn twin(&mut self) -> Option<Call> {
-        self.drops_session(3).then(|| without_session(0, count_and_read(checks::key(0))))
+        self.drops_session(3).then(|| without_session(None, count_and_read(checks::key(0))))
     }
 
     pub(super) fn twin_answered(&mut self, result: OpResult, coverage: &mut Coverage) -> Checked {
