@@ -1,12 +1,9 @@
 //! Flips a bit as faulty memory would, for tests and the simulator. Every bit of the visited data is
 //! equally likely. Pointers, lengths and padding are out of its reach.
 
-use std::ops::RangeInclusive;
-
 use quorate_protocol::types::LeaseId;
 
 use super::item::Item;
-use super::state::StateMachine;
 
 /// Walks over data, and flips the bit at one position.
 pub(super) struct BitFlip {
@@ -61,25 +58,5 @@ impl BitFlip {
         if let Some(bytes) = own.and_then(|bytes| self.bytes(&bytes)) {
             *value = value.with_damage(&bytes);
         }
-    }
-}
-
-impl StateMachine {
-    /// Flips a bit of a key's value. Returns whether the key has a value that is not empty.
-    #[doc(hidden)]
-    pub fn flip_bit(&mut self, key: &[u8], bit: usize) -> bool {
-        let Some((_, _, item)) = self.data.map.get_mut(key) else { return false };
-        BitFlip::among(bit as u64, |flip| {
-            if let Some(bytes) = item.value.with(|bytes| flip.bytes(bytes)) {
-                item.value = item.value.with_damage(&bytes);
-            }
-        })
-    }
-
-    /// Flips a bit of the shared history's changes at these revisions, or of their chunks. Returns
-    /// whether any of them is retained.
-    #[doc(hidden)]
-    pub fn flip_bit_in_history(&mut self, revisions: &RangeInclusive<u64>, bit: u64) -> bool {
-        BitFlip::among(bit, |flip| self.changes.history.flip_bit(revisions, flip))
     }
 }

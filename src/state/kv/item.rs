@@ -8,7 +8,7 @@ use super::digest::{self, Tally};
 use super::record::{self, KeyRecord, RecordError};
 use super::value::Value;
 use super::value::encoding::{Decoded, Encoded, Form, Loader};
-use super::verify::Mismatch;
+use super::verifier::Mismatch;
 
 /// The estimated memory of an item apart from its key and value: its revisions, its hash and its
 /// share of the map.

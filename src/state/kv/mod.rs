@@ -14,17 +14,20 @@
 //!
 //! # Files
 //!
-//! Each row imports only from itself and the rows below it. Start reading at `state/mod.rs`.
+//! Start reading at `state_machine/mod.rs`. `executor/mod.rs` lists the steps of a put.
 //!
 //! | file or folder | contents |
 //! |---|---|
-//! | `snapshot/` | converts a state to records and back: snapshots, checkpoints and backups |
-//! | `verify.rs`, `scrub.rs` | check a state against its hashes: before it leaves memory; a little at a time |
-//! | `bit_flip.rs` | damages a state, to test those checks |
+//! | `state_machine/` | owns the state, applies entries, and lends fields to the parts below |
+//! | `executor/` | checks a command's token; executes writes, transactions and the steps of a copy |
 //! | `read/` | reads for clients, also at an old revision; lists for operators |
-//! | `state/` | applies entries; checks each command's token |
+//! | `snapshot/` | converts a state to records and back: snapshots, checkpoints and backups |
+//! | `totals.rs` | the hash and size of the whole state |
+//! | `verifier.rs`, `scrub.rs` | check a state against its hashes: before it leaves memory; a little at a time |
+//! | `bit_flip.rs` | damages a state, to test those checks |
+//! | `applied.rs`, `identity.rs` | the last entry applied and its membership; the store's number |
 //! | `sessions/` | the cluster clock and session expiry; at-most-once execution |
-//! | `data/` | keys and leases; executes writes, ranges and transactions |
+//! | `data/` | keys and leases, with their hashes and sizes |
 //! | `quotas.rs`, `space_accounting.rs` | the quotas of prefixes; what counts towards a quota |
 //! | `dirty_records.rs` | tracks which records changed since the last checkpoint |
 //! | `history/` | recent changes to keys, for watches and old revisions; their times |
@@ -75,6 +78,7 @@
 //!   it proposes a write.
 
 mod access;
+mod applied;
 mod bit_flip;
 mod clock_proposer;
 mod command;
@@ -82,7 +86,9 @@ pub mod copy;
 mod data;
 mod digest;
 mod dirty_records;
+mod executor;
 mod history;
+mod identity;
 mod item;
 mod key_map;
 mod overwrite_budget;
@@ -96,10 +102,11 @@ mod scrub;
 mod sessions;
 mod snapshot;
 mod space_accounting;
-mod state;
+mod state_machine;
+mod totals;
 pub mod users;
 mod value;
-mod verify;
+mod verifier;
 
 pub use access::{Access, StoredToken};
 pub use clock_proposer::{ClockProposer, DEFAULT_CLOCK_INTERVAL, Timed, session_lifetime_ms};
@@ -110,40 +117,40 @@ pub use command::{Command, CommandError, Retention, drawn};
 pub use data::leases::LEASE_BYTES;
 pub use data::ranges::Page;
 pub use dirty_records::Changes;
+pub use executor::authorizer::newest_access;
 pub use history::retention::Reach;
 pub use history::timestamps::{RevisionAt, Stamp, TICK_MS, due_time};
 pub use history::{ChangeCounts, History, KeyChange};
 pub use quotas::Quota;
-pub use read::Summary;
 pub use read::count_cache::{Counts, KnownCount};
 pub use read::etcd_range::{Order, Selection};
-pub use read::find_locks::{Contender, WaitQueue, WaitQueueKind};
+pub use read::inventory::{Folder, Folders, Holder, Holding};
 pub use read::op::ReadOp;
 pub use read::result::Found;
-pub use read::sessions_and_leases::Holder;
-pub use read::usage::{Folder, Folders, Holding};
+pub use read::wait_queues::{Contender, WaitQueue, WaitQueueKind};
 pub use record::{Record, RecordError};
 pub use record::{decode_reply, encode_reply};
 pub use repack::Repack;
 pub use scrub::Scrub;
 pub use sessions::request_hash::{is_reused_id, lease_of_attempt};
+pub use snapshot::assembler::Assembler;
+pub use snapshot::backup;
 pub use snapshot::builder::Builder;
 pub use snapshot::checkpoint::{Change, Changed, CheckpointStore, NotSaved};
-pub use snapshot::from_other_store::Assembler;
 pub use snapshot::outline::Outline;
 pub use snapshot::restored::{Jump, first_revision, longest_jump};
 pub use snapshot::revision_order::Versions;
 pub use snapshot::salvage::{Flaw, Salvager};
-pub use snapshot::{Chunk, backup};
+pub use snapshot::writer::Chunk;
 pub use space_accounting::{Account, Claim, Growth, SMALL_GROWTH_BYTES, in_words, reserve_bytes};
-pub use state::StateMachine;
-pub use state::authorize::newest_access;
+pub use state_machine::StateMachine;
+pub use totals::Summary;
 pub use value::files::{Damage, LargeValues, Usage, ValueFile, ValueLocation, ValueStore, Writer};
 pub use value::in_memory_store::MemoryFiles;
 pub use value::preload::Loan;
 pub use value::spill::{Replaced, Spill};
 pub use value::{Lost, Value};
-pub use verify::Mismatch;
+pub use verifier::Mismatch;
 
 #[cfg(test)]
 mod tests;

@@ -5,9 +5,9 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use super::state::StateMachine;
+use super::state_machine::StateMachine;
 use super::value::files::LargeValues;
-use super::verify::Mismatch;
+use super::verifier::Mismatch;
 
 /// How many keys one step checks.
 const STEP_KEYS: usize = 128;
@@ -36,7 +36,7 @@ impl Scrub {
 
     fn check_keys(&mut self, state: &StateMachine) -> Result<LargeValues, Mismatch> {
         let from = self.last_key.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-        let items: Vec<_> = state.data.from(from).take(STEP_KEYS).collect();
+        let items: Vec<_> = state.data().from(from).take(STEP_KEYS).collect();
         items.iter().try_for_each(|(key, item)| item.verify(key, None))?;
         self.last_key = items.last().map(|(key, _)| key.bytes());
         if items.len() < STEP_KEYS {
@@ -44,21 +44,5 @@ impl Scrub {
             self.chunks = Some(state.history().chunk_numbers());
         }
         Ok(items.iter().map(|(_, item)| &item.value).collect())
-    }
-}
-
-impl StateMachine {
-    /// Returns a check of the sessions, their replies and the leases. It takes linear time, so it
-    /// works on a copy.
-    pub fn check_of_sessions_and_leases(&self) -> impl FnOnce() -> Result<(), Mismatch> + use<> {
-        let sessions = self.sessions.clone();
-        let leases = self.data.leases.clone();
-        move || {
-            let recounted = [sessions.recount().hash, leases.recount().hash];
-            if recounted != [sessions.tally().hash, leases.tally().hash] {
-                return Err("a session or a lease in memory does not match its hash");
-            }
-            Ok(())
-        }
     }
 }

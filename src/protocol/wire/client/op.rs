@@ -10,12 +10,12 @@
 //!    extend this file, `encode/`, `decode/arguments/` and `replies/`. A new result of a
 //!    write also needs a case in `any_success` (`replies/resolve.rs`), which `resolve` uses.
 //!    To allow the operation in transactions, extend `argument_names.rs` and `decode/multi_key.rs`.
-//! 2. **State machine.** In `src/state/kv/`, define a write in `command/` and execute it in `data/`.
+//! 2. **State machine.** In `src/state/kv/`, define a write in `command/` and execute it in `executor/`.
 //!    Store its reply in `src/state/kv/record/replies.rs`, and hash that in
 //!    `src/state/kv/digest.rs`. If the reply contains keys or values, count them in `reply_bytes`
 //!    (`src/state/kv/sessions/`). A read goes in `read/` instead.
 //! 3. **Admission.** Extend `wire/client/rights/` and `src/state/kv/rights.rs`, and for leases
-//!    `src/state/kv/state/authorize.rs`. Say in `src/core/gateway/admission.rs` what a write stores,
+//!    `src/state/kv/executor/authorizer.rs`. Say in `src/core/gateway/admission.rs` what a write stores,
 //!    and in `src/core/gateway/wait_queue_keys.rs` if it can create a key.
 //! 4. **Upgrades.** A new write raises `LEVEL` in `src/state/feature_levels.rs`, and gets that
 //!    level there. Otherwise older nodes would stop at its log entry.
@@ -36,7 +36,7 @@
 //!
 //! An operation on several keys, such as a rename, should follow `delete_range` instead.
 //! [`Op::key`] and `WriteOp::key` return `None` for it. Name all its keys in `rights/`, and save
-//! them in `write_within` (`src/state/kv/data/transaction.rs`), or a failed transaction will not
+//! them in `write_within` (`src/state/kv/executor/transaction_run.rs`), or a failed transaction will not
 //! restore them.
 
 use bytes::Bytes;

@@ -1,27 +1,43 @@
 //! Checks the keys that a write depends on against their hashes.
 //!
-//! A flipped bit could give a write another outcome than the log gives it. All later revisions could
-//! then differ too, and a rebuild would undo acknowledged writes of other keys. So the first finding is
-//! [kept](crate::kv::StateMachine::damage), and no write gets its result from then on.
-//! Nor does any key change, since the map may be out of order.
+//! With a flipped bit, a write could have another outcome here than on the other replicas. All later
+//! revisions could then differ too, and a rebuild would undo acknowledged writes of other keys. So the
+//! first mismatch is [kept](crate::kv::StateMachine::damage). From then on every write fails with an
+//! unknown outcome, and changes no key, since the map may be out of order.
+
+use std::sync::OnceLock;
 
 use quorate_protocol::types::LeaseId;
 use quorate_protocol::wire::client::{ErrorCode, Expect, Failure, KeyRange};
 
-use super::Data;
 use crate::kv::command::write::WriteOp;
 use crate::kv::item::Item;
+use crate::kv::key_map::KeyMap;
 use crate::kv::value::encoding::Form;
+use crate::kv::verifier::Mismatch;
 
-impl Data {
-    /// What a damaged state answers in place of a write's result. The rebuilt state has the true one.
+/// Checks keys, and keeps the first mismatch in `damage`.
+pub(in crate::kv) struct HashChecks<'a> {
+    map: &'a KeyMap<Item>,
+    damage: &'a OnceLock<Mismatch>,
+}
+
+impl<'a> HashChecks<'a> {
+    pub(in crate::kv) fn new(map: &'a KeyMap<Item>, damage: &'a OnceLock<Mismatch>) -> Self {
+        Self { map, damage }
+    }
+
+    /// Fails once damage was found. The client retries, and the rebuilt state gives the true result.
     pub(in crate::kv) fn require_intact(&self) -> Result<(), Failure> {
         let text = "the node has found its memory damaged: retry with the same session and id";
-        self.damage.get().map_or(Ok(()), |_| Err(Failure::new(ErrorCode::UnknownOutcome, text)))
+        match self.damage.get() {
+            None => Ok(()),
+            Some(_) => Err(Failure::new(ErrorCode::UnknownOutcome, text)),
+        }
     }
 
     /// Checks the key of a write, if it has one.
-    pub(super) fn check_write(&self, op: &WriteOp) -> Result<(), Failure> {
+    pub(in crate::kv) fn check_write(&self, op: &WriteOp) -> Result<(), Failure> {
         let reads_value = matches!(
             op,
             WriteOp::Append { .. }
@@ -29,12 +45,14 @@ impl Data {
                 | WriteOp::Update { value: None, .. }
                 | WriteOp::CompareAndSwap { expect: Expect::Value(_), .. }
         );
-        op.key().inspect(|key| _ = self.checked(key, reads_value));
+        if let Some(key) = op.key() {
+            self.checked(key, reads_value);
+        }
         self.require_intact()
     }
 
     /// Looks up a key. The bytes of a large value are checked only with `reads_value`.
-    pub(super) fn checked(&self, key: &[u8], reads_value: bool) -> Option<&Item> {
+    pub(in crate::kv) fn checked(&self, key: &[u8], reads_value: bool) -> Option<&'a Item> {
         let found = self.map.get(key);
         match found {
             Some(item) => self.check(key, item, reads_value),
@@ -44,17 +62,19 @@ impl Data {
     }
 
     /// Checks the first keys of a range, and those that decide where it begins and ends.
-    pub(super) fn check_range(&self, keys: &KeyRange, most: usize, reads_values: bool) {
+    pub(in crate::kv) fn check_range(&self, keys: &KeyRange, most: usize, reads_values: bool) {
         let end = keys.end();
         self.check_around(keys.start());
-        end.as_deref().inspect(|end| self.check_around(end));
+        if let Some(end) = &end {
+            self.check_around(end);
+        }
         let slots = self.map.slots_between(keys.start(), end.as_deref()).take(most);
         let items = slots.filter_map(|slot| self.map.at(slot));
         items.for_each(|(key, item)| self.check(key, item, reads_values));
     }
 
     /// Checks a key that a lease lists. The list has its own copy of the name.
-    pub(super) fn check_leased(&self, key: &[u8], lease: LeaseId) -> Result<(), Failure> {
+    pub(in crate::kv) fn check_leased(&self, key: &[u8], lease: LeaseId) -> Result<(), Failure> {
         if self.checked(key, false).is_none_or(|item| item.lease != Some(lease)) {
             _ = self.damage.set("a lease in memory lists a key that it does not have");
         }
@@ -63,7 +83,7 @@ impl Data {
 
     /// Checks the place where a rollback puts a key back. Beside a misnamed key it could land out of
     /// order, and hide that key from later checks.
-    pub(super) fn can_restore(&self, key: &[u8]) -> bool {
+    pub(in crate::kv) fn can_restore(&self, key: &[u8]) -> bool {
         let mut near = self.map.around(key).chain(self.map.get_with_key(key));
         let verified = near.try_for_each(|(key, item)| item.verify(key, None));
         if let Err(cause) = verified {

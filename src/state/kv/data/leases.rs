@@ -26,8 +26,12 @@ use quorate_protocol::wire::client::{ErrorCode, Failure, Grant, Lease};
 use crate::fair_shares::Shares;
 use crate::kv::digest::{self, Tally};
 use crate::kv::dirty_records::Changes;
+use crate::kv::item::Item;
+use crate::kv::key_map::KeyMap;
 use crate::kv::key_map::small_bytes::SmallBytes;
 use crate::kv::record::{self, LeaseRecord, Record};
+use crate::kv::repack::mover::Mover;
+use crate::kv::repack::trees;
 
 /// The estimated memory of a lease, including its share of the maps.
 pub const LEASE_BYTES: u64 = 192;
@@ -52,13 +56,13 @@ const NOT_QUEUED: u64 = 0;
 /// All leases.
 #[derive(Clone, Debug, Default)]
 pub(in crate::kv) struct Leases {
-    pub(super) map: OrdMap<LeaseId, LeaseState>,
+    map: OrdMap<LeaseId, LeaseState>,
     /// The expiry queue, as (time to check, lease number). The time may be before the deadline.
-    pub(super) queue: OrdSet<(u64, LeaseId)>,
+    queue: OrdSet<(u64, LeaseId)>,
     /// The leases that get their deadline at the next clock advance.
     renewed: Vec<LeaseId>,
     /// All attached keys, as (lease number, key). Long keys are shared with the map of keys.
-    pub(super) keys: OrdSet<(LeaseId, SmallBytes)>,
+    keys: OrdSet<(LeaseId, SmallBytes)>,
     /// The leases that end when they are empty, and have lost their last key in the current write.
     emptied: Vec<LeaseId>,
     tally: Tally,
@@ -300,7 +304,7 @@ impl Leases {
 
     /// Makes a lease end as soon as a write leaves it without keys. Each write of a key with a time
     /// to live creates its own lease, which would otherwise remain until that time is over.
-    pub(super) fn end_when_empty(
+    pub(in crate::kv) fn end_when_empty(
         &mut self,
         number: LeaseId,
         changes: &mut Changes,
@@ -318,12 +322,12 @@ impl Leases {
     }
 
     /// Replaces the list of leases that have become empty.
-    pub(super) fn set_emptied(&mut self, emptied: Vec<LeaseId>) {
+    pub(in crate::kv) fn set_emptied(&mut self, emptied: Vec<LeaseId>) {
         self.emptied = emptied;
     }
 
     /// Ends the leases that a write has left empty. A transaction may have given them keys again.
-    pub(super) fn end_emptied(&mut self, changes: &mut Changes) {
+    pub(in crate::kv) fn end_emptied(&mut self, changes: &mut Changes) {
         while let Some(number) = self.emptied.pop() {
             if self.key_count(number) == 0 {
                 self.end(number, changes);
@@ -338,7 +342,7 @@ impl Leases {
     }
 
     /// Whether a lease may end when the cluster's clock reaches `clock_ms`.
-    pub(super) fn may_end_by(&self, clock_ms: u64) -> bool {
+    pub(in crate::kv) fn may_end_by(&self, clock_ms: u64) -> bool {
         self.queue.get_min().is_some_and(|(at, _)| *at <= clock_ms)
     }
 
@@ -348,7 +352,7 @@ impl Leases {
     }
 
     /// Checks that a key's new lease exists, if it gets one.
-    pub(super) fn check_exists(&self, number: Option<LeaseId>) -> Result<(), Failure> {
+    pub(in crate::kv) fn check_exists(&self, number: Option<LeaseId>) -> Result<(), Failure> {
         match number {
             Some(number) if !self.map.contains_key(&number) => Err(no_lease(number.get())),
             Some(_) | None => Ok(()),
@@ -456,6 +460,37 @@ impl Leases {
     }
 }
 
+/// The leases' part of a [pass](crate::kv::Repack); see [`trees`].
+impl Leases {
+    /// The attached keys share their blocks with `keys` again, where those have moved.
+    pub(in crate::kv) fn rebuild_keys(
+        &mut self,
+        end: &mut Option<(LeaseId, SmallBytes)>,
+        keys: &KeyMap<Item>,
+        mover: &mut Mover,
+    ) -> bool {
+        trees::rebuild_set(&mut self.keys, end, mover, |(lease, key)| {
+            (*lease, keys.get_with_key(key).map_or(key, |(current, _)| current).clone())
+        })
+    }
+
+    pub(in crate::kv) fn rebuild_map(
+        &mut self,
+        end: &mut Option<LeaseId>,
+        mover: &mut Mover,
+    ) -> bool {
+        trees::rebuild_map(&mut self.map, end, mover, |number, lease| (*number, lease.clone()))
+    }
+
+    pub(in crate::kv) fn rebuild_queue(
+        &mut self,
+        end: &mut Option<(u64, LeaseId)>,
+        mover: &mut Mover,
+    ) -> bool {
+        trees::rebuild_set(&mut self.queue, end, mover, |entry| *entry)
+    }
+}
+
 fn time_left_ms(lease: &LeaseState, clock_ms: u64) -> u64 {
     if lease.deadline_ms == DEADLINE_PENDING {
         lease.ttl_ms
@@ -469,7 +504,7 @@ pub(in crate::kv) fn named_lease(number: u64) -> Result<LeaseId, Failure> {
     LeaseId::new(number).ok_or_else(|| no_lease(number))
 }
 
-pub(super) fn no_lease(number: u64) -> Failure {
+pub(in crate::kv) fn no_lease(number: u64) -> Failure {
     let message = format!("lease {number} does not exist, or has ended: grant a new one");
     Failure::new(ErrorCode::NotFound, message)
 }

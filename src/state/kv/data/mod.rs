@@ -1,14 +1,18 @@
-//! The keys and their values, and the writes that change them.
+//! The keys, their values and their leases.
+//!
+//! Only this file changes keys. Each change also updates the sums, the keys' leases, the history and
+//! the records for the next checkpoint. The [executor](super::executor) decides what to change.
 
+use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::OnceLock;
 
 use bytes::Bytes;
 use quorate_protocol::types::{Index, LeaseId};
-use quorate_protocol::wire::client::{ErrorCode, Expect, Failure, KeyValue, OpResult, Success};
+use quorate_protocol::wire::client::{ErrorCode, Failure, KeyRange, OpResult, Success};
 
 use super::command::write::WriteOp;
-use super::copy::CopyState;
+use super::copy::{CopyState, Stage, Version, takes_no_writes};
 use super::digest::Tally;
 use super::dirty_records::Changes;
 use super::item::{FIRST_REVISION, Item};
@@ -16,24 +20,21 @@ use super::key_map::small_bytes::SmallBytes;
 use super::key_map::{KeyMap, Slot};
 use super::quotas::Quotas;
 use super::record;
+use super::space_accounting::key_bytes;
 use super::value::Value;
 use super::value::encoding::Form;
-use super::verify::Mismatch;
-use leases::{Leases, named_lease, no_lease};
-use running_totals::Sums;
+use super::value::files::LargeValues;
+use super::verifier::Mismatch;
+use hash_checks::HashChecks;
+use leases::Leases;
+use ranges::{Ranges, is_before};
+use sums::Sums;
 
-mod conditions;
-mod cost_estimate;
-mod growth_estimate;
 mod hash_checks;
-mod lease_repack;
 pub(super) mod leases;
-mod migration_steps;
 pub(super) mod ranges;
 pub(super) mod reply_size;
-mod running_totals;
-mod scan_limit;
-mod transaction;
+pub(super) mod sums;
 
 /// The most keys to reserve memory for in advance, because a header's key count may be wrong.
 const ROOM_AT_MOST: u64 = 1 << 20;
@@ -44,14 +45,14 @@ const LINE: usize = 64;
 /// All keys, all leases, and the store's revision.
 #[derive(Clone, Debug)]
 pub(super) struct Data {
-    pub(super) map: KeyMap<Item>,
-    pub(super) leases: Leases,
+    map: KeyMap<Item>,
+    leases: Leases,
     revision: u64,
     sums: Sums,
     /// The latest copy of another store.
-    pub(super) copy: Option<CopyState>,
-    /// What a write has found in a key that it depends on.
-    pub(super) damage: OnceLock<Mismatch>,
+    copy: Option<CopyState>,
+    /// The first mismatch between memory and its hashes that a write has found.
+    damage: OnceLock<Mismatch>,
 }
 
 impl Default for Data {
@@ -64,15 +65,15 @@ impl Default for Data {
 }
 
 /// A key's metadata after a write.
-struct WriteOutcome {
-    create_revision: u64,
-    version: u64,
-    lease: Option<LeaseId>,
+pub(super) struct WriteOutcome {
+    pub(super) create_revision: u64,
+    pub(super) version: u64,
+    pub(super) lease: Option<LeaseId>,
 }
 
 /// What a write does to its key's lease.
 #[derive(Clone, Copy)]
-enum Attachment {
+pub(super) enum Attachment {
     Keep,
     /// `None` detaches the key.
     Set(Option<LeaseId>),
@@ -91,6 +92,63 @@ impl Attachment {
 impl Data {
     pub(super) fn map(&self) -> &KeyMap<Item> {
         &self.map
+    }
+
+    pub(super) fn leases(&self) -> &Leases {
+        &self.leases
+    }
+
+    pub(super) fn leases_mut(&mut self) -> &mut Leases {
+        &mut self.leases
+    }
+
+    /// The keys and leases, for moving them in memory. A change bypasses the sums.
+    pub(super) fn memory_mut(&mut self) -> (&mut KeyMap<Item>, &mut Leases) {
+        (&mut self.map, &mut self.leases)
+    }
+
+    pub(super) fn ranges(&self) -> Ranges<'_> {
+        Ranges::new(&self.map)
+    }
+
+    pub(super) fn checks(&self) -> HashChecks<'_> {
+        HashChecks::new(&self.map, &self.damage)
+    }
+
+    pub(super) fn damage(&self) -> Option<Mismatch> {
+        self.damage.get().copied()
+    }
+
+    /// Keeps `cause`, unless other damage was found earlier.
+    pub(super) fn note_damage(&self, cause: Mismatch) {
+        _ = self.damage.set(cause);
+    }
+
+    /// See [`HashChecks::require_intact`].
+    pub(super) fn require_intact(&self) -> Result<(), Failure> {
+        self.checks().require_intact()
+    }
+
+    pub(super) fn copy(&self) -> Option<CopyState> {
+        self.copy
+    }
+
+    pub(super) fn set_copy(&mut self, copy: Option<CopyState>) {
+        self.copy = copy;
+    }
+
+    /// The copy that is under way.
+    pub(super) fn copying(&self) -> Option<CopyState> {
+        self.copy.filter(|copy| copy.stage != Stage::Done)
+    }
+
+    /// Refuses a write of a client while a copy is under way.
+    pub(super) fn require_open(&self) -> Result<(), Failure> {
+        if self.copying().is_some() { Err(takes_no_writes()) } else { Ok(()) }
+    }
+
+    pub(super) fn sums(&self) -> &Sums {
+        &self.sums
     }
 
     pub(super) fn value_length(&self, key: &[u8]) -> Option<usize> {
@@ -152,6 +210,24 @@ impl Data {
         self.map.get(key).map(|item| item.encode(Form::Whole))
     }
 
+    pub(super) fn current_values(&self) -> LargeValues {
+        self.map.iter().map(|(_, item)| &item.value).collect()
+    }
+
+    pub(super) fn unreadable_keys(&self) -> Vec<Bytes> {
+        if self.current_values().load().is_ok() {
+            return Vec::new();
+        }
+        let keys = self.map.iter();
+        keys.filter(|(_, item)| LargeValues::from_iter([&item.value]).load().is_err())
+            .map(|(key, _)| key.bytes())
+            .collect()
+    }
+
+    pub(super) fn has_lost_value(&self) -> bool {
+        self.from(Bound::Unbounded).any(|(_, item)| item.value.is_lost())
+    }
+
     /// Adds a key from another store, without recording a change in the history.
     pub(super) fn insert(&mut self, key: &[u8], item: Item) -> Slot {
         let key = SmallBytes::copied(key);
@@ -180,7 +256,7 @@ impl Data {
         self.map.reserve(usize::try_from(keys.min(ROOM_AT_MOST)).unwrap_or(0));
     }
 
-    /// Sets the store's revision when a state is loaded or restored.
+    /// Sets the store's revision: for a load, a restore, a copy, or between the steps of a transaction.
     pub(super) fn set_revision(&mut self, revision: u64) {
         self.revision = revision;
     }
@@ -190,251 +266,9 @@ impl Data {
         self.map.fetch(keys.map(|key| &key[..]), |item| item.hash ^ item.mod_revision);
     }
 
-    /// Executes one write.
-    pub(super) fn execute(
-        &mut self,
-        op: WriteOp,
-        value_bytes: u64,
-        index: Index,
-        changes: &mut Changes,
-    ) -> OpResult {
-        self.require_open()?;
-        self.check_write(&op)?;
-        self.check_lease_room(&op)?;
-        // A failed write or a copy may have left entries in the list of emptied leases.
-        self.leases.set_emptied(Vec::new());
-        let success = if self.sums.quotas.may_refuse(&op) {
-            self.try_write(op, value_bytes, index, changes)?
-        } else {
-            self.execute_unlimited(op, value_bytes, index, changes)?
-        };
-        self.leases.end_emptied(changes);
-        Ok(success)
-    }
-
-    /// Like [`Self::execute`], without the limit on the keys of a lease.
-    fn execute_unlimited(
-        &mut self,
-        op: WriteOp,
-        value_bytes: u64,
-        index: Index,
-        changes: &mut Changes,
-    ) -> OpResult {
-        match op {
-            WriteOp::Put { key, value, return_previous, lease } => {
-                let lease = LeaseId::new(lease);
-                self.leases.check_exists(lease)?;
-                Ok(self.put(&key, &value, lease, return_previous, index, changes))
-            }
-            WriteOp::Update { key, value, lease, return_previous } => {
-                self.leases.check_exists(lease.and_then(LeaseId::new))?;
-                let item = self.existing(&key)?;
-                let value = value.unwrap_or_else(|| item.value.read_or_exit());
-                let lease = lease.map_or(item.lease, LeaseId::new);
-                Ok(self.put(&key, &value, lease, return_previous, index, changes))
-            }
-            WriteOp::Append { key, value } => {
-                self.append(&key, &value, value_bytes, index, changes)
-            }
-            WriteOp::Delete { key, return_previous } => {
-                Ok(self.delete(&key, return_previous, index, changes))
-            }
-            WriteOp::CompareAndSwap { key, expect, value } => {
-                Ok(self.compare_and_swap(copied(&key), &expect, value, index, changes))
-            }
-            WriteOp::Increment { key, by } => self.increment(&key, by, index, changes),
-            WriteOp::DeleteRange { keys, return_previous } => {
-                let room = return_previous.then(|| reply_size::answer_bytes(value_bytes));
-                let count = self.count_for_removal(&keys, ranges::REMOVED, 0)?;
-                let success = self.result_of_removal(&keys, count, room, index)?;
-                self.remove_range(&keys, changes);
-                Ok(success)
-            }
-            WriteOp::Transaction(transaction) => {
-                self.transact(*transaction, value_bytes, index, changes)
-            }
-            WriteOp::GrantLease { lease, ttl_ms } => {
-                // The node that took the request has replaced 0 by a random number.
-                let unnumbered = || Failure::new(ErrorCode::BadRequest, "a lease has the number 0");
-                let lease = LeaseId::new(lease).ok_or_else(unnumbered)?;
-                self.leases.grant(lease, ttl_ms, changes).map(Success::Lease)
-            }
-            WriteOp::RevokeLease { lease } => {
-                let deleted =
-                    self.end_lease(named_lease(lease)?, changes).ok_or_else(|| no_lease(lease))?;
-                let revision = self.revision;
-                let index = index.0;
-                let previous = None;
-                Ok(Success::Delete { revision, index, deleted, previous })
-            }
-            WriteOp::EndLeaseWhenEmpty { lease } => {
-                self.leases.end_when_empty(named_lease(lease)?, changes).map(Success::Lease)
-            }
-            WriteOp::Access(_) | WriteOp::Users(_) | WriteOp::Copy(_) => {
-                Err(Failure::new(ErrorCode::Internal, "this write cannot be in a transaction"))
-            }
-            WriteOp::SetQuota { prefix, bytes } => {
-                self.set_quota(&prefix, bytes)?;
-                Ok(Success::Put { revision: self.revision, index: index.0, previous: None })
-            }
-            WriteOp::Compact { revision } => {
-                let oldest = changes.history.compact(revision, self.revision)?;
-                Ok(Success::Compact { revision: self.revision, index: index.0, oldest })
-            }
-        }
-    }
-
-    /// The item of a key that must exist.
-    fn existing(&self, key: &[u8]) -> Result<&Item, Failure> {
-        let message = "the key does not exist, so it has no value or lease to keep";
-        self.map.get(key).ok_or_else(|| Failure::new(ErrorCode::BadRequest, message))
-    }
-
-    /// Refuses a write that attaches one more key to a lease that is full.
-    fn check_lease_room(&self, op: &WriteOp) -> Result<(), Failure> {
-        let (WriteOp::Put { key, lease, .. } | WriteOp::Update { key, lease: Some(lease), .. }) =
-            op
-        else {
-            return Ok(());
-        };
-        let Some(lease) = LeaseId::new(*lease) else { return Ok(()) };
-        if self.map.get(key).is_some_and(|item| item.lease == Some(lease)) {
-            return Ok(());
-        }
-        self.leases.check_room(lease)
-    }
-
-    /// Ends a lease and deletes all its keys at one revision. Returns the number of deleted keys,
-    /// or `None` if the lease does not exist.
-    pub(super) fn end_lease(&mut self, lease: LeaseId, changes: &mut Changes) -> Option<u64> {
-        let keys = self.leases.end(lease, changes)?;
-        if keys.iter().any(|key| self.check_leased(key, lease).is_err()) {
-            return Some(0);
-        }
-        let revision = self.revision;
-        for key in &keys {
-            self.revision = revision;
-            self.remove_with(key, Some(lease), changes);
-        }
-        self.revision = revision + u64::from(!keys.is_empty());
-        Some(keys.len() as u64)
-    }
-
-    fn put(
-        &mut self,
-        key: &[u8],
-        value: &[u8],
-        lease: Option<LeaseId>,
-        return_previous: bool,
-        index: Index,
-        changes: &mut Changes,
-    ) -> Success {
-        let mut previous = None;
-        let Ok(_) = self.write(key, Attachment::Set(lease), changes, |item| {
-            let asked = return_previous.then(|| copied(key));
-            previous = asked.map(|key| item.map(|item| item.entry(key)));
-            Ok::<_, std::convert::Infallible>(Value::copied(value))
-        });
-        Success::Put { revision: self.revision, index: index.0, previous }
-    }
-
-    fn append(
-        &mut self,
-        key: &[u8],
-        tail: &[u8],
-        limit: u64,
-        index: Index,
-        changes: &mut Changes,
-    ) -> OpResult {
-        let mut length = 0;
-        self.write(key, Attachment::Keep, changes, |item| {
-            let head = item.map(|item| &item.value);
-            length = head.map_or(0, Value::len) as u64 + tail.len() as u64;
-            if length > limit {
-                return Err(too_large(length, limit));
-            }
-            let joined = head.map(|head| head.with(|head| Value::joined(head, tail)));
-            Ok(joined.unwrap_or_else(|| Value::copied(tail)))
-        })?;
-        Ok(Success::Append { revision: self.revision, index: index.0, length })
-    }
-
-    fn delete(
-        &mut self,
-        key: &Bytes,
-        return_previous: bool,
-        index: Index,
-        changes: &mut Changes,
-    ) -> Success {
-        let removed = self.remove(key, changes);
-        let deleted = u64::from(removed.is_some());
-        let previous = return_previous.then(|| removed.map(|item| item.entry(copied(key))));
-        Success::Delete { revision: self.revision, index: index.0, deleted, previous }
-    }
-
-    fn compare_and_swap(
-        &mut self,
-        key: Bytes,
-        expect: &Expect,
-        value: Option<Bytes>,
-        index: Index,
-        changes: &mut Changes,
-    ) -> Success {
-        let (swapped, entry) = match value {
-            Some(value) => match self.swap(key.clone(), expect, &value, changes) {
-                Ok(entry) => (true, Some(entry)),
-                Err(found) => (false, found.map(|item| item.entry(key))),
-            },
-            None => match self.map.get(&key) {
-                found if !is_expected(expect, found) => (false, found.map(|item| item.entry(key))),
-                _ => {
-                    self.remove(&key, changes);
-                    (true, None)
-                }
-            },
-        };
-        Success::CompareAndSwap { revision: self.revision, index: index.0, swapped, entry }
-    }
-
-    /// Writes `key` if it matches `expect`, and returns the new entry. Otherwise returns the
-    /// current item as the error.
-    fn swap(
-        &mut self,
-        key: Bytes,
-        expect: &Expect,
-        value: &[u8],
-        changes: &mut Changes,
-    ) -> Result<KeyValue, Option<Item>> {
-        let held = Value::copied(value);
-        // The session caches the reply, which should not hold a second copy of the value.
-        let value = held.read_or_exit();
-        let written = self.write(&key, Attachment::Keep, changes, |item| {
-            if is_expected(expect, item) { Ok(held) } else { Err(item.cloned()) }
-        })?;
-        Ok(KeyValue {
-            key,
-            value,
-            create_revision: written.create_revision,
-            mod_revision: self.revision,
-            version: written.version,
-            lease: LeaseId::or_zero(written.lease),
-        })
-    }
-
-    fn increment(&mut self, key: &[u8], by: i64, index: Index, changes: &mut Changes) -> OpResult {
-        let mut number = 0;
-        self.write(key, Attachment::Keep, changes, |item| {
-            let found = item.map_or(Some(0), |item| item.value.with(parse_number));
-            let found = found.ok_or_else(not_a_number)?;
-            number = found.checked_add(by).ok_or_else(|| overflow(found, by))?;
-            Ok(Value::copied(number.to_string().as_bytes()))
-        })?;
-        Ok(Success::Increment { revision: self.revision, index: index.0, number })
-    }
-
     /// Sets `key` to the value that `decide` computes from the current item, and raises the
     /// revision. Nothing changes if `decide` fails. An existing key is looked up only once.
-    fn write<E>(
+    pub(super) fn write<E>(
         &mut self,
         key: &[u8],
         lease: Attachment,
@@ -469,7 +303,7 @@ impl Data {
     }
 
     /// Removes `key`, and raises the revision if it was there.
-    fn remove(&mut self, key: &[u8], changes: &mut Changes) -> Option<Item> {
+    pub(super) fn remove(&mut self, key: &[u8], changes: &mut Changes) -> Option<Item> {
         self.remove_with(key, None, changes)
     }
 
@@ -488,44 +322,193 @@ impl Data {
         changes.history.removed(&key, self.revision, &item, ended);
         Some(item)
     }
-}
 
-/// Copies a key for a reply. The session keeps the reply, and a slice would keep the whole batch in
-/// memory.
-fn copied(key: &[u8]) -> Bytes {
-    Bytes::copy_from_slice(key)
-}
-
-fn is_expected(expect: &Expect, found: Option<&Item>) -> bool {
-    match expect {
-        Expect::Absent | Expect::ModRevision(0) => found.is_none(),
-        Expect::Value(value) => found.is_some_and(|item| item.value.with(|own| own == value)),
-        Expect::ModRevision(revision) => found.is_some_and(|item| item.mod_revision == *revision),
+    /// Ends a lease and deletes all its keys at one revision. Returns the number of deleted keys,
+    /// or `None` if the lease does not exist.
+    pub(super) fn end_lease(&mut self, lease: LeaseId, changes: &mut Changes) -> Option<u64> {
+        let keys = self.leases.end(lease, changes)?;
+        if keys.iter().any(|key| self.checks().check_leased(key, lease).is_err()) {
+            return Some(0);
+        }
+        let revision = self.revision;
+        for key in &keys {
+            self.revision = revision;
+            self.remove_with(key, Some(lease), changes);
+        }
+        self.revision = revision + u64::from(!keys.is_empty());
+        Some(keys.len() as u64)
     }
-}
 
-/// Parses an `i64` written as ASCII digits with an optional leading `-`. Rejects a `+`, spaces and
-/// an empty value. Accepts leading zeros and `-0`, although an increment never writes them.
-fn parse_number(value: &[u8]) -> Option<i64> {
-    if value.first() == Some(&b'+') {
-        return None;
+    /// The item of a key that must exist.
+    pub(super) fn existing(&self, key: &[u8]) -> Result<&Item, Failure> {
+        let message = "the key does not exist, so it has no value or lease to keep";
+        self.map.get(key).ok_or_else(|| Failure::new(ErrorCode::BadRequest, message))
     }
-    std::str::from_utf8(value).ok()?.parse().ok()
-}
 
-fn not_a_number() -> Failure {
-    let message = "the value is not a decimal integer of 64 bits, so nothing can be added to \
-                   it: put a number first";
-    Failure::new(ErrorCode::BadRequest, message)
-}
+    /// Refuses a write that attaches one more key to a lease that is full.
+    pub(super) fn check_lease_room(&self, op: &WriteOp) -> Result<(), Failure> {
+        let (WriteOp::Put { key, lease, .. } | WriteOp::Update { key, lease: Some(lease), .. }) =
+            op
+        else {
+            return Ok(());
+        };
+        let Some(lease) = LeaseId::new(*lease) else { return Ok(()) };
+        if self.map.get(key).is_some_and(|item| item.lease == Some(lease)) {
+            return Ok(());
+        }
+        self.leases.check_room(lease)
+    }
 
-fn overflow(found: i64, by: i64) -> Failure {
-    let message = format!("{found} plus {by} overflows a 64-bit integer: use a `by` closer to 0");
-    Failure::new(ErrorCode::BadRequest, message)
-}
+    /// Builds the result of a range delete before it runs. `room` limits the returned entries' bytes.
+    pub(super) fn result_of_removal(
+        &self,
+        keys: &KeyRange,
+        deleted: u64,
+        room: Option<u64>,
+        index: Index,
+    ) -> OpResult {
+        let previous = room.map(|room| self.ranges().entries(keys, room)).transpose()?;
+        let revision = self.revision + u64::from(deleted > 0);
+        Ok(Success::DeleteRange { revision, index: index.0, deleted, previous })
+    }
 
-fn too_large(size: u64, limit: u64) -> Failure {
-    let message =
-        format!("the value would be {size} bytes long, the limit is {limit}: append less");
-    Failure::new(ErrorCode::TooLarge, message)
+    /// Removes the keys of a range, all at the next revision.
+    pub(super) fn remove_range(&mut self, keys: &KeyRange, changes: &mut Changes) {
+        let end = keys.end();
+        let revision = self.revision + 1;
+        // Keep these keys' leases even if they become empty, so that `quorate rollback` can undo
+        // the delete of a prefix.
+        let emptied = self.leases.take_emptied();
+        let found = self.map.from(Bound::Included(keys.start()), |item| item.hash);
+        for (key, item) in found.take_while(|(key, _)| is_before(key, end.as_deref())) {
+            self.leases.reattach(key, item.lease, None);
+            changes.removed(key, item.create_revision);
+            self.sums.remove(key, item);
+            changes.history.removed(key, revision, item, None);
+            self.revision = revision;
+        }
+        self.leases.set_emptied(emptied);
+        self.map.remove_between(keys.start(), end.as_deref());
+    }
+
+    /// Counts the keys of a range for removal. Fails if that count plus `used` exceeds `limit`.
+    pub(super) fn count_for_removal(
+        &self,
+        keys: &KeyRange,
+        limit: usize,
+        used: usize,
+    ) -> Result<u64, Failure> {
+        let most = limit.saturating_sub(used);
+        self.checks().check_range(keys, most, false);
+        self.require_intact()?;
+        let end = keys.end();
+        let found = self.map.slots_between(keys.start(), end.as_deref());
+        let count = found.take(most.saturating_add(1)).count();
+        if count <= most {
+            return Ok(count as u64);
+        }
+        let message = format!(
+            "the range has more than {most} keys, and at most {limit} are removed at once: remove a \
+             part at a time"
+        );
+        Err(Failure::new(ErrorCode::TooLarge, message))
+    }
+
+    /// Sets the quota of a prefix, or removes it if `bytes` is 0. It visits the keys of a new prefix.
+    pub(super) fn set_quota(&mut self, prefix: &[u8], bytes: u64) -> Result<(), Failure> {
+        if bytes == 0 {
+            self.sums.quotas.remove(prefix);
+            return Ok(());
+        }
+        let keys = self.map.from(Bound::Included(prefix), |item| item.hash);
+        let keys = keys.take_while(|(key, _)| key.starts_with(prefix));
+        let size = || keys.map(|(key, item)| key_bytes(key, item.value.len())).sum();
+        self.sums.quotas.set(prefix, bytes, size)
+    }
+
+    /// Checks the quotas of the keys that were written and exist now. `earlier` are the sums from
+    /// before those writes.
+    pub(super) fn check_quotas(
+        &mut self,
+        undo_log: &[(SmallBytes, Option<Item>)],
+        earlier: &Sums,
+        has_appended: bool,
+    ) -> Result<(), Failure> {
+        if self.sums.quotas.is_empty() {
+            return Ok(());
+        }
+        let mut seen = BTreeSet::new();
+        // A key's first item in the undo log is the one from before the transaction.
+        let mut written =
+            undo_log.iter().filter(|(key, _)| self.map.get(key).is_some() && seen.insert(key));
+        written.try_for_each(|(key, before)| {
+            let is_overwrite = before.is_some() && !has_appended;
+            self.sums.quotas.check(key, &earlier.quotas, is_overwrite)
+        })
+    }
+
+    /// Undoes a write: gives `key` its earlier item, or removes it if it had none. The caller then
+    /// calls [`reset`](Self::reset).
+    pub(super) fn put_back(&mut self, key: SmallBytes, item: Option<Item>, changes: &mut Changes) {
+        if !self.checks().can_restore(&key) {
+            return;
+        }
+        let lease = |item: Option<&Item>| item.and_then(|item| item.lease);
+        self.leases.reattach(&key, lease(self.map.get(&key)), lease(item.as_ref()));
+        let Some(item) = item else {
+            self.map.remove(&key);
+            return;
+        };
+        let slot = match self.map.get_mut(&key) {
+            Some((slot, _, there)) => {
+                *there = item;
+                slot
+            }
+            None => self.map.insert(key, item),
+        };
+        // A deleted and restored key may be in a different slot, which is not tracked yet.
+        changes.written(slot, 0);
+    }
+
+    /// Ends a rollback, with the revision and the sums from before the writes.
+    pub(super) fn reset(&mut self, revision: u64, sums: Sums) {
+        self.revision = revision;
+        self.sums = sums;
+    }
+
+    /// Removes all keys, without events.
+    pub(super) fn clear_keys(&mut self, changes: &mut Changes) {
+        for (key, item) in std::mem::take(&mut self.map).iter() {
+            self.leases.reattach(key, item.lease, None);
+            changes.removed(key, item.create_revision);
+            self.sums.remove(key, item);
+        }
+    }
+
+    /// Applies a change that another store has made, with that store's revisions.
+    pub(super) fn copy_change(&mut self, version: &Version, changes: &mut Changes) {
+        let key = &version.key;
+        if version.is_removal() {
+            self.revision = version.mod_revision - 1;
+            // At the compacted revision, the source has the removal but not the removed value.
+            if self.remove(key, changes).is_none() {
+                changes.history.removed_unknown(key, version.mod_revision);
+            }
+            return;
+        }
+        let item = version.item();
+        self.sums.add(key, &item);
+        if let Some((slot, key, current)) = self.map.get_mut(key) {
+            self.leases.reattach(key, current.lease, item.lease);
+            self.sums.remove(key, current);
+            changes.written(slot, current.mod_revision);
+            let before = std::mem::replace(current, item);
+            changes.history.written(key, current, Some(before));
+        } else {
+            let key = SmallBytes::copied(key);
+            self.leases.reattach(&key, None, item.lease);
+            changes.history.written(&key, &item, None);
+            changes.written(self.map.insert(key, item), 0);
+        }
+    }
 }

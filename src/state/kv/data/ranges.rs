@@ -1,16 +1,14 @@
-//! Reads and removes ranges of keys.
+//! Reads ranges of keys, a page at a time.
 
 use std::ops::Bound;
 
 use bytes::Bytes;
-use quorate_protocol::types::Index;
-use quorate_protocol::wire::client::{ErrorCode, Failure, KeyRange, KeyValue, OpResult, Success};
+use quorate_protocol::wire::client::{ErrorCode, Failure, KeyRange, KeyValue};
 
-use super::Data;
 use super::reply_size::{ENTRY_BYTES, answer_too_large, entry_bytes};
 use crate::kv::command::write::Scan;
-use crate::kv::dirty_records::Changes;
 use crate::kv::item::Item;
+use crate::kv::key_map::KeyMap;
 use crate::kv::key_map::small_bytes::SmallBytes;
 
 /// The most keys that are counted beyond the returned entries. This bounds the work for a page, and
@@ -19,7 +17,7 @@ pub(in crate::kv) const COUNTED: usize = 10_000;
 
 /// The most keys that one range delete, or one whole transaction, may remove. Nodes apply nothing
 /// else in the meantime. It must never change.
-pub(super) const REMOVED: usize = 10_000;
+pub(in crate::kv) const REMOVED: usize = 10_000;
 
 /// The size limits of one page of results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,9 +106,19 @@ impl PageBuilder {
     }
 }
 
-impl Data {
+/// Reads ranges of the current keys.
+#[derive(Clone, Copy)]
+pub(in crate::kv) struct Ranges<'a> {
+    map: &'a KeyMap<Item>,
+}
+
+impl<'a> Ranges<'a> {
+    pub(in crate::kv) fn new(map: &'a KeyMap<Item>) -> Self {
+        Self { map }
+    }
+
     /// Reads a page of a range, and counts up to `counted` keys beyond it.
-    pub(super) fn scan(&self, scan: &Scan, page: Page, counted: usize) -> Scanned {
+    pub(in crate::kv) fn scan(&self, scan: &Scan, page: Page, counted: usize) -> Scanned {
         self.scan_with(scan, page, counted, Item::entry)
     }
 
@@ -141,7 +149,7 @@ impl Data {
     }
 
     /// Reads a range up to its limit, with an exact count. Fails if the entries exceed `room` bytes.
-    pub(super) fn whole_scan(&self, scan: &Scan, room: u64) -> Result<Scanned, Failure> {
+    pub(in crate::kv) fn whole_scan(&self, scan: &Scan, room: u64) -> Result<Scanned, Failure> {
         let bytes = usize::try_from(room).unwrap_or(usize::MAX);
         let found = self.scan(scan, Page { entries: usize::MAX, bytes }, usize::MAX);
         if !found.more || found.entries.len() as u64 == scan.limit {
@@ -156,8 +164,8 @@ impl Data {
     }
 
     /// The keys of `[start, end)`, in order or backwards.
-    pub(super) fn between<'a>(
-        &'a self,
+    pub(in crate::kv) fn between(
+        self,
         start: &'a [u8],
         end: Option<&'a [u8]>,
         reverse: bool,
@@ -165,67 +173,12 @@ impl Data {
         if reverse {
             return Box::new(self.map.backwards(start, end));
         }
-        let found = self.from(Bound::Included(start));
+        let found = self.map.from(Bound::Included(start), |item| item.hash);
         Box::new(found.take_while(move |(key, _)| is_before(key, end)))
     }
 
-    /// Builds the result of a range delete before it runs. `room` limits the returned entries' bytes.
-    pub(super) fn result_of_removal(
-        &self,
-        keys: &KeyRange,
-        deleted: u64,
-        room: Option<u64>,
-        index: Index,
-    ) -> OpResult {
-        let previous = room.map(|room| self.entries(keys, room)).transpose()?;
-        let revision = self.revision + u64::from(deleted > 0);
-        Ok(Success::DeleteRange { revision, index: index.0, deleted, previous })
-    }
-
-    /// Removes the keys of a range, all at the next revision.
-    pub(super) fn remove_range(&mut self, keys: &KeyRange, changes: &mut Changes) {
-        let end = keys.end();
-        let revision = self.revision + 1;
-        // Keep these keys' leases even if they become empty, so that `quorate rollback` can undo
-        // the delete of a prefix.
-        let emptied = self.leases.take_emptied();
-        let found = self.map.from(Bound::Included(keys.start()), |item| item.hash);
-        for (key, item) in found.take_while(|(key, _)| is_before(key, end.as_deref())) {
-            self.leases.reattach(key, item.lease, None);
-            changes.removed(key, item.create_revision);
-            self.sums.remove(key, item);
-            changes.history.removed(key, revision, item, None);
-            self.revision = revision;
-        }
-        self.leases.set_emptied(emptied);
-        self.map.remove_between(keys.start(), end.as_deref());
-    }
-
-    /// Counts the keys of a range for removal. Fails if that count plus `used` exceeds `limit`.
-    pub(super) fn count_for_removal(
-        &self,
-        keys: &KeyRange,
-        limit: usize,
-        used: usize,
-    ) -> Result<u64, Failure> {
-        let most = limit.saturating_sub(used);
-        self.check_range(keys, most, false);
-        self.require_intact()?;
-        let end = keys.end();
-        let found = self.map.slots_between(keys.start(), end.as_deref());
-        let count = found.take(most.saturating_add(1)).count();
-        if count <= most {
-            return Ok(count as u64);
-        }
-        let message = format!(
-            "the range has more than {most} keys, and at most {limit} are removed at once: remove a \
-             part at a time"
-        );
-        Err(Failure::new(ErrorCode::TooLarge, message))
-    }
-
     /// Collects the entries of a range. Fails if they exceed `room` bytes.
-    fn entries(&self, keys: &KeyRange, room: u64) -> Result<Vec<KeyValue>, Failure> {
+    pub(super) fn entries(&self, keys: &KeyRange, room: u64) -> Result<Vec<KeyValue>, Failure> {
         let mut entries = Vec::new();
         let mut bytes = 0;
         for (key, item) in self.between(keys.start(), keys.end().as_deref(), false) {
@@ -240,6 +193,6 @@ impl Data {
     }
 }
 
-fn is_before(key: &[u8], end: Option<&[u8]>) -> bool {
+pub(super) fn is_before(key: &[u8], end: Option<&[u8]>) -> bool {
     end.is_none_or(|end| key < end)
 }

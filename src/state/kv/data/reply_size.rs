@@ -9,7 +9,7 @@ pub(super) const ENTRY_BYTES: usize = 64;
 const ANSWER_BYTES: u64 = 64 << 10;
 
 /// The size limit for the entries in a write's reply. The whole reply is cached for retries.
-pub(super) fn answer_bytes(value_bytes: u64) -> u64 {
+pub(in crate::kv) fn answer_bytes(value_bytes: u64) -> u64 {
     value_bytes.saturating_mul(2).saturating_add(ANSWER_BYTES)
 }
 
@@ -44,7 +44,7 @@ pub(in crate::kv) fn success_bytes(success: &Success) -> u64 {
     }
 }
 
-pub(super) fn answer_too_large(bytes: u64, room: u64) -> Failure {
+pub(in crate::kv) fn answer_too_large(bytes: u64, room: u64) -> Failure {
     let message = format!(
         "the answer would have {bytes} bytes of entries, but there is room for {room}: ask for less"
     );

@@ -5,22 +5,43 @@
 
 use quorate_protocol::types::{Entry, Index, LeaseId, Payload, Position, SessionId, TokenId};
 use quorate_protocol::wire::client::rights::{Need, Rights};
-use quorate_protocol::wire::client::{ErrorCode, Failure, Grant, Mode, OpResult, Role};
+use quorate_protocol::wire::client::{ErrorCode, Failure, Grant, Mode, Role};
 
-use super::StateMachine;
 use crate::feature_levels::{V0_3, of_write};
+use crate::kv::access::Access;
 use crate::kv::command::Command;
 use crate::kv::command::write::WriteOp;
+use crate::kv::data::leases::Leases;
 use crate::kv::key_map::small_bytes::SmallBytes;
+use crate::kv::sessions::Sessions;
 use crate::kv::sessions::session::Session;
 
-impl StateMachine {
-    /// Checks that the token still exists, and may use the command's session and leases.
-    pub(in crate::kv) fn authorize(
+/// Decides whether a token may run a command.
+pub(super) struct Authorizer<'a> {
+    access: &'a Access,
+    sessions: &'a Sessions,
+    leases: &'a Leases,
+}
+
+impl<'a> Authorizer<'a> {
+    pub(super) fn new(access: &'a Access, sessions: &'a Sessions, leases: &'a Leases) -> Self {
+        Self { access, sessions, leases }
+    }
+
+    /// Checks a command whose sender may or may not have a token.
+    pub(super) fn authorize_any(
         &self,
-        token: TokenId,
+        token: Option<TokenId>,
         command: &Command,
     ) -> Result<(), Failure> {
+        match token {
+            Some(token) => self.authorize(token, command),
+            None => self.authorize_anonymous(command),
+        }
+    }
+
+    /// Checks that the token still exists, and may use the command's session and leases.
+    pub(super) fn authorize(&self, token: TokenId, command: &Command) -> Result<(), Failure> {
         let Some(rights) = self.access.rights(token) else { return Err(invalid_token(command)) };
         if let Some(session) = command.session_number().and_then(SessionId::new)
             && let Some(session) = self.sessions.get(session)
@@ -47,9 +68,9 @@ impl StateMachine {
             | WriteOp::EndLeaseWhenEmpty { lease } => {
                 let Some(lease) = LeaseId::new(*lease) else { return Ok(()) };
                 let is_own = match rights {
-                    Rights::Grant(grant) => self.data.leases.grant_covers_keys(lease, grant),
+                    Rights::Grant(grant) => self.leases.grant_covers_keys(lease, grant),
                     Rights::Roles(_) => {
-                        rights.may_write_all(self.data.leases.keys_of(lease).map(SmallBytes::bytes))
+                        rights.may_write_all(self.leases.keys_of(lease).map(SmallBytes::bytes))
                     }
                 };
                 if is_own {
@@ -78,7 +99,7 @@ impl StateMachine {
 
     /// Checks that a client without a token may run the command.
     pub(super) fn authorize_anonymous(&self, command: &Command) -> Result<(), Failure> {
-        let is_clients = match command {
+        let is_from_client = match command {
             Command::OpenSession { .. } | Command::Resolve { .. } | Command::Write { .. } => true,
             // These commands come from the node itself, or are harmless.
             Command::KeepAlive { .. }
@@ -91,18 +112,11 @@ impl StateMachine {
             | Command::LimitReplies { .. }
             | Command::By { .. } => false,
         };
-        if is_clients && self.access.mode() == Mode::Require {
+        if is_from_client && self.access.mode() == Mode::Require {
             Err(invalid_token(command))
         } else {
             Ok(())
         }
-    }
-
-    /// Authorizes and executes a command that was sent with a token.
-    pub(super) fn execute_by(&mut self, index: Index, token: u64, command: Command) -> OpResult {
-        let token = TokenId::new(token).ok_or_else(|| invalid_token(&command))?;
-        self.authorize(token, &command)?;
-        self.run(index, Some(token), command)
     }
 
     /// The grant of `token` for managing access. If there is no such token, the grant of an
@@ -130,7 +144,7 @@ pub fn newest_access(entries: &[Entry], applied: Index) -> Option<Position> {
 
 /// The failure for a missing or revoked token. Within a session an earlier attempt may have been
 /// executed; `session_expired` lets the client report that as unknown.
-fn invalid_token(command: &Command) -> Failure {
+pub(super) fn invalid_token(command: &Command) -> Failure {
     let code = match command.session_number() {
         Some(_) => ErrorCode::SessionExpired,
         None => ErrorCode::Unauthenticated,
@@ -147,12 +161,14 @@ fn may_use(
     token: TokenId,
     command: &Command,
 ) -> Result<(), Failure> {
-    let asks = matches!(command, Command::Resolve { .. });
-    let is_for_all = rights.is_for_all_keys() && rights.meets(&Need::Role(Role::Writer));
-    if session.token == Some(token) || if asks { is_for_all } else { session.token.is_none() } {
+    let is_resolve = matches!(command, Command::Resolve { .. });
+    let writes_all_keys = rights.is_for_all_keys() && rights.meets(&Need::Role(Role::Writer));
+    if session.token == Some(token)
+        || if is_resolve { writes_all_keys } else { session.token.is_none() }
+    {
         return Ok(());
     }
-    let (code, hint) = match asks {
+    let (code, hint) = match is_resolve {
         true => (ErrorCode::PermissionDenied, "ask with that token"),
         false => (ErrorCode::SessionExpired, "open a new one"),
     };

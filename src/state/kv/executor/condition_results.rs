@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use quorate_protocol::types::LeaseId;
 use quorate_protocol::wire::client::{Compare, Relation, Target};
 
-use super::Data;
 use crate::kv::command::write::{RangeCompare, Step, Transaction, WriteOp};
+use crate::kv::data::Data;
 use crate::kv::item::Item;
 
 /// The outcomes of nested transactions that were judged in advance, in the order in which they run.
@@ -20,11 +20,11 @@ impl ConditionResults {
         if self.0.is_empty() && transaction.upfront.is_some() {
             self.judge_path(transaction, data);
         }
-        self.0.pop_front().unwrap_or_else(|| data.meets(transaction))
+        self.0.pop_front().unwrap_or_else(|| meets_all(data, transaction))
     }
 
     fn judge_path(&mut self, transaction: &Transaction, data: &Data) {
-        let succeeded = data.meets(transaction);
+        let succeeded = meets_all(data, transaction);
         self.0.push_back(succeeded);
         let steps = if succeeded { &transaction.success } else { &transaction.failure };
         for step in steps {
@@ -35,23 +35,22 @@ impl ConditionResults {
     }
 }
 
-impl Data {
-    fn meets(&self, transaction: &Transaction) -> bool {
-        transaction.compare.iter().all(|compare| self.key_meets(compare))
-            && transaction.upfront.iter().flatten().all(|compare| self.range_meets(compare))
-    }
+fn meets_all(data: &Data, transaction: &Transaction) -> bool {
+    transaction.compare.iter().all(|compare| key_meets(data, compare))
+        && transaction.upfront.iter().flatten().all(|compare| range_meets(data, compare))
+}
 
-    fn key_meets(&self, Compare { key, relation, target }: &Compare) -> bool {
-        holds(self.checked(key, matches!(target, Target::Value(_))), *relation, target)
-    }
+fn key_meets(data: &Data, Compare { key, relation, target }: &Compare) -> bool {
+    holds(data.checks().checked(key, matches!(target, Target::Value(_))), *relation, target)
+}
 
-    fn range_meets(&self, RangeCompare { keys, relation, target }: &RangeCompare) -> bool {
-        self.check_range(keys, usize::MAX, matches!(target, Target::Value(_)));
-        let end = keys.end();
-        let mut items = self.between(keys.start(), end.as_deref(), false).map(|(_, item)| item);
-        let meets = |item| holds(item, *relation, target);
-        meets(items.next()) && items.map(Some).all(meets)
-    }
+fn range_meets(data: &Data, RangeCompare { keys, relation, target }: &RangeCompare) -> bool {
+    data.checks().check_range(keys, usize::MAX, matches!(target, Target::Value(_)));
+    let end = keys.end();
+    let mut items =
+        data.ranges().between(keys.start(), end.as_deref(), false).map(|(_, item)| item);
+    let meets = |item| holds(item, *relation, target);
+    meets(items.next()) && items.map(Some).all(meets)
 }
 
 fn holds(found: Option<&Item>, relation: Relation, target: &Target) -> bool {

@@ -5,65 +5,47 @@
 use quorate_protocol::types::LeaseId;
 use quorate_protocol::wire::client::KeyRange;
 
-use super::Data;
 use crate::kv::command::Command;
 use crate::kv::command::write::{Step, WriteOp};
 use crate::kv::copy::{CopyOp, CopyStep};
+use crate::kv::data::leases::Leases;
+use crate::kv::item::Item;
+use crate::kv::key_map::KeyMap;
 use crate::kv::read_budget::Allowance;
-use crate::kv::state::StateMachine;
 
 /// A command counts as long if it may visit this many keys, which takes about a millisecond.
 const BRIEF_KEYS: u64 = 1_024;
 /// The memory of an entry in a result, without its key and without a value that it shares.
 const LISTED_BYTES: u64 = 160;
 
-impl StateMachine {
-    /// How many keys `op` may visit if it is executed now, up to `most`. A brief write counts as 0.
-    #[must_use]
-    pub fn work_of(&self, op: &WriteOp, most: u64) -> u64 {
+/// Counts the keys that a command may visit.
+/// [`StateMachine`](crate::kv::StateMachine) documents the methods that it forwards.
+pub(in crate::kv) struct CostEstimate<'a> {
+    map: &'a KeyMap<Item>,
+    leases: &'a Leases,
+}
+
+impl<'a> CostEstimate<'a> {
+    pub(in crate::kv) fn new(map: &'a KeyMap<Item>, leases: &'a Leases) -> Self {
+        Self { map, leases }
+    }
+
+    pub(in crate::kv) fn work_of(&self, op: &WriteOp, most: u64) -> u64 {
         let allowance = Allowance::of(most);
-        self.data.visit(op, &allowance);
+        self.visit(op, &allowance);
         Some(most - allowance.left()).filter(|keys| *keys >= BRIEF_KEYS).unwrap_or(0)
     }
 
-    /// The memory of the entries that the ranges of `op` may return if it is executed now, up to
-    /// `most` bytes.
-    #[must_use]
-    pub fn listed_bytes_of(&self, op: &WriteOp, most: u64) -> u64 {
+    pub(in crate::kv) fn listed_bytes_of(&self, op: &WriteOp, most: u64) -> u64 {
         let allowance = Allowance::of(most);
-        self.data.weigh(op, &allowance);
+        self.weigh(op, &allowance);
         most - allowance.left()
     }
 
-    /// The memory of the list of a lease's keys.
-    #[must_use]
-    pub fn listed_bytes_of_lease(&self, lease: u64) -> u64 {
-        LeaseId::new(lease).map_or(0, |lease| self.data.leases.key_count(lease)) * LISTED_BYTES
+    pub(in crate::kv) fn listed_bytes_of_lease(&self, lease: u64) -> u64 {
+        LeaseId::new(lease).map_or(0, |lease| self.leases.key_count(lease)) * LISTED_BYTES
     }
-}
 
-impl WriteOp {
-    /// Whether a client's write may visit keys that it does not name. This needs no state.
-    #[must_use]
-    pub fn has_ranges(&self) -> bool {
-        let Self::Transaction(transaction) = self else {
-            return matches!(self, Self::DeleteRange { .. } | Self::SetQuota { .. });
-        };
-        let has_ranges = |step: &Step| match step {
-            Step::Write(op) => op.has_ranges(),
-            Step::Scan(scan) | Step::WholeScan(scan) => !is_one_key(&scan.keys),
-            Step::Get(_) | Step::Abort(_) | Step::Require(_) | Step::LiftLimits => false,
-        };
-        transaction.upfront.iter().flatten().any(|compare| !is_one_key(&compare.keys))
-            || transaction.success.iter().chain(&transaction.failure).any(has_ranges)
-    }
-}
-
-fn is_one_key(keys: &KeyRange) -> bool {
-    matches!(keys, KeyRange::Between { start, end } if end.strip_suffix(&[0]) == Some(&start[..]))
-}
-
-impl Data {
     /// Whether `command` may take long if it is executed now, at `clock_ms` of the cluster's clock.
     pub(in crate::kv) fn takes_long(&self, command: &Command, clock_ms: u64) -> bool {
         match command {
@@ -147,4 +129,25 @@ impl Data {
         }
         allowance.limit(self.map.slots_between(keys.start(), keys.end().as_deref())).for_each(drop);
     }
+}
+
+impl WriteOp {
+    /// Whether a client's write may visit keys that it does not name. This needs no state.
+    #[must_use]
+    pub fn has_ranges(&self) -> bool {
+        let Self::Transaction(transaction) = self else {
+            return matches!(self, Self::DeleteRange { .. } | Self::SetQuota { .. });
+        };
+        let has_ranges = |step: &Step| match step {
+            Step::Write(op) => op.has_ranges(),
+            Step::Scan(scan) | Step::WholeScan(scan) => !is_one_key(&scan.keys),
+            Step::Get(_) | Step::Abort(_) | Step::Require(_) | Step::LiftLimits => false,
+        };
+        transaction.upfront.iter().flatten().any(|compare| !is_one_key(&compare.keys))
+            || transaction.success.iter().chain(&transaction.failure).any(has_ranges)
+    }
+}
+
+fn is_one_key(keys: &KeyRange) -> bool {
+    matches!(keys, KeyRange::Between { start, end } if end.strip_suffix(&[0]) == Some(&start[..]))
 }

@@ -5,19 +5,21 @@ use std::collections::BTreeMap;
 
 use quorate_protocol::wire::client::KeyRange;
 
-use super::conditions::ConditionResults;
-use super::leases::LEASE_BYTES;
-use super::ranges::REMOVED;
-use super::{Data, is_expected, parse_number};
+use super::condition_results::ConditionResults;
+use super::transaction_run::check_visits;
+use super::write_executor::{is_expected, parse_number};
 use crate::kv::access::memory_of;
 use crate::kv::command::write::{Step, Transaction, WriteOp};
+use crate::kv::data::Data;
+use crate::kv::data::leases::LEASE_BYTES;
+use crate::kv::data::ranges::REMOVED;
 use crate::kv::space_accounting::{Growth, key_bytes, may_use_reserve};
 
 /// The length of the longest number that an increment writes.
 const LONGEST_NUMBER: usize = 20;
 
 /// The keys that a write names, each with the greatest length that its value may have afterwards.
-struct Forecast<'a> {
+pub(super) struct Forecast<'a> {
     data: &'a Data,
     /// `None` for a key that is certainly gone.
     lengths: BTreeMap<&'a [u8], Option<usize>>,
@@ -30,12 +32,12 @@ struct Forecast<'a> {
     visits: usize,
 }
 
-impl Data {
+impl<'a> Forecast<'a> {
     /// What `op` would add now.
-    pub(in crate::kv) fn growth(&self, op: &WriteOp) -> Growth {
+    pub(super) fn growth(data: &Data, op: &WriteOp) -> Growth {
         let forecast = |is_certain| {
             let mut forecast = Forecast {
-                data: self,
+                data,
                 lengths: BTreeMap::new(),
                 other_bytes: 0,
                 stores_more: false,
@@ -51,9 +53,7 @@ impl Data {
         };
         Growth { most_bytes, is_small, changes_access: op.changes_access() }
     }
-}
 
-impl<'a> Forecast<'a> {
     /// The bytes added minus the bytes freed, and whether only existing keys are rewritten.
     fn sum(&self) -> (u64, bool) {
         let (mut added, mut freed) = (self.other_bytes, 0);
@@ -89,7 +89,7 @@ impl<'a> Forecast<'a> {
             WriteOp::Delete { key, .. } => self.set(key, None, is_certain),
             WriteOp::CompareAndSwap { key, expect, value } => {
                 let is_known = is_certain && !self.lengths.contains_key(&key[..]);
-                if !is_known || is_expected(expect, self.data.map.get(key)) {
+                if !is_known || is_expected(expect, self.data.map().get(key)) {
                     self.set(key, value.as_ref().map(|value| value.len()), is_known);
                 }
             }
@@ -122,13 +122,13 @@ impl<'a> Forecast<'a> {
     /// The length of the key's number after an increment. `None` if an earlier step has written the
     /// key.
     fn incremented(&self, key: &[u8], by: i64) -> Option<usize> {
-        let item = self.data.map.get(key).filter(|_| !self.lengths.contains_key(key))?;
+        let item = self.data.map().get(key).filter(|_| !self.lengths.contains_key(key))?;
         Some(item.value.with(parse_number)?.checked_add(by)?.to_string().len())
     }
 
     fn remove_range(&mut self, keys: &KeyRange) {
         let end = keys.end();
-        for key in self.data.map.keys_between(keys.start(), end.as_deref()).take(self.visits) {
+        for key in self.data.map().keys_between(keys.start(), end.as_deref()).take(self.visits) {
             self.visits -= 1;
             self.lengths.insert(&key[..], None);
         }
@@ -137,7 +137,10 @@ impl<'a> Forecast<'a> {
     /// Evaluates the conditions only if no write came before, because they would see that write's
     /// effects.
     fn add_transaction(&mut self, transaction: &'a Transaction, is_certain: bool) {
-        if !is_certain || !self.lengths.is_empty() || self.data.check_visits(transaction).is_err() {
+        if !is_certain
+            || !self.lengths.is_empty()
+            || check_visits(self.data.map(), transaction).is_err()
+        {
             return transaction.writes().for_each(|op| self.add(op, false));
         }
         let succeeds = ConditionResults::default().judge(transaction, self.data);

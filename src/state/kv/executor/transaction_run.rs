@@ -17,16 +17,17 @@ use bytes::Bytes;
 use quorate_protocol::types::Index;
 use quorate_protocol::wire::client::{ErrorCode, Failure, KeyRange, OpResult, Success};
 
-use super::Data;
-use super::conditions::ConditionResults;
-use super::ranges::{COUNTED, Page, REMOVED, Scanned};
-use super::reply_size::{answer_bytes, answer_too_large, success_bytes};
-use super::running_totals::Sums;
+use super::condition_results::ConditionResults;
+use super::write_executor::WriteExecutor;
 use crate::kv::command::write::{COMPACTED_REVISION, FUTURE_REVISION, Step, Transaction, WriteOp};
+use crate::kv::data::Data;
+use crate::kv::data::ranges::{COUNTED, Page, REMOVED, Scanned};
+use crate::kv::data::reply_size::{answer_bytes, answer_too_large, success_bytes};
+use crate::kv::data::sums::Sums;
 use crate::kv::dirty_records::Changes;
 use crate::kv::item::Item;
-use crate::kv::key_map::PREFETCH_MIN_KEYS;
 use crate::kv::key_map::small_bytes::SmallBytes;
+use crate::kv::key_map::{KeyMap, PREFETCH_MIN_KEYS};
 
 /// Replaces [`REMOVED`] in a transaction with [`Transaction::upfront`], because etcd's clients do
 /// not delete in parts. It must never change.
@@ -35,10 +36,40 @@ const REMOVED_FOR_ETCD: usize = 250_000;
 /// The most entries that a range returns within a transaction. It must never change.
 const ENTRIES: usize = 1_000;
 
+/// How many keys a transaction's ranges may have together. Replicas must agree on this constant and
+/// the next, so they must never change.
+const VISITED_KEYS: usize = 1_000_000;
+
+/// In a large store, the ranges may instead cover all keys this many times.
+const PASSES: usize = 3;
+
+/// Which limits on removals, and on the keys of a lease, a transaction has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Limits {
+    Native,
+    /// The transaction has [`Transaction::upfront`].
+    Etcd,
+    /// A [`Step::LiftLimits`] was reached.
+    Lifted,
+}
+
+impl Limits {
+    /// The most keys that the transaction may remove.
+    fn most_removed(self) -> usize {
+        match self {
+            Self::Native => REMOVED,
+            Self::Etcd => REMOVED_FOR_ETCD,
+            Self::Lifted => usize::MAX,
+        }
+    }
+}
+
 /// A transaction that is being executed.
-struct Run {
-    value_bytes: u64,
+pub(super) struct TransactionRun<'a> {
+    data: &'a mut Data,
+    changes: &'a mut Changes,
     index: Index,
+    value_bytes: u64,
     /// The store's revision before the transaction.
     revision: u64,
     sums: Sums,
@@ -48,12 +79,9 @@ struct Run {
     room: u64,
     /// How many removed keys [`Changes`] tracked before the transaction.
     removed: usize,
-    /// The most keys that the transaction may remove.
-    most_removed: usize,
-    /// Whether a [`Step::LiftLimits`] was reached.
-    is_unlimited: bool,
-    /// The undo log: the key and its old item for each write, in order.
-    before: Vec<(SmallBytes, Option<Item>)>,
+    limits: Limits,
+    /// The key and its old item for each write, in order.
+    undo_log: Vec<(SmallBytes, Option<Item>)>,
     /// Whether no step follows the current one.
     is_last_step: bool,
     /// The range to remove after the transaction has succeeded. It is set only if nothing else was
@@ -66,7 +94,91 @@ struct Run {
     aborted: Option<u64>,
 }
 
-impl Run {
+impl<'a> TransactionRun<'a> {
+    pub(super) fn new(
+        data: &'a mut Data,
+        changes: &'a mut Changes,
+        index: Index,
+        value_bytes: u64,
+    ) -> Self {
+        Self {
+            value_bytes,
+            index,
+            revision: data.revision(),
+            sums: data.sums().clone(),
+            has_written: false,
+            has_appended: false,
+            room: answer_bytes(value_bytes),
+            removed: changes.removed_keys(),
+            limits: Limits::Native,
+            undo_log: Vec::new(),
+            is_last_step: true,
+            removal: None,
+            condition_results: ConditionResults::default(),
+            oldest: changes.history.oldest_everywhere(data.revision()),
+            aborted: None,
+            data,
+            changes,
+        }
+    }
+
+    /// Executes a transaction atomically.
+    pub(super) fn transact(mut self, transaction: Transaction) -> OpResult {
+        check_visits(self.data.map(), &transaction)?;
+        if self.data.map().len() >= PREFETCH_MIN_KEYS {
+            self.data.fetch(transaction.keys());
+        }
+        if transaction.upfront.is_some() {
+            self.limits = Limits::Etcd;
+        }
+        self.atomically(|run| run.branch(transaction)).map_err(|failure| {
+            let message = format!("{}: the transaction wrote nothing", failure.message);
+            Failure { message, ..failure }
+        })
+    }
+
+    /// Executes a single write, and undoes it if it exceeds a quota.
+    pub(super) fn try_write(self, op: WriteOp) -> OpResult {
+        self.atomically(|run| run.write_one(op))
+    }
+
+    /// Runs `execute` atomically: all its writes get one revision, or all are rolled back.
+    fn atomically(mut self, execute: impl FnOnce(&mut Self) -> OpResult) -> OpResult {
+        // Set the history aside, so that watches never see intermediate states.
+        let history = std::mem::take(&mut self.changes.history);
+        let result = execute(&mut self);
+        self.changes.history = history;
+        match self.check_outcome(result) {
+            Ok(success) => Ok(self.commit(success)),
+            Err(failure) => {
+                self.roll_back();
+                Err(failure)
+            }
+        }
+    }
+
+    /// Fails if a step has failed or aborted the transaction, or if the writes exceed a quota.
+    fn check_outcome(&mut self, result: OpResult) -> OpResult {
+        let success = result?;
+        if let Some(number) = self.aborted {
+            return Err(unavailable(number));
+        }
+        self.data.check_quotas(&self.undo_log, &self.sums, self.has_appended)?;
+        Ok(success)
+    }
+
+    fn commit(mut self, mut success: Success) -> Success {
+        self.data.set_revision(self.revision + u64::from(self.has_written));
+        if self.has_written {
+            self.record_events();
+        }
+        if let Some(keys) = &self.removal {
+            self.data.remove_range(keys, self.changes);
+        }
+        success.set_revision(self.data.revision());
+        success
+    }
+
     /// The abort number for a revision that was not readable when the transaction began; `None` if
     /// it was.
     fn lacks(&self, revision: u64) -> Option<u64> {
@@ -75,233 +187,125 @@ impl Run {
         }
         (revision < self.oldest).then_some(COMPACTED_REVISION)
     }
-}
-
-impl Data {
-    /// Executes a transaction atomically.
-    pub(super) fn transact(
-        &mut self,
-        transaction: Transaction,
-        value_bytes: u64,
-        index: Index,
-        changes: &mut Changes,
-    ) -> OpResult {
-        self.check_visits(&transaction)?;
-        if self.map.len() >= PREFETCH_MIN_KEYS {
-            self.fetch(transaction.keys());
-        }
-        let most_removed = if transaction.upfront.is_some() { REMOVED_FOR_ETCD } else { REMOVED };
-        let run = Run { most_removed, ..self.begin(value_bytes, index, changes) };
-        let result = self
-            .atomically(run, changes, |data, run, changes| data.branch(transaction, run, changes));
-        result.map_err(|failure| {
-            let message = format!("{}: the transaction wrote nothing", failure.message);
-            Failure { message, ..failure }
-        })
-    }
-
-    /// Executes a single write, and undoes it if it exceeds a quota.
-    pub(super) fn try_write(
-        &mut self,
-        op: WriteOp,
-        value_bytes: u64,
-        index: Index,
-        changes: &mut Changes,
-    ) -> OpResult {
-        let run = self.begin(value_bytes, index, changes);
-        self.atomically(run, changes, |data, run, changes| data.write_one(op, run, changes))
-    }
-
-    fn begin(&self, value_bytes: u64, index: Index, changes: &Changes) -> Run {
-        Run {
-            value_bytes,
-            index,
-            revision: self.revision,
-            sums: self.sums.clone(),
-            has_written: false,
-            has_appended: false,
-            room: answer_bytes(value_bytes),
-            removed: changes.removed_keys(),
-            most_removed: REMOVED,
-            is_unlimited: false,
-            before: Vec::new(),
-            is_last_step: true,
-            removal: None,
-            condition_results: ConditionResults::default(),
-            oldest: changes.history.oldest_everywhere(self.revision),
-            aborted: None,
-        }
-    }
-
-    /// Runs `execute` atomically: all its writes get one revision, or all are rolled back.
-    fn atomically(
-        &mut self,
-        mut run: Run,
-        changes: &mut Changes,
-        execute: impl FnOnce(&mut Self, &mut Run, &mut Changes) -> OpResult,
-    ) -> OpResult {
-        // Set the history aside, so that watches never see intermediate states.
-        let history = std::mem::take(&mut changes.history);
-        let result = execute(self, &mut run, changes);
-        changes.history = history;
-        let result =
-            result.and_then(|success| run.aborted.map(unavailable).map_or(Ok(success), Err));
-        match result.and_then(|success| self.check_quotas(&run).map(|()| success)) {
-            Ok(mut success) => {
-                self.revision = run.revision + u64::from(run.has_written);
-                if run.has_written {
-                    self.record_events(run.before, changes);
-                }
-                run.removal.inspect(|keys| self.remove_range(keys, changes));
-                success.set_revision(self.revision);
-                Ok(success)
-            }
-            Err(failure) => {
-                self.roll_back(run, changes);
-                Err(failure)
-            }
-        }
-    }
-
-    /// Checks the quotas of the keys that were written and exist now.
-    fn check_quotas(&mut self, run: &Run) -> Result<(), Failure> {
-        if self.sums.quotas.is_empty() {
-            return Ok(());
-        }
-        let mut seen = BTreeSet::new();
-        // A key's first item in the undo log is the one from before the transaction.
-        let mut written =
-            (run.before.iter()).filter(|(key, _)| self.map.get(key).is_some() && seen.insert(key));
-        written.try_for_each(|(key, before)| {
-            let is_overwrite = before.is_some() && !run.has_appended;
-            self.sums.quotas.check(key, &run.sums.quotas, is_overwrite)
-        })
-    }
 
     /// Executes the branch that the comparisons choose.
-    fn branch(&mut self, of: Transaction, run: &mut Run, changes: &mut Changes) -> OpResult {
-        let succeeded = run.condition_results.judge(&of, self);
+    fn branch(&mut self, of: Transaction) -> OpResult {
+        let succeeded = self.condition_results.judge(&of, self.data);
         let (name, steps) =
             if succeeded { ("success", of.success) } else { ("failure", of.failure) };
         let mut results = Vec::with_capacity(steps.len());
-        let last = run.is_last_step.then(|| steps.len().saturating_sub(1));
+        let last = self.is_last_step.then(|| steps.len().saturating_sub(1));
         for (place, step) in steps.into_iter().enumerate() {
-            run.is_last_step = last == Some(place);
-            let result = self.step(step, run, changes);
+            self.is_last_step = last == Some(place);
+            let result = self.step(step);
             results.extend(result.map_err(|failure| {
                 let message = format!("{name}[{place}]: {}", failure.message);
                 Failure { message, ..failure }
             })?);
         }
-        let revision = self.revision;
-        let index = run.index.0;
+        let revision = self.data.revision();
+        let index = self.index.0;
         Ok(Success::Transaction { revision, index, succeeded, results })
     }
 
     /// Executes a step, and returns its result if it has one.
-    fn step(
-        &mut self,
-        step: Step,
-        run: &mut Run,
-        changes: &mut Changes,
-    ) -> Result<Option<Success>, Failure> {
-        let revision = self.revision;
-        let index = run.index.0;
+    fn step(&mut self, step: Step) -> Result<Option<Success>, Failure> {
+        let revision = self.data.revision();
+        let index = self.index.0;
         let result = match step {
             Step::Write(WriteOp::Transaction(inner)) => {
-                return self.branch(*inner, run, changes).map(Some);
+                return self.branch(*inner).map(Some);
             }
-            Step::Write(op) => self.write_within(op, run, changes)?,
+            Step::Write(op) => self.write_within(op)?,
             Step::Get(key) => {
-                let found = self.checked(&key, true);
+                let found = self.data.checks().checked(&key, true);
                 let entry = found.map(|item| item.entry(Bytes::copy_from_slice(&key)));
                 Success::Get { revision, index, entry }
             }
             Step::Scan(scan) => {
-                let bytes = usize::try_from(run.room).unwrap_or(usize::MAX);
+                let bytes = usize::try_from(self.room).unwrap_or(usize::MAX);
                 let page = Page { entries: ENTRIES, bytes };
-                let Scanned { entries, count, more } = self.scan(&scan, page, COUNTED);
+                let Scanned { entries, count, more } =
+                    self.data.ranges().scan(&scan, page, COUNTED);
                 Success::Range { revision, index, entries, count, more }
             }
             Step::WholeScan(scan) => {
-                let Scanned { entries, count, more } = self.whole_scan(&scan, run.room)?;
+                let Scanned { entries, count, more } =
+                    self.data.ranges().whole_scan(&scan, self.room)?;
                 Success::Range { revision, index, entries, count, more }
             }
             Step::Abort(number) => {
-                run.aborted.get_or_insert(number);
+                self.aborted.get_or_insert(number);
                 return Ok(None);
             }
             Step::Require(revision) => {
-                run.aborted = run.aborted.or(run.lacks(revision));
+                self.aborted = self.aborted.or(self.lacks(revision));
                 return Ok(None);
             }
             Step::LiftLimits => {
-                run.is_unlimited = true;
+                self.limits = Limits::Lifted;
                 return Ok(None);
             }
         };
         let bytes = success_bytes(&result);
-        let left = run.room.checked_sub(bytes).ok_or_else(|| answer_too_large(bytes, run.room));
-        run.room = left?;
+        let left = self.room.checked_sub(bytes).ok_or_else(|| answer_too_large(bytes, self.room));
+        self.room = left?;
         Ok(Some(result))
     }
 
     /// Executes a write of a transaction. Each write starts from the revision before the
     /// transaction, so that all writes get the same next revision.
-    fn write_within(&mut self, op: WriteOp, run: &mut Run, changes: &mut Changes) -> OpResult {
-        self.check_write(&op)?;
+    fn write_within(&mut self, op: WriteOp) -> OpResult {
+        self.data.checks().check_write(&op)?;
         if let WriteOp::Update { key, .. } = &op {
             // etcd reports a missing key before a missing lease, but only within a transaction.
-            self.existing(key)?;
+            self.data.existing(key)?;
         }
         if let WriteOp::DeleteRange { keys, return_previous } = op {
-            return self.delete_within(keys, return_previous, run, changes);
+            return self.delete_within(keys, return_previous);
         }
-        if !run.is_unlimited {
-            self.check_lease_room(&op)?;
+        if self.limits != Limits::Lifted {
+            self.data.check_lease_room(&op)?;
         }
-        self.write_one(op, run, changes)
+        self.write_one(op)
     }
 
-    fn delete_within(
-        &mut self,
-        keys: KeyRange,
-        return_previous: bool,
-        run: &mut Run,
-        changes: &mut Changes,
-    ) -> OpResult {
-        let most = if run.is_unlimited { usize::MAX } else { run.most_removed };
-        let count = self.count_for_removal(&keys, most, run.before.len())?;
-        let room = return_previous.then(|| answer_bytes(run.value_bytes));
-        let success = self.result_of_removal(&keys, count, room, run.index)?;
-        if run.is_last_step && run.before.is_empty() && !run.has_written {
-            run.removal = Some(keys);
+    fn delete_within(&mut self, keys: KeyRange, return_previous: bool) -> OpResult {
+        let most = self.limits.most_removed();
+        let count = self.data.count_for_removal(&keys, most, self.undo_log.len())?;
+        let room = return_previous.then(|| answer_bytes(self.value_bytes));
+        let success = self.data.result_of_removal(&keys, count, room, self.index)?;
+        if self.is_last_step && self.undo_log.is_empty() && !self.has_written {
+            self.removal = Some(keys);
             return Ok(success);
         }
         let end = keys.end();
-        let found = self.between(keys.start(), end.as_deref(), false);
-        run.before.extend(found.map(|(key, item)| (key.clone(), Some(item.clone()))));
-        self.remove_range(&keys, changes);
-        self.end_step(run);
+        let found = self.data.ranges().between(keys.start(), end.as_deref(), false);
+        self.undo_log.extend(found.map(|(key, item)| (key.clone(), Some(item.clone()))));
+        self.data.remove_range(&keys, self.changes);
+        self.end_step();
         Ok(success)
     }
 
-    fn write_one(&mut self, op: WriteOp, run: &mut Run, changes: &mut Changes) -> OpResult {
-        run.has_appended |= matches!(op, WriteOp::Append { .. });
-        run.before.extend(op.key().map(|key| self.undo_of(key)));
-        let result = self.execute_unlimited(op, run.value_bytes, run.index, changes);
-        self.end_step(run);
+    fn write_one(&mut self, op: WriteOp) -> OpResult {
+        self.has_appended |= matches!(op, WriteOp::Append { .. });
+        if let Some(key) = op.key() {
+            self.undo_log.push(self.undo_of(key));
+        }
+        let result = WriteExecutor::new(self.data, self.changes, self.index, self.value_bytes)
+            .execute_unchecked(op);
+        self.end_step();
         result
     }
 
-    fn end_step(&mut self, run: &mut Run) {
-        run.has_written |= self.revision > run.revision;
-        self.revision = run.revision;
+    fn end_step(&mut self) {
+        self.has_written |= self.data.revision() > self.revision;
+        self.data.set_revision(self.revision);
     }
 
     /// A key and its current item, for the undo log. An existing key is shared, not copied.
     fn undo_of(&self, key: &[u8]) -> (SmallBytes, Option<Item>) {
-        match self.map.get_with_key(key) {
+        match self.data.map().get_with_key(key) {
             Some((key, item)) => (key.clone(), Some(item.clone())),
             None => (SmallBytes::copied(key), None),
         }
@@ -309,7 +313,8 @@ impl Data {
 
     /// Adds one event to the history for each key that the transaction changed, in the order in
     /// which the keys were first written.
-    fn record_events(&self, before: Vec<(SmallBytes, Option<Item>)>, changes: &mut Changes) {
+    fn record_events(&mut self) {
+        let before = std::mem::take(&mut self.undo_log);
         // The keys of a large delete are sorted, so there is no need to search them for duplicates.
         let is_distinct = before.is_sorted_by(|(one, _), (next, _)| one < next);
         let mut seen = BTreeSet::new();
@@ -317,44 +322,28 @@ impl Data {
             if !is_distinct && !seen.insert(key.clone()) {
                 continue;
             }
-            match (self.map.get_with_key(&key), before) {
-                (Some((key, now)), before) if now.mod_revision == self.revision => {
-                    changes.history.written(key, now, before);
+            match (self.data.map().get_with_key(&key), before) {
+                (Some((key, now)), before) if now.mod_revision == self.data.revision() => {
+                    self.changes.history.written(key, now, before);
                 }
-                (None, Some(before)) => changes.history.removed(&key, self.revision, &before, None),
+                (None, Some(before)) => {
+                    self.changes.history.removed(&key, self.data.revision(), &before, None);
+                }
                 (_, _) => {}
             }
         }
-        if !changes.history.is_kept() {
-            changes.history.passed(self.revision);
+        if !self.changes.history.is_kept() {
+            self.changes.history.passed(self.data.revision());
         }
     }
 
     /// Undoes a transaction's writes, in reverse order.
-    fn roll_back(&mut self, run: Run, changes: &mut Changes) {
-        for (key, item) in run.before.into_iter().rev() {
-            if !self.can_restore(&key) {
-                continue;
-            }
-            let lease = |item: Option<&Item>| item.and_then(|item| item.lease);
-            self.leases.reattach(&key, lease(self.map.get(&key)), lease(item.as_ref()));
-            let Some(item) = item else {
-                self.map.remove(&key);
-                continue;
-            };
-            let slot = match self.map.get_mut(&key) {
-                Some((slot, _, there)) => {
-                    *there = item;
-                    slot
-                }
-                None => self.map.insert(key, item),
-            };
-            // A deleted and restored key may be in a different slot, which is not tracked yet.
-            changes.written(slot, 0);
+    fn roll_back(self) {
+        for (key, item) in self.undo_log.into_iter().rev() {
+            self.data.put_back(key, item, self.changes);
         }
-        changes.not_removed(run.removed);
-        self.revision = run.revision;
-        self.sums = run.sums;
+        self.changes.not_removed(self.removed);
+        self.data.reset(self.revision, self.sums);
     }
 }
 
@@ -376,6 +365,45 @@ fn unavailable(revision: u64) -> Failure {
     Failure { revision: Some(revision), ..Failure::new(ErrorCode::Compacted, message) }
 }
 
+/// Refuses a transaction whose ranges, in all branches, have too many keys. Every node applies
+/// it, so hundreds of passes over a large store would delay writes on all nodes.
+pub(super) fn check_visits(map: &KeyMap<Item>, transaction: &Transaction) -> Result<(), Failure> {
+    let mut ranges = Vec::new();
+    collect_ranges(transaction, &mut ranges);
+    let most = VISITED_KEYS.max(map.len().saturating_mul(PASSES));
+    if ranges.len().saturating_mul(map.len()) <= most {
+        return Ok(());
+    }
+    let left = ranges.iter().try_fold(most, |left, keys| {
+        left.checked_sub(map.slots_between(keys.start(), keys.end().as_deref()).count())
+    });
+    left.map(drop).ok_or_else(|| {
+        let message = format!(
+            "the transaction compares or counts more than {most} keys: use fewer ranges, or \
+                 read them in a transaction without writes"
+        );
+        Failure::new(ErrorCode::TooLarge, message)
+    })
+}
+
+/// Collects the ranges that have no limit of their own. Version 0.2.0 never wrote such ranges to
+/// the log.
+fn collect_ranges<'a>(transaction: &'a Transaction, ranges: &mut Vec<&'a KeyRange>) {
+    ranges.extend(transaction.upfront.iter().flatten().map(|compare| &compare.keys));
+    for step in transaction.success.iter().chain(&transaction.failure) {
+        match step {
+            Step::WholeScan(scan) => ranges.push(&scan.keys),
+            Step::Write(WriteOp::Transaction(inner)) => collect_ranges(inner, ranges),
+            Step::Write(_)
+            | Step::Get(_)
+            | Step::Scan(_)
+            | Step::Abort(_)
+            | Step::Require(_)
+            | Step::LiftLimits => {}
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -387,11 +415,12 @@ mod tests {
         {
             let mut data = Data::default();
             let changes = &mut Changes::since(1);
-            data.execute(WriteOp::Increment { key: "a".into(), by: 1 }, 9, Index(1), changes)
-                .unwrap();
-            let mut run = Run { is_last_step, has_written, ..data.begin(9, Index(2), changes) };
-            data.delete_within(KeyRange::all(), false, &mut run, changes).unwrap();
-            assert_eq!(run.before.len(), copies);
+            let increment = WriteOp::Increment { key: "a".into(), by: 1 };
+            WriteExecutor::new(&mut data, changes, Index(1), 9).execute(increment).unwrap();
+            let run = TransactionRun::new(&mut data, changes, Index(2), 9);
+            let mut run = TransactionRun { is_last_step, has_written, ..run };
+            run.delete_within(KeyRange::all(), false).unwrap();
+            assert_eq!(run.undo_log.len(), copies);
         }
     }
 }

@@ -89,6 +89,12 @@ impl Chunk {
 }
 
 impl History {
+    /// How a checkpoint stores large values. Only with a retention are they in files, so that older
+    /// versions can read all other checkpoints.
+    pub(in crate::kv) fn checkpoint_form(&self) -> Form {
+        if self.retention().is_some() { Form::Placed } else { Form::Whole }
+    }
+
     /// The numbers `[first, end)` of the chunks that belong in a checkpoint.
     pub(in crate::kv) fn chunk_numbers(&self) -> (u64, u64) {
         if !self.is_shared {

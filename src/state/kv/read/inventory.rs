@@ -1,5 +1,5 @@
-//! Reports how space is used: keys and history by prefix, and leases and sessions by owner. This
-//! takes linear time.
+//! Lists for operators: keys and history by prefix, and leases and sessions, also by owner. They take
+//! linear time.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -7,11 +7,16 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 use quorate_protocol::types::{LeaseId, TokenId};
+use quorate_protocol::wire::client::Lease;
 use quorate_protocol::wire::client::rights::Rights;
 
+use crate::kv::access::Access;
+use crate::kv::data::Data;
 use crate::kv::data::leases::LEASE_BYTES;
+use crate::kv::history::History;
+use crate::kv::sessions::SessionSummary;
+use crate::kv::sessions::Sessions;
 use crate::kv::space_accounting::key_bytes;
-use crate::kv::{Quota, StateMachine};
 
 /// The size of the keys with one prefix.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -56,21 +61,75 @@ pub struct Holding {
     pub largest: Option<u64>,
 }
 
+/// A summary of one session.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Holder {
+    /// The session's id.
+    pub session: u64,
+    /// The name of the token that opened the session. Empty if there was none, or it was revoked.
+    pub token: String,
+    /// The time until the session expires if it stays idle, in milliseconds.
+    pub left_ms: u64,
+    /// The session's time to live, in milliseconds.
+    pub ttl_ms: u64,
+}
+
 /// The number of keys, their length, their size towards a quota, and their bytes of history.
 type Sums = [u64; 4];
 
-impl StateMachine {
-    /// Lists the `most` largest folders, up to `depth` slashes after `prefix`. Only keys that
-    /// `rights` may read are counted.
-    #[must_use]
-    pub fn usage(&self, prefix: &[u8], depth: usize, most: usize, rights: &Rights) -> Folders {
+/// Lists what the store holds.
+/// [`StateMachine`](crate::kv::StateMachine) documents the methods that it forwards.
+#[derive(Clone, Copy)]
+pub(in crate::kv) struct Inventory<'a> {
+    data: &'a Data,
+    history: &'a History,
+    sessions: &'a Sessions,
+    access: &'a Access,
+}
+
+impl<'a> Inventory<'a> {
+    pub(in crate::kv) fn new(
+        data: &'a Data,
+        history: &'a History,
+        sessions: &'a Sessions,
+        access: &'a Access,
+    ) -> Self {
+        Self { data, history, sessions, access }
+    }
+
+    pub(in crate::kv) fn holders(&self, most: usize) -> Vec<Holder> {
+        let holders = self.sessions.list().take(most).map(|session| {
+            let SessionSummary { id, token, left_ms, ttl_ms, .. } = session;
+            let token =
+                token.and_then(|token| self.access.name(token)).cloned().unwrap_or_default();
+            Holder { session: id.get(), token, left_ms, ttl_ms }
+        });
+        holders.collect()
+    }
+
+    pub(in crate::kv) fn held(&self, most: usize) -> Vec<Lease> {
+        let leases = self.data.leases();
+        let clock_ms = self.sessions.clock_ms();
+        let listed = leases.list(None, clock_ms).into_iter().take(most);
+        listed
+            .filter_map(|lease| leases.info(LeaseId::new(lease.lease)?, clock_ms, true).ok())
+            .collect()
+    }
+
+    pub(in crate::kv) fn usage(
+        &self,
+        prefix: &[u8],
+        depth: usize,
+        most: usize,
+        rights: &Rights,
+    ) -> Folders {
         let keys = self.data.from(Bound::Included(prefix));
         let keys = keys.take_while(|(key, _)| key.starts_with(prefix));
         let keys = keys.map(|(key, item)| {
             let length = item.value.len();
             (&key[..], [1, (key.len() + length) as u64, key_bytes(key, length), 0])
         });
-        let changes = self.history().stamped().map(|(it, _)| (it.key(), [0, 0, 0, it.bytes()]));
+        let changes = self.history.stamped().map(|(it, _)| (it.key(), [0, 0, 0, it.bytes()]));
         let changes = changes.filter(|(key, _)| key.starts_with(prefix));
         let mut total = Sums::default();
         let mut folders: BTreeMap<&[u8], Sums> = BTreeMap::new();
@@ -87,11 +146,9 @@ impl StateMachine {
         }
     }
 
-    /// Lists everything except keys that counts towards the quota, the largest first.
-    #[must_use]
-    pub fn holdings(&self) -> Vec<Holding> {
+    pub(in crate::kv) fn holdings(&self) -> Vec<Holding> {
         let leases =
-            self.data.leases.owners().map(|(_, token)| ("leases", token, LEASE_BYTES, None));
+            self.data.leases().owners().map(|(_, token)| ("leases", token, LEASE_BYTES, None));
         let sessions =
             self.sessions.list().map(|it| ("sessions", it.token, it.bytes, Some(it.id.get())));
         let names = self.owner_names();
@@ -112,23 +169,17 @@ impl StateMachine {
         rows
     }
 
-    /// The [owner](Holding::owner) of a lease, if it has one.
-    #[must_use]
-    pub fn lease_owner(&self, lease: u64) -> Option<&str> {
-        self.owner_names().get(&self.data.leases.owner(LeaseId::new(lease)?)?).copied()
+    pub(in crate::kv) fn lease_owner(&self, lease: u64) -> Option<&'a str> {
+        self.owner_names().get(&self.data.leases().owner(LeaseId::new(lease)?)?).copied()
     }
 
-    /// One key of a lease, if it has any.
-    #[must_use]
-    pub fn first_key_of(&self, lease: u64) -> Option<&[u8]> {
-        self.data.leases.keys_of(LeaseId::new(lease)?).next().map(|key| &key[..])
+    pub(in crate::kv) fn first_key_of(&self, lease: u64) -> Option<&'a [u8]> {
+        self.data.leases().keys_of(LeaseId::new(lease)?).next().map(|key| &key[..])
     }
 
-    /// The leases of an [owner](Holding::owner), each with the number of its keys. `#7` is the token
-    /// with that number, which still names it after its revocation.
-    pub fn leases_of<'a>(&'a self, owner: &'a str) -> impl Iterator<Item = (u64, u64)> {
+    pub(in crate::kv) fn leases_of(self, owner: &'a str) -> impl Iterator<Item = (u64, u64)> {
         let names = self.owner_names();
-        let leases = self.data.leases.owners();
+        let leases = self.data.leases().owners();
         let number = owner
             .strip_prefix('#')
             .and_then(|it| TokenId::new(it.parse().ok()?))
@@ -137,16 +188,11 @@ impl StateMachine {
             let name = token.and_then(|token| names.get(&token).copied());
             (number.is_some() && number == *token) || name.unwrap_or("") == owner
         });
-        own.map(|(lease, _)| (lease.get(), self.data.leases.key_count(lease)))
-    }
-
-    /// The quotas, in the order of their prefixes.
-    pub fn quotas(&self) -> impl Iterator<Item = (&Bytes, &Quota)> {
-        self.data.quotas().iter()
+        own.map(move |(lease, _)| (lease.get(), self.data.leases().key_count(lease)))
     }
 
     /// The names of all tokens and users, by number.
-    fn owner_names(&self) -> BTreeMap<TokenId, &str> {
+    fn owner_names(&self) -> BTreeMap<TokenId, &'a str> {
         let tokens = self.access.tokens().map(|(number, known)| (number, &known.token.name[..]));
         let users = self
             .access

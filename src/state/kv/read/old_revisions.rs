@@ -39,7 +39,7 @@ impl<'a> Past<'a> {
         self.history.item_at(key, self.data.map().get(key), self.revision, &Allowance::unlimited())
     }
 
-    /// Like [`Data::scan_with`], at this revision.
+    /// Like [`Ranges::scan_with`](crate::kv::data::ranges::Ranges::scan_with), at this revision.
     pub(in crate::kv) fn scan(
         &self,
         scan: &Scan,

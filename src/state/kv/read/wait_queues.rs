@@ -7,7 +7,8 @@ use quorate_protocol::types::LeaseId;
 use quorate_protocol::wire::client::rights::Rights;
 use quorate_protocol::wire::client::{EventKind, KeyValue, is_wait_queue_key};
 
-use crate::kv::StateMachine;
+use crate::kv::data::Data;
+use crate::kv::history::History;
 use crate::kv::item::Item;
 use crate::kv::key_map::small_bytes::SmallBytes;
 
@@ -75,19 +76,26 @@ struct QueueEntries<'a> {
     since: u64,
 }
 
-impl StateMachine {
-    /// Lists up to `most` queues, those that have been held longest, and counts the others. Only
-    /// names that begin with `prefix`, and keys that `rights` may read, are considered. It takes
-    /// linear time.
-    #[must_use]
-    pub fn wait_queues(
+/// Lists the wait queues of a store.
+/// [`StateMachine`](crate::kv::StateMachine) documents the methods that it forwards.
+pub(in crate::kv) struct WaitQueues<'a> {
+    data: &'a Data,
+    history: &'a History,
+}
+
+impl<'a> WaitQueues<'a> {
+    pub(in crate::kv) fn new(data: &'a Data, history: &'a History) -> Self {
+        Self { data, history }
+    }
+
+    pub(in crate::kv) fn list(
         &self,
         prefix: &[u8],
         most: usize,
         rights: &Rights,
     ) -> (Vec<WaitQueue>, usize) {
         let mut queues = self.places(prefix, rights);
-        let removals = self.history().from(0).filter(|it| it.kind() == EventKind::Delete);
+        let removals = self.history.from(0).filter(|it| it.kind() == EventKind::Delete);
         for (change, left) in removals.filter_map(|change| Some((change, change.before()?))) {
             if let Some(queue) = WaitQueueKind::of(change.key(), left.lease)
                 && let Some(places) = queues.get_mut(&queue)
@@ -115,8 +123,8 @@ impl StateMachine {
         rights: &Rights,
     ) -> BTreeMap<(WaitQueueKind, &[u8]), QueueEntries<'_>> {
         let mut queues: BTreeMap<_, QueueEntries<'_>> = BTreeMap::new();
-        for (lease, _) in self.data.leases.times() {
-            for key in self.data.leases.keys_of(lease).filter(|key| rights.may_read(key)) {
+        for (lease, _) in self.data.leases().times() {
+            for key in self.data.leases().keys_of(lease).filter(|key| rights.may_read(key)) {
                 let queue = WaitQueueKind::of(key, Some(lease))
                     .filter(|(_, name)| name.starts_with(prefix));
                 if let Some((queue, item)) = queue.zip(self.data.map().get(key)) {

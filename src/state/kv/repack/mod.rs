@@ -22,7 +22,7 @@ use bytes::Bytes;
 use quorate_protocol::types::LeaseId;
 
 use super::key_map::small_bytes::SmallBytes;
-use super::state::StateMachine;
+use super::state_machine::StateMachine;
 use super::value::spill::Spill;
 
 pub(super) mod mover;
@@ -68,16 +68,13 @@ impl Repack {
     /// Does a little work, on at most a few hundred keys or changes.
     pub fn step(&mut self, state: &mut StateMachine) {
         let Self { stage, mover, .. } = self;
-        mover.has_copy_now = Arc::strong_count(&state.changes.sharers) > 1;
+        let (map, leases, changes) = state.memory_mut();
+        mover.has_copy_now = Arc::strong_count(&changes.sharers) > 1;
         mover.has_met_copy |= mover.has_copy_now;
-        let map = &mut state.data.map;
-        let leases = &mut state.data.leases;
-        let history = &mut state.changes.history;
+        let history = &mut changes.history;
         let goes_on = match stage {
             // A key's old slot may be listed for the next checkpoint, so its new slot must be too.
-            Stage::Slots => {
-                !mover.has_copy_now && map.fill_gaps(|slot| state.changes.slots.push(slot))
-            }
+            Stage::Slots => !mover.has_copy_now && map.fill_gaps(|slot| changes.slots.push(slot)),
             Stage::Index(shard) => map.shrink_index(shard),
             Stage::Keys(end) => map.repack_page(end, mover),
             Stage::History(end) => history.repack_chunk(end, map, mover),

@@ -10,9 +10,11 @@ use std::sync::Arc;
 use quorate_protocol::types::Position;
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::kv::applied::Applied;
 use crate::kv::data::Data;
 use crate::kv::dirty_records::Changes;
 use crate::kv::history::{self, History};
+use crate::kv::identity::Identity;
 use crate::kv::item::Item;
 use crate::kv::key_map::small_bytes::SmallBytes;
 use crate::kv::overwrite_budget::Overwrites;
@@ -21,7 +23,7 @@ use crate::kv::record::{
     self, FORMAT, Header, HeaderExtension, LeaseRecord, Name, RecordError, SessionRecord,
 };
 use crate::kv::sessions::Sessions;
-use crate::kv::state::StateMachine;
+use crate::kv::state_machine::StateMachine;
 use crate::kv::value::encoding::Loader;
 use crate::kv::value::files::ValueStore;
 use crate::kv::value::in_memory_store::MemoryFiles;
@@ -161,7 +163,7 @@ impl Builder {
             }
             Name::History(part) => self.add_history(part, value)?,
             Name::Lease(lease) => {
-                self.data.leases.insert(lease, &record::decode::<LeaseRecord>(value)?);
+                self.data.leases_mut().insert(lease, &record::decode::<LeaseRecord>(value)?);
             }
             Name::Reply(session, id) => {
                 self.sessions.insert_reply(session, id, value)?;
@@ -280,30 +282,24 @@ impl Builder {
         let Header { applied, membership, keys, sessions, replies, hash, later, .. } = header;
         let HeaderExtension { store, leases, history, access, awaits_revision, copy, .. } = later;
         let awaits_revision = awaits_revision.unwrap_or(false);
-        self.data.copy = copy.flatten();
+        self.data.set_copy(copy.flatten());
         let access = Arc::new(access.with_digest());
         let data = self.data;
         let changes = Changes::with_history(data.revision(), self.history);
-        let sessions_here = self.sessions;
-        let state = StateMachine {
-            overwrites: Overwrites::of_stored(header.overwrites),
-            used_level: 0,
-            expired_keys: 0,
-            members_hash: std::sync::OnceLock::new(),
-            applied,
-            store,
-            awaits_revision,
-            membership,
+        let state = StateMachine::of_parts(
+            Applied::new(applied, membership),
+            Identity::of(store, awaits_revision),
             data,
-            sessions: sessions_here,
+            self.sessions,
             access,
+            Overwrites::of_stored(header.overwrites),
             changes,
-        };
+        );
         let there = [
             self.keys,
-            state.sessions.len(),
-            state.sessions.replies_len(),
-            state.data.leases.len(),
+            state.sessions().len(),
+            state.sessions().replies_len(),
+            state.data().leases().len(),
             parts,
         ];
         let wanted = [keys, sessions, replies, leases, history.chunks];

@@ -20,7 +20,7 @@ use crate::kv::key_map::Slot;
 use crate::kv::key_map::small_bytes::SmallBytes;
 use crate::kv::record::{self, Record};
 use crate::kv::sessions::replies::Reply;
-use crate::kv::state::StateMachine;
+use crate::kv::state_machine::StateMachine;
 use crate::kv::value::encoding::Form;
 use crate::kv::value::files::LargeValues;
 
@@ -92,48 +92,6 @@ pub trait CheckpointStore: Send {
     }
 }
 
-impl StateMachine {
-    /// All records, for a checkpoint. A large value that is in a file is stored as a reference.
-    pub fn checkpoint_records(&self) -> impl Iterator<Item = Record> {
-        static FIRST: Bytes = Bytes::new();
-        self.records_as(self.checkpoint_form(), &FIRST)
-    }
-
-    /// The values to write to files before [`Self::checkpoint_records`] are encoded. A state without
-    /// a retention has none, so that older versions can read its checkpoints.
-    #[must_use]
-    pub fn checkpoint_values(&self) -> LargeValues {
-        if self.checkpoint_form() == Form::Whole {
-            return LargeValues::default();
-        }
-        // Write the history's values in eviction order, so that whole files become unused over time.
-        let current = self.data.map().iter().map(|(_, item)| &item.value);
-        self.history().values().chain(current).collect()
-    }
-
-    /// The large values of the keys.
-    #[must_use]
-    pub fn current_values(&self) -> LargeValues {
-        self.data.map().iter().map(|(_, item)| &item.value).collect()
-    }
-
-    /// Loads the keys' large values, and returns the keys whose values cannot be read.
-    #[must_use]
-    pub fn unreadable_keys(&self) -> Vec<Bytes> {
-        if self.current_values().load().is_ok() {
-            return Vec::new();
-        }
-        let keys = self.data.map().iter();
-        keys.filter(|(_, item)| LargeValues::from_iter([&item.value]).load().is_err())
-            .map(|(key, _)| key.bytes())
-            .collect()
-    }
-
-    pub(in crate::kv) fn checkpoint_form(&self) -> Form {
-        if self.history().retention().is_some() { Form::Placed } else { Form::Whole }
-    }
-}
-
 /// The change to one record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
@@ -191,7 +149,7 @@ impl Changes {
         let parts = self.changed_parts(state.history());
         let mut replies = self.gone;
         for session in &self.sessions {
-            replies.extend(state.sessions.replies_since(*session, self.period));
+            replies.extend(state.sessions().replies_since(*session, self.period));
         }
         replies.sort_unstable();
         replies.dedup();
@@ -210,7 +168,7 @@ impl Changed {
         replies: &[(SessionId, u64)],
     ) -> Self {
         let mut keys = Vec::with_capacity(slots.len());
-        let map = state.data.map();
+        let map = state.data().map();
         let there = slots.iter().filter_map(|slot| map.at(*slot));
         keys.extend(there.map(|(key, record)| (key.clone(), record.clone())));
         let header = std::iter::once(record::header_name());
@@ -226,10 +184,10 @@ impl Changed {
         });
         let others = others.collect();
         let reply =
-            |(of, id): &(SessionId, u64)| (*of, *id, state.sessions.reply(*of, *id).cloned());
+            |(of, id): &(SessionId, u64)| (*of, *id, state.sessions().reply(*of, *id).cloned());
         let replies = replies.iter().map(reply).collect();
-        let form = state.checkpoint_form();
-        let sharer = Arc::clone(&state.changes.sharers);
+        let form = state.history().checkpoint_form();
+        let sharer = state.sharer();
         Self { keys, removed, replies, parts: parts.collect(), others, form, sharer }
     }
 

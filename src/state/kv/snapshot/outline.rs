@@ -7,7 +7,7 @@ use super::restored::Jump;
 use crate::kv::access::Access;
 use crate::kv::record::{self, Record, RecordError};
 use crate::kv::space_accounting::{Account, REMOVAL_BYTES};
-use crate::kv::state::StateMachine;
+use crate::kv::state_machine::StateMachine;
 
 /// A state without its keys. Only their count, size and hash are kept.
 #[derive(Debug)]
@@ -40,11 +40,8 @@ impl Outline {
     /// Like [`restored`](Self::restored) for a store that has stopped at exactly this state, so that
     /// the revision and the history can stay.
     #[must_use]
-    pub fn continued(mut self, membership: Membership) -> Self {
-        let history = std::mem::take(&mut self.state.changes.history);
-        let mut outline = self.restored(membership, Jump::By(0));
-        outline.state.changes.history = history;
-        outline
+    pub fn continued(self, membership: Membership) -> Self {
+        Self { state: self.state.continued(membership), ..self }
     }
 
     /// See [`StateMachine::membership`].
@@ -62,13 +59,13 @@ impl Outline {
     /// Whether a prefix has a quota, so that version 0.4.0 cannot read the state.
     #[must_use]
     pub fn has_quotas(&self) -> bool {
-        !self.state.data.quotas().is_empty()
+        !self.state.data().quotas().is_empty()
     }
 
     /// See [`StateMachine::keys_hash`].
     #[must_use]
     pub fn keys_hash(&self) -> u64 {
-        self.state.data.tally().hash
+        self.state.data().tally().hash
     }
 
     /// The oldest revision that can be read.
@@ -109,7 +106,7 @@ impl Outline {
     /// All records of the state in order. The caller supplies the records of the keys.
     pub fn records(&self, keys: impl Iterator<Item = Record>) -> impl Iterator<Item = Record> {
         static HEADER: bytes::Bytes = record::header_name();
-        let header = std::iter::once(self.state.header_with(self.keys));
+        let header = std::iter::once(self.state.writer().header_with(self.keys));
         header.chain(keys).chain(self.state.records(&HEADER))
     }
 }

@@ -6,7 +6,7 @@ use quorate_protocol::types::LeaseId;
 use crate::kv::copy::Version;
 use crate::kv::item::Item;
 use crate::kv::key_map::Slot;
-use crate::kv::state::StateMachine;
+use crate::kv::state_machine::StateMachine;
 use crate::kv::value::Value;
 
 /// The estimated size of a change apart from its key and values.
@@ -41,7 +41,7 @@ impl Versions {
         let now = state.revision();
         let first = first_revision(&state, history_bytes);
         state.open_history(first);
-        let map = state.data.map();
+        let map = state.data().map();
         let current = map.slots_between(&[], None).filter_map(|slot| {
             Some(Listed { revision: map.at(slot)?.1.mod_revision, source: Source::Current(slot) })
         });
@@ -98,7 +98,8 @@ impl Versions {
         let listed = self.list.get(position).expect("the position is in the list");
         let (key, item) = match &listed.source {
             Source::Current(slot) => {
-                let (key, item) = self.state.data.map().at(*slot).expect("the state is unchanged");
+                let (key, item) =
+                    self.state.data().map().at(*slot).expect("the state is unchanged");
                 (key.bytes(), Some(item))
             }
             Source::Other(other) => (other.0.clone(), other.1.as_ref()),

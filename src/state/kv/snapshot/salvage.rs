@@ -13,10 +13,9 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::builder::{Builder, Built};
 use crate::kv::digest;
-use crate::kv::dirty_records::Changes;
 use crate::kv::item::Item;
 use crate::kv::record::{self, Name, RecordError};
-use crate::kv::state::StateMachine;
+use crate::kv::state_machine::StateMachine;
 use crate::kv::value::encoding::Form;
 use crate::kv::value::files::ValueStore;
 use crate::kv::value::find_flipped_bit;
@@ -89,7 +88,7 @@ impl Salvager {
             state = self.build(files)?.state;
         }
         if there[4] != wanted[4] {
-            state.changes = Changes::since(state.revision());
+            state.forget_history();
         }
         Ok((state, flaws))
     }
@@ -109,15 +108,16 @@ impl Salvager {
     /// Finds the bit that gives the state this hash, flips it in its record, and returns the key.
     fn correct(&mut self, state: &StateMachine, hash: u64) -> Option<Bytes> {
         let members = digest::membership(state.membership());
-        let (wrong, (key, item)) = state.data.from(Bound::Unbounded).find_map(|(key, item)| {
-            let mut tally = state.tally();
-            let others = tally.hash.wrapping_sub(item.hash);
-            let fits = |item_hash| {
-                tally.hash = others.wrapping_add(item_hash);
-                state.mixed(tally, members) == hash
-            };
-            Some((key, with_one_bit_flipped(key, item, fits)?))
-        })?;
+        let (wrong, (key, item)) =
+            state.data().from(Bound::Unbounded).find_map(|(key, item)| {
+                let mut tally = state.totals().tally();
+                let others = tally.hash.wrapping_sub(item.hash);
+                let fits = |item_hash| {
+                    tally.hash = others.wrapping_add(item_hash);
+                    state.totals().hash_with(tally, members) == hash
+                };
+                Some((key, with_one_bit_flipped(key, item, fits)?))
+            })?;
         self.set(&record::key_name(wrong), None);
         self.set(&record::key_name(&key), Some(&item.encode(Form::Placed)));
         Some(key.into())

@@ -9,7 +9,7 @@ use super::hash::any_command;
 use super::*;
 use crate::kv::Change;
 use crate::kv::key_map::PREFETCH_MIN_KEYS;
-use crate::kv::state::AHEAD;
+use crate::kv::state_machine::AHEAD;
 
 /// A state with sessions 1 to 4, and enough keys to enable prefetching.
 static LARGE: LazyLock<StateMachine> = LazyLock::new(|| {

@@ -10,7 +10,7 @@ use crate::kv::{RangeCompare, Step, Transaction};
 
 /// Flips a bit of a key's name, of its value or of one of its numbers.
 fn flip(state: &mut StateMachine, key: &[u8], part: usize, bit: usize) {
-    let map = &mut state.data.map;
+    let map = state.map_mut();
     let item = map.get_mut(key).unwrap().2;
     match part {
         0 => map.misname(key, &[&[key[0] ^ 1 << bit], &key[1..]].concat()),
@@ -45,7 +45,7 @@ proptest! {
         before.iter().for_each(|command| drop(intact.apply(command)));
         intact.write(put("c", "7")).unwrap();
         let mut damaged = intact.clone();
-        let keys: Vec<Bytes> = intact.state.data.map.iter().map(|(key, _)| key.bytes()).collect();
+        let keys: Vec<Bytes> = intact.state.data().map().iter().map(|(key, _)| key.bytes()).collect();
         flip(&mut damaged.state, &keys[key.index(keys.len())], part, bit);
         for command in &after {
             let (right, given) = (intact.apply(command), damaged.apply(command));
@@ -93,7 +93,7 @@ fn a_misnamed_key_is_found_by_its_delete_and_by_the_end_of_its_lease_wherever_it
         let removal = WriteOp::DeleteRange { keys: range, return_previous: false };
         for write in [delete(&key), removal, WriteOp::RevokeLease { lease: 1 }] {
             let mut damaged = intact.clone();
-            damaged.state.data.map.misname(key.as_bytes(), key.replace('y', "x").as_bytes());
+            damaged.state.map_mut().misname(key.as_bytes(), key.replace('y', "x").as_bytes());
             assert_eq!(effect(&damaged.write(write)), Err(ErrorCode::UnknownOutcome), "{key}");
         }
     }
@@ -103,10 +103,10 @@ fn a_misnamed_key_is_found_by_its_delete_and_by_the_end_of_its_lease_wherever_it
 fn a_range_delete_removes_only_its_keys_whatever_another_key_is_misnamed() {
     for (key, name) in [("a", "z"), ("g", "0")] {
         let mut replica = Replica::after(["a", "b", "c", "d", "e", "f", "g"].map(|it| put(it, "")));
-        replica.state.data.map.misname(key.as_bytes(), name.as_bytes());
+        replica.state.map_mut().misname(key.as_bytes(), name.as_bytes());
         let keys = KeyRange::prefix(bytes("d"));
         replica.write(WriteOp::DeleteRange { keys, return_previous: false }).unwrap();
-        assert_eq!(replica.state.data.map.iter().count(), 6, "{key}");
+        assert_eq!(replica.state.data().map().iter().count(), 6, "{key}");
     }
 }
 
@@ -115,7 +115,7 @@ fn a_range_delete_removes_only_its_keys_whatever_another_key_is_misnamed() {
 fn with_two_keys_named_c(others: usize) -> Replica {
     let mut replica = Replica::after(["a", "b", "c"].map(|key| put(key, "text")));
     replica.write_all((0..others).map(|number| put(&format!("x{number}"), "")));
-    replica.state.data.map.misname(b"a", b"c");
+    replica.state.map_mut().misname(b"a", b"c");
     replica.write(remove_prefix("x")).unwrap();
     replica
 }

@@ -166,16 +166,16 @@ fn no_write_gets_a_result_once_a_bit_has_changed_what_the_history_evicts() {
 #[test]
 fn any_bit_in_the_keys_is_found_by_the_scrub_and_by_each_copy() {
     let intact = busy(1);
-    let keys: Vec<Bytes> = intact.state.data.map.iter().map(|(key, _)| key.bytes()).collect();
+    let keys: Vec<Bytes> = intact.state.data().map().iter().map(|(key, _)| key.bytes()).collect();
     for seed in 0..FLIPS {
         let mut state = intact.state.clone();
         BitFlip::among(Random::new(seed).draw(), |flip| {
             let mut misnamed = None;
             for key in &keys {
-                flip.item(state.data.map.get_mut(key).unwrap().2, true);
+                flip.item(state.map_mut().get_mut(key).unwrap().2, true);
                 misnamed = misnamed.or(flip.bytes(key).map(|name| (key, name)));
             }
-            misnamed.into_iter().for_each(|(key, name)| state.data.map.misname(key, &name));
+            misnamed.into_iter().for_each(|(key, name)| state.map_mut().misname(key, &name));
         });
         assert!(state.verify().is_err() && state.verify_for_checkpoint().is_err(), "seed {seed}");
         assert!(is_found_by_the_scrub(&Replica { state }), "seed {seed}");

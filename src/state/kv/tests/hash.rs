@@ -164,7 +164,7 @@ proptest! {
         for command in &log {
             let _ = replica.apply(command);
             prop_assert_eq!(replica.state.hash(), replica.state.recompute_hash());
-            prop_assert_eq!(replica.state.tally(), replica.state.recount());
+            prop_assert_eq!(replica.state.totals().tally(), replica.state.totals().recount());
         }
     }
 

@@ -82,7 +82,7 @@ fn a_pass_ends_under_writes_and_changes_no_result() {
 fn keys_move_to_the_first_slots_and_still_reach_the_checkpoint() {
     let mut replica = thinned();
     pass(&mut replica, |_| {});
-    assert!(replica.state.data.map.slots_between(b"", None).all(|slot| slot < 320));
+    assert!(replica.state.data().map().slots_between(b"", None).all(|slot| slot < 320));
     let mut replica = thinned();
     drop(replica.state.take_changes());
     let mut stored = records(&replica);
@@ -103,7 +103,7 @@ fn lone_blocks_move_but_nothing_is_doubled_for_a_copy_of_the_state() {
     let long = "k".repeat(100);
     let mut replica = Replica::after([put(&long, &"v".repeat(100)), put("z", &"v".repeat(1_000))]);
     let addresses = |replica: &Replica| {
-        let (key, small) = replica.state.data.map.get_with_key(long.as_bytes()).unwrap();
+        let (key, small) = replica.state.data().map().get_with_key(long.as_bytes()).unwrap();
         let large = replica.entry("z").unwrap().value;
         [key.as_ptr(), small.value.with(<[u8]>::as_ptr), large.as_ptr()]
     };

@@ -127,7 +127,7 @@ fn replaced_values_leave_memory_although_a_copy_of_the_state_has_them() {
     write(&mut replica, "a", 3_000);
     spill.add(replica.state.take_replaced()).unwrap();
     assert_eq!(MemoryFiles::bytes(&files), (1_000, 1_000), "nothing had the second value");
-    assert!(!copy.data.map().get(b"a").unwrap().value.is_in_memory());
+    assert!(!copy.data().map().get(b"a").unwrap().value.is_in_memory());
     assert_eq!(all_at(&copy, 0), then);
     drop(copy);
     assert_eq!(MemoryFiles::bytes(&files), (1_000, 0));

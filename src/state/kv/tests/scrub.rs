@@ -31,7 +31,7 @@ fn a_changed_value_is_found_wherever_its_key_is() {
     assert_eq!(pass(&whole), Ok(0));
     for key in ["001", "128", "129", "257"] {
         let mut damaged = whole.clone();
-        damaged.state.data.map.get_mut(key.as_bytes()).unwrap().2.value = Value::copied(b"wrong");
+        damaged.state.map_mut().get_mut(key.as_bytes()).unwrap().2.value = Value::copied(b"wrong");
         assert_eq!(damaged.state.hash(), whole.state.hash());
         assert!(pass(&damaged).is_err(), "{key}");
     }
@@ -92,7 +92,7 @@ fn a_flipped_bit_fails_the_checks_of_a_copy_and_of_its_changes_also_once_it_is_h
 fn a_flipped_hash_fails_the_check_of_the_totals() {
     let mut replica = Replica::default();
     replica.write(put("key", "old")).unwrap();
-    replica.state.data.map.get_mut(b"key").unwrap().2.hash ^= 1;
+    replica.state.map_mut().get_mut(b"key").unwrap().2.hash ^= 1;
     assert!(replica.state.verify_totals().is_err());
 }
 

@@ -74,7 +74,7 @@ fn a_failing_operation_takes_back_all_before_it_and_is_named() {
     replica.write(put("name", "x")).unwrap();
     replica.write(put("gone", "y")).unwrap();
     let before = replica.list(b"", None, at_most(9)).entries;
-    let hash = replica.state.tally();
+    let hash = replica.state.totals().tally();
     let keys = KeyRange::prefix("gone");
     let delete = Op::DeleteRange(DeleteRange { keys, return_previous: false });
     let all = doing(vec![set("new", "1"), delete, set("gone", "2"), add("name", 1)]);
@@ -84,7 +84,7 @@ fn a_failing_operation_takes_back_all_before_it_and_is_named() {
     assert!(message.starts_with("success[3]: "), "{message}");
     assert!(message.ends_with("the transaction wrote nothing"), "{message}");
     assert_eq!(replica.list(b"", None, at_most(9)).entries, before);
-    assert_eq!((replica.state.tally(), replica.revision()), (hash, 3));
+    assert_eq!((replica.state.totals().tally(), replica.revision()), (hash, 3));
     // A retry of this request gets the same failure.
     assert_eq!(code(&replica.write_as(session, 1, 0, all.clone())), Some(ErrorCode::BadRequest));
     replica.write(put("name", "7")).unwrap();

@@ -1,0 +1,252 @@
+//! Executes a single write, alone or as a step of a transaction.
+
+use std::convert::Infallible;
+
+use bytes::Bytes;
+use quorate_protocol::types::{Index, LeaseId};
+use quorate_protocol::wire::client::{ErrorCode, Expect, Failure, KeyValue, OpResult, Success};
+
+use super::transaction_run::TransactionRun;
+use crate::kv::command::write::WriteOp;
+use crate::kv::data::leases::{named_lease, no_lease};
+use crate::kv::data::ranges::REMOVED;
+use crate::kv::data::reply_size::answer_bytes;
+use crate::kv::data::{Attachment, Data};
+use crate::kv::dirty_records::Changes;
+use crate::kv::item::Item;
+use crate::kv::value::Value;
+
+/// Executes the write of the entry at `index`. `value_bytes` is the limit on the length of a value.
+pub(super) struct WriteExecutor<'a> {
+    data: &'a mut Data,
+    changes: &'a mut Changes,
+    index: Index,
+    value_bytes: u64,
+}
+
+impl<'a> WriteExecutor<'a> {
+    pub(super) fn new(
+        data: &'a mut Data,
+        changes: &'a mut Changes,
+        index: Index,
+        value_bytes: u64,
+    ) -> Self {
+        Self { data, changes, index, value_bytes }
+    }
+
+    /// Checks and executes a write that is not part of a transaction.
+    pub(super) fn execute(&mut self, op: WriteOp) -> OpResult {
+        self.data.require_open()?;
+        self.data.checks().check_write(&op)?;
+        self.data.check_lease_room(&op)?;
+        // A failed write or a copy may have left entries in the list of emptied leases.
+        self.data.leases_mut().set_emptied(Vec::new());
+        let success = if self.data.quotas().may_refuse(&op) {
+            // Only the result shows whether it exceeds a quota, so the write must be undoable.
+            self.transaction_run().try_write(op)?
+        } else {
+            self.execute_unchecked(op)?
+        };
+        self.data.leases_mut().end_emptied(self.changes);
+        Ok(success)
+    }
+
+    /// Like [`Self::execute`], but the caller checks the key's hash, the quotas, and that its lease
+    /// has room.
+    pub(super) fn execute_unchecked(&mut self, op: WriteOp) -> OpResult {
+        match op {
+            WriteOp::Put { key, value, return_previous, lease } => {
+                let lease = LeaseId::new(lease);
+                self.data.leases().check_exists(lease)?;
+                Ok(self.put(&key, &value, lease, return_previous))
+            }
+            WriteOp::Update { key, value, lease, return_previous } => {
+                self.data.leases().check_exists(lease.and_then(LeaseId::new))?;
+                let item = self.data.existing(&key)?;
+                let value = value.unwrap_or_else(|| item.value.read_or_exit());
+                let lease = lease.map_or(item.lease, LeaseId::new);
+                Ok(self.put(&key, &value, lease, return_previous))
+            }
+            WriteOp::Append { key, value } => self.append(&key, &value),
+            WriteOp::Delete { key, return_previous } => Ok(self.delete(&key, return_previous)),
+            WriteOp::CompareAndSwap { key, expect, value } => {
+                Ok(self.compare_and_swap(copied(&key), &expect, value))
+            }
+            WriteOp::Increment { key, by } => self.increment(&key, by),
+            WriteOp::DeleteRange { keys, return_previous } => {
+                let room = return_previous.then(|| answer_bytes(self.value_bytes));
+                let count = self.data.count_for_removal(&keys, REMOVED, 0)?;
+                let success = self.data.result_of_removal(&keys, count, room, self.index)?;
+                self.data.remove_range(&keys, self.changes);
+                Ok(success)
+            }
+            WriteOp::Transaction(transaction) => self.transaction_run().transact(*transaction),
+            WriteOp::GrantLease { lease, ttl_ms } => {
+                // The node that took the request has replaced 0 by a random number.
+                let unnumbered = || Failure::new(ErrorCode::BadRequest, "a lease has the number 0");
+                let lease = LeaseId::new(lease).ok_or_else(unnumbered)?;
+                self.data.leases_mut().grant(lease, ttl_ms, self.changes).map(Success::Lease)
+            }
+            WriteOp::RevokeLease { lease } => {
+                let deleted = self
+                    .data
+                    .end_lease(named_lease(lease)?, self.changes)
+                    .ok_or_else(|| no_lease(lease))?;
+                let revision = self.data.revision();
+                let index = self.index.0;
+                let previous = None;
+                Ok(Success::Delete { revision, index, deleted, previous })
+            }
+            WriteOp::EndLeaseWhenEmpty { lease } => self
+                .data
+                .leases_mut()
+                .end_when_empty(named_lease(lease)?, self.changes)
+                .map(Success::Lease),
+            WriteOp::Access(_) | WriteOp::Users(_) | WriteOp::Copy(_) => {
+                Err(Failure::new(ErrorCode::Internal, "this write cannot be in a transaction"))
+            }
+            WriteOp::SetQuota { prefix, bytes } => {
+                self.data.set_quota(&prefix, bytes)?;
+                Ok(Success::Put {
+                    revision: self.data.revision(),
+                    index: self.index.0,
+                    previous: None,
+                })
+            }
+            WriteOp::Compact { revision } => {
+                let oldest = self.changes.history.compact(revision, self.data.revision())?;
+                Ok(Success::Compact { revision: self.data.revision(), index: self.index.0, oldest })
+            }
+        }
+    }
+
+    fn put(
+        &mut self,
+        key: &[u8],
+        value: &[u8],
+        lease: Option<LeaseId>,
+        return_previous: bool,
+    ) -> Success {
+        let mut previous = None;
+        let Ok(_) = self.data.write(key, Attachment::Set(lease), self.changes, |item| {
+            if return_previous {
+                previous = Some(item.map(|item| item.entry(copied(key))));
+            }
+            Ok::<_, Infallible>(Value::copied(value))
+        });
+        Success::Put { revision: self.data.revision(), index: self.index.0, previous }
+    }
+
+    fn append(&mut self, key: &[u8], tail: &[u8]) -> OpResult {
+        let limit = self.value_bytes;
+        let mut length = 0;
+        self.data.write(key, Attachment::Keep, self.changes, |item| {
+            let head = item.map(|item| &item.value);
+            length = head.map_or(0, Value::len) as u64 + tail.len() as u64;
+            if length > limit {
+                return Err(too_large(length, limit));
+            }
+            let joined = head.map(|head| head.with(|head| Value::joined(head, tail)));
+            Ok(joined.unwrap_or_else(|| Value::copied(tail)))
+        })?;
+        Ok(Success::Append { revision: self.data.revision(), index: self.index.0, length })
+    }
+
+    fn delete(&mut self, key: &Bytes, return_previous: bool) -> Success {
+        let removed = self.data.remove(key, self.changes);
+        let deleted = u64::from(removed.is_some());
+        let previous = return_previous.then(|| removed.map(|item| item.entry(copied(key))));
+        Success::Delete { revision: self.data.revision(), index: self.index.0, deleted, previous }
+    }
+
+    fn increment(&mut self, key: &[u8], by: i64) -> OpResult {
+        let mut number = 0;
+        self.data.write(key, Attachment::Keep, self.changes, |item| {
+            let found = item.map_or(Some(0), |item| item.value.with(parse_number));
+            let found = found.ok_or_else(not_a_number)?;
+            number = found.checked_add(by).ok_or_else(|| overflow(found, by))?;
+            Ok(Value::copied(number.to_string().as_bytes()))
+        })?;
+        Ok(Success::Increment { revision: self.data.revision(), index: self.index.0, number })
+    }
+
+    fn compare_and_swap(&mut self, key: Bytes, expect: &Expect, value: Option<Bytes>) -> Success {
+        let found = self.data.map().get(&key);
+        let swapped = is_expected(expect, found);
+        let entry = if !swapped {
+            found.map(|item| item.entry(key))
+        } else if let Some(value) = value {
+            Some(self.swap(key, &value))
+        } else {
+            self.data.remove(&key, self.changes);
+            None
+        };
+        Success::CompareAndSwap {
+            revision: self.data.revision(),
+            index: self.index.0,
+            swapped,
+            entry,
+        }
+    }
+
+    /// Writes `key`, and returns its new entry.
+    fn swap(&mut self, key: Bytes, value: &[u8]) -> KeyValue {
+        let stored = Value::copied(value);
+        // The session caches the reply, which should not hold a second copy of the value.
+        let value = stored.read_or_exit();
+        let Ok(written) =
+            self.data.write(&key, Attachment::Keep, self.changes, |_| Ok::<_, Infallible>(stored));
+        KeyValue {
+            key,
+            value,
+            create_revision: written.create_revision,
+            mod_revision: self.data.revision(),
+            version: written.version,
+            lease: LeaseId::or_zero(written.lease),
+        }
+    }
+
+    fn transaction_run(&mut self) -> TransactionRun<'_> {
+        TransactionRun::new(self.data, self.changes, self.index, self.value_bytes)
+    }
+}
+
+/// Copies a key for a reply. The session keeps the reply, and a slice would keep the whole batch in
+/// memory.
+fn copied(key: &[u8]) -> Bytes {
+    Bytes::copy_from_slice(key)
+}
+
+pub(super) fn is_expected(expect: &Expect, found: Option<&Item>) -> bool {
+    match expect {
+        Expect::Absent | Expect::ModRevision(0) => found.is_none(),
+        Expect::Value(value) => found.is_some_and(|item| item.value.with(|own| own == value)),
+        Expect::ModRevision(revision) => found.is_some_and(|item| item.mod_revision == *revision),
+    }
+}
+
+/// Parses an `i64` written as ASCII digits with an optional leading `-`. Rejects a `+`, spaces and
+/// an empty value. Accepts leading zeros and `-0`, although an increment never writes them.
+pub(super) fn parse_number(value: &[u8]) -> Option<i64> {
+    if value.first() == Some(&b'+') {
+        return None;
+    }
+    std::str::from_utf8(value).ok()?.parse().ok()
+}
+
+fn not_a_number() -> Failure {
+    let message = "the value is not a decimal integer of 64 bits, so nothing can be added to \
+                   it: put a number first";
+    Failure::new(ErrorCode::BadRequest, message)
+}
+
+fn overflow(found: i64, by: i64) -> Failure {
+    let message = format!("{found} plus {by} overflows a 64-bit integer: use a `by` closer to 0");
+    Failure::new(ErrorCode::BadRequest, message)
+}
+
+fn too_large(size: u64, limit: u64) -> Failure {
+    let message =
+        format!("the value would be {size} bytes long, the limit is {limit}: append less");
+    Failure::new(ErrorCode::TooLarge, message)
+}
