@@ -6,32 +6,77 @@ use std::time::{Duration, Instant};
 use quorate_core::founding::Answer;
 use quorate_net::tls;
 use tokio_tungstenite::tungstenite;
+use tokio_tungstenite::tungstenite::error::ProtocolError;
 use tokio_tungstenite::tungstenite::http::StatusCode;
 
 use super::dial_address::Dial;
 use crate::runtime::log_target;
 use crate::runtime::logging::Repeated;
 
-/// The reason if nothing listens at a peer's address.
-pub(super) const REFUSED: &str = "connection refused";
-
 /// Why there is no connection.
+#[derive(Clone)]
 pub struct NoConnection {
     /// The reason, for the log.
     pub why: String,
+    /// The reason, for decisions.
+    pub cause: Cause,
     /// How the failure counts during a first start.
     pub(super) answer: Answer,
-    /// Whether the attempt timed out, so that a longer timeout might help.
-    pub(crate) is_late: bool,
+}
+
+/// The failures of a connection that callers tell apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// Nothing listens at the peer's address.
+    NothingListens,
+    /// The other end has dropped the connection, as a proxy does whose node has stopped.
+    Dropped,
+    /// The attempt has timed out, so a longer timeout might help.
+    Late,
+    /// The peer's version does not have this lane.
+    NoSuchLane,
+    /// Anything else.
+    Other,
+}
+
+impl Cause {
+    fn of_io(error: &io::Error) -> Self {
+        match error.kind() {
+            io::ErrorKind::ConnectionRefused => Self::NothingListens,
+            io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe => Self::Dropped,
+            _ => Self::Other,
+        }
+    }
+
+    fn of_websocket(error: &tungstenite::Error) -> Self {
+        match error {
+            tungstenite::Error::Io(error) => Self::of_io(error),
+            tungstenite::Error::Protocol(
+                ProtocolError::HandshakeIncomplete | ProtocolError::ResetWithoutClosingHandshake,
+            ) => Self::Dropped,
+            tungstenite::Error::Http(answer) if answer.status() == StatusCode::NOT_FOUND => {
+                Self::NoSuchLane
+            }
+            _ => Self::Other,
+        }
+    }
 }
 
 impl NoConnection {
-    pub(super) fn silent(why: String) -> Self {
-        Self { why, answer: Answer::Silent, is_late: false }
+    /// The peer has given no usable answer.
+    #[must_use]
+    pub fn silent(why: String) -> Self {
+        Self { why, cause: Cause::Other, answer: Answer::Silent }
     }
 
     pub(super) fn unverified(why: String) -> Self {
-        Self { why, answer: Answer::Unverified, is_late: false }
+        Self { why, cause: Cause::Other, answer: Answer::Unverified }
+    }
+}
+
+impl From<tungstenite::Error> for NoConnection {
+    fn from(error: tungstenite::Error) -> Self {
+        Self { cause: Cause::of_websocket(&error), ..Self::silent(error.to_string()) }
     }
 }
 
@@ -70,6 +115,7 @@ pub fn plain_end(why: &str) -> &str {
 /// or answers with a 5xx status: that counts as silence.
 pub(super) fn not_upgraded(error: tungstenite::Error) -> NoConnection {
     let why = format!("not a peer address: {error}");
+    let cause = Cause::of_websocket(&error);
     match error {
         // With TLS 1.3 a certificate is refused after the handshake.
         tungstenite::Error::Io(error) => plain(error),
@@ -78,19 +124,20 @@ pub(super) fn not_upgraded(error: tungstenite::Error) -> NoConnection {
             NoConnection::unverified(why.to_owned())
         }
         tungstenite::Error::Http(answer) if answer.status().is_client_error() => {
-            NoConnection::unverified(why)
+            NoConnection { cause, ..NoConnection::unverified(why) }
         }
-        _ => NoConnection::silent(why),
+        _ => NoConnection { cause, ..NoConnection::silent(why) },
     }
 }
 
 /// Classifies an I/O error from connecting.
 #[expect(clippy::needless_pass_by_value, reason = "for map_err")]
 pub(super) fn plain(error: io::Error) -> NoConnection {
-    match error.kind() {
-        io::ErrorKind::ConnectionRefused => NoConnection::silent(REFUSED.to_owned()),
+    let failure = match error.kind() {
+        io::ErrorKind::ConnectionRefused => NoConnection::silent("connection refused".to_owned()),
         // tokio-rustls reports failures of TLS itself with this kind.
         io::ErrorKind::InvalidData => NoConnection::unverified(tls::plain(&error)),
         _ => NoConnection::silent(tls::plain(&error)),
-    }
+    };
+    NoConnection { cause: Cause::of_io(&error), ..failure }
 }

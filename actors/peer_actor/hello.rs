@@ -12,10 +12,8 @@ use quorate_protocol::types::StoreId;
 use tokio_tungstenite::tungstenite::Message;
 
 use super::dial_address::{Dial, Socket};
-use super::dial_errors::NoConnection;
-use super::handshake::{
-    FORCED, KNOWN_BY_OTHER_DISK, admit, compare_timeouts, hello, judge_challenge,
-};
+use super::dial_errors::{Cause, NoConnection};
+use super::handshake::{Refusal, admit, compare_timeouts, hello, judge_challenge};
 use crate::runtime::fatal::{exit, fatal};
 use crate::shared::node_status::metadata_handle::Write;
 
@@ -61,21 +59,23 @@ fn turned_away(dial: &Dial, answer: Handshake, store: StoreId) -> NoConnection {
     if dial.is_empty()
         && let Some(why) = advice_without_data(dial, &refused)
     {
-        return NoConnection { why, answer: Answer::Refused, is_late: false };
+        return NoConnection { why, answer: Answer::Refused, cause: Cause::Other };
     }
-    if refused.reason.ends_with(KNOWN_BY_OTHER_DISK) {
-        dial.node_status.peers.conflicts.refuses_disk(dial.peer);
-    }
-    if refused.why == RefusedWhy::Incarnation {
-        dial.node_status.peers.conflicts.refuses_disk(dial.peer);
-    } else if refused.reason.contains(FORCED) {
-        dial.node_status.peers.conflicts.other_cluster(dial.peer, &dial.way.address, store);
-    } else {
-        dial.node_status.peers.conflicts.refused(dial.peer, refused.why, &dial.way.address, store);
+    let refusal = Refusal::of(&refused);
+    let conflicts = &dial.node_status.peers.conflicts;
+    let address = &dial.way.address;
+    match refusal {
+        Refusal::ForcedCluster => conflicts.other_cluster(dial.peer, address, store),
+        Refusal::OtherStoreAndDisk => {
+            conflicts.refuses_disk(dial.peer);
+            conflicts.refused(dial.peer, refused.why, address, store);
+        }
+        Refusal::Plain(RefusedWhy::Incarnation) => conflicts.refuses_disk(dial.peer),
+        Refusal::Plain(why) => conflicts.refused(dial.peer, why, address, store),
     }
     // Otherwise the old members could elect a leader once the node that has left them is down.
     if let Some(file) = &dial.settings.fenced_file
-        && refused.reason.contains(FORCED)
+        && refusal == Refusal::ForcedCluster
         && !dial.hears_leader()
     {
         let why = format!(
@@ -151,27 +151,21 @@ fn advice_without_data(dial: &Dial, Refused { why, reason }: &Refused) -> Option
 }
 
 async fn exchange(socket: &mut Socket, message: &Handshake) -> Result<Handshake, NoConnection> {
-    say(socket, message).await.map_err(NoConnection::silent)?;
-    hear(socket).await.map_err(NoConnection::silent)
-}
-
-async fn say(socket: &mut Socket, message: &Handshake) -> Result<(), String> {
-    let sent = socket.send(Message::Binary(encode_handshake(message))).await;
-    sent.map_err(|error| error.to_string())
-}
-
-async fn hear(socket: &mut Socket) -> Result<Handshake, String> {
-    loop {
-        match socket.next().await {
-            Some(Ok(Message::Binary(bytes))) => return decode_handshake(&bytes),
-            Some(Ok(Message::Ping(_) | Message::Pong(_))) => {}
-            Some(Ok(Message::Close(frame))) => {
+    socket.send(Message::Binary(encode_handshake(message))).await?;
+    let why = loop {
+        match socket.next().await.transpose()? {
+            Some(Message::Binary(bytes)) => match decode_handshake(&bytes) {
+                Ok(answer) => return Ok(answer),
+                Err(error) => break error.to_string(),
+            },
+            Some(Message::Ping(_) | Message::Pong(_)) => {}
+            Some(Message::Close(frame)) => {
                 let reason = frame.map(|frame| frame.reason.to_string()).unwrap_or_default();
-                return Err(format!("closed during the handshake: {reason}"));
+                break format!("closed during the handshake: {reason}");
             }
-            Some(Ok(_)) => return Err("not a handshake".to_owned()),
-            Some(Err(error)) => return Err(error.to_string()),
-            None => return Err("closed during the handshake".to_owned()),
+            Some(_) => break "not a handshake".to_owned(),
+            None => break "closed during the handshake".to_owned(),
         }
-    }
+    };
+    Err(NoConnection::silent(why))
 }

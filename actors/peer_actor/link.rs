@@ -23,7 +23,7 @@ use tokio_tungstenite::tungstenite::http::HeaderValue;
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 
 use super::dial_address::{Dial, Socket};
-use super::dial_errors::{DialErrors, NoConnection, REFUSED, not_upgraded, plain, plain_end};
+use super::dial_errors::{Cause, DialErrors, NoConnection, not_upgraded, plain, plain_end};
 use super::handshake::{STORE_HEADER, judge_certificate, store_in, store_ping};
 use super::hello::shake_hands;
 use super::pings::Pings;
@@ -105,7 +105,7 @@ pub(crate) async fn keep_connected(
             Err(error) => {
                 dial.report(error.answer, &error.why);
                 said.say(&dial, &error.why);
-                if error.is_late {
+                if error.cause == Cause::Late {
                     max_wait = (max_wait * 2).min(LONGEST_HANDSHAKE);
                 }
                 error.why
@@ -133,10 +133,10 @@ pub async fn connect(dial: &mut Dial, max_wait: Duration) -> Result<Socket, NoCo
     dial.begin();
     let late = |_| {
         let why = format!("no answer within {} s", max_wait.as_secs_f64());
-        NoConnection { why, answer: Answer::Silent, is_late: true }
+        NoConnection { why, answer: Answer::Silent, cause: Cause::Late }
     };
     let opened = timeout(max_wait, open(dial)).await.map_err(late).flatten();
-    let is_down = opened.as_ref().is_err_and(|error| error.why == REFUSED);
+    let is_down = opened.as_ref().is_err_and(|error| error.cause == Cause::NothingListens);
     dial.node_status.peers.traffic.of(dial.peer).is_down.store(is_down, Ordering::Relaxed);
     let (mut socket, response) = opened?;
     let store = response.headers().get(STORE_HEADER).map(|it| store_in(it.as_bytes()));

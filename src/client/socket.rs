@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, Sink, Stream as _, StreamExt};
-use quorate_net::tls::{self, Security};
+use quorate_net::tls::{self, ENCRYPTED_ONLY, Security};
 use quorate_protocol::client::Dial;
 use quorate_protocol::wire::client::SESSION_PATH;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
@@ -201,9 +201,9 @@ async fn connect(
             let opening = started.elapsed();
             Ok((Remote { address: address.to_owned(), opening, is_greeted, may_leave_early }, ws))
         }
-        Err(Error::Http(answer)) if answer.status() == StatusCode::UPGRADE_REQUIRED => {
-            Err("the node takes encrypted connections only: name its CA (Builder::ca, --ca, QUORATE_CA)".to_owned())
-        }
+        Err(Error::Http(answer)) if answer.status() == StatusCode::UPGRADE_REQUIRED => Err(
+            format!("the node takes {ENCRYPTED_ONLY}: name its CA (Builder::ca, --ca, QUORATE_CA)"),
+        ),
         Err(error) => Err(plain(&error)),
     }
 }

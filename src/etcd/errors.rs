@@ -25,6 +25,12 @@ impl Error {
         Self { code, message: message.into() }
     }
 
+    /// The node's own error code, if the translation of a [`Failure`] has appended it.
+    #[must_use]
+    pub fn cause(&self) -> Option<ErrorCode> {
+        ErrorCode::parse(self.message.strip_suffix(']')?.rsplit_once('[')?.1)
+    }
+
     /// The error for a request of `size` bytes that exceeds `limit`. etcd has two, depending on the
     /// excess, and Kubernetes recognizes both by their text.
     #[must_use]

@@ -7,6 +7,7 @@ use quorate_client::{Builder, Status};
 use quorate_config::Config;
 use quorate_core::founding::FIRST_TERM;
 use quorate_core::start::RunningCluster;
+use quorate_protocol::client::Symptom;
 use quorate_protocol::types::{ClusterId, NodeId};
 use quorate_protocol::wire::client::ErrorCode;
 
@@ -62,7 +63,8 @@ pub async fn listed_cluster(config: &Config, node: NodeId, client: &Builder) -> 
     let has_begun = |answer: &Result<Status, quorate_client::Error>| match answer {
         Ok(status) => status.term > FIRST_TERM.0,
         // A node that asks for a token must already belong to a cluster.
-        Err(error) => error.to_string().contains(ErrorCode::Unauthenticated.as_str()),
+        Err(error) => Symptom::all_in(&error.to_string())
+            .contains(&Symptom::Refused(ErrorCode::Unauthenticated)),
     };
     let answers = join_all(addresses.iter().map(|address| status(client, address))).await;
     if answers.iter().any(has_begun) { addresses } else { Vec::new() }

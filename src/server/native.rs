@@ -20,6 +20,7 @@ use quorate_actors::runtime::sockets::websocket_limits::{Arriving, FrameLimit, g
 use quorate_actors::runtime::tasks;
 use quorate_actors::shared::budget::SPARE;
 use quorate_actors::shared::settings::Settings;
+use quorate_protocol::client::too_many_connections;
 use quorate_protocol::wire::client::{ErrorCode, Failure, Hello, Op, Relay, encode_request};
 use quorate_sync::{Mutex, MutexGuard};
 use tokio::sync::mpsc;
@@ -84,9 +85,7 @@ impl Clients {
         let total = open.sessions.len();
         let most = settings.queues.connections;
         if total >= most + spare {
-            return Some(format!(
-                "{total} connections are open, the limit is {most} (limits.connections)"
-            ));
+            return Some(too_many_connections(total, most));
         }
         let here = open.sessions.values().filter(|(address, _)| *address == from).count();
         let most = settings.queues.connections_per_address;

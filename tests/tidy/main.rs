@@ -8,6 +8,7 @@ use std::path::Path;
 mod build;
 mod linux;
 mod log_targets;
+mod texts;
 
 /// Every file and folder of the project, as a path from its root.
 fn tree() -> Vec<String> {

@@ -17,6 +17,7 @@ use tokio_tungstenite::tungstenite::Message;
 
 use crate::messages::{Drain, Returned};
 use crate::peer_actor::dial_address::{Dial, Dialler, Socket};
+use crate::peer_actor::dial_errors::Cause;
 use crate::peer_actor::link::{LONGEST_HANDSHAKE, connect};
 use crate::runtime::{log_target, tasks};
 
@@ -149,7 +150,7 @@ async fn run(
                 }
                 return;
             }
-            Err(error) if error.is_late => max_wait = LONGEST_HANDSHAKE,
+            Err(error) if error.cause == Cause::Late => max_wait = LONGEST_HANDSHAKE,
             Err(_) => tokio::time::sleep(REDIAL).await,
         }
     };

@@ -17,24 +17,18 @@ use crate::shared::settings::Settings;
 
 mod admission;
 mod lost_disk;
+mod refusal;
 
 pub(super) use admission::store_ping;
 pub use admission::{STORE_HEADER, admit, store_in, store_in_ping};
 pub use lost_disk::stop_if_fenced;
+pub use refusal::{Refusal, with_other_disk};
 
 /// The header in which a dialler sends [`Settings::restored_history`]. Older versions ignore it.
 pub const RESTORED_HEADER: &str = "x-quorate-restored-history";
 
 /// The header in which a dialler sends its [name](quorate_core::member_names).
 pub const NAME_HEADER: &str = "x-quorate-name";
-
-/// In a refusal, marks one that the dialler must remember. Other versions look for these words too, so
-/// they must never change.
-pub(super) const FORCED: &str = "has removed all other members with --force-new-cluster";
-
-/// Ends the refusal of another store's node whose disk is not the recorded one either. That shows the
-/// dialler which store came first.
-pub const KNOWN_BY_OTHER_DISK: &str = ". It had another disk at first contact";
 
 /// The largest id that a configuration may give a node.
 const LARGEST_ID: u64 = 65_535;
@@ -108,12 +102,7 @@ pub fn judge_hello(settings: &Settings, hello: &PeerHello) -> Result<(), Refused
         ));
     }
     if Some(hello.cluster_id) == settings.former_cluster {
-        let text = format!(
-            "node {own} {FORCED}. Run `etcdctl member \
-             add` there, and start node {from} with an empty data directory and \
-             --initial-cluster-state existing"
-        );
-        return Err(refused(RefusedWhy::Removed, text));
+        return Err(refusal::forced_cluster(own, *from));
     }
     if hello.cluster != settings.cluster {
         let theirs = &hello.cluster;

@@ -414,6 +414,7 @@ async fn transfer(common: &Common, to: Option<NodeId>) -> Result<(), Failed> {
     let is_unknown = |to: &NodeId| !members.is_empty() && members.iter().all(|it| it.id != *to);
     if let Some(to) = to.filter(|to| failed.exit != exit::UNKNOWN && is_unknown(to)) {
         failed.message = format!("there is no node {to}: `quorate members` lists them");
+        failed.is_unanswered = false;
     }
     Err(failed)
 }

@@ -70,7 +70,11 @@ fn answers(common: &Common, own: Option<&(Config, NodeId)>) -> Vec<NodeReport> {
         }
         connect::run(Survey::take_now(common))
     });
-    let report = |Answer { address, status, runs, .. }| NodeReport { address, status, runs };
+    let report = |Answer { address, status, runs, .. }| NodeReport {
+        address,
+        status: status.map_err(|it| it.to_string()),
+        runs,
+    };
     survey.map(|survey| survey.answers.into_iter().map(report).collect()).unwrap_or_else(|failed| {
         warn(common.json(), &format!("running nodes were not compared: {}", failed.message));
         Vec::new()

@@ -62,12 +62,27 @@ pub struct Failed {
     pub leader: Option<Leader>,
     /// Print nothing, because the exit code is enough or the result was already printed.
     pub silent: bool,
+    /// No node has answered at all, so the addresses may be wrong or the nodes stopped.
+    pub is_unanswered: bool,
 }
 
 impl Failed {
     /// Creates a failure from an exit code, an error code and a message.
     pub fn new(exit: i32, code: &'static str, message: impl Into<String>) -> Self {
-        Self { exit, code, message: message.into(), leader: None, silent: false }
+        Self {
+            exit,
+            code,
+            message: message.into(),
+            leader: None,
+            silent: false,
+            is_unanswered: false,
+        }
+    }
+
+    /// No node has answered at all.
+    #[must_use]
+    pub fn unanswered(message: String) -> Self {
+        Self { is_unanswered: true, ..Self::new(exit::UNREACHABLE, "unreachable", message) }
     }
 
     /// Wrong usage.
@@ -224,8 +239,7 @@ impl From<quorate_client::Error> for Failed {
             }
             Error::Compacted { message, .. } => Self::new(exit::NO, "compacted", message),
             Error::Unreachable { reason } => {
-                let message = format!("no node answers: {reason}. Nothing was done");
-                Self::new(exit::UNREACHABLE, "unreachable", message)
+                Self::unanswered(format!("no node answers: {reason}. Nothing was done"))
             }
             Error::Unknown { session, id, reason } => {
                 // Without a session the cluster does not record the write's outcome.

@@ -166,6 +166,24 @@ fn check_sizes(op: &WriteOp, limits: &Limits, depth: usize) -> Result<(), Failur
     check_size("value", value, limits.value_bytes)
 }
 
+/// Why the leader does not propose a command, with the answer for its client.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Rejection {
+    /// A quota or a disk has no room. That lasts, so later writes must not wait for this one.
+    NoSpace(Failure),
+    /// Any other reason.
+    Other(Failure),
+}
+
+impl Rejection {
+    /// The answer for the client.
+    #[must_use]
+    pub fn into_failure(self) -> Failure {
+        let (Self::NoSpace(failure) | Self::Other(failure)) = self;
+        failure
+    }
+}
+
 /// Checks an encoded command just before the leader proposes it, whichever way it came. `shortage`
 /// describes a quota or a disk that has no room for what the command adds. A write in a session is
 /// refused only after [`DuplicateChecks`](super::DuplicateChecks) has shown that it is not a retry.
@@ -173,13 +191,16 @@ pub fn check_proposal(
     command: &Bytes,
     shortage: Option<&str>,
     upgrade: Upgrade<'_>,
-) -> Result<(), Failure> {
+) -> Result<(), Rejection> {
     if let Some(shortage) = shortage
         && let Ok(Command::Write { op, .. }) = Command::decode(command).map(without_token)
     {
-        check_space(&op, shortage)?;
+        check_space(&op, shortage).map_err(Rejection::NoSpace)?;
     }
-    upgrade.and_then(|(levels, members)| levels.postponed(command, members)).map_or(Ok(()), Err)
+    match upgrade.and_then(|(levels, members)| levels.postponed(command, members)) {
+        Some(failure) => Err(Rejection::Other(failure)),
+        None => Ok(()),
+    }
 }
 
 /// Checks a command from another node, which may be of a newer version. A committed entry that

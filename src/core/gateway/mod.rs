@@ -25,8 +25,8 @@ pub(crate) mod tests;
 mod wait_queue_keys;
 
 pub use admission::{
-    Admission, MAX_NESTING, Rule, Upgrade, VALUE_MARGIN_BYTES, check_forwarded, check_proposal,
-    check_size, is_lack_of_space_or_level,
+    Admission, MAX_NESTING, Rejection, Rule, Upgrade, VALUE_MARGIN_BYTES, check_forwarded,
+    check_proposal, check_size, is_lack_of_space_or_level,
 };
 pub use duplicate_checks::DuplicateChecks;
 pub use routes::{Freshness, ReadRoute, RenewalCheck, Way, WriteRoute, may_gain_rights};

@@ -8,7 +8,7 @@ use super::raft_with_requests::Consensus;
 use super::setup_entries::propose;
 use super::{Effects, Host, Lookup, Proposal};
 use crate::full_store::{LeaseRoom, Reserve};
-use crate::gateway::{DuplicateChecks, check_proposal};
+use crate::gateway::{DuplicateChecks, Rejection, check_proposal};
 use quorate_protocol::types::{Ticket, WriteId};
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 use quorate_raft::Refusal;
@@ -117,11 +117,11 @@ impl<H: Host> Admission<H> {
             raft.shared.with_upgrade(|it| check_proposal(command, reason, it))
         };
         let mut checked = check(shortage.as_ref().and_then(|it| it.reason_for(command)));
-        let lacks_space = checked.as_ref().is_err_and(Failure::is_out_of_space);
+        let lacks_space = matches!(checked, Err(Rejection::NoSpace(_)));
         if lacks_space && is_disk_full && raft.node.expects_relief(raft.now) {
             let text =
                 "the leader's disk is nearly full, and another node may take over: try again";
-            checked = Err(Failure::new(ErrorCode::Overloaded, text));
+            checked = Err(Rejection::Other(Failure::new(ErrorCode::Overloaded, text)));
         }
         let may_fit = lacks_space && !is_disk_full;
         if may_fit && claim.zip(shortage).is_some_and(|(claim, it)| self.fits(claim, it)) {
@@ -137,7 +137,7 @@ impl<H: Host> Admission<H> {
                 self.duplicate_checks.hold(proposal, bytes, ordered);
                 return None;
             }
-            checked = Err(raft.failure(Refusal::Overloaded));
+            checked = Err(Rejection::Other(raft.failure(Refusal::Overloaded)));
         }
         let Err(failure) = keep_order(&proposal, checked, raft) else { return Some(proposal) };
         raft.refuse(proposal, failure);
@@ -193,10 +193,12 @@ impl<H: Host> Admission<H> {
 /// unusable. Without a session, [no client resends it](Failure::without_session).
 fn keep_order<H: Host>(
     proposal: &Proposal<H::Reply>,
-    checked: Result<(), Failure>,
+    checked: Result<(), Rejection>,
     raft: &mut Consensus<H>,
 ) -> Result<(), Failure> {
-    if checked.as_ref().is_err_and(Failure::is_out_of_space) {
+    let lacks_space = matches!(checked, Err(Rejection::NoSpace(_)));
+    let checked = checked.map_err(Rejection::into_failure);
+    if lacks_space {
         match Command::write_id(&proposal.command) {
             None => {
                 raft.tickets.note_answer(proposal);
@@ -224,7 +226,7 @@ fn keep_order<H: Host>(
 pub(super) fn refuse_surplus<H: Host>(proposal: Proposal<H::Reply>, raft: &mut Consensus<H>) {
     let text = "writes are slowed, because a member is near its memory limit: try again";
     let failure = Failure::new(ErrorCode::Overloaded, text);
-    let checked = keep_order(&proposal, Err(failure), raft);
+    let checked = keep_order(&proposal, Err(Rejection::Other(failure)), raft);
     raft.refuse(proposal, checked.expect_err("the order lifts no refusal"));
 }
 

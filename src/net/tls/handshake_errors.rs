@@ -7,6 +7,13 @@ use rustls::{AlertDescription, CertificateError, Error};
 use super::issuer::Unfit;
 use super::provider::with_cure;
 
+// The words by which `names_failure` knows a failure.
+const ITS_CERTIFICATE: &str = "its certificate";
+const ASKS: &str = "asks for a certificate";
+const NO_TLS: &str = "speaks no TLS";
+/// What a node takes that refuses a connection without TLS.
+pub const ENCRYPTED_ONLY: &str = "encrypted connections only";
+
 /// What a certificate must be signed again with, if its purpose is wrong or it is a CA's.
 pub(super) const USAGES: &str =
     "`extendedKeyUsage = clientAuth, serverAuth` (`anyExtendedKeyUsage` is not enough)";
@@ -36,6 +43,13 @@ pub fn plain(error: &io::Error) -> String {
     }
 }
 
+/// Whether the text of a client's error says that a node has answered, but TLS has failed. The
+/// client's public errors have only a text for that.
+#[must_use]
+pub fn names_failure(reason: &str) -> bool {
+    [ITS_CERTIFICATE, ASKS, NO_TLS, ENCRYPTED_ONLY].iter().any(|words| reason.contains(words))
+}
+
 /// Whether the other side answered, but not in TLS.
 #[must_use]
 pub fn speaks_no_tls(error: &io::Error) -> bool {
@@ -49,10 +63,9 @@ fn inside(error: &io::Error) -> Option<&Error> {
 
 fn explained(error: &Error) -> String {
     match error {
-        Error::InvalidCertificate(why) => refused(why),
+        Error::InvalidCertificate(why) => format!("{ITS_CERTIFICATE} {}", refused(why)),
         Error::InvalidMessage(_) => {
-            "it speaks no TLS: set tls.mode on that node, or use neither a CA nor https://"
-                .to_owned()
+            format!("it {NO_TLS}: set tls.mode on that node, or use neither a CA nor https://")
         }
         Error::AlertReceived(alert) => alerted(*alert),
         // A client withholds a certificate whose kind of key the server does not list.
@@ -61,22 +74,23 @@ fn explained(error: &Error) -> String {
     }
 }
 
+/// What is wrong with the other side's certificate, as the rest of a sentence about it.
 fn refused(why: &CertificateError) -> String {
     use CertificateError as E;
     if let Some(issuer) = unfit_issuer(why) {
-        return format!("its certificate is signed by {issuer}: {NEW_CA}");
+        return format!("is signed by {issuer}: {NEW_CA}");
     }
     match why {
         E::Expired | E::ExpiredContext { .. } => {
-            "its certificate has expired: `quorate certs node N --renew` makes a new one".to_owned()
+            "has expired: `quorate certs node N --renew` makes a new one".to_owned()
         }
         E::NotValidYet | E::NotValidYetContext { .. } => {
-            "its certificate is not valid yet: are the clocks of both machines right?".to_owned()
+            "is not valid yet: are the clocks of both machines right?".to_owned()
         }
         // A recreated CA has the same name as the old one, so the mismatch shows as a bad
         // signature.
         E::UnknownIssuer | E::BadSignature => {
-            "its certificate is not signed by a CA that is trusted here: name the cluster's ca.pem (--ca, QUORATE_CA, \
+            "is not signed by a CA that is trusted here: name the cluster's ca.pem (--ca, QUORATE_CA, \
              tls.ca)"
                 .to_owned()
         }
@@ -89,7 +103,7 @@ fn refused(why: &CertificateError) -> String {
                 _ => "for another name".to_owned(),
             };
             let command = "`quorate certs node N --renew --host NAME`";
-            format!("its certificate is {names}: {command} adds the missing name")
+            format!("is {names}: {command} adds the missing name")
         }
         E::InvalidPurpose | E::InvalidPurposeContext { .. } => reissue("is not meant for this use", USAGES),
         E::UnsupportedSignatureAlgorithmContext { .. }
@@ -108,7 +122,7 @@ fn refused(why: &CertificateError) -> String {
                 reissue(fault, NOT_A_CA)
             }
             Some(webpki::Error::UnsupportedCriticalExtension) => reissue(CRITICAL[0], CRITICAL[1]),
-            _ => format!("its certificate is refused: {other}"),
+            _ => format!("is refused: {other}"),
         },
     }
 }
@@ -129,17 +143,18 @@ pub(super) fn unfit_issuer(error: &CertificateError) -> Option<&Unfit> {
 }
 
 fn reissue(fault: &str, remedy: &str) -> String {
-    format!("its certificate {fault}: sign it again with {remedy}")
+    format!("{fault}: sign it again with {remedy}")
 }
 
 /// Explains the other side's alert about our certificate. With TLS 1.3 it arrives after the
 /// handshake.
 fn alerted(alert: AlertDescription) -> String {
-    const ASKS: &str = "it asks for a certificate: `quorate certs client NAME` makes one for a client (--cert FILE)";
+    let asks =
+        format!("it {ASKS}: `quorate certs client NAME` makes one for a client (--cert FILE)");
     match alert {
-        AlertDescription::CertificateRequired => ASKS.to_owned(),
+        AlertDescription::CertificateRequired => asks,
         // A server also sends this if the client cannot verify its kind of key.
-        AlertDescription::HandshakeFailure => with_cure(ASKS),
+        AlertDescription::HandshakeFailure => with_cure(&asks),
         AlertDescription::CertificateExpired => {
             "it says that this side's certificate has expired: `quorate certs` with --renew makes a new one".to_owned()
         }

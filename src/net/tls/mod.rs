@@ -27,7 +27,7 @@ mod system_cas;
 mod tests;
 mod verifier;
 
-pub use handshake_errors::{plain, speaks_no_tls};
+pub use handshake_errors::{ENCRYPTED_ONLY, names_failure, plain, speaks_no_tls};
 pub use issuer::is_near;
 pub use keyring::{End, Files, Keyring, Pair, Role, certificates};
 pub use provider::provider;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 
+use super::symptom::NO_ANSWER_FOR;
 use super::{Action, Outcome, Session, Trouble};
 use crate::types::Moment;
 use crate::wire::client::{
@@ -326,7 +327,7 @@ impl Session {
     fn abandon(&mut self) {
         let address = self.link.address().unwrap_or_default();
         let silence = self.silence().as_millis();
-        self.trouble = Some(Trouble::Lost(format!("{address}: no answer for {silence} ms")));
+        self.trouble = Some(Trouble::Lost(format!("{address}: {NO_ANSWER_FOR} {silence} ms")));
         self.dialing.missed(address);
         self.extend_time_limit();
         self.depart(None);

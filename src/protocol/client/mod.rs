@@ -66,6 +66,7 @@ pub use cluster_check::{ClusterCheck, HelloDecision};
 pub use config::{Config, Resume};
 pub use dialing::{Dial, Learning};
 pub use known_store::OTHER_STORE;
+pub use symptom::{Symptom, too_many_connections};
 pub use watching::{Watcher, WatcherAction};
 
 mod backoff;
@@ -81,6 +82,7 @@ mod replies;
 mod route;
 mod session_switch;
 mod store_identity;
+mod symptom;
 #[cfg(test)]
 mod tests;
 mod timeouts;
@@ -391,7 +393,7 @@ impl Session {
             }
             Some(Trouble::Refused(failure)) => format!("the deadline has passed; {failure}"),
             Some(Trouble::Lost(reason)) => format!("the deadline has passed; {reason}"),
-            None => "the deadline has passed without an answer".to_owned(),
+            None => format!("the deadline has passed {}", symptom::WITHOUT_ANSWER),
         };
         let explains_little = self.trouble.as_ref().is_some_and(|trouble| match trouble {
             Trouble::Refused(failure) => failure.code == ErrorCode::NotLeader,

@@ -19,6 +19,7 @@ use quorate_actors::shared::budget::SPARE;
 use quorate_actors::shared::settings::Queues;
 use quorate_net::Stream;
 use quorate_net::tls::CertificateDer;
+use quorate_protocol::client::too_many_connections;
 use quorate_protocol::wire::client::REPAIR_PROGRAM;
 use socket2::SockRef;
 
@@ -188,12 +189,7 @@ impl Counted {
     #[must_use]
     pub(crate) fn surplus(&self) -> Option<String> {
         let most = self.bounds.most_clients;
-        (!self.of_peer && self.number > most).then(|| {
-            format!(
-                "{} connections are open, the limit is {most} (limits.connections)",
-                self.number - 1
-            )
-        })
+        (!self.of_peer && self.number > most).then(|| too_many_connections(self.number - 1, most))
     }
 
     /// Whether this connection has one of the slots that gRPC may not take.

@@ -4,8 +4,8 @@ use actix_ws::{AggregatedMessage, AggregatedMessageStream, Session};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use quorate_actors::peer_actor::handshake::{
-    KNOWN_BY_OTHER_DISK, admit, judge_certificate, judge_hello, judge_restore, nonce, proof_holds,
-    prove, refused, stop_if_fenced,
+    admit, judge_certificate, judge_hello, judge_restore, nonce, proof_holds, prove, refused,
+    stop_if_fenced, with_other_disk,
 };
 use quorate_core::handshake::{Disk, Peer, judge_founder};
 use quorate_core::wire::peer::{
@@ -67,12 +67,12 @@ impl Acceptor {
     }
 
     fn judge_store(&self, peer: Peer) -> Result<(), Refused> {
-        let Err(mut refusal) = self.node_status.judge(|own| own.judge_store(peer)) else {
+        let Err(refusal) = self.node_status.judge(|own| own.judge_store(peer)) else {
             return Ok(());
         };
         let disk = self.node_status.judge(|own| own.judge_disk(peer.disk));
         if disk.is_err_and(|it| it.why == RefusedWhy::Incarnation) {
-            refusal.reason.push_str(KNOWN_BY_OTHER_DISK);
+            return Err(with_other_disk(refusal));
         }
         Err(refusal)
     }

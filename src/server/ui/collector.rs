@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::{SinkExt, StreamExt};
 use quorate_actors::monitoring::events::Event;
 use quorate_actors::peer_actor::dial_address::{Dial, Dialler, Socket};
+use quorate_actors::peer_actor::dial_errors::NoConnection;
 use quorate_actors::peer_actor::link::connect;
 use quorate_actors::runtime::clock::millis;
 use quorate_actors::runtime::tasks;
@@ -60,7 +61,7 @@ struct Cache {
 pub(super) struct NodeState {
     pub(super) report: Option<Report>,
     /// Why the node is unreachable, if it is.
-    pub(super) away: Option<String>,
+    pub(super) away: Option<NoConnection>,
     /// How long the node has not answered, if it has missed two polls.
     pub(super) silent_ms: Option<u64>,
     pub(super) last_seen: LastSeen,
@@ -182,7 +183,7 @@ impl Collector {
         loop {
             let why = match connect(&mut dial, TIMEOUT).await {
                 Ok(mut socket) => self.poll_socket(dial.peer, &mut socket).await,
-                Err(error) => error.why,
+                Err(error) => error,
             };
             self.lock().states.entry(dial.peer).or_default().away = Some(why);
             sleep(PAUSE).await;
@@ -191,7 +192,7 @@ impl Collector {
     }
 
     /// Polls a peer until the connection fails. Returns the reason.
-    async fn poll_socket(&self, peer: NodeId, socket: &mut Socket) -> String {
+    async fn poll_socket(&self, peer: NodeId, socket: &mut Socket) -> NoConnection {
         loop {
             let since = self.lock().states.get(&peer).map_or(0, NodeState::last_event);
             let asked = self.0.dialler.node_status.clock.now().0;
@@ -199,7 +200,7 @@ impl Collector {
             let report = match answer {
                 Ok(Ok(report)) => report,
                 Ok(Err(why)) => return why,
-                Err(_) => return "no answer".to_owned(),
+                Err(_) => return NoConnection::silent("no answer".to_owned()),
             };
             let answered = self.0.dialler.node_status.clock.now().0;
             let has_more = report.events.len() >= EVENTS;
@@ -211,15 +212,15 @@ impl Collector {
     }
 }
 
-pub(super) async fn ask(socket: &mut Socket, ask: ReportRequest) -> Result<Report, String> {
-    let sent = socket.send(Message::Binary(encode_picture(&ask))).await;
-    sent.map_err(|error| error.to_string())?;
+pub(super) async fn ask(socket: &mut Socket, ask: ReportRequest) -> Result<Report, NoConnection> {
+    socket.send(Message::Binary(encode_picture(&ask))).await?;
     loop {
-        match socket.next().await {
-            Some(Ok(Message::Binary(bytes))) => return decode_picture(&bytes),
-            Some(Ok(Message::Ping(_) | Message::Pong(_))) => {}
-            Some(Ok(_)) | None => return Err("closed".to_owned()),
-            Some(Err(error)) => return Err(error.to_string()),
+        match socket.next().await.transpose()? {
+            Some(Message::Binary(bytes)) => {
+                return decode_picture(&bytes).map_err(|it| NoConnection::silent(it.to_string()));
+            }
+            Some(Message::Ping(_) | Message::Pong(_)) => {}
+            Some(_) | None => return Err(NoConnection::silent("closed".to_owned())),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The header of the page: the cluster's health as this node sees it.
 
 use quorate_actors::gateway::View;
+use quorate_actors::peer_actor::dial_errors::Cause;
 use quorate_actors::runtime::clock::millis;
 use quorate_core::health::{
     Condition, Health, Verdict, all_alarms, assess, election_timeout, names, quorum,
@@ -57,13 +58,6 @@ fn mark_unheard(leader: &mut Status, states: &Nodes) {
     }
 }
 
-/// Whether a connection failed as it does when nothing listens. A proxy in front of a stopped node
-/// accepts the connection and closes it at once.
-fn is_refusal(why: &str) -> bool {
-    let signs = ["connection refused", "connection reset", "handshake not finished", "broken pipe"];
-    signs.iter().any(|sign| why.to_lowercase().contains(sign))
-}
-
 /// What one node can see of the cluster.
 struct VisibleCluster<'a> {
     states: &'a Nodes,
@@ -100,8 +94,10 @@ impl VisibleCluster<'_> {
     /// Nodes count as down only if they refuse connections. Silent nodes may have a quorum of
     /// their own.
     fn are_missing_down(&self) -> bool {
-        let why = |id| self.states.get(id).and_then(|state| state.away.as_deref());
-        self.missing().iter().all(|id| why(id).is_some_and(is_refusal))
+        let cause = |id| Some(self.states.get(id)?.away.as_ref()?.cause);
+        self.missing()
+            .iter()
+            .all(|id| matches!(cause(id), Some(Cause::NothingListens | Cause::Dropped)))
     }
 
     /// The leader of the highest term, if it answers and has not lost its quorum.

@@ -105,7 +105,8 @@ fn since_1970(at: u64, view: &View) -> u64 {
 
 /// A node's fields for the page. Noisy values are rounded, so that they need fewer updates.
 fn node(state: &NodeState) -> Value {
-    let Some(report) = &state.report else { return json!({"away": state.away}) };
+    let away = state.away.as_ref().map(|it| &it.why);
+    let Some(report) = &state.report else { return json!({"away": away}) };
     let Report { status, terms, .. } = report;
     let peers: Map<String, Value> = status
         .peers
@@ -121,7 +122,7 @@ fn node(state: &NodeState) -> Value {
         .map(|trip| (trip.id.to_string(), json!(trip.micros.div_ceil(100) * 100)))
         .collect();
     json!({
-        "away": state.away,
+        "away": away,
         "role": status.role,
         "term": status.term,
         "leader": status.leader.as_ref().map(|leader| leader.id),

@@ -4,6 +4,7 @@
 use futures_util::future::join_all;
 use quorate_actors::monitoring::client_stats::{Holder, Question, Scope, Top};
 use quorate_actors::monitoring::events::timeline::Record;
+use quorate_actors::peer_actor::dial_errors::Cause;
 use quorate_actors::peer_actor::link::connect;
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{ErrorCode, Failure, Status};
@@ -186,9 +187,9 @@ impl Collector {
                 dialler.node_status.membership().1.member(id).map(|member| member.peer.clone());
             let mut dial = dialler.report(id, address.ok_or("was removed")?);
             match connect(&mut dial, TIMEOUT).await {
-                Ok(mut socket) => ask(&mut socket, request).await,
+                Ok(mut socket) => ask(&mut socket, request).await.map_err(|it| it.why),
                 // Version 0.1 has no lane for reports.
-                Err(error) if error.why.ends_with("404 Not Found") => Ok(Report::default()),
+                Err(error) if error.cause == Cause::NoSuchLane => Ok(Report::default()),
                 Err(error) => Err(error.why),
             }
         };

@@ -17,6 +17,10 @@ const MOST: usize = 1_000;
 /// The longest prefix of a quota.
 const PREFIX_BYTES: usize = 1_024;
 
+/// The words around the prefix in a refusal. Sessions store them, so they must never change.
+const BEFORE_PREFIX: &str = "the keys under ";
+const AFTER_PREFIX: &str = " have a quota of ";
+
 /// An increment writes at most this much, although its request has no value.
 const NUMBER_BYTES: usize = 20;
 
@@ -197,15 +201,15 @@ impl Quota {
     /// The quoted prefix whose quota has caused this failure, if one has.
     #[must_use]
     pub fn exceeded_in(failure: &Failure) -> Option<&str> {
-        let (_, rest) = failure.message.split_once("the keys under ")?;
-        Some(rest.rsplit_once(" have a quota of ")?.0).filter(|_| failure.is_out_of_space())
+        let (_, rest) = failure.message.split_once(BEFORE_PREFIX)?;
+        Some(rest.rsplit_once(AFTER_PREFIX)?.0).filter(|_| failure.is_out_of_space())
     }
 }
 
 /// The error for an exceeded quota. It omits the size: the writer may have no right to some keys.
 fn exceeded(prefix: &[u8], quota: &Quota) -> Failure {
     Failure::out_of_space(&format!(
-        "the keys under \"{}\" have a quota of {}, which this write would exceed: nothing was done. \
+        "{BEFORE_PREFIX}\"{}\"{AFTER_PREFIX}{}, which this write would exceed: nothing was done. \
          Delete keys there (see quorate du PREFIX), or raise it with quorate quota set",
         prefix.escape_ascii(),
         in_words(quota.quota_bytes)

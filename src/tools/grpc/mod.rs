@@ -19,7 +19,7 @@ use crate::{Cause, Error};
 
 mod responses;
 
-pub use responses::{Refused, Responses};
+pub use responses::{Fault, Refused, Responses};
 
 /// If an endpoint is silent for this long, the client moves to the next one.
 const SILENCE: Duration = Duration::from_secs(5);

@@ -17,7 +17,39 @@ pub struct Refused {
     pub(crate) message: String,
 }
 
+/// The errors of etcd that callers tell apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// The revision can no longer be read.
+    Compacted,
+    /// The users have changed since the login.
+    OldLogin,
+    /// A login or a permission is missing.
+    Rights,
+}
+
+impl Fault {
+    /// Reads etcd's text. Most of these errors have the code of an invalid argument, or no code.
+    #[must_use]
+    pub fn of(message: &str) -> Option<Self> {
+        let known = [
+            ("has been compacted", Self::Compacted),
+            ("auth store is old", Self::OldLogin),
+            ("user name is empty", Self::Rights),
+            ("authentication failed", Self::Rights),
+            ("permission denied", Self::Rights),
+            ("auth token", Self::Rights),
+        ];
+        known.into_iter().find(|(words, _)| message.contains(words)).map(|(_, fault)| fault)
+    }
+}
+
 impl Refused {
+    /// Which of etcd's known errors this is.
+    pub(crate) fn fault(&self) -> Option<Fault> {
+        Fault::of(&self.message)
+    }
+
     /// A failure of the connection.
     pub(crate) fn broken(error: impl fmt::Display) -> Self {
         Self { code: Code::Unavailable.number(), message: error.to_string() }
@@ -34,16 +66,13 @@ impl Refused {
             Canceled, DeadlineExceeded, ResourceExhausted, Unauthenticated, Unavailable, Unknown,
         };
         let passing = [Canceled, Unknown, DeadlineExceeded, ResourceExhausted, Unavailable];
-        let has_old_login = self.is(Unauthenticated) || self.message.contains("auth store is old");
+        let has_old_login = self.is(Unauthenticated) || self.fault() == Some(Fault::OldLogin);
         has_old_login || (passing.into_iter().any(|code| self.is(code)) && !self.is_about_rights())
     }
 
-    /// Whether this is about a login or a permission. It goes by the text, because etcd gives most
-    /// of these errors the code of an invalid argument, or no code.
+    /// Whether this is about a login or a permission.
     pub fn is_about_rights(&self) -> bool {
-        let texts =
-            ["user name is empty", "authentication failed", "permission denied", "auth token"];
-        texts.iter().any(|text| self.message.contains(text))
+        self.fault() == Some(Fault::Rights)
     }
 }
 

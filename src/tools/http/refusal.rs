@@ -2,6 +2,7 @@
 //! because ureq's own error contains only the status code.
 
 use quorate_net::tls;
+use quorate_protocol::wire::client::NO_SUCH_PATH;
 use ureq::http::{Request, Response};
 use ureq::middleware::MiddlewareNext;
 use ureq::{Body, Error, SendBody};
@@ -12,7 +13,7 @@ const BODY_BYTES: u64 = 16 << 10;
 /// How the plain text of a failed probe begins.
 pub const NOT_READY: &str = "not ready: ";
 /// How that text goes on at a member that has not yet taken over etcd's directory.
-pub const TAKEOVER: &str = "takeover of etcd: ";
+pub(crate) const TAKEOVER: &str = "takeover of etcd: ";
 
 /// An HTTP error status with the node's message.
 #[derive(Debug, thiserror::Error)]
@@ -23,7 +24,33 @@ pub struct Refusal {
     message: String,
 }
 
+/// The refusals that share their HTTP status with others, and that callers tell apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RefusalKind {
+    /// The member has not yet taken over etcd's directory.
+    Takeover,
+    /// The node is not ready for another reason.
+    NotReady,
+    /// The node does not serve this path.
+    NoSuchPath,
+    /// Anything else.
+    Other,
+}
+
 impl Refusal {
+    /// What the node's message means.
+    #[must_use]
+    pub fn kind(&self) -> RefusalKind {
+        match self.not_ready() {
+            Some(why) if why.starts_with(TAKEOVER) => RefusalKind::Takeover,
+            Some(_) => RefusalKind::NotReady,
+            None if self.status == 404 && self.message.contains(NO_SUCH_PATH) => {
+                RefusalKind::NoSuchPath
+            }
+            None => RefusalKind::Other,
+        }
+    }
+
     /// Why a node is not ready, if this is the answer of its `/readyz`.
     pub fn not_ready(&self) -> Option<&str> {
         self.message.strip_prefix(NOT_READY)

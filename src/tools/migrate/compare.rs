@@ -14,6 +14,7 @@ use super::batches::size_of;
 use super::source::RANGE;
 use super::watch_source::Events;
 use super::{Halt, Migration, unreadable};
+use crate::grpc::Fault;
 use crate::text::escape;
 use crate::{Cause, Error};
 
@@ -60,8 +61,9 @@ impl Migration<'_> {
             ..Default::default()
         };
         let found: RangeResponse =
-            self.target.call(RANGE, &request).await.map_err(|mut failed| {
-                if failed.message.contains("has been compacted") {
+            self.target.client.call(RANGE, &request).await.map_err(|refused| {
+                let mut failed = self.target.failed(&refused);
+                if refused.fault() == Some(Fault::Compacted) {
                     failed.message += ". Raise storage.history_bytes, or stop etcd's writers first";
                 }
                 failed

@@ -11,7 +11,7 @@ use quorate_etcd::messages::{
 };
 
 use super::source::{RANGE, Source, count_nothing};
-use crate::grpc::GrpcClient;
+use crate::grpc::{Fault, GrpcClient};
 use crate::text::escape;
 use crate::{Cause, Error, Frontend};
 
@@ -140,7 +140,7 @@ impl Reached {
         let found = match ask(revision).await {
             // If the newest revision is compacted, etcd gives its hash only as "the current
             // revision" (0).
-            Err(refused) if refused.message.contains("has been compacted") => ask(0).await,
+            Err(refused) if refused.fault() == Some(Fault::Compacted) => ask(0).await,
             found => found,
         };
         let found = found.map_err(|refused| refused.to_string())?;

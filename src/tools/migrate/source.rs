@@ -16,7 +16,7 @@ use quorate_etcd::messages::{
 };
 use tokio::time::timeout;
 
-use crate::grpc::{GrpcClient, Refused, silent};
+use crate::grpc::{Fault, GrpcClient, Refused, silent};
 use crate::{Cause, Error, Frontend};
 
 pub(super) const RANGE: &str = "/etcdserverpb.KV/Range";
@@ -82,7 +82,7 @@ impl Source {
         let revision = revision.cast_signed();
         let request = RangeRequest { key: "\0".into(), revision, ..Default::default() };
         match self.client.call::<RangeResponse>(RANGE, &request).await {
-            Err(refused) if refused.message.contains("has been compacted") => Ok(true),
+            Err(refused) if refused.fault() == Some(Fault::Compacted) => Ok(true),
             read => read.map(|_| false).map_err(|refused| self.failed(&refused)),
         }
     }

@@ -147,7 +147,7 @@ impl Timeline {
     pub(crate) fn follow_alarms(&mut self, now_ms: u64, raised: Vec<(String, String)>) {
         for (alarm, text) in raised {
             if !self.alarms.contains_key(&alarm) {
-                self.add(now_ms, ALARM, &format!("{alarm} begins: {text}"));
+                self.add(now_ms, ALARM, &format!("{alarm} {}: {text}", starts_and_stops::BEGINS));
             }
             self.alarms.entry(alarm).or_insert((now_ms, now_ms)).1 = now_ms;
         }

@@ -15,8 +15,35 @@ pub struct Earlier {
     pub seen_ms: u64,
 }
 
+// Saved records have only a text, and a start reads these words in it. So they must never change.
+const STARTED: &str = " has started, ";
+pub(super) const BEGINS: &str = "begins";
+
+/// A saved record of a start or a stop.
+#[derive(Debug, PartialEq, Eq)]
+enum Milestone {
+    Started,
+    /// Version 0.5.0 records no stop.
+    StartedWithoutStops,
+    Stopping,
+}
+
+impl Milestone {
+    fn of(node: NodeId, text: &str) -> Option<Self> {
+        if text == stopping(node) {
+            Some(Self::Stopping)
+        } else if !text.contains(STARTED) {
+            None
+        } else if text.contains("version 0.5.0") {
+            Some(Self::StartedWithoutStops)
+        } else {
+            Some(Self::Started)
+        }
+    }
+}
+
 pub(crate) fn started(node: NodeId, version: &str) -> String {
-    format!("n{node} has started, with version {version}.")
+    format!("n{node}{STARTED}with version {version}.")
 }
 
 pub(crate) fn stopping(node: NodeId) -> String {
@@ -36,7 +63,7 @@ impl Timeline {
         }
         let alarms = records.iter().filter(|record| record.kind == ALARM);
         let latest: BTreeMap<_, _> = alarms.filter_map(|it| it.text.split_once(' ')).collect();
-        for (alarm, _) in latest.into_iter().filter(|(_, news)| news.starts_with("begins")) {
+        for (alarm, _) in latest.into_iter().filter(|(_, news)| news.starts_with(BEGINS)) {
             timeline.add(end_ms, ALARM, &format!("{alarm} was still on when the node ended."));
         }
         timeline
@@ -44,12 +71,27 @@ impl Timeline {
 }
 
 fn has_crashed(node: NodeId, records: &[Record]) -> bool {
-    let stop = stopping(node);
-    let mut texts = records.iter().filter(|it| it.kind == NODE).map(|it| &it.text);
-    match texts.rfind(|text| **text == stop || text.contains(" has started, ")) {
-        // Version 0.5.0 records no stop.
-        Some(last) => *last != stop && !last.contains("version 0.5.0"),
+    let of_node = records.iter().filter(|it| it.kind == NODE);
+    match of_node.rev().find_map(|it| Milestone::of(node, &it.text)) {
+        Some(last) => last == Milestone::Started,
         // Newer records have pushed the start out.
         None => !records.is_empty(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_records_of_released_versions_are_understood() {
+        let read = |text| Milestone::of(NodeId(2), text);
+        assert_eq!(read("n2 has started, with version 0.7.0."), Some(Milestone::Started));
+        assert_eq!(
+            read("n2 has started, with version 0.5.0."),
+            Some(Milestone::StartedWithoutStops)
+        );
+        assert_eq!(read("n2 is stopping."), Some(Milestone::Stopping));
+        assert_eq!(read("n3 is stopping."), None);
     }
 }

@@ -2,27 +2,34 @@
 
 use std::time::Duration;
 
-use quorate_tools::http::refusal::{Refusal, TAKEOVER};
+use quorate_tools::http::refusal::{Refusal, RefusalKind};
 use quorate_tools::text::escape;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
+use super::no_status::{Cause, NoStatus};
 use crate::cli::shared::connect::http_get;
 
-/// Fragments of the error messages that only a running node can cause.
-const REFUSALS: [&str; 4] =
-    ["its certificate", "asks for a certificate", "encrypted connections only", "speaks no TLS"];
+/// What a running node says of itself.
+enum Readiness {
+    Ready,
+    /// It has not yet taken over etcd's directory, and says why.
+    Takeover(String),
+    NotReady,
+}
 
-/// Whether a node has answered, but TLS has failed.
-pub(super) fn is_tls_failure(error: &str) -> bool {
-    REFUSALS.iter().any(|sign| error.contains(sign))
+/// Why a running node has given no status.
+pub(super) enum Explanation {
+    /// The node is taking over from etcd. This says more than the error of the request.
+    Takeover(String),
+    Other(String),
 }
 
 /// A request that is sent only if the status is late or fails.
 pub(super) struct LivenessProbe {
     /// Send on this to make the request at once. Drop it to cancel the request.
     hurry: oneshot::Sender<()>,
-    task: JoinHandle<Option<Result<(), String>>>,
+    task: JoinHandle<Option<Readiness>>,
 }
 
 impl LivenessProbe {
@@ -38,24 +45,35 @@ impl LivenessProbe {
     }
 
     /// Why the node gave `error` instead of its status; `None` if it does not seem to run.
-    pub(super) async fn explain(self, error: &str) -> Option<String> {
-        if is_tls_failure(error) {
-            return Some(error.to_owned());
+    pub(super) async fn explain(self, error: &NoStatus) -> Option<Explanation> {
+        if error.has(Cause::Tls) {
+            return Some(Explanation::Other(error.to_string()));
         }
         let _ = self.hurry.send(());
         Some(match self.task.await.ok()?? {
-            Ok(()) => error.to_owned(),
-            Err(why) if why.starts_with(TAKEOVER) => escape(why.as_bytes()),
-            Err(_) => format!("it is not ready, and may have no leader: {error}"),
+            Readiness::Ready => Explanation::Other(error.to_string()),
+            Readiness::Takeover(why) => Explanation::Takeover(escape(why.as_bytes())),
+            Readiness::NotReady => {
+                Explanation::Other(format!("it is not ready, and may have no leader: {error}"))
+            }
         })
     }
 }
 
-/// Whether the node is ready, or why not. `None` if no node answers.
-fn readiness(address: &str, timeout: Duration) -> Option<Result<(), String>> {
+/// Asks `/readyz`. `None` if no node answers.
+fn readiness(address: &str, timeout: Duration) -> Option<Readiness> {
     let request = http_get(address, "/readyz").config().timeout_global(Some(timeout));
     match request.build().call() {
-        Ok(mut answer) => (answer.body_mut().read_to_string().ok()? == "ready\n").then_some(Ok(())),
-        Err(error) => Refusal::of(&error)?.not_ready().map(|why| Err(why.to_owned())),
+        Ok(mut answer) => {
+            (answer.body_mut().read_to_string().ok()? == "ready\n").then_some(Readiness::Ready)
+        }
+        Err(error) => {
+            let refusal = Refusal::of(&error)?;
+            match refusal.kind() {
+                RefusalKind::Takeover => Some(Readiness::Takeover(refusal.not_ready()?.to_owned())),
+                RefusalKind::NotReady => Some(Readiness::NotReady),
+                RefusalKind::NoSuchPath | RefusalKind::Other => None,
+            }
+        }
     }
 }

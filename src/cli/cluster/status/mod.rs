@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 use comfy_table::presets::NOTHING;
 use comfy_table::{CellAlignment, Table};
 use quorate_core::health::{Advice, Health, Otherwise, Verdict};
+use quorate_protocol::client::Symptom;
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{
     ArchiveStatus, Op, PeerStatus, Status, Success, THREAD_STUCK,
 };
 use quorate_state::kv::in_words;
-use quorate_tools::http::refusal::TAKEOVER;
 use serde_json::{Value, json};
 
 use crate::cli::args::Common;
@@ -21,17 +21,20 @@ use crate::cli::shared::connect::{client, http_get};
 use crate::cli::shared::output::{Failed, exit, is_read, print_bytes, print_line};
 use downgrade::Downgrade;
 use feature_level::Level;
+use liveness::Explanation;
 use safe_to_stop::Stop;
 
 mod downgrade;
 mod feature_level;
 mod liveness;
+mod no_status;
 mod query_nodes;
 mod round_trips;
 mod safe_to_stop;
 mod stuck_threads;
 mod tokens;
 
+pub use no_status::{Cause, NoStatus};
 pub use query_nodes::{Survey, ask_endpoints};
 pub use safe_to_stop::safe_to_stop;
 pub use tokens::{admitted, refused_by_some};
@@ -45,7 +48,7 @@ pub struct Answer {
     /// The address that was queried.
     pub address: String,
     /// The node's status, or the reason that the request failed.
-    pub status: Result<Box<Status>, String>,
+    pub status: Result<Box<Status>, NoStatus>,
     /// How long the answer took.
     pub took: Duration,
     /// Whether the node refuses new clients, because it has too many.
@@ -55,6 +58,12 @@ pub struct Answer {
 }
 
 impl Answer {
+    /// Whether the node has given no status, for this cause among others.
+    #[must_use]
+    pub fn has_failed(&self, cause: Cause) -> bool {
+        self.status.as_ref().is_err_and(|it| it.has(cause))
+    }
+
     fn is_of(&self, id: NodeId) -> bool {
         self.status.as_ref().is_ok_and(|report| report.node == id.0)
     }
@@ -72,7 +81,7 @@ pub(crate) fn filter_by_name(
         if let Ok(status) = &answer.status
             && let Err(reason) = filter.admit(&answer.address, &status.cluster)?
         {
-            answer.status = Err(reason);
+            answer.status = Err(NoStatus::passed_over(reason));
         }
     }
     Ok(())
@@ -88,7 +97,7 @@ fn filter_by_store(filter: &mut ClusterFilter, answers: &mut [Answer]) -> Result
         if let Ok(status) = &answer.status
             && let Err(reason) = filter.admit_store(&answer.address, status)?
         {
-            answer.status = Err(reason);
+            answer.status = Err(NoStatus::passed_over(reason));
         }
     }
     Ok(())
@@ -145,25 +154,28 @@ async fn ask(address: String, timeout: Duration, closed: ClosedPort) -> Answer {
     let sign = liveness::LivenessProbe::ask(&address, timeout);
     let status = match tokio::time::timeout(timeout, asking).await {
         Ok(Ok(Success::Status(status))) => Ok(status),
-        Ok(Ok(_)) => Err("sent an unexpected reply".to_owned()),
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("no answer within {} ms", timeout.as_millis())),
+        Ok(Ok(_)) => Err(NoStatus::other("sent an unexpected reply".to_owned())),
+        Ok(Err(error)) => Err(NoStatus::from(error)),
+        Err(_) => Err(NoStatus::late(format!("no answer within {} ms", timeout.as_millis()))),
     };
-    let is_full = status.as_ref().is_err_and(|why| why.contains("(limits.connections"));
+    let is_full =
+        status.as_ref().is_err_and(|it| it.has(Cause::Client(Symptom::TooManyConnections)));
     if !is_full {
         let took = started.elapsed();
-        let runs = match &status {
-            Ok(_) => None,
-            Err(error) => sign.explain(error).await,
+        let (status, runs) = match status {
+            Ok(status) => (Ok(status), None),
+            Err(error) => match sign.explain(&error).await {
+                Some(Explanation::Takeover(why)) => (Err(NoStatus::other(why.clone())), Some(why)),
+                Some(Explanation::Other(why)) => (Err(error), Some(why)),
+                None => (Err(error), None),
+            },
         };
-        let takeover = runs.clone().filter(|why| why.starts_with(TAKEOVER));
-        let status = status.map_err(|error| takeover.unwrap_or(error));
         return Answer { address, status, took, is_full, runs };
     }
     let started = Instant::now();
     let by_http = ask_by_http(&address, timeout).await;
     let status = by_http.ok_or(()).or(status);
-    let runs = status.as_ref().err().cloned();
+    let runs = status.as_ref().err().map(ToString::to_string);
     Answer { address, status, took: started.elapsed(), is_full, runs }
 }
 
@@ -204,7 +216,8 @@ pub async fn status(common: &Common) -> Result<(), Failed> {
                 None => "",
             };
             let text = format!("no leader: {up} of {} nodes answer{doubt}", survey.answers.len());
-            Err(Failed::new(exit::UNREACHABLE, "no_leader", text))
+            let failed = Failed::new(exit::UNREACHABLE, "no_leader", text);
+            Err(Failed { is_unanswered: up == 0, ..failed })
         }
     }
 }
@@ -248,7 +261,7 @@ pub fn as_json(survey: &Survey) -> Value {
         .map(|answer| match &answer.status {
             Ok(status) => json!({"address": answer.address, "status": status}),
             Err(error) => {
-                json!({"address": answer.address, "error": error, "runs": answer.runs.is_some()})
+                json!({"address": answer.address, "error": error.to_string(), "runs": answer.runs.is_some()})
             }
         })
         .collect();
@@ -375,7 +388,7 @@ fn row(answer: &Answer, survey: &Survey, followers: &BTreeMap<u64, &PeerStatus>)
             let role = if answer.runs.is_some() { "running" } else { "unreachable" };
             let mut row = vec![name, role.into(), answer.address.clone()];
             row.extend(std::iter::repeat_n("-".to_owned(), 7));
-            row.push(answer.runs.as_ref().unwrap_or(error).clone());
+            row.push(answer.runs.clone().unwrap_or_else(|| error.to_string()));
             return row;
         }
     };

@@ -8,12 +8,14 @@ use quorate_core::health::{
     Advice, Condition, Health, Verdict, assess, assess_with_stuck, election_timeout, lesser_alarms,
     memory_alarm,
 };
+use quorate_protocol::client::Symptom;
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{Conflict, Status};
 use quorate_raft::longest_lag;
 
-use super::liveness::is_tls_failure;
-use super::{Answer, ClosedPort, ask_each, filter_by_name, filter_by_store, leader, stuck_threads};
+use super::{
+    Answer, Cause, ClosedPort, ask_each, filter_by_name, filter_by_store, leader, stuck_threads,
+};
 use crate::cli::args::Common;
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
 use crate::cli::shared::output::{Failed, exit};
@@ -26,8 +28,6 @@ const BRIEF: Duration = Duration::from_secs(2);
 const HEAD_START: Duration = Duration::from_millis(250);
 /// How many requests for each member a load balancer gets, because it may pick nodes at random.
 const DRAWS: usize = 4;
-/// Fragments of the error messages that a slow node causes.
-const LATE: [&str; 3] = ["without an answer", "no answer within", "no answer for"];
 
 /// Which address a member's report should come from.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -163,8 +163,8 @@ impl Survey {
     /// Usually the certificates lack the name of a load balancer.
     pub fn tls_failures(&self) -> impl Iterator<Item = String> {
         let members = &self.health.members;
-        self.answers.iter().filter_map(move |Answer { address, runs, .. }| {
-            let why = runs.as_ref().filter(|why| is_tls_failure(why))?;
+        self.answers.iter().filter_map(move |answer @ Answer { address, runs, .. }| {
+            let why = runs.as_ref().filter(|_| answer.has_failed(Cause::Tls))?;
             (!members.is_empty() && members.iter().all(|it| it.member.client != *address))
                 .then(|| format!("clients cannot connect to {address}: {why}"))
         })
@@ -250,8 +250,8 @@ impl Survey {
         if members.is_empty() || self.health.split.is_some() {
             return vec![];
         }
-        let describe = |Answer { address, status, runs, .. }: &Answer| match status {
-            Err(_) if runs.as_deref().is_some_and(is_tls_failure) => None,
+        let describe = |Answer { address, status, .. }: &Answer| match status {
+            Err(error) if error.has(Cause::Tls) => None,
             Ok(report) if members.iter().all(|it| it.member.id.0 != report.node) => {
                 Some(format!("n{} at {address} is not a member, and does not count", report.node))
             }
@@ -416,8 +416,7 @@ async fn ask_patiently(
     let most = Duration::from_millis(common.timeout_ms);
     let brief = most.min(BRIEF);
     let answers = ask_each(endpoints, brief, closed).await;
-    let is_late =
-        |it: &Answer| it.status.as_ref().is_err_and(|why| LATE.iter().any(|it| why.contains(it)));
+    let is_late = |it: &Answer| it.has_failed(Cause::Client(Symptom::Late));
     if brief == most || answers.iter().any(|it| it.status.is_ok()) || !answers.iter().any(is_late) {
         return (answers, brief);
     }

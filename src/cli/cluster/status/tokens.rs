@@ -1,8 +1,9 @@
 //! Recognises the nodes that give no status because of the token. Nothing is known of their data.
 
+use quorate_protocol::client::Symptom;
 use quorate_protocol::wire::client::ErrorCode;
 
-use super::{Answer, Survey};
+use super::{Answer, Cause, Survey};
 use crate::cli::shared::output::{Failed, exit};
 
 impl Answer {
@@ -19,7 +20,7 @@ impl Answer {
     }
 
     fn is_refused_with(&self, code: ErrorCode) -> bool {
-        self.status.as_ref().is_err_and(|why| why.contains(code.as_str()))
+        self.has_failed(Cause::Client(Symptom::Refused(code)))
     }
 }
 

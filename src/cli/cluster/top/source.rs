@@ -5,7 +5,7 @@ use std::time::Duration;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use quorate_actors::monitoring::client_stats::Order;
 use quorate_server::ui::ClusterTop;
-use quorate_tools::http::refusal::{Refusal, leaves_doubt, plain};
+use quorate_tools::http::refusal::{Refusal, RefusalKind, leaves_doubt, plain};
 use ureq::{Agent, Error, RequestBuilder};
 
 use crate::cli::args::Common;
@@ -83,7 +83,7 @@ impl Source {
             Ok(attempt(self, address)?.map(|answer| (place, answer)))
         });
         let (place, answer) =
-            asked?.map_err(|it| it.failure(|reasons| format!("no node answers: {reasons}")))?;
+            asked?.map_err(|it| it.unanswered(|reasons| format!("no node answers: {reasons}")))?;
         self.filter.endpoints.rotate_left(place);
         Ok(answer)
     }
@@ -99,7 +99,7 @@ fn url(address: &str, path: &str) -> String {
 }
 
 fn is_older(error: &Error) -> bool {
-    let lacks_path = |it: &Refusal| it.status == 404 && it.to_string().contains("no such path");
+    let lacks_path = |it: &Refusal| it.kind() == RefusalKind::NoSuchPath;
     matches!(error, Error::StatusCode(404)) || Refusal::of(error).is_some_and(lacks_path)
 }
 

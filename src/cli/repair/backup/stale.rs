@@ -133,7 +133,7 @@ fn no_holder(mut answers: Vec<Answer>) -> Failed {
     let reason = |Answer { address, status, runs, .. }: &Answer| match status {
         Ok(it) if it.lacks_store() => format!("{address}: {NoStore}"),
         Ok(_) => format!("{address}: its state is wrong"),
-        Err(why) => format!("{address}: {}", runs.as_ref().unwrap_or(why)),
+        Err(why) => format!("{address}: {}", runs.clone().unwrap_or_else(|| why.to_string())),
     };
     let reasons = answers.iter().map(reason).collect::<Vec<_>>().join("; ");
     let is_any_running = answers.iter().any(|it| it.status.is_ok() || it.runs.is_some());
@@ -146,7 +146,8 @@ fn no_holder(mut answers: Vec<Answer>) -> Failed {
             false => "If a stopped node has its directory, `quorate recover` saves its data",
         };
         let text = format!("no backup, nothing was saved: {what} ({reasons}). {advice}");
-        Failed::new(exit::UNREACHABLE, "unreachable", text)
+        let failed = Failed::new(exit::UNREACHABLE, "unreachable", text);
+        Failed { is_unanswered: !is_any_running, ..failed }
     })
 }
 

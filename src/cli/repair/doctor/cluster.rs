@@ -4,7 +4,6 @@ use std::time::{Duration, Instant};
 
 use quorate_actors::shared::node_status::STATE_HANGS;
 use quorate_core::health::{Advice, Condition, MemberHealth, Verdict};
-use quorate_protocol::client::OTHER_STORE;
 use quorate_protocol::wire::client::{MemberInfo, Status};
 
 use super::advice::{NO_LEADER, bring_back, rebuild, too_few, without_data};
@@ -12,7 +11,7 @@ use super::findings::Findings;
 use super::metrics::Scrapes;
 use super::{archives, moved_members, other_clusters};
 use crate::cli::args::Common;
-use crate::cli::cluster::status::{Answer, SPLIT_ABOVE, Survey, admitted, as_json, role};
+use crate::cli::cluster::status::{Answer, Cause, SPLIT_ABOVE, Survey, admitted, as_json, role};
 use crate::cli::shared::config_file::found_config;
 use crate::cli::shared::connect::{client, endpoints};
 use crate::cli::shared::output::{Failed, exit};
@@ -204,7 +203,7 @@ fn of_member(
     let MemberInfo { id, client, peer, .. } = &it.member;
     let own = survey.report_of(*id);
     let mut answers = survey.answers.iter().filter(|answer| answer.address == *client);
-    if answers.any(|answer| answer.status.as_ref().is_err_and(|why| why == OTHER_STORE)) {
+    if answers.any(|answer| answer.has_failed(Cause::OtherStore)) {
         return Some(format!(
             "n{id}'s address {client} leads to another cluster from here: check that address, and \
              keep the data directories of both clusters"

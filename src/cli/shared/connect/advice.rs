@@ -27,11 +27,9 @@ pub fn explained(common: &Common, failed: Failed) -> Failed {
 }
 
 fn for_unreachable(common: &Common, failed: &Failed) -> Option<String> {
-    let signs = ["no node answers", "no leader: 0 of "];
-    let is_silent = signs.iter().any(|it| failed.message.contains(it));
+    let is_silent = failed.is_unanswered;
     if failed.code == "no_leader" && !is_silent {
-        let is_advised = failed.message.contains("quorate doctor");
-        return (!is_advised).then(|| "For the next steps, run `quorate doctor`".to_owned());
+        return suggest_doctor(&failed.message);
     }
     if !common.endpoints.is_empty() {
         return is_silent.then(|| check_addresses("--endpoints (or QUORATE_ENDPOINTS)"));
@@ -52,6 +50,12 @@ fn for_unreachable(common: &Common, failed: &Failed) -> Option<String> {
         return Some(text.to_owned());
     }
     is_silent.then(|| check_addresses(&file.to_string_lossy()))
+}
+
+/// Names the command, unless the node's own message has named it already.
+fn suggest_doctor(printed: &str) -> Option<String> {
+    const COMMAND: &str = "quorate doctor";
+    (!printed.contains(COMMAND)).then(|| format!("For the next steps, run `{COMMAND}`"))
 }
 
 fn check_addresses(place: &str) -> String {

@@ -100,7 +100,7 @@ impl Nodes {
                 Method::GET => "Nothing more was read",
                 _ => "Nothing was done",
             };
-            misses.failure(|reasons| format!("no node answers: {reasons}. {outcome}"))
+            misses.unanswered(|reasons| format!("no node answers: {reasons}. {outcome}"))
         })
     }
 

@@ -61,9 +61,18 @@ impl Misses {
     /// The command's failure. Unless a node has refused for good, `text` makes its message from the
     /// list of reasons.
     pub(crate) fn failure(&self, text: impl FnOnce(&str) -> String) -> Failed {
-        let reasons = self.0.iter().map(|(address, error)| format!("{address}: {}", plain(error)));
-        let text = text(&reasons.collect::<Vec<_>>().join("; "));
+        let text = text(&self.reasons());
         self.refusal().unwrap_or_else(|| Failed::new(exit::UNREACHABLE, "unreachable", text))
+    }
+
+    /// Like [`Self::failure`], for a request that every running node answers.
+    pub(crate) fn unanswered(&self, text: impl FnOnce(&str) -> String) -> Failed {
+        self.refusal().unwrap_or_else(|| Failed::unanswered(text(&self.reasons())))
+    }
+
+    fn reasons(&self) -> String {
+        let reasons = self.0.iter().map(|(address, error)| format!("{address}: {}", plain(error)));
+        reasons.collect::<Vec<_>>().join("; ")
     }
 
     fn refusal(&self) -> Option<Failed> {

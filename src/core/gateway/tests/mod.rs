@@ -85,7 +85,7 @@ fn a_leader_without_space_still_revokes_tokens_and_keeps_sessions() {
     assert_eq!(check(&encoded(revoke)), Ok(()));
     assert_eq!(check(&Command::KeepAlive { session: 1 }.encode()), Ok(()));
     let put = nested(append());
-    assert!(check(&encoded(put)).is_err_and(|failure| failure.is_out_of_space()));
+    assert_eq!(check(&encoded(put)), Err(super::Rejection::NoSpace(Failure::out_of_space("full"))));
 }
 
 #[test]

@@ -57,7 +57,7 @@ fn sizes_are_limited_to_the_byte_and_only_etcds_transactions_have_a_margin() {
 fn only_writes_that_add_data_need_space() {
     let check = |op| check_proposal(&encoded(op), Some("full"), None);
     for op in writes(1, 1) {
-        assert!(is_lack_of_space_or_level(&check(op).unwrap_err()));
+        assert!(is_lack_of_space_or_level(&check(op).unwrap_err().into_failure()));
     }
     assert_eq!(check(copied(Version::removal("a".into(), 2))), Ok(()));
     let lacks = |code| is_lack_of_space_or_level(&Failure::new(code, ""));

@@ -9,6 +9,7 @@ use quorate_etcd::messages::{
     Compare, CompareResult, CompareTarget, LeaderKey, LeaseGrantRequest, LeaseTimeToLiveRequest,
 };
 use quorate_etcd::{Code, Error, Store, mismatch};
+use quorate_protocol::wire::client::ErrorCode;
 use quorate_state::kv::drawn;
 
 use super::requests;
@@ -46,7 +47,9 @@ pub(super) async fn join_queue(
     });
     match kv::txn(keyed, create).await {
         Ok(response) => Ok(response.succeeded.then(|| requests::revision(response.header))),
-        Err(error) if error == mismatch() || error.message.ends_with("[stale_request]") => Ok(None),
+        Err(error) if error == mismatch() || error.cause() == Some(ErrorCode::StaleRequest) => {
+            Ok(None)
+        }
         Err(error) => Err(error),
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use quorate_core::gateway::check_proposal;
+use quorate_core::gateway::{Rejection, check_proposal};
 use quorate_core::replica::refusals::held_up;
 use quorate_core::replica::{Conditions, Proposal, Yielding};
 use quorate_core::write_order::WritePosition;
@@ -229,7 +229,7 @@ impl Cluster {
             // retry for ever.
             let checked = process.shared.with_upgrade(|it| check_proposal(command, None, it));
             assert!(
-                checked.as_ref() != Err(failure)
+                checked.map_err(Rejection::into_failure).as_ref() != Err(failure)
                     || !process.replica.node().has_applied_earlier_terms(),
                 "node {node} neither proposes a request nor refuses it for good"
             );
