@@ -25,6 +25,29 @@ pub const FORMAT: u64 = 1;
 const READ_BYTES: usize = 1 << 20;
 const READ_ENTRIES: usize = 8_192;
 
+/// Why bytes are not an [`Excerpt`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ExcerptError {
+    /// There is no room even for the checksum.
+    #[error("it is cut short")]
+    CutShort,
+    /// The first bytes are those of something else.
+    #[error("it is not a part of Quorate's log")]
+    NotALog,
+    /// The bytes are damaged.
+    #[error("its checksum is wrong")]
+    WrongChecksum,
+    /// The head is invalid.
+    #[error("its head cannot be read")]
+    UnreadableHead,
+    /// Another version has written it, in this format.
+    #[error("it has format {0}, but this version reads {ours}", ours = FORMAT)]
+    OtherFormat(u64),
+    /// The entry with this index is invalid or missing.
+    #[error("entry {0} cannot be read")]
+    UnreadableEntry(Index),
+}
+
 /// Describes a node's state at a moment when it had applied every acknowledged write.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StateStamp {
@@ -102,26 +125,25 @@ impl Excerpt {
     ///
     /// # Errors
     /// If the bytes are damaged, or of another format.
-    pub fn decode(bytes: &Bytes) -> Result<Self, String> {
-        let (covered, checksum) = bytes.split_last_chunk().ok_or("it is cut short")?;
-        let rest = covered.strip_prefix(MAGIC).ok_or("it is not a part of Quorate's log")?;
+    pub fn decode(bytes: &Bytes) -> Result<Self, ExcerptError> {
+        let (covered, checksum) = bytes.split_last_chunk().ok_or(ExcerptError::CutShort)?;
+        let rest = covered.strip_prefix(MAGIC).ok_or(ExcerptError::NotALog)?;
         if xxh3_64(covered) != u64::from_le_bytes(*checksum) {
-            return Err("its checksum is wrong".to_owned());
+            return Err(ExcerptError::WrongChecksum);
         }
         let mut rest = bytes.slice_ref(rest);
         let head = next_part(&mut rest).and_then(|head| deserialize::from_slice(&head).ok());
         // No log gets that far, and the indexes of the entries must not overflow.
         let head = head.filter(|head: &Head| i64::try_from(head.after.0).is_ok());
-        let mut excerpt = Self { head: head.ok_or("its head cannot be read")?, entries: vec![] };
+        let mut excerpt = Self { head: head.ok_or(ExcerptError::UnreadableHead)?, entries: vec![] };
         if excerpt.head.format != FORMAT {
-            let format = excerpt.head.format;
-            return Err(format!("it has format {format}, but this version reads {FORMAT}"));
+            return Err(ExcerptError::OtherFormat(excerpt.head.format));
         }
         while !rest.is_empty() {
             let index = excerpt.last().next();
             let entry = next_part(&mut rest).as_ref().and_then(decode_entry);
             let entry = entry.filter(|entry| entry.index == index);
-            excerpt.entries.push(entry.ok_or_else(|| format!("entry {index} cannot be read"))?);
+            excerpt.entries.push(entry.ok_or(ExcerptError::UnreadableEntry(index))?);
         }
         Ok(excerpt)
     }

@@ -60,7 +60,7 @@ impl NodeFiles for Files {
     }
 
     fn directory(&self) -> Result<(), String> {
-        self.presence.check()?;
+        self.presence.check().map_err(|fault| fault.to_string())?;
         self.is_own_directory(&self.node, &self.wanted)
     }
 
@@ -87,7 +87,7 @@ impl NodeFiles for Files {
             reread.iter().try_for_each(|read| read.as_ref().map(drop).map_err(String::clone))?;
             let node = next.node(self.node.id)?;
             self.compare(next, node, members)?;
-            self.presence.check_access()?;
+            self.presence.check_access().map_err(|fault| fault.to_string())?;
             if next.secret.is_none()
                 && settings.secrets.own().is_some()
                 && members.members.len() > 1

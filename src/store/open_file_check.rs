@@ -17,6 +17,20 @@ use super::values::ValueFiles;
 /// A file's device and inode, which distinguish it from a copy under the same name.
 pub(crate) type Inode = [u64; 2];
 
+/// A file that is no longer as the node has opened it.
+#[derive(Debug, thiserror::Error)]
+pub enum FileFault {
+    /// Another file has its name.
+    #[error("{} was replaced or unmounted", .0.display())]
+    Replaced(PathBuf),
+    /// A segment of the log is no longer in the directory.
+    #[error("{} was removed or replaced", .0.display())]
+    SegmentGone(PathBuf),
+    /// It is missing, or this user may not use it.
+    #[error("{path}: {1}", path = .0.display())]
+    Unusable(PathBuf, std::io::Error),
+}
+
 /// What a running node's data directory must hold.
 #[derive(Debug)]
 pub struct Presence {
@@ -43,7 +57,7 @@ impl Presence {
     ///
     /// # Errors
     /// Names a file that is gone, replaced or read-only.
-    pub fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> Result<(), FileFault> {
         self.lasting.iter().try_for_each(|(path, known)| check_file(path, *known))?;
         if let Some(file) = self.checkpoint.copy() {
             let checked = check_file(&self.log.root.join("state/db"), file.inode);
@@ -53,7 +67,7 @@ impl Presence {
             }
         }
         if let Some(path) = self.log.missing_segment() {
-            return Err(format!("{} was removed or replaced", path.display()));
+            return Err(FileFault::SegmentGone(path));
         }
         self.values.check();
         Ok(())
@@ -63,25 +77,25 @@ impl Presence {
     ///
     /// # Errors
     /// Names a file that this user may no longer read or write.
-    pub fn check_access(&self) -> Result<(), String> {
+    pub fn check_access(&self) -> Result<(), FileFault> {
         let small = layout::paths(&self.log.root, Property::Reopened);
         small.into_iter().chain(self.log.segments()).try_for_each(|path| {
             match access(&path, Access::READ_OK | Access::WRITE_OK) {
                 Ok(()) | Err(Errno::NOENT) => Ok(()),
-                Err(error) => Err(format!("{}: {error}", path.display())),
+                Err(error) => Err(FileFault::Unusable(path, error.into())),
             }
         })
     }
 }
 
-fn check_file(path: &Path, known: Inode) -> Result<(), String> {
-    let name = path.display();
+fn check_file(path: &Path, known: Inode) -> Result<(), FileFault> {
+    let unusable = |error| FileFault::Unusable(path.to_owned(), error);
     match inode(path) {
         Ok(found) if found == known => {}
-        Ok(_) => return Err(format!("{name} was replaced or unmounted")),
-        Err(error) => return Err(format!("{name}: {error}")),
+        Ok(_) => return Err(FileFault::Replaced(path.to_owned())),
+        Err(error) => return Err(unusable(error)),
     }
-    access(path, Access::WRITE_OK).map_err(|error| format!("{name}: {error}"))
+    access(path, Access::WRITE_OK).map_err(|error| unusable(error.into()))
 }
 
 pub(crate) fn inode(path: &Path) -> std::io::Result<Inode> {

@@ -188,7 +188,9 @@ impl Lane {
         loop {
             let heard = timeout(self.max_wait, self.socket.next()).await;
             match heard.map_err(|_| "no answer".to_owned())? {
-                Some(Ok(tungstenite::Message::Binary(bytes))) => return decode_snapshot(&bytes),
+                Some(Ok(tungstenite::Message::Binary(bytes))) => {
+                    return decode_snapshot(&bytes).map_err(|error| error.to_string());
+                }
                 Some(Ok(tungstenite::Message::Close(frame))) => {
                     return Err(frame.map_or("closed".to_owned(), |frame| frame.reason.to_string()));
                 }

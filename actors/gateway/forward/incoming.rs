@@ -56,8 +56,9 @@ pub(crate) async fn serve(
                 }
             }
             frame = next_frame(session, stream), if unanswered < MOST_UNANSWERED => {
-                let requests = match frame.and_then(|frame| decoder.requests(&frame)) {
-                    Ok(requests) => requests,
+                let requests = match frame.map(|frame| decoder.requests(&frame)) {
+                    Ok(Ok(requests)) => requests,
+                    Ok(Err(error)) => return error.to_string(),
                     Err(why) => return why,
                 };
                 let changed = local.node_status.leadership.members_changed();

@@ -193,7 +193,8 @@ async fn carry(
         while let Some(message) = stream.next().await {
             match message.map_err(|error| error.to_string())? {
                 Message::Binary(bytes) => {
-                    let (term, mut answers) = decoder.answers(&bytes)?;
+                    let (term, mut answers) =
+                        decoder.answers(&bytes).map_err(|error| error.to_string())?;
                     // An older leader sends large results. Their copies would pile up here until
                     // this node has applied their entries.
                     for answer in &mut answers {

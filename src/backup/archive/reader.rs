@@ -122,7 +122,7 @@ impl Reader {
         self.read(file, file.is_encrypted, |from| {
             let mut bytes = Vec::new();
             from.read_to_end(&mut bytes).map_err(|error| error.to_string())?;
-            let excerpt = Excerpt::decode(&bytes.into())?;
+            let excerpt = Excerpt::decode(&bytes.into()).map_err(|error| error.to_string())?;
             let found = (excerpt.head.store, excerpt.head.after, excerpt.last());
             let is_named = found == (file.timeline.store(), file.after, file.last);
             is_named.then_some(excerpt).ok_or_else(misnamed)

@@ -11,6 +11,7 @@ use bytes::{Bytes, BytesMut};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::DecodeError;
 use super::peer::{only, seal_value};
 use crate::write_order::WritePosition;
 use quorate_protocol::types::{Index, NodeId, Term};
@@ -285,7 +286,7 @@ impl Decoder {
     ///
     /// # Errors
     /// If the message is damaged or out of sequence. The connection must then be closed.
-    pub fn requests(&mut self, message: &[u8]) -> Result<Vec<(u64, Request)>, String> {
+    pub fn requests(&mut self, message: &[u8]) -> Result<Vec<(u64, Request)>, DecodeError> {
         self.unpack(message).map(|(_, requests)| requests)
     }
 
@@ -293,9 +294,10 @@ impl Decoder {
     ///
     /// # Errors
     /// See [`requests`](Self::requests).
-    pub fn answers(&mut self, message: &[u8]) -> Result<(Term, Vec<Answer>), String> {
+    pub fn answers(&mut self, message: &[u8]) -> Result<(Term, Vec<Answer>), DecodeError> {
         let (term, items) = self.unpack(message)?;
-        let decode = |reply: &[u8]| decode_reply(reply).map_err(|it| it.to_string());
+        let decode =
+            |reply: &[u8]| decode_reply(reply).map_err(|it| DecodeError::Invalid(it.to_string()));
         let resolved = |resolved| Ok(Success::Resolved(Box::new(resolved)));
         let answers = items.into_iter().map(|(tag, index, result)| {
             let result = match result {
@@ -304,20 +306,24 @@ impl Decoder {
                 ResultCode::NotExecuted => resolved(Resolved::NotExecuted),
                 ResultCode::Forgotten => resolved(Resolved::Forgotten),
                 ResultCode::Status(status) => {
-                    Ok(Success::Status(whole(&status, MAX_DEPTH, "a status")?))
+                    let status = whole(&status, MAX_DEPTH, "a status");
+                    Ok(Success::Status(status.map_err(DecodeError::Invalid)?))
                 }
                 ResultCode::Members(members) => Ok(Success::Members(members)),
             };
             Ok(Answer { tag, index, result })
         });
-        Ok((term, answers.collect::<Result<_, String>>()?))
+        Ok((term, answers.collect::<Result<_, DecodeError>>()?))
     }
 
-    fn unpack<T: DeserializeOwned>(&mut self, message: &[u8]) -> Result<(Term, Vec<T>), String> {
+    fn unpack<T: DeserializeOwned>(
+        &mut self,
+        message: &[u8],
+    ) -> Result<(Term, Vec<T>), DecodeError> {
         let (number, term, items): (u64, _, _) = only(message)?;
         self.number += 1;
         if number != self.number {
-            return Err(format!("message {number} arrived in place of {}", self.number));
+            return Err(DecodeError::OutOfSequence { arrived: number, expected: self.number });
         }
         Ok((term, items))
     }

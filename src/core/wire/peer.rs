@@ -27,7 +27,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::append;
+use super::{DecodeError, append};
 use quorate_protocol::types::{ClusterId, Index, NodeId, Position};
 use quorate_protocol::wire::deserialize::whole;
 use quorate_raft::Message;
@@ -180,7 +180,7 @@ pub fn encode_snapshot(message: &SnapshotMessage) -> Bytes {
 ///
 /// # Errors
 /// If the message is damaged or invalid.
-pub fn decode_snapshot(bytes: &[u8]) -> Result<SnapshotMessage, String> {
+pub fn decode_snapshot(bytes: &[u8]) -> Result<SnapshotMessage, DecodeError> {
     only(bytes)
 }
 
@@ -203,7 +203,7 @@ pub fn encode_picture<T: Serialize>(value: &T) -> Bytes {
 ///
 /// # Errors
 /// If the message is damaged or invalid.
-pub fn decode_picture<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+pub fn decode_picture<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
     only(bytes)
 }
 
@@ -282,28 +282,27 @@ pub(crate) fn seal_of(body: &[u8]) -> [u8; SEAL_BYTES] {
 }
 
 /// Verifies the first seal. Returns that value's bytes and the remaining input.
-fn unseal(bytes: &[u8]) -> Result<(&[u8], &[u8]), String> {
-    let (seal, rest) =
-        bytes.split_first_chunk::<SEAL_BYTES>().ok_or("a message that is cut short")?;
+fn unseal(bytes: &[u8]) -> Result<(&[u8], &[u8]), DecodeError> {
+    let (seal, rest) = bytes.split_first_chunk::<SEAL_BYTES>().ok_or(DecodeError::CutShort)?;
     let length = u64::from_be_bytes(*seal) >> 32;
-    let length = usize::try_from(length).map_err(|error| error.to_string())?;
-    let (body, rest) = rest.split_at_checked(length).ok_or("a message that is cut short")?;
+    let length = usize::try_from(length).map_err(|_| DecodeError::CutShort)?;
+    let (body, rest) = rest.split_at_checked(length).ok_or(DecodeError::CutShort)?;
     if seal_of(body) != *seal {
-        return Err("a message was damaged in transit: its checksum is wrong".to_owned());
+        return Err(DecodeError::WrongChecksum);
     }
     Ok((body, rest))
 }
 
 /// Decodes bytes that must hold exactly one value.
-fn value<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
-    whole(body, 16, "a message")
+fn value<T: DeserializeOwned>(body: &[u8]) -> Result<T, DecodeError> {
+    whole(body, 16, "a message").map_err(DecodeError::Invalid)
 }
 
 /// Decodes a websocket message that must hold exactly one sealed value.
-pub(super) fn only<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+pub(super) fn only<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
     match unseal(bytes)? {
         (body, []) => value(body),
-        (_, _) => Err("extra bytes after a message".to_owned()),
+        (_, _) => Err(DecodeError::ExtraBytes),
     }
 }
 
@@ -322,7 +321,7 @@ pub fn encode_handshake(message: &Handshake) -> Bytes {
 ///
 /// # Errors
 /// If the message is damaged or invalid.
-pub fn decode_handshake(bytes: &[u8]) -> Result<Handshake, String> {
+pub fn decode_handshake(bytes: &[u8]) -> Result<Handshake, DecodeError> {
     only(bytes)
 }
 
@@ -343,7 +342,7 @@ pub fn encode_message(out: &mut BytesMut, message: &Message) {
 ///
 /// # Errors
 /// If any of them is damaged or invalid. The caller must then close the connection.
-pub fn decode_messages(frame: &[u8]) -> Result<Vec<Message>, String> {
+pub fn decode_messages(frame: &[u8]) -> Result<Vec<Message>, DecodeError> {
     let mut rest = frame;
     let mut messages = Vec::new();
     while !rest.is_empty() {

@@ -150,7 +150,7 @@ async fn hear(stream: &mut AggregatedMessageStream) -> Result<Handshake, Refused
     loop {
         match stream.next().await {
             Some(Ok(AggregatedMessage::Binary(bytes))) => {
-                return decode_handshake(&bytes).map_err(malformed);
+                return decode_handshake(&bytes).map_err(|error| malformed(error.to_string()));
             }
             Some(Ok(AggregatedMessage::Ping(_) | AggregatedMessage::Pong(_))) => {}
             Some(Ok(_)) => return Err(malformed("not a handshake".to_owned())),

@@ -133,7 +133,8 @@ fn repair_log(input: &[u8]) -> Vec<u8> {
 
 /// Applies the entries to an empty state. That takes no files, so it is far quicker than [`ARCHIVE`].
 fn replay_log(input: &[u8]) -> Verdict {
-    let excerpt = Excerpt::decode(&Bytes::copy_from_slice(input))?;
+    let excerpt =
+        Excerpt::decode(&Bytes::copy_from_slice(input)).map_err(|error| error.to_string())?;
     std::hint::black_box(excerpt.last());
     let mut state = StateMachine::new();
     for entry in &excerpt.entries {

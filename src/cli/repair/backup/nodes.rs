@@ -98,7 +98,7 @@ fn log(
     let bytes =
         request.build().call()?.body_mut().with_config().limit(ANSWER_BYTES).read_to_vec()?;
     let wrong = |what: String| ureq::Error::Other(format!("its answer is damaged: {what}").into());
-    let excerpt = Excerpt::decode(&bytes.into()).map_err(wrong)?;
+    let excerpt = Excerpt::decode(&bytes.into()).map_err(|error| wrong(error.to_string()))?;
     let mark = excerpt.head.marks.first().copied();
     Ok((excerpt, mark.ok_or_else(|| wrong("it names no state".to_owned()))?))
 }

@@ -3,7 +3,7 @@
 use quorate_protocol::types::{Position, StoreId};
 
 use super::*;
-use crate::log_feed::{self, Excerpt, Found, Head, fingerprint};
+use crate::log_feed::{self, Excerpt, ExcerptError, Found, Head, fingerprint};
 
 fn excerpt(format: u64, after: u64) -> Excerpt {
     let head = Head {
@@ -26,8 +26,8 @@ fn an_excerpt_is_read_back_only_whole_in_order_and_in_a_known_format() {
         flipped[place] ^= 1;
         assert!(decoded(&flipped).is_err() && decoded(&bytes[..place]).is_err(), "{place}");
     }
-    assert!(decoded(&excerpt(2, 3).encode()).unwrap_err().contains("format 2"));
-    assert_eq!(decoded(&excerpt(1, 2).encode()).unwrap_err(), "entry 3 cannot be read");
+    assert_eq!(decoded(&excerpt(2, 3).encode()), Err(ExcerptError::OtherFormat(2)));
+    assert_eq!(decoded(&excerpt(1, 2).encode()), Err(ExcerptError::UnreadableEntry(Index(3))));
 }
 
 #[test]
