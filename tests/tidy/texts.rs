@@ -213,3 +213,25 @@ fn the_errors_of_etcd_are_understood() {
         assert_eq!(Fault::of(&format!("etcdserver: {text}")), fault, "{text}");
     }
 }
+
+/// The Python, JavaScript and Go clients look for these words, in any node's answer.
+#[test]
+fn nodes_still_write_the_words_that_released_clients_read() {
+    let written = [
+        ("src/state/watch/", "this connection has {there} watches, the limit is {"),
+        ("src/state/kv/", "has expired: open a new one"),
+        ("src/core/forward/", "the request was executed, but "),
+        ("src/core/wire/", "the request was executed, but "),
+        ("src/etcd/kv/", "the write was executed, but "),
+        ("src/etcd/kv/", "the transaction was executed, but "),
+        ("src/server/etcd/", " [place_gone]\""),
+    ];
+    let files = super::all();
+    for (folder, words) in written {
+        let mut files = files.iter().filter(|(name, _)| name.starts_with(folder));
+        assert!(
+            files.any(|(name, text)| !name.contains("tests") && text.contains(words)),
+            "{words}"
+        );
+    }
+}
