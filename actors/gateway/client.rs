@@ -18,8 +18,8 @@ use tokio::time::timeout;
 use super::Gateway;
 use super::metering::Metering;
 use super::permits::Turns;
-use crate::gateway::auth::audit::AuditedAction;
 use crate::gateway::auth::caller::Caller;
+use crate::monitoring::audit::AuditedAction;
 
 /// How long a request waits for a leader that it does not need.
 const BRIEF_WAIT: Duration = Duration::from_secs(1);

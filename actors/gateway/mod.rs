@@ -53,7 +53,6 @@ mod client;
 pub(crate) mod dispatch;
 pub(crate) mod forward;
 mod metering;
-mod node_view;
 mod permits;
 mod ranges;
 mod refused_retries;
@@ -66,9 +65,9 @@ mod watches;
 mod without_store;
 
 pub(crate) use answer_room::{UNKNOWN_BYTES, bytes_in_files, expected_of_page};
+pub use auth::authenticator::View;
 pub(crate) use client::Bound;
 pub use client::{Client, WriteId};
-pub use node_view::View;
 pub(crate) use route_batch::Batch;
 pub use stream_memory::StreamMemory;
 pub use watches::Watches;

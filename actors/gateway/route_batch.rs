@@ -11,10 +11,10 @@ use quorate_state::kv::copy::{Stage, takes_no_writes};
 use quorate_state::kv::{Command, ReadOp, WriteOp};
 
 use super::client::{Client, WriteId};
-use crate::gateway::auth::audit;
 use crate::gateway::forward::Call;
 use crate::messages::reply::Reply;
 use crate::messages::{self, Dispatch, PassOn, Question, Submit};
+use crate::monitoring::audit;
 use crate::monitoring::client_stats::Activity;
 use crate::runtime::supervisor;
 

@@ -24,10 +24,10 @@ use crate::gateway::Gateway;
 use crate::gateway::forward::Call;
 use crate::log_store_actor::LogStoreActor;
 use crate::messages::{CountWaiting, Flush, HandOver, SendProgress, Stop};
-use crate::monitoring::events::timeline;
 use crate::peer_actor::dial_address::Dialler;
 use crate::raft_actor::RaftActor;
 use crate::runtime::tasks::OwnThread;
+use crate::shared::events::timeline;
 use crate::shared::settings::Settings;
 
 mod announce;

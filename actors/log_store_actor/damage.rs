@@ -7,8 +7,8 @@ use quorate_raft::LogFindings;
 
 use super::{LogStoreActor, fail};
 use crate::messages::MendLog;
-use crate::monitoring::events::timeline;
 use crate::runtime::log_target;
+use crate::shared::events::timeline;
 
 impl LogStoreActor {
     /// Publishes the log's findings, and how far a trim must reach to end them.

@@ -14,7 +14,7 @@ use quorate_state::kv::{Found, Value};
 use tokio::sync::oneshot;
 
 use super::{Answered, Deliver, Notify};
-use crate::gateway::auth::audit::AuditedAction;
+use crate::monitoring::audit::AuditedAction;
 
 /// The return address of a client's connection.
 #[derive(Debug)]

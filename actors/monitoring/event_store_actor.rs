@@ -10,10 +10,10 @@ use quorate_core::health::explained;
 use quorate_protocol::wire::client::{QUOTA_REACHED, Status};
 use tokio::sync::mpsc;
 
-use crate::monitoring::events::EventLog;
-use crate::monitoring::events::timeline::{BACKUP, CALM_MS, Earlier, Timeline};
 use crate::monitoring::metrics::Metrics;
 use crate::runtime::clock::unix_ms;
+use crate::shared::events::EventLog;
+use crate::shared::events::timeline::{BACKUP, CALM_MS, Earlier, Timeline};
 use crate::shared::node_status::NodeStatus;
 use crate::shared::node_status::event_store_handle::{Message, Past};
 

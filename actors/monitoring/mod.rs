@@ -4,10 +4,10 @@
 //! |---|---|
 //! | [`metrics`] | the series of `/metrics` |
 //! | [`client_stats`] | who uses the node, and for what: `quorate top` |
-//! | [`events`] | what has happened: `quorate events` and the web UI |
-//! | `event_store_actor` | EventStoreActor, which owns the events and the metrics' history |
+//! | `audit` | the audit log |
+//! | `event_store_actor` | EventStoreActor, which owns the [events](crate::shared::events) and the metrics' history |
 
+pub(crate) mod audit;
 pub mod client_stats;
 pub(crate) mod event_store_actor;
-pub mod events;
 pub mod metrics;

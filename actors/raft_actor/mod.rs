@@ -22,18 +22,20 @@ use crate::monitoring::metrics::Metrics;
 use crate::runtime::fatal::{diverged, exit, fatal};
 use crate::runtime::tick_schedule::{IdleTicks, TickSchedule};
 use crate::shared::node_status::NodeStatus;
-use crate::shared::node_status::event_recorder::EventRecorder;
-use crate::shared::node_status::lag_tolerance::Lag;
 use crate::shared::node_status::level_exchange::SavedLevels;
 use crate::state_machine_actor::StateMachineActor;
 use crate::state_machine_actor::reads::answer_from_mark;
 
+mod event_recorder;
 mod handlers;
+mod lag_tolerance;
 mod peers;
-mod process_context;
+mod process_host;
 
+use event_recorder::EventRecorder;
+use lag_tolerance::Lag;
 pub(crate) use peers::{PeerFactory, Peers};
-use process_context::Host;
+use process_host::Host;
 
 type Input = replica::Input<Host>;
 type Effects = replica::Effects<Host>;

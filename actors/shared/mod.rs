@@ -10,6 +10,7 @@
 
 pub mod applied_state;
 pub mod budget;
+pub mod events;
 pub mod jwt;
 pub mod node_status;
 pub mod settings;

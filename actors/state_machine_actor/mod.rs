@@ -22,7 +22,6 @@ use crate::shared::applied_state::SharedState;
 use crate::shared::node_status::NodeStatus;
 use crate::shared::settings::Queues;
 
-mod applied_watermark;
 mod applying;
 mod forwarded_replies;
 pub(crate) mod reads;
@@ -30,11 +29,12 @@ mod repacking;
 mod replace_state;
 mod timeline_events;
 mod watchers;
+mod watermark_gate;
 
-pub(crate) use applied_watermark::Gate;
 pub(crate) use forwarded_replies::Announcer;
 use forwarded_replies::Forwarded;
 use watchers::Watchers;
+pub(crate) use watermark_gate::Gate;
 
 /// How many bytes of replaced values stay in memory.
 const RECENT_VALUES_BYTES: usize = 4 << 20;

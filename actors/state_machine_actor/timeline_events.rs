@@ -5,7 +5,7 @@ use quorate_protocol::wire::client::Failure;
 use quorate_state::kv::Quota;
 
 use super::StateMachineActor;
-use crate::monitoring::events::timeline::{Incident, QUOTA};
+use crate::shared::events::timeline::{Incident, QUOTA};
 
 impl StateMachineActor {
     /// Reports a refusal by a prefix's quota, once a minute for each prefix.

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use quorate_actors::background::housekeeping::{NodeFiles, Notes, Reloaded};
-use quorate_actors::monitoring::events::timeline::{Earlier, Unsaved};
+use quorate_actors::shared::events::timeline::{Earlier, Unsaved};
 use quorate_actors::shared::settings::Settings;
 use quorate_config::{Config, Node, this_machine};
 use quorate_core::file_consistency::StartupCheck;

@@ -7,7 +7,7 @@ use quorate_core::health::Archives;
 use quorate_protocol::store::TokenRequest;
 use quorate_protocol::types::{Membership, NodeId};
 
-use crate::monitoring::events::timeline::{Earlier, Unsaved};
+use crate::shared::events::timeline::{Earlier, Unsaved};
 use crate::shared::settings::Settings;
 
 /// Checks a node's files with the same code as at startup. Every call may block.

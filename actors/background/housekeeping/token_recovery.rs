@@ -13,8 +13,8 @@ use quorate_state::kv::WriteOp;
 
 use super::node_files::NodeFiles;
 use crate::gateway::Gateway;
-use crate::gateway::auth::audit::AuditedAction;
 use crate::gateway::forward::Call;
+use crate::monitoring::audit::AuditedAction;
 
 /// The timeout of a recovery, which is longer than its three calls can take.
 const TIMEOUT: Duration = Duration::from_secs(20);

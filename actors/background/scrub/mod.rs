@@ -13,8 +13,8 @@ use quorate_protocol::store::Scrubbed;
 use quorate_protocol::types::Index;
 
 use crate::gateway::forward::local::Local;
-use crate::monitoring::events::timeline;
 use crate::runtime::{log_target, tasks};
+use crate::shared::events::timeline;
 use crate::shared::node_status::NodeStatus;
 
 mod passes;

@@ -2,7 +2,7 @@
 
 #![expect(clippy::missing_errors_doc, reason = "each error is the refusal that the client gets")]
 
-pub(crate) mod audit;
+pub mod authenticator;
 pub mod caller;
 pub mod enable_logins;
 pub mod failed_logins;

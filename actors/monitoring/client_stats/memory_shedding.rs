@@ -13,11 +13,11 @@ use quorate_state::kv::in_words;
 
 use super::{ClientStats, Meter};
 use crate::gateway::Gateway;
-use crate::monitoring::events::timeline;
 use crate::runtime::log_target;
 use crate::runtime::logging::Repeated;
 use crate::runtime::sockets::kernel_buffers;
 use crate::shared::budget::{CONNECTION_BYTES, FULL_SOCKET_BYTES, Purpose};
+use crate::shared::events::timeline;
 use crate::shared::node_status::space::Shortage;
 
 /// Closing a connection that holds less than this is not worth its client's trouble.

@@ -14,9 +14,9 @@ use quorate_sync::{Mutex, MutexGuard, Published, Rank, RwLock, RwLockReadGuard, 
 use crate::runtime::log_target;
 use crate::runtime::logging::Repeated;
 
-mod tokens;
+mod applied_access;
 
-pub use tokens::AppliedAccess;
+pub use applied_access::AppliedAccess;
 
 /// The state, and what its readers share.
 #[derive(Debug)]

@@ -3,7 +3,7 @@
 //!
 //! | published by | part |
 //! |---|---|
-//! | Raft's thread | Raft's status, `cluster_changes`, `peers`, `first_start` |
+//! | Raft's thread | Raft's status, `leadership`, `peers`, `first_start` |
 //! | StateMachineActor | the state's applied summary |
 //! | SnapshotActor | `transfers` |
 //! | MetadataActor | `metadata` |
@@ -28,22 +28,21 @@ use quorate_protocol::wire::client::{Failure, Leader};
 use quorate_raft::Status;
 use quorate_sync::{Current, Published};
 
-use crate::monitoring::events::timeline;
 use crate::runtime::clock::Clock;
 use crate::runtime::sockets::tls::Tls;
+use crate::shared::events::timeline;
 use crate::shared::settings::Settings;
 
-pub mod cluster_changes;
 pub mod cluster_conflicts;
 pub mod duplicate_members;
-pub(crate) mod event_recorder;
 pub mod event_store_handle;
+pub mod findings;
 pub mod first_start;
 #[cfg(test)]
 pub(crate) mod fixture;
 pub mod former_addresses;
-pub(crate) mod lag_tolerance;
 pub mod latencies;
+pub mod leadership;
 pub mod level_exchange;
 mod members;
 pub mod metadata_handle;
@@ -51,10 +50,9 @@ pub mod peer_links;
 pub mod peer_traffic;
 mod readiness;
 mod report;
-pub mod self_check_results;
+pub mod scrub_handle;
 pub mod shutdown_stage;
 pub mod space;
-mod verify_copy;
 
 use event_store_handle::EventStore;
 use first_start::Gate;
@@ -78,7 +76,7 @@ pub struct NodeStatus {
     /// quota.
     pub shared: Arc<Shared>,
     /// The changes of leader and members.
-    pub leadership: cluster_changes::Leadership,
+    pub leadership: leadership::Leadership,
     /// What is known of the connections to other nodes.
     pub peers: PeerLinks,
     /// The snapshots and backups on their way.
@@ -90,7 +88,7 @@ pub struct NodeStatus {
     /// How far a planned stop has come.
     pub shutdown_stage: shutdown_stage::ShutdownStage,
     /// What the node's checks of itself have found.
-    pub findings: self_check_results::SharedFindings,
+    pub findings: findings::SharedFindings,
     /// The node's certificates.
     pub tls: Tls,
     /// The way to the events and the timeline.
@@ -158,13 +156,13 @@ impl NodeStatus {
         Self {
             clock,
             shared: Arc::new(Shared::new(raft, Levels::default(), capacities)),
-            leadership: cluster_changes::Leadership::default(),
+            leadership: leadership::Leadership::default(),
             peers: PeerLinks::default(),
             transfers: Transfers { receiving: NOT_RECEIVING.into(), ..Transfers::default() },
             space,
             first_start: Gate::default(),
             shutdown_stage: shutdown_stage::ShutdownStage::default(),
-            findings: self_check_results::SharedFindings::default(),
+            findings: findings::SharedFindings::default(),
             tls: settings.tls.clone(),
             event_store,
             metadata,

@@ -21,7 +21,6 @@ mod encoding;
 pub(crate) mod grpc;
 mod header;
 mod health;
-mod in_flight;
 pub(crate) mod json;
 mod kv;
 mod leases;
@@ -39,6 +38,7 @@ mod require_leader;
 mod sessions;
 mod snapshot;
 mod streams;
+mod unfinished_calls;
 
 pub(crate) use auth::require_logins;
 use call::Call;
@@ -63,7 +63,7 @@ pub(crate) struct Shared {
     hashing: Arc<Semaphore>,
     passwords: auth::Hashing,
     grpc: grpc::Common,
-    pub(crate) in_flight: in_flight::InFlight,
+    pub(crate) in_flight: unfinished_calls::InFlight,
     series: Arc<metrics::Series>,
 }
 
@@ -82,7 +82,7 @@ impl Shared {
             hashing: Arc::new(Semaphore::new(1)),
             passwords: auth::Hashing::new(settings.room.table.total),
             grpc: grpc::Common::default(),
-            in_flight: in_flight::InFlight::default(),
+            in_flight: unfinished_calls::InFlight::default(),
             series: Arc::new(metrics::Series::new()),
         }
     }

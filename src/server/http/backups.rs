@@ -14,8 +14,8 @@ use quorate_state::kv::backup::Writer;
 use serde_json::json;
 
 use super::body::{no_body, nothing};
-use super::large_bodies::charged;
 use super::params::{Params, bad_request};
+use super::send_in_pieces::charged;
 use super::{READ, Web, at, respond};
 
 /// The most characters that a node keeps of each text in a report of `quorate backup follow`.

@@ -6,8 +6,8 @@ use quorate_protocol::wire::client::Op;
 use serde_json::json;
 
 use super::body::no_body;
-use super::large_bodies::report;
 use super::params::{Params, bad_request};
+use super::send_in_pieces::report;
 use super::{READ, Web, at, respond};
 
 /// The longest description of a rollback, in bytes.

@@ -11,9 +11,9 @@ use serde_json::json;
 
 use super::body::no_body;
 use super::etags::entry_tag;
-use super::large_bodies::in_pieces;
 use super::pages;
 use super::params::{Params, bad_request};
+use super::send_in_pieces::in_pieces;
 use super::{Answer, Web, respond};
 use crate::browsers::is_unmarked_navigation;
 

@@ -12,8 +12,8 @@ use quorate_state::kv::{
 use serde_json::{Map, Value, json};
 
 use super::body::no_body;
-use super::large_bodies::report;
 use super::params::{Params, bad_request, text_or_base64};
+use super::send_in_pieces::report;
 use super::{READ, Web, at, respond};
 
 /// The most rows in an answer.

@@ -89,7 +89,7 @@ impl Feed {
         }
         new.sort_by_key(|(at, node, event)| (*at, *node, event.number));
         let surplus = new.len().saturating_sub(NEWEST);
-        let row = |(at, node, event): &(u64, u64, &quorate_actors::monitoring::events::Event)| {
+        let row = |(at, node, event): &(u64, u64, &quorate_actors::shared::events::Event)| {
             let text = sentence(&[*node], event);
             json!([since_1970(*at, view), node, event.what, event.term, text, event.other])
         };

@@ -20,7 +20,7 @@
 //! 4. **Upgrades.** A new write raises `LEVEL` in `src/state/feature_levels.rs`, and gets that
 //!    level there. Otherwise older nodes would stop at its log entry.
 //! 5. **Node.** Route the request in `actors/client_session_actor/requests.rs`, and decide in
-//!    `actors/gateway/auth/audit.rs` whether it belongs in the audit log. Unless it waits by design, add
+//!    `actors/monitoring/audit.rs` whether it belongs in the audit log. Unless it waits by design, add
 //!    it to `QUICK` in `actors/monitoring/metrics/requests.rs`.
 //! 6. **Rust client and command line.** Extend `src/client/results.rs`, `src/client/handle.rs`,
 //!    `src/client/store.rs` and `src/client/txn.rs`; then `src/cli/args/` and `src/cli/data/`.

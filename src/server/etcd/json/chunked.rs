@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
 use quorate_actors::gateway::answer::ChargedAnswer;
 
-use crate::http::large_bodies::pieces;
+use crate::http::send_in_pieces::pieces;
 
 const JSON: &str = "application/json";
 const LAST_CHUNK: &[u8] = b"0\r\n\r\n";

@@ -14,7 +14,7 @@ use crate::accept::OnConnection;
 use crate::etcd::call::nearest_code;
 use crate::etcd::method::{Handler, Method, Unary};
 use crate::etcd::{Api, Credentials, Encoding};
-use crate::http::large_bodies::in_pieces;
+use crate::http::send_in_pieces::in_pieces;
 
 /// Serves ordinary calls without the router and the middleware, which cost more than the calls do.
 #[derive(Clone)]

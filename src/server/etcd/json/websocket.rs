@@ -22,7 +22,7 @@ use crate::etcd::call::nearest_code;
 use crate::etcd::encoding::Messages;
 use crate::etcd::method::{Handler, Method};
 use crate::etcd::{Api, Call, Encoding};
-use crate::http::large_bodies::PIECE_BYTES;
+use crate::http::send_in_pieces::PIECE_BYTES;
 
 /// A message up to this size is one frame.
 const FRAME_BYTES: usize = 128 << 10;

@@ -13,8 +13,8 @@ use tokio::time::sleep;
 
 use super::crowded;
 use crate::http::body::{no_body, nothing};
-use crate::http::large_bodies::report;
 use crate::http::params::Params;
+use crate::http::send_in_pieces::report;
 use crate::http::{Answer, Web, respond};
 use crate::ui::Feed;
 

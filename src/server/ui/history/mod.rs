@@ -23,7 +23,7 @@ mod roles;
 mod tests;
 mod timeline;
 
-pub(super) use quorate_actors::monitoring::events::describe::sentence;
+pub(super) use quorate_actors::shared::events::describe::sentence;
 pub(super) use replay::Replay;
 use timeline::{Timeline, silent_since};
 

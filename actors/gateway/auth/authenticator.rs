@@ -4,7 +4,7 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use super::auth::logins::Logins;
+use super::logins::Logins;
 use crate::shared::applied_state::SharedState;
 use crate::shared::jwt::Verifier;
 use crate::shared::node_status::NodeStatus;
@@ -16,8 +16,8 @@ pub struct View {
     pub node_status: Arc<NodeStatus>,
     /// The keys and tokens, as applied here.
     pub state: Arc<SharedState>,
-    pub(super) logins: Logins,
-    pub(super) jwt: Option<Arc<Verifier>>,
+    pub(crate) logins: Logins,
+    pub(crate) jwt: Option<Arc<Verifier>>,
 }
 
 impl View {
@@ -27,7 +27,7 @@ impl View {
         self.state.access.changes() + self.key_changes()
     }
 
-    pub(super) fn key_changes(&self) -> u64 {
+    pub(crate) fn key_changes(&self) -> u64 {
         self.jwt.as_ref().map_or(0, |verifier| verifier.changes())
     }
 }

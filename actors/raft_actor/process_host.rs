@@ -6,11 +6,11 @@ use std::time::UNIX_EPOCH;
 
 use quorate_core::replica::{self, Conditions, Observation, Yielding};
 
+use super::lag_tolerance::{Lag, Progress};
 use crate::messages::Question;
 use crate::messages::reply::{Connection, Reply};
 use crate::runtime::{log_target, supervisor};
 use crate::shared::node_status::NodeStatus;
-use crate::shared::node_status::lag_tolerance::{Lag, Progress};
 use crate::shared::node_status::level_exchange;
 
 pub(super) struct Host {

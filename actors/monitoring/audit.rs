@@ -9,9 +9,9 @@ use quorate_protocol::wire::client::{Failure, KeyRange, OpResult, Success};
 use quorate_state::kv::WriteOp;
 use quorate_state::kv::copy::CopyOp;
 
-use crate::monitoring::events::timeline::{self, Incident, LARGE_DELETE};
 use crate::runtime::log_target;
 use crate::runtime::logging::or_unknown;
+use crate::shared::events::timeline::{self, Incident, LARGE_DELETE};
 use crate::shared::node_status::NodeStatus;
 use crate::shared::node_status::event_store_handle::EventStore;
 

@@ -12,11 +12,11 @@ use quorate_protocol::wire::client::DISK_HANGS;
 use quorate_raft::{Message, Note, RoleKind, Status, StepDownReason};
 use quorate_state::kv::in_words;
 
-use super::NodeStatus;
-use crate::monitoring::events::describe::sentence;
-use crate::monitoring::events::{Event, EventKind, timeline};
 use crate::runtime::log_target;
 use crate::runtime::logging::Repeated;
+use crate::shared::events::describe::sentence;
+use crate::shared::events::{Event, EventKind, timeline};
+use crate::shared::node_status::NodeStatus;
 
 /// A longer gap between two ticks means that the process did not run.
 const STANDSTILL: Duration = Duration::from_millis(500);
