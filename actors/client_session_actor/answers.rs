@@ -45,9 +45,9 @@ impl ClientSessionActor {
 
     /// Hands answers and events to the socket, until `most` bytes wait there.
     pub(super) fn flush_until(&mut self, most: usize) {
-        let Gateway { view, metrics, .. } = &*self.gateway;
+        let Gateway { node_status, metrics, .. } = &*self.gateway;
         let has_session = self.phase != Phase::Open(None);
-        self.output.flush_answers(most, has_session, view, |id, is_ok| {
+        self.output.flush_answers(most, has_session, node_status, |id, is_ok| {
             if let Phase::Open(session) = self.phase {
                 let session = SessionId::or_zero(session);
                 log::trace!(
@@ -62,7 +62,7 @@ impl ClientSessionActor {
         if let Some(watches) = &mut self.watches {
             self.output.flush_notices(&self.client, watches, |id, result| {
                 self.unanswered -= 1;
-                self.timers.advance(view.clock.now());
+                self.timers.advance(node_status.clock.now());
                 count(metrics, &mut self.timers, id, result);
             });
         }

@@ -32,7 +32,7 @@ impl Actor for ClientSessionActor {
             session.take_requests(ctx);
         });
         ctx.run_later(SPEAK_WITHIN, |session, ctx| {
-            let access = session.gateway.view.state.access.get();
+            let access = session.gateway.state.access.get();
             let asks = access.is_none_or(|(access, _)| access.mode() == Mode::Require);
             if asks && session.phase == Phase::New {
                 session.close(1008, "no hello with a token arrived in time", ctx);
@@ -45,7 +45,7 @@ impl Actor for ClientSessionActor {
         self.gate.end();
         self.unbind();
         self.watches = None;
-        self.timers.abandon(self.gateway.view.clock.now());
+        self.timers.abandon(self.gateway.node_status.clock.now());
     }
 }
 
@@ -62,7 +62,7 @@ impl Handler<Frame> for ClientSessionActor {
 impl Handler<Answered> for ClientSessionActor {
     type Result = ();
     fn handle(&mut self, Answered(outcomes): Answered, ctx: &mut Self::Context) {
-        self.timers.advance(self.gateway.view.clock.now());
+        self.timers.advance(self.gateway.node_status.clock.now());
         // Called for its side effect: it notices if the rights shrank while the reads were waiting.
         self.token_refusal();
         for (id, outcome) in outcomes {
@@ -81,7 +81,7 @@ impl Handler<Answered> for ClientSessionActor {
 impl Handler<ReadLoaded> for ClientSessionActor {
     type Result = ();
     fn handle(&mut self, ReadLoaded { id, result, held }: ReadLoaded, ctx: &mut Self::Context) {
-        self.timers.advance(self.gateway.view.clock.now());
+        self.timers.advance(self.gateway.node_status.clock.now());
         // As for `Answered`, this notices rights that shrank meanwhile.
         self.token_refusal();
         self.unanswered -= 1;

@@ -62,14 +62,14 @@ impl ClientSessionActor {
             );
             self.client.meter().inspect(|meter| meter.rename(client.as_bytes()));
         }
-        self.round_trip.get_or_insert(self.gateway.view.clock.now().since(self.kept_alive));
+        self.round_trip.get_or_insert(self.gateway.node_status.clock.now().since(self.kept_alive));
         self.relay = hello.relay;
         let caller = Caller::with_token(hello.token.as_deref());
         let client = Client::new(&self.gateway, Way::Native, caller, self.client.from);
         self.client = Rc::new(client.metered(self.client.meter().cloned()));
         let session = Wanted::of(hello);
         // This is how the client gets to the status of a node that cannot check its token.
-        if session == Wanted::Sessionless && !self.gateway.view.shared.has_store() {
+        if session == Wanted::Sessionless && !self.gateway.node_status.shared.has_store() {
             return self.enter(session, ctx);
         }
         if self.client.is_known() {
@@ -90,7 +90,7 @@ impl ClientSessionActor {
             }
         }
         let wish = self.relay.filter(|wish| *wish != Relay::Never);
-        let Some(wish) = wish.filter(|_| !self.gateway.view.leads()) else {
+        let Some(wish) = wish.filter(|_| !self.gateway.node_status.leads()) else {
             return self.enter(session, ctx);
         };
         self.phase = Phase::Greeting(Greeting::Binds(session));
@@ -147,15 +147,15 @@ impl ClientSessionActor {
     }
 
     fn welcome(&self, session: Option<SessionId>, next_id: u64) -> Welcome {
-        let view = &self.gateway.view;
+        let node_status = &self.gateway.node_status;
         Welcome {
             session: SessionId::or_zero(session),
-            node: view.node(),
-            leader: view.leader(),
-            cluster: view.cluster().to_owned(),
-            version: view.version().to_owned(),
+            node: node_status.node(),
+            leader: node_status.leader(),
+            cluster: node_status.cluster().to_owned(),
+            version: node_status.version().to_owned(),
             limits: self.gateway.limits,
-            store: view.store().0,
+            store: node_status.store().0,
             next_id,
         }
     }
@@ -193,7 +193,7 @@ impl ClientSessionActor {
             Greeting::Recalls(session) => (Some(session), outcome.index.0),
         };
         self.phase = Phase::Open(session);
-        self.kept_alive = self.gateway.view.clock.now();
+        self.kept_alive = self.gateway.node_status.clock.now();
         self.answer(0, Ok(Success::Hello(self.welcome(session, next_id))), ctx);
     }
 }

@@ -151,7 +151,7 @@ impl ClientSessionActor {
             relay: None,
             has_sign_timer: false,
             round_trip: None,
-            kept_alive: gateway.view.clock.now(),
+            kept_alive: gateway.node_status.clock.now(),
             bye: None,
             hello_failure: None,
             closing: None,

@@ -135,7 +135,7 @@ impl Output {
         watches: &mut Watches,
         mut answered: impl FnMut(u64, &OpResult),
     ) {
-        let view = &client.gateway.view;
+        let node_status = &client.gateway.node_status;
         while !self.notices.is_empty() && self.unsent < AHEAD_BYTES {
             let mut message = BytesMut::with_capacity(self.usual);
             let mut long = None;
@@ -154,9 +154,11 @@ impl Output {
                     }
                     Notice::Answer(result) => {
                         answered(id, &result);
-                        encode_watch_answer(&mut message, id, &result, view.store());
+                        encode_watch_answer(&mut message, id, &result, node_status.store());
                     }
-                    Notice::End(failure) => encode_short(&mut message, id, &Err(failure), view),
+                    Notice::End(failure) => {
+                        encode_short(&mut message, id, &Err(failure), node_status)
+                    }
                     Notice::Report => watches.report(),
                     Notice::Stream(_) => {}
                 }

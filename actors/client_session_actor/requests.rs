@@ -133,7 +133,11 @@ impl ClientSessionActor {
             Op::Status => return batch.status(self.reply(id, ctx)),
             Op::Members => {
                 self.client.count(|| Activity::named(op.name()));
-                return self.answer(id, Ok(Success::Members(self.gateway.view.members())), ctx);
+                return self.answer(
+                    id,
+                    Ok(Success::Members(self.gateway.node_status.members())),
+                    ctx,
+                );
             }
             Op::Watch(op) => {
                 if let WatchOp::Begin(_) = op
@@ -157,7 +161,7 @@ impl ClientSessionActor {
         match command {
             Some(command) => batch.session(command, self.reply(id, ctx)),
             None if session.is_some() && !self.client.reaches_leader() => {
-                self.answer(id, Err(self.gateway.view.not_leader()), ctx);
+                self.answer(id, Err(self.gateway.node_status.not_leader()), ctx);
             }
             None => self.answer(id, Ok(Success::Empty), ctx),
         }
@@ -192,7 +196,7 @@ impl ClientSessionActor {
     /// requests, so it cannot check them again. If its rights have shrunk, the client must repeat
     /// the pending reads and watches.
     pub(super) fn token_refusal(&mut self) -> Option<Failure> {
-        if !matches!(self.phase, Phase::Open(_)) || !self.gateway.view.shared.has_store() {
+        if !matches!(self.phase, Phase::Open(_)) || !self.gateway.node_status.shared.has_store() {
             return None;
         }
         let narrowings = match self.client.caller() {

@@ -21,7 +21,7 @@ impl ClientSessionActor {
         ctx.run_later(SignsOfLife::CHECK_EVERY, move |session, ctx| {
             session.has_sign_timer = false;
             let load = session.client.tunnel().map(|_| session.gateway.tunnel_load.bytes());
-            let write_delay = session.gateway.view.raft().write_delay;
+            let write_delay = session.gateway.node_status.raft().write_delay;
             if is_awaited(session)
                 && session.output.signs.is_due(load, write_delay)
                 && session.relay.is_some()
@@ -29,7 +29,7 @@ impl ClientSessionActor {
             {
                 session.output.send_sign();
             }
-            let state_hangs = session.gateway.view.raft().state_hangs();
+            let state_hangs = session.gateway.node_status.raft().state_hangs();
             if session.unanswered > 0 && session.output.signs.waits_in_vain(state_hangs) {
                 let reason = "the node does not apply entries: connect to another one";
                 return session.close(1012, reason, ctx);

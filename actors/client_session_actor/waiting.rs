@@ -104,7 +104,7 @@ impl ClientSessionActor {
 
     /// Answers a request here if the node has no store, or if the token is invalid by now.
     fn is_answered_at_once(&mut self, id: u64, op: &Op, ctx: &mut Context<Self>) -> bool {
-        if !self.gateway.view.shared.has_store()
+        if !self.gateway.node_status.shared.has_store()
             && let Some(result) = self.without_store(id, op)
         {
             self.answer(id, result, ctx);

@@ -27,7 +27,7 @@ impl Client {
         };
         // The state machine refuses a larger answer.
         let most = 5 * self.gateway.limits.value_bytes + (256 << 10);
-        let state = &self.gateway.view.state;
+        let state = &self.gateway.state;
         let listed = if op.has_ranges() { state.read().listed_bytes_of(op, most) } else { 0 };
         unless_little(steps + usize::try_from(listed).unwrap_or(0))
     }
@@ -40,7 +40,7 @@ impl Client {
             }
             ReadOp::Range(range, page) => expected_of_page(range, *page),
             ReadOp::Lease(lease, true) => {
-                let bytes = self.gateway.view.state.read().listed_bytes_of_lease(*lease);
+                let bytes = self.gateway.state.read().listed_bytes_of_lease(*lease);
                 usize::try_from(bytes).unwrap_or(0)
             }
             ReadOp::Leases(_) | ReadOp::Tokens => UNKNOWN_BYTES,
@@ -124,7 +124,7 @@ impl Client {
     }
 
     pub(super) fn unreadable(&self, revision: u64) -> Failure {
-        let state = &self.gateway.view.state;
+        let state = &self.gateway.state;
         let failure = state.read().unreadable(revision);
         state.note_failure(&failure);
         failure

@@ -58,14 +58,14 @@ impl Client {
     /// The next committed entries of a store after an index. If this node has none, or has another
     /// store, the excerpt is empty and begins at its applied index.
     pub async fn log(&self, store: StoreId, after: Index) -> Result<Excerpt, Failure> {
-        let view = &self.gateway.view;
-        view.shared.require_state()?;
-        let time_ms = view.cluster_time().leader_ms;
+        let node_status = &self.gateway.node_status;
+        node_status.shared.require_state()?;
+        let time_ms = node_status.cluster_time().leader_ms;
         let allowed = self.check_backup_rights(false).await?;
         self.audit_now_and_then("backup follow", &allowed);
         allowed?;
         let (applied, mut head) = {
-            let state = view.state.read();
+            let state = self.gateway.state.read();
             state.require_keys()?;
             let (index, revision) = (state.applied(), state.revision());
             let marks = vec![StateStamp { index, revision, hash: state.hash(), time_ms }];
@@ -111,11 +111,14 @@ impl Client {
     /// Notes how far an archive of this store has got.
     pub async fn note_archive(&self, store: StoreId, report: ArchiveReport) -> Result<(), Failure> {
         self.permit(may_back_up).await?;
-        if store != self.gateway.view.store() {
+        if store != self.gateway.node_status.store() {
             let text = "this node has another store: the archive belongs to a different one";
             return Err(Failure::new(ErrorCode::BadRequest, text));
         }
-        self.gateway.view.findings.update(|found| found.archives.hear(report.clone(), unix_ms()));
+        self.gateway
+            .node_status
+            .findings
+            .update(|found| found.archives.hear(report.clone(), unix_ms()));
         Ok(())
     }
 
@@ -125,7 +128,7 @@ impl Client {
         let allowed = self.permit(may_back_up).await;
         self.audit("backup forget", allowed.as_ref().copied());
         allowed.map(|()| {
-            self.gateway.view.findings.update(|found| found.archives = Archives::default());
+            self.gateway.node_status.findings.update(|found| found.archives = Archives::default());
         })
     }
 }

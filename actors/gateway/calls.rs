@@ -217,7 +217,7 @@ impl Client {
             if let Ok(outcome) = timeout(ANSWER_TIME / CHECKS, &mut outcome).await {
                 return outcome;
             }
-            if self.gateway.view.raft().state_hangs() {
+            if self.gateway.node_status.raft().state_hangs() {
                 return unknown(
                     "this node does not apply entries: the write may still be executed",
                 );

@@ -104,7 +104,7 @@ impl Client {
 
     /// Whether the client's writes get to the leader.
     pub fn reaches_leader(&self) -> bool {
-        self.way().write_route() != WriteRoute::Direct || self.gateway.view.leads()
+        self.way().write_route() != WriteRoute::Direct || self.gateway.node_status.leads()
     }
 
     /// Checks the token. Before refusing it, this node catches up, because the token may be newer
@@ -112,7 +112,9 @@ impl Client {
     pub async fn authenticate(&self) -> Result<(), Failure> {
         let is_new = self.verify_jwt().await;
         let checked = self.check_token().await;
-        if let (Some(jwt), Some(verifier)) = (&self.known_caller().jwt, &self.gateway.view.jwt) {
+        if let (Some(jwt), Some(verifier)) =
+            (&self.known_caller().jwt, &self.gateway.authenticator.jwt)
+        {
             jwt.record(verifier, is_new, self.from);
         }
         checked
@@ -121,7 +123,7 @@ impl Client {
     /// Has the caller's JWT verified on another thread, if it has one that this node does not know.
     /// Returns whether it had.
     pub async fn verify_jwt(&self) -> bool {
-        let Some(verifier) = &self.gateway.view.jwt else { return false };
+        let Some(verifier) = &self.gateway.authenticator.jwt else { return false };
         let is_new =
             self.caller.borrow_mut().jwt.as_mut().is_some_and(|it| !it.has_verdict(Some(verifier)));
         let new = self.known_caller().jwt.as_ref().filter(|_| is_new).cloned();
@@ -143,7 +145,7 @@ impl Client {
     }
 
     async fn check_token(&self) -> Result<(), Failure> {
-        if !self.gateway.view.shared.has_store() {
+        if !self.gateway.node_status.shared.has_store() {
             Box::pin(self.await_store()).await?;
         }
         if self.caller().is_ok_and(|caller| caller.has_ignored_token()) {
@@ -159,10 +161,10 @@ impl Client {
             return self.caller().map(drop);
         }
         self.meter().filter(|it| it.exceeds_address_share()).inspect(|it| it.dismiss());
-        let Gateway { failed_logins, view, .. } = &*self.gateway;
-        Box::pin(failed_logins.slow_down(self.from, view.clock.now())).await;
+        let Gateway { failed_logins, node_status, .. } = &*self.gateway;
+        Box::pin(failed_logins.slow_down(self.from, node_status.clock.now())).await;
         let requires_token =
-            view.state.access.get().is_some_and(|(it, _)| it.mode() == Mode::Require);
+            self.gateway.state.access.get().is_some_and(|(it, _)| it.mode() == Mode::Require);
         let is_hopeless = self.known_caller().is_anonymous() || self.known_caller().has_bad_jwt();
         if requires_token && is_hopeless {
             // Tokens may just have been turned off. But during an outage, the client must learn
@@ -171,7 +173,9 @@ impl Client {
         } else {
             self.catch_up().await?;
         }
-        self.caller().map(drop).inspect_err(|_| failed_logins.failed(self.from, view.clock.now()))
+        self.caller()
+            .map(drop)
+            .inspect_err(|_| failed_logins.failed(self.from, node_status.clock.now()))
     }
 
     /// Whether [`Self::authenticate`] would succeed without asking the leader.
@@ -181,8 +185,8 @@ impl Client {
 
     /// Catches up if that is possible at once, and returns whether it was.
     async fn catch_up_briefly(&self) -> bool {
-        let view = &self.gateway.view;
-        let is_possible = view.leader().is_some() && view.raft().inability.is_none();
+        let node_status = &self.gateway.node_status;
+        let is_possible = node_status.leader().is_some() && node_status.raft().inability.is_none();
         is_possible && matches!(timeout(BRIEF_WAIT, self.catch_up()).await, Ok(Ok(())))
     }
 
@@ -204,7 +208,7 @@ impl Client {
 
     /// The caller with the rights that it has now, if its token is still valid.
     pub fn caller(&self) -> Result<Ref<'_, Caller>, Failure> {
-        self.caller.borrow_mut().authenticate(&self.gateway.view)?;
+        self.caller.borrow_mut().authenticate(&self.gateway.authenticator)?;
         Ok(self.caller.borrow())
     }
 
@@ -225,9 +229,9 @@ impl Client {
     ) -> Result<(), Failure> {
         let caller = self.caller()?;
         let rights = caller.rights()?;
-        let Gateway { view, limits, has_space_alarm, .. } = &*self.gateway;
+        let Gateway { node_status, limits, has_space_alarm, .. } = &*self.gateway;
         let has_space_alarm = has_space_alarm.load(Ordering::Relaxed);
-        view.shared.with_upgrade(|upgrade| {
+        node_status.shared.with_upgrade(|upgrade| {
             let (way, name, ends_at) = (self.way(), caller.name(), caller.token_ends_at());
             ask(&Admission { way, name, rights, ends_at, limits, upgrade, has_space_alarm })
         })
@@ -302,6 +306,6 @@ impl Client {
         let subject = caller.jwt.as_ref().and_then(|jwt| jwt.subject());
         let signed = subject.map(|subject| format!("{what} (with a JWT of {subject:?})"));
         let what = signed.as_deref().unwrap_or(what);
-        AuditedAction::new(&self.gateway.view, what, caller.name(), self.from)
+        AuditedAction::new(&self.gateway.node_status, what, caller.name(), self.from)
     }
 }

@@ -68,7 +68,7 @@ impl Client {
     /// Records how long a request has taken. Not for requests that are meant to wait, such as locks.
     pub(super) fn finished(&self, activity: &Activity, began: Moment) {
         if let Some(meter) = self.meter() {
-            meter.finished(activity, self.gateway.view.clock.now().since(began));
+            meter.finished(activity, self.gateway.node_status.clock.now().since(began));
         }
     }
 
@@ -112,7 +112,7 @@ impl Gateway {
     /// The name of the token or user that has granted a lease, if it still exists.
     #[must_use]
     pub fn lease_owner(&self, lease: u64) -> Option<String> {
-        self.view.state.read().lease_owner(lease).map(str::to_owned)
+        self.state.read().lease_owner(lease).map(str::to_owned)
     }
 
     /// Reports on this node's clients. Returns `None` if the node is stopping.

@@ -26,8 +26,8 @@ use quorate_state::kv::{ReadOp, StateMachine};
 use quorate_sync::Published;
 use tokio::sync::Semaphore;
 
+use crate::gateway::auth::authenticator::Authenticator;
 use crate::gateway::auth::failed_logins::FailedLogins;
-use crate::gateway::auth::logins::Logins;
 use crate::gateway::dispatch::DispatchActor;
 pub use crate::gateway::forward::incoming::Follower;
 use crate::gateway::forward::local::Local;
@@ -40,7 +40,9 @@ use crate::monitoring::metrics::Metrics;
 use crate::peer_actor::dial_address::Dialler;
 use crate::runtime::logging::Repeated;
 use crate::runtime::tasks;
+use crate::shared::applied_state::SharedState;
 use crate::shared::budget::{Budgets, ConnectionSlots};
+use crate::shared::node_status::NodeStatus;
 use crate::shared::settings::Settings;
 use quorate_core::replica::refusals::leaving;
 
@@ -65,7 +67,6 @@ mod watches;
 mod without_store;
 
 pub(crate) use answer_room::{UNKNOWN_BYTES, bytes_in_files, expected_of_page};
-pub use auth::authenticator::View;
 pub(crate) use client::Bound;
 pub use client::{Client, WriteId};
 pub(crate) use route_batch::Batch;
@@ -78,8 +79,12 @@ const BACKUPS: usize = 2;
 /// What the clients of one thread share. Its own methods check no rights.
 #[derive(Clone)]
 pub struct Gateway {
-    /// The node's newest state.
-    pub view: Arc<View>,
+    /// What the parts of the node publish.
+    pub node_status: Arc<NodeStatus>,
+    /// The keys and tokens, as applied here.
+    pub state: Arc<SharedState>,
+    /// What tokens are checked against.
+    pub authenticator: Arc<Authenticator>,
     /// The counters.
     pub metrics: Metrics,
     /// The node's settings.
@@ -139,12 +144,9 @@ impl Gateway {
         let settings = Arc::clone(&dialler.settings);
         let slots = ConnectionSlots::new(&settings.queues, local.node_status.pool());
         Self {
-            view: Arc::new(View {
-                node_status: Arc::clone(&local.node_status),
-                state: Arc::clone(&local.state),
-                logins: Logins::new(&settings.web),
-                jwt: settings.jwt.clone(),
-            }),
+            node_status: Arc::clone(&local.node_status),
+            state: Arc::clone(&local.state),
+            authenticator: Arc::new(Authenticator::new(&local, &settings)),
             limits: settings.limits,
             failed_logins: FailedLogins::default(),
             budgets: Arc::new(Budgets::of(&settings.queues)),
@@ -190,10 +192,10 @@ impl Gateway {
 
     /// The `Way` (protocol and route) of an HTTP request that asks to be relayed.
     pub fn relayed_http(&self) -> Way {
-        let status = self.view.raft();
-        let levels = self.view.level_rows(&status.membership);
+        let status = self.node_status.raft();
+        let levels = self.node_status.level_rows(&status.membership);
         let leader = levels.iter().find(|row| Some(row.id) == status.leader);
-        Way::of_relay_request(self.view.leads(), leader.map(|row| row.level))
+        Way::of_relay_request(self.node_status.leads(), leader.map(|row| row.level))
     }
 
     /// Waits until this node has applied all that the cluster has committed. Returns the revision.
@@ -204,34 +206,34 @@ impl Gateway {
     /// This node's revision. Waits until the state has reached its applied watermark, but needs no
     /// leader.
     pub async fn revision(&self) -> Result<u64, Failure> {
-        let mark = self.view.shared.applied_summary();
+        let mark = self.node_status.shared.applied_summary();
         if mark.is_above_watermark {
             return Ok(mark.summary.revision);
         }
-        self.view.shared.require_trust()?;
-        self.view.shared.require_store()?;
+        self.node_status.shared.require_trust()?;
+        self.node_status.shared.require_store()?;
         self.revision_by(ReadRoute::Here).await
     }
 
     /// Waits until the node's [figures](Self::figures) are as new as any that it has served. A node
     /// without a store has served none.
     pub async fn await_own_figures(&self) -> Result<(), Failure> {
-        if self.view.shared.has_store() { self.revision().await.map(drop) } else { Ok(()) }
+        if self.node_status.shared.has_store() { self.revision().await.map(drop) } else { Ok(()) }
     }
 
     /// The revision on this node, for a client that has just had an answer from its state.
     pub fn applied_revision(&self) -> u64 {
-        self.view.shared.applied_summary().summary.revision
+        self.node_status.shared.applied_summary().summary.revision
     }
 
     /// How far back the history reaches, and its limits.
     pub fn history(&self) -> quorate_state::kv::Reach {
-        self.view.shared.applied_summary().history
+        self.node_status.shared.applied_summary().history
     }
 
     /// This node's status for metrics, health checks and pages. It waits for nothing.
     pub fn figures(&self) -> Status {
-        self.view.status()
+        self.node_status.status()
     }
 
     /// The leader's status.
@@ -241,14 +243,14 @@ impl Gateway {
 
     /// A copy of the whole state as it is on this node. Taking it is cheap.
     pub async fn state(&self) -> Result<StateMachine, Failure> {
-        self.view.shared.require_state()?;
+        self.node_status.shared.require_state()?;
         self.current_state().await
     }
 
     /// Like [`Self::state`], for a caller that reads no history.
     async fn current_state(&self) -> Result<StateMachine, Failure> {
         self.revision().await?;
-        Ok(self.view.state.read().point_in_time())
+        Ok(self.state.read().point_in_time())
     }
 
     /// The sessions, leases and watches for the web UI. Each list is cut to its first items.

@@ -150,7 +150,7 @@ impl Client {
         if !op.has_ranges() {
             return 0;
         }
-        let keys = self.gateway.view.state.read().work_of(op, LONG_WRITE_KEYS as u64);
+        let keys = self.gateway.state.read().work_of(op, LONG_WRITE_KEYS as u64);
         usize::try_from(keys).unwrap_or(LONG_WRITE_KEYS)
     }
 
@@ -179,7 +179,7 @@ impl Client {
         self.keep(&self.turns.list, lists, bytes).await?;
         // A list may be as large as the data, and is built faster than a shortage would be noticed.
         let end = Instant::now() + TIMEOUT;
-        while !self.gateway.view.pool().take_headroom(bytes as u64) {
+        while !self.gateway.node_status.pool().take_headroom(bytes as u64) {
             if Instant::now() >= end || self.turns.has_left.get() {
                 return if self.turns.is_committed.get() { Ok(()) } else { Err(lists.refusal()) };
             }

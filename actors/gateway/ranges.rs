@@ -48,7 +48,7 @@ impl Client {
             return Ok(Found { result, values: values.try_recv().unwrap_or_default() });
         };
         self.refresh(|caller| caller.may_read(&op)).await?;
-        let began = self.gateway.view.clock.now();
+        let began = self.gateway.node_status.clock.now();
         let result = self.select_checked(&op, selection).await;
         // Check the rights again, because this node may have been behind at the first check.
         self.caller()?.may_read(&op)?;
@@ -93,7 +93,7 @@ impl Client {
             Err(failure) => reply.fail(failure),
         });
         ready.await.result?;
-        let shared = &self.gateway.view.state;
+        let shared = &self.gateway.state;
         let result = match self.select_small(selection).filter(|it| self.may_hold(it)) {
             Some(result) => result,
             None => self.select_large(selection.clone()).await,
@@ -105,7 +105,7 @@ impl Client {
     }
 
     fn select_small(&self, selection: &Selection) -> Option<Result<Found, Failure>> {
-        let shared = &self.gateway.view.state;
+        let shared = &self.gateway.state;
         let state = shared.read();
         let known = shared.counts().nearest(&selection.range, state.revision()).cloned();
         state.select_within(selection, known.as_ref(), STEPS)
@@ -123,7 +123,7 @@ impl Client {
         let entries = self.most_entries(&selection.range).await?;
         if entries > 0 {
             // A few long keys may be all that the sample has, but no list is larger than the data.
-            let data_bytes = self.gateway.view.shared.applied_summary().summary.state_bytes;
+            let data_bytes = self.gateway.node_status.shared.applied_summary().summary.state_bytes;
             let bytes = entries * (ENTRY_BYTES + self.mean_key_bytes(&selection.range));
             let bytes = bytes.min(usize::try_from(data_bytes).unwrap_or(usize::MAX));
             let bytes = bytes.max(entries * ENTRY_BYTES);
@@ -139,7 +139,7 @@ impl Client {
         let page = Page { entries: SAMPLED_KEYS, bytes: usize::MAX };
         let mean = |reverse| {
             let sample = Range { keys_only: true, reverse, ..Range::of(range.keys.clone()) };
-            let found = self.gateway.view.state.read().range(&sample, page);
+            let found = self.gateway.state.read().range(&sample, page);
             let Ok(Success::Range { entries, .. }) = found else { return 0 };
             entries.iter().map(|entry| entry.key.len()).sum::<usize>() / entries.len().max(1)
         };
@@ -164,7 +164,7 @@ impl Client {
 
     async fn select_from_copy(&self, selection: Selection) -> Result<Found, Failure> {
         let thread = self.take(&self.gateway.budgets.readers, 1).await?;
-        let shared = &self.gateway.view.state;
+        let shared = &self.gateway.state;
         let state = shared.read().point_in_time();
         let known = shared.counts().nearest(&selection.range, state.revision()).cloned();
         let reading = tasks::spawn_blocking(move || {

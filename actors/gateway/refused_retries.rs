@@ -29,7 +29,8 @@ impl Client {
     /// low.
     pub(super) fn may_lack_space_or_level(&self) -> bool {
         let gateway = &self.gateway;
-        gateway.has_space_alarm.load(Ordering::Relaxed) || !gateway.view.shared.allows_everything()
+        gateway.has_space_alarm.load(Ordering::Relaxed)
+            || !gateway.node_status.shared.allows_everything()
     }
 
     /// Like [`Self::first_reply`], from what this node has applied.
@@ -38,12 +39,12 @@ impl Client {
         let Some(session) = session.filter(|_| is_lack_of_space_or_level(&refusal)) else {
             return Outcome::failed(refusal);
         };
-        if let Err(failure) = self.gateway.view.shared.require_trust() {
+        if let Err(failure) = self.gateway.node_status.shared.require_trust() {
             return Outcome::failed(failure);
         }
         let value_bytes = self.gateway.limits.value_bytes;
         let write = Command::Write { session: session.get(), id, acked, value_bytes, op };
-        let state = self.gateway.view.state.read();
+        let state = self.gateway.state.read();
         match state.kept_reply(self.token(), &write) {
             Some(result) => Outcome { index: state.applied(), result },
             None => Outcome::failed(refusal),

@@ -66,7 +66,7 @@ impl<'a> Batch<'a> {
     /// The time, read once for the whole batch: reading the clock costs more than decoding a
     /// request.
     pub(crate) fn now(&mut self) -> Moment {
-        *self.at.get_or_insert_with(|| self.client.gateway.view.clock.now())
+        *self.at.get_or_insert_with(|| self.client.gateway.node_status.clock.now())
     }
 
     /// Adds a write, and returns whether it was admitted. The writes of one websocket take effect
@@ -74,14 +74,14 @@ impl<'a> Batch<'a> {
     pub(crate) fn write(&mut self, op: WriteOp, id: WriteId, reply: Reply) -> bool {
         let client = self.client;
         let admitted = client.admit(|admission| admission.write(&op));
-        let admitted = admitted.and_then(|()| client.gateway.view.shared.keep_way_back(&op));
+        let admitted = admitted.and_then(|()| client.gateway.node_status.shared.keep_way_back(&op));
         let removal = || {
             let act = client.act(&audit::describe_removal(&op)?);
             Some(match op {
                 WriteOp::RevokeLease { lease }
                     if !client.meter().is_some_and(|it| it.has_held(lease)) =>
                 {
-                    act.breaking(client.gateway.view.state.read().first_key_of(lease))
+                    act.breaking(client.gateway.state.read().first_key_of(lease))
                 }
                 _ => act.if_large(),
             })
@@ -147,10 +147,10 @@ impl<'a> Batch<'a> {
         let admitted = self.client.admit(|admission| admission.read(op));
         self.count(matches!(op, ReadOp::Get(_)), || Activity::of_read(op));
         admitted?;
-        self.client.gateway.view.shared.require_state()?;
+        self.client.gateway.node_status.shared.require_state()?;
         let way = self.client.way();
-        let view = &self.client.gateway.view;
-        Ok(view.shared.freshness(self.now(), view.first_start.is_closed(), |node| {
+        let node_status = &self.client.gateway.node_status;
+        Ok(node_status.shared.freshness(self.now(), node_status.first_start.is_closed(), |node| {
             way.read_route(has_session, op.consistency(), op.max_age_ms(), node)
         }))
     }
@@ -158,7 +158,7 @@ impl<'a> Batch<'a> {
     /// Adds a read whose rights are checked, or that the node makes for itself.
     pub(super) fn route_read(&mut self, op: ReadOp, route: ReadRoute, reply: Reply) {
         if route == ReadRoute::Elsewhere {
-            return reply.fail(self.client.gateway.view.not_leader());
+            return reply.fail(self.client.gateway.node_status.not_leader());
         }
         self.questions.push((route, Question::Read { op, asked: None, reply }));
     }
@@ -173,7 +173,7 @@ impl<'a> Batch<'a> {
         }
         self.client.meter().inspect(|meter| meter.holds(lease));
         // While this cluster copies an etcd, only that etcd can extend a lease.
-        let copy = self.client.gateway.view.shared.applied_summary().copy;
+        let copy = self.client.gateway.node_status.shared.applied_summary().copy;
         if copy.is_some_and(|it| it.stage != Stage::Done) {
             return reply.fail(takes_no_writes());
         }

@@ -24,15 +24,15 @@ impl Client {
     pub fn account(&self) -> Arc<Account> {
         match self.meter() {
             Some(meter) => Arc::clone(meter.account()),
-            None => Account::of(self.gateway.view.pool()),
+            None => Account::of(self.gateway.node_status.pool()),
         }
     }
 
     /// Checks that the node has memory for another stream or watch of this client.
     pub fn may_hold_more(&self) -> Result<(), Failure> {
-        let Gateway { view, slots, .. } = &*self.gateway;
+        let Gateway { node_status, slots, .. } = &*self.gateway;
         // Near the limit, only a token that holds as little in all is still modest.
-        let held = match view.pool().is_tight() {
+        let held = match node_status.pool().is_tight() {
             true => slots.shares(Kind::Memory).of(self.token().into()),
             false => self.account().bytes(Purpose::Streams),
         };

@@ -61,7 +61,7 @@ impl Client {
     pub(crate) fn new_session(&self) -> Result<(Command, Option<SessionId>), Failure> {
         let max_sessions = self.most_sessions()?;
         let limits = &self.gateway.limits;
-        let number = session_number(&self.gateway.view);
+        let number = session_number(&self.gateway.node_status);
         let ttl_ms = session_lifetime_ms(limits.session_ttl_ms, DEFAULT_CLOCK_INTERVAL);
         let open = Command::OpenSession {
             ttl_ms,
@@ -85,7 +85,7 @@ impl Client {
             let is_websocket = matches!(self.way(), Way::Native | Way::Tunnel);
             return Ok(if is_websocket { limit } else { limit - limit / KEPT_FOR_WEBSOCKETS });
         }
-        let shares = self.gateway.view.state.read().session_shares().clone();
+        let shares = self.gateway.state.read().session_shares().clone();
         if shares.total() < limit && !shares.allows(holder, limit) {
             let text = fair_shares::refusal(shares.of(holder), "sessions", "limits.sessions");
             return Err(Failure::new(ErrorCode::Overloaded, text));

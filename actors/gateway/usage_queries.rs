@@ -23,16 +23,16 @@ impl Client {
         rows: usize,
         survey: impl FnOnce(&StateMachine, &Rights) -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, Failure> {
-        self.gateway.view.shared.require_state()?;
+        self.gateway.node_status.shared.require_state()?;
         self.catch_up().await?;
-        let data_bytes = self.gateway.view.shared.applied_summary().summary.state_bytes;
+        let data_bytes = self.gateway.node_status.shared.applied_summary().summary.state_bytes;
         let bytes = rows * (ROW_BYTES + KEY_COPIES * self.mean_key_bytes(&Range::of(keys)));
         let most = usize::try_from(data_bytes).unwrap_or(usize::MAX).saturating_mul(KEY_COPIES);
         self.reserve(bytes.min(most)).await?;
         self.take_large_read().await?;
         let thread = self.take(&self.gateway.budgets.readers, 1).await?;
         let rights = self.caller()?.rights()?.clone();
-        let state = self.gateway.view.state.read().point_in_time();
+        let state = self.gateway.state.read().point_in_time();
         state.require_keys()?;
         let reading = tasks::spawn_blocking(move || (survey(&state, &rights), drop(thread)).0);
         reading.await.map_err(|_| leaving())?

@@ -10,7 +10,7 @@ use super::{Client, Gateway};
 impl Gateway {
     /// The node's status if it has no store. That status needs no token.
     pub fn status_without_store(&self) -> Option<Status> {
-        if self.view.shared.has_store() {
+        if self.node_status.shared.has_store() {
             return None;
         }
         // The store may have arrived meanwhile.
@@ -22,7 +22,7 @@ impl Client {
     /// Refuses the client if the node has no store. At a cluster's first start the store comes with
     /// the first leader, so the client waits for it as it would for a read.
     pub async fn await_store(&self) -> Result<(), Failure> {
-        let shared = &self.gateway.view.shared;
+        let shared = &self.gateway.node_status.shared;
         if shared.store_presence() == StorePresence::Founding {
             self.catch_up().await?;
         }

@@ -27,9 +27,9 @@ pub(super) async fn run(gateway: Arc<Gateway>) {
     let mut announced_in = None;
     loop {
         sleep(if is_starting { POLL_INTERVAL } else { INTERVAL }).await;
-        let term = Some(gateway.view.raft().term);
-        let (status, members) = gateway.view.membership();
-        let own = members.member(id).filter(|_| gateway.view.not_ready().is_none());
+        let term = Some(gateway.node_status.raft().term);
+        let (status, members) = gateway.node_status.membership();
+        let own = members.member(id).filter(|_| gateway.node_status.not_ready().is_none());
         let Some(own) = own else { continue };
         let lacks_address = own.client != *address && (is_starting || own.client == own.peer);
         let lacks_name = !name.is_empty() && own.name != *name && announced_in != term;

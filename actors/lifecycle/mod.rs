@@ -96,9 +96,9 @@ impl Actors {
 
     /// Begins a planned stop: the probes fail, and the timeline records it.
     pub fn announce_stop(&self) {
-        let view = &self.gateway.view;
-        view.shutdown_stage.announce();
-        view.event_store.record(timeline::NODE, timeline::stopping(view.node()));
+        let node_status = &self.gateway.node_status;
+        node_status.shutdown_stage.announce();
+        node_status.event_store.record(timeline::NODE, timeline::stopping(node_status.node()));
     }
 
     /// Saves the timeline and the notes for the last time, unless the disk hangs.
@@ -111,10 +111,10 @@ impl Actors {
 
     /// Hands leadership over, answers or fails the requests in flight, and syncs the log.
     pub async fn stop(&self) {
-        self.gateway.view.shutdown_stage.leave();
+        self.gateway.node_status.shutdown_stage.leave();
         self.hand_over().await;
         self.await_intact_checkpoint().await;
-        self.gateway.view.shutdown_stage.stop();
+        self.gateway.node_status.shutdown_stage.stop();
         // Raft must still run: these calls need to find the leader, and to see their writes applied.
         let Gateway { tunnel, local, .. } = &*self.gateway;
         let threads = self.gateway.threads();
@@ -137,10 +137,10 @@ impl Actors {
 
     /// While the checkpoint is damaged, memory may have the only intact copy of the state.
     async fn await_intact_checkpoint(&self) {
-        let view = &self.gateway.view;
-        let is_damaged = || view.space.is_checkpoint_damaged.load(Ordering::Relaxed);
+        let node_status = &self.gateway.node_status;
+        let is_damaged = || node_status.space.is_checkpoint_damaged.load(Ordering::Relaxed);
         let replaced = async {
-            while is_damaged() && view.shared.require_state().is_ok() {
+            while is_damaged() && node_status.shared.require_state().is_ok() {
                 sleep(POLL_INTERVAL).await;
             }
         };
@@ -151,16 +151,16 @@ impl Actors {
 
     /// Transfers leadership, so that clients do not wait for an election.
     async fn hand_over(&self) {
-        let view = &self.gateway.view;
+        let node_status = &self.gateway.node_status;
         let time = self.dialler.settings.transfer_on_stop;
-        let alone = view.membership().1.voters().count() < 2;
-        if !view.leads() || time.is_zero() || alone {
+        let alone = node_status.membership().1.voters().count() < 2;
+        if !node_status.leads() || time.is_zero() || alone {
             return;
         }
         let handing = async {
             // The node still needs the next leader, to close its sessions.
-            while view.leader().is_none_or(|leader| leader.id == view.node()) {
-                if view.leads() {
+            while node_status.leader().is_none_or(|leader| leader.id == node_status.node()) {
+                if node_status.leads() {
                     self.raft.do_send(HandOver);
                 }
                 sleep(POLL_INTERVAL).await;
@@ -182,7 +182,7 @@ impl Actors {
         let id = settings.id;
         let peer = settings.peer_advertise.clone();
         let client = settings.client_advertise.clone();
-        let members = self.gateway.view.members();
+        let members = self.gateway.node_status.members();
         if members.iter().any(|it| it.id == id && it.peer == peer && it.client == client) {
             return Ok(());
         }

@@ -180,7 +180,7 @@ fn start_gateway(
 /// Makes the node's name and its client address known.
 fn start_announcing(background: &OwnThread, gateway: Arc<Gateway>) {
     let name = &gateway.settings.web.etcd_name;
-    gateway.view.shared.names.learn(gateway.settings.id, Some(name.as_bytes()));
+    gateway.node_status.shared.names.learn(gateway.settings.id, Some(name.as_bytes()));
     if gateway.settings.joined || !name.is_empty() {
         background.call(|| drop(tasks::spawn(super::announce::run(gateway))));
     }

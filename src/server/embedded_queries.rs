@@ -34,13 +34,13 @@ impl Probe {
     /// The node's state. Call it on a thread of the node.
     #[must_use]
     pub fn check(&self) -> Option<Alive> {
-        let view = &self.0.get()?.actors.gateway.view;
-        let not_ready = view.not_ready();
+        let node_status = &self.0.get()?.actors.gateway.node_status;
+        let not_ready = node_status.not_ready();
         Some(Alive {
             is_stuck: not_ready.is_some() && supervisor::stuck().is_some(),
             not_ready,
-            leads: view.leads(),
-            has_leader: view.leader().is_some(),
+            leads: node_status.leads(),
+            has_leader: node_status.leader().is_some(),
         })
     }
 
@@ -56,13 +56,13 @@ impl Probe {
     /// A channel that reports the leader that this node knows, and each later change.
     #[must_use]
     pub fn leaders(&self) -> Option<watch::Receiver<KnownLeader>> {
-        Some(self.0.get()?.actors.gateway.view.leadership.subscribe())
+        Some(self.0.get()?.actors.gateway.node_status.leadership.subscribe())
     }
 
     /// A channel that reports each later change of the members.
     #[must_use]
     pub fn changes_of_members(&self) -> Option<watch::Receiver<()>> {
-        Some(self.0.get()?.actors.gateway.view.leadership.members.subscribe())
+        Some(self.0.get()?.actors.gateway.node_status.leadership.members.subscribe())
     }
 
     /// The cluster's id, the last index in this node's log, and the members at that index. `None`
@@ -70,9 +70,9 @@ impl Probe {
     #[must_use]
     pub fn membership(&self) -> Option<(ClusterId, Index, Membership)> {
         let Parts { actors, settings, .. } = self.0.get()?;
-        let view = &actors.gateway.view;
-        (!view.shared.is_directory_lost()).then(|| {
-            let raft = view.raft();
+        let node_status = &actors.gateway.node_status;
+        (!node_status.shared.is_directory_lost()).then(|| {
+            let raft = node_status.raft();
             (settings.cluster_id, raft.last_index, raft.membership.clone())
         })
     }

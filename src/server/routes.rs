@@ -283,7 +283,7 @@ fn surplus(parts: &Parts, request: &ServiceRequest) -> Option<String> {
 }
 
 fn origin_fault(parts: &Parts, request: &ServiceRequest, nameless: bool) -> Option<String> {
-    let clients = || client_addresses(&parts.actors.gateway.view);
+    let clients = || client_addresses(&parts.actors.gateway.node_status);
     origin::refusal(request.uri(), request.headers(), &parts.settings.web, nameless, clients)
 }
 

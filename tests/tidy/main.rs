@@ -135,7 +135,7 @@ fn raft_and_its_peers_take_no_lock_and_touch_no_file() {
     for (name, text) in
         all().iter().filter(|(name, _)| places.iter().any(|it| name.starts_with(it)))
     {
-        for word in ["View", "SharedState", "Mutex", "RwLock", "std::fs"] {
+        for word in ["Authenticator", "SharedState", "Mutex", "RwLock", "std::fs"] {
             assert!(!text.contains(word), "{name} uses {word}");
         }
     }

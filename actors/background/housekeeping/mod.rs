@@ -30,20 +30,22 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Starts the threads.
 pub(crate) fn start(files: Arc<dyn NodeFiles>, gateway: &Arc<Gateway>) -> Finish {
-    let view = &gateway.view;
+    let node_status = &gateway.node_status;
     let finish = data_directory::start(
         Arc::clone(&files),
-        Arc::clone(&view.node_status),
-        Arc::clone(&view.state),
+        Arc::clone(node_status),
+        Arc::clone(&gateway.state),
     );
-    tasks::spawn(own_names::watch(Arc::clone(&files), Arc::clone(&view.node_status)));
+    tasks::spawn(own_names::watch(Arc::clone(&files), Arc::clone(node_status)));
     let mut reloader = reload::Reloader::new(Arc::clone(&files));
-    repeat("reload", gateway, move |gateway| reloader.reload(&gateway.settings, &gateway.view));
+    repeat("reload", gateway, move |gateway| {
+        reloader.reload(&gateway.settings, &gateway.node_status)
+    });
     repeat("recovery", gateway, move |gateway| token_recovery::answer_request(&*files, gateway));
     let mut alarm_log = alarm_log::AlarmLog::default();
     repeat("alarms", gateway, move |gateway| {
         token_shares::examine(gateway);
-        alarm_log.update(&gateway.view);
+        alarm_log.update(&gateway.node_status);
     });
     finish
 }

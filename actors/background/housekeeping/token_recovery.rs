@@ -41,7 +41,7 @@ async fn replace(gateway: &Gateway, request: &TokenRequest, user: u32) -> Result
         return Err(format!("a token's name has 1 to {} bytes and no spaces", Token::NAME_BYTES));
     }
     gateway.catch_up().await.map_err(|failure| failure.message)?;
-    let tokens = gateway.view.state.access.get().map(|(access, _)| access.told().tokens);
+    let tokens = gateway.state.access.get().map(|(access, _)| access.told().tokens);
     if let Some(lost) =
         revoke.as_ref().filter(|it| !tokens.iter().flatten().any(|token| token.name == **it))
     {
@@ -62,9 +62,9 @@ async fn change(
     except: Option<&String>,
     user: u32,
 ) -> Result<(), String> {
-    let access = gateway.view.state.access.get();
+    let access = gateway.state.access.get();
     let token = access.and_then(|(access, _)| access.admin_except(except));
-    let act = AuditedAction::local(&gateway.view, &told(&op), user);
+    let act = AuditedAction::local(&gateway.node_status, &told(&op), user);
     let outcome = gateway.forward(Call::Write { token, op: WriteOp::Access(Box::new(op)) }).await;
     act.ended(outcome.index, outcome.result.as_ref().map(drop));
     outcome.result.map(drop).map_err(|failure| failure.message)

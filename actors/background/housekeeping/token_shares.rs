@@ -23,38 +23,39 @@ const CLOSING_ALARM: Duration = Duration::from_secs(60);
 
 pub(super) fn examine(gateway: &Gateway) {
     let cause = greed(gateway).or_else(|| closing(gateway));
-    if gateway.view.findings.get().greed != cause {
-        gateway.view.findings.update(|found| found.greed.clone_from(&cause));
+    if gateway.node_status.findings.get().greed != cause {
+        gateway.node_status.findings.update(|found| found.greed.clone_from(&cause));
     }
     gateway.client_stats.close_abandoned();
-    if gateway.view.leads() {
+    if gateway.node_status.leads() {
         close_abandoned_sessions(gateway);
     }
 }
 
-fn closing(Gateway { view, .. }: &Gateway) -> Option<String> {
+fn closing(Gateway { node_status, .. }: &Gateway) -> Option<String> {
     let text = "has closed connections within the last minute, because its memory ran short: quorate \
                 events names them. Stop their programs, or give the node more memory";
-    view.memory()
+    node_status
+        .memory()
         .pressure
-        .has_closed_within(CLOSING_ALARM, view.clock.now())
+        .has_closed_within(CLOSING_ALARM, node_status.clock.now())
         .then(|| text.to_owned())
 }
 
-fn greed(Gateway { view, settings, slots, .. }: &Gateway) -> Option<String> {
-    let (access, _) = view.state.access.get()?;
+fn greed(Gateway { state, settings, slots, .. }: &Gateway) -> Option<String> {
+    let (access, _) = state.access.get()?;
     let mut greed = Greed::among(&access);
     for (kind, shares) in slots.crowded() {
         let (what, setting) = kind.words();
         greed.count(&shares, slots.limit(kind), &format!("{what} ({setting})"));
     }
     let watches = settings.queues.watches.watches as u64;
-    greed.count(&view.state.watches.get(), watches, "watches (limits.watches)");
+    greed.count(&state.watches.get(), watches, "watches (limits.watches)");
     // The rest is the same on all nodes, so the leader reports it.
-    if view.leads() {
-        let state = view.state.read();
+    if node_status.leads() {
+        let state = state.read();
         greed.sessions(state.session_shares(), settings.queues.sessions);
-        greed.space(&state, view.shared.quota_bytes(), view.shared.full());
+        greed.space(&state, node_status.shared.quota_bytes(), node_status.shared.full());
         greed.history(state.history(), settings.room.policy.recent_ms, unix_ms());
     }
     greed.cause()
@@ -63,7 +64,7 @@ fn greed(Gateway { view, settings, slots, .. }: &Gateway) -> Option<String> {
 /// Uses the command of a client's `bye`, which every version reads. A repeated one does nothing.
 fn close_abandoned_sessions(gateway: &Gateway) {
     let least = gateway.settings.queues.sessions / FEW_SESSIONS;
-    let sessions = gateway.view.state.read().abandoned_sessions(least);
+    let sessions = gateway.state.read().abandoned_sessions(least);
     let close = |session: SessionId| {
         Request::Propose(Command::CloseSession { session: session.get() }.encode())
     };

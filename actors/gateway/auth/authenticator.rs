@@ -1,41 +1,40 @@
-//! All that the gateway and the protocols can read of a node. An actor gets only the parts that it
-//! needs, so its fields show whether it can wait for the state's lock.
+//! What a caller's token is checked against: the applied tokens, the logins and the keys for JWTs.
 
-use std::ops::Deref;
 use std::sync::Arc;
 
 use super::logins::Logins;
+use crate::gateway::forward::local::Local;
 use crate::shared::applied_state::SharedState;
 use crate::shared::jwt::Verifier;
 use crate::shared::node_status::NodeStatus;
+use crate::shared::settings::Settings;
 
-/// A node's status, together with its applied state and its logins.
+/// All gateways of a node share one.
 #[derive(Debug)]
-pub struct View {
-    /// What the parts of the node publish.
-    pub node_status: Arc<NodeStatus>,
-    /// The keys and tokens, as applied here.
-    pub state: Arc<SharedState>,
-    pub(crate) logins: Logins,
+pub struct Authenticator {
+    pub(super) node_status: Arc<NodeStatus>,
+    pub(super) state: Arc<SharedState>,
+    pub(super) logins: Logins,
     pub(crate) jwt: Option<Arc<Verifier>>,
 }
 
-impl View {
+impl Authenticator {
+    pub(crate) fn new(local: &Local, settings: &Settings) -> Self {
+        Self {
+            node_status: Arc::clone(&local.node_status),
+            state: Arc::clone(&local.state),
+            logins: Logins::new(&settings.web),
+            jwt: settings.jwt.clone(),
+        }
+    }
+
     /// A number that rises whenever the tokens, the users or the keys for JWTs change.
     #[must_use]
     pub fn access_changes(&self) -> u64 {
         self.state.access.changes() + self.key_changes()
     }
 
-    pub(crate) fn key_changes(&self) -> u64 {
+    pub(super) fn key_changes(&self) -> u64 {
         self.jwt.as_ref().map_or(0, |verifier| verifier.changes())
-    }
-}
-
-impl Deref for View {
-    type Target = NodeStatus;
-
-    fn deref(&self) -> &NodeStatus {
-        &self.node_status
     }
 }

@@ -12,7 +12,7 @@ use subtle::ConstantTimeEq;
 
 use super::jwt_login::Login;
 use super::login_token::Presented;
-use crate::gateway::View;
+use crate::gateway::auth::authenticator::Authenticator;
 use crate::runtime::clock::unix_ms;
 use crate::shared::jwt::Refusal;
 use crate::shared::node_status::LOGINS_AWAITED;
@@ -32,7 +32,7 @@ pub struct Caller {
     /// The caller's rights; `None` until it is authenticated.
     rights: Option<Rights>,
     ends_at: u64,
-    /// [`View::access_changes`] at the last successful check.
+    /// [`Authenticator::access_changes`] at the last successful check.
     seen: Option<u64>,
     narrowings: u64,
     /// Whether its login had expired at the first check. A stream or a waiting call outlasts its
@@ -155,37 +155,39 @@ impl Caller {
     /// # Errors
     /// If the token is not valid, a token is required and none was presented, or the node has no
     /// store and so cannot tell.
-    pub fn authenticate(&mut self, view: &View) -> Result<(), Failure> {
+    pub fn authenticate(&mut self, authenticator: &Authenticator) -> Result<(), Failure> {
         let is_over = self.end().is_some_and(|end| now() >= end);
-        if self.seen == Some(view.access_changes()) && !is_over {
+        if self.seen == Some(authenticator.access_changes()) && !is_over {
             return Ok(());
         }
         let was_limited = self.is_limited();
         self.rights = None;
         self.seen = None;
-        view.shared.require_store()?;
-        if self.jwt.as_mut().is_some_and(|jwt| !jwt.has_verdict(view.jwt.as_deref())) {
+        authenticator.node_status.shared.require_store()?;
+        if self.jwt.as_mut().is_some_and(|jwt| !jwt.has_verdict(authenticator.jwt.as_deref())) {
             // A client reconnects after this code, but would give up after `unauthenticated`.
             return Err(Failure::new(ErrorCode::Overloaded, "the JWT has not been verified yet"));
         }
-        let key_changes = view.key_changes();
+        let key_changes = authenticator.key_changes();
         // Read this before the tokens, which may otherwise be those from before the wait ended.
-        let awaits_logins = view.awaits_logins();
-        let Some((access, changes)) = view.state.access.get() else {
+        let awaits_logins = authenticator.node_status.awaits_logins();
+        let Some((access, changes)) = authenticator.state.access.get() else {
             return Err(unknown("this node has not loaded the tokens yet"));
         };
         if awaits_logins && access.mode() != Mode::Require {
             return Err(unknown(LOGINS_AWAITED));
         }
         let shown = self.shown.as_ref().filter(|_| access.mode() != Mode::Off);
-        let user = shown.and_then(|shown| shown.user(&access, view.store()));
+        let user = shown.and_then(|shown| shown.user(&access, authenticator.node_status.store()));
         if let (Some(_), Some(Proof::Token(token) | Proof::Login(token))) = (&user, shown)
-            && *self.has_expired.get_or_insert_with(|| !view.logins.admit(token.stamp(), unix_ms()))
+            && *self
+                .has_expired
+                .get_or_insert_with(|| !authenticator.logins.admit(token.stamp(), unix_ms()))
         {
             return Err(unknown("the login has expired"));
         }
         let found = match user.or_else(|| shown?.token(&access)) {
-            None => self.named_by_jwt(&access, view)?,
+            None => self.named_by_jwt(&access, authenticator)?,
             found => found,
         };
         if let Some(token) = found {
@@ -203,7 +205,7 @@ impl Caller {
             self.rights = access.of_anybody().map(Rights::Grant);
         }
         if self.rights.is_none() {
-            return Err(self.refusal(&access, view));
+            return Err(self.refusal(&access, authenticator));
         }
         self.seen = Some(changes + key_changes);
         self.narrowings += u64::from(!was_limited && self.is_limited());
@@ -214,24 +216,26 @@ impl Caller {
     fn named_by_jwt<'a>(
         &mut self,
         access: &'a Access,
-        view: &View,
+        authenticator: &Authenticator,
     ) -> Result<Option<Identity<'a>>, Failure> {
         let Some(jwt) = &mut self.jwt else { return Ok(None) };
         let admits_all = matches!(self.shown, Some(Proof::Login(_)));
         let admits_user = |name: &str| admits_all || name == ROOT;
-        let found = jwt.identity(view.jwt.as_deref(), access, admits_user, now());
+        let found = jwt.identity(authenticator.jwt.as_deref(), access, admits_user, now());
         if jwt.refusal() == Some(Refusal::Expired) {
-            return Err(self.refusal(access, view));
+            return Err(self.refusal(access, authenticator));
         }
         Ok(found)
     }
 
-    fn refusal(&self, access: &Access, view: &View) -> Failure {
+    fn refusal(&self, access: &Access, authenticator: &Authenticator) -> Failure {
         if let Some(text) = self.jwt.as_ref().and_then(|jwt| jwt.refusal_text()) {
             return unknown(&text);
         }
         unknown(match &self.shown {
-            Some(Proof::Token(token)) if token.user(access, view.store()).is_some() => {
+            Some(Proof::Token(token))
+                if token.user(access, authenticator.node_status.store()).is_some() =>
+            {
                 "a user's login token works only in etcd's API, while users are enabled"
             }
             Some(_) => "the token is not known here, or was revoked",

@@ -12,7 +12,7 @@ use crate::gateway::forward::Call;
 /// # Errors
 /// If the cluster refuses the change, or cannot commit it.
 pub async fn prepare(gateway: &Gateway, op: UserOp) -> OpResult {
-    let admin = gateway.view.state.access.get().and_then(|(access, _)| access.admin_except(None));
+    let admin = gateway.state.access.get().and_then(|(access, _)| access.admin_except(None));
     let op = WriteOp::Users(Box::new(op));
     gateway.forward(Call::Write { token: admin, op }).await.result
 }

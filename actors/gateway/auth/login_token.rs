@@ -15,18 +15,18 @@ use quorate_state::kv::users::Password;
 use sha2::{Digest, Sha256};
 
 use super::logins::Stamp;
-use crate::gateway::View;
+use crate::gateway::auth::authenticator::Authenticator;
 use crate::runtime::clock::unix_ms;
 
 /// The token that a login of the user `name` returns; `None` if the user is gone. It has no store
 /// suffix while any member is too old to accept suffixes.
-pub fn issue(name: &str, secret: String, view: &View) -> Option<String> {
-    let store = view.store();
-    if !view.logins.expire() {
-        let has_suffix = store.is_known() && view.members_reach(V0_4);
+pub fn issue(name: &str, secret: String, authenticator: &Authenticator) -> Option<String> {
+    let store = authenticator.node_status.store();
+    if !authenticator.logins.expire() {
+        let has_suffix = store.is_known() && authenticator.node_status.members_reach(V0_4);
         return Some(if has_suffix { format!("{secret}.{store:x}") } else { secret });
     }
-    let (access, _) = view.state.access.get()?;
+    let (access, _) = authenticator.state.access.get()?;
     let user = access.users().users.get(name)?;
     let stamp = Stamp { issued_ms: unix_ms(), user: user.number };
     let masked = stamp.mask(bytes_of(&secret)?, user.password.as_ref()?);

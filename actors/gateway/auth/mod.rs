@@ -1,4 +1,4 @@
-//! Who a client is, what it may do, and the record of what operators did.
+//! Who a client is, and what it may do.
 
 #![expect(clippy::missing_errors_doc, reason = "each error is the refusal that the client gets")]
 

@@ -37,16 +37,16 @@ struct Candidate<T> {
 
 /// Closes connections whenever the node's measurement asks for that.
 pub(crate) async fn run(gateway: Arc<Gateway>) {
-    let (view, warnings) = (&gateway.view, Repeated::default());
+    let (node_status, warnings) = (&gateway.node_status, Repeated::default());
     loop {
-        let shortage = view.memory().pressure.shortage().await;
+        let shortage = node_status.memory().pressure.shortage().await;
         let candidates = gateway.client_stats.candidates(shortage);
         let held: u64 = candidates.iter().map(|it| it.bytes).sum();
         let wanted = match shortage {
-            Shortage::OfClients if held <= view.pool().allowance() => 0,
-            Shortage::OfClients => held.saturating_sub(view.pool().for_streams()),
+            Shortage::OfClients if held <= node_status.pool().allowance() => 0,
+            Shortage::OfClients => held.saturating_sub(node_status.pool().for_streams()),
             // A few quiet clients cannot be the cause.
-            Shortage::Critical if held < view.memory_bytes() / 100 => 0,
+            Shortage::Critical if held < node_status.memory_bytes() / 100 => 0,
             Shortage::Critical => held / SUSPECTED_PART,
         };
         let chosen = choose(candidates, wanted);
@@ -57,11 +57,12 @@ pub(crate) async fn run(gateway: Arc<Gateway>) {
                     "memory: {text} `quorate top` shows what clients hold"
                 );
             }
-            view.event_store.record(timeline::MEMORY, text);
+            node_status.event_store.record(timeline::MEMORY, text);
             gateway.metrics.connections_shed.inc_by(chosen.len() as u64);
-            view.memory()
+            node_status
+                .memory()
                 .pressure
-                .note_closed(chosen.iter().map(|it| it.bytes).sum(), view.clock.now());
+                .note_closed(chosen.iter().map(|it| it.bytes).sum(), node_status.clock.now());
         }
         chosen.into_iter().for_each(|it| it.connection.reset());
         tokio::time::sleep(PAUSE).await;
@@ -120,7 +121,10 @@ fn choose<T>(mut candidates: Vec<Candidate<T>>, wanted: u64) -> Vec<Candidate<T>
     worthwhile.take_while(is_needed).collect()
 }
 
-fn report(Gateway { view, .. }: &Gateway, chosen: &[Candidate<Arc<Meter>>]) -> Option<String> {
+fn report(
+    Gateway { node_status, .. }: &Gateway,
+    chosen: &[Candidate<Arc<Meter>>],
+) -> Option<String> {
     let first = chosen.first()?;
     let others = match chosen.len() - 1 {
         0 => String::new(),
@@ -131,8 +135,8 @@ fn report(Gateway { view, .. }: &Gateway, chosen: &[Candidate<Arc<Meter>>]) -> O
     };
     Some(format!(
         "With {} of {} in use, the node closed the connection of {}, which held {}{others}.",
-        in_words(view.memory().charged_bytes()),
-        in_words(view.memory_bytes()),
+        in_words(node_status.memory().charged_bytes()),
+        in_words(node_status.memory_bytes()),
         first.connection.describe(),
         in_words(first.bytes)
     ))

@@ -11,7 +11,7 @@ use std::net::IpAddr;
 use actix_web::HttpResponse;
 use actix_web::http::Uri;
 use actix_web::http::header::{HOST, HeaderMap, HeaderValue, ORIGIN};
-use quorate_actors::gateway::View;
+use quorate_actors::shared::node_status::NodeStatus;
 use quorate_actors::shared::settings::Web;
 
 use crate::browsers;
@@ -125,9 +125,9 @@ fn origin_allowed(origin: &str, host: &str, allowed: &[String]) -> bool {
 }
 
 /// The client addresses of the current and recent members.
-pub(crate) fn client_addresses(view: &View) -> Vec<String> {
-    let current = view.members().into_iter().map(|member| member.client);
-    current.chain(view.leadership.former.recent(view.clock.now())).collect()
+pub(crate) fn client_addresses(node_status: &NodeStatus) -> Vec<String> {
+    let current = node_status.members().into_iter().map(|member| member.client);
+    current.chain(node_status.leadership.former.recent(node_status.clock.now())).collect()
 }
 
 #[cfg(test)]

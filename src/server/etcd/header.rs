@@ -30,10 +30,10 @@ impl Api {
 impl Call {
     /// The header of a response at this revision.
     pub(super) fn header(&self, revision: u64) -> ResponseHeader {
-        let view = &self.gateway().view;
+        let node_status = &self.gateway().node_status;
         // The store's number changes with a restore, which makes clients drop their caches.
-        let cluster_id = view.store_or_stand_in().0 | HIGH_BIT;
-        let raft = view.raft();
+        let cluster_id = node_status.store_or_stand_in().0 | HIGH_BIT;
+        let raft = node_status.raft();
         ResponseHeader {
             cluster_id,
             member_id: Api::member_id(raft.id),

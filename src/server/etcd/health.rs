@@ -68,7 +68,7 @@ impl Health {
 }
 
 fn passes(api: &Api, checks: &[Check]) -> Result<(), String> {
-    api.gateway.view.first_failure(checks).map_or(Ok(()), Err)
+    api.gateway.node_status.first_failure(checks).map_or(Ok(()), Err)
 }
 
 /// One line of `/livez` or `/readyz`.
@@ -122,7 +122,7 @@ impl Subcheck {
             Self::NonLearner => {
                 let node = gateway.settings.id;
                 let learns =
-                    gateway.view.members().iter().any(|it| it.id == node && is_learner(it));
+                    gateway.node_status.members().iter().any(|it| it.id == node && is_learner(it));
                 if learns { Err("not supported for learner".to_owned()) } else { Ok(()) }
             }
         }

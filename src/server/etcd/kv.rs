@@ -57,7 +57,7 @@ impl Store for Call {
     }
 
     fn has_level(&self, level: u64) -> bool {
-        self.gateway().view.members_reach(level)
+        self.gateway().node_status.members_reach(level)
     }
 
     fn history_room(&self) -> u64 {

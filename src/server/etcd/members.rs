@@ -50,7 +50,7 @@ pub(super) async fn add(
 /// The lowest id that the cluster has never used. As in etcd, a repeated removal then cannot hit
 /// a new member.
 fn free_id(call: &Call) -> NodeId {
-    let (_, members) = call.gateway().view.membership();
+    let (_, members) = call.gateway().node_status.membership();
     let mut id = NodeId(1);
     while members.member(id).is_some() || members.removed.contains(&id) {
         id.0 += 1;
@@ -84,7 +84,7 @@ pub(super) async fn update(
     let id = Api::node_id(request.id).ok_or(Error::MEMBER_NOT_FOUND)?;
     let peer = Some(unused_address(call, &request.peer_urls, Some(id)).await?);
     let is_waiting =
-        call.gateway().view.members().iter().any(|it| it.id == id && !is_announced(it));
+        call.gateway().node_status.members().iter().any(|it| it.id == id && !is_announced(it));
     let client = peer.clone().filter(|_| is_waiting);
     let members = change(call, id, Admin::MoveMember { id, peer, client }).await?;
     Ok(MemberUpdateResponse { header: Some(call.header(0)), members })
@@ -142,13 +142,13 @@ fn listed(call: &Call, members: &[MemberInfo]) -> Vec<Member> {
         let scheme = if is_encrypted { "https" } else { "http" };
         vec![format!("{scheme}://{address}")]
     };
-    let view = &call.gateway().view;
-    let tls = view.tls.as_ref();
+    let node_status = &call.gateway().node_status;
+    let tls = node_status.tls.as_ref();
     // If both http and https are served, each client gets the scheme that it is using.
     let encrypts_clients =
         tls.is_some_and(|tls| tls.clients.is_some() && (call.is_encrypted || !tls.also_clear));
-    let (_, recorded) = view.membership();
-    let name = |id| view.shared.names.of(id, &recorded).unwrap_or_else(|| format!("n{id}"));
+    let (_, recorded) = node_status.membership();
+    let name = |id| node_status.shared.names.of(id, &recorded).unwrap_or_else(|| format!("n{id}"));
     let member = |member: &MemberInfo| Member {
         id: Api::member_id(member.id),
         // Clients treat a member without a name as not started, and do not dial it.
@@ -185,7 +185,7 @@ async fn unused_address(
         is_announced(member) && member.client.eq_ignore_ascii_case(address)
             || Some(member.id) != owner && member.peer.eq_ignore_ascii_case(address)
     };
-    if call.gateway().view.members().iter().any(uses_it) {
+    if call.gateway().node_status.members().iter().any(uses_it) {
         return Err(Error::PEER_URLS_EXIST);
     }
     Ok(address.to_owned())

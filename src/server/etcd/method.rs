@@ -165,7 +165,8 @@ impl Method {
                 if !(self.refuses_inside && failure.code == ErrorCode::Unauthenticated) =>
             {
                 // Clients give a watch up after `no leader`, but reopen it after this error.
-                let is_early = self.grpc_path == WATCH_PATH && !api.gateway.view.shared.has_store();
+                let is_early =
+                    self.grpc_path == WATCH_PATH && !api.gateway.node_status.shared.has_store();
                 Err(if is_early { Error::NO_STORE } else { call.error(failure) })
             }
             Ok(()) | Err(_) => match call.client.charge_connection() {
@@ -180,7 +181,7 @@ impl Method {
     /// allowed, as in etcd.
     fn would_wait_in_vain(&self, api: &Api) -> bool {
         let is_stuck = || supervisor::refusal().is_some();
-        let inability = || api.gateway.view.raft().inability;
+        let inability = || api.gateway.node_status.raft().inability;
         match self.handler {
             Handler::Unary(_) => {
                 self.waits && !self.is_open && (is_stuck() || inability().is_some())

@@ -21,14 +21,14 @@ async fn backup(call: Call, encoding: Encoding) -> Result<Responses, Error> {
     let (state, download) = call.client.backup(false).await?;
     let header = Some(call.header(state.revision()));
     let version = call.api.minor_version();
-    let view = &call.gateway().view;
+    let node_status = &call.gateway().node_status;
     if file::locks_out_root(state.access()) {
         log::info!(
             "backup: Quorate can restore this snapshot, but etcd would ask for a login, and root \
              has no password that etcd can check"
         );
     }
-    let head = view.backup_head(&state.clone().nameless(), state.store());
+    let head = node_status.backup_head(&state.clone().nameless(), state.store());
     let revision = head.revision;
     let copy = state.point_in_time();
     let planned = tasks::spawn_blocking(move || (file::snapshot(state, head), download));
@@ -42,18 +42,18 @@ async fn backup(call: Call, encoding: Encoding) -> Result<Responses, Error> {
         remaining_bytes -= blob.len() as u64;
         Some(Ok(SnapshotResponse { header, remaining_bytes, blob, version: version.clone() }))
     });
-    let view = Arc::clone(view);
+    let node_status = Arc::clone(node_status);
     let account = call.client.account();
     let mut copy = Some(copy);
     let responses = stream::iter(responses).and_then(move |response| {
-        let view = Arc::clone(&view);
+        let node_status = Arc::clone(&node_status);
         let account = Arc::clone(&account);
         let last = copy.take_if(|_| response.remaining_bytes == 0);
         async move {
             tokio::task::yield_now().await;
             if let Some(copy) = last {
-                view.node_status.verify(copy).await.map_err(|_| Error::INCOMPLETE_SNAPSHOT)?;
-                view.note_backup(revision);
+                node_status.verify(copy).await.map_err(|_| Error::INCOMPLETE_SNAPSHOT)?;
+                node_status.note_backup(revision);
             }
             Ok(ChargedAnswer::encoded(&account, encoding.encode(&response)))
         }

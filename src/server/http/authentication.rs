@@ -66,8 +66,9 @@ impl Web {
     /// Whether a request has reached a follower by an address that the cluster does not advertise,
     /// as through a tunnel. From there, the leader's address may lead to another cluster.
     fn is_detour(&self, request: &RequestHead) -> bool {
-        let view = &self.gateway.view;
-        !view.leads() && !is_addressed_to(&request.uri, request.headers(), &client_addresses(view))
+        let node_status = &self.gateway.node_status;
+        !node_status.leads()
+            && !is_addressed_to(&request.uri, request.headers(), &client_addresses(node_status))
     }
 }
 

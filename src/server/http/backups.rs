@@ -43,7 +43,7 @@ async fn backup(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
         no_body(body.into_inner()).await?;
         let client = web.client(request.head()).await?;
         let (state, slot) = client.backup(consistency == Consistency::Stale).await?;
-        let view = &web.gateway.view;
+        let node_status = &web.gateway.node_status;
         let revision = state.revision();
         let store = state.store();
         let state = match base_of {
@@ -51,22 +51,22 @@ async fn backup(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
             Some(wanted) if wanted == store.0 => state,
             Some(_) => return Err(bad_request("this node has another store")),
         };
-        let head = view.backup_head(&state, store);
+        let head = node_status.backup_head(&state, store);
         let writer = Writer::with_head(state, &head);
         let pieces = stream::try_unfold(
             (writer, client, slot),
             move |(mut writer, client, slot)| async move {
-                let view = &client.gateway.view;
+                let node_status = &client.gateway.node_status;
                 let checked = match writer.before_its_end() {
-                    Some(copy) => view.node_status.verify(copy.point_in_time()).await,
-                    None => view.shared.require_trust(),
+                    Some(copy) => node_status.verify(copy.point_in_time()).await,
+                    None => node_status.shared.require_trust(),
                 };
                 checked.map_err(|failure| io::Error::other(failure.message))?;
                 // The history's values may be in files.
                 let (piece, writer) =
                     tasks::spawn_blocking(move || (writer.next(), writer)).await?;
                 if piece.is_none() {
-                    view.note_backup(revision);
+                    node_status.note_backup(revision);
                 }
                 io::Result::Ok(piece.map(|piece| (piece, (writer, client, slot))))
             },
@@ -114,7 +114,7 @@ async fn report(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
         };
         let store = StoreId(needed(&params, "store")?);
         web.client(request.head()).await?.note_archive(store, report).await?;
-        let members = web.gateway.view.membership().1.members;
+        let members = web.gateway.node_status.membership().1.members;
         Ok(HttpResponse::Ok().json(members.iter().map(|it| &it.client).collect::<Vec<_>>()))
     };
     respond(&request, answer.await)

@@ -75,9 +75,9 @@ async fn time(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> 
     let answer = async {
         super::body::nothing(&request, body).await?;
         web.client(request.head()).await?.may(&Op::Status).await?;
-        let view = &web.gateway.view;
-        view.leader().ok_or_else(|| view.not_leader())?;
-        Ok(HttpResponse::Ok().json(view.cluster_time()))
+        let node_status = &web.gateway.node_status;
+        node_status.leader().ok_or_else(|| node_status.not_leader())?;
+        Ok(HttpResponse::Ok().json(node_status.cluster_time()))
     };
     respond(&request, answer.await)
 }

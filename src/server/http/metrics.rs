@@ -49,7 +49,7 @@ pub(crate) fn text(
     connections: &Connections,
     api: &Api,
 ) -> String {
-    let Gateway { metrics, view, settings, .. } = gateway;
+    let Gateway { metrics, node_status, state, settings, .. } = gateway;
     let mut registry = Registry::default();
     register_limits(&mut registry, gateway, connections);
     if let Some(verifier) = &settings.jwt {
@@ -58,7 +58,7 @@ pub(crate) fn text(
     if settings.web.etcd {
         api.register_series(&mut registry, status);
     }
-    metrics.text(status, view, &view.state, (settings.process)(), registry)
+    metrics.text(status, node_status, state, (settings.process)(), registry)
 }
 
 fn register_limits(registry: &mut Registry, gateway: &Gateway, connections: &Connections) {

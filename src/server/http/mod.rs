@@ -119,7 +119,7 @@ fn at(path: &str, methods: &'static str) -> Resource {
 impl Web {
     /// The store that entity tags name.
     fn store(&self) -> StoreId {
-        self.gateway.view.store_or_stand_in()
+        self.gateway.node_status.store_or_stand_in()
     }
 
     /// Decodes the key of a request's path, which must not be empty or too long.

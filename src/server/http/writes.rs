@@ -239,12 +239,12 @@ impl Web {
     /// Catches up with the leader if this node does not know the store's number. After a restart,
     /// a node can pass a write on before it has applied the entry with that number.
     async fn learn_store(&self, client: &Client) -> Result<(), Failure> {
-        let view = &self.gateway.view;
-        if view.store().is_known() {
+        let node_status = &self.gateway.node_status;
+        if node_status.store().is_known() {
             return Ok(());
         }
         if !client.reaches_leader() {
-            return Err(view.not_leader());
+            return Err(node_status.not_leader());
         }
         // Boxed, so that the future of every other write stays small.
         Box::pin(self.gateway.catch_up()).await.map(drop)

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_actors::gateway::View;
+use quorate_actors::shared::node_status::NodeStatus;
 use quorate_protocol::types::NodeId;
 
 use super::Collector;
@@ -16,16 +16,16 @@ const POLL_INTERVAL: Duration = Duration::from_millis(4);
 
 impl Collector {
     /// Waits briefly until each member has reported or is known to be away.
-    pub(crate) async fn await_first_reports(&self, view: &View) {
+    pub(crate) async fn await_first_reports(&self, node_status: &NodeStatus) {
         let began = Instant::now();
         loop {
             let states = self.states();
             let is_known = |id: NodeId| {
                 states.get(&id).is_some_and(|state| state.report.is_some() || state.away.is_some())
             };
-            let max_wait = if is_known(view.node()) { PEER_WAIT } else { OWN_WAIT };
+            let max_wait = if is_known(node_status.node()) { PEER_WAIT } else { OWN_WAIT };
             if began.elapsed() >= max_wait
-                || view.members().iter().all(|member| is_known(member.id))
+                || node_status.members().iter().all(|member| is_known(member.id))
             {
                 return;
             }

@@ -1,8 +1,8 @@
 //! The header of the page: the cluster's health as this node sees it.
 
-use quorate_actors::gateway::View;
 use quorate_actors::peer_actor::dial_errors::Cause;
 use quorate_actors::runtime::clock::millis;
+use quorate_actors::shared::node_status::NodeStatus;
 use quorate_core::health::{
     Condition, Health, Verdict, all_alarms, assess, election_timeout, names, quorum,
 };
@@ -20,12 +20,12 @@ const STALL_MS: u64 = 1_000;
 const LONG_ELECTION_MS: u64 = 5_000;
 
 /// Adds the verdict, the alarms and each node's signs to the state that the page gets.
-pub(super) fn add_health(scene: &mut Value, states: &Nodes, view: &View) {
-    let reports = reports(states, view);
+pub(super) fn add_health(scene: &mut Value, states: &Nodes, node_status: &NodeStatus) {
+    let reports = reports(states, node_status);
     let reports: Vec<&Status> = reports.iter().collect();
-    let sight = VisibleCluster { states, health: assess(&reports), own: view.node() };
+    let sight = VisibleCluster { states, health: assess(&reports), own: node_status.node() };
     let crown = sight.leader().map(|leader| NodeId(leader.node));
-    scene["health"] = sight.headline(view);
+    scene["health"] = sight.headline(node_status);
     scene["alarms"] = json!(all_alarms(&reports));
     scene["stalled"] = json!(sight.stalled_ms().map(node_badges::rounded));
     scene["missing"] = json!(sight.is_in_minority().then(|| sight.missing()));
@@ -34,12 +34,12 @@ pub(super) fn add_health(scene: &mut Value, states: &Nodes, view: &View) {
     }
 }
 
-fn reports(states: &Nodes, view: &View) -> Vec<Status> {
+fn reports(states: &Nodes, node_status: &NodeStatus) -> Vec<Status> {
     let current = states.values().filter_map(NodeState::current);
     let mut reports: Vec<Status> = current.map(|report| report.status.clone()).collect();
     // Older versions do not report the members.
     for report in reports.iter_mut().filter(|report| report.members.is_empty()) {
-        report.members = view.members();
+        report.members = node_status.members();
     }
     for report in &mut reports {
         mark_unheard(report, states);
@@ -119,9 +119,9 @@ impl VisibleCluster<'_> {
     }
 
     /// Returns the verdict, its severity and an explanation.
-    fn headline(&self, view: &View) -> Value {
+    fn headline(&self, node_status: &NodeStatus) -> Value {
         let own = self.own;
-        let members = view.members();
+        let members = node_status.members();
         let is_asking = members.iter().any(|member| !self.states.contains_key(&member.id));
         match self.health.verdict {
             Verdict::Split => json!(["two clusters", "bad", self.health.split]),

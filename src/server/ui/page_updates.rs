@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use quorate_actors::gateway::View;
 use quorate_actors::runtime::clock::millis;
+use quorate_actors::shared::node_status::NodeStatus;
 use quorate_protocol::types::NodeId;
 use serde_json::{Map, Value, json};
 
@@ -41,26 +41,26 @@ impl Feed {
     }
 
     /// The changes since the last call, if any.
-    pub(crate) fn changes(&mut self, view: &View) -> Option<Value> {
+    pub(crate) fn changes(&mut self, node_status: &NodeStatus) -> Option<Value> {
         let states = self.collector.states();
         let nodes: Map<String, Value> =
             states.iter().map(|(id, state)| (id.to_string(), node(state))).collect();
         let proof = self.collector.proof();
         let mut now = json!({
-            "cluster": view.cluster(),
-            "here": view.node(),
+            "cluster": node_status.cluster(),
+            "here": node_status.node(),
             "timeout": self.collector.election_timeout(),
-            "members": view.members(),
+            "members": node_status.members(),
             "nodes": nodes,
-            "story": self.history.update(&states, view),
+            "story": self.history.update(&states, node_status),
             "proof": proof.as_ref().map(|proof| &proof.said),
             "playground": proof.as_ref().map(|proof| &proof.state),
             "holds": proof.as_ref().map(|proof| proof.ok),
         });
-        add_health(&mut now, &states, view);
+        add_health(&mut now, &states, node_status);
         let mut changed = difference(&self.known, &now).unwrap_or_else(|| json!({}));
         self.known = now;
-        let events = self.events(&states, view);
+        let events = self.events(&states, node_status);
         if !events.is_empty()
             && let Some(changed) = changed.as_object_mut()
         {
@@ -70,11 +70,15 @@ impl Feed {
     }
 
     /// The replay of the election in `term`, or else of the last one.
-    pub(crate) fn replay(&self, view: &View, term: Option<u64>) -> Option<Replay> {
-        replay(&self.collector.states(), view, term)
+    pub(crate) fn replay(&self, node_status: &NodeStatus, term: Option<u64>) -> Option<Replay> {
+        replay(&self.collector.states(), node_status, term)
     }
 
-    fn events(&mut self, states: &BTreeMap<NodeId, NodeState>, view: &View) -> Vec<Value> {
+    fn events(
+        &mut self,
+        states: &BTreeMap<NodeId, NodeState>,
+        node_status: &NodeStatus,
+    ) -> Vec<Value> {
         let mut new = Vec::new();
         for (id, state) in states {
             let last_sent = self.last_sent.entry(*id).or_default();
@@ -91,16 +95,16 @@ impl Feed {
         let surplus = new.len().saturating_sub(NEWEST);
         let row = |(at, node, event): &(u64, u64, &quorate_actors::shared::events::Event)| {
             let text = sentence(&[*node], event);
-            json!([since_1970(*at, view), node, event.what, event.term, text, event.other])
+            json!([since_1970(*at, node_status), node, event.what, event.term, text, event.other])
         };
         new[surplus..].iter().map(row).collect()
     }
 }
 
 /// Converts a time on this node's clock to milliseconds since 1970.
-fn since_1970(at: u64, view: &View) -> u64 {
+fn since_1970(at: u64, node_status: &NodeStatus) -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, millis);
-    now.saturating_sub(view.clock.now().0.saturating_sub(at) / 1_000)
+    now.saturating_sub(node_status.clock.now().0.saturating_sub(at) / 1_000)
 }
 
 /// A node's fields for the page. Noisy values are rounded, so that they need fewer updates.

@@ -136,9 +136,9 @@ impl Collector {
 
     /// The members, and this node even if it is still joining or was removed.
     fn all_nodes(&self) -> Vec<NodeId> {
-        let view = &self.0.dialler.node_status;
-        let mut ids: Vec<NodeId> = view.members().iter().map(|member| member.id).collect();
-        ids.extend(Some(view.node()).filter(|own| !ids.contains(own)));
+        let node_status = &self.0.dialler.node_status;
+        let mut ids: Vec<NodeId> = node_status.members().iter().map(|member| member.id).collect();
+        ids.extend(Some(node_status.node()).filter(|own| !ids.contains(own)));
         ids
     }
 
@@ -149,8 +149,10 @@ impl Collector {
         address: &str,
         scope: Scope,
     ) -> Result<(), Failure> {
-        let view = &self.0.dialler.node_status;
-        if node != view.node() && view.members().iter().all(|member| member.id != node) {
+        let node_status = &self.0.dialler.node_status;
+        if node != node_status.node()
+            && node_status.members().iter().all(|member| member.id != node)
+        {
             return Err(Failure::new(ErrorCode::NotFound, format!("n{node} is not a member")));
         }
         let _turn = self.take_turn().await?;

@@ -122,20 +122,20 @@ impl Reporter {
             None => None,
         };
         let Past { events, timeline, backup_ms } =
-            self.gateway.view.event_store.recall(since, EVENTS, timeline_ms).await;
+            self.gateway.node_status.event_store.recall(since, EVENTS, timeline_ms).await;
         let status = self.gateway.figures();
-        let view = &self.gateway.view;
+        let node_status = &self.gateway.node_status;
         let metrics = &self.gateway.metrics;
         let used = (self.process)();
-        let receiving = view.transfers.receiving.load(Ordering::Relaxed);
+        let receiving = node_status.transfers.receiving.load(Ordering::Relaxed);
         Some(Report {
-            now: view.clock.now().0,
+            now: node_status.clock.now().0,
             status,
-            terms: view.raft().newest_terms.iter().map(|term| term.0).collect(),
-            contact_ms: view.contact_age().map(millis),
+            terms: node_status.raft().newest_terms.iter().map(|term| term.0).collect(),
+            contact_ms: node_status.contact_age().map(millis),
             receiving: (receiving < NOT_RECEIVING).then_some(receiving),
-            write_us: view.latencies.writes.percentiles(view.clock.now()),
-            sync_us: view.latencies.syncs.percentiles(view.clock.now()),
+            write_us: node_status.latencies.writes.percentiles(node_status.clock.now()),
+            sync_us: node_status.latencies.syncs.percentiles(node_status.clock.now()),
             connections: metrics.open_connections(),
             watches: metrics.watches.get(),
             entries: metrics.applied_entries.get(),
@@ -147,7 +147,7 @@ impl Reporter {
             timeline,
             holders,
             backup_ms,
-            certificate_ends: first_end(&view.tls),
+            certificate_ends: first_end(&node_status.tls),
         })
     }
 

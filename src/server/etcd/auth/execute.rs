@@ -83,7 +83,7 @@ fn about_token(call: &Call, op: &UserOp, refusal: Refusal) -> Option<Error> {
     else {
         return None;
     };
-    lookups::token(&call.gateway().view.state.access.get()?.0, name)?;
+    lookups::token(&call.gateway().state.access.get()?.0, name)?;
     let text = format!("quorate: {name:?} is a token: manage it with `quorate token`");
     Some(Error::new(Code::FailedPrecondition, text))
 }

@@ -17,15 +17,16 @@ pub(in crate::etcd) async fn authenticate(
     request: AuthenticateRequest,
 ) -> Result<AuthenticateResponse, Error> {
     call.client.begin_login();
-    let view = &call.gateway().view;
+    let node_status = &call.gateway().node_status;
     let failed_logins = &call.gateway().failed_logins;
     // Logins of users are not slowed down here, because `Hashing` limits them. A password change
     // causes many refused tokens, and logins must work right after that.
-    let has_users = view.state.access.get().is_some_and(|(access, _)| access.users().is_enabled);
+    let has_users =
+        call.gateway().state.access.get().is_some_and(|(access, _)| access.users().is_enabled);
     if !has_users && !is_named_token(call, &request).await {
-        failed_logins.slow_down(call.client.from, view.clock.now()).await;
+        failed_logins.slow_down(call.client.from, node_status.clock.now()).await;
     }
-    let awaits_logins = view.awaits_logins();
+    let awaits_logins = node_status.awaits_logins();
     let (access, revision) = newest(call).await?;
     if awaits_logins && access.mode() != Mode::Require {
         return Err(Error::new(Code::Unavailable, format!("quorate: {}", LOGINS_AWAITED)));
@@ -36,18 +37,19 @@ pub(in crate::etcd) async fn authenticate(
     let token = match is_named_token(call, &request).await {
         true => Some(request.password),
         false if call.gateway().settings.web.refuses_passwords => {
-            failed_logins.failed(call.client.from, view.clock.now());
+            failed_logins.failed(call.client.from, node_status.clock.now());
             let text = "quorate: this node takes no passwords (etcd.passwords): send a valid JWT";
             return Err(Error::new(Code::FailedPrecondition, text));
         }
         false => {
             let name = request.name.clone();
             let secret = log_in(call, access.users(), request).await?;
-            secret.and_then(|secret| login_token::issue(&name, secret, view))
+            secret
+                .and_then(|secret| login_token::issue(&name, secret, &call.gateway().authenticator))
         }
     };
     let Some(token) = token else {
-        failed_logins.failed(call.client.from, view.clock.now());
+        failed_logins.failed(call.client.from, node_status.clock.now());
         return Err(Error::AUTH_FAILED);
     };
     // etcd's client does not repeat a call after this code, so a program that leaks clients gets none.

@@ -28,6 +28,6 @@ pub(crate) use root::require_logins;
 /// The users and tokens with every change that the cluster has committed, and the revision.
 async fn newest(call: &Call) -> Result<(Arc<Access>, u64), Error> {
     let revision = call.gateway().catch_up().await?;
-    let (access, _) = call.gateway().view.state.access.get().ok_or(Error::NO_LEADER)?;
+    let (access, _) = call.gateway().state.access.get().ok_or(Error::NO_LEADER)?;
     Ok((access, revision))
 }

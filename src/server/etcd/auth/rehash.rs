@@ -36,5 +36,5 @@ pub(super) async fn rehash(
 
 /// Version 0.4.0 accepts no login token of a user that has a bcrypt hash.
 pub(super) fn may_store_bcrypt(call: &Call) -> bool {
-    call.api.gateway.view.shared.members_reach(V0_5)
+    call.api.gateway.node_status.shared.members_reach(V0_5)
 }

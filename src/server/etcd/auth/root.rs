@@ -21,7 +21,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 pub(crate) async fn require_logins(gateway: Arc<Gateway>) {
     let Some(RootPassword(password)) = &gateway.settings.web.root_password else { return };
     let mut logged = String::new();
-    while gateway.view.awaits_logins() {
+    while gateway.node_status.awaits_logins() {
         if let Err(why) = step(&gateway, password).await {
             if why != logged {
                 log::warn!("node: serves no client until logins are enabled: {why}");
@@ -34,9 +34,9 @@ pub(crate) async fn require_logins(gateway: Arc<Gateway>) {
 
 async fn step(gateway: &Gateway, password: &str) -> Result<(), String> {
     gateway.catch_up().await.map_err(|failure| failure.message)?;
-    let (access, _) = gateway.view.state.access.get().ok_or("the users are not loaded yet")?;
+    let (access, _) = gateway.state.access.get().ok_or("the users are not loaded yet")?;
     if access.mode() == Mode::Require {
-        gateway.view.stop_awaiting_logins();
+        gateway.node_status.stop_awaiting_logins();
         return Ok(());
     }
     if password.is_empty() {
@@ -51,7 +51,7 @@ async fn step(gateway: &Gateway, password: &str) -> Result<(), String> {
         Some(_) => change(UserChange::Grant(ROOT.to_owned())),
         None => {
             let password = password.to_owned();
-            let is_for_etcd_too = gateway.view.members_reach(V0_5);
+            let is_for_etcd_too = gateway.node_status.members_reach(V0_5);
             let hash = move || passwords::stored_form(&password, None, is_for_etcd_too);
             let stored = tasks::spawn_blocking(hash).await.ok().flatten();
             change(UserChange::Add(Some(stored.ok_or("the password cannot be hashed")?)))

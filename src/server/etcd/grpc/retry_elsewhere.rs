@@ -13,8 +13,8 @@ use std::borrow::Cow;
 use std::cell::Cell;
 use std::time::Duration;
 
-use quorate_actors::gateway::View;
 use quorate_actors::runtime::supervisor;
+use quorate_actors::shared::node_status::NodeStatus;
 use quorate_etcd::{Code, Error};
 use tokio::time::{Instant, sleep};
 
@@ -44,12 +44,12 @@ impl Elsewhere {
     pub(super) async fn refusal(
         &self,
         error: Error,
-        view: &View,
+        node_status: &NodeStatus,
         requires_leader: bool,
         is_stream: bool,
     ) -> Error {
         let (is_unable, has_leader) = {
-            let raft = view.raft();
+            let raft = node_status.raft();
             (raft.inability.is_some(), raft.leader.is_some())
         };
         // A unary call fails when its attempts run out. But the client reopens a stream for ever,
@@ -57,7 +57,7 @@ impl Elsewhere {
         let is_sent_on = if error == Error::NO_STORE {
             true
         } else if requires_leader && !has_leader {
-            view.others_may_serve() && !(is_stream && self.insists(Instant::now()))
+            node_status.others_may_serve() && !(is_stream && self.insists(Instant::now()))
         } else {
             is_unable || supervisor::refusal().is_some()
         };

@@ -108,10 +108,14 @@ pub(super) async fn exchange(
                 && may_send_on
                 && (!exchange.has_begun || method.is_one_step())
             {
-                let view = &client.api.gateway.view;
+                let node_status = &client.api.gateway.node_status;
                 let is_stream = matches!(method.handler, Handler::Stream(_));
-                let refusal =
-                    client.elsewhere.refusal(error.clone(), view, requires_leader, is_stream);
+                let refusal = client.elsewhere.refusal(
+                    error.clone(),
+                    node_status,
+                    requires_leader,
+                    is_stream,
+                );
                 *error = Box::pin(refusal).await;
                 if *error == TRY_ANOTHER && method.is_never_repeated() {
                     exchange.responses.refuse_stream();

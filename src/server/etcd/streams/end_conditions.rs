@@ -50,19 +50,20 @@ pub(super) fn subscribe(api: &Rc<Api>) -> Receiver<Conditions> {
 
 async fn run(api: Rc<Api>) {
     let monitor = &api.monitor;
-    let view = &api.gateway.view;
+    let node_status = &api.gateway.node_status;
     let mut had_leader = Instant::now();
     while monitor.sender.receiver_count() > 0 {
-        if view.is_kept_up() {
+        if node_status.is_kept_up() {
             had_leader = Instant::now();
         }
         let lacks_leader = had_leader.elapsed() >= api.stream_patience();
-        let is_left_behind = lacks_leader && view.raft().inability.is_some_and(Inability::is_hang);
+        let is_left_behind =
+            lacks_leader && node_status.raft().inability.is_some_and(Inability::is_hang);
         let now = Conditions {
-            is_stopping: view.shutdown_stage.is_leaving(),
+            is_stopping: node_status.shutdown_stage.is_leaving(),
             lacks_leader,
             is_left_behind: is_left_behind || supervisor::refusal().is_some(),
-            token_changes: view.access_changes(),
+            token_changes: api.gateway.authenticator.access_changes(),
         };
         monitor.sender.send_if_modified(|known| std::mem::replace(known, now) != now);
         sleep(INTERVAL).await;

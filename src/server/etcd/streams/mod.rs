@@ -48,7 +48,7 @@ impl OpenStream {
         let slot = call.gateway().slots.take(kind, call.client.owner().holder);
         let slot = slot.map_err(|failure| Error::new(Code::ResourceExhausted, failure.message))?;
         // Clients retry after `UNAVAILABLE`, which suits a shortage that is not their fault.
-        let is_tight = call.gateway().view.pool().is_tight();
+        let is_tight = call.gateway().node_status.pool().is_tight();
         let code = if is_tight { Code::Unavailable } else { Code::ResourceExhausted };
         call.client.may_hold_more().map_err(|failure| Error::new(code, failure.message))?;
         call.client.release_slot();
@@ -94,10 +94,12 @@ impl OpenStream {
     /// Clients give a watch up after `no leader`, so that error is returned only if no other node
     /// could serve the watch.
     fn cannot_serve(&self) -> Error {
-        let view = &self.call.gateway().view;
-        let text = match view.leader() {
+        let node_status = &self.call.gateway().node_status;
+        let text = match node_status.leader() {
             Some(_) => "quorate: this node cannot keep up with its leader",
-            None if view.others_may_serve() => "quorate: this node is cut off: use another node",
+            None if node_status.others_may_serve() => {
+                "quorate: this node is cut off: use another node"
+            }
             None => return Error::NO_LEADER,
         };
         Error::new(Code::Unavailable, text)

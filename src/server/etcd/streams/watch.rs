@@ -119,7 +119,7 @@ impl Watching {
         if !self.stream.has_watches() {
             return Ok(());
         }
-        let access = &call.gateway().view.state.access;
+        let access = &call.gateway().state.access;
         if let Err(error) = self.open.check_token() {
             // A client that logged in as a user logs in again if its stream breaks, but treats
             // other errors as final.

@@ -83,13 +83,13 @@ async fn show_until(
     let client = web.client_with_token(request.head(), greeting.token.as_deref()).await?;
     client.may(&Op::Status).await?;
     let Some(mut feed) = Feed::open(&web.collector) else {
-        drop(session.text(refusal(&crowded(), &web.gateway.view.members())).await);
+        drop(session.text(refusal(&crowded(), &web.gateway.node_status.members())).await);
         return Ok(());
     };
-    web.collector.await_first_reports(&web.gateway.view).await;
+    web.collector.await_first_reports(&web.gateway.node_status).await;
     loop {
         client.may(&Op::Status).await?;
-        let changes = feed.changes(&web.gateway.view).unwrap_or_else(|| json!({}));
+        let changes = feed.changes(&web.gateway.node_status).unwrap_or_else(|| json!({}));
         if session.text(changes.to_string()).await.is_err() {
             return Ok(());
         }

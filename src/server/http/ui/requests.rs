@@ -39,12 +39,12 @@ async fn replay_of(request: &HttpRequest, web: &Web, body: web::Payload) -> Answ
     let client = web.client(request.head()).await?;
     client.may(&Op::Status).await?;
     let mut feed = Feed::open(&web.collector).ok_or_else(crowded)?;
-    let view = &web.gateway.view;
+    let node_status = &web.gateway.node_status;
     // Events arrive in small batches, so wait until no more come.
     let mut quiet = 0;
     for _ in 0..80 {
         sleep(POLL_INTERVAL).await;
-        let news = feed.changes(view);
+        let news = feed.changes(node_status);
         let has_events = news.is_some_and(|news| news.get("events").is_some());
         quiet = if has_events { 0 } else { quiet + 1 };
         if quiet > 12 {
@@ -56,7 +56,7 @@ async fn replay_of(request: &HttpRequest, web: &Web, body: web::Payload) -> Answ
         None => "no leader was elected since the nodes started".to_owned(),
     };
     let none = || Failure::new(ErrorCode::NotFound, why);
-    Ok(report(&client, &feed.replay(view, term).ok_or_else(none)?))
+    Ok(report(&client, &feed.replay(node_status, term).ok_or_else(none)?))
 }
 
 /// Lists sessions, leases and watches.

@@ -5,14 +5,18 @@ use actix_web::http::header::{
 };
 use actix_web::http::uri::Authority;
 use actix_web::{HttpRequest, HttpResponseBuilder};
-use quorate_actors::gateway::View;
+use quorate_actors::shared::node_status::NodeStatus;
 
 use crate::accept::{OnConnection, Scheme};
 
-pub(super) fn add_headers(response: &mut HttpResponseBuilder, request: &HttpRequest, view: &View) {
+pub(super) fn add_headers(
+    response: &mut HttpResponseBuilder,
+    request: &HttpRequest,
+    node_status: &NodeStatus,
+) {
     response.insert_header((CONTENT_SECURITY_POLICY, content_policy(request)));
     response.insert_header((REFERRER_POLICY, "no-referrer"));
-    if view.tls.as_ref().is_some_and(|tls| !tls.also_clear) && is_default_port(request) {
+    if node_status.tls.as_ref().is_some_and(|tls| !tls.also_clear) && is_default_port(request) {
         response.insert_header((STRICT_TRANSPORT_SECURITY, "max-age=86400"));
     }
 }

@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use quorate_actors::gateway::View;
 use quorate_actors::runtime::clock::millis;
+use quorate_actors::shared::node_status::NodeStatus;
 use quorate_protocol::types::NodeId;
 use serde_json::{Value, json};
 
@@ -41,10 +41,14 @@ pub(super) struct History {
 
 impl History {
     /// The entries, the bands and the current time.
-    pub(super) fn update(&mut self, states: &BTreeMap<NodeId, NodeState>, view: &View) -> Value {
-        let now = view.clock.now().0;
-        if epoch(view).abs_diff(self.epoch) > CLOCK_STEP {
-            *self = Self { epoch: epoch(view), ..Self::default() };
+    pub(super) fn update(
+        &mut self,
+        states: &BTreeMap<NodeId, NodeState>,
+        node_status: &NodeStatus,
+    ) -> Value {
+        let now = node_status.clock.now().0;
+        if epoch(node_status).abs_diff(self.epoch) > CLOCK_STEP {
+            *self = Self { epoch: epoch(node_status), ..Self::default() };
         }
         let source = |(id, state): (&NodeId, &NodeState)| {
             (*id, state.events.back().map(|event| event.number), silent_since(state, now))
@@ -70,14 +74,14 @@ fn build(timeline: &Timeline) -> Value {
 /// The replay of the election in `term`, or else of the last one.
 pub(super) fn replay(
     states: &BTreeMap<NodeId, NodeState>,
-    view: &View,
+    node_status: &NodeStatus,
     term: Option<u64>,
 ) -> Option<Replay> {
-    replay::replay(&Timeline::new(states, epoch(view), view.clock.now().0), term)
+    replay::replay(&Timeline::new(states, epoch(node_status), node_status.clock.now().0), term)
 }
 
 /// The zero of this node's clock, in microseconds since 1970.
-fn epoch(view: &View) -> u64 {
+fn epoch(node_status: &NodeStatus) -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, millis);
-    (now * 1_000).saturating_sub(view.clock.now().0)
+    (now * 1_000).saturating_sub(node_status.clock.now().0)
 }
