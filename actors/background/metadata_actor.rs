@@ -8,18 +8,19 @@ use std::sync::Arc;
 use actix::{Actor, AsyncContext, Context, StreamHandler};
 use futures_util::stream::poll_fn;
 use quorate_core::founding::Record;
+use quorate_core::replica::Shared;
 use quorate_protocol::store::Incarnations;
 use quorate_protocol::types::{Index, NodeId, StoreId};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::runtime::fatal::{exit, fatal};
 use crate::runtime::log_target;
-use crate::shared::node_status::NodeStatus;
-use crate::shared::node_status::metadata_handle::Write;
+use crate::shared::node_status::metadata_handle::{Metadata, Write};
 
-/// Others reach it through [`Metadata`](crate::shared::node_status::metadata_handle::Metadata).
+/// Others reach it through [`Metadata`].
 pub(crate) struct MetadataActor {
-    pub(crate) node_status: Arc<NodeStatus>,
+    pub(crate) metadata: Metadata,
+    pub(crate) shared: Arc<Shared>,
     pub(crate) files: Box<dyn Incarnations>,
     pub(crate) first_start: Option<Box<dyn Record>>,
     pub(crate) mailbox: Option<mpsc::UnboundedReceiver<Write>>,
@@ -27,8 +28,8 @@ pub(crate) struct MetadataActor {
 
 impl MetadataActor {
     fn remember(&mut self, member @ (node, added): (NodeId, Index), incarnation: u64) {
-        let disks = &self.node_status.metadata.disks;
-        if disks.get().contains_key(&member) || self.node_status.shared.is_directory_lost() {
+        let disks = &self.metadata.disks;
+        if disks.get().contains_key(&member) || self.shared.is_directory_lost() {
             return;
         }
         if let Err(error) = self.files.remember(node, added, incarnation) {
@@ -42,15 +43,20 @@ impl MetadataActor {
 
     /// A number that the log has can be found there again. If a handshake waits, the log lacks it.
     fn remember_store(&mut self, number: StoreId, waiting: Option<oneshot::Sender<()>>) {
-        let recorded = &self.node_status.metadata.store;
-        if recorded.copy() != number && !self.node_status.shared.is_directory_lost() {
-            let written = self.files.remember_store(number).map(|()| recorded.set(number));
-            if let (Err(error), Some(_)) = (&written, &waiting) {
-                fatal(exit::DISK, format_args!("disk error: cannot record the store: {error}"));
+        let recorded = &self.metadata.store;
+        if recorded.copy() != number && !self.shared.is_directory_lost() {
+            let written = self.files.remember_store(number);
+            match written {
+                Ok(()) => recorded.set(number),
+                Err(error) if waiting.is_some() => {
+                    fatal(exit::DISK, format_args!("disk error: cannot record the store: {error}"));
+                }
+                Err(_) => warn_if_unsaved("the store's number", written),
             }
-            warn_if_unsaved("the store's number", written);
         }
-        let _ = waiting.map(|done| done.send(()));
+        if let Some(done) = waiting {
+            let _ = done.send(());
+        }
     }
 
     fn require_level(&mut self, level: u64) {

@@ -74,6 +74,8 @@ impl ClientSessionActor {
 
 fn count(metrics: &Metrics, timers: &mut Timers, id: u64, result: &OpResult) {
     let code = result.as_ref().err().map(|failure| failure.code);
-    code.inspect(|code| metrics.failed(code.as_str()));
+    if let Some(code) = code {
+        metrics.failed(code.as_str());
+    }
     timers.finish(id, code);
 }

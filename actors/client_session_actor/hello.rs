@@ -60,7 +60,9 @@ impl ClientSessionActor {
                 target: log_target::SESSION_HELLO,
                 "client: connection {} is {client}", self.connection
             );
-            self.client.meter().inspect(|meter| meter.rename(client.as_bytes()));
+            if let Some(meter) = self.client.meter() {
+                meter.rename(client.as_bytes());
+            }
         }
         self.round_trip.get_or_insert(self.gateway.node_status.clock.now().since(self.kept_alive));
         self.relay = hello.relay;

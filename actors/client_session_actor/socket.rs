@@ -15,7 +15,7 @@ use tokio::sync::{Notify, mpsc};
 use tokio::time::timeout;
 
 use super::ClientSessionActor;
-use super::unsent_bytes::{LONG_BYTES, Outbox};
+use super::unsent_bytes::{LONG_BYTES, UnsentBytes};
 use crate::gateway::answer::ChargedAnswer;
 use crate::messages::{Frame, PartArrived, SocketClosed, Written};
 use crate::runtime::sockets::websocket_limits::FrameLimit;
@@ -165,7 +165,7 @@ pub async fn write(
     mut socket: Session,
     mut outgoing: mpsc::UnboundedReceiver<Outgoing>,
     mut pongs: mpsc::Receiver<Bytes>,
-    outbox: Outbox,
+    outbox: UnsentBytes,
     max_wait: Duration,
     session: Addr<ClientSessionActor>,
 ) {
@@ -193,7 +193,11 @@ pub async fn write(
 }
 
 /// Writes one message once the outbox has room. Returns how many bytes of replies it contained.
-async fn hand_over(socket: &mut Session, next: Outgoing, outbox: &Outbox) -> Result<usize, Closed> {
+async fn hand_over(
+    socket: &mut Session,
+    next: Outgoing,
+    outbox: &UnsentBytes,
+) -> Result<usize, Closed> {
     outbox.room().await;
     let bytes = match next {
         Outgoing::Replies(mut replies) => {

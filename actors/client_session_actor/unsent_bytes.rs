@@ -33,7 +33,7 @@ const LONG_FRAME: [u8; 2] = [0x82, 127];
 
 /// The byte count of one socket, shared by the writing task and the response body.
 #[derive(Clone, Debug, Default)]
-pub struct Outbox(Rc<Waiting>);
+pub struct UnsentBytes(Rc<Waiting>);
 
 #[derive(Debug, Default)]
 struct Waiting {
@@ -48,7 +48,7 @@ struct Waiting {
     is_closed: Cell<bool>,
 }
 
-impl Outbox {
+impl UnsentBytes {
     /// Wraps the response so that reading its body resets the count.
     #[must_use]
     pub fn watch(&self, response: HttpResponse) -> HttpResponse {
@@ -137,7 +137,7 @@ impl Outbox {
 
 struct Watched {
     body: BoxBody,
-    outbox: Outbox,
+    outbox: UnsentBytes,
 }
 
 impl MessageBody for Watched {
@@ -188,7 +188,7 @@ mod tests {
     const PATIENT: Duration = Duration::from_secs(3_600);
 
     /// A body whose channel holds one short message.
-    fn body_of(outbox: &Outbox) -> Watched {
+    fn body_of(outbox: &UnsentBytes) -> Watched {
         let short = stream::iter([Ok::<_, Infallible>(Bytes::from("short"))]);
         let body = BodyStream::new(futures_util::StreamExt::chain(short, stream::pending()));
         outbox.put(5);
@@ -205,7 +205,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_long_message_follows_the_earlier_ones_as_one_frame_in_pieces() {
-        let outbox = Outbox::default();
+        let outbox = UnsentBytes::default();
         let mut body = body_of(&outbox);
         let message: Bytes = (0..=250).cycle().take(0x3_0001).collect();
         let expected = [b"short\x82\x7f\0\0\0\0\0\x03\0\x01", &message[..]].concat();
@@ -225,31 +225,31 @@ mod tests {
     #[tokio::test]
     async fn a_long_message_is_given_up_if_its_reader_stalls_or_ends() {
         let message = Bytes::from(vec![0; LONG_BYTES + 1]);
-        let outbox = Outbox::default();
+        let outbox = UnsentBytes::default();
         let mut body = body_of(&outbox);
         next(&mut body).await.unwrap();
         assert!(outbox.send_long(charged(&message), Duration::from_millis(5)).await.is_err());
         assert_eq!(next(&mut body).await, None);
 
-        let outbox = Outbox::default();
+        let outbox = UnsentBytes::default();
         let body = body_of(&outbox);
         let end = async { drop(body) };
         let (sent, ()) = tokio::join!(biased; outbox.send_long(charged(&message), PATIENT), end);
         assert!(sent.is_err());
     }
 
-    async fn stalls(outbox: &Outbox) -> bool {
+    async fn stalls(outbox: &UnsentBytes) -> bool {
         let stalled = outbox.stalled(Duration::from_millis(5));
         timeout(Duration::from_millis(50), stalled).await.is_ok()
     }
 
-    async fn has_room(outbox: &Outbox) -> bool {
+    async fn has_room(outbox: &UnsentBytes) -> bool {
         timeout(Duration::from_millis(5), outbox.room()).await.is_ok()
     }
 
     #[tokio::test]
     async fn only_what_waits_can_stall() {
-        let outbox = Outbox::default();
+        let outbox = UnsentBytes::default();
         assert!(!stalls(&outbox).await);
         outbox.put(1);
         assert!(stalls(&outbox).await);
@@ -259,7 +259,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_message_goes_in_once_the_one_before_is_taken() {
-        let outbox = Outbox::default();
+        let outbox = UnsentBytes::default();
         assert!(has_room(&outbox).await);
         outbox.put(WAITING_BYTES);
         assert!(!has_room(&outbox).await);

@@ -204,7 +204,9 @@ impl Client {
         async move {
             let outcome =
                 if needs_timer { Box::pin(self.in_time(outcome)).await } else { outcome.await };
-            timed.inspect(|(activity, began)| self.finished(activity, *began));
+            if let Some((activity, began)) = &timed {
+                self.finished(activity, *began);
+            }
             outcome
         }
     }

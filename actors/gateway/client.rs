@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use super::Gateway;
 use super::metering::Metering;
-use super::permits::Turns;
+use super::permits::Permits;
 use crate::gateway::auth::caller::Caller;
 use crate::monitoring::audit::AuditedAction;
 
@@ -55,7 +55,7 @@ pub struct Client {
     doubts_token: Cell<bool>,
     /// The number of the client's socket, which may serve many clients.
     pub(super) socket: u64,
-    pub(super) turns: Turns,
+    pub(super) turns: Permits,
     pub(super) metering: Metering,
 }
 
@@ -82,7 +82,7 @@ impl Client {
             bound: Cell::new(None),
             doubts_token: Cell::new(false),
             socket,
-            turns: Turns::default(),
+            turns: Permits::default(),
             metering: Metering::default(),
         }
     }
@@ -160,7 +160,9 @@ impl Client {
         if self.known_caller().has_expired() {
             return self.caller().map(drop);
         }
-        self.meter().filter(|it| it.exceeds_address_share()).inspect(|it| it.dismiss());
+        if let Some(it) = self.meter().filter(|it| it.exceeds_address_share()) {
+            it.dismiss();
+        }
         let Gateway { failed_logins, node_status, .. } = &*self.gateway;
         Box::pin(failed_logins.slow_down(self.from, node_status.clock.now())).await;
         let requires_token =

@@ -206,9 +206,9 @@ impl Gateway {
     /// This node's revision. Waits until the state has reached its applied watermark, but needs no
     /// leader.
     pub async fn revision(&self) -> Result<u64, Failure> {
-        let mark = self.node_status.shared.applied_summary();
-        if mark.is_above_watermark {
-            return Ok(mark.summary.revision);
+        let applied = self.node_status.shared.applied_summary();
+        if applied.is_above_watermark {
+            return Ok(applied.summary.revision);
         }
         self.node_status.shared.require_trust()?;
         self.node_status.shared.require_store()?;

@@ -20,7 +20,7 @@ const HEADROOM_INTERVAL: Duration = Duration::from_millis(25);
 
 /// The turns that a client keeps until it is dropped, or releases its slot.
 #[derive(Default)]
-pub(super) struct Turns {
+pub(super) struct Permits {
     slot: RefCell<Option<Turn>>,
     large_request: RefCell<Option<Turn>>,
     large_read: RefCell<Option<Turn>>,
@@ -35,7 +35,7 @@ pub(super) struct Turns {
     left: Notify,
 }
 
-impl Turns {
+impl Permits {
     /// Gives back what a call does not need while it waits for room. Returns whether that includes
     /// its slot, which it can take again only if it has no later turn, and may be refused.
     pub(super) fn release_for_wait(&self) -> bool {
@@ -206,7 +206,7 @@ impl Client {
 
     /// Gives all turns back. A call that may wait indefinitely needs a limit of its own.
     pub fn release_slot(&self) {
-        let Turns { slot, large_request, large_read, list, reserved, .. } = &self.turns;
+        let Permits { slot, large_request, large_read, list, reserved, .. } = &self.turns;
         reserved.take();
         [slot, large_request, large_read, list].into_iter().for_each(|turn| drop(turn.take()));
     }

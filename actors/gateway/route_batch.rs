@@ -171,7 +171,9 @@ impl<'a> Batch<'a> {
         if let Err(failure) = admitted {
             return reply.fail(failure);
         }
-        self.client.meter().inspect(|meter| meter.holds(lease));
+        if let Some(meter) = self.client.meter() {
+            meter.holds(lease);
+        }
         // While this cluster copies an etcd, only that etcd can extend a lease.
         let copy = self.client.gateway.node_status.shared.applied_summary().copy;
         if copy.is_some_and(|it| it.stage != Stage::Done) {

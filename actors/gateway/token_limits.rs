@@ -28,7 +28,9 @@ impl Client {
 
     /// Keeps the connection open while a password is checked.
     pub fn begin_login(&self) {
-        self.meter().inspect(|meter| meter.begins_login());
+        if let Some(meter) = self.meter() {
+            meter.begins_login();
+        }
     }
 
     /// Charges the connection to the user that has just got this login token.

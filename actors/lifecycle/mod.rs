@@ -31,6 +31,7 @@ use crate::shared::events::timeline;
 use crate::shared::settings::Settings;
 
 mod announce;
+pub(crate) mod node_parts;
 mod start;
 
 pub use start::{start, state_thread};

@@ -13,7 +13,7 @@ use quorate_raft as raft;
 use quorate_raft::LogStore;
 use quorate_state::kv::{CheckpointStore, StateMachine, newest_access};
 
-use super::{Actors, Start};
+use super::{Actors, Start, node_parts};
 use crate::background::checkpoint::{self, CheckpointActor};
 use crate::background::housekeeping;
 use crate::background::metadata_actor::MetadataActor;
@@ -30,19 +30,20 @@ use crate::monitoring::event_store_actor::EventStoreActor;
 use crate::monitoring::metrics::Metrics;
 use crate::peer_actor;
 use crate::peer_actor::dial_address::Dialler;
-use crate::raft_actor::{Below, PeerFactory, Peers, RaftActor};
+use crate::raft_actor::{Below, PeerFactory, Peers, ProcessHost, RaftActor};
 use crate::runtime::clock::Clock;
 use crate::runtime::sockets::tls;
 use crate::runtime::tasks::{self, OwnThread};
 use crate::runtime::tick_schedule::TickSchedule;
 use crate::shared::applied_state::SharedState;
-use crate::shared::node_status::NodeStatus;
 use crate::shared::node_status::event_store_handle::EventStore;
 use crate::shared::node_status::first_start::FirstStart;
 use crate::shared::node_status::metadata_handle::Metadata;
 use crate::shared::node_status::space::Space;
+use crate::shared::node_status::{NodeStatus, StatusReporter};
 use crate::shared::settings::Settings;
-use crate::state_machine_actor::{self, Announcer, Gate, Outputs, StateMachineActor};
+use crate::state_machine_actor::reads::Reader;
+use crate::state_machine_actor::{self, Announcer, Outputs, StateMachineActor, WatermarkGate};
 
 /// Starts the state machine's thread. It must be the first thread after the one that has loaded the
 /// state: glibc then gives it the same arena, so that it reuses the memory of the values it replaces.
@@ -82,7 +83,6 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
         node_status.first_start.close(now, founding, node_status.metadata.clone());
         record
     });
-    let ticks = Arc::new(TickSchedule::default());
     let context = Context::<RaftActor>::new();
     let raft = context.address();
     let dialler =
@@ -95,11 +95,13 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
     };
     let factory = PeerFactory { dialler: dialler.clone(), above };
     let peers = Peers::new(factory, node.status().membership);
+    let reader = Reader::new(&node_status.shared, &state, StatusReporter::of(&node_status));
     let states = States {
+        reader: reader.clone(),
         store: start.checkpoints,
         state: start.state,
         shared: Arc::clone(&state),
-        watermark: Gate::new(watermark, start.watermark),
+        watermark: WatermarkGate::new(watermark, start.watermark),
         thread: state_thread,
     };
     let (state_machine, announcer, snapshots) =
@@ -110,8 +112,7 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
         snapshots: snapshots.clone(),
         peers,
     };
-    tasks::run(context, RaftActor::new(node, below, metrics.clone(), Arc::clone(&ticks)));
-    start_clock(raft.clone(), clock, ticks);
+    start_raft(context, node, below, &dialler, &metrics);
     let earlier = start.node_files.as_ref().map(|it| it.load_timeline()).unwrap_or_default();
     let event_store =
         EventStoreActor::new(Arc::clone(&node_status), metrics.clone(), earlier, reports);
@@ -121,6 +122,7 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
         log_store: log_store.clone(),
         state_machine,
         announcer,
+        reader,
         node_status: Arc::clone(&node_status),
         state,
     };
@@ -130,17 +132,17 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
     scrub::start(start.state_files, gateway.local.clone());
     repack_memory::start(gateway.local.state_machine.clone(), Arc::clone(&node_status), metrics);
     start_announcing(&background, Arc::clone(&gateway));
-    let for_shedding = Arc::clone(&gateway);
-    background.call(|| drop(tasks::spawn(memory_shedding::run(for_shedding))));
+    start_shedding(&background, &gateway);
     tasks::spawn(peer_actor::reconnect_check::keep_checking(dialler.clone()));
     // It holds the directory's lock, so it must end after the other threads that write there.
-    let (files, mailbox) = (start.incarnations, Some(writes));
-    OwnThread::named("directory").start(|| MetadataActor {
-        node_status,
-        files,
+    let actor = MetadataActor {
+        metadata: node_status.metadata.clone(),
+        shared: Arc::clone(&node_status.shared),
+        files: start.incarnations,
         first_start,
-        mailbox,
-    });
+        mailbox: Some(writes),
+    };
+    OwnThread::named("directory").start(|| actor);
     Actors { gateway, dialler, raft, snapshots, background, housekeeping, log_store }
 }
 
@@ -160,6 +162,29 @@ fn fill_node_status(
     node_status.shared.change_levels(|known| known.clone_from(&levels));
     node_status.watch_disk();
     node_status.watch_memory();
+}
+
+/// Starts RaftActor on the calling thread, and the thread that sends its ticks.
+fn start_raft(
+    context: Context<RaftActor>,
+    node: raft::Node,
+    below: Below,
+    Dialler { settings, node_status }: &Dialler,
+    metrics: &Metrics,
+) {
+    let raft = context.address();
+    let ticks = Arc::new(TickSchedule::default());
+    let parts = node_parts::for_raft(node_status);
+    let host = ProcessHost::new(node_status, settings);
+    let actor = RaftActor::new(node, below, parts, host, metrics.clone(), Arc::clone(&ticks));
+    tasks::run(context, actor);
+    start_clock(raft, node_status.clock, ticks);
+}
+
+fn start_shedding(background: &OwnThread, gateway: &Gateway) {
+    let client_stats = gateway.client_stats.clone();
+    let connections_shed = gateway.metrics.connections_shed.clone();
+    background.call(|| drop(tasks::spawn(memory_shedding::run(client_stats, connections_shed))));
 }
 
 /// Starts TunnelActor on the calling thread, and the gateway for the node's own calls on `background`.
@@ -197,11 +222,11 @@ fn start_log(
         raft: raft.clone().recipient(),
         fetched: raft.clone().recipient(),
     };
-    let node_status = Arc::clone(node_status);
+    let parts = node_parts::for_log_store(node_status);
     let metrics = metrics.clone();
     let settings = Arc::clone(settings);
     OwnThread::named("log")
-        .start(move || LogStoreActor::new(store, above, node_status, metrics, &settings))
+        .start(move || LogStoreActor::new(store, above, parts, metrics, &settings))
 }
 
 /// The recovered state and its checkpoint store.
@@ -209,13 +234,14 @@ struct States {
     store: Box<dyn CheckpointStore>,
     state: StateMachine,
     shared: Arc<SharedState>,
-    watermark: Gate,
+    reader: Reader,
+    watermark: WatermarkGate,
     thread: OwnThread,
 }
 
 /// Starts and connects the state machine, checkpoint and snapshot actors.
 fn start_states(
-    States { store, state, shared, watermark, thread }: States,
+    States { store, state, shared, reader, watermark, thread }: States,
     settings: &Settings,
     raft: &Addr<RaftActor>,
     dialler: Dialler,
@@ -229,7 +255,7 @@ fn start_states(
         comes: raft.clone().recipient(),
         received: raft.clone().recipient(),
     };
-    let for_snapshots = Arc::clone(node_status);
+    let for_snapshots = node_parts::for_snapshots(node_status);
     let snapshots = OwnThread::named("snapshot")
         .start(move || SnapshotActor::new(above, dialler, for_snapshots));
     let above = checkpoint::Above {
@@ -238,7 +264,7 @@ fn start_states(
         postponed: raft.clone().recipient(),
         saved: snapshots.clone().recipient(),
     };
-    let for_checkpoints = Arc::clone(node_status);
+    let for_checkpoints = node_parts::for_checkpoints(node_status);
     let counted = metrics.clone();
     let checkpoint = OwnThread::named("checkpoint")
         .start(move || CheckpointActor::new(store, above, for_checkpoints, counted));
@@ -248,11 +274,15 @@ fn start_states(
         installed: vec![raft.clone().recipient(), snapshots.clone().recipient()],
         taken: snapshots.clone().recipient(),
     };
-    let outputs =
-        Outputs { node_status: Arc::clone(node_status), state: shared, metrics: metrics.clone() };
+    let outputs = Outputs {
+        parts: node_parts::for_state_machine(node_status),
+        state: shared,
+        metrics: metrics.clone(),
+    };
     let saving = checkpoint.clone();
     // It is created here, so that the state is shared before any client connects.
-    let actor = StateMachineActor::new(state, watermark, above, saving, outputs, &settings.queues);
+    let actor =
+        StateMachineActor::new(state, watermark, above, saving, outputs, reader, &settings.queues);
     let announcer = actor.announcer();
     let state_machine = thread.start(|| actor);
     snapshots.do_send(snapshot::Below { state_machine: state_machine.clone(), checkpoint });

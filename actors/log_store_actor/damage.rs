@@ -1,12 +1,13 @@
-//! Has the log mend what the scrub could not read, and reports the damage that it cannot mend.
+//! Asks the log to mend what the scrub could not read, and reports the damage that remains.
 //!
 //! Raft answers that report with a checkpoint and a trim, which remove the damaged files.
 
 use actix::prelude::*;
 use quorate_raft::LogFindings;
 
-use super::{LogStoreActor, fail};
+use super::LogStoreActor;
 use crate::messages::MendLog;
+use crate::runtime::fatal::log_failed;
 use crate::runtime::log_target;
 use crate::shared::events::timeline;
 
@@ -16,36 +17,36 @@ impl LogStoreActor {
         let LogFindings { mended, damaged } = self.store.findings();
         mended.iter().for_each(|what| self.announce(what));
         for path in &damaged {
-            if !self.node_status.findings.get().damaged_segments.contains(path) {
+            if !self.parts.findings.get().damaged_segments.contains(path) {
                 self.announce(&format!("{path} is damaged, and a checkpoint will replace it"));
-                self.node_status.findings.update(|it| it.damaged_segments.insert(path.clone()));
+                self.parts.findings.update(|it| it.damaged_segments.insert(path.clone()));
             }
         }
         // A new segment needs room, and a failed write would stop the node.
-        let may_write = !self.node_status.shared.is_directory_lost()
-            && !self.node_status.space.is_low(self.store.bytes());
+        let may_write =
+            !self.parts.shared.is_directory_lost() && !self.parts.space.is_low(self.store.bytes());
         let mut through = None;
         if may_write && !damaged.is_empty() {
             self.sync(ctx);
-            through = self.store.seal_off_damage().unwrap_or_else(|error| fail(&error));
+            through = self.store.seal_off_damage().unwrap_or_else(|error| log_failed(&error));
         }
-        if through != self.node_status.space.log_damaged_through.copy() {
-            self.node_status.space.log_damaged_through.set(through);
+        if through != self.parts.space.log_damaged_through.copy() {
+            self.parts.space.log_damaged_through.set(through);
         }
     }
 
     fn announce(&self, what: &str) {
         log::warn!(target: log_target::LOG_STORE, "log: {what}. Check this disk");
-        let node = self.node_status.node();
-        self.node_status.event_store.record(timeline::ALARM, format!("On n{node}, {what}."));
+        let node = self.parts.shared.node();
+        self.parts.event_store.record(timeline::ALARM, format!("On n{node}, {what}."));
     }
 }
 
 impl Handler<MendLog> for LogStoreActor {
     type Result = ();
     fn handle(&mut self, MendLog(place): MendLog, ctx: &mut Self::Context) {
-        if !self.node_status.shared.is_directory_lost() {
-            self.store.mend(place).unwrap_or_else(|error| fail(&error));
+        if !self.parts.shared.is_directory_lost() {
+            self.store.mend(place).unwrap_or_else(|error| log_failed(&error));
             self.follow_damage(ctx);
         }
     }

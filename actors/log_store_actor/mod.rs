@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use actix::prelude::*;
 use quorate_core::log_feed::{self, Found};
+use quorate_core::replica::Shared;
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{Index, NodeId};
 use quorate_raft as raft;
@@ -17,10 +18,15 @@ use quorate_raft::LogStore;
 
 use crate::messages::{Drain, Fetch, Fetched, Flush, Persist, Persisted, ReadLog, Vouch};
 use crate::monitoring::metrics::Metrics;
-use crate::runtime::fatal::{exit, fatal};
+use crate::runtime::clock::Clock;
+use crate::runtime::fatal::{exit, fatal, log_failed};
 use crate::runtime::logging::trace;
 use crate::runtime::{log_target, thread_progress};
-use crate::shared::node_status::NodeStatus;
+use crate::shared::node_status::event_store_handle::EventStore;
+use crate::shared::node_status::findings::SharedFindings;
+use crate::shared::node_status::latencies::Latencies;
+use crate::shared::node_status::shutdown_stage::ShutdownStage;
+use crate::shared::node_status::space::Space;
 use crate::shared::settings::Settings;
 
 mod damage;
@@ -31,7 +37,7 @@ pub(crate) struct LogStoreActor {
     store: Box<dyn LogStore>,
     raft: Recipient<Persisted>,
     fetched: Recipient<Fetched>,
-    node_status: Arc<NodeStatus>,
+    parts: NodeParts,
     metrics: Metrics,
     batch: usize,
     slow_sync: Duration,
@@ -39,18 +45,19 @@ pub(crate) struct LogStoreActor {
     was_slow: bool,
     /// The log keeps entries for an archive until it has this size.
     catch_up_bytes: u64,
-    /// Raft needs no entries up to `needless`, and those up to `trimmed` are gone.
+    /// Raft needs no entries up to this one.
     needless: Index,
+    /// The entries up to this one are gone.
     trimmed: Index,
     /// How many writes await the next sync. `seq` numbers the latest, and `then` holds the messages
     /// to send after the sync.
     staged: usize,
     seq: u64,
     then: Vec<(NodeId, raft::Message)>,
-    /// Whether the space of trimmed entries is being freed.
-    reclaims: bool,
-    /// Whether a `Vouch` message is scheduled.
-    vouches: bool,
+    /// Whether a `Reclaim` message is scheduled, which frees the space of trimmed entries.
+    is_reclaim_scheduled: bool,
+    /// Whether a `Vouch` message is scheduled, which records the last sync on disk.
+    is_vouch_scheduled: bool,
 }
 
 /// The delay before a completed sync is recorded on disk, unless a later sync records it first.
@@ -58,6 +65,17 @@ pub(crate) struct LogStoreActor {
 const VOUCH_AFTER: Duration = Duration::from_millis(100);
 /// How often to check whether the disk is short of space.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The parts of the node's status that LogStoreActor uses.
+pub(crate) struct NodeParts {
+    pub(crate) clock: Clock,
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) space: Arc<Space>,
+    pub(crate) findings: Arc<SharedFindings>,
+    pub(crate) latencies: Arc<Latencies>,
+    pub(crate) event_store: EventStore,
+    pub(crate) shutdown_stage: Arc<ShutdownStage>,
+}
 
 /// The recipients of a LogStoreActor's events.
 pub(crate) struct Above {
@@ -72,17 +90,17 @@ impl LogStoreActor {
     pub(crate) fn new(
         store: Box<dyn LogStore>,
         above: Above,
-        node_status: Arc<NodeStatus>,
+        parts: NodeParts,
         metrics: Metrics,
         settings: &Settings,
     ) -> Self {
-        node_status.space.log_bytes.store(store.bytes(), Ordering::Relaxed);
+        parts.space.log_bytes.store(store.bytes(), Ordering::Relaxed);
         let Above { raft, fetched } = above;
         Self {
             store,
             raft,
             fetched,
-            node_status,
+            parts,
             metrics,
             batch: settings.queues.batch,
             slow_sync: settings.slow_sync,
@@ -93,8 +111,8 @@ impl LogStoreActor {
             staged: 0,
             seq: 0,
             then: Vec::new(),
-            reclaims: false,
-            vouches: false,
+            is_reclaim_scheduled: false,
+            is_vouch_scheduled: false,
         }
     }
 
@@ -117,41 +135,32 @@ impl LogStoreActor {
         thread_progress::progress();
         let started = Instant::now();
         let syncs = self.store.syncs();
-        self.store.make_durable().unwrap_or_else(|error| fail(&error));
+        self.store.make_durable().unwrap_or_else(|error| log_failed(&error));
         let took = started.elapsed();
         self.raft.do_send(Persisted { seq: self.seq, then: std::mem::take(&mut self.then) });
         if self.store.syncs() > syncs {
             self.measure(took);
         }
-        if !std::mem::replace(&mut self.vouches, true) {
+        if !self.is_vouch_scheduled {
+            self.is_vouch_scheduled = true;
             ctx.notify_later(Vouch, VOUCH_AFTER);
         }
     }
 
     fn measure(&mut self, took: Duration) {
-        self.node_status.latencies.syncs.record(self.node_status.clock.now(), took);
+        self.parts.latencies.syncs.record(self.parts.clock.now(), took);
         self.metrics.record_sync(took);
-        self.node_status.space.log_bytes.store(self.store.bytes(), Ordering::Relaxed);
+        self.parts.space.log_bytes.store(self.store.bytes(), Ordering::Relaxed);
         let is_slow = took >= self.slow_sync;
-        if std::mem::replace(&mut self.was_slow, is_slow) || is_slow {
-            let now = self.node_status.clock.now();
-            self.node_status.findings.update(|found| found.note_sync(now, is_slow.then_some(took)));
+        let was_slow = std::mem::replace(&mut self.was_slow, is_slow);
+        if was_slow || is_slow {
+            let now = self.parts.clock.now();
+            self.parts.findings.update(|found| found.note_sync(now, is_slow.then_some(took)));
         }
         if is_slow {
             log::warn!(target: log_target::LOG_STORE, "log: a sync took {} ms", took.as_millis());
         }
     }
-}
-
-/// Halts the node after a disk error. A retried sync could succeed although the data is lost.
-pub(crate) fn fail(error: &StoreError) -> ! {
-    fatal(
-        exit::DISK,
-        format_args!(
-            "disk error: {error}. Nothing that was not synced has been acknowledged; this node stops. \
-             Check the disk, its free space and its free inodes, then start it again"
-        ),
-    )
 }
 
 impl Actor for LogStoreActor {
@@ -163,14 +172,14 @@ impl Actor for LogStoreActor {
         ctx.run_interval(POLL_INTERVAL, |actor, ctx| {
             actor.trim(ctx);
             actor.follow_damage(ctx);
-            if actor.node_status.space.lacks_bytes(actor.store.bytes()) {
+            if actor.parts.space.lacks_bytes(actor.store.bytes()) {
                 actor.begin_to_reclaim(ctx);
             }
         });
     }
 
     fn stopped(&mut self, _: &mut Self::Context) {
-        if !self.node_status.shutdown_stage.is_stopping() {
+        if !self.parts.shutdown_stage.is_stopping() {
             fatal(exit::INTERNAL, "LogStoreActor ended, so this node stops");
         }
     }
@@ -179,7 +188,7 @@ impl Actor for LogStoreActor {
 impl Handler<Persist> for LogStoreActor {
     type Result = ();
     fn handle(&mut self, Persist(persist): Persist, ctx: &mut Self::Context) {
-        self.stage(persist).unwrap_or_else(|error| fail(&error));
+        self.stage(persist).unwrap_or_else(|error| log_failed(&error));
         if self.staged == 1 {
             ctx.notify(Drain);
         } else if self.staged >= self.batch {
@@ -198,8 +207,8 @@ impl Handler<Drain> for LogStoreActor {
 impl Handler<Vouch> for LogStoreActor {
     type Result = ();
     fn handle(&mut self, _: Vouch, _: &mut Self::Context) {
-        self.vouches = false;
-        self.store.vouch().unwrap_or_else(|error| fail(&error));
+        self.is_vouch_scheduled = false;
+        self.store.vouch().unwrap_or_else(|error| log_failed(&error));
     }
 }
 
@@ -210,14 +219,14 @@ impl Handler<Fetch> for LogStoreActor {
     fn handle(&mut self, Fetch(fetch): Fetch, _: &mut Self::Context) {
         let raft::Fetch { peer, after, to, entries, bytes } = fetch;
         let found = self.store.fetch(after, to, entries, bytes).unwrap_or_else(|error| {
-            if peer == self.node_status.node() {
-                fail(&error);
+            if peer == self.parts.shared.node() {
+                log_failed(&error);
             }
             log::warn!(
                 target: log_target::LOG_STORE,
                 "log: {error}. Node {peer} gets a snapshot instead"
             );
-            self.node_status.findings.note_log_error(&error);
+            self.parts.findings.note_log_error(&error);
             None
         });
         self.fetched.do_send(Fetched { peer, after, found });
@@ -229,7 +238,10 @@ impl Handler<ReadLog> for LogStoreActor {
     fn handle(&mut self, read: ReadLog, ctx: &mut Self::Context) -> Self::Result {
         self.sync(ctx);
         let found = log_feed::read(&mut *self.store, read.after, read.applied);
-        found.inspect_err(|error| self.node_status.findings.note_log_error(error))
+        if let Err(error) = &found {
+            self.parts.findings.note_log_error(error);
+        }
+        found
     }
 }
 
@@ -237,6 +249,6 @@ impl Handler<Flush> for LogStoreActor {
     type Result = ();
     fn handle(&mut self, _: Flush, ctx: &mut Self::Context) {
         self.sync(ctx);
-        self.store.vouch().unwrap_or_else(|error| fail(&error));
+        self.store.vouch().unwrap_or_else(|error| log_failed(&error));
     }
 }

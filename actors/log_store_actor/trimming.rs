@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use actix::prelude::*;
 
-use super::{LogStoreActor, fail};
+use super::LogStoreActor;
 use crate::messages::{Reclaim, Trim};
+use crate::runtime::fatal::log_failed;
 
 /// How many trimmed bytes are freed in one step. A step takes about a millisecond, and pending
 /// syncs run between steps.
@@ -19,29 +20,32 @@ impl LogStoreActor {
     pub(super) fn trim(&mut self, ctx: &mut Context<Self>) {
         // Do not trim if the directory is lost: a missing file would halt the node, whose memory
         // may be the last copy of the data. A later trim catches up.
-        if self.node_status.shared.is_directory_lost() {
+        if self.parts.shared.is_directory_lost() {
             return;
         }
         let bytes = self.store.bytes();
-        let through = match bytes <= self.catch_up_bytes && self.node_status.space.has_plenty(bytes)
-        {
-            _ if self.needless <= self.trimmed => self.trimmed,
-            true => self.node_status.findings.get().archives.may_trim(self.needless, self.trimmed),
-            false => self.needless,
+        let has_room = bytes <= self.catch_up_bytes && self.parts.space.has_plenty(bytes);
+        let through = if self.needless <= self.trimmed {
+            self.trimmed
+        } else if has_room {
+            self.parts.findings.get().archives.may_trim(self.needless, self.trimmed)
+        } else {
+            self.needless
         };
         // Damaged files are kept for no archive. An earlier trim may have had to leave them.
-        let damaged = self.node_status.space.log_damaged_through.copy();
+        let damaged = self.parts.space.log_damaged_through.copy();
         let damaged = damaged.filter(|through| *through <= self.needless);
         if through > self.trimmed || damaged.is_some() {
             let through = through.max(damaged.unwrap_or(through));
             self.trimmed = self.trimmed.max(through);
-            self.store.trim(through).unwrap_or_else(|error| fail(&error));
+            self.store.trim(through).unwrap_or_else(|error| log_failed(&error));
             self.begin_to_reclaim(ctx);
         }
     }
 
     pub(super) fn begin_to_reclaim(&mut self, ctx: &mut Context<Self>) {
-        if !std::mem::replace(&mut self.reclaims, true) {
+        if !self.is_reclaim_scheduled {
+            self.is_reclaim_scheduled = true;
             ctx.notify(Reclaim);
         }
     }
@@ -58,14 +62,15 @@ impl Handler<Trim> for LogStoreActor {
 impl Handler<Reclaim> for LogStoreActor {
     type Result = ();
     fn handle(&mut self, _: Reclaim, ctx: &mut Self::Context) {
-        if self.node_status.shared.is_directory_lost() {
-            self.reclaims = false;
+        if self.parts.shared.is_directory_lost() {
+            self.is_reclaim_scheduled = false;
             return;
         }
-        let low = self.node_status.space.lacks_bytes(self.store.bytes());
-        let more = self.store.reclaim(RECLAIM_BYTES, low).unwrap_or_else(|error| fail(&error));
-        self.node_status.space.log_bytes.store(self.store.bytes(), Ordering::Relaxed);
-        self.reclaims = more;
+        let low = self.parts.space.lacks_bytes(self.store.bytes());
+        let more =
+            self.store.reclaim(RECLAIM_BYTES, low).unwrap_or_else(|error| log_failed(&error));
+        self.parts.space.log_bytes.store(self.store.bytes(), Ordering::Relaxed);
+        self.is_reclaim_scheduled = more;
         if more {
             ctx.notify_later(Reclaim, RECLAIM_PAUSE);
         }

@@ -90,7 +90,9 @@ impl Actor for PeerActor {
     }
 
     fn stopped(&mut self, _: &mut Self::Context) {
-        self.dialling.take().inspect(JoinHandle::abort);
+        if let Some(dialling) = self.dialling.take() {
+            dialling.abort();
+        }
     }
 }
 

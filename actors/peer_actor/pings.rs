@@ -146,7 +146,7 @@ pub fn answer_ping(node_status: &NodeStatus, peer: NodeId, payload: &[u8]) -> Ve
         peer,
         report,
     ) {
-        node_status.wake_scrub();
+        node_status.scrub.wake();
     }
     answer
 }

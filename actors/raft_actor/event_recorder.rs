@@ -7,16 +7,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::full_store::way_out;
+use quorate_core::replica::Shared;
 use quorate_protocol::types::{Moment, NodeId};
 use quorate_protocol::wire::client::DISK_HANGS;
 use quorate_raft::{Message, Note, RoleKind, Status, StepDownReason};
 use quorate_state::kv::in_words;
 
+use super::NodeParts;
+use crate::runtime::clock::Clock;
 use crate::runtime::log_target;
 use crate::runtime::logging::Repeated;
 use crate::shared::events::describe::sentence;
 use crate::shared::events::{Event, EventKind, timeline};
-use crate::shared::node_status::NodeStatus;
+use crate::shared::node_status::event_store_handle::EventStore;
 
 /// A longer gap between two ticks means that the process did not run.
 const STANDSTILL: Duration = Duration::from_millis(500);
@@ -25,7 +28,9 @@ const STANDSTILL: Duration = Duration::from_millis(500);
 const MISSED_TIMEOUTS: u32 = 4;
 
 pub(crate) struct EventRecorder {
-    node_status: Arc<NodeStatus>,
+    clock: Clock,
+    shared: Arc<Shared>,
+    event_store: EventStore,
     /// The last other node that this node followed, and when it was last heard as the leader.
     leader: Option<(NodeId, Moment)>,
     /// On a leader, when a quorum was last heard.
@@ -49,15 +54,15 @@ enum Contact {
 }
 
 impl EventRecorder {
-    pub(crate) fn new(node_status: &Arc<NodeStatus>) -> Self {
+    pub(crate) fn new(parts: &NodeParts, version: &str) -> Self {
         let start = Event::about(EventKind::Starts, NodeId(0));
-        node_status.event_store.add_event(Event { at: node_status.clock.now().0, ..start });
-        node_status
-            .event_store
-            .record(timeline::NODE, timeline::started(node_status.node(), node_status.version()));
+        parts.event_store.add_event(Event { at: parts.clock.now().0, ..start });
+        parts.event_store.record(timeline::NODE, timeline::started(parts.shared.node(), version));
         Self {
-            quota: (node_status.shared.capacities().own().quota_bytes, false),
-            node_status: Arc::clone(node_status),
+            quota: (parts.shared.capacities().own().quota_bytes, false),
+            clock: parts.clock,
+            shared: Arc::clone(&parts.shared),
+            event_store: parts.event_store.clone(),
             leader: None,
             quorum_heard: None,
             followers: BTreeMap::new(),
@@ -68,7 +73,7 @@ impl EventRecorder {
     }
 
     pub(crate) fn received(&mut self, from: NodeId, messages: &[Message]) {
-        let now = self.node_status.clock.now();
+        let now = self.clock.now();
         let is_leader = self.leader.is_some_and(|(leader, _)| leader == from);
         for message in messages {
             match message {
@@ -97,11 +102,11 @@ impl EventRecorder {
     }
 
     pub(crate) fn lost(&mut self, peer: NodeId) {
-        let missed = Contact::Missed(self.node_status.clock.now());
+        let missed = Contact::Missed(self.clock.now());
         let before = self.followers.get_mut(&peer).map(|it| std::mem::replace(it, missed));
         if matches!(before, Some(Contact::Heard(_))) {
-            let text = sentence(&[self.node_status.node().0], &Event::about(EventKind::Lost, peer));
-            self.node_status.event_store.record(timeline::NODE, text);
+            let text = sentence(&[self.shared.node().0], &Event::about(EventKind::Lost, peer));
+            self.event_store.record(timeline::NODE, text);
         }
         self.add(EventKind::Lost, peer, None);
     }
@@ -113,7 +118,7 @@ impl EventRecorder {
             // This node was paused, so the followers are not to blame for the silence.
             self.followers.retain(|_, contact| matches!(contact, Contact::Missed(_)));
         }
-        self.log_disk(status.disk_hangs(now) && !self.node_status.shared.is_directory_lost());
+        self.log_disk(status.disk_hangs(now) && !self.shared.is_directory_lost());
         self.log_quota();
         if status.role != RoleKind::Leader {
             return;
@@ -131,9 +136,9 @@ impl EventRecorder {
     }
 
     fn log_quota(&mut self) {
-        let account = self.node_status.shared.applied_summary().summary.account;
+        let account = self.shared.applied_summary().summary.account;
         let size = account.total();
-        let quota = self.node_status.shared.quota_bytes();
+        let quota = self.shared.quota_bytes();
         let (logged_quota, is_full) = &mut self.quota;
         if std::mem::replace(logged_quota, quota) != quota {
             log::info!(
@@ -182,7 +187,7 @@ impl EventRecorder {
             return;
         }
         log_note(note);
-        let now = self.node_status.clock.now();
+        let now = self.clock.now();
         let mut event = Event::of(note);
         match note {
             Note::Follows { leader: Some(leader), .. } => self.leader = Some((*leader, now)),
@@ -197,7 +202,7 @@ impl EventRecorder {
             _ => {}
         }
         if event.what.is_about_votes() {
-            let status = self.node_status.raft();
+            let status = self.shared.status();
             event.since = self.leader.map(|(_, heard)| heard.0);
             event.last_index = Some(status.last_index.0);
             event.count = Some(status.membership.voters().count() as u64);
@@ -212,7 +217,7 @@ impl EventRecorder {
             EventKind::Leads | EventKind::StepsDown | EventKind::HandsOver => {
                 Some(timeline::ELECTION)
             }
-            EventKind::Members if self.node_status.leads() => Some(timeline::MEMBERS),
+            EventKind::Members if self.shared.leads() => Some(timeline::MEMBERS),
             EventKind::Misses | EventKind::StoodStill | EventKind::InstalledSnapshot => {
                 Some(timeline::NODE)
             }
@@ -220,18 +225,16 @@ impl EventRecorder {
             _ => None,
         };
         if let Some(kind) = kind {
-            self.node_status
-                .event_store
-                .record(kind, sentence(&[self.node_status.node().0], &event));
+            self.event_store.record(kind, sentence(&[self.shared.node().0], &event));
         }
-        self.node_status.event_store.add_event(event);
+        self.event_store.add_event(event);
     }
 
     fn add(&self, what: EventKind, other: NodeId, since: Option<Moment>) {
         // A version that does not know the kind shows its name followed by `why`.
         let why = if other == NodeId(0) { String::new() } else { format!("n{other}") };
         let event = Event { since: since.map(|since| since.0), why, ..Event::about(what, other) };
-        self.record(Event { at: self.node_status.clock.now().0, ..event });
+        self.record(Event { at: self.clock.now().0, ..event });
     }
 }
 

@@ -36,7 +36,7 @@ impl Progress {
 
 /// Follows one node's statuses.
 #[derive(Default)]
-pub(crate) struct Lag {
+pub(crate) struct LagTolerance {
     heartbeat: Duration,
     /// When the contact with a leader began.
     contact: Option<Moment>,
@@ -45,7 +45,7 @@ pub(crate) struct Lag {
     ready_until: Moment,
 }
 
-impl Lag {
+impl LagTolerance {
     pub(crate) fn new(heartbeat: Duration) -> Self {
         Self { heartbeat, ..Self::default() }
     }
@@ -77,7 +77,7 @@ mod tests {
     /// gives how many are not applied, if the node has a leader.
     fn unready(lag: impl Fn(u64) -> Option<u64>) -> Vec<u64> {
         let tenth = Duration::from_millis(100);
-        let mut it = Lag::new(tenth);
+        let mut it = LagTolerance::new(tenth);
         let is_unready = |tenths: &u64| {
             let now = Moment(0) + Duration::from_millis(100 * tenths);
             let progress = lag(*tenths).map(|lag| Progress {

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use actix::prelude::*;
+use quorate_core::replica::Shared;
 use quorate_core::replica::{self, Replica};
 use quorate_protocol::types::{Index, Moment};
 use quorate_raft::{self as raft, Note};
@@ -19,12 +20,16 @@ use crate::messages::{
     Serve, Trim,
 };
 use crate::monitoring::metrics::Metrics;
+use crate::runtime::clock::Clock;
 use crate::runtime::fatal::{diverged, exit, fatal};
 use crate::runtime::tick_schedule::{IdleTicks, TickSchedule};
-use crate::shared::node_status::NodeStatus;
+use crate::shared::node_status::event_store_handle::EventStore;
+use crate::shared::node_status::latencies::Latencies;
 use crate::shared::node_status::level_exchange::SavedLevels;
+use crate::shared::node_status::metadata_handle::Metadata;
+use crate::shared::node_status::shutdown_stage::ShutdownStage;
 use crate::state_machine_actor::StateMachineActor;
-use crate::state_machine_actor::reads::answer_from_mark;
+use crate::state_machine_actor::reads::answer_from_summary;
 
 mod event_recorder;
 mod handlers;
@@ -33,12 +38,11 @@ mod peers;
 mod process_host;
 
 use event_recorder::EventRecorder;
-use lag_tolerance::Lag;
 pub(crate) use peers::{PeerFactory, Peers};
-use process_host::Host;
+pub(crate) use process_host::ProcessHost;
 
-type Input = replica::Input<Host>;
-type Effects = replica::Effects<Host>;
+type Input = replica::Input<ProcessHost>;
+type Effects = replica::Effects<ProcessHost>;
 
 /// The actors that RaftActor sends commands to.
 pub(crate) struct Below {
@@ -48,17 +52,28 @@ pub(crate) struct Below {
     pub(crate) peers: Peers,
 }
 
+/// The parts of the node's status that RaftActor uses.
+pub(crate) struct NodeParts {
+    pub(crate) clock: Clock,
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) latencies: Arc<Latencies>,
+    pub(crate) event_store: EventStore,
+    pub(crate) metadata: Metadata,
+    pub(crate) shutdown_stage: Arc<ShutdownStage>,
+}
+
 /// The actor that runs Raft.
 pub struct RaftActor {
-    replica: Replica<Host>,
+    replica: Replica<ProcessHost>,
     below: Below,
-    node_status: Arc<NodeStatus>,
+    parts: NodeParts,
     recorder: EventRecorder,
     metrics: Metrics,
     idle_ticks: IdleTicks,
     saved_levels: SavedLevels,
-    /// The most inputs between two drains, and how many there were since the last.
+    /// The most inputs between two drains.
     batch: usize,
+    /// How many inputs there were since the last drain.
     absorbed: usize,
 }
 
@@ -67,13 +82,14 @@ impl RaftActor {
     pub(crate) fn new(
         mut node: raft::Node,
         below: Below,
+        parts: NodeParts,
+        host: ProcessHost,
         metrics: Metrics,
         ticks: Arc<TickSchedule>,
     ) -> Self {
-        let dialler = &below.peers.factory.dialler;
-        let (settings, node_status) = (&dialler.settings, Arc::clone(&dialler.node_status));
+        let settings = &below.peers.factory.dialler.settings;
         let address = settings.peer_advertise.clone();
-        node.step(node_status.clock.now(), raft::Input::Advertised { node: settings.id, address });
+        node.step(parts.clock.now(), raft::Input::Advertised { node: settings.id, address });
         let config = replica::Config {
             history_bytes: settings.queues.history_bytes as u64,
             starts_times: settings.queues.history_times,
@@ -83,24 +99,21 @@ impl RaftActor {
             snapshot_entries: settings.raft.snapshot_entries,
             tickets_after: 0,
         };
-        let lag = Lag::new(settings.raft.heartbeat);
-        let host =
-            Host { node_status: Arc::clone(&node_status), steps_aside: settings.step_aside, lag };
         Self {
-            replica: Replica::new(node, config, Arc::clone(&node_status.shared), host),
-            recorder: EventRecorder::new(&node_status),
+            replica: Replica::new(node, config, Arc::clone(&parts.shared), host),
+            recorder: EventRecorder::new(&parts, &settings.version),
             metrics,
             idle_ticks: IdleTicks::new(ticks),
-            saved_levels: SavedLevels::new(&node_status),
+            saved_levels: SavedLevels::new(&parts.shared, &parts.metadata),
             batch: settings.queues.batch,
             absorbed: 0,
-            node_status,
+            parts,
             below,
         }
     }
 
     fn absorb(&mut self, input: Input, ctx: &mut Context<Self>) {
-        self.replica.step(self.node_status.clock.now(), input);
+        self.replica.step(self.parts.clock.now(), input);
         self.absorbed += 1;
         if self.absorbed == 1 {
             ctx.notify(Drain);
@@ -111,19 +124,19 @@ impl RaftActor {
     }
 
     fn tick(&mut self, ctx: &mut Context<Self>) {
-        let now = self.node_status.clock.now();
+        let now = self.parts.clock.now();
         self.idle_ticks.ticked(now);
         self.absorb(Input::Tick, ctx);
-        let status = self.node_status.raft();
+        let status = self.parts.shared.status();
         self.below.peers.disconnect_former(&status);
         self.recorder.tick(now, &status);
         self.metrics.waiting.set(self.replica.waiting() as u64);
-        self.saved_levels.follow(&self.node_status);
+        self.saved_levels.follow(&self.parts.shared, &self.parts.metadata);
     }
 
     /// Carries out one drain. Returns whether a tick should follow the last drain of a batch.
     fn act(&mut self, ctx: &mut Context<Self>) -> bool {
-        let now = self.node_status.clock.now();
+        let now = self.parts.clock.now();
         let mut effects = self.replica.drain(now);
         if let Some(why) = effects.halt.take() {
             fatal(exit::WRONG_DATA_DIRECTORY, why);
@@ -154,7 +167,9 @@ impl RaftActor {
             answers.send();
         }
         effects.refused.into_iter().for_each(|(question, failure)| question.refuse(failure));
-        effects.write_took.inspect(|took| self.node_status.latencies.writes.record(now, *took));
+        if let Some(took) = effects.write_took {
+            self.parts.latencies.writes.record(now, took);
+        }
         self.idle_ticks.schedule(
             now,
             || self.replica.rests_until(now),
@@ -205,15 +220,17 @@ impl RaftActor {
         if reads.is_empty() {
             return;
         }
-        let mut batch = None;
+        // Reads that arrived together were confirmed together, and count once.
+        let mut counted = None;
         for (_, question) in &reads {
             if let Question::Read { asked: Some(asked), .. } = question
-                && batch.replace(*asked) != Some(*asked)
+                && counted != Some(*asked)
             {
+                counted = Some(*asked);
                 self.metrics.confirm_seconds.observe(now.since(*asked).as_secs_f64());
             }
         }
-        let unanswered = answer_from_mark(&self.node_status.shared, reads);
+        let unanswered = answer_from_summary(&self.parts.shared, reads);
         if !unanswered.is_empty() {
             self.below.state_machine.do_send(Query(unanswered));
         }
@@ -228,7 +245,7 @@ impl Actor for RaftActor {
     }
 
     fn stopped(&mut self, _: &mut Self::Context) {
-        if !self.node_status.shutdown_stage.is_stopping() {
+        if !self.parts.shutdown_stage.is_stopping() {
             fatal(exit::INTERNAL, "RaftActor ended, so this node stops");
         }
     }

@@ -6,20 +6,32 @@ use std::time::UNIX_EPOCH;
 
 use quorate_core::replica::{self, Conditions, Observation, Yielding};
 
-use super::lag_tolerance::{Lag, Progress};
+use super::lag_tolerance::{LagTolerance, Progress};
 use crate::messages::Question;
 use crate::messages::reply::{Connection, Reply};
 use crate::runtime::{log_target, supervisor};
 use crate::shared::node_status::NodeStatus;
 use crate::shared::node_status::level_exchange;
+use crate::shared::settings::Settings;
 
-pub(super) struct Host {
-    pub(super) node_status: Arc<NodeStatus>,
-    pub(super) steps_aside: bool,
-    pub(super) lag: Lag,
+/// It reads the whole status, because Raft asks for the condition of the whole node.
+pub(crate) struct ProcessHost {
+    node_status: Arc<NodeStatus>,
+    steps_aside: bool,
+    lag: LagTolerance,
 }
 
-impl replica::Host for Host {
+impl ProcessHost {
+    pub(crate) fn new(node_status: &Arc<NodeStatus>, settings: &Settings) -> Self {
+        Self {
+            node_status: Arc::clone(node_status),
+            steps_aside: settings.step_aside,
+            lag: LagTolerance::new(settings.raft.heartbeat),
+        }
+    }
+}
+
+impl replica::Host for ProcessHost {
     type Reply = Reply;
     type Question = Question;
     type Connection = Arc<Connection>;

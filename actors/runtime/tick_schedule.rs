@@ -57,7 +57,9 @@ impl TickSchedule {
     /// Suspends ticks until that moment.
     fn rest(&self, until: Moment) {
         if self.rests_until.swap(until.0, Ordering::AcqRel) > until.0 {
-            self.clock.get().inspect(|clock| clock.unpark());
+            if let Some(clock) = self.clock.get() {
+                clock.unpark();
+            }
         }
     }
 }

@@ -31,8 +31,8 @@ impl StateMachineActor {
         let mut waiting = waiting.into_iter().peekable();
         let mut forwarded = self.forwarded.borrow_mut();
         // The results of a state that is known to be wrong answer nobody.
-        let has_forwarded = forwarded.are_expected(self.node_status.clock.now())
-            && self.node_status.shared.require_trust().is_ok();
+        let has_forwarded = forwarded.are_expected(self.parts.clock.now())
+            && self.parts.shared.require_trust().is_ok();
         let mut done = |entry: &Entry, result: Option<OpResult>| {
             trace("applied", entry);
             if let Some((index, reply)) = waiting.next_if(|(index, _)| *index <= entry.index) {
@@ -67,7 +67,7 @@ impl StateMachineActor {
     /// Moves replaced values to a file. The last free space is kept for the log.
     pub(super) fn spill(&self, replaced: Replaced) {
         let mut spill = self.spill.borrow_mut();
-        if !self.node_status.space.has_room_for(0) {
+        if !self.parts.space.has_room_for(0) {
             return spill.hold(replaced);
         }
         self.count_spilled(spill.add(replaced));
@@ -76,9 +76,9 @@ impl StateMachineActor {
     pub(super) fn count_spilled(&self, written: Result<usize, StoreError>) {
         match written {
             Ok(0) => {}
-            Ok(written) => self.node_status.space.spend(written as u64),
+            Ok(written) => self.parts.space.spend(written as u64),
             // The values stay in memory, so nothing is lost.
-            Err(StoreError::Io { full: true, .. }) => self.node_status.space.spend(u64::MAX),
+            Err(StoreError::Io { full: true, .. }) => self.parts.space.spend(u64::MAX),
             Err(error) => disk_failed(&error),
         }
     }
@@ -110,7 +110,9 @@ impl StateMachineActor {
         let counts = state.take_change_counts();
         self.metrics.written_keys.inc_by(counts.written);
         self.metrics.removed_keys.inc_by(counts.removed);
-        state.damage().inspect(|cause| self.node_status.note_damage(cause));
+        if let Some(cause) = state.damage() {
+            self.parts.scrub.note_damage(cause);
+        }
         self.show(&state);
         result
     }
@@ -129,7 +131,7 @@ impl StateMachineActor {
 
     fn record_hash(&self, state: &StateMachine) {
         let hash = state.hash();
-        self.node_status.shared.comparison.record(state.applied(), hash);
+        self.parts.shared.comparison.record(state.applied(), hash);
         if state.applied().0.is_multiple_of(WIDEST_STRIDE) {
             self.metrics.record_hash(state.applied(), hash);
         }

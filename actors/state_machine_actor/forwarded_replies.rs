@@ -81,7 +81,7 @@ impl Handler<RecallMissed> for StateMachineActor {
         let mut answers = Answers::default();
         let state = self.state.read();
         for (command, reply) in commands {
-            answers.add(reply, recall_missed(&self.node_status.shared, &state, &command));
+            answers.add(reply, recall_missed(&self.parts.shared, &state, &command));
         }
         drop(state);
         answers.send();

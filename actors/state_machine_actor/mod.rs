@@ -6,8 +6,11 @@ use std::sync::Arc;
 
 use actix::prelude::*;
 use quorate_core::applied_watermark::Source;
+use quorate_core::replica::Shared;
 use quorate_core::replica::{self, AppliedSummary, Reads};
-use quorate_state::kv::{Spill, StateMachine, Summary};
+use quorate_protocol::types::Entry;
+use quorate_protocol::wire::client::Failure;
+use quorate_state::kv::{Quota, Spill, StateMachine, Summary};
 
 use crate::background::checkpoint::CheckpointActor;
 use crate::messages::reply::Answers;
@@ -16,10 +19,15 @@ use crate::messages::{
     Query, Question, Recall, Save, Taken,
 };
 use crate::monitoring::metrics::Metrics;
+use crate::runtime::clock::Clock;
 use crate::runtime::fatal::{exit, fatal};
 use crate::runtime::logging::Repeated;
 use crate::shared::applied_state::SharedState;
-use crate::shared::node_status::NodeStatus;
+use crate::shared::events::timeline::{Incident, QUOTA};
+use crate::shared::node_status::event_store_handle::EventStore;
+use crate::shared::node_status::scrub_handle::ScrubHandle;
+use crate::shared::node_status::shutdown_stage::ShutdownStage;
+use crate::shared::node_status::space::Space;
 use crate::shared::settings::Queues;
 
 mod applying;
@@ -27,26 +35,28 @@ mod forwarded_replies;
 pub(crate) mod reads;
 mod repacking;
 mod replace_state;
-mod timeline_events;
 mod watchers;
 mod watermark_gate;
 
 pub(crate) use forwarded_replies::Announcer;
 use forwarded_replies::Forwarded;
+use reads::Reader;
 use watchers::Watchers;
-pub(crate) use watermark_gate::Gate;
+pub(crate) use watermark_gate::WatermarkGate;
 
 /// How many bytes of replaced values stay in memory.
 const RECENT_VALUES_BYTES: usize = 4 << 20;
 
 /// The actor that changes the key-value state.
 pub struct StateMachineActor {
-    gate: Gate,
+    gate: WatermarkGate,
     above: Above,
     checkpoint: Addr<CheckpointActor>,
-    node_status: Arc<NodeStatus>,
+    parts: NodeParts,
     state: Arc<SharedState>,
     metrics: Metrics,
+    reader: Reader,
+    /// The questions that wait for an entry to be applied.
     reads: Reads<Question>,
     watchers: Watchers,
     spill: RefCell<Spill>,
@@ -55,6 +65,16 @@ pub struct StateMachineActor {
     refusals: Repeated,
     /// The count of expired keys after the last batch.
     expired_keys: u64,
+}
+
+/// The parts of the node's status that StateMachineActor uses.
+pub(crate) struct NodeParts {
+    pub(crate) clock: Clock,
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) space: Arc<Space>,
+    pub(crate) scrub: ScrubHandle,
+    pub(crate) event_store: EventStore,
+    pub(crate) shutdown_stage: Arc<ShutdownStage>,
 }
 
 /// The recipients of a StateMachineActor's events.
@@ -70,9 +90,9 @@ pub struct Above {
 }
 
 /// Where a StateMachineActor publishes what it has applied.
-pub struct Outputs {
+pub(crate) struct Outputs {
     /// Gets a summary, for readers that must not wait.
-    pub node_status: Arc<NodeStatus>,
+    pub parts: NodeParts,
     /// Gets the state itself.
     pub state: Arc<SharedState>,
     /// Counts the entries and watches.
@@ -81,26 +101,28 @@ pub struct Outputs {
 
 impl StateMachineActor {
     /// Creates the actor for a recovered state, and shares that state.
-    pub fn new(
+    pub(crate) fn new(
         mut state: StateMachine,
-        gate: Gate,
+        gate: WatermarkGate,
         above: Above,
         checkpoint: Addr<CheckpointActor>,
-        Outputs { node_status, state: shared_state, metrics }: Outputs,
+        Outputs { parts, state: shared_state, metrics }: Outputs,
+        reader: Reader,
         queues: &Queues,
     ) -> Self {
         let watchers = Watchers::of(&mut state, queues, Arc::clone(&shared_state), metrics.clone());
         // The start has made the log agree with the checkpoint.
-        gate.record(&node_status.shared, state.position(), Source::Log);
+        gate.record(&parts.shared, state.position(), Source::Log);
         let reads = Reads::default();
-        let spill = Spill::new(Arc::clone(&node_status.space.values), RECENT_VALUES_BYTES).into();
+        let spill = Spill::new(Arc::clone(&parts.space.values), RECENT_VALUES_BYTES).into();
         let actor = Self {
             gate,
             above,
             checkpoint,
-            node_status,
+            parts,
             state: shared_state,
             metrics,
+            reader,
             reads,
             watchers,
             spill,
@@ -118,7 +140,7 @@ impl StateMachineActor {
 
     /// Publishes a new state's tokens and applied summary.
     fn show(&self, state: &StateMachine) {
-        let shared = &self.node_status.shared;
+        let shared = &self.parts.shared;
         if shared.store_begins().is_reached_by(state.applied()) {
             self.state.access.show(state.access(), state.position());
         }
@@ -127,7 +149,7 @@ impl StateMachineActor {
 
     /// After the state has advanced, sends these answers, then the waiting reads and watch events.
     fn publish(&mut self, answers: Answers, ctx: &mut Context<Self>) {
-        let ready = self.reads.ready(&self.node_status.shared, self.node_status.clock.now());
+        let ready = self.reads.ready(&self.parts.shared, self.parts.clock.now());
         self.answer(ready, answers);
         self.publish_events(ctx);
         self.release_held(ctx);
@@ -138,10 +160,30 @@ impl StateMachineActor {
         if !questions.is_empty() {
             let state = self.state.read();
             for question in questions {
-                reads::answer(&self.node_status, &self.state, &state, question, &mut answers);
+                self.reader.answer(&state, question, &mut answers);
             }
         }
         answers.send();
+    }
+
+    /// Reports a refusal by a prefix's quota to the timeline, once a minute for each prefix.
+    fn report_refusal(&self, failure: &Failure) {
+        if let Some(prefix) = Quota::exceeded_in(failure)
+            && self.refusals.is_due(prefix)
+        {
+            self.parts.event_store.record(QUOTA, format!("The quota of {prefix} refuses writes."));
+        }
+    }
+
+    /// Reports the keys that expired in these entries, which follow `revision`. `all` is the state's
+    /// count. Entries of earlier terms may be a replay after a restart, so they are left out.
+    /// The leader reports for all nodes.
+    fn report_expiry(&mut self, entries: &[Entry], revision: u64, all: u64) {
+        let keys = all - std::mem::replace(&mut self.expired_keys, all);
+        let is_current = |entry: &Entry| entry.term == self.parts.shared.status().term;
+        if keys > 0 && self.parts.shared.leads() && entries.first().is_some_and(is_current) {
+            self.parts.event_store.report(Incident::Expiry { keys, revision });
+        }
     }
 }
 
@@ -153,7 +195,7 @@ impl Actor for StateMachineActor {
     }
 
     fn stopped(&mut self, _: &mut Self::Context) {
-        if !self.node_status.shutdown_stage.is_stopping() {
+        if !self.parts.shutdown_stage.is_stopping() {
             fatal(exit::INTERNAL, "StateMachineActor ended, so this node stops");
         }
     }
@@ -162,14 +204,16 @@ impl Actor for StateMachineActor {
 impl Handler<Apply> for StateMachineActor {
     type Result = ();
     fn handle(&mut self, Apply { entries, waiting }: Apply, ctx: &mut Self::Context) {
-        let started = self.node_status.clock.now();
-        let shared = &self.node_status.shared;
+        let started = self.parts.clock.now();
+        let shared = &self.parts.shared;
         let Summary { clock_ms, revision, .. } = shared.applied_summary().summary;
-        entries.last().inspect(|last| self.gate.record(shared, last.position(), Source::Log));
+        if let Some(last) = entries.last() {
+            self.gate.record(shared, last.position(), Source::Log);
+        }
         let mut answers = Answers::default();
         let (replaced, copy) = self.apply(&entries, waiting, &mut answers);
         self.metrics.applied_entries.inc_by(entries.len() as u64);
-        let took = self.node_status.clock.now().since(started);
+        let took = self.parts.clock.now().since(started);
         self.metrics.apply_seconds.observe(took.as_secs_f64());
         let state = self.state.read();
         let (applied, expired) =
@@ -188,7 +232,7 @@ impl Handler<Capture> for StateMachineActor {
     fn handle(&mut self, Capture { purpose }: Capture, _: &mut Self::Context) {
         match purpose {
             // The copy could reach CheckpointActor after the rebuild, with changes that it lacks.
-            Purpose::Checkpoint if self.node_status.shared.comparison.damage().is_some() => {
+            Purpose::Checkpoint if self.parts.shared.comparison.damage().is_some() => {
                 self.above.capture_failed.do_send(CaptureFailed);
             }
             Purpose::Checkpoint => {
@@ -206,8 +250,7 @@ impl Handler<Capture> for StateMachineActor {
 impl Handler<Query> for StateMachineActor {
     type Result = ();
     fn handle(&mut self, Query(questions): Query, _: &mut Self::Context) {
-        let ready =
-            self.reads.ask(&self.node_status.shared, self.node_status.clock.now(), questions);
+        let ready = self.reads.ask(&self.parts.shared, self.parts.clock.now(), questions);
         self.answer(ready, Answers::default());
     }
 }

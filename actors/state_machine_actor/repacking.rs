@@ -5,10 +5,9 @@ use std::time::Duration;
 use actix::prelude::*;
 use quorate_state::kv::{Repack, StateMachine};
 
-use super::StateMachineActor;
+use super::{NodeParts, StateMachineActor};
 use crate::messages::RepackSome;
 use crate::runtime::time_slice::Slice;
-use crate::shared::node_status::NodeStatus;
 
 /// Shorter than other slices, because it stops readers as well as writers for work that nobody awaits.
 const PAUSE: Duration = Duration::from_millis(1);
@@ -16,7 +15,7 @@ const PAUSE: Duration = Duration::from_millis(1);
 impl Handler<RepackSome> for StateMachineActor {
     type Result = ();
     fn handle(&mut self, RepackSome { mut pass, back }: RepackSome, _: &mut Self::Context) {
-        let NodeStatus { clock, space, shared, .. } = &*self.node_status;
+        let NodeParts { clock, space, shared, .. } = &self.parts;
         let started = clock.now();
         let slice = Slice::of(PAUSE);
         // Recently replaced values are scattered over many pages, and cannot move while they are listed.

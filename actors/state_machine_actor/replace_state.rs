@@ -28,8 +28,8 @@ impl StateMachineActor {
         let new = state.point_in_time();
         let old = self.change(|shared| std::mem::replace(shared, state));
         *self.state.counts() = Counts::default();
-        note(&self.node_status.shared.comparison, new.applied(), new.hash());
-        self.node_status.wake_scrub();
+        note(&self.parts.shared.comparison, new.applied(), new.hash());
+        self.parts.scrub.wake();
         // Freeing the old state on this thread would hold up the writes.
         self.checkpoint.do_send(Discard { old, new, reader: ctx.address().recipient() });
     }
@@ -39,10 +39,10 @@ impl StateMachineActor {
 impl Handler<Replace> for StateMachineActor {
     type Result = ();
     fn handle(&mut self, Replace { state, rest }: Replace, ctx: &mut Self::Context) {
-        let old = self.node_status.shared.applied_summary().summary.applied;
+        let old = self.parts.shared.applied_summary().summary.applied;
         let position = state.position();
         assert!(position.index >= old, "a snapshot at {position} would move {old} back");
-        self.gate.record(&self.node_status.shared, position, Source::Snapshot);
+        self.gate.record(&self.parts.shared, position, Source::Snapshot);
         let installed = Installed { position, timed: state.timed(), rest };
         self.replace(state, Comparison::note_snapshot, ctx);
         self.above.installed.iter().for_each(|to| to.do_send(installed.clone()));
@@ -61,7 +61,7 @@ impl Handler<Rebuilt> for StateMachineActor {
     type Result = Option<Rebuild>;
     fn handle(&mut self, Rebuilt(rebuild): Rebuilt, ctx: &mut Self::Context) -> Self::Result {
         let damaged = self.state.read().position();
-        if rebuild.next(&self.node_status.shared.comparison, damaged) != Next::Replace {
+        if rebuild.next(&self.parts.shared.comparison, damaged) != Next::Replace {
             return Some(rebuild);
         }
         self.replace(rebuild.finish(), Comparison::note_replaced, ctx);

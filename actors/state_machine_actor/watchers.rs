@@ -32,9 +32,9 @@ pub(super) struct Watchers {
     metrics: Metrics,
     listeners: HashMap<u64, Arc<Listener>>,
     /// Whether a `CatchUp` is scheduled.
-    catching_up: bool,
+    is_catch_up_scheduled: bool,
     /// Whether the periodic check is scheduled.
-    tended: bool,
+    is_check_scheduled: bool,
 }
 
 impl Watchers {
@@ -47,7 +47,14 @@ impl Watchers {
     ) -> Self {
         let publisher = Publisher::of(state, queues.watches, queues.history_bytes);
         let listeners = HashMap::new();
-        Self { publisher, state: shared, metrics, listeners, catching_up: false, tended: false }
+        Self {
+            publisher,
+            state: shared,
+            metrics,
+            listeners,
+            is_catch_up_scheduled: false,
+            is_check_scheduled: false,
+        }
     }
 
     /// Prepares a state that replaces the current one.
@@ -131,7 +138,9 @@ impl Watchers {
             }
         }
         if ends > 0 {
-            self.listeners.get(&connection).inspect(|it| it.count_watches(-ends.cast_signed()));
+            if let Some(it) = self.listeners.get(&connection) {
+                it.count_watches(-ends.cast_signed());
+            }
             self.ended(connection, ends, WatchEnd::Compacted);
         }
     }
@@ -159,8 +168,9 @@ impl StateMachineActor {
             state.trim_history();
             needs_trim = state.history().needs_trim();
         }
-        let Watchers { publisher, catching_up, .. } = &mut self.watchers;
-        if (needs_trim || publisher.has_work()) && !std::mem::replace(catching_up, true) {
+        let Watchers { publisher, is_catch_up_scheduled, .. } = &mut self.watchers;
+        if (needs_trim || publisher.has_work()) && !*is_catch_up_scheduled {
+            *is_catch_up_scheduled = true;
             tasks::send_after_others(ctx.address(), CatchUp);
         }
     }
@@ -185,20 +195,20 @@ impl StateMachineActor {
 
     /// Runs the periodic check while there are watches, and for a while after the last one ends.
     fn tend_watches(&mut self, ctx: &mut Context<Self>) {
-        if self.watchers.publisher.is_at_rest()
-            || std::mem::replace(&mut self.watchers.tended, true)
-        {
+        if self.watchers.publisher.is_at_rest() || self.watchers.is_check_scheduled {
             return;
         }
+        self.watchers.is_check_scheduled = true;
         ctx.run_later(PROGRESS, |actor, ctx| {
-            let Self { watchers, node_status, state, metrics, .. } = actor;
-            watchers.tended = false;
+            let Self { watchers, parts, state, metrics, .. } = actor;
+            watchers.is_check_scheduled = false;
             watchers.publisher.rest(&mut state.write());
             state.watches.set(watchers.publisher.shares().clone());
             metrics.watch_lag.set(watchers.publisher.lag().cast_signed());
             // A node that is cut off does not know how stale its state is.
-            if node_status.is_kept_up() {
-                let notices = watchers.publisher.progress(node_status.clock.now());
+            let now = parts.clock.now();
+            if parts.shared.status().is_kept_up(now) {
+                let notices = watchers.publisher.progress(parts.clock.now());
                 watchers.send(notices);
             }
             actor.tend_watches(ctx);
@@ -211,7 +221,7 @@ impl Handler<Watching> for StateMachineActor {
     fn handle(&mut self, message: Watching, ctx: &mut Self::Context) {
         let Some(message) = self.pass_watching(message, ctx) else { return };
         self.open_history(&message.what);
-        self.watchers.attend(message, self.node_status.clock.now());
+        self.watchers.attend(message, self.parts.clock.now());
         self.catch_up_later(ctx);
         self.tend_watches(ctx);
     }
@@ -223,7 +233,7 @@ impl Handler<CatchUp> for StateMachineActor {
         let slice = Slice::start();
         let notices = self.watchers.publisher.catch_up(&self.state.read(), || slice.has_time());
         self.watchers.send(notices);
-        self.watchers.catching_up = false;
+        self.watchers.is_catch_up_scheduled = false;
         if let Some(wanted) = self.watchers.publisher.wanted_values() {
             let own = ctx.address();
             tasks::spawn(async move { own.do_send(Loaded(value_reads::load(Some(wanted)).await)) });

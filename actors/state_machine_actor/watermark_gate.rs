@@ -14,15 +14,15 @@ use quorate_protocol::types::{Moment, Position};
 use quorate_state::watch::Notice;
 
 use super::StateMachineActor;
-use crate::log_store_actor::fail;
 use crate::messages::{Attention, Noticed, Notify, Question, Watching};
+use crate::runtime::fatal::log_failed;
 use crate::runtime::tasks;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Records each new state, and holds watches back until the state has reached the applied
 /// watermark.
-pub struct Gate {
+pub struct WatermarkGate {
     pub(super) watermark: AppliedWatermark,
     store: Arc<dyn WatermarkStore>,
     /// The waiting requests, each with its deadline.
@@ -31,7 +31,7 @@ pub struct Gate {
     is_checking: bool,
 }
 
-impl Gate {
+impl WatermarkGate {
     /// Creates the gate, and starts the thread that syncs its record.
     #[must_use]
     pub fn new(watermark: AppliedWatermark, store: Arc<dyn WatermarkStore>) -> Self {
@@ -40,7 +40,7 @@ impl Gate {
             let mut goes_on = true;
             while goes_on {
                 goes_on = tasks::pause(SYNC_INTERVAL);
-                synced.sync().unwrap_or_else(|error| fail(&error));
+                synced.sync().unwrap_or_else(|error| log_failed(&error));
             }
         });
         Self { watermark, store, watches: Vec::new(), is_checking: false }
@@ -49,7 +49,7 @@ impl Gate {
     /// Call it before the state advances to `entry`. Readers then never wait for the disk.
     pub(super) fn record(&self, shared: &Shared, entry: Position, source: Source) {
         if self.watermark.is_reached_by(entry) && shared.store_begins().may_record(entry.index) {
-            self.store.record(Applied { entry, source }).unwrap_or_else(|error| fail(&error));
+            self.store.record(Applied { entry, source }).unwrap_or_else(|error| log_failed(&error));
         }
     }
 }
@@ -61,7 +61,7 @@ impl StateMachineActor {
         message: Watching,
         ctx: &mut Context<Self>,
     ) -> Option<Watching> {
-        if self.node_status.shared.admits_watches() {
+        if self.parts.shared.admits_watches() {
             return Some(message);
         }
         if matches!(message.what, Attention::Ended(_)) {
@@ -69,7 +69,7 @@ impl StateMachineActor {
             // Handle it anyway: the connection may have watches from before the gate closed.
             return Some(message);
         }
-        self.gate.watches.push((self.node_status.clock.now() + WAIT_TIMEOUT, message));
+        self.gate.watches.push((self.parts.clock.now() + WAIT_TIMEOUT, message));
         self.check_deadlines(ctx);
         None
     }
@@ -83,7 +83,7 @@ impl StateMachineActor {
 
     /// Handles the waiting watches once the applied watermark is reached.
     pub(super) fn release_held(&mut self, ctx: &mut Context<Self>) {
-        if !self.gate.watches.is_empty() && self.node_status.shared.admits_watches() {
+        if !self.gate.watches.is_empty() && self.parts.shared.admits_watches() {
             for (_, message) in std::mem::take(&mut self.gate.watches) {
                 self.handle(message, ctx);
             }
@@ -94,12 +94,12 @@ impl StateMachineActor {
     /// watermark is reached. Streams keep waiting, because etcd's clients never retry a refused
     /// watch.
     pub(super) fn refuse_overdue(&mut self, ctx: &mut Context<Self>) {
-        self.gate.is_checking = !self.node_status.shared.admits_watches();
+        self.gate.is_checking = !self.parts.shared.admits_watches();
         if !self.gate.is_checking {
             return self.release_held(ctx);
         }
-        let now = self.node_status.clock.now();
-        let shared = &self.node_status.shared;
+        let now = self.parts.clock.now();
+        let shared = &self.parts.shared;
         let refusal = shared.require_state().and_then(|()| shared.require_store()).err();
         let failure = refusal.unwrap_or_else(|| below_watermark(shared.node()));
         Question::refuse_all(self.reads.overdue(now), &failure);

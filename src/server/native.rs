@@ -11,7 +11,7 @@ use actix_web::{HttpRequest, HttpResponse, web};
 use bytes::{Bytes, BytesMut};
 use quorate_actors::client_session_actor::ClientSessionActor;
 use quorate_actors::client_session_actor::socket::{self, Gate};
-use quorate_actors::client_session_actor::unsent_bytes::Outbox;
+use quorate_actors::client_session_actor::unsent_bytes::UnsentBytes;
 use quorate_actors::gateway::Gateway;
 use quorate_actors::messages::{Close, Frame};
 use quorate_actors::runtime::logging::Repeated;
@@ -170,7 +170,7 @@ pub(super) async fn upgrade(
     if let Some(hello) = accept(request.headers(), response.headers_mut()) {
         session.do_send(Frame(hello));
     }
-    let outbox = Outbox::default();
+    let outbox = UnsentBytes::default();
     let max_wait = settings.queues.client_timeout;
     let response = outbox.watch(response);
     let reading = socket::read(stream, gate, limit, pongs, session.clone());

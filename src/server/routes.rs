@@ -278,8 +278,9 @@ async fn within_limit(
 
 /// Logs and returns the reason if the request's connection is over the limit.
 fn surplus(parts: &Parts, request: &ServiceRequest) -> Option<String> {
-    let why = request.surplus().filter(|_| !request.is_repair());
-    why.inspect(|why| parts.clients.log_refusal(request.request(), why))
+    let why = request.surplus().filter(|_| !request.is_repair())?;
+    parts.clients.log_refusal(request.request(), &why);
+    Some(why)
 }
 
 fn origin_fault(parts: &Parts, request: &ServiceRequest, nameless: bool) -> Option<String> {

@@ -137,7 +137,7 @@ async fn end(running: &OnceLock<Parts>, servers: &[ServerHandle], close_wait: Du
         parts.actors.announce_stop();
         sleep(parts.settings.web.stop_delay).await;
         shutdown_stage.leave();
-        parts.etcd.in_flight.finish().await;
+        parts.etcd.unfinished_calls.finish().await;
         parts.actors.stop().await;
         parts.clients.close_all();
         parts.actors.save_timeline().await;

@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use actix::prelude::*;
+use quorate_core::replica::Shared;
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::Index;
 use quorate_state::kv::{Changes, CheckpointStore, NotSaved, StateMachine};
@@ -18,7 +19,10 @@ use crate::messages::{
 use crate::monitoring::metrics::Metrics;
 use crate::runtime::fatal::{disk_failed, exit, fatal, unwind_if_halted};
 use crate::runtime::{log_target, thread_progress};
-use crate::shared::node_status::NodeStatus;
+use crate::shared::node_status::findings::SharedFindings;
+use crate::shared::node_status::scrub_handle::ScrubHandle;
+use crate::shared::node_status::shutdown_stage::ShutdownStage;
+use crate::shared::node_status::space::Space;
 
 /// How often free space is measured while there is too little for a checkpoint.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -37,7 +41,7 @@ const RETRY: Duration = Duration::from_secs(10);
 pub struct CheckpointActor {
     store: Box<dyn CheckpointStore>,
     above: Above,
-    node_status: Arc<NodeStatus>,
+    parts: NodeParts,
     metrics: Metrics,
     /// The last index of a snapshot that is saved, until it has replaced the state.
     installed: Index,
@@ -45,6 +49,15 @@ pub struct CheckpointActor {
     unsaved: Option<Changes>,
     /// Whether the current lack of room has been logged.
     has_warned: bool,
+}
+
+/// The parts of the node's status that CheckpointActor uses.
+pub(crate) struct NodeParts {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) space: Arc<Space>,
+    pub(crate) findings: Arc<SharedFindings>,
+    pub(crate) scrub: ScrubHandle,
+    pub(crate) shutdown_stage: Arc<ShutdownStage>,
 }
 
 /// The recipients of a CheckpointActor's events.
@@ -61,25 +74,25 @@ pub struct Above {
 
 impl CheckpointActor {
     /// Creates the actor for an open checkpoint store.
-    pub fn new(
+    pub(crate) fn new(
         store: Box<dyn CheckpointStore>,
         above: Above,
-        node_status: Arc<NodeStatus>,
+        parts: NodeParts,
         metrics: Metrics,
     ) -> Self {
-        node_status.space.checkpoint_bytes.store(store.bytes(), Ordering::Relaxed);
+        parts.space.checkpoint_bytes.store(store.bytes(), Ordering::Relaxed);
         let installed = Index(0);
-        Self { store, above, node_status, metrics, installed, unsaved: None, has_warned: false }
+        Self { store, above, parts, metrics, installed, unsaved: None, has_warned: false }
     }
 
     /// Whether a checkpoint of this size may be written now: a long log is better than a full disk.
     fn may_write(&mut self, needed: u64) -> bool {
-        if self.node_status.shared.is_directory_lost() {
+        if self.parts.shared.is_directory_lost() {
             return false;
         }
         let has_room = self.has_room_for(needed);
         if !std::mem::replace(&mut self.has_warned, !has_room) && !has_room {
-            let lacking = if self.node_status.space.inodes.has_room() {
+            let lacking = if self.parts.space.inodes.has_room() {
                 format!("space: it needs about {} MiB", needed >> 20)
             } else {
                 "inodes".to_owned()
@@ -105,7 +118,7 @@ impl CheckpointActor {
                 return self.above.failed.do_send(CaptureFailed);
             }
         }
-        if self.node_status.shared.is_directory_lost() {
+        if self.parts.shared.is_directory_lost() {
             self.above.failed.do_send(CaptureFailed);
         } else {
             self.above.postponed.do_send(Postponed(position));
@@ -115,10 +128,10 @@ impl CheckpointActor {
     /// How long the next checkpoint may be delayed, given the duration and size of the last one.
     /// Zero if space is short, because a delay makes both the log and the next checkpoint grow.
     fn rest(&self, took: Duration, room: u64) -> Duration {
-        let log_bytes = self.node_status.space.log_bytes.load(Ordering::Relaxed);
-        self.node_status.measure_disk();
+        let log_bytes = self.parts.space.log_bytes.load(Ordering::Relaxed);
+        self.parts.space.measure_now();
         let growth = room.saturating_add(log_bytes).saturating_mul(4);
-        if self.node_status.space.has_plenty_for(growth) { took * RESTS } else { Duration::ZERO }
+        if self.parts.space.has_plenty_for(growth) { took * RESTS } else { Duration::ZERO }
     }
 
     /// Durably saves a state as the checkpoint. Returns how long the next checkpoint may be
@@ -131,17 +144,14 @@ impl CheckpointActor {
     ) -> Result<Duration, NotSaved> {
         let started = Instant::now();
         let position = state.position();
-        self.store.offer_room(self.node_status.space.room().saturating_sub(room));
+        self.store.offer_room(self.parts.space.room().saturating_sub(room));
         let saved = self.store.save(state, changes);
-        self.node_status
-            .space
-            .is_checkpoint_damaged
-            .store(self.store.is_damaged(), Ordering::Relaxed);
+        self.parts.space.is_checkpoint_damaged.store(self.store.is_damaged(), Ordering::Relaxed);
         saved?;
         let took = started.elapsed();
         self.metrics.checkpoints.inc();
         self.metrics.checkpoint_seconds.observe(took.as_secs_f64());
-        self.node_status.space.checkpoint_bytes.store(self.store.bytes(), Ordering::Relaxed);
+        self.parts.space.checkpoint_bytes.store(self.store.bytes(), Ordering::Relaxed);
         log::debug!(
             target: log_target::CHECKPOINT,
             "checkpoint: durable up to {position} in {} ms", took.as_millis()
@@ -166,14 +176,14 @@ impl CheckpointActor {
         if done.position.index <= self.installed {
             return self.above.captured.do_send(done);
         }
-        let is_intact = self.node_status.shared.comparison.damage().is_none();
+        let is_intact = self.parts.shared.comparison.damage().is_none();
         let room = self.store.room(&state, changes.as_ref());
         if is_intact && !self.is_ending() && !self.may_write(room) {
             return self.postpone(state, changes, room);
         }
         match is_intact.then(|| self.save(state, changes, room)) {
             Some(Ok(rest)) => return self.above.captured.do_send(Captured { rest, ..done }),
-            Some(Err(NotSaved::Memory(cause))) => self.node_status.note_damage(cause),
+            Some(Err(NotSaved::Memory(cause))) => self.parts.scrub.note_damage(cause),
             Some(Err(NotSaved::Disk(error))) => self.survive(&error),
             None => {}
         }
@@ -189,9 +199,7 @@ impl CheckpointActor {
             target: log_target::CHECKPOINT,
             "checkpoint: {error}. It is damaged, and is replaced as soon as possible"
         );
-        self.node_status
-            .findings
-            .update(|found| _ = found.checkpoint.get_or_insert(error.to_string()));
+        self.parts.findings.update(|found| _ = found.checkpoint.get_or_insert(error.to_string()));
         let started = Instant::now();
         while !self.is_ending() && started.elapsed() < RETRY {
             std::thread::sleep(POLL_INTERVAL);
@@ -203,10 +211,10 @@ impl CheckpointActor {
     fn save_snapshot(&mut self, state: StateMachine) {
         let room = self.store.room(&state, None);
         while !self.is_ending() && !self.may_write(room) {
-            self.node_status.space.snapshot_awaits_room.store(true, Ordering::Relaxed);
+            self.parts.space.snapshot_awaits_room.store(true, Ordering::Relaxed);
             std::thread::sleep(POLL_INTERVAL);
         }
-        self.node_status.space.snapshot_awaits_room.store(false, Ordering::Relaxed);
+        self.parts.space.snapshot_awaits_room.store(false, Ordering::Relaxed);
         self.unsaved = None;
         self.installed = self.installed.max(state.applied());
         match self.save(state, None, room) {
@@ -222,8 +230,8 @@ impl CheckpointActor {
     }
 
     fn has_room_for(&self, bytes: u64) -> bool {
-        self.node_status.measure_disk();
-        self.node_status.space.has_room_for(bytes)
+        self.parts.space.measure_now();
+        self.parts.space.has_room_for(bytes)
     }
 
     /// Never returns if the node has halted.
@@ -231,7 +239,7 @@ impl CheckpointActor {
         unwind_if_halted();
         // A wait for free space may last for ever, and a restart would not end it.
         thread_progress::progress();
-        self.node_status.shutdown_stage.is_stopping()
+        self.parts.shutdown_stage.is_stopping()
     }
 }
 
@@ -239,7 +247,7 @@ impl Actor for CheckpointActor {
     type Context = Context<Self>;
 
     fn stopped(&mut self, _: &mut Self::Context) {
-        if !self.node_status.shutdown_stage.is_stopping() {
+        if !self.parts.shutdown_stage.is_stopping() {
             fatal(exit::INTERNAL, "CheckpointActor ended, so this node stops");
         }
     }
@@ -274,7 +282,7 @@ impl Handler<Discard> for CheckpointActor {
 impl Handler<Tidy> for CheckpointActor {
     type Result = ();
     fn handle(&mut self, _: Tidy, _: &mut Self::Context) {
-        if !self.node_status.shared.is_directory_lost() {
+        if !self.parts.shared.is_directory_lost() {
             self.store.tidy().unwrap_or_else(|error| disk_failed(&error));
         }
     }

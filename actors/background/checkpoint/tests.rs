@@ -5,7 +5,8 @@ use quorate_state::kv::{Changes, StateMachine};
 use quorate_sync::Mutex;
 
 use super::*;
-use crate::shared::node_status::fixture;
+use crate::lifecycle::node_parts;
+use crate::shared::node_status::{NodeStatus, fixture};
 
 type SavedPositions = Arc<Mutex<Vec<Position>>>;
 
@@ -88,13 +89,13 @@ fn state_at(index: u64) -> StateMachine {
 
 /// Starts an actor that reports to `observer`. Its disk has `free` bytes and must keep 200 free.
 fn actor(written: &SavedPositions, observer: &Addr<Observer>, free: u64) -> Addr<CheckpointActor> {
-    actor_with(written, observer, fixture::node_status(free, 200))
+    actor_with(written, observer, &fixture::node_status(free, 200))
 }
 
 fn actor_with(
     written: &SavedPositions,
     observer: &Addr<Observer>,
-    node_status: Arc<NodeStatus>,
+    node_status: &NodeStatus,
 ) -> Addr<CheckpointActor> {
     let above = Above {
         captured: observer.clone().recipient(),
@@ -103,7 +104,8 @@ fn actor_with(
         saved: observer.clone().recipient(),
     };
     let store = Box::new(Recording(Arc::clone(written)));
-    CheckpointActor::new(store, above, node_status, Metrics::default()).start()
+    CheckpointActor::new(store, above, node_parts::for_checkpoints(node_status), Metrics::default())
+        .start()
 }
 
 #[actix_rt::test]
@@ -146,7 +148,7 @@ async fn damaged_memory_never_replaces_the_checkpoint() {
     let observer = Observer::default().start();
     let node_status = fixture::node_status(u64::MAX, 200);
     node_status.shared.comparison.note_damage("a bit");
-    let actor = actor_with(&written, &observer, node_status);
+    let actor = actor_with(&written, &observer, &node_status);
     for (index, install, count) in [(3, false, 0), (9, true, 1)] {
         actor.send(Save { state: state_at(index), changes: None, install }).await.unwrap();
         let (captured, ..) = observer.send(GetObserved).await.unwrap();

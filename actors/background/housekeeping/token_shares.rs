@@ -42,7 +42,7 @@ fn closing(Gateway { node_status, .. }: &Gateway) -> Option<String> {
         .then(|| text.to_owned())
 }
 
-fn greed(Gateway { state, settings, slots, .. }: &Gateway) -> Option<String> {
+fn greed(Gateway { node_status, state, settings, slots, .. }: &Gateway) -> Option<String> {
     let (access, _) = state.access.get()?;
     let mut greed = Greed::among(&access);
     for (kind, shares) in slots.crowded() {

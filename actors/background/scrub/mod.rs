@@ -58,7 +58,7 @@ pub trait StateFiles: Send {
 pub(crate) fn start(mut files: Box<dyn StateFiles>, local: Local) {
     tasks::spawn_thread("scrub", move || {
         let node_status = &local.node_status;
-        node_status.scrub_thread.get_or_init(std::thread::current);
+        node_status.scrub.register_this_thread();
         let mut writer = quarantine::QuarantineWriter::new(&*files);
         let mut passes = passes::Passes::new();
         let mut rebuilder = rebuild::Rebuilder::default();

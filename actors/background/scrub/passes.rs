@@ -52,7 +52,7 @@ impl Passes {
         let mut goes_on = true;
         while goes_on && started.elapsed() < TURN_TIME && worked() < TURN_WORK {
             goes_on = self.step(files, local).unwrap_or_else(|cause| {
-                node_status.note_damage(cause);
+                node_status.scrub.note_damage(cause);
                 false
             });
         }

@@ -81,7 +81,7 @@ fn set_aside(
 ) -> io::Result<String> {
     let state = state.read().point_in_time();
     let summary = state.summary();
-    node_status.measure_disk();
+    node_status.space.measure_now();
     // The snapshot needs room too.
     let needed = 2 * summary.state_bytes + state.history().bytes();
     if node_status.shared.is_directory_lost() || !node_status.space.has_plenty_for(needed) {

@@ -13,7 +13,6 @@ use tokio::sync::oneshot;
 use super::SnapshotActor;
 use crate::messages::{Offered, SnapshotReceived, Tidy};
 use crate::runtime::log_target;
-use crate::shared::node_status::NOT_RECEIVING;
 
 pub(super) struct Receiving {
     from: NodeId,
@@ -48,7 +47,7 @@ pub(super) struct Whole {
 impl SnapshotActor {
     pub(super) fn forget(&mut self) {
         self.receiving = None;
-        self.node_status.transfers.receiving.store(NOT_RECEIVING, Ordering::Relaxed);
+        self.parts.transfers.receiving.set(None);
         self.tidy();
     }
 
@@ -59,7 +58,7 @@ impl SnapshotActor {
 
     /// Discards a partial snapshot that is obsolete or has stalled.
     pub(super) fn discard_stale(&mut self) {
-        let floor = self.node_status.raft().snapshot_floor;
+        let floor = self.parts.shared.status().snapshot_floor;
         let late =
             |it: &Receiving| it.position.index < floor || it.touched.elapsed() > IDLE_TIMEOUT;
         if self.receiving.as_ref().is_some_and(late) {
@@ -69,13 +68,13 @@ impl SnapshotActor {
 
     pub(super) fn answer_offer(&mut self, offer: &Offered) -> SnapshotMessage {
         let Offered { from, position, records, lane, .. } = *offer;
-        self.node_status.transfers.offered.fetch_max(position.index.0, Ordering::Relaxed);
-        let floor = self.node_status.raft().snapshot_floor;
+        self.parts.transfers.offered.fetch_max(position.index.0, Ordering::Relaxed);
+        let floor = self.parts.shared.status().snapshot_floor;
         if position.index < floor {
             return SnapshotMessage::Done;
         }
         // A leader keeps its copy of the state for as long as the answer is `Installing`.
-        if self.node_status.space.snapshot_awaits_room.load(Ordering::Relaxed) {
+        if self.parts.space.snapshot_awaits_room.load(Ordering::Relaxed) {
             return SnapshotMessage::Refused(NO_ROOM.to_owned());
         }
         if self.whole.is_some() {
@@ -98,7 +97,7 @@ impl SnapshotActor {
                     target: log_target::SNAPSHOT_INCOMING,
                     "snapshot: receiving {position} with {records} records from node {from}"
                 );
-                (Builder::of_snapshot(Arc::clone(&self.node_status.space.values)), 0)
+                (Builder::of_snapshot(Arc::clone(&self.parts.space.values)), 0)
             }
         };
         self.tidy();
@@ -119,7 +118,7 @@ impl SnapshotActor {
         let out_of_turn = || "a piece of a snapshot that was not offered".to_owned();
         let receiving = self.receiving.as_mut().ok_or_else(out_of_turn)?;
         receiving.bytes += bytes.len() as u64;
-        if receiving.builder.writes_files() && !self.node_status.space.has_room_for(ROUNDED) {
+        if receiving.builder.writes_files() && !self.parts.space.has_room_for(ROUNDED) {
             self.lacks_room_for = Some((receiving.bytes, Instant::now()));
             log::warn!(
                 target: log_target::SNAPSHOT_INCOMING,
@@ -135,7 +134,7 @@ impl SnapshotActor {
         let done = receiving.builder.count();
         let all = receiving.records;
         let percent = done * 100 / all.max(1);
-        self.node_status.transfers.receiving.store(percent.min(100), Ordering::Relaxed);
+        self.parts.transfers.receiving.set(Some(percent.min(100)));
         Ok((done < all).then(|| Bytes::copy_from_slice(receiving.builder.last())))
     }
 
@@ -143,14 +142,14 @@ impl SnapshotActor {
     /// refusing is better than waiting, which would block log replication: the node may still catch
     /// up from the log, and a later snapshot may be smaller.
     fn may_store(&self, bytes: u64) -> bool {
-        self.node_status.measure_disk();
-        self.node_status.space.has_room_for(bytes + ROUNDED)
+        self.parts.space.measure_now();
+        self.parts.space.has_room_for(bytes + ROUNDED)
     }
 
     pub(super) fn whole(&mut self, reply: oneshot::Sender<SnapshotMessage>) {
         let Some(receiving) = self.receiving.take() else { return };
         let written = receiving.builder.written_bytes();
-        let own = self.node_status.shared.store_number();
+        let own = self.parts.shared.store_number();
         match receiving.builder.finish() {
             Ok(state) if own.is_other(state.store()) => {
                 let why = format!("it is of store {:x}, not {:x}", state.store(), own.number());
@@ -158,7 +157,7 @@ impl SnapshotActor {
                     target: log_target::SNAPSHOT_INCOMING,
                     "snapshot: refused the one from node {}: {why}", receiving.from
                 );
-                self.node_status.peers.conflicts.other_cluster(receiving.from, "", state.store());
+                self.parts.peers.conflicts.other_cluster(receiving.from, "", state.store());
                 drop(reply.send(SnapshotMessage::Refused(why)));
             }
             Ok(_) if !self.may_store(receiving.bytes.saturating_sub(written)) => {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
+use quorate_core::replica::Shared;
 use quorate_core::wire::peer::SnapshotMessage;
 use quorate_protocol::types::NodeId;
 use quorate_raft as raft;
@@ -19,7 +20,11 @@ use crate::messages::{
 use crate::peer_actor::dial_address::Dialler;
 use crate::runtime::fatal::{exit, fatal};
 use crate::runtime::tasks;
-use crate::shared::node_status::NodeStatus;
+use crate::shared::node_status::peer_links::PeerLinks;
+use crate::shared::node_status::scrub_handle::ScrubHandle;
+use crate::shared::node_status::shutdown_stage::ShutdownStage;
+use crate::shared::node_status::space::Space;
+use crate::shared::node_status::transfers::Transfers;
 use crate::state_machine_actor::StateMachineActor;
 
 mod incoming;
@@ -35,7 +40,7 @@ pub struct SnapshotActor {
     above: Above,
     below: Option<Below>,
     dialler: Dialler,
-    node_status: Arc<NodeStatus>,
+    parts: NodeParts,
     /// The followers that need a snapshot: the address, and the task once the state is captured.
     serving: BTreeMap<NodeId, (String, Option<JoinHandle<()>>)>,
     receiving: Option<Receiving>,
@@ -43,6 +48,16 @@ pub struct SnapshotActor {
     whole: Option<Whole>,
     /// The size of the last complete snapshot, if the disk had no room for it, and when that was.
     lacks_room_for: Option<(u64, std::time::Instant)>,
+}
+
+/// The parts of the node's status that SnapshotActor uses.
+pub(crate) struct NodeParts {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) space: Arc<Space>,
+    pub(crate) transfers: Arc<Transfers>,
+    pub(crate) peers: Arc<PeerLinks>,
+    pub(crate) scrub: ScrubHandle,
+    pub(crate) shutdown_stage: Arc<ShutdownStage>,
 }
 
 /// The recipients of a SnapshotActor's events.
@@ -72,13 +87,13 @@ pub struct Below {
 
 impl SnapshotActor {
     /// Creates the actor, which connects to followers through `dialler`.
-    pub fn new(above: Above, dialler: Dialler, node_status: Arc<NodeStatus>) -> Self {
+    pub(crate) fn new(above: Above, dialler: Dialler, parts: NodeParts) -> Self {
         let serving = BTreeMap::new();
         Self {
             above,
             below: None,
             dialler,
-            node_status,
+            parts,
             serving,
             receiving: None,
             whole: None,
@@ -100,7 +115,7 @@ impl SnapshotActor {
             if let Some((_, Some(task))) = self.serving.remove(&id) {
                 task.abort();
             }
-            self.node_status.transfers.sending.update(|all| all.remove(&id));
+            self.parts.transfers.sending.update(|all| all.remove(&id));
         }
     }
 }
@@ -113,7 +128,7 @@ impl Actor for SnapshotActor {
     }
 
     fn stopped(&mut self, _: &mut Self::Context) {
-        if !self.node_status.shutdown_stage.is_stopping() {
+        if !self.parts.shutdown_stage.is_stopping() {
             fatal(exit::INTERNAL, "SnapshotActor ended, so this node stops");
         }
     }
@@ -153,7 +168,8 @@ impl Handler<Taken> for SnapshotActor {
                 sent: self.above.sent.clone(),
                 failed: self.above.failed.clone(),
                 ended: ctx.address().recipient(),
-                node_status: Arc::clone(&self.node_status),
+                transfers: Arc::clone(&self.parts.transfers),
+                scrub: self.parts.scrub.clone(),
             };
             let sending = sending::send(dial, Arc::clone(&state), recipients);
             *task = Some(tasks::spawn(sending));
@@ -166,7 +182,7 @@ impl Handler<SendingEnded> for SnapshotActor {
     type Result = ();
     fn handle(&mut self, ended: SendingEnded, _: &mut Self::Context) {
         let SendingEnded { peer, sent } = ended;
-        self.node_status.transfers.sending.update(|all| all.remove(&peer));
+        self.parts.transfers.sending.update(|all| all.remove(&peer));
         if sent {
             self.serving.remove(&peer);
         }
@@ -218,7 +234,7 @@ impl Handler<Install> for SnapshotActor {
         } else if let Some(whole) = self.whole.take() {
             // Either this node already has these entries, or it is campaigning and needs them
             // later.
-            let has = position.index < self.node_status.raft().snapshot_floor;
+            let has = position.index < self.parts.shared.status().snapshot_floor;
             let why = || SnapshotMessage::Refused("not now: this node is campaigning".to_owned());
             drop(whole.reply.send(if has { SnapshotMessage::Done } else { why() }));
         }

@@ -16,7 +16,8 @@ use crate::messages::{SendingEnded, SnapshotFailed, SnapshotSent, SnapshotStarte
 use crate::peer_actor::dial_address::{Dial, Socket};
 use crate::peer_actor::link::{LONGEST_HANDSHAKE, connect};
 use crate::runtime::log_target;
-use crate::shared::node_status::NodeStatus;
+use crate::shared::node_status::scrub_handle::ScrubHandle;
+use crate::shared::node_status::transfers::Transfers;
 
 /// The approximate size of a piece.
 pub const PIECE_BYTES: usize = 256 << 10;
@@ -40,12 +41,14 @@ pub struct Recipients {
     /// Notified when the task ends, in either case.
     pub ended: Recipient<SendingEnded>,
     /// Publishes the transfer's progress.
-    pub node_status: Arc<NodeStatus>,
+    pub transfers: Arc<Transfers>,
+    /// Checks the copy before its last piece is sent.
+    pub scrub: ScrubHandle,
 }
 
 impl Recipients {
     fn show(&self, peer: NodeId, percent: u64) {
-        self.node_status.transfers.sending.update(|all| all.insert(peer, percent.min(100)));
+        self.transfers.sending.update(|all| all.insert(peer, percent.min(100)));
     }
 }
 
@@ -143,8 +146,7 @@ async fn transfer(
             after = chunk.last;
             done = chunk.done;
             sent_records += chunk.records;
-            if done && let Err(failure) = recipients.node_status.verify(state.point_in_time()).await
-            {
+            if done && let Err(failure) = recipients.scrub.verify(state.point_in_time()).await {
                 lane.is_damaged = true;
                 return Err(failure.message);
             }

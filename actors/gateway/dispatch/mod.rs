@@ -26,7 +26,6 @@ use crate::messages::{
 };
 use crate::runtime::time_slice::Slice;
 use crate::runtime::{supervisor, tasks};
-use crate::state_machine_actor::reads::{answer, answer_keys, answer_probes};
 
 mod watch_delivery;
 
@@ -54,7 +53,7 @@ pub(crate) struct DispatchActor {
     ranges: VecDeque<Question>,
     notices: Notices,
     /// Whether a `CatchUp` is scheduled.
-    catching_up: bool,
+    is_catch_up_scheduled: bool,
 }
 
 impl DispatchActor {
@@ -83,14 +82,15 @@ impl DispatchActor {
             last_tag: 0,
             ranges: VecDeque::new(),
             notices: Notices::default(),
-            catching_up: false,
+            is_catch_up_scheduled: false,
         };
         tasks::run(context, actor);
         (address, thread)
     }
 
     fn drain_soon(&mut self, ctx: &mut Context<Self>) {
-        if !std::mem::replace(&mut self.is_drain_due, true) {
+        if !self.is_drain_due {
+            self.is_drain_due = true;
             ctx.notify(Drain);
         }
     }
@@ -152,10 +152,10 @@ impl DispatchActor {
     /// machine.
     fn answer_if_applied(&mut self, mut questions: Vec<Question>, ctx: &mut Context<Self>) {
         let shared = &self.local.node_status.shared;
-        let mark = shared.applied_summary();
+        let applied = shared.applied_summary();
         let must_wait = |question: &mut Question| {
-            let index = question.read().map(|op| shared.index_for(op, mark.summary.revision));
-            !mark.is_above_watermark || index > Some(mark.answerable)
+            let index = question.read().map(|op| shared.index_for(op, applied.summary.revision));
+            !applied.is_above_watermark || index > Some(applied.answerable)
         };
         let waiting: Vec<Question> = questions.extract_if(.., must_wait).collect();
         if !waiting.is_empty() {
@@ -166,23 +166,23 @@ impl DispatchActor {
 
     /// Answers single-key questions at once, and the others as time allows.
     fn answer(&mut self, mut questions: Vec<Question>, ctx: &mut Context<Self>) {
-        let node_status = &self.local.node_status;
+        let reader = &self.local.reader;
         let mut answers = Answers::default();
-        answer_probes(node_status, &mut questions, &mut answers);
+        reader.answer_probes(&mut questions, &mut answers);
         self.ranges.extend(questions.extract_if(.., |question| question.key().is_none()));
-        answer_keys(node_status, &self.local.state, questions, &mut answers);
+        reader.answer_keys(questions, &mut answers);
         answers.send();
         self.work_unless_scheduled(ctx);
     }
 
     fn work_unless_scheduled(&mut self, ctx: &mut Context<Self>) {
-        if self.catching_up {
+        if self.is_catch_up_scheduled {
             return;
         }
         self.answer_ranges();
         self.notices.deliver_some();
         if !self.ranges.is_empty() || !self.notices.is_empty() {
-            self.catching_up = true;
+            self.is_catch_up_scheduled = true;
             tasks::send_after_others(ctx.address(), CatchUp);
         }
     }
@@ -191,13 +191,13 @@ impl DispatchActor {
         if self.ranges.is_empty() {
             return;
         }
-        let Local { node_status, state, .. } = &self.local;
+        let Local { reader, state, .. } = &self.local;
         let slice = Slice::start();
         let mut answers = Answers::default();
         while slice.has_time()
             && let Some(question) = self.ranges.pop_front()
         {
-            answer(node_status, state, &state.read(), question, &mut answers);
+            reader.answer(&state.read(), question, &mut answers);
         }
         answers.send();
     }
@@ -267,7 +267,7 @@ impl Handler<Notify> for DispatchActor {
 impl Handler<CatchUp> for DispatchActor {
     type Result = ();
     fn handle(&mut self, _: CatchUp, ctx: &mut Self::Context) {
-        self.catching_up = false;
+        self.is_catch_up_scheduled = false;
         self.work_unless_scheduled(ctx);
     }
 }

@@ -16,7 +16,7 @@ use crate::messages::{
 use crate::raft_actor::RaftActor;
 use crate::shared::applied_state::SharedState;
 use crate::shared::node_status::NodeStatus;
-use crate::state_machine_actor::reads::answer_from_mark;
+use crate::state_machine_actor::reads::{Reader, answer_from_summary};
 use crate::state_machine_actor::{Announcer, StateMachineActor};
 
 /// The actors that execute requests on this node.
@@ -26,6 +26,7 @@ pub(crate) struct Local {
     pub(crate) log_store: Addr<LogStoreActor>,
     pub(crate) state_machine: Addr<StateMachineActor>,
     pub(crate) announcer: Announcer,
+    pub(crate) reader: Reader,
     pub(crate) node_status: Arc<NodeStatus>,
     pub(crate) state: Arc<SharedState>,
 }
@@ -82,7 +83,7 @@ impl Local {
     pub(crate) fn apply_up_to(&self, position: Position, reply: Reply) {
         let question = Question::Read { op: ReadOp::catch_up(), asked: None, reply };
         let unanswered =
-            answer_from_mark(&self.node_status.shared, vec![(position.index, question)]);
+            answer_from_summary(&self.node_status.shared, vec![(position.index, question)]);
         if !unanswered.is_empty() {
             self.raft.do_send(Committed(position));
             self.state_machine.do_send(Query(unanswered));

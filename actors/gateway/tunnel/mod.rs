@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use actix::prelude::*;
@@ -19,7 +18,6 @@ use crate::messages::reply::{Answers, Connection, Outcome, Reply};
 use crate::messages::{Answered, Bind, CountWaiting, Drain, PassOn, Returned, Share, Unbound};
 use crate::peer_actor::dial_address::Dialler;
 use crate::runtime::log_target;
-use crate::shared::node_status::NOT_RECEIVING;
 use crate::shared::node_status::level_exchange::draw;
 use quorate_core::replica::refusals::leaving;
 
@@ -110,7 +108,7 @@ impl TunnelActor {
             );
             self.suspended_until = now + TIMEOUT;
         }
-        if self.local.node_status.transfers.receiving.load(Ordering::Relaxed) != NOT_RECEIVING {
+        if self.local.node_status.transfers.receiving.copy().is_some() {
             self.suspended_until = now + TIMEOUT;
         }
         let is_fit = now >= self.suspended_until && self.local.node_status.is_kept_up();

@@ -127,7 +127,9 @@ impl Meter {
         let meter = Arc::downgrade(self);
         tasks::spawn(async move {
             tokio::time::sleep(LINGER).await;
-            meter.upgrade().inspect(|meter| meter.cut());
+            if let Some(meter) = meter.upgrade() {
+                meter.cut();
+            }
         });
     }
 }

@@ -20,13 +20,13 @@ pub(super) fn row<'a>(
 impl MemoryRow {
     /// The figures that name no client.
     pub(crate) fn of(node_status: &NodeStatus) -> Self {
-        let (mark, pool) = (node_status.shared.applied_summary(), node_status.pool());
+        let (applied, pool) = (node_status.shared.applied_summary(), node_status.pool());
         Self {
             node: node_status.node().0,
             limit_bytes: node_status.memory_bytes(),
             used_bytes: node_status.memory().charged_bytes(),
-            data_bytes: mark.summary.state_bytes,
-            history_bytes: mark.history.memory_bytes,
+            data_bytes: applied.summary.state_bytes,
+            history_bytes: applied.history.memory_bytes,
             connections_bytes: pool.bytes(Purpose::Connections),
             streams_bytes: pool.bytes(Purpose::Streams),
             requests_bytes: pool.bytes(Purpose::Input) + pool.bytes(Purpose::Requests),

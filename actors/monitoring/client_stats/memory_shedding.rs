@@ -8,16 +8,17 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use prometheus_client::metrics::counter::Counter;
 use quorate_state::fair_shares::Shareholder;
 use quorate_state::kv::in_words;
 
 use super::{ClientStats, Meter};
-use crate::gateway::Gateway;
 use crate::runtime::log_target;
 use crate::runtime::logging::Repeated;
 use crate::runtime::sockets::kernel_buffers;
 use crate::shared::budget::{CONNECTION_BYTES, FULL_SOCKET_BYTES, Purpose};
 use crate::shared::events::timeline;
+use crate::shared::node_status::NodeStatus;
 use crate::shared::node_status::space::Shortage;
 
 /// Closing a connection that holds less than this is not worth its client's trouble.
@@ -36,11 +37,12 @@ struct Candidate<T> {
 }
 
 /// Closes connections whenever the node's measurement asks for that.
-pub(crate) async fn run(gateway: Arc<Gateway>) {
-    let (node_status, warnings) = (&gateway.node_status, Repeated::default());
+pub(crate) async fn run(client_stats: ClientStats, connections_shed: Counter) {
+    let node_status = &client_stats.own.node_status;
+    let warnings = Repeated::default();
     loop {
         let shortage = node_status.memory().pressure.shortage().await;
-        let candidates = gateway.client_stats.candidates(shortage);
+        let candidates = client_stats.candidates(shortage);
         let held: u64 = candidates.iter().map(|it| it.bytes).sum();
         let wanted = match shortage {
             Shortage::OfClients if held <= node_status.pool().allowance() => 0,
@@ -50,7 +52,7 @@ pub(crate) async fn run(gateway: Arc<Gateway>) {
             Shortage::Critical => held / SUSPECTED_PART,
         };
         let chosen = choose(candidates, wanted);
-        if let Some(text) = report(&gateway, &chosen) {
+        if let Some(text) = report(node_status, &chosen) {
             if warnings.is_due("closed") {
                 log::warn!(
                     target: log_target::SHEDDING,
@@ -58,7 +60,7 @@ pub(crate) async fn run(gateway: Arc<Gateway>) {
                 );
             }
             node_status.event_store.record(timeline::MEMORY, text);
-            gateway.metrics.connections_shed.inc_by(chosen.len() as u64);
+            connections_shed.inc_by(chosen.len() as u64);
             node_status
                 .memory()
                 .pressure
@@ -121,10 +123,7 @@ fn choose<T>(mut candidates: Vec<Candidate<T>>, wanted: u64) -> Vec<Candidate<T>
     worthwhile.take_while(is_needed).collect()
 }
 
-fn report(
-    Gateway { node_status, .. }: &Gateway,
-    chosen: &[Candidate<Arc<Meter>>],
-) -> Option<String> {
+fn report(node_status: &NodeStatus, chosen: &[Candidate<Arc<Meter>>]) -> Option<String> {
     let first = chosen.first()?;
     let others = match chosen.len() - 1 {
         0 => String::new(),

@@ -140,7 +140,9 @@ impl ClientStats {
         let close = move || {
             let meters = registers.iter().flat_map(|register| register.meters());
             let mut named = meters.filter(|meter| meter.address() == address && meter.is_in(scope));
-            named.next().inspect(|meter| meter.close()).is_some()
+            let Some(meter) = named.next() else { return false };
+            meter.close();
+            true
         };
         // The caller may be Raft's thread, which must not wait for the locks of client threads.
         tasks::spawn_blocking(close).await.unwrap_or(false)

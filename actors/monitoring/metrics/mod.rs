@@ -45,7 +45,7 @@ const SLOW_SYNC: Duration = Duration::from_millis(500);
 type Labels = Vec<(&'static str, &'static str)>;
 
 /// Handles to a node's counters, which clones share.
-/// A value that the node's status already has belongs in `StatusGauges` instead.
+/// A gauge that is computed at each scrape, from the status or otherwise, goes in `scrape.rs`.
 #[derive(Clone, Debug)]
 pub struct Metrics {
     /// Syncs of the log.

@@ -80,7 +80,7 @@ impl Scrape<'_> {
         self.one(
             "last_backup_timestamp_seconds",
             help,
-            self.node_status.transfers.backed_up.load(Ordering::Relaxed),
+            self.node_status.transfers.backed_up.copy().unwrap_or(0),
         );
         // The copies of an archive have the same number, and two series must not have the same label.
         let copies = self.status.archives.chunk_by(|one, other| one.id == other.id);

@@ -1,4 +1,5 @@
-//! The gauges that are read from the node's status on each scrape.
+//! The basic gauges of Raft and of the cluster's health, which are read from a status. A new gauge
+//! goes in `scrape.rs`.
 
 use std::fmt;
 

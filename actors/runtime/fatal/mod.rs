@@ -222,6 +222,18 @@ pub fn disk_failed(error: &StoreError) -> ! {
     )
 }
 
+/// Halts the calling thread's node, because its log or its applied watermark cannot be read or
+/// written. A retried sync could succeed although the data is lost.
+pub(crate) fn log_failed(error: &StoreError) -> ! {
+    fatal(
+        exit::DISK,
+        format_args!(
+            "disk error: {error}. Nothing that was not synced has been acknowledged; this node stops. \
+             Check the disk, its free space and its free inodes, then start it again"
+        ),
+    )
+}
+
 /// Halts the calling thread's node, because its leader asks it to drop committed entries.
 pub(crate) fn diverged(conflict: impl Display) -> ! {
     fatal(

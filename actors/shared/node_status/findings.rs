@@ -4,7 +4,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_core::health::{AlarmInputs, Findings};
 use quorate_protocol::store::StoreError;
-use quorate_state::kv::Mismatch;
 use quorate_sync::{Current, Published};
 
 use super::NodeStatus;
@@ -51,12 +50,6 @@ impl NodeStatus {
     pub(crate) fn set_directory(&self, fault: Option<&str>) {
         self.findings.update(|found| found.directory = fault.map(str::to_owned));
         self.shared.set_directory_lost(fault.is_some());
-    }
-
-    /// Takes the state out of service, and has it rebuilt.
-    pub(crate) fn note_damage(&self, cause: Mismatch) {
-        self.shared.comparison.note_damage(cause);
-        self.wake_scrub();
     }
 
     /// Asks a question about the node's alarms.

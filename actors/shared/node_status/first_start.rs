@@ -32,7 +32,7 @@ pub struct FirstStart {
 
 /// Whether this node takes part in Raft. It is open except during a first start.
 #[derive(Debug, Default)]
-pub struct Gate {
+pub struct FirstStartGate {
     closed: AtomicBool,
     /// Only Raft's thread changes it.
     state: Published<Option<Progress>>,
@@ -47,7 +47,7 @@ struct Progress {
     decision: FoundingDecision,
 }
 
-impl Gate {
+impl FirstStartGate {
     /// Closes the gate; called before any connection is made.
     pub(crate) fn close(&self, now: Moment, founding: Founding, metadata: Metadata) {
         let decision = founding.decision(now);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorate_protocol::types::{Moment, NodeId, Term};
 use quorate_raft::{RoleKind, Status};
+use quorate_sync::Published;
 use tokio::sync::watch;
 
 use super::former_addresses::FormerAddresses;
@@ -17,8 +18,8 @@ pub type KnownLeader = Option<(NodeId, Term)>;
 pub struct Leadership {
     /// Keeps only the latest value, so that a slow reader never holds up Raft.
     known: watch::Sender<KnownLeader>,
-    /// When the node last ceased to know a leader; 0 if it never did.
-    lost: AtomicU64,
+    /// When the node last ceased to know a leader.
+    lost: Published<Option<Moment>>,
     /// When `known` last changed.
     changed: AtomicU64,
     members_changed: AtomicU64,
@@ -35,7 +36,7 @@ impl Leadership {
             self.changed.store(now.0, Ordering::Relaxed);
         }
         if old.leader.is_some() && new.leader.is_none() {
-            self.lost.store(now.0, Ordering::Relaxed);
+            self.lost.set(Some(now));
         }
         if old.membership != new.membership {
             self.former.remember(&old.membership, now);
@@ -62,8 +63,7 @@ impl Leadership {
 
     /// The time since the node last lost a leader; `None` if it has lost none since its start.
     pub fn since_lost(&self, now: Moment) -> Option<Duration> {
-        let lost = self.lost.load(Ordering::Relaxed);
-        (lost != 0).then(|| now.since(Moment(lost)))
+        self.lost.copy().map(|lost| now.since(lost))
     }
 
     /// The time since the known leader or its term last changed.

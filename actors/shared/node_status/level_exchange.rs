@@ -4,7 +4,7 @@
 //! Each side of a connection between nodes sends its level in a header of the websocket's upgrade.
 //! Version 0.1.0 neither sends nor reads it, so a node without the header is at level 0.
 
-use quorate_core::replica::AppliedSummary;
+use quorate_core::replica::{AppliedSummary, Shared};
 use quorate_protocol::types::{Membership, NodeId, SessionId, StoreId};
 use quorate_protocol::wire::client::MemberLevel;
 pub use quorate_state::feature_levels::LEVEL;
@@ -14,7 +14,7 @@ use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::tungstenite::{self, http};
 
 use super::NodeStatus;
-use super::metadata_handle::Write;
+use super::metadata_handle::{Metadata, Write};
 use crate::runtime::log_target;
 
 /// The header that carries a node's level.
@@ -51,12 +51,8 @@ pub(crate) struct SavedLevels {
 }
 
 impl SavedLevels {
-    pub(crate) fn new(node_status: &NodeStatus) -> Self {
-        Self {
-            common: node_status.shared.levels().common(),
-            used: V0_1,
-            store: node_status.metadata.store.copy(),
-        }
+    pub(crate) fn new(shared: &Shared, metadata: &Metadata) -> Self {
+        Self { common: shared.levels().common(), used: V0_1, store: metadata.store.copy() }
     }
 
     /// Saves a change in the background. Call it at each tick.
@@ -64,18 +60,20 @@ impl SavedLevels {
     /// Saving the level that the data uses makes older versions refuse the disk with a clear
     /// message. Safety does not depend on it: otherwise they stop at the first entry that they
     /// cannot read.
-    pub(crate) fn follow(&mut self, node_status: &NodeStatus) {
-        let AppliedSummary { used_level: used, store, .. } = node_status.shared.applied_summary();
-        if store.is_known() && std::mem::replace(&mut self.store, store) != store {
-            node_status.metadata.write(Write::Store { number: store, done: None });
+    pub(crate) fn follow(&mut self, shared: &Shared, metadata: &Metadata) {
+        let AppliedSummary { used_level: used, store, .. } = shared.applied_summary();
+        if store.is_known() && self.store != store {
+            self.store = store;
+            metadata.write(Write::Store { number: store, done: None });
         }
         if used > self.used {
             self.used = used;
-            node_status.metadata.write(Write::RequiredLevel(used));
+            metadata.write(Write::RequiredLevel(used));
         }
-        let common = node_status.shared.levels().common();
-        if std::mem::replace(&mut self.common, common) != common {
-            node_status.metadata.write(Write::CommonLevel(common));
+        let common = shared.levels().common();
+        if self.common != common {
+            self.common = common;
+            metadata.write(Write::CommonLevel(common));
         }
     }
 }

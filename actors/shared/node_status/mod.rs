@@ -1,5 +1,8 @@
-//! What the parts of a node publish for each other. No thread ever waits here, so this is all that
-//! RaftActor and the PeerActors see of the node.
+//! What the parts of a node publish for each other. No thread ever waits here.
+//!
+//! [`NodeStatus`] has all of it, for the code that judges or describes the whole node: the status,
+//! the probes, the alarms, the metrics and the handshake. An actor gets only the parts that its
+//! `NodeParts` lists, from `actors/lifecycle/node_parts.rs`.
 //!
 //! | published by | part |
 //! |---|---|
@@ -14,10 +17,8 @@
 //! checks again. The applied summary is exact: it is published before anything is answered that
 //! depends on it.
 
-use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
-use std::thread::Thread;
 use std::time::Duration;
 
 use quorate_core::capacity::Capacities;
@@ -26,7 +27,7 @@ use quorate_core::replica::Shared;
 use quorate_protocol::types::{ClusterId, NodeId, StoreId};
 use quorate_protocol::wire::client::{Failure, Leader};
 use quorate_raft::Status;
-use quorate_sync::{Current, Published};
+use quorate_sync::Current;
 
 use crate::runtime::clock::Clock;
 use crate::runtime::sockets::tls::Tls;
@@ -53,19 +54,20 @@ mod report;
 pub mod scrub_handle;
 pub mod shutdown_stage;
 pub mod space;
+pub mod transfers;
 
 use event_store_handle::EventStore;
-use first_start::Gate;
+use first_start::FirstStartGate;
 use latencies::Latencies;
 pub use members::MembershipStatus;
 use metadata_handle::Metadata;
-use peer_links::{ReturnPaths, RoundTrips};
+use peer_links::PeerLinks;
 pub use readiness::{Check, LOGINS_AWAITED, STATE_HANGS};
 pub use report::ClusterTime;
+pub(crate) use report::StatusReporter;
+use scrub_handle::ScrubHandle;
 use space::{MemoryGauge, Space};
-
-/// The value of [`Transfers::receiving`] while no snapshot is being received.
-pub const NOT_RECEIVING: u64 = 101;
+use transfers::Transfers;
 
 /// The state that all parts of a node can read.
 #[derive(Debug)]
@@ -78,17 +80,17 @@ pub struct NodeStatus {
     /// The changes of leader and members.
     pub leadership: leadership::Leadership,
     /// What is known of the connections to other nodes.
-    pub peers: PeerLinks,
+    pub peers: Arc<PeerLinks>,
     /// The snapshots and backups on their way.
-    pub transfers: Transfers,
+    pub transfers: Arc<Transfers>,
     /// The used and the free disk space.
-    pub space: Space,
+    pub space: Arc<Space>,
     /// Whether a node without data takes part yet.
-    pub first_start: Gate,
+    pub first_start: FirstStartGate,
     /// How far a planned stop has come.
-    pub shutdown_stage: shutdown_stage::ShutdownStage,
+    pub shutdown_stage: Arc<shutdown_stage::ShutdownStage>,
     /// What the node's checks of itself have found.
-    pub findings: findings::SharedFindings,
+    pub findings: Arc<findings::SharedFindings>,
     /// The node's certificates.
     pub tls: Tls,
     /// The way to the events and the timeline.
@@ -96,41 +98,13 @@ pub struct NodeStatus {
     /// The way to the small files of the data directory.
     pub(crate) metadata: Metadata,
     /// Recent latencies of writes and log syncs.
-    pub latencies: Latencies,
+    pub latencies: Arc<Latencies>,
     /// Until this moment the node counts as caught up, even if it lags a little.
     pub(crate) keeps_up_until: AtomicU64,
-    pub(crate) scrub_thread: OnceLock<Thread>,
+    /// The way to the thread that rebuilds a damaged state.
+    pub scrub: ScrubHandle,
     awaits_logins: AtomicBool,
     identity: Identity,
-}
-
-/// What a node knows of its connections to other nodes.
-#[derive(Debug, Default)]
-pub struct PeerLinks {
-    /// The round trips to the peers.
-    pub round_trips: RoundTrips,
-    /// What the connections have carried.
-    pub traffic: peer_traffic::Traffic,
-    /// The way back on each incoming Raft connection.
-    pub return_paths: ReturnPaths,
-    /// The peers that belong to another cluster, or to another founding of this one.
-    pub conflicts: cluster_conflicts::Conflicts,
-    /// The members that are connected twice.
-    pub duplicates: duplicate_members::Duplicates,
-}
-
-/// The copies of the whole state that a node sends or receives.
-#[derive(Debug, Default)]
-pub struct Transfers {
-    /// The progress of each outgoing snapshot, in percent.
-    pub sending: Published<BTreeMap<NodeId, u64>>,
-    /// The progress of the incoming snapshot in percent, or [`NOT_RECEIVING`].
-    pub receiving: AtomicU64,
-    /// The highest index of a snapshot that a leader has offered. Heartbeats do not show a follower
-    /// how far it is behind, because their commit index is capped at the end of the follower's log.
-    pub(crate) offered: AtomicU64,
-    /// When a backup was last downloaded to its end, in seconds since 1970; 0 if none was.
-    pub(crate) backed_up: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -153,22 +127,23 @@ impl NodeStatus {
         metadata: Metadata,
     ) -> Self {
         let capacities = Capacities::new(settings.id, settings.room.capacity, settings.room.policy);
+        let shared = Arc::new(Shared::new(raft, Levels::default(), capacities));
         Self {
             clock,
-            shared: Arc::new(Shared::new(raft, Levels::default(), capacities)),
+            scrub: ScrubHandle::new(&shared),
+            shared,
             leadership: leadership::Leadership::default(),
-            peers: PeerLinks::default(),
-            transfers: Transfers { receiving: NOT_RECEIVING.into(), ..Transfers::default() },
-            space,
-            first_start: Gate::default(),
-            shutdown_stage: shutdown_stage::ShutdownStage::default(),
-            findings: findings::SharedFindings::default(),
+            peers: Arc::default(),
+            transfers: Arc::default(),
+            space: Arc::new(space),
+            first_start: FirstStartGate::default(),
+            shutdown_stage: Arc::default(),
+            findings: Arc::default(),
             tls: settings.tls.clone(),
             event_store,
             metadata,
-            latencies: Latencies::default(),
+            latencies: Arc::default(),
             keeps_up_until: AtomicU64::new(0),
-            scrub_thread: OnceLock::new(),
             awaits_logins: AtomicBool::new(settings.web.root_password.is_some()),
             identity: Identity {
                 cluster: settings.cluster.clone(),
@@ -260,16 +235,11 @@ impl NodeStatus {
         Some(self.store()).filter(|store| store.is_known()).unwrap_or(StoreId(self.cluster_id().0))
     }
 
-    /// Has a new stage of the quarantine stored at once.
-    pub(crate) fn wake_scrub(&self) {
-        self.scrub_thread.get().inspect(|thread| thread.unpark());
-    }
-
     /// Notes that a client has received the end of a backup of this revision.
     pub fn note_backup(&self, revision: u64) {
         self.event_store
             .record(timeline::BACKUP, format!("A backup of revision {revision} was sent."));
         let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
-        self.transfers.backed_up.store(now.as_secs(), Ordering::Relaxed);
+        self.transfers.backed_up.set(Some(now.as_secs()));
     }
 }

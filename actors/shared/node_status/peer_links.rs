@@ -12,8 +12,27 @@ use quorate_raft::Message;
 use quorate_sync::Published;
 use tokio::sync::watch;
 
+use super::cluster_conflicts::Conflicts;
+use super::duplicate_members::Duplicates;
+use super::peer_traffic::Traffic;
+
 /// If a round trip takes at least this long, extra messages are sent to avoid a round trip.
 const DISTANT: Duration = Duration::from_millis(1);
+
+/// What a node knows of its connections to other nodes.
+#[derive(Debug, Default)]
+pub struct PeerLinks {
+    /// The round trips to the peers.
+    pub round_trips: RoundTrips,
+    /// What the connections have carried.
+    pub traffic: Traffic,
+    /// The way back on each incoming Raft connection.
+    pub return_paths: ReturnPaths,
+    /// The peers that belong to another cluster, or to another founding of this one.
+    pub conflicts: Conflicts,
+    /// The members that are connected twice.
+    pub duplicates: Duplicates,
+}
 
 /// The current round trip to each peer; `None` if its last ping went unanswered.
 #[derive(Debug, Default)]

@@ -1,5 +1,6 @@
 //! Builds the status that clients see.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -25,6 +26,20 @@ pub struct ClusterTime {
     pub difference_ms: u64,
     /// For how long this node has known the present leader.
     pub led_ms: u64,
+}
+
+/// Answers `status`, for code that may read nothing else of the [`NodeStatus`].
+#[derive(Clone)]
+pub(crate) struct StatusReporter(Arc<NodeStatus>);
+
+impl StatusReporter {
+    pub(crate) fn of(node_status: &Arc<NodeStatus>) -> Self {
+        Self(Arc::clone(node_status))
+    }
+
+    pub(crate) fn status(&self) -> client::Status {
+        self.0.status()
+    }
 }
 
 impl NodeStatus {
@@ -58,17 +73,17 @@ impl NodeStatus {
     }
 
     /// See [`client::Status::data_level`].
-    fn data_level(&self, mark: &AppliedSummary) -> u64 {
+    fn data_level(&self, applied: &AppliedSummary) -> u64 {
         let for_lost_values = if self.findings.get().stores_lost_value { V0_5 } else { 0 };
-        let for_entries = self.directory_level().max(mark.used_level);
-        for_entries.max(mark.stored_level).max(for_lost_values)
+        let for_entries = self.directory_level().max(applied.used_level);
+        for_entries.max(applied.stored_level).max(for_lost_values)
     }
 
     /// The complete answer to `status`.
     pub fn status(&self) -> client::Status {
         // Read these first, so that the figures are at least as new as what they claim.
         let (not_ready, has_store) = (self.not_ready(), self.shared.has_store());
-        let mark @ AppliedSummary { summary, history, copy, .. } = self.shared.applied_summary();
+        let applied @ AppliedSummary { summary, history, copy, .. } = self.shared.applied_summary();
         let mut raft = report(&self.raft(), self.clock.now());
         self.show_snapshots(&mut raft.peers);
         raft.disconnected.extend(self.peers.round_trips.silent());
@@ -83,13 +98,13 @@ impl NodeStatus {
         let alarms_since = alarms.iter().map(since).collect();
         // Without a store of its own, the node was refused for another reason, such as its history.
         let mut other_stores = self.peers.conflicts.other_stores();
-        other_stores.retain(|_| mark.store.is_known());
+        other_stores.retain(|_| applied.store.is_known());
         let never_met = self.metadata.never_met(&self.raft());
         let archives = self.findings.get().archives.rows(unix_ms());
         client::Status {
             archives,
             has_store: Some(has_store),
-            data_level: Some(self.data_level(&mark)),
+            data_level: Some(self.data_level(&applied)),
             cluster: self.cluster().to_owned(),
             cluster_id: self.cluster_id().0,
             store: self.store().0,

@@ -22,7 +22,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::sync::watch::{Receiver, Sender};
 
 use super::OnConnection;
-use super::input_throttle::Pacing;
+use super::input_throttle::InputThrottle;
 
 /// Whether a connection's input has ended, or a request by HTTP/2 was canceled.
 #[derive(Clone)]
@@ -52,7 +52,7 @@ pub(crate) struct Observed {
     _open: Option<Charge>,
     /// Counts from a write that the socket does not take until all is flushed.
     full: Option<Charge>,
-    pacing: Option<Pacing>,
+    pacing: Option<InputThrottle>,
 }
 
 impl Observed {
@@ -61,7 +61,7 @@ impl Observed {
         let charge = |purpose, bytes| meter.as_ref().map(|it| it.account().charge(purpose, bytes));
         let (_open, full) =
             (charge(Purpose::Connections, CONNECTION_BYTES), charge(Purpose::Sockets, 0));
-        let pacing = meter.as_ref().map(|meter| Pacing::new(meter.account().pool()));
+        let pacing = meter.as_ref().map(|meter| InputThrottle::new(meter.account().pool()));
         Self {
             stream,
             data: Cell::new(data),

@@ -14,13 +14,13 @@ const TIME_PER_BYTE: Duration = Duration::from_micros(64);
 /// How often it looks whether the node may read again.
 const INTERVAL: Duration = Duration::from_millis(10);
 
-pub(super) struct Pacing {
+pub(super) struct InputThrottle {
     pool: Arc<Pool>,
     /// When the pause ends at the latest, and the timer for the next look.
     pause: Option<(Instant, Pin<Box<Sleep>>)>,
 }
 
-impl Pacing {
+impl InputThrottle {
     pub(super) fn new(pool: &Arc<Pool>) -> Self {
         Self { pool: Arc::clone(pool), pause: None }
     }
@@ -59,7 +59,7 @@ mod tests {
     #[actix_rt::test]
     async fn a_connection_pauses_by_the_size_of_its_read_or_until_the_next_measurement() {
         let pool = Arc::new(Pool::default());
-        let mut pacing = Pacing::new(&pool);
+        let mut pacing = InputThrottle::new(&pool);
         pool.allow_input(1_000);
         pacing.received(999);
         assert!(poll_fn(|context| pacing.poll_ready(context)).now_or_never().is_some());

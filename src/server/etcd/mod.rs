@@ -63,7 +63,7 @@ pub(crate) struct Shared {
     hashing: Arc<Semaphore>,
     passwords: auth::Hashing,
     grpc: grpc::Common,
-    pub(crate) in_flight: unfinished_calls::InFlight,
+    pub(crate) unfinished_calls: unfinished_calls::UnfinishedCalls,
     series: Arc<metrics::Series>,
 }
 
@@ -82,7 +82,7 @@ impl Shared {
             hashing: Arc::new(Semaphore::new(1)),
             passwords: auth::Hashing::new(settings.room.table.total),
             grpc: grpc::Common::default(),
-            in_flight: unfinished_calls::InFlight::default(),
+            unfinished_calls: unfinished_calls::UnfinishedCalls::default(),
             series: Arc::new(metrics::Series::new()),
         }
     }

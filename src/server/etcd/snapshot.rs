@@ -52,7 +52,7 @@ async fn backup(call: Call, encoding: Encoding) -> Result<Responses, Error> {
         async move {
             tokio::task::yield_now().await;
             if let Some(copy) = last {
-                node_status.verify(copy).await.map_err(|_| Error::INCOMPLETE_SNAPSHOT)?;
+                node_status.scrub.verify(copy).await.map_err(|_| Error::INCOMPLETE_SNAPSHOT)?;
                 node_status.note_backup(revision);
             }
             Ok(ChargedAnswer::encoded(&account, encoding.encode(&response)))

@@ -13,12 +13,12 @@ const FINISH_TIME: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 #[derive(Default)]
-pub(crate) struct InFlight(AtomicUsize);
+pub(crate) struct UnfinishedCalls(AtomicUsize);
 
 /// Counts until it is dropped.
-pub(super) struct Begun<'a>(&'a InFlight);
+pub(super) struct Begun<'a>(&'a UnfinishedCalls);
 
-impl InFlight {
+impl UnfinishedCalls {
     pub(super) fn begin(&self) -> Begun<'_> {
         self.0.fetch_add(1, Ordering::SeqCst);
         Begun(self)

@@ -58,7 +58,7 @@ async fn backup(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
             move |(mut writer, client, slot)| async move {
                 let node_status = &client.gateway.node_status;
                 let checked = match writer.before_its_end() {
-                    Some(copy) => node_status.verify(copy.point_in_time()).await,
+                    Some(copy) => node_status.scrub.verify(copy.point_in_time()).await,
                     None => node_status.shared.require_trust(),
                 };
                 checked.map_err(|failure| io::Error::other(failure.message))?;

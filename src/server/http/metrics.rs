@@ -25,7 +25,9 @@ pub(super) async fn serve(
     is_open: bool,
 ) -> HttpResponse {
     let answer = async {
-        web.gateway.client_stats.meter(request.peer_addr()).inspect(|meter| meter.scrapes());
+        if let Some(meter) = web.gateway.client_stats.meter(request.peer_addr()) {
+            meter.scrapes();
+        }
         nothing(&request, body).await?;
         if !web.gateway.settings.metrics {
             return Err(Failure::new(ErrorCode::NotFound, "metrics.enabled is false"));

@@ -20,7 +20,7 @@ mod query_nodes;
 mod report;
 
 pub use collector::Collector;
-pub(crate) use page_updates::Feed;
+pub(crate) use page_updates::PageUpdates;
 pub use playground::{PROOF, Playground, PlaygroundReply, SOCKET};
 pub use query_nodes::{ClusterTop, Events, NodeEvent, NodeRow};
 pub use report::{Report, Reporter};

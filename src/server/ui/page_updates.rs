@@ -17,7 +17,7 @@ use super::report::Report;
 const NEWEST: usize = 50;
 
 /// Tracks what has been sent to one browser.
-pub(crate) struct Feed {
+pub(crate) struct PageUpdates {
     collector: Collector,
     known: Value,
     last_sent: BTreeMap<NodeId, u64>,
@@ -25,7 +25,7 @@ pub(crate) struct Feed {
     _viewer: Viewer,
 }
 
-impl Feed {
+impl PageUpdates {
     /// Opens a feed for a new page. Returns `None` if too many pages are open.
     pub(crate) fn open(collector: &Collector) -> Option<Self> {
         let viewer = collector.add_viewer()?;

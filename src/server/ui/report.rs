@@ -1,7 +1,6 @@
 //! A node's report about itself for the web UI. Other nodes fetch it over `/v1/picture`.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use actix_ws::{AggregatedMessageStream, Session};
 use quorate_actors::gateway::Gateway;
@@ -12,7 +11,6 @@ use quorate_actors::runtime::sockets::tls::first_end;
 use quorate_actors::runtime::tasks::{self, OwnThread};
 use quorate_actors::shared::events::Event;
 use quorate_actors::shared::events::timeline::Record;
-use quorate_actors::shared::node_status::NOT_RECEIVING;
 use quorate_actors::shared::node_status::event_store_handle::Past;
 use quorate_actors::shared::settings::ProcessUse;
 use quorate_core::wire::peer::{decode_picture, encode_picture};
@@ -127,13 +125,13 @@ impl Reporter {
         let node_status = &self.gateway.node_status;
         let metrics = &self.gateway.metrics;
         let used = (self.process)();
-        let receiving = node_status.transfers.receiving.load(Ordering::Relaxed);
+        let receiving = node_status.transfers.receiving.copy();
         Some(Report {
             now: node_status.clock.now().0,
             status,
             terms: node_status.raft().newest_terms.iter().map(|term| term.0).collect(),
             contact_ms: node_status.contact_age().map(millis),
-            receiving: (receiving < NOT_RECEIVING).then_some(receiving),
+            receiving,
             write_us: node_status.latencies.writes.percentiles(node_status.clock.now()),
             sync_us: node_status.latencies.syncs.percentiles(node_status.clock.now()),
             connections: metrics.open_connections(),

@@ -103,10 +103,14 @@ impl Space {
         self.damaged.store(self.disk.damaged_checkpoints(), Ordering::Relaxed);
     }
 
-    /// Measures the free space, which may block. Read `log_bytes` first, so that concurrent growth
-    /// counts twice rather than not at all. On an error, which is logged once, the previous
-    /// measurement is kept.
-    pub(crate) fn measure(&self, log_bytes: u64) {
+    /// Measures the free space, which may block.
+    pub(crate) fn measure_now(&self) {
+        self.measure(self.log_bytes.load(Ordering::Relaxed));
+    }
+
+    /// Read `log_bytes` first, so that concurrent growth counts twice rather than not at all. On an
+    /// error, which is logged once, the previous measurement is kept.
+    fn measure(&self, log_bytes: u64) {
         match self.disk.free_bytes() {
             Ok(free) => {
                 self.found(free, log_bytes);
@@ -255,11 +259,6 @@ fn mib(bytes: u64) -> String {
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 impl NodeStatus {
-    /// Measures the free space, which may block.
-    pub(crate) fn measure_disk(&self) {
-        self.space.measure(self.space.log_bytes.load(Ordering::Relaxed));
-    }
-
     fn measure_values(&self) {
         let history_disk_bytes =
             self.space.history_room(self.shared.applied_summary().summary.state_bytes);
@@ -271,12 +270,12 @@ impl NodeStatus {
 
     /// Measures once before the node serves requests, then periodically on a separate thread.
     pub(crate) fn watch_disk(self: &Arc<Self>) {
-        self.measure_disk();
+        self.space.measure_now();
         self.space.count_damaged();
         let node_status = Arc::clone(self);
         tasks::spawn_thread("space", move || {
             loop {
-                node_status.measure_disk();
+                node_status.space.measure_now();
                 node_status.measure_values();
                 // Damage is found only at startup, so the count can only fall.
                 if node_status.space.damaged_checkpoints() > 0 {

@@ -22,14 +22,14 @@ use tokio::time::{sleep, timeout};
 
 use super::batched_writes::Socket;
 use super::invalid_authority::AnyAuthority;
-use super::keepalive_pings::{FIRST_TIMEOUT, Liveness};
+use super::keepalive_pings::{FIRST_TIMEOUT, KeepalivePings};
 use super::non_grpc_requests::{Web, WebServer};
 use super::response_bytes::Piece;
 use super::retry_elsewhere::Elsewhere;
 use super::serve_call::{Client, exchange};
 use super::time_slices::Slices;
 use super::unread_requests::{Intake, STREAM_WINDOW};
-use super::unsent_responses::Backlog;
+use super::unsent_responses::UnsentResponses;
 use crate::accept::hangup::Observed;
 use crate::accept::{Counted, PeerCertificate};
 use crate::etcd::metrics::ClientVersion;
@@ -59,7 +59,7 @@ pub(crate) async fn serve(
     socket: Observed,
     from: Option<SocketAddr>,
 ) {
-    let _begun = api.shared.in_flight.begin();
+    let _begun = api.shared.unfinished_calls.begin();
     let data: Extensions = socket.data.take();
     // Otherwise close before the HTTP/2 handshake. The client then sends no call here, and waits
     // before it tries again.
@@ -92,7 +92,7 @@ async fn open(api: Rc<Api>, web: Web, socket: Observed) {
             requires_leader: false,
         },
         surplus: data.get().and_then(Counted::surplus),
-        backlog: Backlog::new(&api, &account),
+        backlog: UnsentResponses::new(&api, &account),
         intake: Intake::new(&api, account),
         elsewhere: Elsewhere::default(),
         api,
@@ -135,7 +135,7 @@ async fn run(
 ) -> Result<(), String> {
     let pings = connection.ping_pong().expect("the pings are taken only here");
     let max_wait = client.api.settings.queues.client_timeout;
-    let mut liveness = Liveness::new(pings, client.surplus.is_none().then_some(max_wait));
+    let mut liveness = KeepalivePings::new(pings, client.surplus.is_none().then_some(max_wait));
     let shutdown_stage = &client.api.gateway.node_status.shutdown_stage;
     let mut stop = pin!(shutdown_stage.leaving().fuse());
     let mut unanswered = pin!(shutdown_stage.leaving().then(|()| sleep(GOAWAY_TIME)).fuse());

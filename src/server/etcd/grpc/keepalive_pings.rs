@@ -10,7 +10,7 @@ use tokio::time::{Instant, Sleep, sleep};
 /// How long a new connection may be silent.
 pub(super) const FIRST_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) struct Liveness {
+pub(super) struct KeepalivePings {
     pings: PingPong,
     timer: Pin<Box<Sleep>>,
     /// The time between pings. With `None`, the connection ends after [`FIRST_TIMEOUT`].
@@ -18,7 +18,7 @@ pub(super) struct Liveness {
     was_heard: bool,
 }
 
-impl Liveness {
+impl KeepalivePings {
     pub(super) fn new(pings: PingPong, max_wait: Option<Duration>) -> Self {
         let timer = Box::pin(sleep(FIRST_TIMEOUT));
         let mut liveness = Self { pings, timer, max_wait, was_heard: false };

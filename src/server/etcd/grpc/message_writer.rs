@@ -19,7 +19,7 @@ use tokio::time::timeout;
 
 use super::response_bytes::Piece;
 use super::status_headers::{head, status};
-use super::unsent_responses::Backlog;
+use super::unsent_responses::UnsentResponses;
 
 const ACCEPT_ENCODING: HeaderName = HeaderName::from_static("grpc-accept-encoding");
 /// How long the first stream of the queue waits for a window. A client may shrink the window of a stream
@@ -44,13 +44,13 @@ pub(super) struct Responses<'a> {
     respond: SendResponse<Piece>,
     /// Present once the headers are sent.
     stream: Option<SendStream<Piece>>,
-    backlog: &'a Rc<Backlog>,
+    backlog: &'a Rc<UnsentResponses>,
     /// Whether a message is sent only in part, so that no status can follow.
     is_mid_message: bool,
 }
 
 impl<'a> Responses<'a> {
-    pub(super) fn new(respond: SendResponse<Piece>, backlog: &'a Rc<Backlog>) -> Self {
+    pub(super) fn new(respond: SendResponse<Piece>, backlog: &'a Rc<UnsentResponses>) -> Self {
         Self { respond, stream: None, backlog, is_mid_message: false }
     }
 

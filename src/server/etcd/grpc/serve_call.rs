@@ -23,7 +23,7 @@ use super::non_grpc_requests::{self, Web};
 use super::response_bytes::Piece;
 use super::retry_elsewhere::{Elsewhere, TRY_ANOTHER};
 use super::unread_requests::Intake;
-use super::unsent_responses::Backlog;
+use super::unsent_responses::UnsentResponses;
 use crate::etcd::call::nearest_code;
 use crate::etcd::method::{Handler, Method, Streaming};
 use crate::etcd::{Api, Call, Credentials, Encoding};
@@ -35,7 +35,7 @@ pub(super) struct Client {
     pub(super) credentials: Credentials,
     /// The reason, if the connection is over the limit.
     pub(super) surplus: Option<String>,
-    pub(super) backlog: Rc<Backlog>,
+    pub(super) backlog: Rc<UnsentResponses>,
     pub(super) intake: Rc<Intake>,
     pub(super) elsewhere: Elsewhere,
     pub(super) web: Web,

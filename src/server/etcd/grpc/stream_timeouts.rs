@@ -10,9 +10,9 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
 /// When some stream of a connection last made progress in one direction.
-pub(super) struct Progress(Cell<Instant>);
+pub(super) struct StreamTimeouts(Cell<Instant>);
 
-impl Progress {
+impl StreamTimeouts {
     pub(super) fn new() -> Self {
         Self(Cell::new(Instant::now()))
     }

@@ -9,7 +9,7 @@ use quorate_actors::shared::budget::{Account, Charge, Purpose};
 use quorate_etcd::Error;
 use tokio::sync::Semaphore;
 
-use super::stream_timeouts::Progress;
+use super::stream_timeouts::StreamTimeouts;
 use crate::etcd::Api;
 
 /// How many requests without a token a connection may be sending at a time.
@@ -24,7 +24,7 @@ pub(super) const CALL_BYTES: usize = 4 << 10;
 pub(super) struct Intake {
     pub(super) api: Rc<Api>,
     pub(super) account: Arc<Account>,
-    pub(super) progress: Progress,
+    pub(super) progress: StreamTimeouts,
     /// How many requests are [`Unread`].
     unread: Cell<u32>,
     /// Bounds the partly read requests that have no slot.
@@ -43,7 +43,7 @@ impl Intake {
         Rc::new(Self {
             account,
             api: Rc::clone(api),
-            progress: Progress::new(),
+            progress: StreamTimeouts::new(),
             unread: Cell::new(0),
             open_requests: Semaphore::new(OPEN_REQUESTS),
         })

@@ -12,7 +12,7 @@ use std::time::Duration;
 use quorate_actors::shared::budget::{Account, Charge, Purpose};
 use tokio::sync::{Mutex, Notify};
 
-use super::stream_timeouts::Progress;
+use super::stream_timeouts::StreamTimeouts;
 use crate::etcd::Api;
 
 /// No events are encoded while this many bytes wait for the connection.
@@ -21,7 +21,7 @@ const EVENT_BYTES: u64 = 128 << 10;
 const MESSAGE_BYTES: usize = 256;
 
 /// The bytes of one connection's unsent responses.
-pub(super) struct Backlog {
+pub(super) struct UnsentResponses {
     api: Rc<Api>,
     account: Arc<Account>,
     unsent: Charge,
@@ -34,16 +34,16 @@ pub(super) struct Backlog {
     /// The streams that wait to encode events. The first one holds the lock.
     pub(super) line: Mutex<()>,
     /// When the client last read a piece of a long response.
-    pub(super) progress: Progress,
+    pub(super) progress: StreamTimeouts,
 }
 
 /// Counts one piece until it is dropped.
 pub(super) struct Queued {
-    backlog: Rc<Backlog>,
+    backlog: Rc<UnsentResponses>,
     bytes: usize,
 }
 
-impl Backlog {
+impl UnsentResponses {
     pub(super) fn new(api: &Rc<Api>, account: &Arc<Account>) -> Rc<Self> {
         Rc::new(Self {
             api: Rc::clone(api),
@@ -53,7 +53,7 @@ impl Backlog {
             is_flushed: Cell::new(true),
             flushed: Notify::new(),
             line: Mutex::new(()),
-            progress: Progress::new(),
+            progress: StreamTimeouts::new(),
         })
     }
 
@@ -118,7 +118,7 @@ impl Backlog {
 
 impl Drop for Queued {
     fn drop(&mut self) {
-        let Backlog { unsent, stalled_bytes, .. } = &*self.backlog;
+        let UnsentResponses { unsent, stalled_bytes, .. } = &*self.backlog;
         unsent.remove(self.bytes);
         stalled_bytes.update(|stalled| stalled.min(unsent.bytes()));
     }

@@ -54,7 +54,7 @@ pub(super) async fn serve(
     credentials: Result<Credentials, Error>,
     (payload, length): (Payload, Option<usize>),
 ) -> Response<BoxBody> {
-    let _begun = api.shared.in_flight.begin();
+    let _begun = api.shared.unfinished_calls.begin();
     let answer = async {
         let call = method.authenticate(&api, credentials?).await?;
         // A call without a token gets its slot after the body is read: anybody could send it slowly.

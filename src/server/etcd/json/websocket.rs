@@ -9,7 +9,7 @@ use actix_ws::{AggregatedMessage, AggregatedMessageStream, CloseCode, Closed, It
 use bytes::Bytes;
 use futures_util::stream::{self, LocalBoxStream};
 use futures_util::{StreamExt, TryStreamExt};
-use quorate_actors::client_session_actor::unsent_bytes::Outbox;
+use quorate_actors::client_session_actor::unsent_bytes::UnsentBytes;
 use quorate_actors::gateway::answer::ChargedAnswer;
 use quorate_actors::monitoring::metrics::Timer;
 use quorate_actors::runtime::sockets::websocket_limits::{FrameLimit, guarded};
@@ -53,7 +53,7 @@ pub(super) async fn serve(
     let (sender, mut receiver) = mpsc::channel(1);
     let requests = stream::poll_fn(move |context| receiver.poll_recv(context)).map(Ok);
     let responses = responses(api, method.handler, call, timer, requests.boxed_local(), &limit);
-    let outbox = Outbox::default();
+    let outbox = UnsentBytes::default();
     let response = outbox.watch(response);
     tasks::spawn(async move {
         tokio::select! {
@@ -137,7 +137,7 @@ async fn read(mut input: AggregatedMessageStream, mut socket: Session, to: mpsc:
 async fn write(
     mut responses: LocalBoxStream<'static, ChargedAnswer>,
     mut socket: Session,
-    outbox: Outbox,
+    outbox: UnsentBytes,
 ) {
     while let Some(json) = responses.next().await {
         if send(json, &mut socket, &outbox).await.is_err() {
@@ -150,7 +150,7 @@ async fn write(
 async fn send(
     mut json: ChargedAnswer,
     socket: &mut Session,
-    outbox: &Outbox,
+    outbox: &UnsentBytes,
 ) -> Result<(), Closed> {
     let length = json.length();
     if length <= FRAME_BYTES {

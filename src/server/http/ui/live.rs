@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 
 use super::crowded;
 use crate::http::{Web, respond};
-use crate::ui::Feed;
+use crate::ui::PageUpdates;
 
 /// How often an update is sent, even an empty one. Otherwise the page would switch to another node.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -82,7 +82,7 @@ async fn show_until(
         .map_err(|error| Failure::new(ErrorCode::BadRequest, error.to_string()))?;
     let client = web.client_with_token(request.head(), greeting.token.as_deref()).await?;
     client.may(&Op::Status).await?;
-    let Some(mut feed) = Feed::open(&web.collector) else {
+    let Some(mut feed) = PageUpdates::open(&web.collector) else {
         drop(session.text(refusal(&crowded(), &web.gateway.node_status.members())).await);
         return Ok(());
     };

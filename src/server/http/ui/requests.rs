@@ -16,7 +16,7 @@ use crate::http::body::{no_body, nothing};
 use crate::http::params::Params;
 use crate::http::send_in_pieces::report;
 use crate::http::{Answer, Web, respond};
-use crate::ui::Feed;
+use crate::ui::PageUpdates;
 
 /// How often to check whether all events have arrived.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -38,7 +38,7 @@ async fn replay_of(request: &HttpRequest, web: &Web, body: web::Payload) -> Answ
     no_body(body.into_inner()).await?;
     let client = web.client(request.head()).await?;
     client.may(&Op::Status).await?;
-    let mut feed = Feed::open(&web.collector).ok_or_else(crowded)?;
+    let mut feed = PageUpdates::open(&web.collector).ok_or_else(crowded)?;
     let node_status = &web.gateway.node_status;
     // Events arrive in small batches, so wait until no more come.
     let mut quiet = 0;

@@ -88,7 +88,9 @@ impl MemoryGauge {
     }
 
     fn wake_repack(&self) {
-        self.repack_thread.get().inspect(|thread| thread.unpark());
+        if let Some(thread) = self.repack_thread.get() {
+            thread.unpark();
+        }
     }
 
     fn uses_tenths(&self, tenths: u64) -> bool {
@@ -166,12 +168,12 @@ impl NodeStatus {
 
     /// The latest measurement, with the size of the data.
     pub(crate) fn memory_reading(&self) -> Reading {
-        let mark = self.shared.applied_summary();
+        let applied = self.shared.applied_summary();
         Reading {
             used_bytes: self.memory().used_bytes.load(Ordering::Relaxed),
-            data_bytes: mark.summary.state_bytes + mark.history.memory_bytes,
+            data_bytes: applied.summary.state_bytes + applied.history.memory_bytes,
             limit_bytes: self.memory_bytes(),
-            revision: mark.summary.revision,
+            revision: applied.summary.revision,
         }
     }
 
@@ -206,11 +208,11 @@ impl NodeStatus {
         let memory = gauge.room.measure.map(|measure| measure());
         let own = self.shared.capacities().own();
         let own = gauge.follow_limit(own, memory.and_then(|it| it.limit_bytes));
-        let mark = self.shared.applied_summary();
+        let applied = self.shared.applied_summary();
         let used = InUse {
             total: memory.map_or(0, |memory| gauge.follow_use(memory)),
-            data: mark.summary.state_bytes,
-            history: mark.history.memory_bytes,
+            data: applied.summary.state_bytes,
+            history: applied.history.memory_bytes,
             connections: gauge.pool.bytes(Purpose::Connections),
         };
         let of_clients = gauge.follow_clients(used, self.clock.now());
