@@ -2,19 +2,20 @@
 //! session, resumes one, or continues without a session.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use actix::prelude::*;
 use quorate_core::gateway::Way;
 use quorate_protocol::types::SessionId;
-use quorate_protocol::wire::client::{Failure, Hello, Relay, Success, Welcome};
+use quorate_protocol::wire::client::{ErrorCode, Failure, Hello, Relay, Success, Welcome};
 use quorate_state::kv::Command;
 
 use super::{ClientSessionActor, Phase};
 use crate::gateway::auth::caller::Caller;
 use crate::gateway::{Batch, Bound, Client};
-use crate::messages::reply::Outcome;
-use crate::messages::{Bind, Unbind};
+use crate::messages::{Bind, HelloAnswer, HelloReply, Unbind};
 use crate::runtime::log_target;
+use crate::shared::budget::ConnectionSlot;
 
 /// The session that a `hello` asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,6 +54,29 @@ pub(super) enum Greeting {
     Recalls(SessionId),
 }
 
+/// What the connection keeps of its `hello`.
+#[derive(Default)]
+pub(super) struct HelloState {
+    /// The connection's slot in its token's share.
+    slot: Option<ConnectionSlot>,
+    relay: Option<Relay>,
+    /// The time from the websocket's upgrade to the first `hello`.
+    round_trip: Option<Duration>,
+    failure: Option<Failure>,
+}
+
+impl HelloState {
+    /// Why `hello` failed. Requests sent after it get the same error.
+    pub(super) fn failure(&self) -> Option<&Failure> {
+        self.failure.as_ref()
+    }
+
+    /// A client that says anything about relaying understands signs of life.
+    pub(super) fn understands_signs(&self) -> bool {
+        self.relay.is_some()
+    }
+}
+
 impl ClientSessionActor {
     pub(super) fn greet(&mut self, hello: &Hello, ctx: &mut Context<Self>) {
         if let Some(client) = &hello.client {
@@ -64,8 +88,10 @@ impl ClientSessionActor {
                 meter.rename(client.as_bytes());
             }
         }
-        self.round_trip.get_or_insert(self.gateway.node_status.clock.now().since(self.kept_alive));
-        self.relay = hello.relay;
+        self.hello
+            .round_trip
+            .get_or_insert(self.gateway.node_status.clock.now().since(self.kept_alive));
+        self.hello.relay = hello.relay;
         let caller = Caller::with_token(hello.token.as_deref());
         let client = Client::new(&self.gateway, Way::Native, caller, self.client.from);
         self.client = Rc::new(client.metered(self.client.meter().cloned()));
@@ -83,25 +109,25 @@ impl ClientSessionActor {
 
     /// Takes a slot in the token's share, and one in the tunnel if the client wants that.
     fn bind(&mut self, session: Wanted, ctx: &mut Context<Self>) {
-        self.slot = None;
+        self.hello.slot = None;
         match self.client.charge_websocket() {
-            Ok(slot) => self.slot = slot,
+            Ok(slot) => self.hello.slot = slot,
             Err(failure) => {
                 self.end(1013, "too many connections".to_owned());
                 return self.refuse(failure, ctx);
             }
         }
-        let wish = self.relay.filter(|wish| *wish != Relay::Never);
+        let wish = self.hello.relay.filter(|wish| *wish != Relay::Never);
         let Some(wish) = wish.filter(|_| !self.gateway.node_status.leads()) else {
             return self.enter(session, ctx);
         };
         self.phase = Phase::Greeting(Greeting::Binds(session));
-        let reply = self.reply(0, ctx);
+        let reply = self.hello_reply(ctx);
         self.gateway.tunnel.do_send(Bind {
             connection: self.connection,
             wish,
             from: self.client.from,
-            round_trip: self.round_trip.unwrap_or_default(),
+            round_trip: self.hello.round_trip.unwrap_or_default(),
             unbound: ctx.address().recipient(),
             reply,
         });
@@ -141,10 +167,15 @@ impl ClientSessionActor {
         batch.send();
     }
 
+    fn hello_reply(&mut self, ctx: &Context<Self>) -> HelloReply {
+        self.unanswered.add();
+        HelloReply::to(ctx.address().recipient())
+    }
+
     fn refuse(&mut self, failure: Failure, ctx: &mut Context<Self>) {
         self.phase = Phase::New;
         self.unbind();
-        self.hello_failure = Some(failure.clone());
+        self.hello.failure = Some(failure.clone());
         self.answer(0, Err(failure), ctx);
     }
 
@@ -162,38 +193,49 @@ impl ClientSessionActor {
         }
     }
 
-    /// Takes the outcome of one step of `hello`, and starts the next or answers the client.
+    /// Takes the answer to one step of `hello`, and starts the next or answers the client.
     pub(super) fn greeted(
         &mut self,
         greeting: Greeting,
-        outcome: Outcome,
+        answer: Result<HelloAnswer, Failure>,
         ctx: &mut Context<Self>,
     ) {
-        if let Err(failure) = outcome.result {
-            return self.refuse(failure, ctx);
-        }
-        let (session, next_id) = match greeting {
-            Greeting::Proves(session) => return self.bind(session, ctx),
-            Greeting::Settles(session) => return self.enter(session, ctx),
-            Greeting::Binds(session) => {
-                if let tunnel @ 1.. = outcome.index.0 {
-                    self.client.bind(Some(Bound { connection: self.connection, tunnel }));
-                    // The sign shows the client that it is relayed. An older follower also accepts
-                    // a sessionless client, but does not relay.
-                    self.output.send_sign();
-                }
-                return self.enter(session, ctx);
+        let answer = match answer {
+            Ok(answer) => answer,
+            Err(failure) => return self.refuse(failure, ctx),
+        };
+        match (greeting, answer) {
+            (Greeting::Proves(session), HelloAnswer::Done(_)) => self.bind(session, ctx),
+            (Greeting::Settles(session), HelloAnswer::Done(_))
+            | (Greeting::Binds(session), HelloAnswer::Direct) => self.enter(session, ctx),
+            (Greeting::Binds(session), HelloAnswer::Relayed { tunnel }) => {
+                self.client.bind(Some(Bound { connection: self.connection, tunnel }));
+                // The sign shows the client that it is relayed. An older follower also accepts a
+                // sessionless client, but does not relay.
+                self.output.send_sign();
+                self.enter(session, ctx);
             }
-            Greeting::Opens(number) => (number.or(SessionId::new(outcome.index.0)), 0),
-            Greeting::Resumes(session) => {
+            (Greeting::Opens(number), HelloAnswer::Done(index)) => {
+                self.open(number.or(SessionId::new(index.0)), 0, ctx);
+            }
+            (Greeting::Resumes(session), HelloAnswer::Done(_)) => {
                 self.phase = Phase::Greeting(Greeting::Recalls(session));
-                let reply = self.reply(0, ctx);
+                let reply = self.hello_reply(ctx);
                 let mut batch = Batch::of(&self.client);
                 batch.next_id(session, reply);
-                return batch.send();
+                batch.send();
             }
-            Greeting::Recalls(session) => (Some(session), outcome.index.0),
-        };
+            (Greeting::Recalls(session), HelloAnswer::NextId(next_id)) => {
+                self.open(Some(session), next_id, ctx);
+            }
+            _ => {
+                let text = "a step of `hello` got the answer to another step";
+                self.refuse(Failure::new(ErrorCode::Internal, text), ctx);
+            }
+        }
+    }
+
+    fn open(&mut self, session: Option<SessionId>, next_id: u64, ctx: &mut Context<Self>) {
         self.phase = Phase::Open(session);
         self.kept_alive = self.gateway.node_status.clock.now();
         self.answer(0, Ok(Success::Hello(self.welcome(session, next_id))), ctx);

@@ -7,78 +7,62 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use actix::prelude::*;
+use actix::Addr;
 use quorate_protocol::wire::client::{LeaseOp, Op};
 use quorate_state::kv::{Found, ReadOp, WriteOp};
 use tokio::sync::{Semaphore, oneshot};
 
 use super::ClientSessionActor;
-use crate::gateway::{UNKNOWN_BYTES, bytes_in_files, expected_of_page};
+use crate::gateway::{Client, UNKNOWN_BYTES, bytes_in_files, expected_of_page};
 use crate::messages::ReadLoaded;
 use crate::messages::reply::Reply;
 use crate::runtime::tasks;
-use crate::shared::budget::{Charge, Purpose};
+use crate::shared::budget::{Account, Charge, Purpose};
 
 /// The most bytes from files that a connection holds. A longer value counts as this many.
 const LOADED_BYTES: u32 = 256 << 10;
 
-/// The answers that are charged in advance.
+/// The answers that are charged in advance, and those that load values from files.
 #[derive(Default)]
-pub(super) struct Expected {
-    by_id: BTreeMap<u64, Charge>,
+pub(super) struct LargeAnswers {
+    charges: BTreeMap<u64, Charge>,
     /// The sum of those charges.
-    pub(super) bytes: u64,
+    expected_bytes: u64,
     loads: Option<Arc<Semaphore>>,
 }
 
-impl Expected {
+impl LargeAnswers {
+    /// Charges an answer of this size in advance.
+    pub(super) fn expect(&mut self, account: &Arc<Account>, id: u64, bytes: usize) {
+        if bytes > 0 {
+            let new = || account.charge(Purpose::of_list(bytes as u64), 0);
+            self.charges.entry(id).or_insert_with(new).add(bytes);
+            self.expected_bytes += bytes as u64;
+        }
+    }
+
+    pub(super) fn expected_bytes(&self) -> u64 {
+        self.expected_bytes
+    }
+
     /// Ends the advance charge of a request. Its answer has a charge of its own.
     pub(super) fn answered(&mut self, id: u64) {
-        if let Some(charge) = self.by_id.remove(&id) {
-            self.bytes -= charge.bytes();
-        }
-    }
-}
-
-/// Nothing more is loaded for a connection that has ended.
-impl Drop for Expected {
-    fn drop(&mut self) {
-        self.loads.iter().for_each(|loads| loads.close());
-    }
-}
-
-impl ClientSessionActor {
-    /// The memory of the entries that a request is expected to list.
-    pub(super) fn expected_of(&self, op: &Op, write: Option<&WriteOp>) -> usize {
-        match op {
-            Op::Range(range) => expected_of_page(range, self.gateway.settings.queues.range_page),
-            Op::Lease(LeaseOp::Info(lease)) => {
-                self.client.expected_of_read(&ReadOp::Lease(*lease, true))
-            }
-            Op::Lease(LeaseOp::List(_)) | Op::Tokens | Op::Resolve { .. } => UNKNOWN_BYTES,
-            _ => write.map_or(0, |write| self.client.expected_of_write(write)),
+        if let Some(charge) = self.charges.remove(&id) {
+            self.expected_bytes -= charge.bytes();
         }
     }
 
-    /// Charges an answer of this size in advance.
-    pub(super) fn expect(&mut self, id: u64, bytes: usize) {
-        if bytes > 0 {
-            let new = || self.account.charge(Purpose::of_list(bytes as u64), 0);
-            self.expected.by_id.entry(id).or_insert_with(new).add(bytes);
-            self.expected.bytes += bytes as u64;
-        }
-    }
-
-    /// The handle for a read. One at an earlier revision may find values that are in files.
-    pub(super) fn reply_to_read(&mut self, id: u64, op: &ReadOp, ctx: &mut Context<Self>) -> Reply {
-        let revision = op.revision();
-        if revision == 0 {
-            return self.reply(id, ctx);
-        }
-        self.unanswered += 1;
+    /// The handle for a read at an earlier revision, which may find values that are in files.
+    /// `session` gets the answer as [`ReadLoaded`].
+    pub(super) fn loading_reply(
+        &mut self,
+        client: Rc<Client>,
+        session: Addr<ClientSessionActor>,
+        id: u64,
+        revision: u64,
+    ) -> Reply {
         let new = || Arc::new(Semaphore::new(LOADED_BYTES as usize));
-        let loads = Arc::clone(self.expected.loads.get_or_insert_with(new));
-        let (client, session) = (Rc::clone(&self.client), ctx.address());
+        let loads = Arc::clone(self.loads.get_or_insert_with(new));
         let (reply, outcome) = Reply::once();
         let (to, mut values) = oneshot::channel();
         tasks::spawn(async move {
@@ -96,5 +80,24 @@ impl ClientSessionActor {
             session.do_send(ReadLoaded { id, result, held: Some(Box::new((permit, turn))) });
         });
         reply.leaving_values(to)
+    }
+}
+
+/// Nothing more is loaded for a connection that has ended.
+impl Drop for LargeAnswers {
+    fn drop(&mut self) {
+        if let Some(loads) = &self.loads {
+            loads.close();
+        }
+    }
+}
+
+/// The memory of the entries that a request is expected to list.
+pub(super) fn expected_of(client: &Client, op: &Op, write: Option<&WriteOp>) -> usize {
+    match op {
+        Op::Range(range) => expected_of_page(range, client.gateway.settings.queues.range_page),
+        Op::Lease(LeaseOp::Info(lease)) => client.expected_of_read(&ReadOp::Lease(*lease, true)),
+        Op::Lease(LeaseOp::List(_)) | Op::Tokens | Op::Resolve { .. } => UNKNOWN_BYTES,
+        _ => write.map_or(0, |write| client.expected_of_write(write)),
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use quorate_core::tunnel::SignsOfLife;
@@ -37,8 +38,8 @@ pub(super) struct Output {
     /// The memory of the short answers. It is charged once for each flush, which follows each batch.
     short_bytes: usize,
     short: Charge,
-    pub(super) notices: VecDeque<(u64, Notice)>,
-    pub(super) signs: SignsOfLife,
+    notices: VecDeque<(u64, Notice)>,
+    signs: SignsOfLife,
     socket: UnboundedSender<Outgoing>,
     account: Arc<Account>,
     /// Bytes handed to the socket's task and not yet written.
@@ -87,8 +88,32 @@ impl Output {
         self.answers.len()
     }
 
-    pub(super) fn unsent(&self) -> usize {
-        self.unsent
+    pub(super) fn add_notices(&mut self, notices: Vec<(u64, Notice)>) {
+        self.notices.extend(notices);
+    }
+
+    /// Answers stay, because the connection closes only when all its requests are answered.
+    pub(super) fn drop_events(&mut self) {
+        self.notices.retain(|(_, notice)| !matches!(notice, Notice::Event(_)));
+    }
+
+    /// A part of a long request has arrived, so the connection is not stalled.
+    pub(super) fn part_arrived(&mut self) {
+        self.signs.arrived();
+    }
+
+    /// Counts one check of a client that waits, and returns whether it needs a sign of life now.
+    pub(super) fn check_signs(
+        &mut self,
+        tunnel_bytes: Option<usize>,
+        write_delay: Duration,
+    ) -> bool {
+        self.signs.is_due(tunnel_bytes, write_delay) && self.unsent == 0
+    }
+
+    /// Whether the client has waited so long for a hanging state that it should go elsewhere.
+    pub(super) fn waits_in_vain(&self, state_hangs: bool) -> bool {
+        self.signs.waits_in_vain(state_hangs)
     }
 
     pub(super) fn written(&mut self, bytes: usize) {
@@ -173,7 +198,9 @@ impl Output {
             self.usual = message.len();
             self.send_message(ChargedAnswer::encoded(&self.account, message.freeze()));
         }
-        long.into_iter().for_each(|long| self.send_message(long));
+        if let Some(long) = long {
+            self.send_message(long);
+        }
     }
 
     fn send_message(&mut self, message: ChargedAnswer) {

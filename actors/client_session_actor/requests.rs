@@ -1,4 +1,4 @@
-//! Hands each request of a connection to the gateway, and turns outcomes into answers.
+//! Hands each request of a connection to the gateway, or lets it wait until there is room.
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
@@ -8,14 +8,16 @@ use actix::prelude::*;
 use quorate_core::gateway::RenewalCheck;
 use quorate_protocol::types::{Index, Moment, SessionId};
 use quorate_protocol::wire::client::{
-    ErrorCode, Failure, LeaseOp, Op, OpResult, Request, Success, WatchOp,
+    Admin, ErrorCode, Failure, LeaseOp, Op, OpResult, Request, Success, WatchOp,
 };
 use quorate_state::kv::{Command, ReadOp, WriteOp};
 
+use super::large_answers::expected_of;
+use super::waiting::fits;
 use super::{ClientSessionActor, Phase};
 use crate::gateway::{Batch, Client, WriteId};
+use crate::messages::Inbox;
 use crate::messages::reply::{Outcome, Reply};
-use crate::messages::{Inbox, WatchEnd};
 use crate::monitoring::client_stats::Activity;
 use crate::runtime::{log_target, tasks};
 use crate::shared::node_status::level_exchange::draw;
@@ -48,13 +50,76 @@ impl ClientSessionActor {
                 let text =
                     "`hello` must be the first request on a connection, and may be sent only once";
                 let failure = Failure::new(ErrorCode::BadRequest, text);
-                self.answer(id, Err(self.hello_failure.clone().unwrap_or(failure)), ctx);
+                self.answer(id, Err(self.hello.failure().cloned().unwrap_or(failure)), ctx);
             }
         }
     }
 
+    /// Starts a request of an open session, or lets it wait.
+    fn take(
+        &mut self,
+        session: Option<SessionId>,
+        request: Request,
+        batch: &mut Batch<'_>,
+        ctx: &mut Context<Self>,
+    ) {
+        let Request { id, ref op, .. } = request;
+        if let Some(result) = self.immediate_answer(id, op) {
+            return self.answer(id, result, ctx);
+        }
+        let write = WriteOp::from_op(op);
+        let bytes = expected_of(&self.client, op, write.as_ref());
+        if self.waiting.holds_up(id, op, write.is_some()) || !fits(&self.account, bytes) {
+            let frames = self.input.share_charge();
+            return self.waiting.add(request, write.is_some(), bytes, frames, &self.account);
+        }
+        self.large_answers.expect(&self.account, id, bytes);
+        self.start(session, request, write, batch, ctx);
+    }
+
+    /// The answer to a request that cannot start: the node has no store, or the token is invalid
+    /// by now.
+    fn immediate_answer(&mut self, id: u64, op: &Op) -> Option<OpResult> {
+        if !self.gateway.node_status.shared.has_store()
+            && let Some(result) = self.without_store(id, op)
+        {
+            return Some(result);
+        }
+        // Tokens may have changed since the previous request.
+        self.recheck_rights().map(Err)
+    }
+
+    /// Starts the waiting requests that fit now.
+    pub(super) fn resume(&mut self, batch: &mut Batch<'_>, ctx: &mut Context<Self>) {
+        while !self.waiting.is_empty()
+            && !self.is_busy()
+            && let Phase::Open(session) = self.phase
+            && let Some(waiter) = self.waiting.pop(&self.account)
+        {
+            let Request { id, ref op, .. } = waiter.request;
+            if let Some(result) = self.immediate_answer(id, op) {
+                self.answer(id, result, ctx);
+                continue;
+            }
+            // The list may have grown during the wait.
+            let write = WriteOp::from_op(op);
+            let bytes = expected_of(&self.client, op, write.as_ref());
+            if fits(&self.account, bytes) {
+                self.large_answers.expect(&self.account, id, bytes);
+                self.start(session, waiter.request, write, batch, ctx);
+                batch.timed = None;
+            } else {
+                self.waiting.put_back(waiter, bytes);
+            }
+        }
+        if self.waiting.is_empty() {
+            // An idle connection keeps no memory for the queues.
+            self.waiting.clear();
+        }
+    }
+
     /// Starts a request whose answer has room. `write` is its operation, if it is a write.
-    pub(super) fn start(
+    fn start(
         &mut self,
         session: Option<SessionId>,
         Request { id, op, acked }: Request,
@@ -65,7 +130,7 @@ impl ClientSessionActor {
         let read = match op {
             Op::Get(get) => ReadOp::Get(get),
             Op::Range(range) => {
-                self.ranges.insert(id);
+                self.unanswered.note_range(id);
                 ReadOp::Range(Box::new(range), self.gateway.settings.queues.range_page)
             }
             Op::Tokens => ReadOp::Tokens,
@@ -93,10 +158,11 @@ impl ClientSessionActor {
             | Op::DeleteRange(_)
             | Op::Transaction(_) => {
                 let Some(op) = write else { return };
-                if let keys @ 1.. = self.client.work_of(&op) {
-                    *self.long_writes.entry(id).or_default() += keys;
-                }
-                if batch.write(numbered(op), WriteId { session, id, acked }, self.reply(id, ctx)) {
+                self.unanswered.note_write(id, self.client.work_of(&op));
+                let op = numbered(op);
+                let reply = self.reply(id, ctx);
+                let is_admitted = batch.write(op, WriteId { session, id, acked }, reply);
+                if is_admitted {
                     self.kept_alive = batch.now();
                 }
                 return;
@@ -146,14 +212,14 @@ impl ClientSessionActor {
                     return self.answer(id, Err(failure), ctx);
                 }
                 // The answer arrives in order with the watch's events.
-                self.unanswered += 1;
+                self.unanswered.add();
                 let inbox = || Inbox::Session(ctx.address().recipient());
                 let connect = || self.client.watches(self.connection, inbox());
                 return self.watches.get_or_insert_with(connect).ask(id, op);
             }
             Op::Resolve { session, id } => Some(Command::Resolve { session, id }),
             Op::Bye => {
-                self.bye = Some(id);
+                self.ending.note_bye(id);
                 session.map(|session| Command::CloseSession { session: session.get() })
             }
             _ => self.keep_alive(session, batch.now()),
@@ -192,62 +258,37 @@ impl ClientSessionActor {
         Some(Command::KeepAlive { session })
     }
 
-    /// The error for a client whose token is no longer valid. A connection does not keep its
-    /// requests, so it cannot check them again. If its rights have shrunk, the client must repeat
-    /// the pending reads and watches.
-    pub(super) fn token_refusal(&mut self) -> Option<Failure> {
-        if !matches!(self.phase, Phase::Open(_)) || !self.gateway.node_status.shared.has_store() {
-            return None;
+    /// The handle for a read. One at an earlier revision may find values that are in files.
+    fn reply_to_read(&mut self, id: u64, op: &ReadOp, ctx: &mut Context<Self>) -> Reply {
+        let revision = op.revision();
+        if revision == 0 {
+            return self.reply(id, ctx);
         }
-        let narrowings = match self.client.caller() {
-            Ok(caller) => caller.narrowings(),
-            Err(failure) => return Some(failure),
-        };
-        let has_shrunk = std::mem::replace(&mut self.narrowings, narrowings) != narrowings;
-        self.has_unchecked_reads = self.unanswered > 0 && (self.has_unchecked_reads || has_shrunk);
-        if has_shrunk && self.watches.is_some() {
-            self.drops_events = true;
-            self.end_for(
-                WatchEnd::Rights,
-                1008,
-                "the rights of this connection have been reduced: connect again",
-            );
-        }
-        None
+        self.unanswered.add();
+        self.large_answers.loading_reply(Rc::clone(&self.client), ctx.address(), id, revision)
     }
 
-    /// The answer that the client may see. A write's rights were checked when it was executed.
-    pub(super) fn shown(&self, success: Success) -> OpResult {
-        match success {
-            Success::Get { .. }
-            | Success::Range { .. }
-            | Success::Tokens(_)
-            | Success::Leases(_)
-                if self.has_unchecked_reads =>
-            {
-                let text = "the token's rights changed during the read: try again";
-                self.client.caller().and(Err(Failure::new(ErrorCode::Overloaded, text)))
+    /// The answer of a node [without a store](quorate_core::store_presence);
+    /// `None` if the store has just arrived.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "all other operations need a store")]
+    fn without_store(&mut self, id: u64, op: &Op) -> Option<OpResult> {
+        let node_status = &self.gateway.node_status;
+        Some(match op {
+            Op::Status => Ok(Success::Status(Box::new(self.gateway.status_without_store()?))),
+            // The status has this list too, and the Rust client asks for it when it connects.
+            Op::Members => Ok(Success::Members(node_status.members())),
+            Op::Ping => Ok(Success::Empty),
+            Op::Bye => {
+                self.ending.note_bye(id);
+                Ok(Success::Empty)
             }
-            Success::Get { .. }
-            | Success::Range { .. }
-            | Success::Lease(_)
-            | Success::Leases(_)
-            | Success::Tokens(_)
-            | Success::Resolved(_)
-            | Success::Status(_) => self.client.shown(success),
-            Success::Put { .. }
-            | Success::Append { .. }
-            | Success::Delete { .. }
-            | Success::CompareAndSwap { .. }
-            | Success::Increment { .. }
-            | Success::DeleteRange { .. }
-            | Success::Transaction { .. }
-            | Success::Compact { .. }
-            | Success::Hello(_)
-            | Success::Empty
-            | Success::Members(_)
-            | Success::Watch { .. } => Ok(success),
-        }
+            // The client must not retry, since no other node can do this.
+            Op::Admin(Admin::Snapshot) => Err(Failure {
+                code: ErrorCode::Unsupported,
+                ..node_status.shared.require_store().err()?
+            }),
+            _ => Err(node_status.shared.require_store().err()?),
+        })
     }
 }
 

@@ -23,7 +23,7 @@ use crate::runtime::sockets::websocket_limits::FrameLimit;
 /// Controls whether the socket is read. The gate closes while the session is at a limit, and TCP
 /// back-pressure then slows the client. It stays open once the session has ended.
 #[derive(Clone, Debug, Default)]
-pub struct Gate(Rc<GateState>);
+pub struct ReadGate(Rc<GateState>);
 
 #[derive(Debug, Default)]
 struct GateState {
@@ -32,7 +32,7 @@ struct GateState {
     changed: Notify,
 }
 
-impl Gate {
+impl ReadGate {
     /// Opens or closes the gate.
     pub fn set(&self, open: bool) {
         self.0.shut.set(!open);
@@ -82,7 +82,7 @@ const LINGER: Duration = Duration::from_secs(3);
 /// Reads until the socket closes, then reports the reason to the session.
 pub async fn read(
     mut stream: AggregatedMessageStream,
-    gate: Gate,
+    gate: ReadGate,
     limit: FrameLimit,
     pongs: mpsc::Sender<Bytes>,
     session: Addr<ClientSessionActor>,

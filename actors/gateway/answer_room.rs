@@ -69,22 +69,22 @@ impl Client {
         let fits =
             is_admitted || self.has_loaded() || (is_next && account.has_room_for_list(after));
         if fits {
-            self.turns.reserved.replace(Some(account.charge(purpose, after)));
+            self.permits.reserved.replace(Some(account.charge(purpose, after)));
         }
         fits
     }
 
     fn reserved_bytes(&self) -> u64 {
-        self.turns.reserved.borrow().as_ref().map_or(0, Charge::bytes)
+        self.permits.reserved.borrow().as_ref().map_or(0, Charge::bytes)
     }
 
     fn has_loaded(&self) -> bool {
-        self.turns.loaded.borrow().is_some()
+        self.permits.loaded.borrow().is_some()
     }
 
     /// The call's slot is free meanwhile, so that slow readers delay no call with a short answer.
     async fn wait_to_reserve(&self, bytes: usize) -> Result<(), Failure> {
-        let had_slot = self.turns.release_for_wait();
+        let had_slot = self.permits.release_for_wait();
         let waiting = self.account().charge(Purpose::Requests, WAITING_BYTES);
         if had_slot && !self.account().has_room_for(Purpose::Requests) {
             return Err(self.gateway.budgets.lists.refusal());

@@ -38,7 +38,7 @@ impl Client {
         self.reserve(self.expected_of_write(&op)).await?;
         let _turn = self.take_work(&op).await?;
         let result = self.send(|batch, reply| _ = batch.write(op, id, reply)).await.result;
-        self.turns.is_committed.update(|is_committed| is_committed || result.is_ok());
+        self.permits.is_committed.update(|is_committed| is_committed || result.is_ok());
         self.end_step();
         result
     }

@@ -55,7 +55,7 @@ pub struct Client {
     doubts_token: Cell<bool>,
     /// The number of the client's socket, which may serve many clients.
     pub(super) socket: u64,
-    pub(super) turns: Permits,
+    pub(super) permits: Permits,
     pub(super) metering: Metering,
 }
 
@@ -82,7 +82,7 @@ impl Client {
             bound: Cell::new(None),
             doubts_token: Cell::new(false),
             socket,
-            turns: Permits::default(),
+            permits: Permits::default(),
             metering: Metering::default(),
         }
     }
@@ -160,8 +160,10 @@ impl Client {
         if self.known_caller().has_expired() {
             return self.caller().map(drop);
         }
-        if let Some(it) = self.meter().filter(|it| it.exceeds_address_share()) {
-            it.dismiss();
+        if let Some(meter) = self.meter()
+            && meter.exceeds_address_share()
+        {
+            meter.dismiss();
         }
         let Gateway { failed_logins, node_status, .. } = &*self.gateway;
         Box::pin(failed_logins.slow_down(self.from, node_status.clock.now())).await;

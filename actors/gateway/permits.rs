@@ -72,14 +72,14 @@ impl Client {
     /// How long the client waits for a turn or for room. Nothing is refused after a write.
     fn max_wait(&self) -> Option<Duration> {
         let is_http = matches!(self.way(), Way::Http | Way::RelayedHttp | Way::EtcdJson);
-        (is_http && !self.turns.is_committed.get()).then_some(TIMEOUT)
+        (is_http && !self.permits.is_committed.get()).then_some(TIMEOUT)
     }
 
     async fn wait_for_turn(&self, budget: &Budget, amount: usize) -> Result<Turn, Failure> {
         let max_wait = self.max_wait();
         tokio::select! {
-            turn = budget.take_within(max_wait, self.owner(), amount), if !self.turns.has_left.get() => turn,
-            () = self.turns.left.notified(), if !self.turns.has_left.get() => Err(budget.overloaded()),
+            turn = budget.take_within(max_wait, self.owner(), amount), if !self.permits.has_left.get() => turn,
+            () = self.permits.left.notified(), if !self.permits.has_left.get() => Err(budget.overloaded()),
             else => Err(budget.overloaded()),
         }
     }
@@ -91,35 +91,35 @@ impl Client {
         has_room: impl Fn() -> bool,
     ) -> Result<(), Failure> {
         let lists = &self.gateway.budgets.lists;
-        if self.turns.has_left.get() {
+        if self.permits.has_left.get() {
             return Err(lists.overloaded());
         }
         let account = self.account();
         let max_wait = self.max_wait();
         tokio::select! {
             () = self.waiting(account.wait_in_line(purpose, has_room)) => Ok(()),
-            () = self.turns.left.notified() => Err(lists.overloaded()),
+            () = self.permits.left.notified() => Err(lists.overloaded()),
             () = sleep(max_wait.unwrap_or_default()), if max_wait.is_some() => Err(lists.refusal()),
         }
     }
 
     /// Notes that the client has left. Work that has started continues, but waits for no more turns.
     pub fn leave(&self) {
-        self.turns.has_left.set(true);
-        self.turns.left.notify_waiters();
+        self.permits.has_left.set(true);
+        self.permits.left.notify_waiters();
     }
 
     /// Waits for one of `limits.http_requests`, and for room on the connection. Returns at once if
     /// the client already has its slot.
     pub async fn take_slot(&self) -> Result<(), Failure> {
-        while self.turns.slot.borrow().is_none() {
+        while self.permits.slot.borrow().is_none() {
             if !self.has_room() {
                 Box::pin(self.wait_for_room(Purpose::Replies, || self.has_room())).await?;
             }
             self.take_any_slot().await?;
             // Earlier calls may have been answered meanwhile.
             if !self.has_room() {
-                self.turns.slot.take();
+                self.permits.slot.take();
             }
         }
         Ok(())
@@ -129,14 +129,14 @@ impl Client {
     pub(super) async fn take_any_slot(&self) -> Result<(), Failure> {
         let budgets = &self.gateway.budgets;
         let budget = if self.caller().is_ok() { &budgets.calls } else { &budgets.anonymous };
-        self.keep(&self.turns.slot, budget, 1).await
+        self.keep(&self.permits.slot, budget, 1).await
     }
 
     /// Waits until the client may send a request of this many bytes. Returns at once if it already
     /// has that turn.
     pub async fn take_large_request(&self, bytes: usize) -> Result<(), Failure> {
-        while self.turns.large_request.borrow().is_none() {
-            self.keep(&self.turns.large_request, &self.gateway.budgets.requests, bytes).await?;
+        while self.permits.large_request.borrow().is_none() {
+            self.keep(&self.permits.large_request, &self.gateway.budgets.requests, bytes).await?;
             if !self.has_room() {
                 self.release_slot();
                 Box::pin(self.take_slot()).await?;
@@ -167,8 +167,8 @@ impl Client {
     pub(super) async fn take_large_read(&self) -> Result<(), Failure> {
         // Give the list's turn back first, because budgets must be taken in order. The next range
         // takes a new turn for its own size.
-        self.turns.list.take();
-        self.keep(&self.turns.large_read, &self.gateway.budgets.large_reads, 1).await
+        self.permits.list.take();
+        self.keep(&self.permits.large_read, &self.gateway.budgets.large_reads, 1).await
     }
 
     /// Waits until the client may hold a list of this many bytes, and the node has memory for it. It
@@ -176,12 +176,12 @@ impl Client {
     pub(super) async fn take_list(&self, bytes: usize) -> Result<(), Failure> {
         let lists = &self.gateway.budgets.lists;
         self.reserve(bytes).await?;
-        self.keep(&self.turns.list, lists, bytes).await?;
+        self.keep(&self.permits.list, lists, bytes).await?;
         // A list may be as large as the data, and is built faster than a shortage would be noticed.
         let end = Instant::now() + TIMEOUT;
         while !self.gateway.node_status.pool().take_headroom(bytes as u64) {
-            if Instant::now() >= end || self.turns.has_left.get() {
-                return if self.turns.is_committed.get() { Ok(()) } else { Err(lists.refusal()) };
+            if Instant::now() >= end || self.permits.has_left.get() {
+                return if self.permits.is_committed.get() { Ok(()) } else { Err(lists.refusal()) };
             }
             sleep(HEADROOM_INTERVAL).await;
         }
@@ -191,22 +191,22 @@ impl Client {
     /// Like [`Self::take_list`], but returns false instead of waiting.
     pub(super) fn take_list_now(&self, bytes: usize) -> bool {
         let take = || self.gateway.budgets.lists.take_now(self.owner(), bytes);
-        let turn = self.turns.list.take().or_else(take).filter(|_| self.reserve_now(bytes));
-        self.turns.list.replace(turn);
-        self.turns.list.borrow().is_some()
+        let turn = self.permits.list.take().or_else(take).filter(|_| self.reserve_now(bytes));
+        self.permits.list.replace(turn);
+        self.permits.list.borrow().is_some()
     }
 
     /// Ends a read or a write. A call with a slot keeps its room until it has its answer. A call
     /// without a slot may wait indefinitely, so it gives the room back.
     pub(super) fn end_step(&self) {
-        if self.turns.slot.borrow().is_none() {
+        if self.permits.slot.borrow().is_none() {
             self.release_slot();
         }
     }
 
     /// Gives all turns back. A call that may wait indefinitely needs a limit of its own.
     pub fn release_slot(&self) {
-        let Permits { slot, large_request, large_read, list, reserved, .. } = &self.turns;
+        let Permits { slot, large_request, large_read, list, reserved, .. } = &self.permits;
         reserved.take();
         [slot, large_request, large_read, list].into_iter().for_each(|turn| drop(turn.take()));
     }

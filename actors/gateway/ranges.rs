@@ -77,7 +77,7 @@ impl Client {
         }
         let (result, turn) = self.load(found, revision).await;
         if turn.is_some() {
-            self.turns.loaded.replace(turn);
+            self.permits.loaded.replace(turn);
         }
         self.end_step();
         result

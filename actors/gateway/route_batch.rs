@@ -13,8 +13,8 @@ use quorate_state::kv::{Command, ReadOp, WriteOp};
 use super::client::{Client, WriteId};
 use crate::gateway::forward::Call;
 use crate::messages::reply::Reply;
-use crate::messages::{self, Dispatch, PassOn, Question, Submit};
-use crate::monitoring::audit;
+use crate::messages::{self, Dispatch, HelloReply, PassOn, Question, Submit};
+use crate::monitoring::audit::{self, AuditedAction};
 use crate::monitoring::client_stats::Activity;
 use crate::runtime::supervisor;
 
@@ -75,19 +75,7 @@ impl<'a> Batch<'a> {
         let client = self.client;
         let admitted = client.admit(|admission| admission.write(&op));
         let admitted = admitted.and_then(|()| client.gateway.node_status.shared.keep_way_back(&op));
-        let removal = || {
-            let act = client.act(&audit::describe_removal(&op)?);
-            Some(match op {
-                WriteOp::RevokeLease { lease }
-                    if !client.meter().is_some_and(|it| it.has_held(lease)) =>
-                {
-                    act.breaking(client.gateway.state.read().first_key_of(lease))
-                }
-                _ => act.if_large(),
-            })
-        };
-        let act = audit::describe(&op).map(|what| client.act(&what));
-        let reply = reply.audited(act.or_else(removal));
+        let reply = reply.audited(audited_action(client, &op));
         self.count(op.key().is_some(), || Activity::of_write(&op).refused_if(admitted.is_err()));
         if let Err(failure) = admitted {
             reply.send(client.refused(op, id, failure));
@@ -228,7 +216,7 @@ impl<'a> Batch<'a> {
     }
 
     /// Asks for a request id above all that a session has executed.
-    pub(crate) fn next_id(&mut self, session: SessionId, reply: Reply) {
+    pub(crate) fn next_id(&mut self, session: SessionId, reply: HelloReply) {
         self.questions.push((ReadRoute::Here, Question::NextId { session, reply }));
     }
 
@@ -258,6 +246,21 @@ impl<'a> Batch<'a> {
             gateway.own.dispatch.do_send(Dispatch { requests, questions: self.questions });
         }
     }
+}
+
+/// What the audit log may record of a write: an operator's action, the revocation of another
+/// connection's lease, or a removal that turns out to be large.
+fn audited_action(client: &Client, op: &WriteOp) -> Option<AuditedAction> {
+    if let Some(what) = audit::describe(op) {
+        return Some(client.act(&what));
+    }
+    let act = client.act(&audit::describe_removal(op)?);
+    Some(match *op {
+        WriteOp::RevokeLease { lease } if !client.meter().is_some_and(|it| it.has_held(lease)) => {
+            act.breaking(client.gateway.state.read().first_key_of(lease))
+        }
+        _ => act.if_large(),
+    })
 }
 
 /// Copies the commands into one allocation of the exact size. The log keeps and frees them together,

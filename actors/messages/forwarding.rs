@@ -12,6 +12,7 @@ use quorate_core::wire::forward::{Answer, Request};
 use quorate_protocol::types::{Position, Term};
 use quorate_protocol::wire::client::Relay;
 
+use super::HelloReply;
 use super::reply::Reply;
 
 /// Execute these calls, no matter which node leads.
@@ -58,8 +59,8 @@ pub struct Bind {
     pub round_trip: Duration,
     /// Notified when the connection has to close.
     pub unbound: Recipient<Unbound>,
-    /// Gets the tunnel's number as its index, or 0 if the connection is not relayed.
-    pub reply: Reply,
+    /// Is told whether the connection is relayed, and through which tunnel.
+    pub reply: HelloReply,
 }
 
 /// Forget the connection with this number.

@@ -24,6 +24,7 @@
 //! | [`RecallMissed`] | forward, tunnel → state machine |
 //! | [`Applied`], [`ProposeAgain`], [`LookedUp`] | state machine → raft |
 //! | [`Answered`] | raft, state machine → dispatch, forward; dispatch → client session |
+//! | [`HelloAnswered`] | tunnel, dispatch, state machine → client session |
 //! | [`ReadLoaded`] | a task of a read → client session |
 //! | [`Frame`], [`PartArrived`], [`SocketClosed`], [`Written`] | socket tasks → client session |
 //! | [`Close`] | node → client session |
@@ -74,6 +75,7 @@ use tokio::sync::mpsc;
 
 mod compaction;
 mod forwarding;
+mod hello;
 mod members;
 mod reads;
 pub mod reply;
@@ -81,6 +83,7 @@ mod watches;
 
 pub use compaction::*;
 pub use forwarding::*;
+pub use hello::*;
 pub use members::*;
 pub use reads::*;
 use reply::{Outcome, Reply};

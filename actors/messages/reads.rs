@@ -10,6 +10,7 @@ use quorate_protocol::types::{Moment, SessionId};
 use quorate_protocol::wire::client::{Failure, Lease};
 use quorate_state::kv::{Holder, ReadOp, StateMachine};
 
+use super::HelloReply;
 use super::reply::Reply;
 use crate::monitoring::client_stats::Meter;
 
@@ -68,12 +69,12 @@ pub enum Question {
         /// Receives the answer.
         reply: Reply,
     },
-    /// A request id above all that a session has executed. It is returned as the outcome's index.
+    /// A request id above all that a session has executed.
     NextId {
         /// The session's number.
         session: SessionId,
         /// Receives the answer.
-        reply: Reply,
+        reply: HelloReply,
     },
 }
 
@@ -94,10 +95,10 @@ impl Question {
 
     /// Answers the question with a failure.
     pub fn refuse(self, failure: Failure) {
-        let (Question::Read { reply, .. }
-        | Question::Status { reply }
-        | Question::NextId { reply, .. }) = self;
-        reply.fail(failure);
+        match self {
+            Question::Read { reply, .. } | Question::Status { reply } => reply.fail(failure),
+            Question::NextId { reply, .. } => reply.send(Err(failure)),
+        }
     }
 }
 

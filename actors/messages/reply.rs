@@ -136,8 +136,8 @@ impl Reply {
     }
 
     /// Sends an empty success at once.
-    pub fn succeed(self, index: Index) {
-        self.send(Outcome { index, result: Ok(Success::Empty) });
+    pub fn succeed(self) {
+        self.send(Outcome { index: Index(0), result: Ok(Success::Empty) });
     }
 
     /// Sends a failure at once.
@@ -154,7 +154,7 @@ impl Drop for Reply {
     }
 }
 
-fn dropped() -> Failure {
+pub(super) fn dropped() -> Failure {
     let text = "the node dropped the request; retry it with the same session and id";
     Failure::new(ErrorCode::UnknownOutcome, text)
 }

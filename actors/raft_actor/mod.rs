@@ -6,8 +6,7 @@
 use std::sync::Arc;
 
 use actix::prelude::*;
-use quorate_core::replica::Shared;
-use quorate_core::replica::{self, Replica};
+use quorate_core::replica::{self, Replica, Shared};
 use quorate_protocol::types::{Index, Moment};
 use quorate_raft::{self as raft, Note};
 use quorate_state::kv::DEFAULT_CLOCK_INTERVAL;

@@ -6,8 +6,7 @@ use std::sync::Arc;
 
 use actix::prelude::*;
 use quorate_core::applied_watermark::Source;
-use quorate_core::replica::Shared;
-use quorate_core::replica::{self, AppliedSummary, Reads};
+use quorate_core::replica::{self, AppliedSummary, Reads, Shared};
 use quorate_protocol::types::Entry;
 use quorate_protocol::wire::client::Failure;
 use quorate_state::kv::{Quota, Spill, StateMachine, Summary};
@@ -91,7 +90,7 @@ pub struct Above {
 
 /// Where a StateMachineActor publishes what it has applied.
 pub(crate) struct Outputs {
-    /// Gets a summary, for readers that must not wait.
+    /// Gets a summary, for readers that must not wait, and reports of damage.
     pub parts: NodeParts,
     /// Gets the state itself.
     pub state: Arc<SharedState>,

@@ -7,8 +7,8 @@ use quorate_protocol::types::Index;
 use quorate_protocol::wire::client::{Consistency, ErrorCode, Failure, Success};
 use quorate_state::kv::{Found, Lost, ReadOp, StateMachine};
 
-use crate::messages::Question;
 use crate::messages::reply::{Answers, Outcome, Reply};
+use crate::messages::{HelloAnswer, Question};
 use crate::runtime::{tasks, value_reads};
 use crate::shared::applied_state::SharedState;
 use crate::shared::node_status::StatusReporter;
@@ -54,14 +54,12 @@ impl Reader {
                         ));
                     }
                     found => {
-                        answers.add(reply, Outcome { index, result: found.map(|it| it.result) })
+                        answers.add(reply, Outcome { index, result: found.map(|it| it.result) });
                     }
                 }
             }
             Question::NextId { session, reply } => {
-                let next_id = state.next_id(session);
-                let index = Index(next_id.as_ref().map_or(0, |id| *id));
-                answers.add(reply, Outcome { index, result: next_id.map(|_| Success::Empty) });
+                reply.send(state.next_id(session).map(HelloAnswer::NextId));
             }
             Question::Status { reply } => {
                 let result = Ok(Success::Status(Box::new(self.reporter.status())));
@@ -97,10 +95,11 @@ impl Reader {
                 Question::Status { reply } => {
                     (reply, Success::Status(Box::new(self.reporter.status())))
                 }
-                Question::Read { reply, .. } | Question::NextId { reply, .. } => (
-                    reply,
-                    Success::Get { revision: summary.revision, index: index.0, entry: None },
-                ),
+                Question::Read { reply, .. } => {
+                    let revision = summary.revision;
+                    (reply, Success::Get { revision, index: index.0, entry: None })
+                }
+                Question::NextId { .. } => unreachable!("it is not a probe"),
             };
             answers.add(reply, Outcome { index, result: Ok(found) });
         }

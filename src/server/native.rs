@@ -10,7 +10,7 @@ use actix_web::http::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue,
 use actix_web::{HttpRequest, HttpResponse, web};
 use bytes::{Bytes, BytesMut};
 use quorate_actors::client_session_actor::ClientSessionActor;
-use quorate_actors::client_session_actor::socket::{self, Gate};
+use quorate_actors::client_session_actor::socket::{self, ReadGate};
 use quorate_actors::client_session_actor::unsent_bytes::UnsentBytes;
 use quorate_actors::gateway::Gateway;
 use quorate_actors::messages::{Close, Frame};
@@ -156,7 +156,7 @@ pub(super) async fn upgrade(
     let stream = stream.max_frame_size(most).aggregate_continuations().max_continuation_size(most);
     let (outgoing, out) = mpsc::unbounded_channel();
     let (pongs, pong_queue) = mpsc::channel(socket::PONGS);
-    let gate = Gate::default();
+    let gate = ReadGate::default();
     http::meter(&clients.gateway, request.head());
     let (slot, session) = clients.add(from, |number| {
         tasks::start(ClientSessionActor::new(

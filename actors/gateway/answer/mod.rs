@@ -57,7 +57,7 @@ impl Client {
     /// Charges an answer to this client's connection.
     pub fn answer(&self, body: Body) -> ChargedAnswer {
         let loads = || (self.gateway.budgets.loads.clone(), self.owner());
-        let loaded = self.turns.loaded.take().map(|turn| Box::new(turn) as Box<dyn Send>);
+        let loaded = self.permits.loaded.take().map(|turn| Box::new(turn) as Box<dyn Send>);
         ChargedAnswer::new(&self.account(), body, loads).holding(loaded)
     }
 }

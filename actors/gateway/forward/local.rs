@@ -44,7 +44,7 @@ impl Local {
                 Request::Propose(command) => {
                     proposals.push(Proposal { command, reply, place: None });
                 }
-                Request::Forget(_) => reply.succeed(Index(0)),
+                Request::Forget(_) => reply.succeed(),
                 Request::Renew(lease) => {
                     let op = ReadOp::Lease(lease, false);
                     renewals.push((lease, Question::Read { op, asked: None, reply }));

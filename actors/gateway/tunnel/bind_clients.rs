@@ -5,11 +5,11 @@ use std::time::Duration;
 use actix::prelude::*;
 use quorate_core::tunnel::{Admission, Situation};
 use quorate_core::wire::forward::Request;
-use quorate_protocol::types::{Index, Moment};
+use quorate_protocol::types::Moment;
 use quorate_raft::Status;
 
 use super::{Bound, TunnelActor, UNTAGGED, distance};
-use crate::messages::{Bind, Unbind, Unbound};
+use crate::messages::{Bind, HelloAnswer, Unbind, Unbound};
 use crate::runtime::log_target;
 
 impl TunnelActor {
@@ -27,8 +27,8 @@ impl TunnelActor {
             match situation.admit(bind.wish, round_trip, now.since(since)) {
                 _ if !bind.unbound.connected() => {}
                 Admission::Wait => self.applicants.push((since, bind)),
-                Admission::Redirect => bind.reply.fail(self.local.node_status.not_leader()),
-                Admission::Direct => bind.reply.succeed(Index(0)),
+                Admission::Redirect => bind.reply.send(Err(self.local.node_status.not_leader())),
+                Admission::Direct => bind.reply.send(Ok(HelloAnswer::Direct)),
                 Admission::Through(tunnel) => {
                     log::debug!(
                         target: log_target::TUNNEL_ADMITTING,
@@ -37,7 +37,7 @@ impl TunnelActor {
                     let is_demanded = situation.is_demanded(bind.wish);
                     self.bound
                         .insert(bind.connection, Bound { unbound: bind.unbound, is_demanded });
-                    bind.reply.succeed(Index(tunnel));
+                    bind.reply.send(Ok(HelloAnswer::Relayed { tunnel }));
                 }
             }
         }

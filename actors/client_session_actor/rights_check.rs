@@ -1,0 +1,71 @@
+//! Notices when a connection's rights shrink. The connection does not keep its requests, so it
+//! cannot check them again: the client must repeat its pending reads and its watches.
+
+#![warn(clippy::wildcard_enum_match_arm)]
+
+use quorate_protocol::wire::client::{ErrorCode, Failure, OpResult, Success};
+
+use crate::gateway::Client;
+
+/// What a connection may no longer show.
+#[derive(Default)]
+pub(super) struct RightsCheck {
+    /// How often the caller's rights had shrunk at the last check.
+    narrowings: u64,
+    /// Whether pending reads may have been permitted before the token's limits applied.
+    has_unchecked_reads: bool,
+    /// Whether the connection is closing because its watches may exceed its rights.
+    drops_events: bool,
+}
+
+impl RightsCheck {
+    /// Takes the caller's count of narrowings, and returns whether its rights have shrunk.
+    pub(super) fn follow(&mut self, narrowings: u64, has_pending: bool) -> bool {
+        let has_shrunk = self.narrowings != narrowings;
+        self.narrowings = narrowings;
+        self.has_unchecked_reads = has_pending && (self.has_unchecked_reads || has_shrunk);
+        has_shrunk
+    }
+
+    pub(super) fn drop_later_events(&mut self) {
+        self.drops_events = true;
+    }
+
+    pub(super) fn drops_events(&self) -> bool {
+        self.drops_events
+    }
+
+    /// The answer that the client may see. A write's rights were checked when it was executed.
+    pub(super) fn shown(&self, client: &Client, success: Success) -> OpResult {
+        match success {
+            Success::Get { .. }
+            | Success::Range { .. }
+            | Success::Tokens(_)
+            | Success::Leases(_)
+                if self.has_unchecked_reads =>
+            {
+                let text = "the token's rights changed during the read: try again";
+                client.caller().and(Err(Failure::new(ErrorCode::Overloaded, text)))
+            }
+            Success::Get { .. }
+            | Success::Range { .. }
+            | Success::Lease(_)
+            | Success::Leases(_)
+            | Success::Tokens(_)
+            | Success::Resolved(_)
+            | Success::Status(_) => client.shown(success),
+            Success::Put { .. }
+            | Success::Append { .. }
+            | Success::Delete { .. }
+            | Success::CompareAndSwap { .. }
+            | Success::Increment { .. }
+            | Success::DeleteRange { .. }
+            | Success::Transaction { .. }
+            | Success::Compact { .. }
+            | Success::Hello(_)
+            | Success::Empty
+            | Success::Members(_)
+            | Success::Watch { .. } => Ok(success),
+        }
+    }
+}

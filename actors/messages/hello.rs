@@ -1,0 +1,53 @@
+//! The answers to the steps that a node takes for a client's `hello`.
+
+use actix::{Message, Recipient};
+use quorate_protocol::types::Index;
+use quorate_protocol::wire::client::Failure;
+
+use super::reply::dropped;
+
+/// How a step has succeeded.
+#[derive(Clone, Copy, Debug)]
+pub enum HelloAnswer {
+    /// A check has passed, or a command has taken effect at this index.
+    Done(Index),
+    /// The node serves the connection itself.
+    Direct,
+    /// The node relays the connection to the leader.
+    Relayed {
+        /// The tunnel's number.
+        tunnel: u64,
+    },
+    /// A request id above all that the session has executed.
+    NextId(u64),
+}
+
+/// A step of `hello` has ended.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct HelloAnswered(pub Result<HelloAnswer, Failure>);
+
+/// The handle through which one step is answered. Like a [`Reply`](super::reply::Reply), it answers
+/// "unknown outcome" if it is dropped.
+#[derive(Debug)]
+pub struct HelloReply(Option<Recipient<HelloAnswered>>);
+
+impl HelloReply {
+    pub(crate) fn to(session: Recipient<HelloAnswered>) -> Self {
+        Self(Some(session))
+    }
+
+    pub(crate) fn send(mut self, answer: Result<HelloAnswer, Failure>) {
+        if let Some(session) = self.0.take() {
+            session.do_send(HelloAnswered(answer));
+        }
+    }
+}
+
+impl Drop for HelloReply {
+    fn drop(&mut self) {
+        if let Some(session) = self.0.take() {
+            session.do_send(HelloAnswered(Err(dropped())));
+        }
+    }
+}
