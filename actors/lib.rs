@@ -17,10 +17,13 @@
 //! |---|---|
 //! | [`gateway`] | the way from a client to them: authentication, limits and routes |
 //! | [`background`] | checkpoints, snapshots, the scrub and housekeeping |
-//! | [`monitoring`] | metrics, events and client statistics |
-//! | [`shared`] | the settings, the status and the state that several threads read |
+//! | [`monitoring`] | metrics, the audit log and client statistics |
+//! | [`shared`] | the settings, the status, the events and the state that several threads read |
 //! | [`lifecycle`] | their start and their stop |
 //! | [`runtime`] | tasks, threads, sockets, the clock, and the end after a fatal error |
+//!
+//! These parts and the actors form layers, which `tests/tidy/main.rs` lists. A part imports only those
+//! below it.
 //!
 //! | way to the leader | used by | who retries |
 //! |---|---|---|

@@ -103,23 +103,65 @@ fn every_message_is_in_the_table_of_messages() {
     }
 }
 
+/// The parts of `actors/`, from the bottom up.
+const LAYERS: [&str; 15] = [
+    "runtime",
+    "shared",
+    "monitoring",
+    "messages",
+    "log_store_actor",
+    "peer_actor",
+    "background::metadata_actor",
+    "background::checkpoint",
+    "state_machine_actor",
+    "background::snapshot",
+    "raft_actor",
+    "gateway",
+    "client_session_actor",
+    "background",
+    "lifecycle",
+];
+
+/// The first layer that a module's path begins with.
+fn layer(path: &str) -> Option<usize> {
+    LAYERS.iter().position(|layer| path.starts_with(layer))
+}
+
 #[test]
-fn actors_below_raft_do_not_know_raft() {
-    for below in [
-        "log_store_actor/",
-        "state_machine_actor/",
-        "peer_actor/",
-        "shared/",
-        "monitoring/",
-        "runtime/",
-    ]
-    .map(|it| format!("actors/{it}"))
-    {
-        let files: Vec<_> =
-            all().into_iter().filter(|(name, _)| name.starts_with(&below)).collect();
-        assert!(!files.is_empty(), "{below} is not there");
-        for (name, text) in files {
-            assert!(!text.contains("crate::raft"), "{name} imports raft");
+fn a_part_of_the_actors_imports_only_the_parts_below_it() {
+    for (name, text) in all() {
+        let Some(path) = name.strip_prefix("actors/") else { continue };
+        if path == "lib.rs" || path.ends_with("tests.rs") {
+            continue;
+        }
+        let own = layer(&path.replace('/', "::"));
+        assert!(own.is_some(), "{name}: add its folder to LAYERS");
+        for used in code(&text).flat_map(|line| line.split("crate::").skip(1)) {
+            // A list in braces may name any part.
+            let layer = layer(used).unwrap_or(LAYERS.len() - 1);
+            assert!(Some(layer) <= own, "{name} imports {used} from above");
+        }
+    }
+}
+
+/// These actors get a `NodeParts`, or single parts. Raft's host reports the whole node's condition.
+#[test]
+fn an_actor_gets_only_the_parts_of_the_status_that_it_uses() {
+    let files = all();
+    for actor in [
+        "raft_actor",
+        "log_store_actor",
+        "state_machine_actor",
+        "background/checkpoint",
+        "background/snapshot",
+        "background/metadata_actor",
+    ] {
+        let is_own = |name: &str| name.starts_with(&format!("actors/{actor}"));
+        assert!(files.iter().any(|(name, _)| is_own(name)), "{actor} is not there");
+        for (name, text) in files.iter().filter(|(name, _)| is_own(name)) {
+            let is_exempt = name.ends_with("tests.rs") || name.ends_with("process_host.rs");
+            let has_all = code(text).any(|line| line.contains("NodeStatus"));
+            assert!(is_exempt || !has_all, "{name}: pass only what it needs");
         }
     }
 }
@@ -137,40 +179,6 @@ fn raft_and_its_peers_take_no_lock_and_touch_no_file() {
     {
         for word in ["Authenticator", "SharedState", "Mutex", "RwLock", "std::fs"] {
             assert!(!text.contains(word), "{name} uses {word}");
-        }
-    }
-}
-
-/// Each actor is given the parts that it needs. ClientSessionActor is a client of the gateway.
-#[test]
-fn no_actor_gets_the_whole_view() {
-    let files = all();
-    let is_actor = |(name, text): &&(String, String)| {
-        name.starts_with("actors/") && text.contains("impl Actor for")
-    };
-    let actors: Vec<_> =
-        files.iter().filter(is_actor).map(|(name, _)| name.trim_end_matches("mod.rs")).collect();
-    assert!(actors.len() >= 5, "only {actors:?} were found");
-    for (name, text) in
-        files.iter().filter(|(name, _)| actors.iter().any(|it| name.starts_with(it)))
-    {
-        let uses = |word| code(text).any(|line| line.contains(word));
-        let is_client = name.starts_with("actors/client_session_actor/");
-        assert!(
-            !uses("View") && (is_client || !uses("Gateway")),
-            "{name}: pass only what it needs"
-        );
-    }
-}
-
-/// All actors import these folders, so an import in the other direction would make a circle.
-#[test]
-fn shared_data_knows_no_actor() {
-    for (name, text) in all() {
-        if name.starts_with("actors/shared/") || name.starts_with("actors/runtime/") {
-            let above = ["_actor::", "crate::background", "crate::gateway", "crate::messages"];
-            let found = above.iter().find(|word| code(&text).any(|line| line.contains(**word)));
-            assert_eq!(found, None, "{name} imports from above");
         }
     }
 }
