@@ -182,7 +182,7 @@ impl Output {
                         encode_watch_answer(&mut message, id, &result, node_status.store());
                     }
                     Notice::End(failure) => {
-                        encode_short(&mut message, id, &Err(failure), node_status)
+                        encode_short(&mut message, id, &Err(failure), node_status);
                     }
                     Notice::Report => watches.report(),
                     Notice::Stream(_) => {}

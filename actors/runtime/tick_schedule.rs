@@ -56,10 +56,11 @@ impl TickSchedule {
 
     /// Suspends ticks until that moment.
     fn rest(&self, until: Moment) {
-        if self.rests_until.swap(until.0, Ordering::AcqRel) > until.0 {
-            if let Some(clock) = self.clock.get() {
-                clock.unpark();
-            }
+        let planned = self.rests_until.swap(until.0, Ordering::AcqRel);
+        if planned > until.0
+            && let Some(clock) = self.clock.get()
+        {
+            clock.unpark();
         }
     }
 }

@@ -77,7 +77,7 @@ pub(crate) struct NodeParts {
 }
 
 /// The recipients of a StateMachineActor's events.
-pub struct Above {
+pub(crate) struct Above {
     /// Notified when entries are applied.
     pub applied: Recipient<Applied>,
     /// Notified when a damaged state is not captured.

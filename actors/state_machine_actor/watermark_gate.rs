@@ -22,7 +22,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Records each new state, and holds watches back until the state has reached the applied
 /// watermark.
-pub struct WatermarkGate {
+pub(crate) struct WatermarkGate {
     pub(super) watermark: AppliedWatermark,
     store: Arc<dyn WatermarkStore>,
     /// The waiting requests, each with its deadline.
@@ -34,7 +34,7 @@ pub struct WatermarkGate {
 impl WatermarkGate {
     /// Creates the gate, and starts the thread that syncs its record.
     #[must_use]
-    pub fn new(watermark: AppliedWatermark, store: Arc<dyn WatermarkStore>) -> Self {
+    pub(crate) fn new(watermark: AppliedWatermark, store: Arc<dyn WatermarkStore>) -> Self {
         let synced = Arc::clone(&store);
         tasks::spawn_thread("floor", move || {
             let mut goes_on = true;

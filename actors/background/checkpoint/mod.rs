@@ -61,7 +61,7 @@ pub(crate) struct NodeParts {
 }
 
 /// The recipients of a CheckpointActor's events.
-pub struct Above {
+pub(crate) struct Above {
     /// Notified when a checkpoint is durable.
     pub captured: Recipient<Captured>,
     /// Notified when a checkpoint is not saved.

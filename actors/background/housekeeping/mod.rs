@@ -39,7 +39,7 @@ pub(crate) fn start(files: Arc<dyn NodeFiles>, gateway: &Arc<Gateway>) -> Finish
     tasks::spawn(own_names::watch(Arc::clone(&files), Arc::clone(node_status)));
     let mut reloader = reload::Reloader::new(Arc::clone(&files));
     repeat("reload", gateway, move |gateway| {
-        reloader.reload(&gateway.settings, &gateway.node_status)
+        reloader.reload(&gateway.settings, &gateway.node_status);
     });
     repeat("recovery", gateway, move |gateway| token_recovery::answer_request(&*files, gateway));
     let mut alarm_log = alarm_log::AlarmLog::default();

@@ -1,7 +1,7 @@
 //! The metrics that are computed at each scrape: the node's gauges, and the process's use of
 //! resources. Former peers therefore leave no series behind.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
