@@ -52,6 +52,25 @@ fn damaged_input_is_read_or_refused_in_bounded_memory() {
     }
 }
 
+/// Random damage seldom hits one given number, and each may be added to.
+#[test]
+fn each_number_in_a_backup_or_an_archived_log_may_be_the_largest() {
+    for target in ["backup", "archive_log"].map(Target::named) {
+        watched(move |announce| {
+            let sample = (target.samples)().swap_remove(0);
+            // MessagePack has a small number in one byte.
+            for at in (0..sample.len()).filter(|at| sample[*at] < 0x80) {
+                drop(
+                    announce.send(format!("the first sample of {}, changed at {at}", target.name)),
+                );
+                drop(
+                    target.feed(&[&sample[..at], &[0xcf], &[0xff; 8], &sample[at + 1..]].concat()),
+                );
+            }
+        });
+    }
+}
+
 fn feed_damaged_samples(target: &Target, announce: &Sender<String>) {
     let name = target.name;
     let samples = (target.samples)();

@@ -163,7 +163,8 @@ impl History {
         Self {
             bound,
             is_shared,
-            first,
+            // Only a damaged head has a higher number, and those of its chunks must not overflow.
+            first: first.min(u64::MAX - (1 << 48)),
             complete_after,
             here_after: complete_after,
             begun_after,
