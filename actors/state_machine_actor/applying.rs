@@ -64,10 +64,10 @@ impl StateMachineActor {
         (Replaced::default(), Some(copy))
     }
 
-    /// Moves replaced values to a file. The last free space is kept for the log.
+    /// Moves replaced values to a file, unless the disk is low on space.
     pub(super) fn spill(&self, replaced: Replaced) {
         let mut spill = self.spill.borrow_mut();
-        if !self.node_status.space.has_room_for(0) {
+        if !self.node_status.space.may_spill() {
             return spill.hold(replaced);
         }
         self.count_spilled(spill.add(replaced));

@@ -20,7 +20,7 @@ impl Handler<RepackSome> for StateMachineActor {
         let started = clock.now();
         let slice = Slice::of(PAUSE);
         // Recently replaced values are scattered over many pages, and cannot move while they are listed.
-        let may_write = space.has_room_for(0) && !shared.is_directory_lost();
+        let may_write = space.may_spill() && !shared.is_directory_lost();
         let mut spill = self.spill.borrow_mut();
         if may_write && pass.sheds(&spill) {
             self.count_spilled(spill.shed());

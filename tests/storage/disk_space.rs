@@ -238,22 +238,23 @@ async fn deleting_keys_lets_a_postponed_checkpoint_fit_and_writes_resume() {
         let more = format!(
             "min_free_bytes = {}\nsled_cache_bytes = {MIB}\nsegment_bytes = {MIB}\n\
              [raft]\nsnapshot_entries = 1_000_000_000\ntrailing_entries = 0\n",
-            24 * MIB
+            32 * MIB
         );
         let (mut cluster, small) = one_on_a_small_disk(120 * MIB, &more);
         let client = cluster.client().await;
+        client.put("small", "1").await.unwrap();
         for number in 0..200 {
             client.put(format!("key/{number}"), vec![b'v'; 100_000]).await.unwrap();
         }
-        // A checkpoint must leave 12 MiB, and needs 8 MiB besides the 19 MiB of keys.
-        small.fill(23 * MIB);
+        // A checkpoint must leave half of the limit, and needs 8 MiB besides the 19 MiB of keys.
+        small.fill(31 * MIB);
         wait_for("the alarm", TIMEOUT, async || {
             cluster.status(1).await.filter(|it| it.has_alarm(LOW_SPACE))
         })
         .await;
         let assert_no_room = |cluster: &Cluster| {
             let (code, said) = cluster.quorate(&["snapshot"]).code_and_text();
-            assert!(code == Some(75) && said.contains("no room on its disk"), "{code:?} {said}");
+            assert!(code == Some(69) && said.contains("no room on its disk"), "{code:?} {said}");
         };
         assert_no_room(&cluster);
         if restarts {
@@ -263,9 +264,11 @@ async fn deleting_keys_lets_a_postponed_checkpoint_fit_and_writes_resume() {
         }
 
         cluster.quorate(&["del", "--prefix", "key/", "--yes"]).success();
+        cluster.quorate(&["del", "small"]).success();
         let revision = cluster.client().await.get("key/0").await.unwrap().revision;
         cluster.quorate(&["compact", &revision.to_string()]).success();
-        cluster.quorate(&["snapshot"]).success();
+        // The history shrinks a moment after the compaction.
+        wait_until("a checkpoint", || cluster.quorate(&["snapshot"]).code == Some(0));
         until_writes_are_taken(&cluster.client().await).await;
         cluster.restart_all();
         cluster.leader().await;

@@ -98,6 +98,8 @@ impl CheckpointActor {
         let position = state.position();
         drop(state);
         self.unsaved = changes.map(Changes::postponed);
+        // Usually a checkpoint removes the unused files, but this one may need their space.
+        self.tidy();
         let started = Instant::now();
         while !self.is_ending() && started.elapsed() < POSTPONEMENT {
             std::thread::sleep(POLL_INTERVAL);
@@ -221,6 +223,12 @@ impl CheckpointActor {
         }
     }
 
+    fn tidy(&mut self) {
+        if !self.node_status.shared.is_directory_lost() {
+            self.store.tidy().unwrap_or_else(|error| disk_failed(&error));
+        }
+    }
+
     fn has_room_for(&self, bytes: u64) -> bool {
         self.node_status.measure_disk();
         self.node_status.space.has_room_for(bytes)
@@ -274,9 +282,7 @@ impl Handler<Discard> for CheckpointActor {
 impl Handler<Tidy> for CheckpointActor {
     type Result = ();
     fn handle(&mut self, _: Tidy, _: &mut Self::Context) {
-        if !self.node_status.shared.is_directory_lost() {
-            self.store.tidy().unwrap_or_else(|error| disk_failed(&error));
-        }
+        self.tidy();
     }
 }
 

@@ -75,7 +75,7 @@ fn rebuild(local: &Local) -> Result<bool, String> {
         match rebuild.next(&node_status.shared.comparison, damaged) {
             Next::Drop => break,
             Next::Read(after) => {
-                rebuild.apply(&read(local, after, damaged)?, node_status.space.has_room_for(0))?;
+                rebuild.apply(&read(local, after, damaged)?, node_status.space.may_spill())?;
             }
             Next::Replace => match ask(local.state_machine.send(Rebuilt(rebuild)))? {
                 Some(refused) => rebuild = refused,

@@ -58,6 +58,8 @@ look_at_a_healthy_cluster() {
     follow troubleshooting 2 3
     shows "3 of 3 voters up" full-disk 1
     follow full-disk 2
+    instead full-disk 3 REVISION 1
+    follow full-disk 3
     follow out-of-space
     shows "p99 is" slow-requests 1
     follow slow-requests 2 | cat

@@ -217,6 +217,12 @@ impl Space {
         self.least == 0 || (free >= bytes.saturating_add(self.least / 2) && self.inodes.has_room())
     }
 
+    /// Whether replaced values may move to files. The space below the limit is kept for the log, and
+    /// for the checkpoint that frees the space of deleted keys.
+    pub(crate) fn may_spill(&self) -> bool {
+        self.has_room_for(0) && self.has_plenty_for(0)
+    }
+
     /// Counts bytes as used until the next measurement.
     pub(crate) fn spend(&self, bytes: u64) {
         let less = |free: u64| Some(free.saturating_sub(bytes));

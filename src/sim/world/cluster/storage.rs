@@ -81,6 +81,8 @@ impl Cluster {
         let found = match process.wal.fetch(after, to, entries, bytes) {
             Ok(found) => found,
             Err(_) if process.damage.has_hole && peer != id => None,
+            // The node cannot apply these entries, so it stops.
+            Err(_) if process.damage.has_hole => return self.crash(id, Power::Process, 50_000),
             Err(error) => return self.disk_failed(id, &error),
         };
         if found.is_some() {
