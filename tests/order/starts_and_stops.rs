@@ -105,10 +105,13 @@ async fn a_stopping_leader_does_not_exit_before_another_node_leads() {
     let Three { leader, follower, third, .. } = three;
     [follower, third].into_iter().for_each(|node| three.hold(leader, node, "TimeoutNow"));
     three.cluster.signal(leader, Signal::TERM);
-    let is_stopping = async || three.cluster.log(leader).contains("node: stopping").then_some(());
-    wait_for("stop", TIMEOUT, is_stopping).await;
-    pause().await;
-    assert!(three.cluster.is_running(leader), "the leader has exited without a successor");
+    wait_for("attempt to hand over", TIMEOUT, async || {
+        assert!(three.cluster.is_running(leader), "the leader has exited without a successor");
+        [follower, third].into_iter().find(|node| three.sent(leader, *node, "TimeoutNow") > 0)
+    })
+    .await;
+    // Only a node that still leads sends heartbeats.
+    three.barrier(follower).await;
     three.cluster.net().heal();
     assert_eq!(three.cluster.exit_code(leader, TIMEOUT).await, 0);
     assert!(three.cluster.statuses().await.iter().any(|status| status.role == "leader"));
