@@ -126,14 +126,14 @@ async fn run_to_end(
     let shim = Shim::compile().unwrap();
     let setup = Setup::new(quorate(), plan.nodes).proxies(plan.seed).disk_faults(shim);
     let mut cluster = setup.more(&settings(threads)).start();
-    cluster.leader().await;
+    let leader = cluster.leader().await;
     let started = Instant::now();
     let observer = Observer::start(&cluster, plan.seed, recorder);
     let load = Load::start(&cluster, &plan.workload, plan.seed, recorder);
     while recorder.acked() < WARM_UP_ANSWERS {
         recorder.next_ack(EXTRA_TIME).await;
     }
-    let happened = Nemesis::new(&mut cluster, plan.seed).run(plan).await;
+    let happened = Nemesis::new(&mut cluster, plan.seed, leader).run(plan).await;
     happened.power_cuts.iter().for_each(|(member, at)| recorder.lost_power(*member, *at));
     let is_enough =
         || recorder.acked() >= answers && missing(&recorder.record().covered, needed).is_empty();

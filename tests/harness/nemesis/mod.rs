@@ -125,11 +125,12 @@ pub struct Nemesis<'a> {
 }
 
 impl<'a> Nemesis<'a> {
-    /// Creates a nemesis. The cluster must be set up with proxies and disk faults.
+    /// Creates a nemesis. The cluster must be set up with proxies and disk faults. `leader` is the
+    /// last known one.
     #[must_use]
-    pub fn new(cluster: &'a mut Cluster, seed: u64) -> Self {
+    pub fn new(cluster: &'a mut Cluster, seed: u64, leader: u64) -> Self {
         cluster.ids().into_iter().for_each(|id| cluster.disk(id).track_writes());
-        let leader = Arc::new(AtomicU64::new(1));
+        let leader = Arc::new(AtomicU64::new(leader));
         let addresses = cluster.addresses.values().cloned().collect();
         let watcher = tokio::spawn(watch_leader(addresses, Arc::clone(&leader)));
         Self {
@@ -150,7 +151,6 @@ impl<'a> Nemesis<'a> {
     /// Runs a plan, then clears all faults and starts every node.
     pub async fn run(mut self, plan: &Plan) -> Happened {
         self.spread(plan.distance_ms);
-        self.leader.store(self.cluster.leader().await, Ordering::Relaxed);
         let started = Instant::now();
         for (at_ms, fault) in plan.in_order() {
             self.at(started + Duration::from_millis(at_ms), Step::Begin(fault));

@@ -11,9 +11,14 @@ use tokio::time::Instant;
 
 use super::{Nemesis, PUT_OFF, Step};
 
-/// How long a follower's syncs take before the cut, and for how long that is so.
+/// How long a follower's syncs take before the cut, and the shortest time that they do.
 const SLOW_SYNC_US: i64 = 100_000;
 const SLOW_TIME: Duration = Duration::from_millis(400);
+
+/// On a busy machine few writes arrive in that time. So the cut also waits until a follower has
+/// begun this many slow syncs, but no longer than this.
+const SLOW_SYNCS: i64 = 6;
+const LONGEST_SLOW_TIME: Duration = Duration::from_secs(4);
 
 /// How long no sync ends. Early answers reach their clients meanwhile, and all nodes lose their
 /// writes from the same moment on, although they are killed one by one.
@@ -27,24 +32,37 @@ const ELECTION_TIME: Duration = Duration::from_secs(5);
 pub(super) struct PowerCut {
     nodes: Vec<u64>,
     down_ms: u64,
+    /// Each slow follower, and its count of slow syncs at the beginning.
+    slowed: Vec<(u64, i64)>,
+    by: Instant,
 }
 
 impl Nemesis<'_> {
     /// The nodes must be reserved.
     pub(super) fn begin_power_cut(&mut self, nodes: Vec<u64>, down_ms: u64) {
         let leader = self.resolve(Target::Leader);
-        for follower in nodes.iter().filter(|node| **node != leader) {
-            self.cluster.disk(*follower).delay_us(SLOW_SYNC_US);
+        let mut slowed = Vec::new();
+        for &follower in nodes.iter().filter(|node| **node != leader) {
+            let disk = self.cluster.disk(follower);
+            slowed.push((follower, disk.done().syncs_held));
+            disk.delay_us(SLOW_SYNC_US);
         }
-        self.after(SLOW_TIME, Step::StopSyncs(PowerCut { nodes, down_ms }));
+        let by = Instant::now() + LONGEST_SLOW_TIME;
+        self.after(SLOW_TIME, Step::StopSyncs(PowerCut { nodes, down_ms, slowed, by }));
     }
 
     pub(super) fn stop_syncs(&mut self, cut: PowerCut) {
+        let is_busy = |(node, before): &(u64, i64)| {
+            self.cluster.disk(*node).done().syncs_held >= before + SLOW_SYNCS
+        };
+        if !cut.slowed.is_empty() && !cut.slowed.iter().any(is_busy) && Instant::now() < cut.by {
+            return self.after(PUT_OFF, Step::StopSyncs(cut));
+        }
         cut.nodes.iter().for_each(|node| self.cluster.disk(*node).stall(true));
         self.after(STOPPED_TIME, Step::CutPower(cut));
     }
 
-    pub(super) fn cut_power(&mut self, PowerCut { nodes, down_ms }: &PowerCut) {
+    pub(super) fn cut_power(&mut self, PowerCut { nodes, down_ms, .. }: &PowerCut) {
         let down = Duration::from_millis(*down_ms);
         let leader = self.resolve(Target::Leader);
         for &node in nodes {
