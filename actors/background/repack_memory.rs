@@ -6,7 +6,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use actix::Addr;
-use quorate_core::fragmentation::Schedule;
+use quorate_core::repack_schedule::Schedule;
 use quorate_state::kv::{Repack, in_words};
 
 use crate::messages::RepackSome;

@@ -16,7 +16,7 @@ use quorate_harness::greedy::is_no_space;
 use quorate_harness::grpc::{Grpc, entry};
 use quorate_harness::heavy::{self, Reader};
 use quorate_harness::{Cluster, Setup, wait_for};
-use quorate_sim::random::Chance;
+use quorate_sim::chance::Chance;
 
 use crate::cgroup::Cgroup;
 use crate::quorate;

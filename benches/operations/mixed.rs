@@ -16,7 +16,7 @@ use quorate_harness::Cluster;
 use quorate_harness::grpc::Grpc;
 use quorate_harness::memory_hogs::{Hog, WATCHED};
 use quorate_harness::raw::allow_open_files;
-use quorate_sim::random::Chance;
+use quorate_sim::chance::Chance;
 
 use crate::drift::Run;
 use crate::large_answers::{self, Asker, Asking};

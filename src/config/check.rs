@@ -11,7 +11,7 @@ use quorate_protocol::wire::client::Limits;
 
 use super::diagnostics::{Problem, Source};
 use super::hosts::{host_fault, origin_fault};
-use super::read::{RawConfig, RawNode, Value};
+use super::raw_config::{RawConfig, RawNode, Value};
 use super::{Node, multi_machine, secrets};
 
 /// Collects the problems of one configuration.

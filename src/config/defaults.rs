@@ -1,7 +1,7 @@
 //! Defaults that depend on other keys.
 
 use super::keys::LONGEST_KEY_BYTES;
-use super::read::{RawConfig, Setting, Value};
+use super::raw_config::{RawConfig, Setting, Value};
 use super::{Values, default_integer};
 
 /// Room for 10,000 puts of 256 bytes, which covers a one-second failover at 10,000 writes a second.

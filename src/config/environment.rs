@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::diagnostics::{ConfigErrors, Problem};
-use super::read::{is_read, nearly_a_key};
+use super::raw_config::{is_read, nearly_a_key};
 
 /// Returns the environment variables that affect the configuration. Other variables are ignored and
 /// need not be UTF-8: `watch --exec` passes raw values in them.

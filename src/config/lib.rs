@@ -31,7 +31,7 @@ pub mod keys;
 pub mod multi_machine;
 mod odd_spaces;
 mod print;
-mod read;
+mod raw_config;
 mod secrets;
 #[cfg(test)]
 mod tests;
@@ -47,7 +47,7 @@ pub use keys::MOST_THREADS;
 use keys::{Kind, find};
 pub use print::{explain, print, shipped};
 pub use quorate_net::address_of;
-use read::{RawConfig, Setting, Value};
+use raw_config::{RawConfig, Setting, Value};
 
 macro_rules! section {
     ($(#[$doc:meta])* $name:ident, $prefix:literal { $($field:ident : $kind:ident),* $(,)? }) => {

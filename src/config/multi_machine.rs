@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use super::read::RawNode;
+use super::raw_config::RawNode;
 
 const CLIENT_PORT: u16 = 7101;
 const PEER_PORT: u16 = 7201;

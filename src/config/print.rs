@@ -1,7 +1,7 @@
 //! Generates the output of `config explain` and `config print`, and the shipped config.toml.
 
 use super::keys::{INTERNAL, KEYS, Key, NODE_KEYS, find, underscored};
-use super::read::Value;
+use super::raw_config::Value;
 use super::{Config, Node};
 
 /// Describes a key, or returns `None` if there is no such key.

@@ -22,7 +22,7 @@
 //! * [`feature_levels`]: which commands may enter the log while members run different versions.
 //! * [`member_names`]: how the members' names get into the membership.
 //! * [`log_feed`]: the committed entries that a node serves to `quorate backup follow`.
-//! * [`fragmentation`]: when a node repacks its memory.
+//! * [`repack_schedule`]: when a node repacks its memory.
 //! * [`write_order`]: keeps a connection's writes in order when some are refused.
 //!
 //! It builds on [`quorate_protocol`], [`quorate_raft`] and [`quorate_state`]. Like them, it uses no
@@ -38,7 +38,6 @@ pub mod feature_levels;
 pub mod file_consistency;
 pub mod forward;
 pub mod founding;
-pub mod fragmentation;
 pub mod fs;
 pub mod full_store;
 pub mod gateway;
@@ -46,6 +45,7 @@ pub mod handshake;
 pub mod health;
 pub mod log_feed;
 pub mod member_names;
+pub mod repack_schedule;
 pub mod replica;
 pub mod start;
 pub mod state_rebuild;

@@ -17,8 +17,8 @@ use quorate_protocol::wire::client::{
     Target, Transaction,
 };
 
+use crate::chance::Chance;
 use crate::coverage::Sometimes;
-use crate::random::Chance;
 
 /// The prefix of all keys of the bank.
 pub const PREFIX: &[u8] = b"bank\xff";

@@ -9,9 +9,9 @@ use quorate_protocol::wire::client::{
 };
 
 use crate::bank::{Teller, looks_elsewhere};
+use crate::chance::Chance;
 use crate::lease_workload::LeaseWorkload;
 use crate::plan::Workload;
-use crate::random::Chance;
 use crate::random_workload::{Explorer, lengthened};
 use crate::token_workload::TokenWorkload;
 

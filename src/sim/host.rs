@@ -11,7 +11,7 @@ use quorate_protocol::wire::client::Failure;
 use quorate_raft::{Input, Persist, Refusal};
 use quorate_state::kv::drawn;
 
-use crate::random::Chance;
+use crate::chance::Chance;
 
 /// The Unix time at which a run begins, in microseconds.
 pub(crate) const EPOCH_US: u64 = 1_800_000_000_000_000;

@@ -11,8 +11,8 @@ use quorate_protocol::wire::client::{
     Transaction,
 };
 
+use crate::chance::Chance;
 use crate::lock_workload;
-use crate::random::Chance;
 
 /// The prefix of all keys that are attached to leases.
 const PREFIX: &str = "lease";

@@ -11,7 +11,7 @@
 //!
 //! | Job | Modules |
 //! |---|---|
-//! | Turn a seed into settings and faults | [`plan`], [`random`] |
+//! | Turn a seed into settings and faults | [`plan`], [`chance`] |
 //! | Run nodes, network, disks and clients | [`world`] |
 //! | Choose each client's next call | [`call_generator`] |
 //! | Workloads: transactions, leases, tokens | [`bank`], [`lease_workload`], [`token_workload`] |
@@ -58,6 +58,7 @@
 pub mod bank;
 pub mod call_generator;
 pub mod canary;
+pub mod chance;
 pub mod copy;
 pub mod coverage;
 pub mod facts;
@@ -73,7 +74,6 @@ pub mod observer;
 pub mod old_reader;
 pub mod oracle;
 pub mod plan;
-pub mod random;
 pub mod random_workload;
 pub mod run_log;
 pub mod search;

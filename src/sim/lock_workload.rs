@@ -6,7 +6,7 @@ use quorate_protocol::wire::client::{
     Append, CompareAndSwap, Expect, Increment, KeyRange, Op, Put, Range, Transaction,
 };
 
-use crate::random::Chance;
+use crate::chance::Chance;
 
 /// The key prefix of all places in the queue.
 pub(crate) const PREFIX: &str = "lock/job/";

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_protocol::client::Outcome;
 use quorate_protocol::wire::client::{AccessOp, ErrorCode, Grant, Op, Role, Token, TokenHash};
 
-use crate::random::Chance;
+use crate::chance::Chance;
 
 /// The warden's client id, which is higher than all others.
 pub const WARDEN: u64 = 3_000_000;

@@ -59,8 +59,8 @@ const NAMES: &[(&str, &[Property])] = &[
     ("restored", &[Store]),
     ("log.discarded", &[Store, FirstStart]),
     // A node with etcd's flags has these. Its `config.toml` may also be the operator's own.
-    (crate::etcd_marker::NAME, &[Store, FirstStart]),
-    (crate::etcd_marker::MARKER_COPY, &[Store, FirstStart]),
+    (crate::etcd_member_file::NAME, &[Store, FirstStart]),
+    (crate::etcd_member_file::MARKER_COPY, &[Store, FirstStart]),
     (FORCE_FLAG_SEEN, &[Store, FirstStart]),
     (FENCED, &[Store]),
     ("origin.json", &[Store]),

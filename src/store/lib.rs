@@ -14,7 +14,7 @@ pub mod damaged_checkpoints;
 pub mod data_dir;
 mod dir_error;
 pub mod disk;
-pub mod etcd_marker;
+pub mod etcd_member_file;
 pub mod fault_injection;
 pub mod first_start;
 mod inodes;

@@ -35,7 +35,7 @@ impl Owner {
     #[must_use]
     pub fn of_new_files(dir: &Path) -> Option<Self> {
         let dir = std::path::absolute(dir).ok()?;
-        let stores = ["identity.toml", crate::etcd_marker::NAME].map(|name| dir.join(name));
+        let stores = ["identity.toml", crate::etcd_member_file::NAME].map(|name| dir.join(name));
         let mut places = stores.iter().map(PathBuf::as_path).chain(dir.ancestors());
         places.find_map(|place| place.metadata().ok()).as_ref().map(Self::of)
     }

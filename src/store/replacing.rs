@@ -22,7 +22,7 @@ use rustix::io::Errno;
 use crate::data_dir::files::write;
 use crate::data_dir::{DataDir, DataDirError};
 use crate::dir_error::failed;
-use crate::etcd_marker::{self, MARKER_COPY, NAME};
+use crate::etcd_member_file::{self, MARKER_COPY, NAME};
 use crate::layout::{self, Property};
 use crate::locks::{Lock, take};
 
@@ -82,7 +82,9 @@ impl Replacing {
     /// Records that the new store is whole.
     pub fn set_prepared(&self, note: &str) -> Result<(), DataDirError> {
         let incoming = self.dir.join(INCOMING);
-        self.attempt(|| etcd_marker::put(&incoming).and_then(|()| write(&incoming, NOTE, note)))
+        self.attempt(|| {
+            etcd_member_file::put(&incoming).and_then(|()| write(&incoming, NOTE, note))
+        })
     }
 
     /// What [`Self::set_prepared`] has recorded, also in an earlier process.
@@ -117,7 +119,7 @@ impl Replacing {
     fn exchange_member(&self) -> io::Result<()> {
         let new = fs::read_to_string(self.dir.join(INCOMING).join(MARKER_COPY))?;
         let member = self.dir.join(NAME);
-        if etcd_marker::read(&member)?.as_ref() == Some(&new) {
+        if etcd_member_file::read(&member)?.as_ref() == Some(&new) {
             return Ok(());
         }
         let replacing = self.make_replacing()?;
@@ -133,7 +135,7 @@ impl Replacing {
                 exchanged => exchanged?,
             }
             sync(&replacing)?;
-        } else if let Some(text) = etcd_marker::read(&member)? {
+        } else if let Some(text) = etcd_member_file::read(&member)? {
             write(&replacing, NAME, &text)?;
         }
         write(&self.dir, NAME, &new)

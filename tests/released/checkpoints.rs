@@ -6,7 +6,7 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use quorate_harness::Cluster;
-use quorate_sim::random::Chance;
+use quorate_sim::chance::Chance;
 
 use super::upgrades::{TODAY, VERSION_0_6_0, binary};
 

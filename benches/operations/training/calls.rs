@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_client::Txn;
 use quorate_protocol::wire::client::{Consistency, Delete, Get, KeyRange, Op, Put, Range};
-use quorate_sim::random::Chance;
+use quorate_sim::chance::Chance;
 
 /// A twentieth of the keys begin with this, and have watchers.
 pub(super) const WATCHED: &str = "/apps/07/";

@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use quorate_client::{Client, Security};
 use quorate_harness::{Cluster, Setup, split};
 use quorate_net::tls::{Files, Keyring, Role};
-use quorate_sim::random::Chance;
+use quorate_sim::chance::Chance;
 
 use crate::quorate;
 use protocols::Protocol;

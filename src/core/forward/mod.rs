@@ -37,7 +37,7 @@ use quorate_state::kv::{ReadOp, WriteOp};
 
 mod answers;
 mod call;
-mod match_applied;
+mod forwarded_commands;
 pub mod own_results;
 mod sending;
 mod sessions;
@@ -46,7 +46,7 @@ pub(crate) mod tests;
 
 use call::Pending;
 pub use call::{Call, TIMEOUT};
-pub use match_applied::Forwarded;
+pub use forwarded_commands::Forwarded;
 use own_results::OwnResult;
 pub use own_results::{Expected, recall_missed};
 use sessions::Sessions;

@@ -7,12 +7,12 @@
 //!
 //! | File | Job |
 //! |---|---|
-//! | `process_context.rs`, `effects.rs` | what goes in, and what comes out |
+//! | `host.rs`, `effects.rs` | what goes in, and what comes out |
 //! | `raft_with_requests.rs`, `pending_requests.rs` | Raft with the requests that wait in it, and their order |
 //! | `admission.rs` | which commands a leader proposes, holds or refuses |
 //! | `write_throttle.rs` | how a leader slows commands while memory is tight |
 //! | `setup_entries.rs`, `clock_advances.rs` | a leader's own entries: founding, limits and time; the clock |
-//! | `measurements.rs`, `replay_limit.rs` | how a node reacts to its disk and its links; when a start would take too long |
+//! | `conditions.rs`, `replay_limit.rs` | how a node reacts to its disk and its links; when a start would take too long |
 //! | `reads.rs`, `shared.rs`, `refusals.rs` | the state's side; what is published; error messages |
 
 use std::sync::Arc;
@@ -27,10 +27,10 @@ use crate::store_presence::StoreBegins;
 
 mod admission;
 mod clock_advances;
+mod conditions;
 mod effects;
-mod measurements;
+mod host;
 mod pending_requests;
-mod process_context;
 mod raft_with_requests;
 mod reads;
 pub mod refusals;
@@ -43,11 +43,11 @@ mod write_throttle;
 
 use admission::Admission;
 use clock_advances::Advances;
+use conditions::Reported;
+pub use conditions::{Conditions, Yielding};
 pub use effects::{Applied, Apply, Effects, Input, Lookup, Operation, Outcome, Proposal};
-use measurements::Reported;
-pub use measurements::{Conditions, Yielding};
+pub use host::{Host, Observation};
 use pending_requests::Waiting;
-pub use process_context::{Host, Observation};
 use raft_with_requests::Consensus;
 pub use reads::{Asked, Reads, look_up, recall};
 use replay_limit::Replay;

@@ -14,9 +14,9 @@
 //! | `quorate` | `own` | what a node adds for `quorate restore`; etcd ignores it |
 
 mod bolt;
+mod etcd_file;
 pub mod log;
 mod members;
-mod read;
 mod scan;
 mod schema;
 #[cfg(test)]
@@ -25,8 +25,8 @@ mod users;
 mod write;
 
 pub use bolt::{Frozen, ReadAt, is_etcds};
+pub use etcd_file::{EtcdFile, ttl_ms};
 pub use members::StoredMember;
-pub use read::{EtcdFile, ttl_ms};
 pub use scan::Scan;
 pub use schema::{Own, version_of};
 pub use users::{locks_out_root, permissions_of};

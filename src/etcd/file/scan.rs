@@ -11,7 +11,7 @@ use quorate_state::kv::copy::Version;
 use quorate_state::kv::{Assembler, Outline};
 
 use super::bolt::{FileRange, ReadAt, Row};
-use super::read::EtcdFile;
+use super::etcd_file::EtcdFile;
 use super::schema::{parse_revision, version_of};
 use crate::messages::KeyValue;
 

@@ -10,7 +10,7 @@ use quorate_state::feature_levels::{V0_4, of_write};
 use quorate_state::kv::copy::{CopyOp, Stage, is_copying};
 use quorate_state::kv::{Command, WriteOp};
 
-use crate::random::Chance;
+use crate::chance::Chance;
 use replicas::Replicas;
 use source::Source;
 

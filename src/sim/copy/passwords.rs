@@ -4,7 +4,7 @@ use quorate_state::kv::WriteOp;
 use quorate_state::kv::users::{Password, User, UserChange, UserOp, Users};
 
 use super::replicas::Replicas;
-use crate::random::Chance;
+use crate::chance::Chance;
 
 const NAME: &str = "ann";
 

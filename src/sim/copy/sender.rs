@@ -8,7 +8,7 @@ use quorate_state::kv::copy::{
 };
 
 use super::source::Source;
-use crate::random::Chance;
+use crate::chance::Chance;
 
 /// The steps that a command has yet to send.
 pub(super) fn plan(

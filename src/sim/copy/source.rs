@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_state::kv::copy::Version;
 
-use crate::random::Chance;
+use crate::chance::Chance;
 
 const KEYS: u64 = 12;
 const LEASES: u64 = 4;

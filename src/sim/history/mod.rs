@@ -27,6 +27,7 @@ use crate::lease_workload::is_leased;
 
 mod by_revision;
 mod index_order_fallback;
+mod key_history;
 mod memo;
 mod model;
 mod multi_key_model;
@@ -36,7 +37,6 @@ pub mod reported_order;
 #[cfg(test)]
 mod tests;
 mod text_diagram;
-mod unanswered_writes;
 mod violation;
 pub mod wgl;
 

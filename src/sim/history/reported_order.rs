@@ -21,10 +21,10 @@ use std::collections::BTreeMap;
 
 use super::Operation;
 pub use super::by_revision::check_with_changes;
+use super::key_history::{KeyHistory, Misfit};
 use super::order::Order;
 use super::replay;
 pub use super::replay::LoggedWrite;
-use super::unanswered_writes::{KeyHistory, Misfit};
 pub use super::violation::{Rule, Violation};
 
 /// The most nodes that the search for unknown writes may visit, over all keys. It needs one per

@@ -11,7 +11,7 @@ use quorate_core::health::{assess, report};
 use quorate_protocol::types::{Index, NodeId, StoreId};
 use quorate_protocol::wire::client::{Conflict, OtherStore, Status};
 
-use super::empty_nodes::NewDisks;
+use super::new_disks::NewDisks;
 use super::node::{Ended, Node};
 use super::{HOSTS, Site};
 use crate::invariants::Violation;

@@ -14,7 +14,7 @@
 //! | `node.rs`, `links.rs` | a running node, and the connections |
 //! | `history.rs` | what really happened, and the checks |
 //! | `advice.rs` | a second life, whose operator follows the diagnosis after accidents |
-//! | `empty_nodes.rs` | the check of nodes that have no store yet |
+//! | `new_disks.rs` | the check of nodes that have no store yet |
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -22,9 +22,9 @@ use std::time::Duration;
 
 use quorate_protocol::types::{Member, Membership, Moment, NodeId};
 
+use crate::chance::Chance;
 use crate::coverage::Coverage;
 use crate::invariants::Violation;
-use crate::random::Chance;
 use directory::{Checkpoint, Directory};
 use history::History;
 use links::Links;
@@ -32,10 +32,10 @@ use node::{Ended, Node};
 
 mod advice;
 mod directory;
-mod empty_nodes;
 mod history;
 mod launch;
 mod links;
+mod new_disks;
 mod node;
 mod operator;
 

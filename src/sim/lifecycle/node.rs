@@ -22,8 +22,8 @@ use quorate_state::kv::{Command, DEFAULT_CLOCK_INTERVAL, StateMachine, WriteOp};
 
 use super::directory::{Checkpoint, Directory, command_of};
 use super::{FOUNDERS, voters};
+use crate::chance::Chance;
 use crate::host::{Address, unlimited};
-use crate::random::Chance;
 
 type Host = crate::host::Host<Request, ()>;
 pub(super) type Input = replica::Input<Host>;

@@ -6,7 +6,7 @@ use super::{
     DiskPlan, Ending, Fault, Knobs, NetworkPlan, Plan, Point, Power, Shape, Swarm, Target, Timed,
     Upkeep, Workload, members,
 };
-use crate::random::Chance;
+use crate::chance::Chance;
 
 /// Overrides for generated plans.
 #[derive(Clone, Copy, Debug, Default)]

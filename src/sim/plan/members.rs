@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::faults::target;
 use super::{Fault, Target, Timed};
-use crate::random::Chance;
+use crate::chance::Chance;
 
 /// The settings for membership changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

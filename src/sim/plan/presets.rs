@@ -3,7 +3,7 @@
 use quorate_state::feature_levels::{V0_1, V0_2, V0_3};
 
 use super::{Fault, Plan, Shape, Target, Timed};
-use crate::random::Chance;
+use crate::chance::Chance;
 
 /// A group of related settings. About two seeds in five have a theme.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]

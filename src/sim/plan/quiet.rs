@@ -6,7 +6,7 @@
 use super::faults::target;
 use super::generate::power;
 use super::{Ending, Fault, Members, Order, Plan, Point, Shape, Storage, Target, Wish};
-use crate::random::Chance;
+use crate::chance::Chance;
 
 /// When the clients leave.
 const QUIET_FROM_MS: u64 = 2_000;

@@ -2,7 +2,7 @@
 
 use super::faults::target;
 use super::{Fault, Plan, Theme};
-use crate::random::Chance;
+use crate::chance::Chance;
 
 impl Plan {
     /// Whether the plan has any of these faults.

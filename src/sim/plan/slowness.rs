@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Fault, Knobs, Plan, Power, Target, Upkeep};
-use crate::random::Chance;
+use crate::chance::Chance;
 
 /// The delays that all nodes share for a while.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

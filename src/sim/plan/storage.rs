@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Plan;
-use crate::random::Chance;
+use crate::chance::Chance;
 
 /// The percentage of seeds with these settings.
 const SHARE_PERCENT: u64 = 30;

@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Ending, Fault, Plan, Power, Storage, Target, Theme, Wish};
-use crate::random::Chance;
+use crate::chance::Chance;
 
 /// What the world does for the features of a plan, beyond the plan's other settings.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

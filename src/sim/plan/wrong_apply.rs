@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Fault, Plan, Target};
-use crate::random::Chance;
+use crate::chance::Chance;
 
 /// Which node goes wrong, and when it may heal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

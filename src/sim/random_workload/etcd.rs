@@ -7,7 +7,7 @@ use quorate_protocol::wire::client::{Compare, KeyRange, Op, Relation, Target};
 use quorate_state::kv::{RangeCompare, Scan, Step, Transaction, WriteOp};
 
 use super::{AREAS, PREFIX, is_its_transaction};
-use crate::random::Chance;
+use crate::chance::Chance;
 
 /// The write that `op` stands for in etcd's API; `None` if it stays as it is.
 #[must_use]

@@ -11,7 +11,7 @@ use quorate_protocol::wire::client::{
     KeyRange, LeaseOp, Op, Put, Range, Relation, Target, Token, Transaction,
 };
 
-use crate::random::Chance;
+use crate::chance::Chance;
 use crate::token_workload::{AREAS, ENDS_AT, grant_of, hash};
 
 pub mod etcd;

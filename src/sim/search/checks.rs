@@ -10,7 +10,7 @@ use quorate_protocol::types::{Entry, Index, Membership, NodeId, Payload, Term};
 use quorate_raft::{Message, RoleKind};
 
 use super::fingerprint::{Print, print};
-use super::node::{Machine, Outcome};
+use super::machine::{Machine, Outcome};
 use crate::global_state::is_quorum;
 
 /// An entry that some node has committed.

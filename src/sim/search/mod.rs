@@ -24,7 +24,7 @@
 //! * A lost message is modelled as one that never arrives.
 //! * A crashed node restarts at once. Downtime equals a period in which nothing happens to it.
 //! * A vote request ignored because of a live leader equals one that has not arrived yet.
-//! * Pre-votes are granted at once, which only allows more elections (`node.rs`).
+//! * Pre-votes are granted at once, which only allows more elections (`machine.rs`).
 //! * A change of members is forced, which only skips the leader's checks of who is reachable.
 //! * An empty write completes at once. The messages that waited for it can still arrive late.
 //!
@@ -47,7 +47,7 @@
 mod checks;
 mod explore;
 mod fingerprint;
-mod node;
+mod machine;
 mod packet;
 mod reduce;
 mod start;

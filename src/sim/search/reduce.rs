@@ -18,7 +18,7 @@
 use quorate_protocol::types::{HardState, Term};
 use quorate_raft::{AppendOutcome, Message, RoleKind};
 
-use super::node::Machine;
+use super::machine::Machine;
 use super::packet::Packet;
 use super::state::State;
 

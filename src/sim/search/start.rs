@@ -5,7 +5,7 @@ use quorate_protocol::types::{
 };
 use quorate_raft::Boot;
 
-use super::node::{Disk, Machine};
+use super::machine::{Disk, Machine};
 
 /// The disks of a cluster.
 #[derive(Clone, Debug)]

@@ -8,7 +8,7 @@ use quorate_raft::RoleKind;
 use super::Bounds;
 use super::checks::History;
 use super::fingerprint::{Print, print_all};
-use super::node::{Event, Machine};
+use super::machine::{Event, Machine};
 use super::packet::Packet;
 
 /// How much of the bounds a path has used.

@@ -9,7 +9,7 @@ use quorate_raft::Message;
 use super::Bounds;
 use super::checks::{Happened, check};
 use super::fingerprint::{Print, print_all};
-use super::node::{Event, Machine, Outcome};
+use super::machine::{Event, Machine, Outcome};
 use super::packet::{Packet, is_followed};
 use super::reduce::{is_refusal, reduce};
 use super::state::{Choice, State};

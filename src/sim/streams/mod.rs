@@ -16,8 +16,8 @@ use quorate_state::kv::{
 };
 use quorate_state::watch::{Bounds, Notice, Notices, Publisher, StreamNotice, StreamOp};
 
+use crate::chance::Chance;
 use crate::coverage::{Coverage, Sometimes};
-use crate::random::Chance;
 use crate::watch_slices::catch_up;
 use model::{Model, Name};
 

@@ -7,7 +7,7 @@ use quorate_etcd::file::log::Account;
 use quorate_protocol::types::{Index, Position, Term};
 
 use super::{ALL, HOSTS, Set, each, has, is_majority, one_of, some_of, those};
-use crate::random::Chance;
+use crate::chance::Chance;
 
 /// A learner that was added, and has no host.
 const NEVER_STARTED: Set = 1 << HOSTS;

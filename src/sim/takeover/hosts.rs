@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::etcd::{Data, Etcd};
 use super::{HOSTS, Set, each, has, host_at, those};
-use crate::random::Chance;
+use crate::chance::Chance;
 
 /// How long a question to a host behind a partition takes.
 const TIMEOUT_MS: u64 = 3_000;

@@ -3,7 +3,7 @@
 //! The state machine is real. etcd, the disks, the network and the nodes that start afterwards are
 //! models. An operator first takes random steps, most of them wrong, and then follows the manual.
 
-use crate::random::Chance;
+use crate::chance::Chance;
 
 mod checks;
 mod etcd;

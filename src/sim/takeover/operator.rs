@@ -5,7 +5,7 @@ use quorate_protocol::types::ClusterId;
 use super::etcd::{Data, Etcd, Files};
 use super::hosts::{Host, World};
 use super::{ALL, Broken, Procedure, Set, each, one_of, some_of, those};
-use crate::random::Chance;
+use crate::chance::Chance;
 
 /// How long the members may take after the last step of a procedure.
 const TIMEOUT_MS: u64 = 30_000;

@@ -12,7 +12,7 @@ use quorate_protocol::wire::client::ErrorCode;
 use quorate_state::feature_levels::{V0_3, of_write};
 use quorate_state::kv::{Builder, Command, RecordError, StateMachine, WriteOp};
 
-use crate::random::Chance;
+use crate::chance::Chance;
 pub use model::CommandOutcome;
 use model::Model;
 

@@ -5,7 +5,7 @@ use quorate_protocol::wire::client::KeyRange;
 use quorate_state::kv::users::{Keys, Password, Permission, RoleChange, UserChange, UserOp};
 use quorate_state::kv::{Step, Transaction, WriteOp};
 
-use crate::random::Chance;
+use crate::chance::Chance;
 
 pub(super) const KEYS: [&str; 5] = ["a", "aa", "b", "c", "d"];
 pub(super) const USERS: [&str; 3] = ["root", "ann", "bob"];

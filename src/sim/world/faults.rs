@@ -10,9 +10,9 @@ use quorate_core::wal::{Keep, inspect, scan};
 use quorate_protocol::types::NodeId;
 use quorate_raft::Input;
 
+use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::plan::{Fault, Power, Shape, Target};
-use crate::random::Chance;
 use crate::world::cluster::Cluster;
 use crate::world::cluster::machine::Armed;
 use crate::world::cluster::process::Reply;

@@ -8,9 +8,9 @@ use quorate_core::replica::Operation;
 use quorate_protocol::types::{Change, Index, Member, MemberRole, Membership, NodeId};
 use quorate_raft::{self as raft, Status};
 
+use crate::chance::Chance;
 use crate::facts::Fact;
 use crate::plan::{Order, Power, Target};
-use crate::random::Chance;
 use crate::world::cluster::Cluster;
 use crate::world::cluster::process::{Input, Reply};
 use crate::world::queue::Event;

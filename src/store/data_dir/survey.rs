@@ -38,7 +38,7 @@ pub fn survey(dir: &Path) -> Result<Files, DataDirError> {
         }),
         fenced: std::fs::read_to_string(dir.join(FENCED)).ok(),
         restore,
-        member: match etcd_marker::find(dir) {
+        member: match etcd_member_file::find(dir) {
             Err(error) if error.is_shortage() => return Err(error),
             found => found.unwrap_or_else(|error| Member::Unreadable(error.to_string())),
         },

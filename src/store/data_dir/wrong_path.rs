@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use crate::dir_error::DataDirError;
-use crate::etcd_marker::{MARKER_COPY, NAME};
+use crate::etcd_member_file::{MARKER_COPY, NAME};
 use crate::layout::FENCED;
 use crate::{applied_watermark, log_engines, restoring};
 

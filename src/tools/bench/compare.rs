@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::validation::Settings;
+use super::settings::Settings;
 use crate::{Cause, Error};
 
 /// The settings that must be equal in both runs, as JSON pointer and name. The duration may differ.
@@ -137,7 +137,7 @@ impl Compared {
 
 #[cfg(test)]
 mod tests {
-    use super::super::validation::parsed;
+    use super::super::settings::parsed;
     use super::*;
 
     fn of(words: &str) -> Value {

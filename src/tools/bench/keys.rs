@@ -6,7 +6,7 @@ use rand::{RngExt, SeedableRng};
 use rand_distr::{Distribution as _, Zipf};
 
 use super::options::Distribution;
-use super::validation::Settings;
+use super::settings::Settings;
 
 /// The exponent of the zipf distribution, as in YCSB.
 const EXPONENT: f64 = 0.99;
@@ -95,7 +95,7 @@ impl Keys {
 
 #[cfg(test)]
 mod tests {
-    use super::super::validation::parsed;
+    use super::super::settings::parsed;
     use super::*;
 
     fn counts(words: &str, draws: u64) -> Vec<u64> {

@@ -16,8 +16,8 @@ use quorate_client::{Client, Outcomes, Tagged};
 
 use super::measurements::{Measurements, Span};
 use super::schedule::Schedule;
+use super::settings::Settings;
 use super::timer::Timer;
-use super::validation::Settings;
 use super::workload::{Asked, Workload};
 use crate::Error;
 

@@ -15,10 +15,10 @@ mod options;
 mod overwrite_check;
 mod report;
 mod schedule;
+mod settings;
 mod sparkline;
 pub mod sync_times;
 mod timer;
-mod validation;
 pub mod watch;
 mod workload;
 
@@ -43,7 +43,7 @@ use workload::Workload;
 pub use compare::Earlier;
 pub use hardware_probe::Machine;
 pub use options::{Arrivals, Distribution, Operation, Options};
-pub use validation::Settings;
+pub use settings::Settings;
 
 /// A fixed seed, so that every run uses the same keys, values and arrival times.
 const SEED: u64 = 7;

@@ -8,7 +8,7 @@ use quorate_client::{Client, KeyRange};
 use super::SEED;
 use super::keys::Keys;
 use super::options::Operation;
-use super::validation::Settings;
+use super::settings::Settings;
 use super::workload::{SECOND_KEY, value};
 use crate::Error;
 use crate::text::escape;

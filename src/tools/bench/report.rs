@@ -9,8 +9,8 @@ use super::hardware_probe::Machine;
 use super::measurements::{Measurements, PERCENTILES, float, latency_json};
 use super::node_usage::NodeUsage;
 use super::options::Operation;
+use super::settings::Settings;
 use super::sparkline::sparkline;
-use super::validation::Settings;
 use crate::{Cause, Error};
 
 /// Above this share of one core, the generator is the bottleneck rather than the cluster.

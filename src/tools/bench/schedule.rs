@@ -6,7 +6,7 @@ use rand_distr::{Distribution as _, Exp1};
 
 use super::measurements::float;
 use super::options::Arrivals;
-use super::validation::Settings;
+use super::settings::Settings;
 
 /// One second, in nanoseconds.
 const SECOND: u128 = 1_000_000_000;
@@ -75,7 +75,7 @@ impl Schedule {
 
 #[cfg(test)]
 mod tests {
-    use super::super::validation::parsed;
+    use super::super::settings::parsed;
     use super::*;
 
     const SECOND: u64 = 1_000_000_000;

@@ -11,7 +11,7 @@ use rand::{Rng, RngExt, SeedableRng};
 use super::keys::Keys;
 use super::measurements::Ended;
 use super::options::Operation;
-use super::validation::{APPENDED_BYTES, Settings};
+use super::settings::{APPENDED_BYTES, Settings};
 
 /// What `txn` adds to a key to name the second key that it writes.
 pub(super) const SECOND_KEY: &[u8] = b"+";
@@ -162,7 +162,7 @@ pub(super) fn value(bytes: usize, seed: u64) -> Vec<u8> {
 mod tests {
     use quorate_protocol::wire::client::KeyValue;
 
-    use super::super::validation::parsed;
+    use super::super::settings::parsed;
     use super::*;
 
     fn workload(words: &str) -> Workload {

@@ -12,7 +12,7 @@ use quorate_config::without_scheme;
 use quorate_node::founding::{FROM_FLAGS, is_from_flags};
 use quorate_protocol::types::{ClusterId, Index, Member, MemberRole, Membership, NodeId};
 use quorate_server::run::Probe;
-use quorate_store::etcd_marker;
+use quorate_store::etcd_member_file;
 
 use super::takeover::force_new_cluster;
 use super::translation::Translation;

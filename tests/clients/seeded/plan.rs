@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_sim::random::Chance;
+use quorate_sim::chance::Chance;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {

@@ -11,8 +11,8 @@ use quorate_protocol::wire::client::{
     Transaction,
 };
 use quorate_sim::call_generator::CallGenerator;
+use quorate_sim::chance::Chance;
 use quorate_sim::plan::Workload;
-use quorate_sim::random::Chance;
 
 /// The prefix of the keys that hold tokens.
 pub const TOKENS: &str = "t";

@@ -7,8 +7,8 @@ use quorate_client::Lock;
 use quorate_etcd::messages::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use quorate_protocol::client::Outcome;
 use quorate_protocol::wire::client::{LeaseOp, Op, Success};
+use quorate_sim::chance::Chance;
 use quorate_sim::plan::Workload;
-use quorate_sim::random::Chance;
 use tokio::time::{sleep, timeout};
 
 use super::{Load, Round};

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use quorate_harness::{TIMEOUT, wait_for};
-use quorate_sim::random::Chance;
+use quorate_sim::chance::Chance;
 
 use super::fixture::{KEYS, Stopped, files, keys, stop};
 

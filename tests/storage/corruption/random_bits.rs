@@ -11,7 +11,7 @@ use quorate_client::{Error, Watch, Watched};
 use quorate_harness::raw::http;
 use quorate_harness::{Cluster, TIMEOUT, wait_for};
 use quorate_protocol::wire::client::Admin;
-use quorate_sim::random::Chance;
+use quorate_sim::chance::Chance;
 
 use crate::quorate;
 

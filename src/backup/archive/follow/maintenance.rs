@@ -14,8 +14,8 @@ use super::super::checksum::Checksummed;
 use super::super::file_names::{File, Kind, LOST, Moment};
 use super::super::storage::{Storage, catalog, catalog_from, write_whole};
 use super::host::Complaints;
+use super::job::{Job, Progress};
 use super::restore_check::Finding;
-use super::shared_state::{Job, Progress};
 use crate::error::Error;
 
 /// Users filter by this name, so it does not follow the module's path.

@@ -14,12 +14,12 @@
 //! names of the archive's files.
 
 mod host;
+mod job;
 mod maintenance;
 mod ownership_guard;
 mod progress_reports;
 mod read_back;
 mod restore_check;
-mod shared_state;
 #[cfg(test)]
 mod simulation;
 mod tail;
@@ -31,9 +31,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use self::job::Job;
 use self::maintenance::Maintenance;
 use self::restore_check::RestoreCheck;
-use self::shared_state::Job;
 use self::tail::{Ended, Tail};
 use self::timeline::{Earlier, Start};
 use super::storage::{self, Storage};

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use super::super::storage::Storage;
 use super::host::Report;
-use super::shared_state::Job;
+use super::job::Job;
 
 /// The lag that raises the alarm, as a multiple of `--within`.
 const ALARM_LAG_FACTOR: u32 = 6;

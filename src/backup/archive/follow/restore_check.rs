@@ -14,7 +14,7 @@ use super::super::file_names::{File, Kind, Moment};
 use super::super::reader::in_parallel;
 use super::super::storage::{catalog_from, write_whole};
 use super::host::Complaints;
-use super::shared_state::{Job, Progress};
+use super::job::{Job, Progress};
 use super::timeline::Start;
 use crate::error::Error;
 

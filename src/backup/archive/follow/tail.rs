@@ -13,7 +13,7 @@ use super::super::checksum::Checksummed;
 use super::super::file_names::{File, Kind, Moment};
 use super::super::storage::{Storage, write_whole};
 use super::host::{Complaints, Nodes};
-use super::shared_state::Job;
+use super::job::Job;
 use super::timeline::Start;
 use crate::error::Error;
 

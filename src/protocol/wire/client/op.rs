@@ -22,7 +22,7 @@
 //! 5. **Node.** Route the request in `actors/client_session_actor/requests.rs`, and decide in
 //!    `actors/gateway/auth/audit.rs` whether it belongs in the audit log. Unless it waits by design, add
 //!    it to `QUICK` in `actors/monitoring/metrics/requests.rs`.
-//! 6. **Rust client and command line.** Extend `src/client/results.rs`, `src/client/handle.rs`,
+//! 6. **Rust client and command line.** Extend `src/client/results.rs`, `src/client/client.rs`,
 //!    `src/client/store.rs` and `src/client/txn.rs`; then `src/cli/args/` and `src/cli/data/`.
 //! 7. **Python and JavaScript clients.** Under `clients/`, extend `quorate/client.py`,
 //!    `quorate/sync/client.py`, `txn.py`, `store.js` and `txn.js`. Add a read to `READS` in

@@ -9,7 +9,7 @@ use quorate_protocol::client::{Dial, Session};
 use quorate_protocol::types::{Moment, NodeId};
 
 use super::{Client, Clients};
-use crate::random::Chance;
+use crate::chance::Chance;
 use crate::world::clients::other_clusters::OtherClusters;
 use crate::world::cluster::Cluster;
 use crate::world::queue::Event;

@@ -14,10 +14,10 @@ use quorate_protocol::wire::client::{
 
 use crate::bank;
 use crate::call_generator::CallGenerator;
+use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
 use crate::history::Operation;
-use crate::random::Chance;
 use crate::token_workload::{WARDEN, whose};
 use crate::world::cluster::Cluster;
 use crate::world::ending::PROBE;

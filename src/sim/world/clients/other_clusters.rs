@@ -13,8 +13,8 @@ use quorate_protocol::wire::client::{
 };
 
 use super::Clients;
+use crate::chance::Chance;
 use crate::coverage::Sometimes;
-use crate::random::Chance;
 use crate::world::cluster::Cluster;
 use crate::world::server::CLUSTER;
 

@@ -10,9 +10,9 @@ use quorate_protocol::wire::client::{ErrorCode, EventKind, Events, Failure, Watc
 
 use super::Clients;
 use crate::bank;
+use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
-use crate::random::Chance;
 use crate::world::clients::connections::Noticed;
 use crate::world::cluster::Cluster;
 

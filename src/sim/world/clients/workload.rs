@@ -7,8 +7,8 @@ use quorate_protocol::wire::client::{Delete, DeleteRange, KeyRange, Op, Put, Wat
 use quorate_state::kv::{Command, WriteOp};
 
 use super::Clients;
+use crate::chance::Chance;
 use crate::plan::Workload;
-use crate::random::Chance;
 use crate::token_workload::AREAS;
 use crate::world::cluster::Cluster;
 use crate::world::queue::Event;

@@ -15,8 +15,8 @@ use quorate_state::kv::{Mismatch, Record, Scrub, Spill, StateMachine};
 
 use super::Cluster;
 use super::machine::{Machine, fingerprint};
+use crate::chance::Chance;
 use crate::coverage::Sometimes;
-use crate::random::Chance;
 
 /// The pause after a rebuild has failed.
 const RETRY_US: u64 = 3_000_000;

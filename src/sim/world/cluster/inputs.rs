@@ -17,11 +17,11 @@ use quorate_state::kv::{Command, WriteOp};
 
 use super::Cluster;
 use super::process::{Input, Process, Reply};
+use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::facts::{Fact, Lease};
 use crate::host::{EPOCH_US, Seen};
 use crate::old_reader;
-use crate::random::Chance;
 use crate::world::ending::FOR_GOOD;
 use crate::world::queue::Event;
 

@@ -28,9 +28,9 @@ use super::process::{Host, Mailbox, Process};
 use super::restarts::WatermarkFile;
 use super::timer_checks::{Deadlines, Timers};
 use super::value_files::Files;
+use crate::chance::Chance;
 use crate::host::unlimited;
 use crate::plan::{Knobs, Plan, Point, Power};
-use crate::random::Chance;
 use crate::world::server::tunnels::Relays;
 
 /// A clock that runs at its own rate.

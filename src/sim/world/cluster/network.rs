@@ -9,9 +9,9 @@ use quorate_raft::{AppendOutcome, Input, Message};
 use quorate_state::feature_levels::V0_3;
 
 use super::Cluster;
+use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
-use crate::random::Chance;
 use crate::world::queue::{Event, Lift, Packet};
 
 /// The most messages that a cut stream buffers. One more breaks the connection.

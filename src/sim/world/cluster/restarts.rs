@@ -12,10 +12,10 @@ use quorate_state::feature_levels::V0_4;
 
 use super::Cluster;
 use super::machine::Started;
+use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
 use crate::plan::{Point, Power};
-use crate::random::Chance;
 use crate::world::queue::Event;
 
 /// The recent contents of the file, each with the true time of its write.

@@ -17,10 +17,10 @@ use super::Cluster;
 use super::checkpoint::Checkpoint;
 use super::machine::{Machine, fingerprint};
 use super::process::{Storing, Work};
+use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
 use crate::plan::{Point, Power};
-use crate::random::Chance;
 use crate::world::queue::Event;
 
 /// How many bytes of trimmed segments are freed in one step.

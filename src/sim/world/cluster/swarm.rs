@@ -13,9 +13,9 @@ use quorate_state::kv::ReadOp;
 use super::Cluster;
 use super::audit::unanswered_requests::Request;
 use super::process::{Input, Question};
+use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::plan::Power;
-use crate::random::Chance;
 use crate::world::queue::{Event, Lift};
 
 /// The connection of the requests that no client has sent. Only the claims see their answers.

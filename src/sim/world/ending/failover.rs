@@ -6,9 +6,9 @@ use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{Op, Put};
 
 use super::{FOR_GOOD, PROBE, leaving_us};
+use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::global_state::is_quorum;
-use crate::random::Chance;
 use crate::world::World;
 
 impl World {

@@ -7,9 +7,9 @@ use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{Op, Put};
 use quorate_raft::longest_lag;
 
+use crate::chance::Chance;
 use crate::global_state::is_quorum;
 use crate::plan::Power;
-use crate::random::Chance;
 use crate::world::World;
 use crate::world::cluster::machine::Machine;
 use crate::world::ending::{FOR_GOOD, PROBE};

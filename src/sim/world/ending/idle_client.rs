@@ -2,8 +2,8 @@
 
 use quorate_protocol::types::{NodeId, Term};
 
+use crate::chance::Chance;
 use crate::coverage::Sometimes;
-use crate::random::Chance;
 use crate::world::World;
 use crate::world::server::ConnState;
 

@@ -11,10 +11,10 @@ use quorate_protocol::wire::client::{ErrorCode, Get, Op, Put};
 use quorate_raft::Status;
 
 use crate::bank;
+use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::global_state::is_quorum;
 use crate::plan::{Ending, Power};
-use crate::random::Chance;
 use crate::world::World;
 use crate::world::cluster::machine::Machine;
 

@@ -6,9 +6,9 @@
 
 use quorate_state::kv::{Jump, StateMachine};
 
+use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::plan::Power;
-use crate::random::Chance;
 use crate::world::World;
 use crate::world::cluster::machine::{Machine, membership};
 use crate::world::cluster::network::Network;

@@ -11,8 +11,8 @@ use quorate_state::kv::{Command, WriteOp};
 
 use super::gateway::{Gateway, SESSION_TTL_MS};
 use super::{CALLS_END, Scene};
+use crate::chance::Chance;
 use crate::plan::Power;
-use crate::random::Chance;
 use crate::world::cluster::Cluster;
 use crate::world::cluster::process::{Input, Reply};
 

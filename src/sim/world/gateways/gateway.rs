@@ -17,8 +17,8 @@ use super::faults::Faults;
 use super::links::Packet;
 use super::own_results::increment_of;
 use super::{CALLS_END, Checked, Scene, Waiter, checks, violated};
+use crate::chance::Chance;
 use crate::coverage::Sometimes;
-use crate::random::Chance;
 use crate::world::cluster::Cluster;
 use crate::world::cluster::process::{GATEWAY, Input, Process, Question, Reply, Sender, salt};
 

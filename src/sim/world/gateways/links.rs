@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_core::wire::forward::{Answer, Request};
 use quorate_protocol::types::{Moment, NodeId, Term};
 
-use crate::random::Chance;
+use crate::chance::Chance;
 use crate::world::cluster::Cluster;
 use crate::world::cluster::process::Sender;
 

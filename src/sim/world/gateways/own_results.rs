@@ -14,8 +14,8 @@ use quorate_state::kv::{Command, Step, Transaction, WriteOp};
 
 use super::faults::Faults;
 use super::{Checked, checks, violated};
+use crate::chance::Chance;
 use crate::coverage::{Coverage, Sometimes};
-use crate::random::Chance;
 
 pub(super) struct OwnResults {
     chance: Chance,

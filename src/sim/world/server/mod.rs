@@ -9,9 +9,9 @@ use quorate_protocol::types::{Index, NodeId};
 use quorate_protocol::wire::client::{ErrorCode, Failure, Hello, OpResult, Success, Welcome};
 use quorate_state::kv::{Command, drawn, session_lifetime_ms};
 
+use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
-use crate::random::Chance;
 use crate::world::clients::other_clusters::reply;
 use crate::world::cluster::Cluster;
 use crate::world::cluster::process::{Question, Reply};

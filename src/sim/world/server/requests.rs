@@ -14,9 +14,9 @@ use quorate_protocol::wire::client::{
 use quorate_state::kv::{Command, Page, ReadOp, WriteOp, drawn};
 
 use super::Server;
+use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
-use crate::random::Chance;
 use crate::random_workload::etcd::translate;
 use crate::token_workload::hash;
 use crate::world::cluster::process::{Input, Process, Question};

@@ -18,8 +18,8 @@ use quorate_state::feature_levels::V0_3;
 use quorate_state::kv::ReadOp;
 
 use super::Server;
+use crate::chance::Chance;
 use crate::coverage::Sometimes;
-use crate::random::Chance;
 use crate::world::cluster::audit::unanswered_requests::Request::Relayed;
 use crate::world::cluster::process::{Question, salt};
 use crate::world::queue::{Event, Hop};

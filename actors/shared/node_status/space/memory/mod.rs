@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::thread::Thread;
 
 use quorate_core::capacity::Capacity;
-use quorate_core::fragmentation::Reading;
+use quorate_core::repack_schedule::Reading;
 use quorate_protocol::types::Moment;
 use quorate_state::kv::in_words;
 

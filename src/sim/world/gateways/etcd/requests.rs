@@ -13,7 +13,7 @@ use quorate_etcd::messages::{
 use quorate_etcd::{Error, kv, lease};
 
 use super::{Port, Timeline};
-use crate::random::Chance;
+use crate::chance::Chance;
 
 /// The keys are `a` to `d`, and sort after those of F1.
 const KEYS: u64 = 4;
