@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use quorate_core::applied_watermark::{
-    Applied, AppliedWatermark, SYNC_INTERVAL, Source, WAIT_TIMEOUT, WatermarkStore, below_watermark,
+    Applied, AppliedWatermark, DurableIn, SYNC_INTERVAL, WAIT_TIMEOUT, WatermarkStore,
+    below_watermark,
 };
 use quorate_core::replica::Shared;
 use quorate_protocol::types::{Moment, Position};
@@ -47,7 +48,7 @@ impl Gate {
     }
 
     /// Call it before the state advances to `entry`. Readers then never wait for the disk.
-    pub(super) fn record(&self, shared: &Shared, entry: Position, source: Source) {
+    pub(super) fn record(&self, shared: &Shared, entry: Position, source: DurableIn) {
         if self.watermark.is_reached_by(entry) && shared.store_begins().may_record(entry.index) {
             self.store.record(Applied { entry, source }).unwrap_or_else(|error| fail(&error));
         }

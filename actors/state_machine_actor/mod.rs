@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 use actix::prelude::*;
-use quorate_core::applied_watermark::Source;
+use quorate_core::applied_watermark::DurableIn;
 use quorate_core::replica::{self, AppliedSummary, Reads};
 use quorate_state::kv::{Spill, StateMachine, Summary};
 
@@ -91,7 +91,7 @@ impl StateMachineActor {
     ) -> Self {
         let watchers = Watchers::of(&mut state, queues, Arc::clone(&shared_state), metrics.clone());
         // The start has made the log agree with the checkpoint.
-        gate.record(&node_status.shared, state.position(), Source::Log);
+        gate.record(&node_status.shared, state.position(), DurableIn::Log);
         let reads = Reads::default();
         let spill = Spill::new(Arc::clone(&node_status.space.values), RECENT_VALUES_BYTES).into();
         let actor = Self {
@@ -165,7 +165,7 @@ impl Handler<Apply> for StateMachineActor {
         let started = self.node_status.clock.now();
         let shared = &self.node_status.shared;
         let Summary { clock_ms, revision, .. } = shared.applied_summary().summary;
-        entries.last().inspect(|last| self.gate.record(shared, last.position(), Source::Log));
+        entries.last().inspect(|last| self.gate.record(shared, last.position(), DurableIn::Log));
         let mut answers = Answers::default();
         let (replaced, copy) = self.apply(&entries, waiting, &mut answers);
         self.metrics.applied_entries.inc_by(entries.len() as u64);

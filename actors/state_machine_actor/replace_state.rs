@@ -1,8 +1,8 @@
 //! Replaces the whole state: with a snapshot, or with a rebuilt state in place of a damaged one.
 
 use actix::prelude::*;
-use quorate_core::applied_watermark::Source;
-use quorate_core::corruption_check::Comparison;
+use quorate_core::applied_watermark::DurableIn;
+use quorate_core::corruption_check::CorruptionCheck;
 use quorate_core::state_rebuild::{Next, Rebuild};
 use quorate_protocol::types::Index;
 use quorate_state::kv::{Counts, StateMachine};
@@ -20,7 +20,7 @@ impl StateMachineActor {
     fn replace(
         &mut self,
         mut state: StateMachine,
-        note: fn(&Comparison, Index, u64),
+        note: fn(&CorruptionCheck, Index, u64),
         ctx: &Context<Self>,
     ) {
         self.expired_keys = state.expired_keys();
@@ -42,9 +42,9 @@ impl Handler<Replace> for StateMachineActor {
         let old = self.node_status.shared.applied_summary().summary.applied;
         let position = state.position();
         assert!(position.index >= old, "a snapshot at {position} would move {old} back");
-        self.gate.record(&self.node_status.shared, position, Source::Snapshot);
+        self.gate.record(&self.node_status.shared, position, DurableIn::Snapshot);
         let installed = Installed { position, timed: state.timed(), rest };
-        self.replace(state, Comparison::note_snapshot, ctx);
+        self.replace(state, CorruptionCheck::note_snapshot, ctx);
         self.above.installed.iter().for_each(|to| to.do_send(installed.clone()));
         self.publish(Answers::default(), ctx);
     }
@@ -64,7 +64,7 @@ impl Handler<Rebuilt> for StateMachineActor {
         if rebuild.next(&self.node_status.shared.comparison, damaged) != Next::Replace {
             return Some(rebuild);
         }
-        self.replace(rebuild.finish(), Comparison::note_replaced, ctx);
+        self.replace(rebuild.finish(), CorruptionCheck::note_replaced, ctx);
         self.publish(Answers::default(), ctx);
         None
     }

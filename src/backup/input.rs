@@ -15,7 +15,7 @@ use crate::encryption::{self, Identities, Locked};
 use crate::error::{Cause, Error};
 
 /// A backup, a snapshot of etcd, or a moment of an archive.
-pub struct Source<'a> {
+pub struct BackupInput<'a> {
     /// `-` is standard input.
     pub path: &'a Path,
     /// Reads the private keys. It is not called for a single file that is not encrypted.
@@ -36,7 +36,7 @@ pub(crate) struct Opened {
 }
 
 /// Decrypts its input, and refuses compressed input.
-pub(crate) fn open(source: &Source<'_>) -> Result<Opened, Error> {
+pub(crate) fn open(source: &BackupInput<'_>) -> Result<Opened, Error> {
     let path = source.path;
     let failed = |error| Error::file(&path.to_string_lossy(), &error);
     let is_stdin = path == Path::new("-");

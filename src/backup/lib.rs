@@ -27,5 +27,5 @@ pub mod spool;
 pub mod verified_source;
 
 pub use error::{Cause, Error};
-pub use input::{Source, damaged};
+pub use input::{BackupInput, damaged};
 pub use progress_callbacks::{Observer, Progress};

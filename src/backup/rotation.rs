@@ -20,7 +20,7 @@ use quorate_state::kv::backup::Head;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use crate::error::Error;
-use crate::input::Source;
+use crate::input::BackupInput;
 use crate::progress_callbacks::Observer;
 use crate::verified_source::read_head;
 
@@ -121,7 +121,7 @@ impl Origin {
     /// `None` if the file is encrypted, damaged or unreadable.
     fn read(observer: &dyn Observer, path: &Path) -> Option<Self> {
         let identities = Box::new(|| Err(Error::usage("no private key was given")));
-        let source = Source { path, identities, to: None, line: None };
+        let source = BackupInput { path, identities, to: None, line: None };
         let (head, _) = path.is_file().then(|| read_head(observer, &source, false))?.ok()?;
         Some(Self::of(&head))
     }

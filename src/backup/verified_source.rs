@@ -12,7 +12,7 @@ use quorate_state::kv::{Outline, Record, StateMachine};
 use crate::archive;
 use crate::error::Error;
 use crate::etcd_snapshot::{Input, Snapshot};
-use crate::input::{Opened, Source, damaged, not_read, open};
+use crate::input::{BackupInput, Opened, damaged, not_read, open};
 use crate::progress_callbacks::Observer;
 use crate::spool::Spool;
 
@@ -41,7 +41,7 @@ impl<'a> Verified<'a> {
     /// If it cannot be read or decrypted, is damaged, or lacks the requested moment.
     pub fn read(
         observer: &'a dyn Observer,
-        source: &Source<'a>,
+        source: &BackupInput<'a>,
         data_dir: &Path,
         history_bytes: u64,
     ) -> Result<(Self, Outline), Error> {
@@ -185,7 +185,7 @@ impl<E, T: FnOnce(&mut dyn Iterator<Item = Record>) -> Result<(), E>> Fill<E> fo
 /// If the file cannot be read or decrypted, or is damaged.
 pub fn read_head(
     observer: &dyn Observer,
-    source: &Source<'_>,
+    source: &BackupInput<'_>,
     verifies: bool,
 ) -> Result<(Head, bool), Error> {
     let path = source.path;

@@ -2,7 +2,9 @@
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use quorate_client::Consistency;
-use quorate_tools::bench::{self, Earlier, Machine, Options, Results, Settings, Target, watch};
+use quorate_tools::bench::{
+    self, Earlier, HardwareTimings, Options, Results, Settings, Target, watch,
+};
 
 use crate::cli::args::{Arrivals, BenchArgs, BenchConsistency, BenchWhat, Common, Distribution};
 use crate::cli::shared::connect::{builder, http_get};
@@ -21,7 +23,7 @@ pub async fn bench(common: &Common, args: &BenchArgs) -> Result<(), Failed> {
     }
     let settings = Settings::of(&options)?;
     let earlier = args.compare.as_deref().map(|path| Earlier::read(path, &settings)).transpose()?;
-    let machine = Machine::measure(args.fsync_in.as_deref());
+    let machine = HardwareTimings::measure(args.fsync_in.as_deref());
     let new_bar = |length, message| bar(common, length, message);
     let results =
         bench::run(&target(common)?, &settings, machine, earlier.as_ref(), &new_bar).await?;

@@ -13,7 +13,7 @@ use quorate_protocol::wire::client::Hello;
 use quorate_state::kv::backup::Head;
 use tokio::sync::oneshot;
 
-use crate::cluster_check::Question;
+use crate::cluster_check::ClusterQuestion;
 use crate::download::{NotCopied, NotSent, Request, copy_verified, lacks_store};
 use crate::error::stopped;
 use crate::link::Credentials;
@@ -95,7 +95,7 @@ impl Client {
         self.runtime().spawn(async move {
             let Credentials { cluster_check, security, .. } = &credentials;
             let asking = members.into_iter().map(|member| {
-                let question = Question::like(hello.clone(), security.clone());
+                let question = ClusterQuestion::like(hello.clone(), security.clone());
                 async move {
                     cluster_check
                         .is_at(&member.client, question, limit)

@@ -46,7 +46,7 @@ impl SharedClusterCheck {
         &self,
         address: String,
         reply: Introduction,
-        question: Question,
+        question: ClusterQuestion,
         opening: Duration,
     ) -> BoxFuture<'static, HelloDecision> {
         let cluster_check = self.clone();
@@ -74,7 +74,12 @@ impl SharedClusterCheck {
     }
 
     /// Whether the node at `address` belongs to the client's cluster and store.
-    pub(crate) async fn is_at(&self, address: &str, question: Question, limit: Duration) -> bool {
+    pub(crate) async fn is_at(
+        &self,
+        address: &str,
+        question: ClusterQuestion,
+        limit: Duration,
+    ) -> bool {
         let began = Instant::now();
         let Ok((_, Some(reply))) = timeout(limit, question.ask(address.to_owned())).await else {
             return false;
@@ -85,7 +90,12 @@ impl SharedClusterCheck {
 
     /// Asks other nodes, until one confirms that this node has the client's store, or all have
     /// answered.
-    async fn ask_nodes_to_ask(&self, address: &str, reply: &Introduction, question: &Question) {
+    async fn ask_nodes_to_ask(
+        &self,
+        address: &str,
+        reply: &Introduction,
+        question: &ClusterQuestion,
+    ) {
         let nodes_to_ask = self.check().nodes_to_ask(address, reply);
         let mut pending: FuturesUnordered<_> =
             nodes_to_ask.into_iter().map(|witness| question.ask(witness)).collect();
@@ -98,7 +108,11 @@ impl SharedClusterCheck {
         }
     }
 
-    async fn ask_all(&self, mut addresses: Vec<String>, question: &Question) -> Vec<Introduction> {
+    async fn ask_all(
+        &self,
+        mut addresses: Vec<String>,
+        question: &ClusterQuestion,
+    ) -> Vec<Introduction> {
         let began = Instant::now();
         let asking = |address: String| question.ask(address);
         let mut pending: FuturesUnordered<_> = addresses.iter().cloned().map(asking).collect();
@@ -120,12 +134,12 @@ impl SharedClusterCheck {
 
 /// A sessionless `hello`, which asks a node for its cluster and store.
 #[derive(Debug)]
-pub(crate) struct Question {
+pub(crate) struct ClusterQuestion {
     hello: Hello,
     security: Security,
 }
 
-impl Question {
+impl ClusterQuestion {
     /// Asks with the token and the name of `hello`.
     pub(crate) fn like(hello: Hello, security: Security) -> Self {
         Self { hello: Hello { session: Some(0), relay: None, ..hello }, security }

@@ -14,7 +14,7 @@ use quorate_protocol::wire::client::{
 use tokio::runtime::Handle;
 use tokio_tungstenite::tungstenite::http::HeaderValue;
 
-use crate::cluster_check::{Question, SharedClusterCheck};
+use crate::cluster_check::{ClusterQuestion, SharedClusterCheck};
 use crate::early_hello::EarlyHello;
 use crate::link_token::{LinkToken, hello_in};
 use crate::owned_task::Task;
@@ -179,7 +179,7 @@ impl Link {
             let Some(reply) = Introduction::in_frame(frame) else { return event };
             let has_opened_session = hello.session.is_none() && reply.session != 0;
             let Credentials { cluster_check, security, .. } = &self.credentials;
-            let question = Question::like(hello.clone(), security.clone());
+            let question = ClusterQuestion::like(hello.clone(), security.clone());
             let decision =
                 cluster_check.judge(self.address.clone(), reply, question, self.opening());
             self.greeting = Greeting::Held { frame: frame.clone(), has_opened_session, decision };

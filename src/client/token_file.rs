@@ -12,7 +12,7 @@ use quorate_net::tls::Security;
 use quorate_protocol::wire::client::{ErrorCode, Hello};
 use quorate_sync::Mutex;
 
-use crate::cluster_check::Question;
+use crate::cluster_check::ClusterQuestion;
 use crate::{Error, runtime};
 
 /// The log target of the warnings about a token file.
@@ -113,7 +113,7 @@ impl TokenFile {
     async fn try_token(self, token: String, address: String, security: Security) {
         let hello = Hello { token: Some(token.clone()), ..Hello::default() };
         let answer =
-            runtime::timeout(CHECK_TIME, Question::like(hello, security).ask(address)).await;
+            runtime::timeout(CHECK_TIME, ClusterQuestion::like(hello, security).ask(address)).await;
         match answer.ok().and_then(|(_, reply)| reply).map(|reply| reply.refusal) {
             Some(None) => return self.accept(token),
             Some(Some(ErrorCode::Unauthenticated)) => {

@@ -9,14 +9,14 @@ use quorate_net::address_of;
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::Limits;
 
-use super::diagnostics::{Problem, Source};
+use super::diagnostics::{ConfigText, Problem};
 use super::hosts::{host_fault, origin_fault};
 use super::raw_config::{RawConfig, RawNode, Value};
 use super::{Node, multi_machine, secrets};
 
 /// Collects the problems of one configuration.
 pub(super) struct Check<'a> {
-    pub(super) source: &'a Source<'a>,
+    pub(super) source: &'a ConfigText<'a>,
     pub(super) folder: &'a Path,
     pub(super) read: &'a RawConfig,
     pub(super) problems: Vec<Problem>,

@@ -50,12 +50,12 @@ pub(super) struct Excerpt {
 }
 
 /// The file's name and text, used to locate problems.
-pub(super) struct Source<'a> {
+pub(super) struct ConfigText<'a> {
     pub(super) name: &'a str,
     pub(super) text: &'a str,
 }
 
-impl Source<'_> {
+impl ConfigText<'_> {
     /// Line and column of an offset, from 1.
     pub(super) fn position(&self, offset: usize) -> (usize, usize) {
         let before = self.text.get(..offset).unwrap_or(self.text);

@@ -39,7 +39,7 @@ pub mod this_machine;
 
 pub use addresses::{peer_in, without_scheme};
 use check::Check;
-use diagnostics::Source;
+use diagnostics::ConfigText;
 pub use diagnostics::{ConfigErrors, Warning};
 pub use environment::environment;
 pub use hosts::host_fault;
@@ -303,7 +303,7 @@ impl Config {
         flags: &[(String, String)],
         node: Option<NodeId>,
     ) -> Result<(Self, Vec<Warning>), ConfigErrors> {
-        let source = Source { name, text };
+        let source = ConfigText { name, text };
         if let Some(problem) = source.unquotable() {
             return Err(ConfigErrors { file: name.to_owned(), problems: vec![problem] });
         }

@@ -1,10 +1,10 @@
 //! Finds the spaces that text from a web page or a chat brings along. They look like ordinary ones,
 //! and TOML's own errors blame the quote or the key beside them.
 
-use super::diagnostics::{Problem, Source};
+use super::diagnostics::{ConfigText, Problem};
 
 /// The odd spaces that keep a file from being TOML. Those in strings and comments do no harm.
-pub(super) fn problems(source: &Source<'_>) -> Vec<Problem> {
+pub(super) fn problems(source: &ConfigText<'_>) -> Vec<Problem> {
     let mut problems = Vec::new();
     let errors = toml::de::DeTable::parse_recoverable(source.text).1;
     let lines: Vec<usize> = errors

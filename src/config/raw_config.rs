@@ -7,7 +7,7 @@ use quorate_protocol::types::NodeId;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use super::diagnostics::{Problem, Source};
+use super::diagnostics::{ConfigText, Problem};
 use super::keys::{KEYS, Key, Kind, LATER, NODE_KEYS, find, nearest};
 use super::secrets::{HIDDEN, is_secret_name, quotable};
 
@@ -51,7 +51,7 @@ pub(super) struct RawConfig {
 
 impl RawConfig {
     /// Parses the file.
-    pub(super) fn file(&mut self, source: &Source<'_>) {
+    pub(super) fn file(&mut self, source: &ConfigText<'_>) {
         let (table, errors) = DeTable::parse_recoverable(source.text);
         // With single brackets, each key of a later node is also a duplicate, which hides the cause.
         let is_misspelt = source.text.lines().any(|line| line.trim() == "[node]")
@@ -86,7 +86,7 @@ impl RawConfig {
         }
     }
 
-    fn section(&mut self, source: &Source<'_>, section: &str, keys: &DeTable<'_>) {
+    fn section(&mut self, source: &ConfigText<'_>, section: &str, keys: &DeTable<'_>) {
         for (name, value) in keys {
             let full = format!("{section}.{}", name.get_ref());
             let Some(key) = find(&full) else {
@@ -110,7 +110,7 @@ impl RawConfig {
         }
     }
 
-    fn node(&mut self, source: &Source<'_>, node: &Spanned<DeValue<'_>>) {
+    fn node(&mut self, source: &ConfigText<'_>, node: &Spanned<DeValue<'_>>) {
         let DeValue::Table(keys) = node.get_ref() else {
             let what = "a node is a table".to_owned();
             self.problems.push(source.with_help(&node.span(), what, "write [[node]]".to_owned()));
@@ -298,13 +298,13 @@ fn node_type(key: &str) -> &'static str {
     }
 }
 
-fn later(source: &Source<'_>, span: &Range<usize>, name: &str) -> Problem {
+fn later(source: &ConfigText<'_>, span: &Range<usize>, name: &str) -> Problem {
     let what = format!("`{name}` is not supported by this version");
     source.with_excerpt(span, what, "leave it out".to_owned())
 }
 
 fn unknown<'a>(
-    source: &Source<'_>,
+    source: &ConfigText<'_>,
     span: &Range<usize>,
     name: &str,
     names: impl Iterator<Item = &'a str>,

@@ -28,12 +28,12 @@ pub struct Applied {
     /// The entry.
     pub entry: Position,
     /// Where it was durable. The [startup check](crate::file_consistency) expects to find it there.
-    pub source: Source,
+    pub source: DurableIn,
 }
 
 /// Where an applied entry was durable, ordered by how much that says about the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Source {
+pub enum DurableIn {
     /// In a snapshot from a leader.
     Snapshot,
     /// Versions before 0.6.0 do not record it.

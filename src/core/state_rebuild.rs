@@ -7,7 +7,7 @@
 use quorate_protocol::types::{Entry, Index, Position};
 use quorate_state::kv::{Spill, StateMachine};
 
-use crate::corruption_check::Comparison;
+use crate::corruption_check::CorruptionCheck;
 
 /// A state on its way from the checkpoint to the last applied entry.
 pub struct Rebuild {
@@ -36,7 +36,7 @@ impl Rebuild {
     /// Decides by the damaged state's position. Only that state's owner may act on `Replace`, since
     /// it may still have entries to apply.
     #[must_use]
-    pub fn next(&self, comparison: &Comparison, damaged: Position) -> Next {
+    pub fn next(&self, comparison: &CorruptionCheck, damaged: Position) -> Next {
         let applied = self.state.applied();
         if !comparison.wants_rebuild() || applied > damaged.index {
             return Next::Drop;

@@ -21,16 +21,16 @@ use quorate_store::damaged_checkpoints;
 use quorate_store::data_dir::{DataDir, Wanted};
 use quorate_store::disk::Disk;
 use quorate_store::log_engines::{self, Unopened};
-use quorate_store::open_file_check::Presence;
+use quorate_store::open_file_check::OpenFileCheck;
 use quorate_store::scratch_copy::WithoutRoom;
-use quorate_store::space::FileSystem;
-use quorate_store::startup_check::{Examined, Examiner};
+use quorate_store::space::DiskSpace;
+use quorate_store::startup_check::{Examined, StartupExaminer};
 
 use crate::file_checks::{Files, Reread};
 use crate::open_files::{self, Share};
 use crate::settings::{cluster_id, membership, settings};
 use crate::start::{Launcher, decide_opened};
-use crate::state_files::OnDisk;
+use crate::state_files::StateFilesOnDisk;
 use crate::{Error, ErrorKind, memory};
 
 /// Loads everything a node needs to start, after [`advance`](crate::start::advance). `joins` is the
@@ -84,9 +84,9 @@ fn load(
         joins: joins.is_some(),
     };
     let mut data = DataDir::open(&node.data_dir, &wanted)?;
-    let disk = Box::new(FileSystem::of(&node.data_dir));
+    let disk = Box::new(DiskSpace::of(&node.data_dir));
     let log_files = Arc::new(Disk::new(&node.data_dir));
-    let examiner = Examiner {
+    let examiner = StartupExaminer {
         data: &data,
         disk: Arc::clone(&log_files),
         options: config.storage.log_options(data.log_owner()),
@@ -112,8 +112,9 @@ fn load(
     settings.queues.history_times |= data.required_level() >= quorate_state::feature_levels::V0_4;
     let values = checkpoints.values();
     values.halt_with(disk_failed);
-    let state_files = Box::new(OnDisk::of(&node.data_dir, &checkpoints, data.log_owner()));
-    let presence = Presence::of(log_files, &checkpoints);
+    let state_files =
+        Box::new(StateFilesOnDisk::of(&node.data_dir, &checkpoints, data.log_owner()));
+    let presence = OpenFileCheck::of(log_files, &checkpoints);
     let checkpoints = Box::new(checkpoints.beside_other_work());
     let watermark = WatermarkFile::open(&node.data_dir, data.incarnation());
     let watermark = Arc::new(watermark.map_err(|error| damaged(node, &error))?);
@@ -147,7 +148,7 @@ fn follow_decision(
     config: &Config,
     node: &Node,
     launcher: Launcher,
-    examiner: &Examiner<'_>,
+    examiner: &StartupExaminer<'_>,
 ) -> Result<(Option<Unopened>, Loaded), Error> {
     let started = Instant::now();
     let failed = |error| damaged(node, &error);

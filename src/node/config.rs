@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use crate::Error;
 use crate::file_checks::Reread;
-use crate::loopback::{self, Addresses};
+use crate::loopback::{self, LoopbackAddresses};
 
 /// The most nodes of a temporary cluster.
 const MOST_TEMPORARY_NODES: u64 = 9;
@@ -24,7 +24,7 @@ const MOST_TEMPORARY_NODES: u64 = 9;
 /// Environment variables have no effect.
 #[derive(Clone)]
 pub struct Config {
-    source: Source,
+    source: ConfigSource,
     id: Option<NodeId>,
     overrides: Vec<(String, String)>,
     /// Removed when the last clone and the last node that uses it are gone.
@@ -32,7 +32,7 @@ pub struct Config {
 }
 
 #[derive(Clone)]
-enum Source {
+enum ConfigSource {
     Text(Text),
     /// A cluster of one node in this directory, on free ports.
     Alone(PathBuf),
@@ -103,7 +103,7 @@ impl Config {
     /// are taken. It syncs like any other node, but has smaller files, caches and history.
     #[must_use]
     pub fn alone(dir: impl AsRef<Path>) -> Self {
-        Self::of(Source::Alone(dir.as_ref().to_owned()))
+        Self::of(ConfigSource::Alone(dir.as_ref().to_owned()))
     }
 
     /// Like [`alone`](Self::alone), in a new temporary directory. The directory is removed when
@@ -139,7 +139,8 @@ impl Config {
         let name = "the temporary cluster".to_owned();
         let text = Text { name, toml, folder: dir.path().to_owned(), file: None };
         let config = |(id, listeners)| {
-            let source = Source::Reserved(text.clone(), Arc::new(Mutex::new(Some(listeners))));
+            let source =
+                ConfigSource::Reserved(text.clone(), Arc::new(Mutex::new(Some(listeners))));
             Self { temporary: Some(Arc::clone(&dir)), ..Self::of(source).node(id) }
         };
         Ok((1..).zip(all_listeners).map(config).collect())
@@ -165,27 +166,27 @@ impl Config {
         self
     }
 
-    fn of(source: Source) -> Self {
+    fn of(source: ConfigSource) -> Self {
         Self { source, id: None, overrides: Vec::new(), temporary: None }
     }
 
     fn checked(text: Text) -> Result<Self, Error> {
         text.parse(&[])?;
-        Ok(Self::of(Source::Text(text)))
+        Ok(Self::of(ConfigSource::Text(text)))
     }
 
     /// Applies the overrides, and finds the node. It may block, and writes nothing.
     pub(crate) fn resolve(&self) -> Result<Resolved, Error> {
         let (text, listeners, layout) = match &self.source {
-            Source::Text(text) => (text.clone(), None, Layout::Configured),
-            Source::Alone(dir) => {
+            ConfigSource::Text(text) => (text.clone(), None, Layout::Configured),
+            ConfigSource::Alone(dir) => {
                 let folder = absolute(dir)?;
-                let (listeners, addresses) = loopback::listen(Addresses::load(&folder))?;
+                let (listeners, addresses) = loopback::listen(LoopbackAddresses::load(&folder))?;
                 let toml = loopback::settings("alone") + &addresses.node(1, ".");
                 let name = "Config::alone".to_owned();
                 (Text { name, toml, folder, file: None }, Some(listeners), Layout::Alone)
             }
-            Source::Reserved(text, listeners) => {
+            ConfigSource::Reserved(text, listeners) => {
                 let listeners = listeners.lock().take();
                 (text.clone(), listeners, Layout::TemporaryCluster)
             }
@@ -230,8 +231,8 @@ impl Config {
 impl std::fmt::Debug for Config {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let source = match &self.source {
-            Source::Text(text) | Source::Reserved(text, _) => text.name.clone(),
-            Source::Alone(dir) => dir.display().to_string(),
+            ConfigSource::Text(text) | ConfigSource::Reserved(text, _) => text.name.clone(),
+            ConfigSource::Alone(dir) => dir.display().to_string(),
         };
         out.debug_struct("Config").field("source", &source).field("id", &self.id).finish()
     }

@@ -12,7 +12,7 @@ use quorate_protocol::types::Membership;
 use quorate_server::run::listen_on;
 use quorate_store::auth_recovery;
 use quorate_store::data_dir::{DataDir, Wanted};
-use quorate_store::open_file_check::Presence;
+use quorate_store::open_file_check::OpenFileCheck;
 
 use crate::start::{Launcher, decide_opened};
 use crate::{exposure, jwt, last_heard, timeline_file, tls};
@@ -33,7 +33,7 @@ pub(crate) struct Files {
     pub(crate) reread: Option<Reread>,
     pub(crate) wanted: Wanted,
     pub(crate) incarnation: u64,
-    pub(crate) presence: Presence,
+    pub(crate) presence: OpenFileCheck,
 }
 
 impl NodeFiles for Files {

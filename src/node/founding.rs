@@ -15,7 +15,7 @@ use quorate_protocol::types::Index;
 use quorate_store::data_dir::DataDir;
 use quorate_store::first_start::FirstStartFile;
 use quorate_store::layout::{self, FENCED, Property};
-use quorate_store::startup_check::Examiner;
+use quorate_store::startup_check::StartupExaminer;
 
 use crate::Error;
 use crate::settings::{cluster_id, membership};
@@ -77,7 +77,7 @@ pub(crate) fn is_unused(data: &DataDir) -> bool {
     if !data.initialized() {
         return true;
     }
-    let Ok(Some(log)) = Examiner::offline(data).log(Keep::default()) else { return false };
+    let Ok(Some(log)) = StartupExaminer::offline(data).log(Keep::default()) else { return false };
     log.found().hard_state.term == FIRST_TERM && log.found().base.index == Index(0)
 }
 

@@ -10,7 +10,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::end::End;
 use crate::leadership::Observer;
 use crate::lifecycle::{Owner, Started};
-use crate::owner_requests::Question;
+use crate::owner_requests::OwnerRequest;
 use crate::{Config, Ended, Error, Health, Leadership, LeadershipChanges};
 
 /// A running node. It has threads of its own, and its futures work with any executor.
@@ -20,7 +20,7 @@ use crate::{Config, Ended, Error, Health, Leadership, LeadershipChanges};
 pub struct Node {
     started: Started,
     observer: Observer,
-    questions: mpsc::UnboundedSender<Question>,
+    questions: mpsc::UnboundedSender<OwnerRequest>,
     thread: Thread,
 }
 
@@ -79,12 +79,12 @@ impl Node {
     }
 
     async fn ready_by(&self, deadline: Option<Instant>) -> Result<(), Error> {
-        self.ask(|answer| Question::Ready(deadline, answer)).await?
+        self.ask(|answer| OwnerRequest::Ready(deadline, answer)).await?
     }
 
     async fn ask<T>(
         &self,
-        question: impl FnOnce(oneshot::Sender<T>) -> Question,
+        question: impl FnOnce(oneshot::Sender<T>) -> OwnerRequest,
     ) -> Result<T, Error> {
         let (answer, answered) = oneshot::channel();
         // Do not ask a node that has ended: if it is stuck, it would never read the question.
@@ -128,7 +128,7 @@ impl Node {
     /// # Errors
     /// If the node has ended.
     pub async fn status(&self) -> Result<Status, Error> {
-        self.ask(Question::Status).await
+        self.ask(OwnerRequest::Status).await
     }
 
     /// Asks all members for their status, and judges the cluster. It needs no quorum and no token,
@@ -137,7 +137,7 @@ impl Node {
     /// # Errors
     /// If the node has ended.
     pub async fn health(&self) -> Result<Health, Error> {
-        self.ask(Question::Health).await
+        self.ask(OwnerRequest::Health).await
     }
 
     /// What `GET /metrics` returns, in Prometheus's text format 0.0.4. It needs no token, and works
@@ -146,7 +146,7 @@ impl Node {
     /// # Errors
     /// If the node has ended.
     pub async fn metrics(&self) -> Result<String, Error> {
-        self.ask(Question::Metrics).await
+        self.ask(OwnerRequest::Metrics).await
     }
 
     /// Returns a new client that begins with this node. It connects over a socket like any other

@@ -10,16 +10,16 @@ use quorate_actors::shared::node_status::cluster_changes::KnownLeader;
 use quorate_actors::shared::node_status::first_start::FirstStart;
 use quorate_client::{Builder, Client, NodeId, Security};
 use quorate_config::this_machine;
-use quorate_core::start::{Answers, Decision, Question as StartQuestion};
+use quorate_core::start::{Answers, Decision, PeerQuestion};
 use quorate_protocol::types::ClusterId;
 use quorate_server::run::{self, Listeners, Probe};
 use quorate_store::locks;
 use tokio::sync::{mpsc, watch};
 
 use crate::config::{Layout, Resolved};
-use crate::loopback::{self, Addresses};
+use crate::loopback::{self, LoopbackAddresses};
 use crate::open_files::Share;
-use crate::owner_requests::{Question, answer_all, await_ready};
+use crate::owner_requests::{OwnerRequest, answer_all, await_ready};
 use crate::start::{self, Launcher};
 use crate::{Config, Ended, Error, ErrorKind, boot, exposure, founding, join, jwt, tls};
 
@@ -41,7 +41,7 @@ type Leaders = watch::Receiver<KnownLeader>;
 pub(crate) struct Owner {
     /// Gets one message, when the node listens or has failed to start.
     pub(crate) started: mpsc::UnboundedSender<Result<(Started, Leaders), Error>>,
-    pub(crate) questions: mpsc::UnboundedReceiver<Question>,
+    pub(crate) questions: mpsc::UnboundedReceiver<OwnerRequest>,
     pub(crate) asks_to_stop: watch::Receiver<bool>,
 }
 
@@ -101,7 +101,7 @@ async fn prepare(resolved: &mut Resolved) -> Result<Prepared, Error> {
     let listeners =
         listeners.take().map_or_else(|| Listeners::bind(&node.client, &node.peer), Ok)?;
     if *layout == Layout::Alone {
-        Addresses::save(&listeners, &node.data_dir)?;
+        LoopbackAddresses::save(&listeners, &node.data_dir)?;
     }
     if *layout != Layout::Configured {
         start.settings.close_wait = SHORT_CLOSE_WAIT;
@@ -139,11 +139,11 @@ async fn cluster_to_join(
     let mut addresses = config.cluster.join.clone();
     loop {
         match start::advance(config, node, &flags, &answers)? {
-            Decision::Wait(StartQuestion::ListedNodes) => {
+            Decision::Wait(PeerQuestion::ListedNodes) => {
                 addresses = join::listed_cluster(config, node.id, &client).await;
                 answers.is_cluster_running = Some(!addresses.is_empty());
             }
-            Decision::Wait(StartQuestion::ClusterToJoin) => {
+            Decision::Wait(PeerQuestion::ClusterToJoin) => {
                 answers.cluster = Some(join::running_cluster(node.id, &addresses, &client).await?);
             }
             Decision::Join(cluster) => return Ok(Some(cluster)),

@@ -22,12 +22,12 @@ const MOST_DECLINED_PORTS: usize = 20;
 
 /// A node's two addresses on the loopback interface.
 #[derive(Clone, Copy)]
-pub(crate) struct Addresses {
+pub(crate) struct LoopbackAddresses {
     client: SocketAddr,
     peer: SocketAddr,
 }
 
-impl Addresses {
+impl LoopbackAddresses {
     fn of_ports(client: u16, peer: u16) -> Self {
         let address = |port| SocketAddr::from(([127, 0, 0, 1], port));
         Self { client: address(client), peer: address(peer) }
@@ -66,13 +66,15 @@ impl Addresses {
 }
 
 /// Listens on the preferred addresses if they are free, and otherwise on any free ports.
-pub(crate) fn listen(preferred: Option<Addresses>) -> Result<(Listeners, Addresses), Error> {
+pub(crate) fn listen(
+    preferred: Option<LoopbackAddresses>,
+) -> Result<(Listeners, LoopbackAddresses), Error> {
     let mut recent = RECENT_PORTS.lock();
-    let listeners = match preferred.map(Addresses::bind) {
+    let listeners = match preferred.map(LoopbackAddresses::bind) {
         Some(Ok(listeners)) => listeners,
         Some(Err(_)) | None => listen_avoiding(&recent)?,
     };
-    let addresses = Addresses::of(&listeners)?;
+    let addresses = LoopbackAddresses::of(&listeners)?;
     recent.push_front(addresses.client.port());
     recent.truncate(MOST_RECENT_PORTS);
     Ok((listeners, addresses))
@@ -83,7 +85,7 @@ fn listen_avoiding(recent: &VecDeque<u16>) -> Result<Listeners, Error> {
     // These stay open, so that the system does not offer their ports again.
     let mut declined = Vec::new();
     loop {
-        let listeners = Addresses::of_ports(0, 0).bind()?;
+        let listeners = LoopbackAddresses::of_ports(0, 0).bind()?;
         let port = address_of(&listeners.clients)?.port();
         if !recent.contains(&port) || declined.len() == MOST_DECLINED_PORTS {
             return Ok(listeners);

@@ -15,7 +15,7 @@ use crate::{Error, ErrorKind, Health};
 const FIRST_PAUSE: Duration = Duration::from_millis(2);
 const LONGEST_PAUSE: Duration = Duration::from_millis(20);
 
-pub(crate) enum Question {
+pub(crate) enum OwnerRequest {
     /// Answered when the node is ready, or the deadline has passed.
     Ready(Option<Instant>, oneshot::Sender<Result<(), Error>>),
     Status(oneshot::Sender<Status>),
@@ -23,7 +23,10 @@ pub(crate) enum Question {
     Metrics(oneshot::Sender<String>),
 }
 
-pub(crate) async fn answer_all(probe: &Probe, questions: &mut mpsc::UnboundedReceiver<Question>) {
+pub(crate) async fn answer_all(
+    probe: &Probe,
+    questions: &mut mpsc::UnboundedReceiver<OwnerRequest>,
+) {
     let mut waiting = JoinSet::new();
     while let Some(question) = questions.recv().await {
         while waiting.try_join_next().is_some() {}
@@ -31,16 +34,16 @@ pub(crate) async fn answer_all(probe: &Probe, questions: &mut mpsc::UnboundedRec
     }
 }
 
-async fn answer(probe: Probe, question: Question) {
+async fn answer(probe: Probe, question: OwnerRequest) {
     match question {
-        Question::Ready(deadline, to) => {
+        OwnerRequest::Ready(deadline, to) => {
             send(to, async { Some(await_ready(&probe, deadline).await) }).await;
         }
-        Question::Status(to) => send(to, async { probe.status() }).await,
-        Question::Health(to) => {
+        OwnerRequest::Status(to) => send(to, async { probe.status() }).await,
+        OwnerRequest::Health(to) => {
             send(to, async { Some(Health::of(&probe.statuses().await?)) }).await;
         }
-        Question::Metrics(to) => send(to, async { probe.metrics() }).await,
+        OwnerRequest::Metrics(to) => send(to, async { probe.metrics() }).await,
     }
 }
 

@@ -16,14 +16,14 @@ use quorate_store::quarantine;
 use quorate_store::sled_scrub::SledScrub;
 use quorate_store::values::ValueFiles;
 
-pub(crate) struct OnDisk {
+pub(crate) struct StateFilesOnDisk {
     data_dir: PathBuf,
     values: Arc<ValueFiles>,
     checkpoint: SledScrub,
     log: LogScrub,
 }
 
-impl OnDisk {
+impl StateFilesOnDisk {
     pub(crate) fn of(data_dir: &Path, store: &SledCheckpoints, log_owner: Identity) -> Self {
         Self {
             data_dir: data_dir.to_owned(),
@@ -34,7 +34,7 @@ impl OnDisk {
     }
 }
 
-impl StateFiles for OnDisk {
+impl StateFiles for StateFilesOnDisk {
     fn quarantine_state(&self) -> Option<QuarantineState> {
         quarantine::load(&self.data_dir)
     }

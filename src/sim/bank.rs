@@ -1,7 +1,7 @@
 //! The bank workload, which tests operations on several keys. Money only moves between a few
 //! accounts, so their total never changes.
 //!
-//! Each client has a teller. Tellers open the bank, transfer money in several ways, attempt
+//! Clients open the bank, transfer money in several ways, attempt
 //! transfers that must fail, recreate all accounts in one transaction and read the balances.
 //! [I22](crate::invariants) checks that every read adds up.
 //!
@@ -37,7 +37,7 @@ pub const TOTAL: i64 = 400;
 
 /// Generates one client's calls to the bank.
 #[derive(Debug)]
-pub struct Teller {
+pub struct BankWorkload {
     chance: Chance,
     /// The accounts as this client last read them.
     seen: BTreeMap<Bytes, KeyValue>,
@@ -109,8 +109,8 @@ fn as_seen(entry: &KeyValue) -> Compare {
     Compare { key: entry.key.clone(), relation: Relation::Equal, target }
 }
 
-impl Teller {
-    /// A client's teller. The seed decides every choice.
+impl BankWorkload {
+    /// One client's workload. The seed decides every choice.
     #[must_use]
     pub fn new(seed: u64, client: u64) -> Self {
         Self { chance: Chance::stream(seed, "teller", client, 0), seen: BTreeMap::new() }

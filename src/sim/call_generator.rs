@@ -8,11 +8,11 @@ use quorate_protocol::wire::client::{
     Append, CompareAndSwap, Delete, Expect, Get, Increment, KeyValue, Op, Put, Success,
 };
 
-use crate::bank::{Teller, looks_elsewhere};
+use crate::bank::{BankWorkload, looks_elsewhere};
 use crate::chance::Chance;
 use crate::lease_workload::LeaseWorkload;
 use crate::plan::Workload;
-use crate::random_workload::{Explorer, lengthened};
+use crate::random_workload::{RandomWorkload, lengthened};
 use crate::token_workload::TokenWorkload;
 
 /// One client's call generator, which mixes all workloads.
@@ -24,11 +24,11 @@ pub struct CallGenerator {
     calls: u64,
     /// The last entry that the client saw for each key, for compare-and-swap.
     seen: BTreeMap<Bytes, Option<KeyValue>>,
-    teller: Teller,
-    tenant: LeaseWorkload,
-    explorer: Explorer,
+    bank: BankWorkload,
+    leases: LeaseWorkload,
+    random: RandomWorkload,
     /// Set for the client that only creates and revokes tokens.
-    warden: Option<TokenWorkload>,
+    tokens: Option<TokenWorkload>,
 }
 
 impl CallGenerator {
@@ -36,36 +36,36 @@ impl CallGenerator {
     #[must_use]
     pub fn new(seed: u64, client: u64) -> Self {
         let chance = Chance::stream(seed, "habits", client, 0);
-        let teller = Teller::new(seed, client);
-        let tenant = LeaseWorkload::new(seed, client);
+        let bank = BankWorkload::new(seed, client);
+        let leases = LeaseWorkload::new(seed, client);
         let seen = BTreeMap::new();
-        let warden = None;
+        let tokens = None;
         Self {
             client,
             chance,
             calls: 0,
             seen,
-            teller,
-            tenant,
-            explorer: Explorer::new(seed, client),
-            warden,
+            bank,
+            leases,
+            random: RandomWorkload::new(seed, client),
+            tokens,
         }
     }
 
-    /// The generator for the warden, which manages the tokens of `clients` clients.
+    /// The generator for the token admin, which manages the tokens of `clients` clients.
     #[must_use]
-    pub fn of_warden(seed: u64, client: u64, clients: u64) -> Self {
-        Self { warden: Some(TokenWorkload::new(seed, clients)), ..Self::new(seed, client) }
+    pub fn of_token_admin(seed: u64, client: u64, clients: u64) -> Self {
+        Self { tokens: Some(TokenWorkload::new(seed, clients)), ..Self::new(seed, client) }
     }
 
     /// Remembers what a call's outcome shows about its key.
     pub fn learn(&mut self, op: &Op, outcome: &Outcome) {
         if !looks_elsewhere(op) {
-            self.teller.learn(outcome);
+            self.bank.learn(outcome);
         }
-        self.tenant.learn(op, outcome);
-        self.explorer.learn(outcome);
-        self.warden.iter_mut().for_each(|warden| warden.learn(op, outcome));
+        self.leases.learn(op, outcome);
+        self.random.learn(outcome);
+        self.tokens.iter_mut().for_each(|tokens| tokens.learn(op, outcome));
         if matches!(op, Op::Get(get) if get.revision != 0) {
             return;
         }
@@ -90,17 +90,17 @@ impl CallGenerator {
     /// The next call, on keys of the given generation. Each write has a unique marker in its value,
     /// so that it can be traced.
     pub fn next(&mut self, workload: &Workload, generation: u64) -> Op {
-        if let Some(warden) = &mut self.warden {
-            return warden.call(workload.limited_tokens);
+        if let Some(tokens) = &mut self.tokens {
+            return tokens.call(workload.limited_tokens);
         }
-        if self.explorer.is_next(workload.explorer_percent) {
-            return lengthened(self.explorer.call(), workload.extra_steps);
+        if self.random.is_next(workload.explorer_percent) {
+            return lengthened(self.random.call(), workload.extra_steps);
         }
-        if workload.bank_percent > 0 && self.teller.is_next(workload.bank_percent) {
-            return self.teller.call();
+        if workload.bank_percent > 0 && self.bank.is_next(workload.bank_percent) {
+            return self.bank.call();
         }
-        if self.tenant.is_next(workload.lease_percent) {
-            return self.tenant.call(workload.line_percent);
+        if self.leases.is_next(workload.lease_percent) {
+            return self.leases.call(workload.line_percent);
         }
         self.calls += 1;
         let chance = &mut self.chance;

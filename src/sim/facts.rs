@@ -1,7 +1,7 @@
 //! The events of a simulated cluster that the invariants check.
 //!
 //! The world reports each [`Fact`] to [`crate::invariants::Invariants`], in order of true time.
-//! That updates [`crate::global_state::Known`] and then runs every invariant. Facts describe what
+//! That updates [`crate::global_state::GlobalState`] and then runs every invariant. Facts describe what
 //! left a process or reached a disk, never what a process intends.
 
 use std::time::Duration;

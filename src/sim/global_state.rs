@@ -226,7 +226,7 @@ pub fn is_quorum(membership: &Membership, of: impl Fn(NodeId) -> bool) -> bool {
 
 /// Everything known of a run.
 #[derive(Clone, Debug, Default)]
-pub struct Known {
+pub struct GlobalState {
     /// The true time, in microseconds.
     pub now: u64,
     /// The nodes.
@@ -247,7 +247,7 @@ pub struct Known {
     pub found: LogImage,
 }
 
-impl Known {
+impl GlobalState {
     /// A node's image. It is empty if no fact has mentioned the node yet.
     pub fn node_mut(&mut self, id: NodeId) -> &mut NodeImage {
         self.nodes.entry(id).or_default()

@@ -1,7 +1,7 @@
-//! The tenant workload: leases and reads at old revisions. A tenant holds a few leases, renews or
+//! The lease workload: leases and reads at old revisions. A client holds a few leases, renews or
 //! abandons them, attaches keys to them and reads earlier values of those keys.
 //!
-//! All tenants share these keys. They are kept apart from ordinary keys because an expiring lease
+//! All clients share these keys. They are kept apart from ordinary keys because an expiring lease
 //! deletes them without a write.
 
 use bytes::Bytes;
@@ -20,7 +20,7 @@ const PREFIX: &str = "lease";
 /// How many keys there are.
 const KEYS: u64 = 5;
 
-/// How many leases a tenant holds at most.
+/// How many leases a client holds at most.
 const MOST_LEASES: usize = 3;
 
 /// Whether a key may be deleted by a lease. The history checkers skip such keys.
@@ -41,7 +41,7 @@ pub struct LeaseWorkload {
 }
 
 impl LeaseWorkload {
-    /// A tenant without a lease.
+    /// A client without a lease.
     #[must_use]
     pub fn new(seed: u64, client: u64) -> Self {
         let chance = Chance::stream(seed, "tenant", client, 0);

@@ -1,4 +1,4 @@
-//! The lock workload: tenants take places in a lock's queue (its "line") and read the queue. Some
+//! The lock workload: clients take places in a lock's queue (its "line") and read the queue. Some
 //! calls imitate faulty clients and try every way of writing a place without a lease.
 
 use bytes::Bytes;

@@ -11,7 +11,7 @@ use quorate_raft::{
 use crate::coverage::limits_in_recovery::Combinations;
 use crate::coverage::{Coverage, Sometimes};
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 use crate::invariants::{Invariants, Violation, is_checked};
 use crate::run_log::Story;
 
@@ -119,7 +119,7 @@ impl Observer {
 
     /// What the invariants know.
     #[must_use]
-    pub fn known(&self) -> &crate::global_state::Known {
+    pub fn known(&self) -> &crate::global_state::GlobalState {
         self.invariants.known()
     }
 
@@ -225,7 +225,7 @@ impl Observer {
 
     /// Counts coverage for the memberships that the newest fact committed.
     fn cover_members(&mut self) {
-        let Known { committed, newly_committed: (from, to), .. } = self.invariants.known();
+        let GlobalState { committed, newly_committed: (from, to), .. } = self.invariants.known();
         if from == to {
             return;
         }

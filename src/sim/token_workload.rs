@@ -1,7 +1,7 @@
-//! The warden: a client that creates and revokes the other clients' tokens.
+//! The token admin: a client that creates and revokes the other clients' tokens.
 //!
-//! Each client always presents the same token. That token is valid from each time the warden
-//! creates it until the warden revokes it.
+//! Each client always presents the same token. That token is valid from each time the token admin
+//! creates it until the token admin revokes it.
 
 use bytes::Bytes;
 use quorate_protocol::client::Outcome;
@@ -9,18 +9,18 @@ use quorate_protocol::wire::client::{AccessOp, ErrorCode, Grant, Op, Role, Token
 
 use crate::chance::Chance;
 
-/// The warden's client id, which is higher than all others.
-pub const WARDEN: u64 = 3_000_000;
+/// The token admin's client id, which is higher than all others.
+pub const TOKEN_ADMIN: u64 = 3_000_000;
 
 /// The prefixes that tokens are limited to. Each is also a key, and is the exclusive end of the
 /// previous prefix's range.
 pub(crate) const AREAS: [&str; 3] = ["lease/a", "lease/b", "lease/c"];
 
-/// What one warden knows of the tokens.
+/// What one token admin knows of the tokens.
 #[derive(Debug)]
 pub struct TokenWorkload {
     chance: Chance,
-    /// For each client, whether the warden believes that its token exists.
+    /// For each client, whether the token admin believes that its token exists.
     given: Vec<bool>,
 }
 
@@ -68,7 +68,7 @@ pub fn whose(op: &Op) -> Option<(u64, bool)> {
 }
 
 impl TokenWorkload {
-    /// A warden that has created no tokens yet.
+    /// A token admin that has created no tokens yet.
     #[must_use]
     pub fn new(seed: u64, clients: u64) -> Self {
         let chance = Chance::stream(seed, "warden", 0, 0);

@@ -10,7 +10,7 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use quorate_core::applied_watermark::{Applied, Source, WatermarkStore};
+use quorate_core::applied_watermark::{Applied, DurableIn, WatermarkStore};
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{Index, Position, Term};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -22,7 +22,7 @@ const SLOT: usize = 512;
 /// The file's length.
 const LENGTH: usize = SLOT + size_of::<Slot>();
 
-/// A slot's words: term, index, checksum, and a hash of that checksum and the [`Source`].
+/// A slot's words: term, index, checksum, and a hash of that checksum and the [`DurableIn`].
 type Slot = [[u8; 8]; 4];
 
 /// The open file.
@@ -117,9 +117,9 @@ fn encode(Applied { entry, source }: Applied, incarnation: u64) -> Slot {
     let words = [entry.term.0, entry.index.0].map(u64::to_le_bytes);
     let checksum = xxh3_64_with_seed(words.as_flattened(), incarnation);
     let source = match source {
-        Source::Log => xxh3_64_with_seed(b"log", checksum),
-        Source::Snapshot => xxh3_64_with_seed(b"snapshot", checksum),
-        Source::Unknown => 0,
+        DurableIn::Log => xxh3_64_with_seed(b"log", checksum),
+        DurableIn::Snapshot => xxh3_64_with_seed(b"snapshot", checksum),
+        DurableIn::Unknown => 0,
     };
     [words[0], words[1], checksum.to_le_bytes(), source.to_le_bytes()]
 }
@@ -128,8 +128,8 @@ fn decode(slot: Slot, incarnation: u64) -> Option<Applied> {
     let [term, index, ..] = slot.map(u64::from_le_bytes);
     let entry = Position { term: Term(term), index: Index(index) };
     let encoded = |source| encode(Applied { entry, source }, incarnation);
-    let known = [Source::Log, Source::Snapshot].into_iter().find(|it| encoded(*it) == slot);
-    let source = known.unwrap_or(Source::Unknown);
+    let known = [DurableIn::Log, DurableIn::Snapshot].into_iter().find(|it| encoded(*it) == slot);
+    let source = known.unwrap_or(DurableIn::Unknown);
     (encoded(source)[..3] == slot[..3]).then_some(Applied { entry, source })
 }
 
@@ -142,21 +142,21 @@ mod tests {
     }
 
     fn logged(index: u64) -> Applied {
-        Applied { entry: at(index), source: Source::Log }
+        Applied { entry: at(index), source: DurableIn::Log }
     }
 
     #[test]
     fn a_record_of_an_older_version_is_kept_and_has_no_source() {
         let dir = tempfile::tempdir().unwrap();
         let watermark = WatermarkFile::open(dir.path(), 7).unwrap();
-        for source in [Source::Snapshot, Source::Log] {
+        for source in [DurableIn::Snapshot, DurableIn::Log] {
             watermark.record(Applied { entry: at(4), source }).unwrap();
             assert_eq!(read(dir.path(), 7), Ok(Some(Applied { entry: at(4), source })));
         }
         watermark.file.write_all_at(encode(logged(5), 7)[..3].as_flattened(), 512).unwrap();
         for length in [544, 536] {
             watermark.file.set_len(length).unwrap();
-            let expected = Applied { entry: at(5), source: Source::Unknown };
+            let expected = Applied { entry: at(5), source: DurableIn::Unknown };
             assert_eq!(read(dir.path(), 7), Ok(Some(expected)));
             assert_eq!(WatermarkFile::open(dir.path(), 7).unwrap().found(), Some(at(5)));
         }

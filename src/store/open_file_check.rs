@@ -19,7 +19,7 @@ pub(crate) type Inode = [u64; 2];
 
 /// What a running node's data directory must hold.
 #[derive(Debug)]
-pub struct Presence {
+pub struct OpenFileCheck {
     /// Each lasting path, with its device and inode at the start.
     lasting: Vec<(PathBuf, Inode)>,
     log: Arc<Disk>,
@@ -28,7 +28,7 @@ pub struct Presence {
     checkpoint: CurrentFile,
 }
 
-impl Presence {
+impl OpenFileCheck {
     /// Notes the files of a directory whose log and checkpoint are open.
     #[must_use]
     pub fn of(log: Arc<Disk>, checkpoints: &SledCheckpoints) -> Self {

@@ -6,7 +6,7 @@
 //! DIR/replaced-N/   a whole data directory again, which only an operator removes
 //! ```
 //!
-//! **The switch happens when the new store's [marker](etcd_marker) takes the place of
+//! **The switch happens when the new store's [marker](etcd_member_file) takes the place of
 //! `DIR/member`.** Before that the old store can start, and after it etcd cannot. The next start
 //! repeats any later step.
 

@@ -15,7 +15,7 @@ use quorate_state::kv::{Command, Flaw, StateMachine, WriteOp};
 
 use crate::checkpoint::{CheckpointError, Loaded};
 use crate::sled_db::catching;
-use crate::startup_check::{Examined, Examiner};
+use crate::startup_check::{Examined, StartupExaminer};
 use crate::{damaged_checkpoints, log_engines};
 
 /// What a directory still gives.
@@ -49,7 +49,7 @@ pub struct Rebuilt {
 ///
 /// # Errors
 /// If the log is another node's, or the disk fails.
-pub fn salvage(examiner: &Examiner<'_>) -> Result<Salvage, StoreError> {
+pub fn salvage(examiner: &StartupExaminer<'_>) -> Result<Salvage, StoreError> {
     let Examined { startup_check, log, checkpoint, applied } = examiner.examine()?;
     let covered = checkpoint.map_or(Index(0), |loaded| loaded.state.applied());
     require_own_log(examiner, &startup_check)?;
@@ -85,7 +85,7 @@ pub fn salvage(examiner: &Examiner<'_>) -> Result<Salvage, StoreError> {
 
 /// Another node's entries may not belong to this checkpoint.
 fn require_own_log(
-    examiner: &Examiner<'_>,
+    examiner: &StartupExaminer<'_>,
     startup_check: &StartupCheck,
 ) -> Result<(), StoreError> {
     let own = examiner.options.identity;
@@ -109,7 +109,7 @@ fn require_own_log(
 ///
 /// # Errors
 /// The same as for [`salvage`].
-pub fn reach(examiner: &Examiner<'_>) -> Result<Position, StoreError> {
+pub fn reach(examiner: &StartupExaminer<'_>) -> Result<Position, StoreError> {
     let Examined { startup_check, log, checkpoint, .. } = examiner.examine()?;
     let state = checkpoint.map(|loaded| loaded.state.position()).unwrap_or_default();
     match startup_check {
@@ -123,7 +123,7 @@ pub fn reach(examiner: &Examiner<'_>) -> Result<Position, StoreError> {
 /// Applies the entries to the checkpoint in `path`, or to an empty state. `None` if nothing of the
 /// checkpoint can be used.
 fn rebuild(
-    examiner: &Examiner<'_>,
+    examiner: &StartupExaminer<'_>,
     path: Option<&Path>,
     entries: &Salvaged,
 ) -> Result<Option<Rebuilt>, StoreError> {

@@ -21,7 +21,7 @@ const RESERVE_BYTES: u64 = 2 * SEGMENT_BYTES as u64;
 
 /// The file system that a data directory is on.
 #[derive(Debug)]
-pub struct FileSystem {
+pub struct DiskSpace {
     path: PathBuf,
     /// Whether this process has already tried to create the reserve.
     settled: AtomicBool,
@@ -31,7 +31,7 @@ pub struct FileSystem {
     wants_inodes: AtomicBool,
 }
 
-impl FileSystem {
+impl DiskSpace {
     /// The file system of an existing directory that this process has locked. Deletes the reserve
     /// if the disk is full, and frees some inodes if there are none.
     #[must_use]
@@ -68,7 +68,7 @@ impl FileSystem {
     }
 }
 
-impl FreeSpace for FileSystem {
+impl FreeSpace for DiskSpace {
     /// The space available to an unprivileged process.
     fn free_bytes(&self) -> io::Result<u64> {
         let found = rustix::fs::statvfs(&self.path)?;

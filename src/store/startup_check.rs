@@ -17,7 +17,7 @@ use crate::scratch_copy::WithoutRoom;
 use crate::{applied_watermark, damaged_checkpoints};
 
 /// Reads a locked data directory.
-pub struct Examiner<'a> {
+pub struct StartupExaminer<'a> {
     /// The directory.
     pub data: &'a DataDir,
     /// The files of its log.
@@ -46,7 +46,7 @@ pub struct Examined {
     pub applied: Option<Applied>,
 }
 
-impl<'a> Examiner<'a> {
+impl<'a> StartupExaminer<'a> {
     /// For a command that only reads the directory.
     #[must_use]
     pub fn offline(data: &'a DataDir) -> Self {

@@ -1,7 +1,7 @@
 //! Reads the keys of one prefix from a backup, an archive or a snapshot of etcd, without a cluster.
 
 use quorate_backup::verified_source::Verified;
-use quorate_backup::{Source, damaged};
+use quorate_backup::{BackupInput, damaged};
 use quorate_protocol::wire::client::KeyValue;
 use quorate_state::kv::Record;
 use quorate_state::kv::backup::Head;
@@ -16,7 +16,7 @@ use crate::text::escape;
 /// If the file cannot be read, or `found` fails.
 pub fn each_entry<E: From<quorate_backup::Error>>(
     frontend: &dyn Frontend,
-    source: &Source<'_>,
+    source: &BackupInput<'_>,
     prefix: &[u8],
     mut found: impl FnMut(KeyValue) -> Result<(), E>,
 ) -> Result<Head, E> {

@@ -4,7 +4,7 @@ use quorate_core::start::Refusal;
 use quorate_protocol::store::StoreError;
 use quorate_store::data_dir::{DataDir, DataDirError};
 use quorate_store::scratch_copy;
-use quorate_store::startup_check::Examiner;
+use quorate_store::startup_check::StartupExaminer;
 
 use crate::{Cause, Error, Frontend};
 
@@ -15,11 +15,11 @@ use crate::{Cause, Error, Frontend};
 pub fn offline<T>(
     frontend: &dyn Frontend,
     data: &DataDir,
-    read: impl FnOnce(&Examiner<'_>) -> Result<T, StoreError>,
+    read: impl FnOnce(&StartupExaminer<'_>) -> Result<T, StoreError>,
 ) -> Result<T, Error> {
     let _copies = scratch_copy::places(data.path())
         .map(|place| frontend.remove_on_signal(&mut || Ok(place.clone())));
-    read(&Examiner::offline(data)).map_err(|error| match error {
+    read(&StartupExaminer::offline(data)).map_err(|error| match error {
         StoreError::Io { .. } => {
             Error::new(Cause::Disk, format!("disk error: {error}. The rest was not checked"))
         }

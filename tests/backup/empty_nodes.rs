@@ -16,7 +16,7 @@ use quorate_state::kv::StateMachine;
 use quorate_state::kv::backup::Writer;
 use quorate_store::data_dir::DataDir;
 use quorate_store::log_engines;
-use quorate_store::startup_check::Examiner;
+use quorate_store::startup_check::StartupExaminer;
 use serde_json::json;
 
 use super::archive::Archive;
@@ -285,7 +285,7 @@ async fn empty_and_elect(cluster: &mut Cluster) {
     wait_for("a new log", TIMEOUT, has_begun).await;
     cluster.stop(1);
     let data = DataDir::look(&cluster.data_dir(1)).unwrap();
-    let options = Examiner::offline(&data).options;
+    let options = StartupExaminer::offline(&data).options;
     let (mut log, _) = log_engines::open(data.path(), "segments", options, Keep::ALL).unwrap();
     let term = Term(1_000);
     log.save_hard_state(HardState { term, vote: Some(NodeId(1)) }).unwrap();

@@ -6,7 +6,7 @@ use super::manifest::Manifest;
 use super::reader::Reader;
 use super::verify::verify;
 use crate::error::Error;
-use crate::input::Source;
+use crate::input::BackupInput;
 use crate::progress_callbacks::Observer;
 
 /// What an archive holds.
@@ -51,7 +51,7 @@ pub struct Covered {
 /// If the archive cannot be read or decrypted.
 pub fn inspect(
     observer: &dyn Observer,
-    source: &Source<'_>,
+    source: &BackupInput<'_>,
     verifies: bool,
 ) -> Result<Summary, Error> {
     let (reader, mut catalog) = Reader::open(source.path, (source.identities)()?)?;

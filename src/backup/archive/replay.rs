@@ -12,7 +12,7 @@ use super::reader::{Reader, Unread, in_parallel};
 use super::restore_point::{Choice, Goal};
 use super::time_lookup::{Window, disagreement};
 use crate::error::{Cause, Error};
-use crate::input::Source;
+use crate::input::BackupInput;
 use crate::progress_callbacks::Observer;
 
 /// The lag that raises the alarm with the default of `--within`.
@@ -21,7 +21,7 @@ const USUAL_ALARM_LAG_MS: u64 = 60_000;
 /// The state that an archive has for the moment that `source` names, as a backup would hold it.
 pub(crate) fn read(
     observer: &dyn Observer,
-    source: &Source<'_>,
+    source: &BackupInput<'_>,
 ) -> Result<(Head, StateMachine), Error> {
     let (reader, catalog) = Reader::open(source.path, (source.identities)()?)?;
     let (goal, words) = source.to.clone().unwrap_or((Goal::Newest, "its newest moment".to_owned()));

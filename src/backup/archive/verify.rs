@@ -17,7 +17,7 @@ pub(super) fn verify(
     catalog: &mut Catalog,
     done: impl Fn(File),
 ) -> Result<Vec<String>, Error> {
-    let mut pass = Pass { reader, done: &done, replay: None, damaged: Vec::new() };
+    let mut pass = Verification { reader, done: &done, replay: None, damaged: Vec::new() };
     catalog.timelines().into_iter().try_for_each(|timeline| pass.timeline(catalog, timeline))?;
     // An archiver may have removed old files meanwhile.
     if !pass.damaged.is_empty() {
@@ -33,14 +33,14 @@ pub(super) fn verify(
         .collect())
 }
 
-struct Pass<'a> {
+struct Verification<'a> {
     reader: &'a Reader,
     done: &'a dyn Fn(File),
     replay: Option<Replay>,
     damaged: Vec<(File, String)>,
 }
 
-impl Pass<'_> {
+impl Verification<'_> {
     fn timeline(&mut self, catalog: &Catalog, timeline: TimelineId) -> Result<(), Error> {
         let reader = self.reader;
         let logs: Vec<File> = catalog.of(timeline, Kind::Log).copied().collect();

@@ -8,7 +8,7 @@ use quorate_tools::text::{escape, printable};
 use serde_json::{Value, json};
 
 use crate::cli::args::{Common, EventsArgs, Format};
-use crate::cli::shared::connect::http::Nodes;
+use crate::cli::shared::connect::http::HttpNodes;
 use crate::cli::shared::output::{Failed, exit, print_line, warn};
 use crate::cli::shared::revision_at_time;
 
@@ -19,7 +19,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// # Errors
 /// If no node answers. Exit code 1 if the events of a member are missing.
 pub fn events(common: &Common, args: &EventsArgs) -> Result<(), Failed> {
-    let mut nodes = Nodes::new(common)?;
+    let mut nodes = HttpNodes::new(common)?;
     let since_ms = args.since.as_ref().map_or(0, |time| {
         // Without a leader, use this machine's clock: the timeline must also work in an outage.
         revision_at_time::place(&mut nodes, time)
@@ -54,7 +54,7 @@ pub fn events(common: &Common, args: &EventsArgs) -> Result<(), Failed> {
 /// unreachable are printed when it comes back.
 fn follow(
     common: &Common,
-    nodes: &mut Nodes,
+    nodes: &mut HttpNodes,
     query: &str,
     mut answer: Events,
 ) -> Result<(), Failed> {

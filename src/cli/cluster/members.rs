@@ -19,12 +19,12 @@ use ureq::http::Method;
 use crate::cli::args::{AddArgs, Common, LeaderCommand, MemberCommand, ReplaceArgs};
 use crate::cli::cluster::only_copy::require_no_only_copy;
 use crate::cli::cluster::status::{
-    Survey, admitted, ask_endpoints, filter_by_name, refused_by_some,
+    NodeSurvey, admitted, ask_endpoints, filter_by_name, refused_by_some,
 };
 use crate::cli::shared::config_file::load;
 use crate::cli::shared::confirm::confirm;
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
-use crate::cli::shared::connect::http::{Nodes, percent};
+use crate::cli::shared::connect::http::{HttpNodes, percent};
 use crate::cli::shared::connect::rival_sources::require_chosen;
 use crate::cli::shared::connect::short_lived;
 use crate::cli::shared::output::{Failed, exit, print_line, without_all_clear};
@@ -38,7 +38,7 @@ use crate::cli::shared::stderr::say;
 pub async fn members(common: &Common) -> Result<(), Failed> {
     let listing =
         async { Ok::<_, Failed>(short_lived::sessionless(common).await?.members().await?) };
-    let (members, survey) = tokio::join!(listing, Survey::take_now(common));
+    let (members, survey) = tokio::join!(listing, NodeSurvey::take_now(common));
     let survey = survey?;
     let members = members.or_else(|failed| survey.one_cluster().and(Err(failed)))?;
     print(common, &newest_members(members, &survey.health)?, &survey.health)?;
@@ -160,7 +160,7 @@ fn set_by_force(common: &Common, id: NodeId, to: &Addresses) -> Result<Vec<Membe
     for (name, address) in [("peer", &to.peer), ("client", &to.client)] {
         query.extend(address.iter().map(|it| format!("&{name}={}", percent(it.as_bytes()))));
     }
-    let answer = Nodes::new(common)?.change(Method::PUT, &query)?;
+    let answer = HttpNodes::new(common)?.change(Method::PUT, &query)?;
     serde_json::from_value(answer["members"].clone())
         .map_err(|error| Failed::new(exit::INTERNAL, "internal", error.to_string()))
 }
@@ -188,13 +188,13 @@ async fn changed(common: &Common, members: &[MemberInfo]) -> Result<(), Failed> 
     if common.json() {
         return print_line(json!({ "members": members }));
     }
-    print(common, members, &Survey::take_now(common).await?.health)
+    print(common, members, &NodeSurvey::take_now(common).await?.health)
 }
 
 async fn add(common: &Common, client: &Client, args: &AddArgs) -> Result<(), Failed> {
     let AddArgs { id, peer, client: address, standby, wait } = args;
     let id = NodeId(*id);
-    let health = Survey::take_now(common).await?.health;
+    let health = NodeSurvey::take_now(common).await?.health;
     let known = newest_members(client.members().await?, &health)?;
     require_own_addresses(&known, args)?;
     let before = count_voters(&known);
@@ -222,7 +222,7 @@ async fn add(common: &Common, client: &Client, args: &AddArgs) -> Result<(), Fai
     }
     client.await_voter(id, Duration::from_secs(600)).await.map_err(|it| only_added(it, id))?;
     printed?;
-    let health = Survey::take_now(common).await?.health;
+    let health = NodeSurvey::take_now(common).await?.health;
     print_line(format_args!("n{id} is a voter: {}", tolerance(before + 1, &health)))?;
     if (before + 1).is_multiple_of(2) {
         print_line(
@@ -263,7 +263,7 @@ async fn remove(
 /// interruption.
 async fn replace(common: &Common, client: &Client, args: &ReplaceArgs) -> Result<(), Failed> {
     let id = NodeId(args.id);
-    let health = Survey::take_now(common).await?.health;
+    let health = NodeSurvey::take_now(common).await?.health;
     let members = newest_members(client.members().await?, &health)?;
     if members.iter().all(|member| member.id != id) {
         let (peer, client) = addresses_of(common, args);
@@ -302,7 +302,7 @@ async fn replace(common: &Common, client: &Client, args: &ReplaceArgs) -> Result
          directory: {}",
         join_command(common, id, &plan.client, &old_clients(&members, id))
     ))?;
-    let mut health = Survey::take_now(common).await?.health;
+    let mut health = NodeSurvey::take_now(common).await?.health;
     // The disk that the others miss is that of the old member.
     health.lost_disks.retain(|lost| *lost != id);
     print(common, &members, &health)
@@ -346,7 +346,7 @@ fn old_clients(members: &[MemberInfo], but: NodeId) -> String {
 
 /// Refuses a removal that may cost data, or else shows its effect.
 async fn check_removal(common: &Common, id: NodeId, force: bool) -> Result<(), Failed> {
-    let survey = Survey::take_now(common).await?;
+    let survey = NodeSurvey::take_now(common).await?;
     if !force {
         if survey.health.members.is_empty() && survey.reports().next().is_some() {
             return Err(no_members());

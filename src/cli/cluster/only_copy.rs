@@ -4,10 +4,10 @@
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::Status;
 
-use crate::cli::cluster::status::Survey;
+use crate::cli::cluster::status::NodeSurvey;
 use crate::cli::shared::output::{Failed, exit};
 
-pub(super) fn require_no_only_copy(survey: &Survey, id: NodeId) -> Result<(), Failed> {
+pub(super) fn require_no_only_copy(survey: &NodeSurvey, id: NodeId) -> Result<(), Failed> {
     let reports: Vec<_> = survey.reports().collect();
     let Some(doubt) = doubt(&reports, survey.health.split.is_some(), id) else { return Ok(()) };
     let text = format!(

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::cli::args::{Common, HistoryArgs, SessionCommand};
 use crate::cli::data::watch;
-use crate::cli::shared::connect::http::{Nodes, percent};
+use crate::cli::shared::connect::http::{HttpNodes, percent};
 use crate::cli::shared::connect::{self, short_lived};
 use crate::cli::shared::output::{Failed, exit, print_line, print_list, warn};
 use crate::cli::shared::revision_at_time;
@@ -149,7 +149,7 @@ impl Stamp {
 
 /// The time and author of each change of a key, by revision.
 fn stamps(common: &Common, key: &[u8]) -> Result<BTreeMap<u64, Stamp>, Failed> {
-    let mut nodes = Nodes::new(common)?;
+    let mut nodes = HttpNodes::new(common)?;
     let mut all = BTreeMap::new();
     loop {
         let before = all.keys().next().copied().unwrap_or(u64::MAX);

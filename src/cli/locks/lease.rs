@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::holders::{Holders, address, text};
 use crate::cli::args::{Common, LeaseCommand};
 use crate::cli::shared::confirm::confirm;
-use crate::cli::shared::connect::http::{Nodes, percent};
+use crate::cli::shared::connect::http::{HttpNodes, percent};
 use crate::cli::shared::connect::short_lived;
 use crate::cli::shared::output::{Failed, exit, print_line, print_list};
 use crate::cli::shared::stderr::say;
@@ -115,7 +115,7 @@ async fn revoke_all(
 
 /// The leases of an owner, and how many keys they have.
 fn leases_of(common: &Common, owner: &str) -> Result<(Vec<u64>, u64), Failed> {
-    let mut nodes = Nodes::new(common)?;
+    let mut nodes = HttpNodes::new(common)?;
     let mut leases: Vec<u64> = Vec::new();
     loop {
         let (known, after) = (leases.len(), leases.last().copied().unwrap_or(0));

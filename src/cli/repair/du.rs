@@ -7,7 +7,7 @@ use quorate_tools::text::escape;
 use serde_json::Value;
 
 use crate::cli::args::{Common, DuArgs, Format};
-use crate::cli::shared::connect::http::{Nodes, decode, percent};
+use crate::cli::shared::connect::http::{HttpNodes, decode, percent};
 use crate::cli::shared::connect::key;
 use crate::cli::shared::output::{Failed, print_line, warn_if_limited};
 
@@ -18,7 +18,7 @@ use crate::cli::shared::output::{Failed, print_line, warn_if_limited};
 pub fn du(common: &Common, args: &DuArgs) -> Result<(), Failed> {
     let prefix = percent(&key(args.prefix.text(), &args.escapes)?);
     let query = format!("/v1/usage?prefix={prefix}&depth={}&limit={}", args.depth, args.limit);
-    let answer: Value = Nodes::new(common)?.retry(&query)?;
+    let answer: Value = HttpNodes::new(common)?.retry(&query)?;
     warn_if_limited(common, &answer);
     let rows = answer["rows"].as_array().map_or(&[][..], Vec::as_slice);
     if common.output == Format::Jsonl {

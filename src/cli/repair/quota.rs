@@ -8,7 +8,7 @@ use serde_json::Value;
 use ureq::http::Method;
 
 use crate::cli::args::{Common, Format, QuotaCommand};
-use crate::cli::shared::connect::http::{Nodes, decode, percent};
+use crate::cli::shared::connect::http::{HttpNodes, decode, percent};
 use crate::cli::shared::connect::key;
 use crate::cli::shared::output::{Failed, exit, print_line, warn_if_limited};
 use crate::cli::shared::stderr::say;
@@ -27,7 +27,7 @@ struct Row {
 /// # Errors
 /// If no node answers or the change is refused. Exit code 1 if there is no quota to remove.
 pub fn quota(common: &Common, command: &QuotaCommand) -> Result<(), Failed> {
-    let mut nodes = Nodes::new(common)?;
+    let mut nodes = HttpNodes::new(common)?;
     match command {
         QuotaCommand::Set { prefix, size, escapes } => {
             let prefix = key(prefix.text(), escapes)?;
@@ -60,7 +60,7 @@ pub fn quota(common: &Common, command: &QuotaCommand) -> Result<(), Failed> {
     }
 }
 
-fn find(nodes: &mut Nodes, prefix: &[u8]) -> Result<Option<Row>, Failed> {
+fn find(nodes: &mut HttpNodes, prefix: &[u8]) -> Result<Option<Row>, Failed> {
     Ok(rows(&nodes.retry(PATH)?)?.into_iter().find(|row| row.prefix == prefix))
 }
 

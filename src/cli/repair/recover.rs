@@ -6,7 +6,7 @@ use quorate_tools::offline::unusable;
 use quorate_tools::recover::{self, NodeReport, OtherNodes, Recovered};
 
 use crate::cli::args::{Common, RecoverArgs};
-use crate::cli::cluster::status::{Answer, Survey};
+use crate::cli::cluster::status::{Answer, NodeSurvey};
 use crate::cli::repair::backup::earlier_file::{self, Origin};
 use crate::cli::repair::backup::{begin, line, write};
 use crate::cli::shared::config_file::found_config;
@@ -68,7 +68,7 @@ fn answers(common: &Common, own: Option<&(Config, NodeId)>) -> Vec<NodeReport> {
         {
             warn(common.json(), &failed.message);
         }
-        connect::run(Survey::take_now(common))
+        connect::run(NodeSurvey::take_now(common))
     });
     let report = |Answer { address, status, runs, .. }| NodeReport { address, status, runs };
     survey.map(|survey| survey.answers.into_iter().map(report).collect()).unwrap_or_else(|failed| {

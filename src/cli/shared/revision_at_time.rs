@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::cli::args::past_time::shown;
 use crate::cli::args::{Common, PastTime};
-use crate::cli::shared::connect::http::Nodes;
+use crate::cli::shared::connect::http::HttpNodes;
 use crate::cli::shared::output::{Failed, exit, warn};
 use crate::cli::shared::stderr::say;
 
@@ -55,7 +55,7 @@ pub(crate) struct LeaderTime {
 }
 
 /// Converts a time to the leader's clock. Nodes of version 0.4.0 do not report their clock.
-pub(crate) fn place(nodes: &mut Nodes, time: &PastTime) -> Result<LeaderTime, Failed> {
+pub(crate) fn place(nodes: &mut HttpNodes, time: &PastTime) -> Result<LeaderTime, Failed> {
     let (clock, lead) = leaders_clock(nodes)?;
     let now_ms = Timestamp::now().as_millisecond();
     let next_day = time.local.tomorrow().map(|it| it.timestamp().as_millisecond());
@@ -69,7 +69,7 @@ pub(crate) fn place(nodes: &mut Nodes, time: &PastTime) -> Result<LeaderTime, Fa
 }
 
 /// Reads the leader's clock. Also returns how far it is certainly ahead of this machine's clock.
-fn leaders_clock(nodes: &mut Nodes) -> Result<(ClusterTime, i64), Failed> {
+fn leaders_clock(nodes: &mut HttpNodes) -> Result<(ClusterTime, i64), Failed> {
     // Ask twice: the first request may wait for a node, which would make the measurement inexact.
     match nodes.try_each::<ClusterTime>("/v1/time") {
         Ok(_) => {}
@@ -98,7 +98,7 @@ fn by_clocks(time: &PastTime, now_ms: i64, lead: i64, clock: ClusterTime) -> Opt
 
 /// Asks for the revision at a time, and names both on standard error.
 pub(crate) fn revision_at(common: &Common, time: &PastTime, to: Purpose) -> Result<u64, Failed> {
-    let mut nodes = Nodes::new(common)?;
+    let mut nodes = HttpNodes::new(common)?;
     let LeaderTime { time_ms, doubt } = place(&mut nodes, time)?;
     let mut ask = |ms: i64| nodes.retry::<Found>(&format!("/v1/revision?time_ms={}", ms.max(0)));
     let Found { revision, earliest, latest, oldest_ms } = ask(time_ms)?;

@@ -49,13 +49,13 @@ fn token_in(bytes: &[u8]) -> Result<&str, &'static str> {
 
 /// The output for a new token. It is opened before the token is created, because a token that
 /// cannot be written is lost.
-pub(crate) struct Destination {
+pub(crate) struct TokenDestination {
     file: OutFile,
     name: String,
     json: bool,
 }
 
-impl Destination {
+impl TokenDestination {
     /// Opens the `--out` file, or else standard output.
     pub(crate) fn open(common: &Common, out: Option<&Path>) -> Result<Self, Failed> {
         let name = out.map_or("standard output".to_owned(), |out| out.display().to_string());

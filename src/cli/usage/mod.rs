@@ -9,7 +9,7 @@ use quorate_net::secrets::redact;
 use crate::cli::args::Cli;
 use crate::cli::shared::output::exit;
 use crate::cli::shared::stderr::say;
-use partial_parse::Line;
+use partial_parse::PartialParse;
 
 mod other_tools;
 mod partial_parse;
@@ -19,7 +19,7 @@ mod partial_parse;
 #[must_use]
 pub fn answer(error: &Error, words: &[OsString], takes_values: bool) -> i32 {
     let root = Cli::command();
-    let line = Line::read(&root, words);
+    let line = PartialParse::read(&root, words);
     if !error.use_stderr() {
         let _ = error.print();
         // `-h HOST -p PORT` and `-http-addr` are read as a request for help.
@@ -68,7 +68,7 @@ fn problem_and_tip(text: &str) -> (&str, Option<String>) {
 }
 
 /// What the user has probably meant, where a similar spelling would be the wrong guess.
-fn next_step(error: &Error, line: &Line<'_>) -> Option<String> {
+fn next_step(error: &Error, line: &PartialParse<'_>) -> Option<String> {
     let word = error.get(ContextKind::InvalidSubcommand).or(error.get(ContextKind::InvalidArg));
     let word = word?.to_string();
     let has_similar = error.get(ContextKind::SuggestedArg).is_some()
@@ -90,7 +90,7 @@ fn next_step(error: &Error, line: &Line<'_>) -> Option<String> {
 }
 
 /// The hint for an unknown command, or for an argument too many.
-fn for_word(line: &Line<'_>, word: &str) -> Option<String> {
+fn for_word(line: &PartialParse<'_>, word: &str) -> Option<String> {
     if let Some(command) = line.command.find_subcommand(word.split(' ').next()?) {
         let rule = if word.contains(' ') { "without quotes around it" } else { "in lower case" };
         return Some(format!("write the command {rule}: {} {}", line.name(), command.get_name()));
@@ -105,7 +105,7 @@ fn for_word(line: &Line<'_>, word: &str) -> Option<String> {
 }
 
 /// The hint for a flag that the command does not have.
-fn for_flag(line: &Line<'_>) -> Option<String> {
+fn for_flag(line: &PartialParse<'_>) -> Option<String> {
     let name = line.unknown_flag?.trim_start_matches('-');
     if line.flag(&format!("--{name}")).is_some() {
         return Some(format!("write two dashes: --{name}"));

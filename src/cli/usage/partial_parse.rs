@@ -6,7 +6,7 @@ use std::ffi::OsString;
 use clap::{Arg, Command};
 
 /// A command line, up to its first unknown flag.
-pub(super) struct Line<'a> {
+pub(super) struct PartialParse<'a> {
     root: &'a Command,
     /// The innermost command.
     pub(super) command: &'a Command,
@@ -18,7 +18,7 @@ pub(super) struct Line<'a> {
     pub(super) unknown_flag: Option<&'a str>,
 }
 
-impl<'a> Line<'a> {
+impl<'a> PartialParse<'a> {
     pub(super) fn read(root: &'a Command, words: &'a [OsString]) -> Self {
         let mut line =
             Self { root, command: root, path: String::new(), arguments: 0, unknown_flag: None };

@@ -27,7 +27,7 @@ const HELLO_ID: u64 = 0;
 /// A read's number, and its result unless the node refused it.
 type Answer = (u64, Option<Success>);
 
-pub(super) struct Side {
+pub(super) struct SideConnection {
     link: Link,
     config: Config,
     /// The members' addresses.
@@ -48,7 +48,7 @@ enum State {
     Open { since: Moment, opening: Duration },
 }
 
-impl Side {
+impl SideConnection {
     pub(super) fn new(config: &Config, credentials: Credentials) -> Self {
         Self {
             link: Link::new("connection for stale reads", credentials),

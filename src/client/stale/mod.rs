@@ -16,7 +16,7 @@ use quorate_protocol::wire::client::{Consistency, Get, Op, Range, Success};
 use crate::deliver_outcomes::Reply;
 use crate::link::Credentials;
 use crate::socket::Event;
-use connection::Side;
+use connection::SideConnection;
 
 mod connection;
 
@@ -27,7 +27,7 @@ const REVIEW_INTERVAL: Duration = Duration::from_millis(50);
 pub(crate) struct StaleReads {
     /// False if the client is pinned, or uses only the leader.
     is_enabled: bool,
-    side: Side,
+    side: SideConnection,
     reads: BTreeMap<u64, Read>,
     next_number: u64,
     /// The numbers of the reads on the main connection, by the session's token.
@@ -52,7 +52,7 @@ impl StaleReads {
     pub(crate) fn new(config: &Config, credentials: Credentials) -> Self {
         Self {
             is_enabled: !config.pinned && config.relay.is_some(),
-            side: Side::new(config, credentials),
+            side: SideConnection::new(config, credentials),
             reads: BTreeMap::new(),
             next_number: 1,
             on_main: BTreeMap::new(),

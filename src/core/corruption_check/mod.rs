@@ -108,7 +108,7 @@ enum Memory {
 
 /// A node's side of the comparison. Any thread may use it, and none waits.
 #[derive(Debug)]
-pub struct Comparison {
+pub struct CorruptionCheck {
     version: u32,
     own: Hashes,
     copied_at: AtomicU64,
@@ -121,7 +121,7 @@ pub struct Comparison {
     damage: Published<String>,
 }
 
-impl Default for Comparison {
+impl Default for CorruptionCheck {
     fn default() -> Self {
         Self {
             version: hashes::low(xxh3_64(env!("CARGO_PKG_VERSION").as_bytes())),
@@ -136,7 +136,7 @@ impl Default for Comparison {
     }
 }
 
-impl Comparison {
+impl CorruptionCheck {
     /// Records the state's hash. Call it at each multiple of a batch's [`stride`].
     pub fn record(&self, applied: Index, hash: u64) {
         self.own.record(applied, hash);

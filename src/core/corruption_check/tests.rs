@@ -10,7 +10,7 @@ use crate::health::{AlarmInputs, Findings};
 
 /// Nodes whose ids begin at 1.
 struct Group {
-    nodes: Vec<Comparison>,
+    nodes: Vec<CorruptionCheck>,
     status: Status,
     now: Moment,
 }
@@ -22,13 +22,13 @@ impl Group {
         let boot = Boot::first(Membership::of(members.collect()));
         let status = Node::new(Config::new(NodeId(1), 1), boot, Moment(0)).status();
         let status = Status { membership_committed: true, ..status };
-        let nodes = hashes.iter().map(|_| Comparison::default()).collect();
+        let nodes = hashes.iter().map(|_| CorruptionCheck::default()).collect();
         let group = Self { nodes, status, now: Moment(0) };
         group.reach(10, hashes);
         group
     }
 
-    fn node(&self, id: usize) -> &Comparison {
+    fn node(&self, id: usize) -> &CorruptionCheck {
         &self.nodes[id - 1]
     }
 
@@ -49,7 +49,7 @@ impl Group {
         for from in 1..=self.nodes.len() {
             (1..=self.nodes.len()).filter(|to| *to != from).for_each(|to| _ = self.send(from, to));
         }
-        self.nodes.iter().map(Comparison::stage).collect()
+        self.nodes.iter().map(CorruptionCheck::stage).collect()
     }
 
     /// Checks the only alarm of node 1.
@@ -123,7 +123,7 @@ fn a_node_heals_once_and_then_needs_an_operator() {
 fn every_stage_survives_a_restart() {
     for stage in Stage::ALL {
         let quarantine_state = QuarantineState { stage, cause: "why".to_owned() };
-        let node = Comparison::default();
+        let node = CorruptionCheck::default();
         node.resume(quarantine_state.clone());
         assert_eq!(node.quarantine_state(), quarantine_state);
         assert_eq!(stage.is_quarantine(), [Found, Healing, Repeated].contains(&stage));
@@ -226,8 +226,9 @@ fn an_outvoted_node_does_not_trust_its_own_files() {
 
 #[test]
 fn if_all_voters_stop_at_once_they_serve_again() {
-    let stop =
-        |node: &Comparison| node.resume(QuarantineState { stage: Healing, cause: String::new() });
+    let stop = |node: &CorruptionCheck| {
+        node.resume(QuarantineState { stage: Healing, cause: String::new() })
+    };
     let group = Group::of(&[1, 1, 1]);
     group.nodes[..2].iter().for_each(stop);
     assert_eq!(group.exchange(), [Healing, Healing, Trusted]);

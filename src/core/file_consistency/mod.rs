@@ -9,7 +9,7 @@
 
 use std::fmt;
 
-use crate::applied_watermark::{Applied, Source};
+use crate::applied_watermark::{Applied, DurableIn};
 use crate::wal::Recovered;
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{Index, NodeId, Position};
@@ -133,9 +133,9 @@ impl Evidence<'_> {
     fn synced(&self) -> Option<Position> {
         let checkpoint = self.checkpoint.unwrap_or_default();
         let applied = self.applied.filter(|applied| match applied.source {
-            Source::Log => true,
-            Source::Snapshot => false,
-            Source::Unknown => applied.entry.index > checkpoint.position.index,
+            DurableIn::Log => true,
+            DurableIn::Snapshot => false,
+            DurableIn::Unknown => applied.entry.index > checkpoint.position.index,
         });
         applied.map(|it| it.entry).max(checkpoint.is_alone.then_some(checkpoint.position))
     }

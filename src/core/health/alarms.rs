@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::self_checks::{Findings, SLOW_ALARM};
 use super::stuck_threads::{Loss, Stuck};
 use super::{all_alarms, corruption, differing_clocks, election_timeout, names, too_far};
-use crate::corruption_check::Comparison;
+use crate::corruption_check::CorruptionCheck;
 use crate::full_store::way_out;
 use quorate_protocol::types::{Moment, NodeId};
 use quorate_protocol::wire::client::{
@@ -35,7 +35,7 @@ pub struct AlarmInputs<'a> {
     /// What its checks have found.
     pub findings: &'a Findings,
     /// How its state compares with its peers'.
-    pub comparison: &'a Comparison,
+    pub comparison: &'a CorruptionCheck,
     /// Whether its disk has too few free bytes.
     pub lacks_bytes: bool,
     /// If it has too few inodes, a description of the shortage, to print after the word "has".

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 
-use super::raft_with_requests::Consensus;
+use super::raft_with_requests::RaftWithRequests;
 use super::setup_entries::propose;
 use super::{Effects, Host, Lookup, Proposal};
 use crate::full_store::{LeaseRoom, Reserve};
@@ -49,7 +49,7 @@ impl<H: Host> Admission<H> {
     }
 
     /// Resets the reserve if this node no longer leads. Call it at each tick.
-    pub(super) fn follow_role(&mut self, raft: &Consensus<H>) {
+    pub(super) fn follow_role(&mut self, raft: &RaftWithRequests<H>) {
         if !raft.node.leads() {
             self.reserve = Reserve::default();
         }
@@ -61,7 +61,7 @@ impl<H: Host> Admission<H> {
         &mut self,
         proposals: Vec<Proposal<H::Reply>>,
         looked_up: &[Claim],
-        raft: &mut Consensus<H>,
+        raft: &mut RaftWithRequests<H>,
     ) -> Vec<Proposal<H::Reply>> {
         // On a follower, Raft refuses everything and names the leader.
         if !raft.node.leads() {
@@ -78,7 +78,7 @@ impl<H: Host> Admission<H> {
         proposals.into_iter().enumerate().filter_map(judge).collect()
     }
 
-    fn shortage(&mut self, looked_up: &[Claim], raft: &Consensus<H>) -> Option<Shortage> {
+    fn shortage(&mut self, looked_up: &[Claim], raft: &RaftWithRequests<H>) -> Option<Shortage> {
         if let Some(reason) = raft.host.disk_shortage() {
             return Some(Shortage::Disk(reason));
         }
@@ -109,7 +109,7 @@ impl<H: Host> Admission<H> {
         proposal: Proposal<H::Reply>,
         claim: Option<Claim>,
         shortage: Option<&mut Shortage>,
-        raft: &mut Consensus<H>,
+        raft: &mut RaftWithRequests<H>,
     ) -> Option<Proposal<H::Reply>> {
         let command = &proposal.command;
         let is_disk_full = matches!(shortage, Some(Shortage::Disk(_)));
@@ -163,7 +163,7 @@ impl<H: Host> Admission<H> {
     pub(super) fn release(
         &mut self,
         found: Vec<Lookup>,
-        raft: &mut Consensus<H>,
+        raft: &mut RaftWithRequests<H>,
         out: &mut Effects<H>,
     ) -> (Vec<Proposal<H::Reply>>, Vec<Claim>) {
         let mut held = self.duplicate_checks.release().into_iter();
@@ -194,7 +194,7 @@ impl<H: Host> Admission<H> {
 fn keep_order<H: Host>(
     proposal: &Proposal<H::Reply>,
     checked: Result<(), Failure>,
-    raft: &mut Consensus<H>,
+    raft: &mut RaftWithRequests<H>,
 ) -> Result<(), Failure> {
     if checked.as_ref().is_err_and(Failure::is_out_of_space) {
         match Command::write_id(&proposal.command) {
@@ -221,7 +221,10 @@ fn keep_order<H: Host>(
 }
 
 /// Refuses a command for which the [throttle](super::write_throttle) has no room.
-pub(super) fn refuse_surplus<H: Host>(proposal: Proposal<H::Reply>, raft: &mut Consensus<H>) {
+pub(super) fn refuse_surplus<H: Host>(
+    proposal: Proposal<H::Reply>,
+    raft: &mut RaftWithRequests<H>,
+) {
     let text = "writes are slowed, because a member is near its memory limit: try again";
     let failure = Failure::new(ErrorCode::Overloaded, text);
     let checked = keep_order(&proposal, Err(failure), raft);

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use super::pending_requests::Waiting;
-use super::raft_with_requests::Consensus;
-use super::setup_entries::OwnEntries;
+use super::raft_with_requests::RaftWithRequests;
+use super::setup_entries::SetupEntries;
 use super::{Applied, Host, Proposal};
 use crate::gateway::DuplicateChecks;
 use quorate_protocol::types::Moment;
@@ -17,7 +17,7 @@ const MOST_RENEWED: usize = 20_000;
 type Held<H> = DuplicateChecks<Proposal<<H as Host>::Reply>>;
 
 /// What the next advance depends on.
-pub(super) struct Advances<H: Host> {
+pub(super) struct ClockAdvances<H: Host> {
     pub(super) proposer: ClockProposer,
     interval: Duration,
     timed: Timed,
@@ -25,7 +25,7 @@ pub(super) struct Advances<H: Host> {
     renewals: Vec<(u64, H::Question)>,
 }
 
-impl<H: Host> Advances<H> {
+impl<H: Host> ClockAdvances<H> {
     pub(super) fn new(interval: Duration) -> Self {
         let proposer = ClockProposer::new(interval);
         Self { proposer, interval, timed: Timed::default(), renewals: Vec::new() }
@@ -57,8 +57,8 @@ impl<H: Host> Advances<H> {
     /// Advances the clock if sessions, leases, renewals or held writes need that.
     pub(super) fn propose_if_due(
         &mut self,
-        raft: &mut Consensus<H>,
-        entries: &mut OwnEntries,
+        raft: &mut RaftWithRequests<H>,
+        entries: &mut SetupEntries,
         duplicate_checks: &mut Held<H>,
     ) {
         self.proposer.follow(raft.now, raft.node.serving_term(), self.timed);
@@ -72,8 +72,8 @@ impl<H: Host> Advances<H> {
     /// Brings the clock up to date, because clients' commands set their sessions' deadlines by it.
     pub(super) fn propose_before_commands(
         &mut self,
-        raft: &mut Consensus<H>,
-        entries: &mut OwnEntries,
+        raft: &mut RaftWithRequests<H>,
+        entries: &mut SetupEntries,
         duplicate_checks: &mut Held<H>,
     ) {
         self.proposer.follow(raft.now, raft.node.serving_term(), self.timed);
@@ -87,8 +87,8 @@ impl<H: Host> Advances<H> {
         &mut self,
         advance_ms: u64,
         count: usize,
-        raft: &mut Consensus<H>,
-        entries: &mut OwnEntries,
+        raft: &mut RaftWithRequests<H>,
+        entries: &mut SetupEntries,
         duplicate_checks: &mut Held<H>,
     ) {
         // The advance may end leases, which removes keys, so propose the time first. Allow for

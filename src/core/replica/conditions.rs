@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::Host;
-use super::raft_with_requests::Consensus;
+use super::raft_with_requests::RaftWithRequests;
 use quorate_protocol::types::{Index, NodeId};
 use quorate_raft::{Input, Surroundings, Trouble};
 use quorate_state::feature_levels::{V0_3, V0_4};
@@ -50,18 +50,18 @@ pub struct Conditions {
 
 /// The conditions that were last reported to Raft. Only changes are reported.
 #[derive(Default)]
-pub(super) struct Reported {
+pub(super) struct ReportedConditions {
     is_short_of_space: bool,
     is_state_silent: bool,
     takes_shortcuts: bool,
     surroundings: Surroundings,
 }
 
-impl Reported {
+impl ReportedConditions {
     pub(super) fn follow_conditions<H: Host>(
         &mut self,
         conditions: Conditions,
-        raft: &mut Consensus<H>,
+        raft: &mut RaftWithRequests<H>,
     ) {
         let is_short = conditions.is_short_of_space;
         if std::mem::replace(&mut self.is_short_of_space, is_short) != is_short {
@@ -103,11 +103,11 @@ impl Reported {
     }
 
     /// Stops the node from bidding for leadership at once, without waiting for the next tick.
-    pub(super) fn announce_stop<H: Host>(&mut self, raft: &mut Consensus<H>) {
+    pub(super) fn announce_stop<H: Host>(&mut self, raft: &mut RaftWithRequests<H>) {
         self.report(Surroundings { is_stopping: true, ..self.surroundings.clone() }, raft);
     }
 
-    fn report<H: Host>(&mut self, surroundings: Surroundings, raft: &mut Consensus<H>) {
+    fn report<H: Host>(&mut self, surroundings: Surroundings, raft: &mut RaftWithRequests<H>) {
         if surroundings != self.surroundings {
             self.surroundings.clone_from(&surroundings);
             raft.step(Input::Surroundings(surroundings));

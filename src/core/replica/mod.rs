@@ -42,16 +42,16 @@ mod tests;
 mod write_throttle;
 
 use admission::Admission;
-use clock_advances::Advances;
-use conditions::Reported;
+use clock_advances::ClockAdvances;
+use conditions::ReportedConditions;
 pub use conditions::{Conditions, Yielding};
 pub use effects::{Applied, Apply, Effects, Input, Lookup, Operation, Outcome, Proposal};
 pub use host::{Host, Observation};
 use pending_requests::Waiting;
-use raft_with_requests::Consensus;
+use raft_with_requests::RaftWithRequests;
 pub use reads::{Asked, Reads, look_up, recall};
-use replay_limit::Replay;
-use setup_entries::OwnEntries;
+use replay_limit::ReplayLimit;
+use setup_entries::SetupEntries;
 pub use shared::{AppliedSummary, Shared};
 use write_throttle::{Released, WriteThrottle};
 
@@ -78,13 +78,13 @@ pub struct Config {
 /// A node without its I/O. Call [`step`](Self::step) with any number of inputs, then
 /// [`drain`](Self::drain), and carry out all effects.
 pub struct Replica<H: Host> {
-    raft: Consensus<H>,
+    raft: RaftWithRequests<H>,
     throttle: WriteThrottle<H::Reply>,
     admission: Admission<H>,
-    advances: Advances<H>,
-    entries: OwnEntries,
-    reported: Reported,
-    replay: Replay,
+    advances: ClockAdvances<H>,
+    entries: SetupEntries,
+    reported: ReportedConditions,
+    replay: ReplayLimit,
     /// Whether new requests are refused.
     is_stopping: bool,
     /// Whether the store's number is committed in this node's log.
@@ -99,13 +99,13 @@ impl<H: Host> Replica<H> {
     /// Wraps a recovered node.
     pub fn new(node: Node, config: Config, shared: Arc<Shared>, host: H) -> Self {
         Self {
-            entries: OwnEntries::new(config, node.status().last_index),
-            raft: Consensus::new(node, shared, host, config.tickets_after),
+            entries: SetupEntries::new(config, node.status().last_index),
+            raft: RaftWithRequests::new(node, shared, host, config.tickets_after),
             throttle: WriteThrottle::new(config.held_bytes),
             admission: Admission::new(config.held_bytes),
-            advances: Advances::new(config.clock_interval),
-            reported: Reported::default(),
-            replay: Replay::new(config.snapshot_entries),
+            advances: ClockAdvances::new(config.clock_interval),
+            reported: ReportedConditions::default(),
+            replay: ReplayLimit::new(config.snapshot_entries),
             is_stopping: false,
             has_store_number: false,
             await_checkpoint: Vec::new(),
@@ -234,7 +234,7 @@ impl<H: Host> Replica<H> {
 
     /// Call it before the state advances to a committed entry.
     fn learn_where_store_begins(&self, entry: Position) {
-        let Consensus { shared, node, .. } = &self.raft;
+        let RaftWithRequests { shared, node, .. } = &self.raft;
         if !shared.has_store() && shared.store_begins() == StoreBegins::Unknown {
             shared.set_store_begins(StoreBegins::told_by(entry, &node.status()));
         }

@@ -27,7 +27,7 @@ pub(super) enum Waiting<H: Host> {
 }
 
 /// The waiting requests, and the connections that have writes to resend.
-pub(super) struct Tickets<H: Host> {
+pub(super) struct PendingRequests<H: Host> {
     waiting: HashTable<(Ticket, Waiting<H>)>,
     last: u64,
     /// The write whose latency is being sampled, and its start.
@@ -53,7 +53,7 @@ fn hash(ticket: Ticket) -> u64 {
     ticket.0.wrapping_mul(0x9E37_79B9_7F4A_7C15)
 }
 
-impl<H: Host> Tickets<H> {
+impl<H: Host> PendingRequests<H> {
     pub(super) fn after(last: u64) -> Self {
         Self {
             waiting: HashTable::new(),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::pending_requests::{Tickets, Waiting};
+use super::pending_requests::{PendingRequests, Waiting};
 use super::{Apply, Effects, Host, Observation, Outcome, Proposal, Shared};
 use quorate_protocol::types::{Moment, Ticket};
 use quorate_protocol::wire::client::Failure;
@@ -15,9 +15,9 @@ use quorate_raft::{self as raft, Input, Node, Persist, Refusal};
 use quorate_state::kv::Command;
 
 /// Raft, and what the other parts of a replica need to feed it.
-pub(super) struct Consensus<H: Host> {
+pub(super) struct RaftWithRequests<H: Host> {
     pub(super) node: Node,
-    pub(super) tickets: Tickets<H>,
+    pub(super) tickets: PendingRequests<H>,
     pub(super) shared: Arc<Shared>,
     pub(super) host: H,
     /// The time of the current step or drain.
@@ -31,9 +31,9 @@ pub(super) struct Consensus<H: Host> {
     refused: Vec<(H::Reply, Outcome)>,
 }
 
-impl<H: Host> Consensus<H> {
+impl<H: Host> RaftWithRequests<H> {
     pub(super) fn new(node: Node, shared: Arc<Shared>, host: H, tickets_after: u64) -> Self {
-        let tickets = Tickets::after(tickets_after);
+        let tickets = PendingRequests::after(tickets_after);
         Self {
             node,
             tickets,

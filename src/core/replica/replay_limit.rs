@@ -17,7 +17,7 @@ const IDLE_TIME: Duration = Duration::from_secs(1);
 const BUSY_WORK: Duration = Duration::from_millis(5);
 
 /// The work since the last checkpoint.
-pub(super) struct Replay {
+pub(super) struct ReplayLimit {
     limit: Duration,
     work: Duration,
     /// When the node was last busy, and its work at that time.
@@ -28,7 +28,7 @@ pub(super) struct Replay {
     covered: Index,
 }
 
-impl Replay {
+impl ReplayLimit {
     /// For a node that makes a checkpoint after this many entries.
     pub(super) fn new(entries: u64) -> Self {
         let limit = ENTRY_TIME * u32::try_from(entries).unwrap_or(u32::MAX);

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::pending_requests::Waiting;
-use super::raft_with_requests::Consensus;
+use super::raft_with_requests::RaftWithRequests;
 use super::{AppliedSummary, Config, Host, Observation};
 use crate::capacity;
 use quorate_protocol::types::{Index, Moment, StoreId};
@@ -18,7 +18,7 @@ const LIMIT_TIMEOUT: Duration = Duration::from_secs(1);
 const ROOM_FOR_TIME: usize = 256;
 
 /// Tracks which of these entries this node has proposed, and which it should propose.
-pub(super) struct OwnEntries {
+pub(super) struct SetupEntries {
     config: Config,
     /// Whether this node started without a log. If so, an empty state means a new store, and not
     /// that old entries are still unapplied.
@@ -31,7 +31,7 @@ pub(super) struct OwnEntries {
     reply_limit_proposed: Option<(Moment, u64)>,
 }
 
-impl OwnEntries {
+impl SetupEntries {
     pub(super) fn new(config: Config, last_index: Index) -> Self {
         Self {
             config,
@@ -46,7 +46,7 @@ impl OwnEntries {
     /// Proposes the store's number and history size, once all members support them.
     pub(super) fn found_store<H: Host>(
         &self,
-        raft: &mut Consensus<H>,
+        raft: &mut RaftWithRequests<H>,
         proposer: &mut ClockProposer,
     ) {
         let applied = raft.shared.applied_summary();
@@ -71,7 +71,7 @@ impl OwnEntries {
     }
 
     /// Proposes the limits that follow from the members' capacities, if the store needs them.
-    pub(super) fn propose_retention<H: Host>(&mut self, raft: &mut Consensus<H>) {
+    pub(super) fn propose_retention<H: Host>(&mut self, raft: &mut RaftWithRequests<H>) {
         let is_awaited =
             self.retention_proposed.is_some_and(|at| raft.now.since(at) < LIMIT_TIMEOUT);
         // Until earlier terms are applied, the log may have a newer retention than the state.
@@ -89,7 +89,7 @@ impl OwnEntries {
 
     /// Proposes the limit on replies. A store gets its first limit only when the replies exceed it,
     /// because version 0.4.0 cannot read a store that has one.
-    pub(super) fn propose_reply_limit<H: Host>(&mut self, raft: &mut Consensus<H>) {
+    pub(super) fn propose_reply_limit<H: Host>(&mut self, raft: &mut RaftWithRequests<H>) {
         if !raft.node.has_applied_earlier_terms() {
             return;
         }
@@ -114,7 +114,7 @@ impl OwnEntries {
 
     /// Proposes the wall-clock time, unless that time was just proposed. Call this before proposing
     /// changes.
-    pub(super) fn propose_time<H: Host>(&mut self, raft: &mut Consensus<H>) {
+    pub(super) fn propose_time<H: Host>(&mut self, raft: &mut RaftWithRequests<H>) {
         if raft.node.room_bytes() < ROOM_FOR_TIME {
             return;
         }
@@ -128,7 +128,7 @@ impl OwnEntries {
 
     /// Version 0.3.0 cannot read times. While a store's nodes could still go back to that version,
     /// times are recorded only if the operator asks for them.
-    fn records_times<H: Host>(&self, raft: &Consensus<H>) -> bool {
+    fn records_times<H: Host>(&self, raft: &RaftWithRequests<H>) -> bool {
         let applied = raft.shared.applied_summary();
         let is_new = applied.summary.revision == 1
             && (self.started_empty || raft.node.has_applied_earlier_terms());
@@ -136,12 +136,12 @@ impl OwnEntries {
     }
 }
 
-fn all_read<H: Host>(command: &Command, raft: &Consensus<H>) -> bool {
+fn all_read<H: Host>(command: &Command, raft: &RaftWithRequests<H>) -> bool {
     raft.shared.members_reach(of_command(command))
 }
 
 /// Returns whether Raft has accepted the command.
-pub(super) fn propose<H: Host>(command: &Command, raft: &mut Consensus<H>) -> bool {
+pub(super) fn propose<H: Host>(command: &Command, raft: &mut RaftWithRequests<H>) -> bool {
     let ticket = raft.tickets.add(Waiting::Nobody);
     raft.propose_own(ticket, command)
 }

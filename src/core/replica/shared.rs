@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use super::{Effects, Host, refusals};
 use crate::applied_watermark::AppliedWatermark;
 use crate::capacity::Capacities;
-use crate::corruption_check::Comparison;
+use crate::corruption_check::CorruptionCheck;
 use crate::feature_levels::Levels;
 use crate::full_store::{Full, LeaseRoom};
 use crate::gateway::{Freshness, Upgrade};
@@ -81,7 +81,7 @@ impl AppliedSummary {
 #[derive(Debug)]
 pub struct Shared {
     /// How the state compares with the peers'.
-    pub comparison: Comparison,
+    pub comparison: CorruptionCheck,
     /// What the members call themselves.
     pub names: Names,
     status: Published<Status>,
@@ -105,7 +105,7 @@ impl Shared {
     pub fn new(status: Status, levels: Levels, capacities: Capacities) -> Self {
         let empty = AppliedSummary::of(&StateMachine::new(), AppliedWatermark::default());
         Self {
-            comparison: Comparison::default(),
+            comparison: CorruptionCheck::default(),
             names: Names::default(),
             status: Published::new(status),
             applied: Published::new(AppliedSummary { is_above_watermark: false, ..empty }),

@@ -181,20 +181,20 @@ pub struct EtcdFlags {
     pub is_reachable: bool,
 }
 
-/// What the peers have answered. Each field is `None` until its [`Question`] was asked.
+/// What the peers have answered. Each field is `None` until its [`PeerQuestion`] was asked.
 #[derive(Clone, Debug, Default)]
 pub struct Answers {
-    /// For [`Question::ListedNodes`]: whether one of them belongs to a cluster.
+    /// For [`PeerQuestion::ListedNodes`]: whether one of them belongs to a cluster.
     pub is_cluster_running: Option<bool>,
-    /// For [`Question::ClusterToJoin`].
+    /// For [`PeerQuestion::ClusterToJoin`].
     pub cluster: Option<RunningCluster>,
-    /// For [`Question::MembersWithData`].
+    /// For [`PeerQuestion::MembersWithData`].
     pub member_with_data: Option<MemberWithData>,
 }
 
 /// What a node without data asks its peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Question {
+pub enum PeerQuestion {
     /// Do the listed nodes belong to a cluster already?
     ListedNodes,
     /// Which cluster runs at the addresses to join?

@@ -25,7 +25,7 @@ use quorate_state::feature_levels::LEVEL;
 
 pub use self::inputs::{
     Answers, Configured, EtcdFlags, EtcdLog, Files, FirstStart, Flags, Holder, Identity,
-    InterruptedRestore, Member, MemberWithData, Owner, Part, Question, RunningCluster,
+    InterruptedRestore, Member, MemberWithData, Owner, Part, PeerQuestion, RunningCluster,
 };
 use crate::file_consistency::{LogDamage, StartupCheck};
 
@@ -59,7 +59,7 @@ pub enum Decision {
     /// Read more of the directory, and decide again.
     Read(Part),
     /// Wait for the peers' answer, and decide again.
-    Wait(Question),
+    Wait(PeerQuestion),
     /// Change the directory, read it anew, and decide again.
     Prepare(Step),
     /// Exit, and change nothing.
@@ -276,7 +276,7 @@ fn check_etcd_flags(files: &Files, etcd: EtcdFlags, joins: bool, answers: &Answe
     }
     // A founder asks only the members that it lists, and recognizes only those that run Quorate.
     let why = match &answers.member_with_data {
-        None => return Err(Decision::Wait(Question::MembersWithData)),
+        None => return Err(Decision::Wait(PeerQuestion::MembersWithData)),
         Some(MemberWithData::NotFound) => return Ok(()),
         Some(MemberWithData::Caller(address)) => founded_again(&format!("a member at {address}")),
         Some(MemberWithData::Etcd(address)) => format!(
@@ -305,7 +305,7 @@ fn without_data(files: &Files, flags: &Flags, answers: &Answers) -> Rules<Decisi
         return check_restore(files.restore_beside.as_ref()).map(|()| Decision::Found);
     }
     let RunningCluster { address, name, id } =
-        answers.cluster.as_ref().ok_or(Decision::Wait(Question::ClusterToJoin))?;
+        answers.cluster.as_ref().ok_or(Decision::Wait(PeerQuestion::ClusterToJoin))?;
     if let Some(node) = flags.node.as_ref().filter(|node| node.cluster != *name) {
         let text = format!(
             "{address} belongs to cluster \"{name}\", and node {} is configured for \"{}\": make \
@@ -323,7 +323,7 @@ fn joins(flags: &Flags, answers: &Answers, may_seek: bool) -> Rules<bool> {
     if flags.joins || !seeks {
         return Ok(flags.joins);
     }
-    answers.is_cluster_running.ok_or(Decision::Wait(Question::ListedNodes))
+    answers.is_cluster_running.ok_or(Decision::Wait(PeerQuestion::ListedNodes))
 }
 
 /// Until a node has taken part in a cluster, it may start again with another list, or join.

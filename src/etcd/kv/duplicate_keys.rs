@@ -13,18 +13,18 @@ use crate::errors::Error;
 use crate::messages::{RequestOp, TxnRequest};
 
 pub(super) fn check(txn: &TxnRequest) -> Result<(), Error> {
-    Writes::of_txn(txn).map(drop)
+    WrittenKeys::of_txn(txn).map(drop)
 }
 
 /// The keys that some operations may write.
 #[derive(Default)]
-struct Writes<'a> {
+struct WrittenKeys<'a> {
     put: BTreeSet<&'a Bytes>,
     deleted: BTreeSet<&'a Bytes>,
     deleted_ranges: Vec<Range<&'a Bytes>>,
 }
 
-impl<'a> Writes<'a> {
+impl<'a> WrittenKeys<'a> {
     /// Only one branch runs, so the two do not conflict with each other.
     fn of_txn(txn: &'a TxnRequest) -> Result<Self, Error> {
         let mut writes = Self::of_branch(&txn.success)?;

@@ -4,10 +4,14 @@ use quorate_protocol::wire::client::{KeyRange, KeyValue, Range, Success};
 use quorate_state::kv::copy::{Stage, Version};
 use quorate_state::kv::{ReadOp, Selection, StateMachine};
 
-use super::source::Source;
+use super::source::SourceModel;
 
 /// Checks the keys at `revision`, and all events that a watch can get.
-pub(super) fn equals(state: &StateMachine, source: &Source, revision: u64) -> Result<(), String> {
+pub(super) fn equals(
+    state: &StateMachine,
+    source: &SourceModel,
+    revision: u64,
+) -> Result<(), String> {
     let Some(copy) = state.copy() else { return Ok(()) };
     let read = keys(state, revision);
     if copy.stage == Stage::Keys {

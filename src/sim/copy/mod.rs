@@ -12,7 +12,7 @@ use quorate_state::kv::{Command, WriteOp};
 
 use crate::chance::Chance;
 use replicas::Replicas;
-use source::Source;
+use source::SourceModel;
 
 mod checks;
 mod passwords;
@@ -33,7 +33,7 @@ const MOST_ROUNDS: u64 = 5_000;
 
 struct Run {
     chance: Chance,
-    source: Source,
+    source: SourceModel,
     replicas: Replicas,
     /// The steps that each command has yet to send.
     senders: [VecDeque<CopyOp>; 2],
@@ -48,7 +48,7 @@ struct Run {
 pub fn run(seed: u64) -> Result<(), String> {
     let mut run = Run {
         chance: Chance::stream(seed, "copy", 0, 0),
-        source: Source::new(),
+        source: SourceModel::new(),
         replicas: Replicas::default(),
         senders: Default::default(),
         late: BTreeMap::new(),

@@ -7,12 +7,12 @@ use quorate_state::kv::copy::{
     Begin, CopyOp, CopyState, CopyStep, Removal, Stage, Version, keys_digest, leases_digest,
 };
 
-use super::source::Source;
+use super::source::SourceModel;
 use crate::chance::Chance;
 
 /// The steps that a command has yet to send.
 pub(super) fn plan(
-    source: &Source,
+    source: &SourceModel,
     target: &StateMachine,
     is_frozen: bool,
     chance: &mut Chance,
@@ -43,12 +43,12 @@ pub(super) fn plan(
     [CopyOp::Step(copy.attempt, step)].into()
 }
 
-fn times(source: &Source) -> impl Iterator<Item = (u64, u64)> {
+fn times(source: &SourceModel) -> impl Iterator<Item = (u64, u64)> {
     source.leases.iter().map(|(lease, ttl_ms)| (*lease, *ttl_ms))
 }
 
-fn begin(source: &Source, target: &StateMachine, chance: &mut Chance) -> VecDeque<CopyOp> {
-    let Source { compacted, .. } = *source;
+fn begin(source: &SourceModel, target: &StateMachine, chance: &mut Chance) -> VecDeque<CopyOp> {
+    let SourceModel { compacted, .. } = *source;
     let revision = compacted.saturating_sub(1).max(target.revision());
     let attempt = chance.draw();
     let replaces = target.copy().map_or(0, |copy| copy.attempt);
@@ -64,7 +64,7 @@ fn begin(source: &Source, target: &StateMachine, chance: &mut Chance) -> VecDequ
     std::iter::once(begin).chain(steps.map(|step| CopyOp::Step(attempt, step))).collect()
 }
 
-fn changes(source: &Source, after: u64, chance: &mut Chance) -> CopyStep {
+fn changes(source: &SourceModel, after: u64, chance: &mut Chance) -> CopyStep {
     let next = source.between(after, after + 1);
     if let [first, .., last] = next
         && first.is_removal()

@@ -10,7 +10,7 @@ use crate::chance::Chance;
 const KEYS: u64 = 12;
 const LEASES: u64 = 4;
 
-pub(super) struct Source {
+pub(super) struct SourceModel {
     pub(super) revision: u64,
     pub(super) compacted: u64,
     /// The times to live, in milliseconds.
@@ -18,7 +18,7 @@ pub(super) struct Source {
     changes: Vec<Version>,
 }
 
-impl Source {
+impl SourceModel {
     pub(super) fn new() -> Self {
         Self { revision: 1, compacted: 0, leases: BTreeMap::new(), changes: Vec::new() }
     }

@@ -19,9 +19,9 @@ pub const MEETINGS: [(Sometimes, [Sometimes; 3]); 5] = {
 
 /// Until when each limit counts as reached.
 #[derive(Default)]
-pub(crate) struct Combinations([u64; MEETINGS.len()]);
+pub(crate) struct LimitsInRecovery([u64; MEETINGS.len()]);
 
-impl Combinations {
+impl LimitsInRecovery {
     /// Notes a situation, and counts the meetings that it completes.
     pub(crate) fn note(&mut self, now: u64, what: Sometimes, coverage: &mut Coverage) {
         for (until, (sign, [restart, snapshot, election])) in self.0.iter_mut().zip(MEETINGS) {

@@ -1,7 +1,7 @@
 //! The kinds of decision at a node's start. A campaign reports those that no seed reaches, because
 //! only other tests check them.
 
-use quorate_core::start::{Cause, Decision, Question, Step};
+use quorate_core::start::{Cause, Decision, PeerQuestion, Step};
 
 /// The name of a kind, and whether a decision belongs to it.
 type Kind = (&'static str, fn(&Decision) -> bool);
@@ -15,9 +15,13 @@ pub const KINDS: &[Kind] = &[
     ("take over", |it| matches!(it, Decision::TakeOver { .. })),
     ("force", |it| matches!(it, Decision::Force)),
     ("read more", |it| matches!(it, Decision::Read(_))),
-    ("wait for the listed nodes", |it| matches!(it, Decision::Wait(Question::ListedNodes))),
-    ("wait for the cluster to join", |it| matches!(it, Decision::Wait(Question::ClusterToJoin))),
-    ("wait for members with data", |it| matches!(it, Decision::Wait(Question::MembersWithData))),
+    ("wait for the listed nodes", |it| matches!(it, Decision::Wait(PeerQuestion::ListedNodes))),
+    ("wait for the cluster to join", |it| {
+        matches!(it, Decision::Wait(PeerQuestion::ClusterToJoin))
+    }),
+    ("wait for members with data", |it| {
+        matches!(it, Decision::Wait(PeerQuestion::MembersWithData))
+    }),
     ("finish a switch", |it| matches!(it, Decision::Prepare(Step::FinishSwitch))),
     ("set data aside", |it| matches!(it, Decision::Prepare(Step::SetDataAside))),
     ("record a fence", |it| matches!(it, Decision::Prepare(Step::RecordFenced(_)))),

@@ -10,7 +10,7 @@ use quorate_raft::RoleKind;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 /// At most one leader in a term.
 #[derive(Debug, Default)]
@@ -27,7 +27,7 @@ impl Invariant for ElectionSafety {
         "each term has at most one leader"
     }
 
-    fn check(&mut self, _: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, _: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         let Fact::Drained { node, status, .. } = fact else { return Ok(()) };
         if status.role != RoleKind::Leader {
             return Ok(());

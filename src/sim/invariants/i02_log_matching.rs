@@ -10,7 +10,7 @@ use quorate_protocol::types::{Entry, NodeId, Term};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::{Digest, Known};
+use crate::global_state::{Digest, GlobalState};
 
 /// An (index, term) identifies an entry and all entries before it.
 #[derive(Debug, Default)]
@@ -41,7 +41,7 @@ impl Invariant for LogMatching {
          entry"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         let (node, entries) = match fact {
             Fact::Staged { node, persist } => (*node, persist.entries.as_slice()),
             Fact::Started { node, log, .. } => (*node, *log),

@@ -14,7 +14,7 @@ use quorate_raft::RoleKind;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 /// A new leader has everything that was committed.
 #[derive(Debug, Default)]
@@ -31,7 +31,7 @@ impl Invariant for LeaderCompleteness {
         "a new leader's log has every entry that was ever committed"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         let Fact::Drained { node, status, .. } = fact else { return Ok(()) };
         if status.role != RoleKind::Leader || !self.seen.insert(status.term) {
             return Ok(());

@@ -9,7 +9,7 @@ use quorate_protocol::types::{Index, NodeId};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::{Digest, Known};
+use crate::global_state::{Digest, GlobalState};
 
 /// All nodes commit and apply the same entries.
 #[derive(Debug, Default)]
@@ -19,7 +19,7 @@ pub(super) struct StateMachineSafety {
 }
 
 impl StateMachineSafety {
-    fn covered(&mut self, known: &Known, node: NodeId, commit: Index) -> Result<(), String> {
+    fn covered(&mut self, known: &GlobalState, node: NodeId, commit: Index) -> Result<(), String> {
         let Some(image) = known.nodes.get(&node) else { return Ok(()) };
         let compared = self.compared.entry(node).or_default();
         for index in (compared.0 + 1..=commit.0).map(Index) {
@@ -41,7 +41,7 @@ impl Invariant for StateMachineSafety {
         "all nodes commit and apply the same entry at each index, and that entry never changes"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::Started { node, .. } => {
                 self.compared.remove(node);

@@ -11,7 +11,7 @@ use quorate_raft::RoleKind;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::{Known, NodeImage};
+use crate::global_state::{GlobalState, NodeImage};
 
 /// An entry is durable on a majority before it is committed.
 #[derive(Debug, Default)]
@@ -26,7 +26,7 @@ impl Invariant for CommittedOnAQuorum {
         "an entry is on the disks of a majority before any node treats it as committed"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         let Fact::Drained { node, status, .. } = fact else { return Ok(()) };
         let (from, to) = known.newly_committed;
         let newest = known.committed.get(to).map(|entry| entry.term);

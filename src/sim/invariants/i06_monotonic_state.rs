@@ -9,7 +9,7 @@ use quorate_protocol::types::{HardState, Index, NodeId};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 /// The values that a node last reported.
 #[derive(Clone, Copy, Debug, Default)]
@@ -41,7 +41,7 @@ impl Invariant for Monotone {
          vote within a term"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::Started { node, hard_state, .. } => {
                 let before = known.previous.durable_hard_state;

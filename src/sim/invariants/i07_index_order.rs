@@ -9,7 +9,7 @@ use quorate_raft::Status;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 /// The order of a node's indexes.
 #[derive(Debug, Default)]
@@ -25,7 +25,7 @@ impl Invariant for Order {
          checkpoint covers all trimmed entries"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         if let Fact::Trimmed { node, to } = fact {
             let held = known.nodes.get(node).map_or(Index(0), |image| image.checkpoint.index);
             let what =

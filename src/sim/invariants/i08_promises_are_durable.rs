@@ -10,14 +10,19 @@ use quorate_raft::{AppendOutcome, Message, RoleKind, Shortcut};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::{Known, NodeImage};
+use crate::global_state::{GlobalState, NodeImage};
 use crate::run_log::message_words;
 
 /// Messages promise only durable state.
 #[derive(Debug, Default)]
 pub(super) struct PromisesAreDurable;
 
-fn broken(known: &Known, from: NodeId, to: NodeId, message: &Message) -> Option<&'static str> {
+fn broken(
+    known: &GlobalState,
+    from: NodeId,
+    to: NodeId,
+    message: &Message,
+) -> Option<&'static str> {
     let image = known.nodes.get(&from)?;
     let durable = image.durable_hard_state;
     let term = message.term();
@@ -68,7 +73,7 @@ fn broken(known: &Known, from: NodeId, to: NodeId, message: &Message) -> Option<
 }
 
 fn same_as_the_leaders(
-    known: &Known,
+    known: &GlobalState,
     image: &NodeImage,
     leader: NodeId,
     term: Term,
@@ -88,7 +93,7 @@ impl Invariant for PromisesAreDurable {
         "a node sends a vote, an acknowledgement or a new term only after syncing it to disk"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         let Fact::Sent { from, to, message } = fact else { return Ok(()) };
         match broken(known, *from, *to, message) {
             None => Ok(()),

@@ -9,7 +9,7 @@ use quorate_raft::Message;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 /// One vote for each node and term.
 #[derive(Debug, Default)]
@@ -26,7 +26,7 @@ impl Invariant for OneVote {
         "a node votes for at most one candidate in a term, even across restarts"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         let Fact::Sent { from, to, message } = fact else { return Ok(()) };
         let vote = match message {
             Message::RequestVote { term, .. } => Some((*term, *from)),

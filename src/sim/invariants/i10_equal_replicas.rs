@@ -7,7 +7,7 @@ use quorate_protocol::types::NodeId;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 /// The state is a function of the log.
 #[derive(Debug, Default)]
@@ -27,7 +27,7 @@ impl Invariant for EqualReplicas {
         "nodes at the same applied index have the same state, including sessions and replies"
     }
 
-    fn check(&mut self, _: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, _: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         let (node, index, hash) = match fact {
             Fact::Applied { node, entry, hash, .. } => (node, entry.index.0, hash),
             Fact::Installed { node, position, hash } => (node, position.index.0, hash),

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 use crate::oracle::same;
 
 /// Results match the oracle's, and no write is executed twice.
@@ -26,7 +26,7 @@ impl Invariant for AtMostOnce {
         "each request is executed at most once, and each result is what the documentation says"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         let Fact::Applied { node, entry, result, .. } = fact else { return Ok(()) };
         let Some(execution) = known.oracle.at(entry.index.0) else { return Ok(()) };
         let equal = match (result, &execution.result) {

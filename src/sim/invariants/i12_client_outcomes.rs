@@ -11,7 +11,7 @@ use quorate_state::kv::WriteOp;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 use crate::oracle::{Execution, same};
 
 #[derive(Debug, Default)]
@@ -33,7 +33,12 @@ pub(super) struct ClientOutcomes {
 }
 
 impl ClientOutcomes {
-    fn completed(&mut self, known: &Known, call: u64, outcome: &Outcome) -> Result<(), String> {
+    fn completed(
+        &mut self,
+        known: &GlobalState,
+        call: u64,
+        outcome: &Outcome,
+    ) -> Result<(), String> {
         let Some(state) = self.calls.get_mut(&call) else {
             return Err(format!("call {call}, which nobody made, ends"));
         };
@@ -116,7 +121,7 @@ impl Invariant for ClientOutcomes {
          each call ends once"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::Invoked { call, op, .. } => {
                 self.calls.insert(*call, Call { write: op.is_write(), ..Call::default() });

@@ -11,7 +11,7 @@ use quorate_raft::{Message, RoleKind, Shortcut};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 /// Reads are not stale.
 #[derive(Debug, Default)]
@@ -31,7 +31,7 @@ impl Invariant for Reads {
         "a read is approved by a leader and sees everything that was committed before it began"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::Asked { node, ticket, command: None, .. } => {
                 self.floors.insert((*node, *ticket), known.committed.last().index);

@@ -13,7 +13,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 /// The kind of a pending request.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -106,7 +106,7 @@ impl Invariant for NoWaiterLeft {
          no log"
     }
 
-    fn check(&mut self, _: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, _: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::Asked { node, ticket, command, .. } => {
                 let waiting = command.map_or(Waiting::NoEntry, |bytes| {
@@ -142,7 +142,7 @@ impl Invariant for NoWaiterLeft {
         Ok(())
     }
 
-    fn at_end(&mut self, known: &Known, whole: &[NodeId]) -> Result<(), String> {
+    fn at_end(&mut self, known: &GlobalState, whole: &[NodeId]) -> Result<(), String> {
         let applied = |node: &NodeId| known.nodes.get(node).is_some_and(|image| image.up);
         let left = self.open.keys().find(|(node, _)| whole.contains(node) && applied(node));
         if let Some((node, Ticket(ticket))) = left {

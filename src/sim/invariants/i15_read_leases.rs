@@ -13,7 +13,7 @@ use quorate_raft::{Message, RoleKind};
 use super::Invariant;
 use super::heartbeat_rounds::Rounds;
 use crate::facts::{Fact, Lease};
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 /// A read that may use the read lease, and the state of that lease when the read arrived.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ pub(super) struct LeasesExclude {
 }
 
 impl LeasesExclude {
-    fn none(&self, known: &Known, node: NodeId, lease: &Lease) -> Option<String> {
+    fn none(&self, known: &GlobalState, node: NodeId, lease: &Lease) -> Option<String> {
         let image = known.nodes.get(&node)?;
         let term = image.term;
         let later = known.nodes.iter().find(|(_, other)| other.led_in > Some(term));
@@ -56,7 +56,7 @@ impl LeasesExclude {
 
     fn released(
         &mut self,
-        known: &Known,
+        known: &GlobalState,
         node: NodeId,
         ticket: Ticket,
         index: Index,
@@ -92,7 +92,7 @@ impl Invariant for LeasesExclude {
         "a leader uses its read lease only while a quorum prevents any other node from leading"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         self.rounds.observe(fact);
         match fact {
             Fact::Asked { node, ticket, command: None, lease: Some(lease) } => {

@@ -19,7 +19,7 @@ use quorate_raft::{RoleKind, Status};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::{Known, NodeImage};
+use crate::global_state::{GlobalState, NodeImage};
 
 /// A membership that was appended.
 #[derive(Debug)]
@@ -142,7 +142,7 @@ impl Invariant for MembershipOfTheLog {
         "each node uses the newest membership in its log, and membership changes never overlap"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::Started { node, .. } => drop(self.appended.remove(node)),
             Fact::MovedBlindly { node, leader } => return keeps_quorum(leader, *node),

@@ -6,7 +6,7 @@ use quorate_raft::Persist;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::{Known, LogImage};
+use crate::global_state::{GlobalState, LogImage};
 
 /// Recovery neither loses what was synced nor makes anything up.
 #[derive(Debug, Default)]
@@ -63,7 +63,7 @@ impl Invariant for DiskRecovery {
         "recovery finds all synced records, plus at most a prefix of the unsynced ones"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         let Fact::Started { node, hard_state, base, state, .. } = fact else { return Ok(()) };
         let before = &known.previous;
         let found = &known.found;

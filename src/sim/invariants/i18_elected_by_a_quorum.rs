@@ -10,7 +10,7 @@ use quorate_raft::{Message, RoleKind};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 /// A leader has the votes.
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ impl Invariant for ElectedByAQuorum {
         "a leader received the votes of a majority in its own term"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::Sent { from, to, message: Message::RequestVoteReply { term, granted: true } } => {
                 self.votes.entry((*term, *to)).or_default().insert(*from);

@@ -14,7 +14,7 @@ use quorate_raft::{Message, RoleKind, Shortcut};
 use super::Invariant;
 use super::heartbeat_rounds::Rounds;
 use crate::facts::Fact;
-use crate::global_state::{Known, NodeImage};
+use crate::global_state::{GlobalState, NodeImage};
 
 /// Leadership is confirmed for each read.
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ pub(super) struct ReadsAreConfirmed {
 impl ReadsAreConfirmed {
     fn released(
         &self,
-        known: &Known,
+        known: &GlobalState,
         (node, term): (NodeId, Term),
         asked: u64,
         index: Index,
@@ -62,7 +62,7 @@ impl Invariant for ReadsAreConfirmed {
          heartbeat sent after the read arrived"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         self.rounds.observe(fact);
         let facts = self.rounds.facts();
         match fact {

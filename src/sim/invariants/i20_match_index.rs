@@ -8,7 +8,7 @@
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 /// A leader's match indexes are correct.
 #[derive(Debug, Default)]
@@ -23,7 +23,7 @@ impl Invariant for MatchIndex {
         "a follower's disk holds the leader's entries up to the leader's match index for it"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         let Fact::Drained { node, status, .. } = fact else { return Ok(()) };
         let Some(leader) = known.nodes.get(node) else { return Ok(()) };
         for follower in &status.followers {

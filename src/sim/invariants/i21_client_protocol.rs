@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 /// The requests that a client has sent in a session.
 #[derive(Debug, Default)]
@@ -33,7 +33,7 @@ impl Invariant for ClientProtocol {
         "a client acknowledges only finished calls, and request ids increase within a message"
     }
 
-    fn check(&mut self, _: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, _: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::Posted { client, call, session, id, acked, message } => {
                 let sent = self.sessions.entry((*client, *session)).or_default();

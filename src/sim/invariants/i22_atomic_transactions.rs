@@ -13,7 +13,7 @@ use quorate_protocol::wire::client::{KeyValue, Success};
 use super::Invariant;
 use crate::bank::{ACCOUNTS, NAME, TOTAL, balance, looks_elsewhere, ranges};
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 /// Every read of the bank adds up.
 #[derive(Debug, Default)]
@@ -73,7 +73,7 @@ impl Invariant for AtomicTransactions {
         "a transaction changes all of its keys or none, and no read sees only part of it"
     }
 
-    fn check(&mut self, _: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, _: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::Invoked { call, op, .. } if !looks_elsewhere(op) => {
                 self.calls.insert(*call, self.known);

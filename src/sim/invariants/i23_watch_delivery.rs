@@ -12,7 +12,7 @@ use quorate_protocol::wire::client::{ErrorCode, Event, Events, Failure, Watch};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 /// A client and its id for a watch.
 type Name = (u64, u64);
@@ -22,7 +22,12 @@ type Name = (u64, u64);
 pub(super) struct WatchDelivery(BTreeMap<Name, (Watch, Option<u64>)>);
 
 impl WatchDelivery {
-    fn check_events(&mut self, known: &Known, name: Name, events: &Events) -> Result<(), String> {
+    fn check_events(
+        &mut self,
+        known: &GlobalState,
+        name: Name,
+        events: &Events,
+    ) -> Result<(), String> {
         let (client, token) = name;
         let Some((watch, told)) = self.0.get_mut(&name) else {
             return Err(format!("client {client} gets events of watch {token}, which has ended"));
@@ -65,7 +70,7 @@ impl WatchDelivery {
 
 /// Whether a watch that ends could have continued, because the lost revisions did not change its
 /// keys.
-fn could_go_on(known: &Known, watch: &Watch, told: Option<u64>, failure: &Failure) -> bool {
+fn could_go_on(known: &GlobalState, watch: &Watch, told: Option<u64>, failure: &Failure) -> bool {
     let from = told.map_or(watch.from_revision, |told| told + 1);
     !failure.message.contains("another store") && known.oracle.is_provably_quiet(watch, from)
 }
@@ -79,7 +84,7 @@ impl Invariant for WatchDelivery {
         "a watch delivers every change to its keys, in order and exactly once"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::Watched { client, token, watch } => {
                 self.0.insert((*client, *token), ((*watch).clone(), None));

@@ -11,7 +11,7 @@ use quorate_protocol::types::NodeId;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 /// The clients' sessions and watches, of the current store and of earlier ones.
 #[derive(Debug, Default)]
@@ -37,7 +37,7 @@ impl Invariant for StoreIsolation {
         true
     }
 
-    fn check(&mut self, _: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, _: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::StoreRecreated => {
                 self.old_sessions.append(&mut self.sessions);
@@ -75,7 +75,7 @@ impl Invariant for StoreIsolation {
         Ok(())
     }
 
-    fn at_end(&mut self, _: &Known, _: &[NodeId]) -> Result<(), String> {
+    fn at_end(&mut self, _: &GlobalState, _: &[NodeId]) -> Result<(), String> {
         match self.old_watches.first() {
             Some((client, token)) => Err(format!(
                 "watch {token} of client {client} did not end when its store was replaced"

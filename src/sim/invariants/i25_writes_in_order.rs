@@ -14,7 +14,7 @@ use quorate_protocol::wire::client::ErrorCode;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 /// A client and one of its calls. Later calls have higher numbers.
 type Call = (u64, u64);
@@ -60,7 +60,7 @@ impl Invariant for WritesInOrder {
         "a client's writes take effect in the order in which it called them"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::Invoked { client, call, op } if op.is_write() => {
                 self.open.insert((*client, *call));

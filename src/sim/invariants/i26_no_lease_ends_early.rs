@@ -12,7 +12,7 @@ use quorate_protocol::wire::client::{Lease, LeaseOp, Op, Success};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 /// The lowest generated lease id. Clients choose lower ids themselves and reuse them.
 const DRAWN: u64 = 1 << 52;
@@ -64,7 +64,7 @@ impl Invariant for NoLeaseEndsEarly {
         "a lease lasts at least its time to live after its last renewal"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::Clock { rate, jumped_us, .. } => {
                 self.fastest = self.fastest.max(*rate);

@@ -11,7 +11,7 @@ use quorate_protocol::wire::client::{ErrorCode, Op};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 /// Reads return the data as of their revision.
 #[derive(Debug, Default)]
@@ -30,7 +30,7 @@ impl Invariant for ReadsAtARevision {
          room"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::Invoked { call, op: op @ (Op::Get(_) | Op::Range(_)), .. } => {
                 self.asked.insert(*call, (*op).clone());

@@ -11,7 +11,7 @@ use quorate_protocol::wire::client::{Op, Resolved, Success};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 /// A session's write.
 type Name = (u64, u64);
@@ -30,7 +30,7 @@ pub(super) struct ResolveIsFinal {
 impl ResolveIsFinal {
     fn check_answer(
         &mut self,
-        known: &Known,
+        known: &GlobalState,
         name: Name,
         resolved: &Resolved,
     ) -> Result<(), String> {
@@ -74,7 +74,7 @@ impl Invariant for ResolveIsFinal {
         "the answer of `resolve` is true and never changes"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::Invoked { call, op: Op::Resolve { session, id }, .. } => {
                 self.asked.insert(*call, (*session, *id));

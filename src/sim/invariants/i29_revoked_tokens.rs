@@ -10,15 +10,15 @@ use quorate_protocol::client::Outcome;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
-use crate::token_workload::{WARDEN, whose};
+use crate::global_state::GlobalState;
+use crate::token_workload::{TOKEN_ADMIN, whose};
 
 /// Revoked tokens give no access.
 #[derive(Debug, Default)]
 pub(super) struct RevokedTokens {
-    /// The warden's pending calls: the client whose token is affected, and whether it is revoked.
+    /// The token admin's pending calls: the client whose token is affected, and whether it is revoked.
     open: BTreeMap<u64, (u64, bool)>,
-    /// The warden's newest call about each client's token.
+    /// The token admin's newest call about each client's token.
     newest: BTreeMap<u64, u64>,
     /// Clients that may get a token at any time, through a call with an unknown outcome.
     unclear: BTreeSet<u64>,
@@ -29,7 +29,7 @@ pub(super) struct RevokedTokens {
 }
 
 impl RevokedTokens {
-    fn warden_calls(&mut self, call: u64, client: u64, takes: bool) {
+    fn note_token_change(&mut self, call: u64, client: u64, takes: bool) {
         self.open.insert(call, (client, takes));
         self.newest.insert(client, call);
         if !takes {
@@ -38,7 +38,7 @@ impl RevokedTokens {
         }
     }
 
-    fn warden_hears(&mut self, call: u64, outcome: &Outcome) {
+    fn note_token_outcome(&mut self, call: u64, outcome: &Outcome) {
         let Some((client, takes)) = self.open.remove(&call) else { return };
         let is_newest = self.newest.get(&client) == Some(&call);
         match outcome {
@@ -60,17 +60,19 @@ impl Invariant for RevokedTokens {
         "once a token is revoked, nothing is read or written with it"
     }
 
-    fn check(&mut self, _: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, _: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
-            Fact::Invoked { client: WARDEN, call, op } => {
+            Fact::Invoked { client: TOKEN_ADMIN, call, op } => {
                 if let Some((client, takes)) = whose(op) {
-                    self.warden_calls(*call, client, takes);
+                    self.note_token_change(*call, client, takes);
                 }
             }
             Fact::Invoked { client, call, .. } if self.without.contains(client) => {
                 self.vain.insert(*call, *client);
             }
-            Fact::Completed { client: WARDEN, call, outcome } => self.warden_hears(*call, outcome),
+            Fact::Completed { client: TOKEN_ADMIN, call, outcome } => {
+                self.note_token_outcome(*call, outcome)
+            }
             Fact::Completed { call, outcome, .. } => {
                 if let (Some(client), Outcome::Done(success)) = (self.vain.remove(call), outcome) {
                     return Err(format!(

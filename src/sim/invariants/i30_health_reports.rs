@@ -13,7 +13,7 @@ use quorate_raft::longest_lag;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 /// For the leader of each term, its clock and commit index at the last check, and the longest write
 /// delay that it has measured. A healthy member may lag by two writes with that delay, or wait for
@@ -31,7 +31,7 @@ impl Invariant for HealthReports {
          failures as it reports"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         let Fact::Drained { node, now, status } = *fact else { return Ok(()) };
         if !status.settled {
             return Ok(());

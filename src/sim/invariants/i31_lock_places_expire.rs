@@ -11,7 +11,7 @@ use quorate_protocol::wire::client::{KeyValue, Op, Success};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 use crate::lock_workload::PREFIX;
 
 /// Places expire with their owners' leases.
@@ -26,7 +26,7 @@ pub(super) struct LockPlacesExpire {
 }
 
 impl LockPlacesExpire {
-    fn executed(&mut self, known: &Known, index: u64) -> Result<(), String> {
+    fn executed(&mut self, known: &GlobalState, index: u64) -> Result<(), String> {
         for lease in known.oracle.expired_at(index) {
             let owned = self.places.iter().filter(|(_, owner)| **owner == lease);
             self.expired.extend(owned.map(|(revision, _)| (*revision, index)));
@@ -61,7 +61,7 @@ impl Invariant for LockPlacesExpire {
         "a place in a lock's queue disappears when its owner's lease expires"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::Applied { .. } => {
                 known.newly_executed.map_or(Ok(()), |index| self.executed(known, index))

@@ -9,7 +9,7 @@ use quorate_protocol::types::{NodeId, Payload};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 use crate::old_reader;
 
 /// Every member can read every entry.
@@ -27,7 +27,7 @@ impl Invariant for OldMembersReadTheLog {
         "no log gets an entry that the oldest member cannot read"
     }
 
-    fn check(&mut self, _: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, _: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::Version { node, level } => drop(self.levels.insert(*node, *level)),
             Fact::Staged { node, persist } => {

@@ -12,9 +12,9 @@ use quorate_protocol::wire::client::{AccessOp, Grant, KeyValue, LeaseOp, Op, Suc
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 use crate::oracle::rights::{allows, owns};
-use crate::token_workload::{ENDS_AT, WARDEN, whose};
+use crate::token_workload::{ENDS_AT, TOKEN_ADMIN, whose};
 
 /// An open call of a client with a limited token.
 #[derive(Debug)]
@@ -32,7 +32,12 @@ pub(super) struct TokenPrefixes {
     calls: BTreeMap<u64, Call>,
 }
 
-fn judge(known: &Known, grant: &Grant, call: &Call, success: &Success) -> Result<(), &'static str> {
+fn judge(
+    known: &GlobalState,
+    grant: &Grant,
+    call: &Call,
+    success: &Success,
+) -> Result<(), &'static str> {
     if !allows(grant, &call.op) {
         return Err("may not ask for it");
     }
@@ -62,9 +67,9 @@ impl Invariant for TokenPrefixes {
          transactions"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
-            Fact::Invoked { client: WARDEN, op, .. } => {
+            Fact::Invoked { client: TOKEN_ADMIN, op, .. } => {
                 if let Op::Access(AccessOp::Create { token, .. }) = op
                     && !token.grant.prefixes.is_empty()
                     && let Some((client, _)) = whose(op)

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 /// Ids only rise.
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ impl Invariant for NoIdIsUsedTwice {
          version"
     }
 
-    fn check(&mut self, _: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, _: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         if let Fact::Posted { call, session: session @ 1.., id, .. } = fact
             && self.sent.insert((*session, *call))
             && let Some(highest) = self.highest.insert(*session, *id)

@@ -11,7 +11,7 @@ use quorate_state::kv::Command;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 /// The allowance for rounding errors.
 const ROUNDED_US: u64 = 1_000;
@@ -66,7 +66,7 @@ impl Invariant for TimeIsCountedOnce {
          changes"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::Clock { rate, jumped_us, .. } => {
                 self.fastest = self.fastest.max(*rate);

@@ -12,7 +12,7 @@ use quorate_state::watch::{Notice, StreamNotice};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 /// By connection and watch, the revision up to which the node has declared the watch complete.
 #[derive(Debug, Default)]
@@ -27,7 +27,7 @@ impl Invariant for ProgressOnDemand {
         "after a requested progress report, no event up to its revision follows"
     }
 
-    fn check(&mut self, _: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, _: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         let Fact::Noticed { connection, id, notice, .. } = fact else { return Ok(()) };
         let watches = self.0.entry(*connection).or_default();
         match notice {

@@ -11,11 +11,11 @@ use quorate_raft::{Message, Offer, RoleKind, Shortcut};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 /// A follower's question, and the replies that were sent.
 #[derive(Debug, Default)]
-struct Question {
+struct FollowerQuestion {
     term: Term,
     /// The reads that had arrived when the question was sent, and that still wait.
     reads: BTreeSet<Ticket>,
@@ -25,7 +25,7 @@ struct Question {
     approved: Vec<Index>,
 }
 
-impl Question {
+impl FollowerQuestion {
     fn allows(&self, index: Index) -> bool {
         let is_confirmed = |offer: &Offer| {
             let confirmed = offer.voters.iter().filter(|id| self.confirmed_by.contains(id));
@@ -38,7 +38,7 @@ impl Question {
 #[derive(Debug, Default)]
 struct Reader {
     reads: BTreeSet<Ticket>,
-    questions: BTreeMap<u64, Question>,
+    questions: BTreeMap<u64, FollowerQuestion>,
 }
 
 impl Reader {
@@ -56,7 +56,7 @@ impl Reader {
 pub(super) struct FollowersCount(BTreeMap<NodeId, Reader>);
 
 impl FollowersCount {
-    fn sent(&mut self, known: &Known, from: NodeId, to: NodeId, message: &Message) {
+    fn sent(&mut self, known: &GlobalState, from: NodeId, to: NodeId, message: &Message) {
         let term = message.term();
         // A snapshot is installed before the log's image shows it.
         let last = known.nodes.get(&from).map(|it| it.log.last().index.max(it.applied));
@@ -66,7 +66,8 @@ impl FollowersCount {
             message
         {
             let Reader { reads, questions } = self.0.entry(from).or_default();
-            let new = || Question { term, reads: reads.clone(), ..Question::default() };
+            let new =
+                || FollowerQuestion { term, reads: reads.clone(), ..FollowerQuestion::default() };
             questions.entry(*id).or_insert_with(new).confirmed_by.extend(witness);
         }
         let (Message::ReadIndexReply { id, .. }
@@ -87,7 +88,7 @@ impl FollowersCount {
 
     fn released(&mut self, node: NodeId, ticket: Ticket, index: Index) -> bool {
         let reader = self.0.entry(node).or_default();
-        let allows = |it: &Question| it.reads.contains(&ticket) && it.allows(index);
+        let allows = |it: &FollowerQuestion| it.reads.contains(&ticket) && it.allows(index);
         let is_allowed = reader.questions.values().any(allows);
         reader.forget(ticket);
         is_allowed
@@ -95,7 +96,7 @@ impl FollowersCount {
 }
 
 /// Whether the offer's commit index is of this term, and its voters are those in effect there.
-fn is_settled(known: &Known, leader: NodeId, term: Term, offer: &Offer) -> bool {
+fn is_settled(known: &GlobalState, leader: NodeId, term: Term, offer: &Offer) -> bool {
     let Some(image) = known.nodes.get(&leader) else { return true };
     let members = image.log.memberships().range(..=offer.commit).next_back();
     image.log.get(offer.commit).is_some_and(|entry| entry.term == term)
@@ -112,7 +113,7 @@ impl Invariant for FollowersCount {
          the read arrived"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::Asked { node, ticket, command: None, .. } => {
                 self.0.entry(*node).or_default().reads.insert(*ticket);

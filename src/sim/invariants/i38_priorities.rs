@@ -12,7 +12,7 @@ use quorate_raft::{Message, PriorityStep, Rank, RoleKind, Status, Trouble};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::{Known, is_quorum};
+use crate::global_state::{GlobalState, is_quorum};
 
 /// How long a state machine must have applied nothing to count as stuck.
 const STUCK: Duration = Duration::from_secs(3);
@@ -109,7 +109,7 @@ impl Invariant for Priorities {
          priorities"
     }
 
-    fn check(&mut self, _: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, _: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         if let Fact::Drained { node, now, status } = *fact {
             self.applying.entry(node).or_default().follow(now, status);
         }

@@ -11,7 +11,7 @@ use quorate_state::kv::Command;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 /// A write that waits is not appended again.
 #[derive(Debug, Default)]
@@ -41,7 +41,7 @@ impl Invariant for AppendedOnce {
         "a leader does not append a write again while its own first copy waits in the log"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         let Fact::Staged { node, persist } = fact else { return Ok(()) };
         let Some(image) = known.nodes.get(node) else { return Ok(()) };
         let leads = image.role == Some(RoleKind::Leader);

@@ -8,7 +8,7 @@ use quorate_raft::{AppendOutcome, Message};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 /// A slow link is not mistaken for a broken one.
 #[derive(Debug, Default)]
@@ -51,7 +51,7 @@ impl Invariant for SlowIsNotLost {
         "low bandwidth alone causes no election, and no entry is sent twice because of it"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         match *fact {
             Fact::OnlyNarrow { until } => self.until = until,
             _ if known.now >= self.until => {}

@@ -11,7 +11,7 @@ use quorate_protocol::types::{Index, NodeId, Term};
 use super::Invariant;
 use super::renewals::{Expiring, renewed_by};
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 /// How many delays may add up: the grant's commit, plus two rounds of three delays (an advance in
 /// flight, a tick, and the commit of the next advance).
@@ -45,7 +45,7 @@ pub(super) struct NothingEndsLate {
 impl NothingEndsLate {
     fn ticked(
         &mut self,
-        known: &Known,
+        known: &GlobalState,
         leader: (NodeId, Term),
         interval_ms: u64,
     ) -> Result<(), String> {
@@ -108,7 +108,7 @@ impl Invariant for NothingEndsLate {
         "while a leader works, a lease or session that nobody renews ends on time"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::Clock { node, rate, .. } => {
                 self.rates.insert(*node, *rate);

@@ -11,7 +11,7 @@ use quorate_state::feature_levels::V0_4;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 const SECOND_US: u64 = 1_000_000;
 
@@ -34,7 +34,7 @@ impl Invariant for NoGoingBack {
          it may go back by one second"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::Version { node, level } if *level < V0_4 => drop(self.old.insert(*node)),
             Fact::Version { node, .. } => drop(self.old.remove(node)),

@@ -12,7 +12,7 @@ use quorate_state::kv::Command;
 use super::Invariant;
 use super::renewals::{Expiring, command_of, renewed_by};
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 /// The allowance for rounding errors.
 const ROUNDED_US: u64 = 2_000;
@@ -43,7 +43,7 @@ pub(super) struct NoSessionEndsEarly {
 }
 
 impl NoSessionEndsEarly {
-    fn executed(&mut self, known: &Known, entry: &Entry) -> Result<(), String> {
+    fn executed(&mut self, known: &GlobalState, entry: &Entry) -> Result<(), String> {
         let proposed = self.proposed.remove(&entry.position());
         for what in renewed_by(entry, &known.oracle) {
             if let (Expiring::Session(session), Some(ttl_ms)) = (what, what.ttl_ms(&known.oracle)) {
@@ -61,7 +61,7 @@ impl NoSessionEndsEarly {
         Ok(())
     }
 
-    fn advanced(&mut self, known: &Known, term: Term) -> Result<(), String> {
+    fn advanced(&mut self, known: &GlobalState, term: Term) -> Result<(), String> {
         for touched in self.sessions.values_mut() {
             touched.has_failed_over |= touched.term.take().is_some_and(|of| of != term);
         }
@@ -94,7 +94,7 @@ impl Invariant for NoSessionEndsEarly {
          changes right after that"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::Clock { rate, .. } => {
                 self.fastest = self.fastest.max(*rate);

@@ -11,7 +11,7 @@ use quorate_raft::Message;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 /// The node that each leader has asked to campaign in its present drain.
 #[derive(Debug, Default)]
@@ -26,7 +26,7 @@ impl Invariant for TransfersWait {
         "the target of a transfer is asked to campaign only when it has the leader's whole log"
     }
 
-    fn check(&mut self, _: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, _: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         match *fact {
             Fact::Sent { from, to, message: Message::TimeoutNow { .. } } => {
                 self.0.insert(from, to);

@@ -9,7 +9,7 @@ use quorate_protocol::wire::client::Success;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 /// The first integer that JavaScript cannot tell from the next one.
 const INEXACT: u64 = 1 << 53;
@@ -37,7 +37,7 @@ impl Invariant for NoRevisionTwice {
         true
     }
 
-    fn check(&mut self, _: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, _: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::StoreRecreated => self.lost = None,
             Fact::StoreRestored { .. } => self.lost = Some(self.highest),

@@ -22,7 +22,7 @@ use quorate_state::kv::{Account, Claim, Command, LEASE_BYTES, Retention};
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 use crate::oracle::needs_space;
 
 /// How long a leader waits before it proposes a limit again: a second, by a clock that may be slow.
@@ -78,7 +78,7 @@ impl Heard {
     }
 
     /// The limits that the cluster should have.
-    fn wanted(&self, known: &Known, status: &Status) -> Retention {
+    fn wanted(&self, known: &GlobalState, status: &Status) -> Retention {
         let Policy { has_own_quota, has_own_history, recent_ms, .. } = self.policy;
         let least = |of: fn(&Capacity) -> u64| {
             let members = status.membership.ids().chain([status.id]);
@@ -101,7 +101,7 @@ impl Heard {
     }
 
     /// The limit on replies, if the store needs a new one.
-    fn due_reply_limit(&self, known: &Known, status: &Status) -> Option<u64> {
+    fn due_reply_limit(&self, known: &GlobalState, status: &Status) -> Option<u64> {
         let quota = self.wanted(known, status).quota_bytes;
         let usual = (quota / 8).min(256 << 20).max(self.policy.least_reply_bytes);
         let sizes = known.oracle.sizes_at(applied(known, status))?;
@@ -153,7 +153,7 @@ impl Heard {
 
     fn check_decision(
         &mut self,
-        known: &Known,
+        known: &GlobalState,
         status: &Status,
         bytes: &Bytes,
         is_refused: bool,
@@ -186,7 +186,7 @@ impl Heard {
         }
     }
 
-    fn check_nothing_is_due(&self, known: &Known, status: &Status) -> Result<(), String> {
+    fn check_nothing_is_due(&self, known: &GlobalState, status: &Status) -> Result<(), String> {
         let new = self.wanted(known, status);
         let is_far = |one: u64, other: u64| one.abs_diff(other) > one.max(other) / 8;
         let is_outdated = |old: Retention| {
@@ -209,7 +209,7 @@ fn is_tenants_lease(command: &Bytes) -> bool {
     Command::decode(command).is_ok_and(|it| it.token() != 0 && it.grants_lease())
 }
 
-fn applied(known: &Known, status: &Status) -> Index {
+fn applied(known: &GlobalState, status: &Status) -> Index {
     known.nodes.get(&status.id).map_or(Index(0), |node| node.applied)
 }
 
@@ -252,7 +252,7 @@ impl Quota {
 
     /// Checks that a guarded retention does not raise the quota. A leader may still undo its own
     /// decrease, if that was uncommitted when it proposed again.
-    fn check_rise(&mut self, known: &Known, entry: &Entry) -> Result<(), String> {
+    fn check_rise(&mut self, known: &GlobalState, entry: &Entry) -> Result<(), String> {
         let Payload::Command(command) = &entry.payload else { return Ok(()) };
         let Ok(Command::Retain(new)) = Command::decode(command) else { return Ok(()) };
         let is_own = std::mem::replace(&mut self.recorded_in, entry.term) == entry.term;
@@ -277,7 +277,7 @@ impl Invariant for Quota {
          quota rises only after every member has reported its own"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         match *fact {
             Fact::Stopped { node, .. } => drop(self.nodes.remove(&node)),
             Fact::QuotaSet { node, capacity, policy } => {

@@ -6,7 +6,7 @@
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 /// The oldest revision of the history after the previous entry.
 #[derive(Debug, Default)]
@@ -22,7 +22,7 @@ impl Invariant for Retention {
          they have room"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         let Fact::Kept { oldest, size } = *fact else { return Ok(()) };
         let before = self.0.replace(oldest).unwrap_or(oldest);
         let oracle = &known.oracle;

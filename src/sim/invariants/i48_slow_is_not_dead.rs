@@ -8,7 +8,7 @@ use quorate_state::kv::Command;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 use crate::plan::Slowness;
 
 /// A delay that all nodes share is not mistaken for a failure.
@@ -31,7 +31,7 @@ impl Invariant for SlowIsNotDead {
         "while all disks, links or processors are slow, writes go on, and slow disks cause no election"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         if let Fact::AllSlow(slowness) = *fact {
             self.slowness = Some(slowness);
             self.written_ms = slowness.from_ms;

@@ -11,7 +11,7 @@ use quorate_raft::{RoleKind, Status};
 use super::Invariant;
 use super::i48_slow_is_not_dead::is_write;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 use crate::plan::Plan;
 
 /// The time before which no leader gives way: three seconds, by a clock that may be fast.
@@ -115,7 +115,7 @@ impl Invariant for LeadingNeedsApplying {
          stuck; the unapplied entries stay within their limit"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         let now_ms = known.now / 1_000;
         self.period.take_if(|period| now_ms >= period.until_ms);
         match (fact, &mut self.period) {

@@ -7,7 +7,7 @@ use quorate_protocol::types::NodeId;
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 const FOUND_WITHIN_US: u64 = 10_000_000;
 
@@ -28,7 +28,7 @@ impl Invariant for WrongStates {
         "a node with a wrong state stops serving within 10 s until it has healed, and no other does"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         if let Fact::WentWrong { node } = fact {
             self.culprit = Some((*node, known.now));
         }

@@ -11,7 +11,7 @@ use quorate_protocol::types::{Change, Index, Member, MemberRole, Membership, Nod
 
 use super::Invariant;
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 /// An accepted membership change produces what was asked.
 #[derive(Debug, Default)]
@@ -60,7 +60,7 @@ impl Invariant for ChangesTakeEffect {
         "a membership change that is reported as done is committed, and has produced what was asked"
     }
 
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         let Fact::MembersChanged { node, asked, index } = *fact else { return Ok(()) };
         let wrong =
             |what: &str| format!("node {node} reports {asked:?} as done at {index}, but {what}");

@@ -4,7 +4,7 @@
 use quorate_protocol::types::NodeId;
 
 use crate::facts::Fact;
-use crate::global_state::Known;
+use crate::global_state::GlobalState;
 
 mod heartbeat_rounds;
 mod i01_election_safety;
@@ -72,7 +72,7 @@ pub trait Invariant {
     ///
     /// # Errors
     /// A description of the violation.
-    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String>;
+    fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String>;
 
     /// Whether the invariant keeps its state when the store is recreated.
     fn outlives_stores(&self) -> bool {
@@ -84,7 +84,7 @@ pub trait Invariant {
     ///
     /// # Errors
     /// A description of the violation.
-    fn at_end(&mut self, known: &Known, whole: &[NodeId]) -> Result<(), String> {
+    fn at_end(&mut self, known: &GlobalState, whole: &[NodeId]) -> Result<(), String> {
         let _ = (known, whole);
         Ok(())
     }
@@ -111,7 +111,7 @@ impl Violation {
 
 /// All claims, and what is known of the run.
 pub struct Invariants {
-    known: Known,
+    known: GlobalState,
     list: Vec<Box<dyn Invariant>>,
     /// The only claim that is checked, if not all are.
     pub(crate) sole: Option<String>,
@@ -127,7 +127,7 @@ impl Invariants {
     /// All invariants in their initial state.
     #[must_use]
     pub fn new() -> Self {
-        Self { known: Known::default(), list: all(), sole: None }
+        Self { known: GlobalState::default(), list: all(), sole: None }
     }
 
     /// Records a fact that happened at the true time `now`, and checks every claim.
@@ -161,7 +161,7 @@ impl Invariants {
         let outlives = std::mem::take(&mut self.list).into_iter().filter(|it| it.outlives_stores());
         let outlives: Vec<_> = outlives.collect();
         let new = all().into_iter().filter(|it| !it.outlives_stores());
-        self.known = Known::default();
+        self.known = GlobalState::default();
         self.list = new.chain(outlives).collect();
     }
 
@@ -176,7 +176,7 @@ impl Invariants {
 
     /// What is known of the run.
     #[must_use]
-    pub fn known(&self) -> &Known {
+    pub fn known(&self) -> &GlobalState {
         &self.known
     }
 }

@@ -115,7 +115,7 @@ impl Plan {
         plan.workload.resolved_percent =
             Chance::stream(seed, "resolved", 0, 0).pick(&[0, 0, 50, 100]);
         plan.workload.lease_percent = Chance::stream(seed, "tenants", 0, 0).pick(&[0, 20, 60]);
-        plan.workload.wardens = Chance::stream(seed, "wardens", 0, 0).pick(&[0, 0, 0, 1]);
+        plan.workload.token_admins = Chance::stream(seed, "wardens", 0, 0).pick(&[0, 0, 0, 1]);
         plan.upkeep.history_bytes = chance.pick(&[2_000, 20_000, 1 << 20]);
         plan.upkeep.lag_events = chance.pick(&[1, 5, 1_000]);
         plan.upkeep.part_events = chance.pick(&[1, 3, 20, 2_048]);
@@ -251,7 +251,7 @@ fn workload(chance: &mut Chance) -> Workload {
         resolved_percent: 0,
         lease_percent: 0,
         line_percent: 15,
-        wardens: 0,
+        token_admins: 0,
         limited_tokens: false,
         explorer_percent: 0,
         extra_steps: 0,

@@ -220,15 +220,15 @@ pub struct Workload {
     /// The percentage of writes with an unknown outcome that clients resolve.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub resolved_percent: u64,
-    /// The percentage of calls from the tenant workload (leases and old revisions).
+    /// The percentage of calls from the lease workload (leases and old revisions).
     #[serde(default, skip_serializing_if = "is_zero")]
     pub lease_percent: u64,
-    /// The percentage of a tenant's calls that use a lock's queue.
+    /// The percentage of the lease workload's calls that use a lock's queue.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub line_percent: u64,
     /// 1 adds a client that creates and revokes the other clients' tokens; 0 does not.
-    #[serde(default, skip_serializing_if = "is_zero")]
-    pub wardens: u64,
+    #[serde(default, rename = "wardens", skip_serializing_if = "is_zero")]
+    pub token_admins: u64,
     /// Whether most tokens are limited to some keys.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub limited_tokens: bool,

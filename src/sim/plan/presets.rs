@@ -79,7 +79,7 @@ impl Plan {
         self.workload.heirs_per_mille = chance.pick(&[0, 50]);
         self.old_level = chance.pick(&[V0_1, V0_2, V0_3]);
         // Version 0.1.0 has no tokens, and cannot tell one store from another.
-        self.workload.wardens = 0;
+        self.workload.token_admins = 0;
         self.made_anew = false;
     }
 
@@ -108,10 +108,10 @@ impl Plan {
         let workload = &mut self.workload;
         workload.think_us = workload.think_us / workload.clients * 6;
         workload.clients = 6;
-        workload.wardens = 1;
+        workload.token_admins = 1;
         workload.limited_tokens = true;
         workload.explorer_percent = 90;
-        // With the tenant workload, clients also resolve each other's writes.
+        // With the lease workload, clients also resolve each other's writes.
         workload.lease_percent = 20;
     }
 
@@ -151,7 +151,7 @@ impl Plan {
         workload.keys = workload.keys.max(workload.clients * 4);
         workload.read_percent = 10;
         workload.resolved_percent = 100;
-        workload.wardens = 0;
+        workload.token_admins = 0;
     }
 
     /// Node 1 accepts writes that another leader overwrites. It then leads again while the clients,
@@ -191,7 +191,7 @@ impl Plan {
         self.clock_rates.iter_mut().for_each(|rate| *rate = (*rate).clamp(900_000, 1_100_000));
         self.workload.silence_ms = chance.pick(&[800, 2_000]);
         self.workload.late_millionths = 0;
-        self.workload.wardens = 0;
+        self.workload.token_admins = 0;
         self.made_anew = false;
     }
 }

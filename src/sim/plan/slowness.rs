@@ -110,6 +110,6 @@ impl Plan {
         workload.stuck_percent = 0;
         workload.late_millionths = 0;
         workload.heirs_per_mille = 0;
-        workload.wardens = 0;
+        workload.token_admins = 0;
     }
 }

@@ -147,7 +147,7 @@ impl Plan {
             _ if self.workload.limited_tokens => (6, 50),
             // An idle client stays at a former leader, and is there at once if that leads again.
             0 => {
-                self.workload.wardens = 0;
+                self.workload.token_admins = 0;
                 self.workload.stuck_percent = 0;
                 (24, 12)
             }
@@ -195,7 +195,7 @@ impl Plan {
     }
 
     fn full_store(&mut self, chance: &mut Chance) {
-        let each_client = 300 + 500 * self.workload.wardens;
+        let each_client = 300 + 500 * self.workload.token_admins;
         let bytes = chance.pick(&[1_500, 3_000, 6_000]) + self.workload.clients * each_client;
         self.limits(chance).quota_bytes = bytes;
     }

@@ -46,7 +46,7 @@ fn a_hundred_seeds_reach_each_limit_with_a_restart_a_snapshot_and_a_new_leader()
 }
 
 /// Operations that ordinary workloads do not generate. They come from sessions, operators,
-/// wardens, watchers and clients that resolve a write.
+/// token admins, watchers and clients that resolve a write.
 const OTHERS: [&str; 18] = [
     "hello",
     "ping",
@@ -75,7 +75,7 @@ fn names(op: &Op) -> Vec<&'static str> {
     parts.flat_map(names).chain([op.name()]).collect()
 }
 
-/// A read result with one account. Tellers transfer money only after seeing an account.
+/// A read result with one account. Clients transfer money only after seeing an account.
 fn books() -> Outcome {
     let entry = KeyValue {
         key: bank::account(0),

@@ -2,7 +2,7 @@
 
 use super::clients::Clients;
 use super::operator::Operators;
-use quorate_core::applied_watermark::Source;
+use quorate_core::applied_watermark::DurableIn;
 use quorate_core::fs::Fs;
 use quorate_core::fs::memory::{Faults, MemoryFs};
 use quorate_core::replica::{self, Operation};
@@ -421,7 +421,7 @@ fn shorten_log(cluster: &mut Cluster, id: NodeId) -> bool {
     let trial = machine.fs.copy();
     trial.cut(&path, length);
     let is_lost = inspect(&trial, &options).is_ok_and(|log| log.last().index < applied.entry.index);
-    if is_lost && applied.source == Source::Log {
+    if is_lost && applied.source == DurableIn::Log {
         machine.fs.cut(&path, length);
         machine.rotten = true;
     }

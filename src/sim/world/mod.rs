@@ -101,7 +101,7 @@ impl World {
         for client in 1..=cluster.plan.workload.clients {
             clients.add_client(cluster, client);
         }
-        clients.add_warden(cluster);
+        clients.add_token_admin(cluster);
         clients.add_janitor(cluster);
         clients.add_watchers(cluster);
         match self.cluster.plan.quiet_from_ms {

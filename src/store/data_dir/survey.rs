@@ -10,7 +10,7 @@ use super::peers::read_peers;
 use crate::dir_error::{DataDirError, failed};
 use crate::first_start::FirstStartFile;
 use crate::layout::{FENCED, FORCE_FLAG_SEEN};
-use crate::{applied_watermark, etcd_marker, locks, log_engines, replacing, restoring};
+use crate::{applied_watermark, etcd_member_file, locks, log_engines, replacing, restoring};
 
 /// Like [`survey`], for a process that has not locked the directory: it looks for one that has.
 ///

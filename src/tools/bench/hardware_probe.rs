@@ -16,7 +16,7 @@ const WITHIN: Duration = Duration::from_millis(500);
 
 /// The machine's baseline timings.
 #[derive(Debug)]
-pub struct Machine {
+pub struct HardwareTimings {
     directory: String,
     in_memory: bool,
     /// The sync times, or why they could not be measured.
@@ -26,7 +26,7 @@ pub struct Machine {
     cores: usize,
 }
 
-impl Machine {
+impl HardwareTimings {
     /// Measures the machine. Call this while it is otherwise idle.
     pub fn measure(directory: Option<&Path>) -> Self {
         let temporary = std::env::temp_dir();
@@ -95,10 +95,10 @@ mod tests {
     #[test]
     fn a_machine_is_measured_and_a_missing_directory_said() {
         let directory = tempfile::tempdir().unwrap();
-        let machine = Machine::measure(Some(directory.path()));
+        let machine = HardwareTimings::measure(Some(directory.path()));
         assert!(machine.syncs.is_ok() && machine.wake_micros > 0.0, "{machine:?}");
         let none = directory.path().join("none");
-        let machine = Machine::measure(Some(&none));
+        let machine = HardwareTimings::measure(Some(&none));
         assert!(machine.line().contains("sync time unknown"), "{}", machine.line());
         assert_eq!(machine.json()["fdatasync_ms"], Value::Null);
     }

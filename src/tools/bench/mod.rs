@@ -41,7 +41,7 @@ use schedule::Schedule;
 use workload::Workload;
 
 pub use compare::Earlier;
-pub use hardware_probe::Machine;
+pub use hardware_probe::HardwareTimings;
 pub use options::{Arrivals, Distribution, Operation, Options};
 pub use settings::Settings;
 
@@ -88,7 +88,7 @@ pub struct Results {
 pub async fn run(
     target: &Target,
     settings: &Settings,
-    machine: Machine,
+    machine: HardwareTimings,
     earlier: Option<&Earlier>,
     new_bar: &NewBar<'_>,
 ) -> Result<Results, Error> {

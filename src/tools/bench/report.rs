@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::Results;
 use super::compare::Earlier;
-use super::hardware_probe::Machine;
+use super::hardware_probe::HardwareTimings;
 use super::measurements::{Measurements, PERCENTILES, float, latency_json};
 use super::node_usage::NodeUsage;
 use super::options::Operation;
@@ -41,7 +41,7 @@ impl Generator {
 pub(super) struct Report<'a> {
     pub(super) settings: &'a Settings,
     pub(super) record: Measurements,
-    pub(super) machine: Machine,
+    pub(super) machine: HardwareTimings,
     pub(super) servers: NodeUsage,
     pub(super) generator: Generator,
 }

@@ -161,7 +161,7 @@ impl FromFlags {
     /// A failure is not fatal, because a node on a full disk must still run.
     fn mark(&self) {
         let dir = &self.translation.data_dir;
-        match etcd_marker::put(dir) {
+        match etcd_member_file::put(dir) {
             Ok(()) => self.is_marked.set(true),
             Err(error) => log::warn!(
                 target: LOG_TARGET,

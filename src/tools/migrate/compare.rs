@@ -12,7 +12,7 @@ use quorate_state::kv::copy::Version;
 
 use super::batches::size_of;
 use super::source::RANGE;
-use super::watch_source::Events;
+use super::watch_source::SourceWatch;
 use super::{Halt, Migration, unreadable};
 use crate::text::escape;
 use crate::{Cause, Error};
@@ -78,7 +78,7 @@ impl Migration<'_> {
 /// The hash of etcd's keys, from a snapshot and the changes after it.
 pub(super) struct KeysHash<'a> {
     snapshot: &'a Snapshot,
-    events: Events<'a>,
+    events: SourceWatch<'a>,
     /// For each key that has changed since the snapshot, its contribution to the hash.
     changed: BTreeMap<Vec<u8>, u64>,
     hash: u64,
@@ -86,7 +86,7 @@ pub(super) struct KeysHash<'a> {
 
 impl<'a> KeysHash<'a> {
     pub(super) fn new(migration: &'a Migration<'_>, snapshot: &'a Snapshot) -> Self {
-        let events = Events::after(&migration.source, snapshot.scan.revision);
+        let events = SourceWatch::after(&migration.source, snapshot.scan.revision);
         Self { snapshot, events, changed: BTreeMap::new(), hash: snapshot.keys_hash }
     }
 

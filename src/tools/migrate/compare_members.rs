@@ -10,7 +10,7 @@ use quorate_etcd::messages::{
     ResponseHeader,
 };
 
-use super::source::{RANGE, Source, count_nothing};
+use super::source::{EtcdSource, RANGE, count_nothing};
 use crate::grpc::GrpcClient;
 use crate::text::escape;
 use crate::{Cause, Error, Frontend};
@@ -31,7 +31,7 @@ struct Reached {
     client: GrpcClient,
 }
 
-impl Source {
+impl EtcdSource {
     /// Fails for etcd's gRPC proxy, which lists only itself, without an id.
     pub(super) async fn voters(&self) -> Result<Vec<Member>, Error> {
         let path = "/etcdserverpb.Cluster/MemberList";

@@ -8,10 +8,10 @@ use quorate_etcd::messages::{
 };
 use quorate_state::kv::users::{ROOT, Users};
 
-use super::source::Source;
+use super::source::EtcdSource;
 use crate::Error;
 
-impl Source {
+impl EtcdSource {
     pub(super) async fn has_users(&self, users: &Users) -> Result<bool, Error> {
         match self.client.call("/etcdserverpb.Auth/AuthStatus", &Empty {}).await {
             Ok(AuthStatusResponse { enabled, auth_revision, .. }) => {

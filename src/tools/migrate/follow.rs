@@ -6,7 +6,7 @@ use quorate_etcd::messages::CopyReport;
 use quorate_state::kv::copy::CopyStep;
 
 use super::batches::Batches;
-use super::watch_source::Events;
+use super::watch_source::SourceWatch;
 use super::{Halt, Migration, ahead_of_source};
 
 /// How often the source's revision is reported, and its leases are listed.
@@ -22,7 +22,7 @@ impl Migration<'_> {
         report: &CopyReport,
         until: Option<u64>,
     ) -> Result<(), Halt> {
-        let mut events = Events::after(&self.source, report.revision);
+        let mut events = SourceWatch::after(&self.source, report.revision);
         let mut batches = Batches::new(&self.target, report, attempt, report.revision);
         let mut is_announced = until.is_some();
         let mut leases_due = Instant::now();
@@ -73,7 +73,7 @@ impl Migration<'_> {
 }
 
 /// Sends the changes that arrive soon.
-async fn gather(events: &mut Events<'_>, batches: &mut Batches<'_>) -> Result<(), Halt> {
+async fn gather(events: &mut SourceWatch<'_>, batches: &mut Batches<'_>) -> Result<(), Halt> {
     let mut changes = events.next(INTERVAL / 4).await?;
     let first = Instant::now();
     while !changes.is_empty() {

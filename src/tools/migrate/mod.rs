@@ -13,7 +13,7 @@ use quorate_state::kv::copy::{CopyState, Stage};
 
 use crate::grpc::GrpcClient;
 use crate::{Cause, Error, Frontend};
-use source::Source;
+use source::EtcdSource;
 
 pub use target::Target;
 
@@ -74,7 +74,7 @@ pub type OnStage<'a> = dyn Fn(&str, u64, &str) -> Result<(), Error> + 'a;
 pub struct Migration<'a> {
     on_stage: &'a OnStage<'a>,
     frontend: &'a dyn Frontend,
-    source: Source,
+    source: EtcdSource,
     target: Target,
     /// The attempt that this command has last begun or followed.
     attempt: Cell<Option<u64>>,
@@ -95,7 +95,7 @@ impl<'a> Migration<'a> {
         Self {
             frontend,
             on_stage,
-            source: Source::new(source),
+            source: EtcdSource::new(source),
             target,
             attempt: Cell::new(None),
             leases: RefCell::default(),

@@ -28,13 +28,13 @@ const LISTINGS: usize = 10;
 /// etcd takes any number as an alarm's member. This one, "quorate" in ASCII, marks a freeze as ours.
 const FREEZE_MEMBER_ID: u64 = 0x0071_756f_7261_7465;
 
-pub(super) struct Source {
+pub(super) struct EtcdSource {
     pub(super) client: GrpcClient,
     /// The cluster's id, from its first answer.
     cluster: Cell<Option<u64>>,
 }
 
-impl Source {
+impl EtcdSource {
     pub(super) fn new(client: GrpcClient) -> Self {
         Self { client, cluster: Cell::new(None) }
     }

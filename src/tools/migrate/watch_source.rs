@@ -8,7 +8,7 @@ use quorate_state::kv::copy::Version;
 use tokio::time::timeout;
 
 use super::Halt;
-use super::source::Source;
+use super::source::EtcdSource;
 use crate::grpc::{Refused, Responses};
 
 /// The command gives up after this many attempts in a row in which etcd has not created the watch.
@@ -16,8 +16,8 @@ const REFUSALS: u32 = 20;
 /// A watch that is behind etcd's revision is opened again if it is silent for this long.
 const SILENCE: Duration = Duration::from_secs(15);
 
-pub(super) struct Events<'a> {
-    source: &'a Source,
+pub(super) struct SourceWatch<'a> {
+    source: &'a EtcdSource,
     /// All changes up to this revision were returned.
     pub(super) revision: u64,
     responses: Option<Responses>,
@@ -28,8 +28,8 @@ pub(super) struct Events<'a> {
     heard: Instant,
 }
 
-impl<'a> Events<'a> {
-    pub(super) fn after(source: &'a Source, revision: u64) -> Self {
+impl<'a> SourceWatch<'a> {
+    pub(super) fn after(source: &'a EtcdSource, revision: u64) -> Self {
         Self {
             source,
             revision,

@@ -21,7 +21,7 @@ const LIST_IN_FLAGS: &str = "make a new configuration on every machine, and rest
     \x20 quorate etcd FLAGS --initial-cluster MEMBERS --initial-cluster-state new --print-config > restore.toml";
 
 /// What the configuration and the backup say about the members.
-pub(super) struct Evidence<'a> {
+pub(super) struct MemberEvidence<'a> {
     config: &'a Config,
     origin: Origin,
     /// Whether the configuration is in the data directory of a node that has met other nodes.
@@ -31,7 +31,7 @@ pub(super) struct Evidence<'a> {
     old: Membership,
 }
 
-impl<'a> Evidence<'a> {
+impl<'a> MemberEvidence<'a> {
     pub(super) fn new(config: &'a Config, file: &Path, head: &'a Head, old: Membership) -> Self {
         let has_met_peers = file.with_file_name("peers.toml").exists();
         Self { config, origin: Origin::of(file), has_met_peers, head, old }
@@ -186,8 +186,13 @@ mod tests {
         old.removed.push(NodeId(9));
         let mut head = Head::of(&StateMachine::default(), "old", CLUSTER, "");
         head.position.index = Index(20);
-        let evidence =
-            Evidence { config, origin: origin.clone(), has_met_peers: false, head: &head, old };
+        let evidence = MemberEvidence {
+            config,
+            origin: origin.clone(),
+            has_met_peers: false,
+            head: &head,
+            old,
+        };
         evidence.doubt().unwrap_or("none".to_owned())
     }
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use quorate_backup::Source;
+use quorate_backup::BackupInput;
 use quorate_backup::etcd_snapshot::Snapshot;
 use quorate_backup::verified_source::Verified;
 use quorate_config::{Config, Node};
@@ -15,7 +15,7 @@ use quorate_store::ownership::{Owner, act_as_owner};
 use quorate_store::restoring::{self, Restoring};
 use rustix::process::geteuid;
 
-use self::check_members::Evidence;
+use self::check_members::MemberEvidence;
 use self::write_data_dir::{fill, new_cluster_id, nothing_restored};
 use crate::etcd_limits::check_fits;
 use crate::offline::unusable;
@@ -28,7 +28,7 @@ pub(crate) mod write_data_dir;
 /// What to restore, and how. The switches are the flags of `quorate restore`.
 pub struct Options<'a> {
     /// The backup.
-    pub source: Source<'a>,
+    pub source: BackupInput<'a>,
     /// The file that the configuration comes from.
     pub config_file: &'a Path,
     /// One node founds the cluster, whatever members the backup has.
@@ -136,7 +136,7 @@ fn check_members(
     state: &Outline,
 ) -> Result<(), Error> {
     let old = backup.membership(state);
-    let evidence = Evidence::new(config, options.config_file, &backup.head, old);
+    let evidence = MemberEvidence::new(config, options.config_file, &backup.head, old);
     if !options.single_node {
         evidence.check()?;
     }

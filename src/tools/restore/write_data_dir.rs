@@ -12,7 +12,7 @@ use quorate_state::kv::backup::Head;
 use quorate_state::kv::{Outline, Record};
 use quorate_store::checkpoint::SledCheckpoints;
 use quorate_store::data_dir::DataDir;
-use quorate_store::{etcd_marker, log_engines};
+use quorate_store::{etcd_member_file, log_engines};
 
 use crate::offline::unusable;
 use crate::{Cause, Error};
@@ -66,7 +66,7 @@ pub(crate) fn fill(
     begin().map_err(disk)?;
     expect_archives(dir, &backup.head.archives).map_err(|error| nothing_restored(&error))?;
     if !config.etcd.name.is_empty() {
-        etcd_marker::put(dir).map_err(|error| nothing_restored(&error))?;
+        etcd_member_file::put(dir).map_err(|error| nothing_restored(&error))?;
     }
     // Older versions could see this checkpoint as damaged. The level also turns on recording of times.
     let level = if state.has_quotas() { V0_5 } else { V0_4 };

@@ -7,7 +7,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use quorate_backup::Source;
+use quorate_backup::BackupInput;
 use quorate_client::{Builder, KeyValue, Limits};
 
 use self::plan::{Leases, Planner};
@@ -57,7 +57,7 @@ pub enum EarlierState<'a> {
     /// The cluster's history.
     Revision(u64),
     /// A backup or an archive.
-    Backup(Source<'a>),
+    Backup(BackupInput<'a>),
 }
 
 /// Makes and applies plans for one store.
@@ -195,7 +195,7 @@ impl<'a> Rollback<'a> {
     /// Copies the entries of the earlier state to a temporary file without a name.
     fn save_earlier(&self, wanted: Wanted, state: &EarlierState<'_>) -> Result<File, Error> {
         let (revision, source) = match state {
-            EarlierState::Backup(Source { path, to, .. }) => {
+            EarlierState::Backup(BackupInput { path, to, .. }) => {
                 let moment = to.as_ref().map(|(_, to)| format!(" at {to}")).unwrap_or_default();
                 (0, format!("the backup {}{moment}", path.display()))
             }

@@ -8,7 +8,7 @@ mod run_one;
 mod sample;
 
 use results::{MutantOutcome, Row};
-use run_one::Bench;
+use run_one::MutantRunner;
 use sample::Mutant;
 
 use crate::steps::{Step, Work};
@@ -87,7 +87,7 @@ fn round(
     let mut rows = results::read(&progress)?;
     let commit = rows.first().map_or_else(head, |row| Ok(row.commit.clone()))?;
     println!("round {seed} at commit {commit}; delete {progress} to start it again");
-    let bench = Bench::open(&commit, jobs)?;
+    let bench = MutantRunner::open(&commit, jobs)?;
     let order = sample::shuffled(bench.mutants(since)?, seed, earlier);
     while let Some(mutant) = sample::next(&order, count, &rows) {
         let (verdict, note) = bench.judge(mutant)?;
@@ -101,7 +101,7 @@ fn round(
 
 /// Tries survivors on the newest commit. The published score stays as it is.
 fn again(survivors: &[&Row], jobs: usize) -> Result<(), String> {
-    let bench = Bench::open(&head()?, jobs)?;
+    let bench = MutantRunner::open(&head()?, jobs)?;
     let all = bench.mutants(None)?;
     let mut left = 0;
     for row in survivors {

@@ -30,13 +30,13 @@ const TEST_FAILED: i32 = 100;
 const BUILD_FAILED: i32 = 101;
 
 /// A copy of one commit, which passes all checks without a mutant.
-pub(super) struct Bench {
+pub(super) struct MutantRunner {
     commit: String,
     jobs: usize,
     _lock: File,
 }
 
-impl Bench {
+impl MutantRunner {
     pub(super) fn open(commit: &str, jobs: usize) -> Result<Self, String> {
         let lock = std::fs::create_dir_all(path("copy")).and_then(|()| File::create(path("lock")));
         let lock = lock.map_err(|error| format!("target/mutants: {error}"))?;

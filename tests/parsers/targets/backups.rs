@@ -7,7 +7,7 @@ use quorate_backup::archive::Goal;
 use quorate_backup::archive::inspect::inspect;
 use quorate_backup::encryption::Identities;
 use quorate_backup::verified_source::Verified;
-use quorate_backup::{Observer, Progress, Source};
+use quorate_backup::{BackupInput, Observer, Progress};
 use quorate_client::download::exact_reader;
 use quorate_core::log_feed::{Excerpt, FORMAT, Head, StateStamp};
 use quorate_protocol::types::{ClusterId, Entry, Index, Payload};
@@ -210,7 +210,7 @@ fn read_archive(input: &[u8]) -> Verdict {
         let created = path.parent().map_or(Ok(()), std::fs::create_dir_all);
         created.and_then(|()| std::fs::write(path, parts.concat())).map_err(|it| it.to_string())?;
     }
-    let source = |goal| Source {
+    let source = |goal| BackupInput {
         path: folder.path(),
         identities: Box::new(|| Ok(Identities::default())),
         to: Some((goal, String::new())),

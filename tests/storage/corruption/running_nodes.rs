@@ -9,7 +9,7 @@ use quorate_protocol::wire::client::{Admin, Status};
 use quorate_state::kv::{CheckpointStore, StateMachine};
 use quorate_store::checkpoint::SledCheckpoints;
 use quorate_store::data_dir::DataDir;
-use quorate_store::startup_check::Examiner;
+use quorate_store::startup_check::StartupExaminer;
 use rustix::process::Signal;
 
 use super::*;
@@ -28,7 +28,7 @@ async fn three_nodes() -> Cluster {
 fn execute_wrongly(cluster: &Cluster) {
     let dir = cluster.data_dir(1);
     let data = DataDir::look(&dir).unwrap();
-    let log = Examiner::offline(&data).log(quorate_core::wal::Keep::ALL).unwrap().unwrap();
+    let log = StartupExaminer::offline(&data).log(quorate_core::wal::Keep::ALL).unwrap().unwrap();
     let mut state = StateMachine::new();
     for mut entry in log.found().entries.clone() {
         if let Payload::Command(command) = &mut entry.payload

@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::super::file_names::File;
 use super::aws_settings::Environment;
-use super::s3::{Call, Server};
+use super::s3::{Call, S3Server};
 use super::s3_response::{children, text_of, xml};
 use super::upload::Parts;
 use super::{Listed, Storage, Upload};
@@ -22,7 +22,7 @@ pub(super) const PART_BYTES: usize = 8 << 20;
 const ABANDONED: SignedDuration = SignedDuration::from_hours(24);
 
 pub(super) struct Bucket {
-    pub(super) server: Arc<Server>,
+    pub(super) server: Arc<S3Server>,
     /// Empty, or a path with a final `/`.
     path: String,
     place: String,
@@ -40,7 +40,7 @@ impl Bucket {
             Error::usage("write s3://BUCKET/PATH, without credentials, a port, `.` or `..`")
         })?;
         let path: String = words.flat_map(|word| [word, "/"]).collect();
-        let server = Server::of(name, environment)
+        let server = S3Server::of(name, environment)
             .map(Arc::new)
             .map_err(|it| Error::new(Cause::S3Settings, it.to_string()))?;
         let place = format!("s3://{name}/{path}").trim_end_matches('/').to_owned();

@@ -9,7 +9,7 @@ use quorate_sync::Mutex;
 use rusty_s3::Credentials;
 
 use super::aws_settings::{Section, Settings, invalid};
-use super::sts::{Proof, Role};
+use super::sts::{Proof, StsRole};
 use super::{endpoint, missing_credentials};
 
 pub(super) const KEYS: [&str; 3] =
@@ -22,10 +22,10 @@ const POLL: Duration = Duration::from_millis(10);
 
 /// Where credentials come from.
 #[derive(Clone, PartialEq)]
-pub(super) enum Source {
+pub(super) enum CredentialSource {
     Fixed(Credentials),
     Process { program: String, arguments: Vec<String> },
-    Role(Box<Role>),
+    Role(Box<StsRole>),
 }
 
 /// Credentials, and the end of their life.
@@ -35,7 +35,7 @@ pub(super) struct Grant {
     pub(super) expires: Timestamp,
 }
 
-impl Source {
+impl CredentialSource {
     /// Checks the settings, and contacts nobody.
     pub(super) fn of(settings: &Settings<'_>) -> io::Result<Self> {
         let variable = |name: &str| settings.environment.variable(&[&name.to_ascii_uppercase()]);
@@ -98,7 +98,7 @@ impl Source {
         ];
         let fields =
             fields.iter().filter_map(|&(name, value)| Some((name, value?.into()))).collect();
-        Ok(Self::Role(Box::new(Role { server: endpoint::sts(settings)?, fields, proof })))
+        Ok(Self::Role(Box::new(StsRole { server: endpoint::sts(settings)?, fields, proof })))
     }
 
     pub(super) fn fetch(&self, settings: &Settings<'_>) -> io::Result<Grant> {
@@ -123,7 +123,7 @@ struct State {
 
 #[derive(Clone)]
 struct Kept {
-    source: Source,
+    source: CredentialSource,
     grant: Grant,
     renew_at: Timestamp,
 }
@@ -134,7 +134,7 @@ impl Cache {
     }
 
     pub(super) fn get(&self, settings: &Settings<'_>, now: Timestamp) -> io::Result<Credentials> {
-        let source = Source::of(settings)?;
+        let source = CredentialSource::of(settings)?;
         let old = loop {
             let mut state = self.0.lock();
             match state.kept.clone().filter(|kept| kept.source == source) {

@@ -13,7 +13,7 @@ use ureq::Agent;
 use ureq::http::Request;
 
 use super::aws_settings::{Environment, invalid};
-use super::credentials::{Cache, Source};
+use super::credentials::{Cache, CredentialSource};
 use super::s3_response::{self, Answer};
 use super::{endpoint, http_connection};
 
@@ -27,7 +27,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(20);
 const SIGNED_SECONDS: u64 = 3_600;
 
 /// A bucket's server.
-pub(super) struct Server {
+pub(super) struct S3Server {
     pub(super) environment: Environment,
     credentials: Cache,
     agent: Agent,
@@ -54,10 +54,10 @@ impl<'a> Call<'a> {
     }
 }
 
-impl Server {
+impl S3Server {
     pub(super) fn of(bucket: &str, environment: Environment) -> io::Result<Self> {
         let settings = environment.settings()?;
-        Source::of(&settings)?;
+        CredentialSource::of(&settings)?;
         let bucket = endpoint::bucket(&settings, bucket)?;
         let agent = http_connection::agent(&settings, bucket.base_url().scheme() == "https")?;
         Ok(Self { environment, credentials: Cache::new(), agent, bucket })

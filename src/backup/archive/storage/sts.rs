@@ -13,14 +13,14 @@ use sha2::{Digest, Sha256};
 use ureq::http::{Request, Uri};
 
 use super::aws_settings::{Settings, invalid};
-use super::credentials::{Grant, Source, credentials_of};
+use super::credentials::{CredentialSource, Grant, credentials_of};
 use super::s3_response::{self, text_of};
 use super::{endpoint, http_connection};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, PartialEq)]
-pub(super) struct Role {
+pub(super) struct StsRole {
     pub(super) server: Uri,
     /// The request's fields that describe the role and the session.
     pub(super) fields: Vec<(&'static str, String)>,
@@ -32,12 +32,12 @@ pub(super) struct Role {
 pub(super) enum Proof {
     /// A web identity. Kubernetes replaces this file, so it is read for each request.
     TokenFile(PathBuf),
-    Signature(Source),
+    Signature(CredentialSource),
 }
 
 type Headers = Vec<(&'static str, String)>;
 
-impl Role {
+impl StsRole {
     pub(super) fn assume(&self, settings: &Settings<'_>) -> io::Result<Grant> {
         match &self.proof {
             Proof::TokenFile(path) => {

@@ -17,7 +17,7 @@ use std::time::Duration;
 use rusty_s3::Method;
 
 use super::bucket::{Bucket, PART_BYTES};
-use super::s3::{Call, Server};
+use super::s3::{Call, S3Server};
 use super::s3_response::{Answer, text_of, xml};
 use super::{Storage, Upload};
 
@@ -29,7 +29,7 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// A part's number and entity tag.
 type Sent = (usize, String);
 
-pub(super) struct Parts<'a> {
+pub(super) struct UploadParts<'a> {
     bucket: &'a Bucket,
     name: String,
     /// The size of the first parts. It grows by this much after every thousand parts, which allows
@@ -45,7 +45,7 @@ pub(super) struct Parts<'a> {
     tags: BTreeMap<usize, String>,
 }
 
-impl<'a> Parts<'a> {
+impl<'a> UploadParts<'a> {
     pub(super) fn new(bucket: &'a Bucket, name: &str) -> Self {
         Self {
             bucket,
@@ -155,7 +155,7 @@ impl<'a> Parts<'a> {
     }
 }
 
-impl Write for Parts<'_> {
+impl Write for UploadParts<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let part_bytes = self.part_bytes * (1 + self.count / 1_000);
         if self.buffer.len() >= part_bytes && !bytes.is_empty() {
@@ -171,7 +171,7 @@ impl Write for Parts<'_> {
     }
 }
 
-impl Upload for Parts<'_> {
+impl Upload for UploadParts<'_> {
     fn finish(mut self: Box<Self>) -> io::Result<()> {
         let key = self.bucket.key(&self.name);
         if self.count == 0 {
@@ -192,7 +192,7 @@ impl Upload for Parts<'_> {
     }
 }
 
-impl Drop for Parts<'_> {
+impl Drop for UploadParts<'_> {
     fn drop(&mut self) {
         // A part that arrives after the abort could stay in the bucket.
         let _ = self.await_part(Duration::MAX);
@@ -234,7 +234,7 @@ impl Backlog {
     }
 }
 
-fn initiate(server: &Server, key: &str) -> io::Result<String> {
+fn initiate(server: &S3Server, key: &str) -> io::Result<String> {
     server.ask(Call::new(Method::Post, key, &[("uploads", "")]), |answer| {
         let id = xml(answer.body(), "InitiateMultipartUpload", |it| text_of(it, "UploadId"))?;
         if id.is_empty() { Err(io::Error::other("S3 sent no UploadId")) } else { Ok(id) }

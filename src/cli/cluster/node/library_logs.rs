@@ -12,12 +12,13 @@ use tracing::{Event, Level, Metadata, Subscriber};
 
 /// Call it once.
 pub(super) fn log_only_warnings() {
-    tracing::subscriber::set_global_default(Warnings).expect("a node has no other subscriber");
+    tracing::subscriber::set_global_default(LibraryWarnings)
+        .expect("a node has no other subscriber");
 }
 
-struct Warnings;
+struct LibraryWarnings;
 
-impl Subscriber for Warnings {
+impl Subscriber for LibraryWarnings {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         metadata.is_event() && *metadata.level() <= Level::WARN
     }

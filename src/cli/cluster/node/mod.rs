@@ -4,7 +4,7 @@
 //! node is never half started.
 
 use quorate_actors::runtime::fatal::ShutdownHandle;
-use quorate_core::start::{Answers, Decision, Flags, Question, RunningCluster};
+use quorate_core::start::{Answers, Decision, Flags, PeerQuestion, RunningCluster};
 use quorate_node::open_files::Share;
 use quorate_node::settings::membership;
 use quorate_node::start::{self, Launcher};
@@ -158,13 +158,13 @@ fn cluster_to_join(
     let client = || tls_and_token::prepare_join(config, node.id).map(|()| connect::client());
     loop {
         match start::advance(config, node, &flags, &answers)? {
-            Decision::Wait(Question::ListedNodes) => {
+            Decision::Wait(PeerQuestion::ListedNodes) => {
                 let client = client()?;
                 let asking = join::listed_cluster(config, node.id, &client);
                 join = connect::run(async { Ok(asking.await) })?;
                 answers.is_cluster_running = Some(!join.is_empty());
             }
-            Decision::Wait(Question::ClusterToJoin) => {
+            Decision::Wait(PeerQuestion::ClusterToJoin) => {
                 let addresses = addresses_to_join(config, &join)?;
                 let client = client()?;
                 let asking = join::running_cluster(node.id, &addresses, &client);

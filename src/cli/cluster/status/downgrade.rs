@@ -5,7 +5,7 @@ use quorate_state::feature_levels::{LEVEL, V0_2};
 use serde::Serialize;
 
 use super::feature_level::level_of;
-use super::{Survey, nodes};
+use super::{NodeSurvey, nodes};
 
 /// The first version of each level that a release before this program has.
 const OLDER_VERSIONS: [&str; 5] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"];
@@ -40,7 +40,7 @@ enum Member {
 
 impl Downgrade {
     /// `None` while no member is known to be upgraded.
-    pub(super) fn of(survey: &Survey) -> Option<Self> {
+    pub(super) fn of(survey: &NodeSurvey) -> Option<Self> {
         let member = |id| match survey.report_of(id).map(|report| report.data_level) {
             None => Member::Silent(id),
             Some(None) => Member::Old(level_of(id, survey).unwrap_or(LEVEL)),

@@ -5,7 +5,7 @@ use quorate_protocol::wire::client::Status;
 use quorate_state::feature_levels::{LEVEL, V0_1, V0_2};
 use serde::Serialize;
 
-use super::{Survey, nodes};
+use super::{NodeSurvey, nodes};
 
 /// The `level` object of `status --json`.
 #[derive(Serialize)]
@@ -19,7 +19,7 @@ pub(super) struct Level {
 }
 
 impl Level {
-    pub(super) fn of(survey: &Survey) -> Self {
+    pub(super) fn of(survey: &NodeSurvey) -> Self {
         let ids = || survey.health.members.iter().map(|it| it.member.id);
         let levels = || ids().map(|id| level_of(id, survey));
         let newest = levels().flatten().fold(LEVEL, u64::max);
@@ -41,7 +41,7 @@ impl Level {
 }
 
 /// Uses the member's own report first, then the leader's, because the leader enforces the level.
-pub(super) fn level_of(id: NodeId, survey: &Survey) -> Option<u64> {
+pub(super) fn level_of(id: NodeId, survey: &NodeSurvey) -> Option<u64> {
     let listed = |report: &Status| report.levels.iter().find(|it| it.id == id).map(|it| it.level);
     // A node that does not know the members lists no level, not even its own.
     if let Some(own) = survey.report_of(id).filter(|own| !own.members.is_empty()) {

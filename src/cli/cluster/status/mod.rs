@@ -32,7 +32,7 @@ mod safe_to_stop;
 mod stuck_threads;
 mod tokens;
 
-pub use query_nodes::{Survey, ask_endpoints};
+pub use query_nodes::{NodeSurvey, ask_endpoints};
 pub use safe_to_stop::safe_to_stop;
 pub use tokens::{admitted, refused_by_some};
 
@@ -180,7 +180,7 @@ async fn ask_by_http(address: &str, timeout: Duration) -> Option<Box<Status>> {
 /// # Errors
 /// Exit code 69 without a leader or a quorum, and 1 if the nodes belong to different clusters.
 pub async fn status(common: &Common) -> Result<(), Failed> {
-    let survey = Survey::take_by_any_address(common).await?;
+    let survey = NodeSurvey::take_by_any_address(common).await?;
     admitted(&survey.answers)?;
     if common.json() {
         print_line(as_json(&survey))?;
@@ -241,7 +241,7 @@ pub fn leader(answers: &[Answer]) -> Option<&Status> {
 
 /// The cluster's health and each node's answer.
 #[must_use]
-pub fn as_json(survey: &Survey) -> Value {
+pub fn as_json(survey: &NodeSurvey) -> Value {
     let nodes: Vec<_> = survey
         .answers
         .iter()
@@ -261,7 +261,7 @@ pub fn as_json(survey: &Survey) -> Value {
     })
 }
 
-fn print_table(survey: &Survey) -> Result<(), Failed> {
+fn print_table(survey: &NodeSurvey) -> Result<(), Failed> {
     if survey.health.split.is_some() {
         survey.urgent_problems().into_iter().try_for_each(print_line)?;
     }
@@ -306,7 +306,7 @@ fn print_table(survey: &Survey) -> Result<(), Failed> {
 }
 
 /// The lag of each archive, taken from the node that has the newest report of it.
-fn archives(survey: &Survey) -> Vec<String> {
+fn archives(survey: &NodeSurvey) -> Vec<String> {
     let mut all: Vec<_> = survey.reports().flat_map(|status| &status.archives).collect();
     all.sort_by_key(|archive| (archive.id, &archive.name, archive.lag_ms));
     all.dedup_by_key(|archive| (archive.id, archive.name.clone()));
@@ -320,7 +320,7 @@ fn archives(survey: &Survey) -> Vec<String> {
 }
 
 /// The quota, and how far back the history reaches. Older nodes report neither.
-fn space(survey: &Survey) -> Option<String> {
+fn space(survey: &NodeSurvey) -> Option<String> {
     let status = survey.leader().or_else(|| survey.reports().max_by_key(|it| it.applied_index))?;
     let Status { size_bytes, quota_bytes, oldest_revision, history_ms, history_bytes, .. } =
         *status;
@@ -350,7 +350,7 @@ fn nodes(ids: &[NodeId]) -> String {
 
 /// A node's role. A standby is called "standby" rather than "learner", as in `quorate members`.
 #[must_use]
-pub fn role<'a>(status: &'a Status, survey: &Survey) -> &'a str {
+pub fn role<'a>(status: &'a Status, survey: &NodeSurvey) -> &'a str {
     // Its last known role may be out of date.
     if status.has_alarm(THREAD_STUCK) {
         return "stuck";
@@ -366,7 +366,11 @@ pub fn role<'a>(status: &'a Status, survey: &Survey) -> &'a str {
     listed.filter(|_| status.role == "learner").map_or(&status.role, |member| &member.role)
 }
 
-fn row(answer: &Answer, survey: &Survey, followers: &BTreeMap<u64, &PeerStatus>) -> Vec<String> {
+fn row(
+    answer: &Answer,
+    survey: &NodeSurvey,
+    followers: &BTreeMap<u64, &PeerStatus>,
+) -> Vec<String> {
     let status = match &answer.status {
         Ok(status) => status,
         Err(error) => {
@@ -401,7 +405,7 @@ fn row(answer: &Answer, survey: &Survey, followers: &BTreeMap<u64, &PeerStatus>)
     ]
 }
 
-fn headline(survey: &Survey) -> String {
+fn headline(survey: &NodeSurvey) -> String {
     if let Some(split) = &survey.health.split {
         return split.clone();
     }
@@ -461,7 +465,7 @@ fn hashes(answers: &[Answer]) -> String {
     }
 }
 
-fn warnings(survey: &Survey) -> Vec<String> {
+fn warnings(survey: &NodeSurvey) -> Vec<String> {
     let Health { verdict, voters, voters_up, may_lose, .. } = survey.health;
     let mut warnings = survey.urgent_problems();
     if verdict == Verdict::Degraded && may_lose == Some(0) {

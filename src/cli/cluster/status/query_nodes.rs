@@ -31,7 +31,7 @@ const LATE: [&str; 3] = ["without an answer", "no answer within", "no answer for
 
 /// Which address a member's report should come from.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Source {
+enum ReportAddress {
     /// Its own, because the command goes on to use that address, or reports that it fails.
     OwnAddress,
     /// Any, so a load balancer will do.
@@ -39,7 +39,7 @@ enum Source {
 }
 
 /// The nodes' answers, and the cluster health derived from them.
-pub struct Survey {
+pub struct NodeSurvey {
     /// The answers, sorted by node id, with unreachable addresses last.
     pub answers: Vec<Answer>,
     /// The cluster's health.
@@ -48,35 +48,39 @@ pub struct Survey {
     stuck: Vec<(NodeId, String)>,
 }
 
-impl Survey {
+impl NodeSurvey {
     /// Asks the endpoints, and all members that they name.
     ///
     /// # Errors
     /// If the endpoints cannot be read.
     pub async fn take(common: &Common) -> Result<Self, Failed> {
-        Self::collect(common, ClosedPort::Retry, Source::OwnAddress).await
+        Self::collect(common, ClosedPort::Retry, ReportAddress::OwnAddress).await
     }
 
-    /// Like [`Survey::take`], but a member may also report through a load balancer.
+    /// Like [`NodeSurvey::take`], but a member may also report through a load balancer.
     pub(super) async fn take_by_any_address(common: &Common) -> Result<Self, Failed> {
-        Self::collect(common, ClosedPort::Retry, Source::AnyAddress).await
+        Self::collect(common, ClosedPort::Retry, ReportAddress::AnyAddress).await
     }
 
-    /// Like [`Survey::take`], but does not wait for a stopped node to start.
+    /// Like [`NodeSurvey::take`], but does not wait for a stopped node to start.
     ///
     /// # Errors
     /// If the endpoints cannot be read.
     pub async fn take_now(common: &Common) -> Result<Self, Failed> {
-        Self::collect(common, ClosedPort::GiveUp, Source::OwnAddress).await
+        Self::collect(common, ClosedPort::GiveUp, ReportAddress::OwnAddress).await
     }
 
-    async fn collect(common: &Common, closed: ClosedPort, source: Source) -> Result<Self, Failed> {
+    async fn collect(
+        common: &Common,
+        closed: ClosedPort,
+        source: ReportAddress,
+    ) -> Result<Self, Failed> {
         let filter = ClusterFilter::new(common)?;
         let (mut answers, timeout) = ask_patiently(common, &filter.endpoints, closed).await;
         let mut filter = Filtering { by_name: filters_by_name(common, &filter, &answers), filter };
         filter.apply(&mut answers)?;
         let mut survey = Self { answers, health: assess(&[]), stuck: Vec::new() };
-        if source == Source::AnyAddress {
+        if source == ReportAddress::AnyAddress {
             survey.ask_behind_balancers(timeout, closed, &mut filter).await?;
         }
         survey.ask(survey.not_asked(), timeout, closed, &mut filter).await?;
@@ -90,7 +94,7 @@ impl Survey {
             survey.health = assess(&survey.reports().collect::<Vec<_>>());
             let settle_time = if waits_for_entries { longest_lag(election) } else { election * 2 };
             if survey.is_settled() || started.elapsed() > settle_time.min(most) {
-                if source == Source::AnyAddress {
+                if source == ReportAddress::AnyAddress {
                     survey.forget_needless_failures(&filter.filter.endpoints);
                 }
                 survey.find_stuck().await;

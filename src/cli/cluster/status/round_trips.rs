@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use quorate_protocol::wire::client::{Status, Successor};
 use quorate_state::feature_levels::V0_3;
 
-use super::Survey;
+use super::NodeSurvey;
 
 /// The round trip of each pair of nodes. If both ends have measured it, the longer one is shown.
-pub(super) fn round_trips(survey: &Survey) -> Option<String> {
+pub(super) fn round_trips(survey: &NodeSurvey) -> Option<String> {
     let mut pairs: BTreeMap<[u64; 2], u64> = BTreeMap::new();
     for report in survey.reports() {
         for trip in report.round_trips.iter().filter(|it| !survey.is_down(it.id)) {
@@ -24,7 +24,7 @@ pub(super) fn round_trips(survey: &Survey) -> Option<String> {
 }
 
 /// The priority that each node reports; `None` if no node has one.
-pub(super) fn priorities(survey: &Survey) -> Option<String> {
+pub(super) fn priorities(survey: &NodeSurvey) -> Option<String> {
     let mut reports = Vec::from_iter(survey.reports());
     reports.sort_by_key(|report| report.node);
     reports.dedup_by_key(|report| report.node);

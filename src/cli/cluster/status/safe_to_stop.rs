@@ -6,7 +6,7 @@ use quorate_protocol::types::NodeId;
 use serde::Serialize;
 use serde_json::json;
 
-use super::{Survey, admitted, nodes};
+use super::{NodeSurvey, admitted, nodes};
 use crate::cli::args::Common;
 use crate::cli::shared::output::{Failed, exit, print_line};
 
@@ -22,18 +22,18 @@ pub(super) struct Stop {
 }
 
 impl Stop {
-    fn of(id: NodeId, survey: &Survey) -> Self {
+    fn of(id: NodeId, survey: &NodeSurvey) -> Self {
         let reason = survey.health.why_not_stop(id, &survey.reports().collect::<Vec<_>>());
         Self { id, safe: reason.is_none(), reason }
     }
 
-    pub(super) fn all(survey: &Survey) -> Vec<Self> {
+    pub(super) fn all(survey: &NodeSurvey) -> Vec<Self> {
         survey.health.members.iter().map(|it| Self::of(it.member.id, survey)).collect()
     }
 }
 
 /// One line for each group of running members with the same answer.
-pub(super) fn lines(survey: &Survey) -> Vec<String> {
+pub(super) fn lines(survey: &NodeSurvey) -> Vec<String> {
     let mut stops = Stop::all(survey);
     stops.retain(|stop| !survey.is_down(stop.id));
     stops.sort_by(|a, b| a.reason.cmp(&b.reason));
@@ -68,7 +68,7 @@ pub async fn safe_to_stop(common: &Common, id: u64, wait_ms: Option<u64>) -> Res
 }
 
 async fn ask(common: &Common, id: NodeId) -> Result<Stop, Failed> {
-    let survey = Survey::take_now(common).await?;
+    let survey = NodeSurvey::take_now(common).await?;
     admitted(&survey.answers)?;
     let members: Vec<NodeId> = survey.health.members.iter().map(|it| it.member.id).collect();
     if survey.leader().is_some() && !members.contains(&id) {

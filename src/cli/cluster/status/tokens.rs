@@ -2,7 +2,7 @@
 
 use quorate_protocol::wire::client::ErrorCode;
 
-use super::{Answer, Survey};
+use super::{Answer, NodeSurvey};
 use crate::cli::shared::output::{Failed, exit};
 
 impl Answer {
@@ -23,7 +23,7 @@ impl Answer {
     }
 }
 
-impl Survey {
+impl NodeSurvey {
     /// Names the nodes that have not accepted the token, and says what to do.
     #[must_use]
     pub fn token_problem(&self) -> Option<String> {

@@ -13,7 +13,7 @@ use crate::cli::args::{AuthCommand, Common, CreateArgs, Escapes, TokenCommand};
 use crate::cli::shared::connect::{builder, key, short_lived};
 use crate::cli::shared::output::{Failed, exit, hint, insert_bytes, print_line, print_list, warn};
 use crate::cli::shared::stderr::say;
-use crate::cli::shared::token_file::Destination;
+use crate::cli::shared::token_file::TokenDestination;
 
 mod recovery;
 
@@ -27,7 +27,7 @@ pub async fn auth(common: &Common, command: &AuthCommand) -> Result<(), Failed> 
         AuthCommand::Recover(args) => recovery::recover(common, args).await,
         AuthCommand::Init { name, accept, out } => {
             let client = client().await?;
-            let out = Destination::open(common, out.as_deref())?;
+            let out = TokenDestination::open(common, out.as_deref())?;
             init(common, &client, name, *accept, out).await
         }
         AuthCommand::Mode { mode: Some(mode) } => Ok(client().await?.set_access(*mode).await?),
@@ -44,7 +44,7 @@ async fn init(
     client: &Client,
     name: &str,
     accept: bool,
-    out: Destination,
+    out: TokenDestination,
 ) -> Result<(), Failed> {
     let Tokens { mode, tokens } = client.tokens().await?;
     if mode != Mode::Off {
@@ -120,7 +120,7 @@ async fn create(common: &Common, client: &Client, args: &CreateArgs) -> Result<(
         Some(end) => end,
         None => None,
     };
-    let out = Destination::open(common, args.out.as_deref())?;
+    let out = TokenDestination::open(common, args.out.as_deref())?;
     match client.create_token(&args.name, grant, ends_at).await {
         Ok(secret) => out.write(&args.name, &secret),
         // An old node takes a resource for a prefix that is too long.

@@ -10,7 +10,7 @@ use crate::cli::args::{Common, RecoverTokenArgs};
 use crate::cli::shared::config_file::load;
 use crate::cli::shared::output::{Failed, exit};
 use crate::cli::shared::stderr::say;
-use crate::cli::shared::token_file::Destination;
+use crate::cli::shared::token_file::TokenDestination;
 use crate::store::{auth_recovery, locks};
 
 /// How long the node may take to see the request, and then to answer it.
@@ -28,7 +28,7 @@ pub(super) async fn recover(common: &Common, args: &RecoverTokenArgs) -> Result<
             "--name must be a new name of 1 to {most} bytes, without spaces"
         )));
     }
-    let out = Destination::open(common, args.out.as_deref())?;
+    let out = TokenDestination::open(common, args.out.as_deref())?;
     let (secret, hash) = quorate_client::new_token()?;
     let request = TokenRequest { name: name.clone(), hash, revoke: args.revoke.clone() };
     auth_recovery::ask(&dir, &request)

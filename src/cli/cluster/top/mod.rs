@@ -15,14 +15,14 @@ mod screen;
 mod source;
 mod text;
 
-use source::Source;
+use source::ReportSource;
 
 /// Runs `quorate top`.
 ///
 /// # Errors
 /// If no node answers, or the caller lacks the right.
 pub fn top(common: &Common, args: &TopArgs) -> Result<(), Failed> {
-    let mut source = Source::new(common)?;
+    let mut source = ReportSource::new(common)?;
     if let Some(client) = &args.close {
         source.close(client)?;
         return match (common.json(), common.quiet) {

@@ -16,7 +16,7 @@ use quorate_server::ui::ClusterTop;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
-use super::source::Source;
+use super::source::ReportSource;
 use super::text;
 use crate::cli::shared::output::{Failed, exit};
 
@@ -53,7 +53,7 @@ struct Shown {
 }
 
 /// Shows the report until the user quits.
-pub(super) fn show(source: Source, report: ClusterTop, order: Order) -> Result<(), Failed> {
+pub(super) fn show(source: ReportSource, report: ClusterTop, order: Order) -> Result<(), Failed> {
     let failed = |error| Failed::file("the terminal", &error);
     let is_stopped = Arc::new(AtomicBool::new(false));
     for signal in [SIGHUP, SIGINT, SIGTERM] {
@@ -83,7 +83,10 @@ pub(super) fn show(source: Source, report: ClusterTop, order: Order) -> Result<(
 
 /// Starts the thread that fetches reports. It fetches at once when it is sent a sort order, and
 /// ends when the sender is dropped.
-fn start_fetching(mut source: Source, mut order: Order) -> (Sender<Order>, Receiver<Fetched>) {
+fn start_fetching(
+    mut source: ReportSource,
+    mut order: Order,
+) -> (Sender<Order>, Receiver<Fetched>) {
     let (orders, wanted) = channel();
     let (fetched, reports) = channel();
     std::thread::spawn(move || {

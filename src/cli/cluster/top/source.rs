@@ -19,13 +19,13 @@ use crate::cli::shared::tls_and_token;
 const PROGRAM: &str = concat!("quorate-top/", env!("CARGO_PKG_VERSION"));
 
 /// The cluster's nodes. The one that answered last is asked first.
-pub(super) struct Source {
+pub(super) struct ReportSource {
     agent: Agent,
     filter: ClusterFilter,
     timeout: Duration,
 }
 
-impl Source {
+impl ReportSource {
     pub(super) fn new(common: &Common) -> Result<Self, Failed> {
         let timeout = Duration::from_millis(common.timeout_ms);
         Ok(Self { agent: http_agent(), filter: ClusterFilter::new(common)?, timeout })

@@ -5,7 +5,7 @@ use serde::de::IgnoredAny;
 
 use super::print_entry;
 use crate::cli::args::Common;
-use crate::cli::shared::connect::http::{Nodes, decode, percent};
+use crate::cli::shared::connect::http::{HttpNodes, decode, percent};
 use crate::cli::shared::output::{Failed, exit, is_read, warn};
 
 #[derive(Deserialize)]
@@ -29,7 +29,7 @@ pub(super) fn export(
     revision: u64,
     unreachable: Failed,
 ) -> Result<(), Failed> {
-    let mut nodes = Nodes::new(common)?;
+    let mut nodes = HttpNodes::new(common)?;
     let at = if revision == 0 { String::new() } else { format!("&revision={revision}") };
     let query = format!("/v1/kv?limit=1000&prefix={}{at}", percent(prefix));
     let mut page: Page = match nodes.retry_refusals(&query) {

@@ -7,12 +7,12 @@ use serde_json::Value;
 
 use crate::cli::args::Common;
 use crate::cli::locks::holders::{Holders, address, text};
-use crate::cli::shared::connect::http::{Nodes, decode};
+use crate::cli::shared::connect::http::{HttpNodes, decode};
 use crate::cli::shared::output::{Failed, print_line, print_list, warn, warn_if_limited};
 use crate::cli::shared::stderr::say;
 
 pub(super) fn list(common: &Common) -> Result<(), Failed> {
-    let mut answer: Value = Nodes::new(common)?.retry("/v1/locks?limit=10000")?;
+    let mut answer: Value = HttpNodes::new(common)?.retry("/v1/locks?limit=10000")?;
     let is_limited = warn_if_limited(common, &answer);
     let holders = Holders::of(common, 0);
     for lock in answer["locks"].as_array_mut().into_iter().flatten() {

@@ -4,7 +4,7 @@ use std::slice;
 use std::time::Duration;
 
 use quorate_actors::runtime::clock::unix_ms;
-use quorate_backup::Source;
+use quorate_backup::BackupInput;
 use quorate_backup::archive::Moment;
 use quorate_backup::archive::inspect::{Covered, Summary, inspect};
 use quorate_state::kv::in_words;
@@ -12,14 +12,18 @@ use serde_json::{Value, json};
 
 use super::nodes::{prepared, url};
 use crate::cli::args::Common;
-use crate::cli::cluster::status::{Answer, Survey, admitted};
+use crate::cli::cluster::status::{Answer, NodeSurvey, admitted};
 use crate::cli::shared::connect::in_turn::ask_in_turn;
 use crate::cli::shared::connect::{http_agent, run};
 use crate::cli::shared::output::{Failed, exit, print_line};
 
 /// Prints the moments that are covered. Fails if a file is missing, or if `verifies` and one is
 /// damaged.
-pub(super) fn show(common: &Common, source: &Source<'_>, verifies: bool) -> Result<(), Failed> {
+pub(super) fn show(
+    common: &Common,
+    source: &BackupInput<'_>,
+    verifies: bool,
+) -> Result<(), Failed> {
     let summary = inspect(common, source, verifies)?;
     let Summary { place, spans, faults, .. } = &summary;
     if common.json() {
@@ -74,7 +78,7 @@ fn span_as_json(span: &Covered) -> Value {
 
 /// Runs `quorate backup forget`.
 pub(super) fn forget(common: &Common) -> Result<(), Failed> {
-    let survey = run(Survey::take_now(common))?;
+    let survey = run(NodeSurvey::take_now(common))?;
     admitted(&survey.answers)?;
     survey.one_cluster()?;
     let timeout = Duration::from_millis(common.timeout_ms);

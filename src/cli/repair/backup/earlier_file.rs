@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use quorate_backup::verified_source::read_head;
-use quorate_backup::{Error, Source};
+use quorate_backup::{BackupInput, Error};
 use quorate_state::kv::backup::Head;
 
 use crate::cli::args::Common;
@@ -41,7 +41,7 @@ pub(crate) fn protect(
         is_encrypted.set(true);
         Err(Error::usage("no private key was given"))
     });
-    let source = Source { path, identities, to: None, line: None };
+    let source = BackupInput { path, identities, to: None, line: None };
     let must_pass = origin == Origin::Forced || (origin == Origin::Quorum && new.keys > 0);
     let earlier = match read_head(common, &source, false) {
         Ok((old, _)) if may_be_last_copy(&old, new) => {

@@ -14,7 +14,7 @@ use serde_json::json;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 
-use super::retry_warnings::OnceAMinute;
+use super::retry_warnings::RetryWarnings;
 use super::{encryption_keys, nodes};
 use crate::cli::args::{Common, FollowArgs};
 use crate::cli::shared::connect::in_turn::{ask_in_turn, because};
@@ -71,7 +71,7 @@ impl Host for Process {
     }
 
     fn complaints(&self) -> Box<dyn Complaints> {
-        Box::new(OnceAMinute::new(self.json))
+        Box::new(RetryWarnings::new(self.json))
     }
 
     fn escape(&self, name: &str) -> String {

@@ -21,7 +21,7 @@ use quorate_backup::encryption::Recipients;
 use quorate_backup::rotation::Rotation;
 use quorate_backup::spool::Spool;
 use quorate_backup::verified_source::{copy_verified, read_head};
-use quorate_backup::{Observer, Source};
+use quorate_backup::{BackupInput, Observer};
 use quorate_client::Consistency;
 use quorate_client::download::{NotCopied, NotSent, Request, lacks_store};
 use quorate_state::kv::StateMachine;
@@ -96,7 +96,7 @@ pub(crate) fn source<'a>(
     identity: &'a Identity,
     to: Option<Then>,
     line: Option<&'a str>,
-) -> Source<'a> {
+) -> BackupInput<'a> {
     let goal = |then: &Then| match then {
         Then::Revision(revision) => Goal::Revision(*revision),
         Then::Time(time) => {
@@ -104,10 +104,10 @@ pub(crate) fn source<'a>(
         }
     };
     let identities = Box::new(|| encryption_keys::identities(identity.identity.as_deref()));
-    Source { path, identities, to: to.map(|then| (goal(&then), then.to_string())), line }
+    BackupInput { path, identities, to: to.map(|then| (goal(&then), then.to_string())), line }
 }
 
-fn inspect(common: &Common, source: &Source<'_>, verifies: bool) -> Result<(), Failed> {
+fn inspect(common: &Common, source: &BackupInput<'_>, verifies: bool) -> Result<(), Failed> {
     if is_archive(source.path) {
         return archive::show(common, source, verifies);
     }

@@ -6,13 +6,13 @@ use quorate_backup::archive::follow::Complaints;
 use crate::cli::shared::output::warn;
 
 /// Warns of each cause of a lasting failure once a minute.
-pub(super) struct OnceAMinute {
+pub(super) struct RetryWarnings {
     json: bool,
     /// The warnings since the last success.
     said: Option<Repeated>,
 }
 
-impl OnceAMinute {
+impl RetryWarnings {
     pub(super) fn new(json: bool) -> Self {
         Self { json, said: None }
     }
@@ -26,7 +26,7 @@ impl OnceAMinute {
     }
 }
 
-impl Complaints for OnceAMinute {
+impl Complaints for RetryWarnings {
     fn complain(&mut self, text: &str) {
         if self.is_due(text) {
             warn(self.json, &format!("{text}. The archiver keeps trying"));
@@ -44,7 +44,7 @@ mod tests {
 
     #[test]
     fn each_cause_gets_one_warning_until_a_success() {
-        let mut complaints = OnceAMinute::new(false);
+        let mut complaints = RetryWarnings::new(false);
         let texts = ["no space for 9-0a1f.log", "the token is wrong", "no space for 10-be07.log"];
         assert_eq!(texts.map(|text| complaints.is_due(text)), [true, true, false]);
         assert!(complaints.end());
@@ -55,7 +55,7 @@ mod tests {
     fn the_random_name_of_a_temporary_file_is_not_a_new_cause() {
         let folder = tempfile::tempdir().unwrap();
         let error = || tempfile::NamedTempFile::new_in(folder.path().join("gone")).unwrap_err();
-        let mut complaints = OnceAMinute::new(false);
+        let mut complaints = RetryWarnings::new(false);
         assert!(complaints.is_due(&error().to_string()));
         assert!(!complaints.is_due(&error().to_string()));
     }

@@ -8,7 +8,7 @@ use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{DIRECTORY_LOST, MemberInfo, STATE_WRONG, Status};
 
 use crate::cli::args::Common;
-use crate::cli::cluster::status::{Answer, Survey, admitted};
+use crate::cli::cluster::status::{Answer, NodeSurvey, admitted};
 use crate::cli::shared::connect::in_turn::NoStore;
 use crate::cli::shared::connect::{endpoints, run};
 use crate::cli::shared::output::{Failed, exit, warn};
@@ -42,10 +42,10 @@ pub(super) fn most_advanced(common: &Common) -> Result<String, Failed> {
 }
 
 /// Asks the nodes. One that has just started refuses at first, and may have the most data.
-fn survey(common: &Common) -> Result<Survey, Failed> {
+fn survey(common: &Common) -> Result<NodeSurvey, Failed> {
     let mut rounds = Rounds::within(Duration::from_millis(common.timeout_ms));
     loop {
-        let survey = run(Survey::take_now(common))?;
+        let survey = run(NodeSurvey::take_now(common))?;
         let is_complete =
             survey.running() == survey.reports().count() && holders(&survey).next().is_some();
         let is_hopeless = survey.running() == 0 || survey.answers.iter().any(Answer::wants_token);
@@ -55,7 +55,7 @@ fn survey(common: &Common) -> Result<Survey, Failed> {
     }
 }
 
-fn holders(survey: &Survey) -> impl Iterator<Item = Holder<'_>> {
+fn holders(survey: &NodeSurvey) -> impl Iterator<Item = Holder<'_>> {
     survey.answers.iter().filter_map(|Answer { address, status, .. }| {
         let status = status.as_deref().ok()?;
         (!status.lacks_store() && !status.has_alarm(STATE_WRONG))
@@ -85,7 +85,7 @@ fn is_same_store(one: &Status, other: &Status) -> bool {
 }
 
 /// Warnings about data that another node may have, and the state of `saved` lacks.
-fn left_out(survey: &Survey, saved: &Status) -> Vec<String> {
+fn left_out(survey: &NodeSurvey, saved: &Status) -> Vec<String> {
     let end = (saved.applied_term.unwrap_or(saved.term), saved.applied_index);
     let warning = |Answer { address, status, runs, .. }: &Answer| {
         match status.as_deref() {
@@ -115,7 +115,7 @@ fn left_out(survey: &Survey, saved: &Status) -> Vec<String> {
 }
 
 /// Warnings about the members that do not seem to run.
-fn silent_members(survey: &Survey, saved: &Status) -> Vec<String> {
+fn silent_members(survey: &NodeSurvey, saved: &Status) -> Vec<String> {
     let is_silent = |it: &&MemberInfo| {
         survey.report_of(it.id).is_none() && survey.runs_at(&it.client).is_none()
     };

@@ -5,7 +5,7 @@ use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::MemberInfo;
 
 use crate::cli::args::Common;
-use crate::cli::cluster::status::Survey;
+use crate::cli::cluster::status::NodeSurvey;
 use crate::cli::shared::start_hint::start_command;
 
 pub(super) const NO_LEADER: &str =
@@ -25,7 +25,7 @@ const RESTORE: &str = "If no node has its data any more, restore the newest back
 /// Says how to bring a member back. `None` if its alarm says all.
 pub(super) fn bring_back(
     common: &Common,
-    survey: &Survey,
+    survey: &NodeSurvey,
     member: &MemberInfo,
     loss: Loss,
     otherwise: Otherwise,
@@ -75,7 +75,7 @@ pub(super) fn bring_back(
 }
 
 /// Says how to rebuild the cluster, if the rest of the `advice` does not help.
-pub(super) fn rebuild(survey: &Survey, source: Source, advice: &[Advice]) -> String {
+pub(super) fn rebuild(survey: &NodeSurvey, source: Source, advice: &[Advice]) -> String {
     let steps = match source {
         Source::Elsewhere => return without_data(survey),
         Source::Memory(id) => format!(
@@ -116,7 +116,7 @@ fn save_first(advice: &[Advice]) -> &'static str {
 }
 
 /// Says where to look for the data, if no node that has reported has any.
-pub(super) fn without_data(survey: &Survey) -> String {
+pub(super) fn without_data(survey: &NodeSurvey) -> String {
     let directories = if survey.reports().next().is_none() { RECOVER } else { NO_DATA };
     format!("{NO_LEADER}. {directories}. {RESTORE}")
 }

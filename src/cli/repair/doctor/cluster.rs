@@ -9,10 +9,10 @@ use quorate_protocol::wire::client::{MemberInfo, Status};
 
 use super::advice::{NO_LEADER, bring_back, rebuild, too_few, without_data};
 use super::findings::Findings;
-use super::metrics::Scrapes;
+use super::metrics::ScrapedMetrics;
 use super::{archives, moved_members, other_clusters};
 use crate::cli::args::Common;
-use crate::cli::cluster::status::{Answer, SPLIT_ABOVE, Survey, admitted, as_json, role};
+use crate::cli::cluster::status::{Answer, NodeSurvey, SPLIT_ABOVE, admitted, as_json, role};
 use crate::cli::shared::config_file::found_config;
 use crate::cli::shared::connect::{client, endpoints};
 use crate::cli::shared::output::{Failed, exit};
@@ -34,7 +34,7 @@ const MTU: &str = "if small messages arrive and large ones do not, check the MTU
 /// # Errors
 /// Exit code 69 without a leader or a quorum, and 1 for any other problem.
 pub async fn cluster(common: &Common) -> Result<(), Failed> {
-    let mut survey = Survey::take(common).await?;
+    let mut survey = NodeSurvey::take(common).await?;
     admitted(&survey.answers)?;
     if survey.health.split.is_none()
         && let Some(split) = other_clusters::find(common, &survey).await
@@ -52,7 +52,7 @@ pub async fn cluster(common: &Common) -> Result<(), Failed> {
         lines.push(SPLIT_ABOVE.to_owned());
     }
     notes(&survey).iter().try_for_each(|line| findings.note(line))?;
-    let mut scrapes = Scrapes::take(&survey).await;
+    let mut scrapes = ScrapedMetrics::take(&survey).await;
     scrapes.unchecked().try_for_each(|line| findings.note(line))?;
     let mut warnings = Vec::new();
     findings.problems = match of_split {
@@ -100,7 +100,7 @@ fn check_jwt_keys(common: &Common, findings: &mut Findings) -> Result<(), Failed
 
 /// Opens and closes a session. That is committed and applied like any write, but changes no key
 /// and no revision, and any token may do it.
-async fn try_request(common: &Common, survey: &Survey) -> Result<(), String> {
+async fn try_request(common: &Common, survey: &NodeSurvey) -> Result<(), String> {
     // A distant follower answers from its own state, which proves nothing about the leader's.
     let is_asked = |it: &Status| survey.leader().is_none_or(|leader| leader.node == it.node);
     let answered = survey.answers.iter().filter(|it| it.status.as_deref().is_ok_and(is_asked));
@@ -114,10 +114,10 @@ async fn try_request(common: &Common, survey: &Survey) -> Result<(), String> {
 }
 
 /// Asks the nodes again. A busy or starting node gets a moment to become ready.
-async fn survey_when_ready(common: &Common) -> Result<Survey, Failed> {
+async fn survey_when_ready(common: &Common) -> Result<NodeSurvey, Failed> {
     let began = Instant::now();
     loop {
-        let survey = Survey::take(common).await?;
+        let survey = NodeSurvey::take(common).await?;
         if not_ready(&survey).next().is_none() || began.elapsed() >= READY_WAIT {
             return Ok(survey);
         }
@@ -125,13 +125,13 @@ async fn survey_when_ready(common: &Common) -> Result<Survey, Failed> {
     }
 }
 
-fn not_ready(survey: &Survey) -> impl Iterator<Item = String> {
+fn not_ready(survey: &NodeSurvey) -> impl Iterator<Item = String> {
     survey
         .reports()
         .filter_map(|it| Some(format!("n{} is not ready: {}", it.node, it.not_ready.as_ref()?)))
 }
 
-fn notes(survey: &Survey) -> Vec<String> {
+fn notes(survey: &NodeSurvey) -> Vec<String> {
     let mut notes = Vec::new();
     notes.extend(survey.answers.iter().map(|Answer { address, status, .. }| match status {
         Ok(report) => {
@@ -155,8 +155,8 @@ fn notes(survey: &Survey) -> Vec<String> {
 /// All problems. What prevents a loss of data comes first, and what may cost data comes last.
 async fn problems(
     common: &Common,
-    survey: &Survey,
-    scrapes: &Scrapes,
+    survey: &NodeSurvey,
+    scrapes: &ScrapedMetrics,
 ) -> Result<Vec<String>, Failed> {
     let health = &survey.health;
     let named = endpoints(common)?;
@@ -196,7 +196,7 @@ async fn problems(
 /// reach.
 fn of_member(
     common: &Common,
-    survey: &Survey,
+    survey: &NodeSurvey,
     it: &MemberHealth,
     advice: &[Advice],
     named: &[String],
@@ -270,7 +270,7 @@ fn compare_logs(own: &Status, leader: &Status) -> String {
     }
 }
 
-fn of_quorum(survey: &Survey, advice: &[Advice]) -> Option<String> {
+fn of_quorum(survey: &NodeSurvey, advice: &[Advice]) -> Option<String> {
     let health = &survey.health;
     let is_some_hidden = survey.running() > survey.reports().count();
     match (health.verdict, advice.last()) {
@@ -290,7 +290,7 @@ fn of_quorum(survey: &Survey, advice: &[Advice]) -> Option<String> {
 }
 
 /// Suggests commands for members whose addresses changed, if the configuration is for this cluster.
-async fn moves(common: &Common, survey: &Survey) -> Vec<String> {
+async fn moves(common: &Common, survey: &NodeSurvey) -> Vec<String> {
     let Some(config) = found_config(common) else { return vec![] };
     if !survey.reports().any(|report| report.cluster == config.cluster.name) {
         return vec![];
@@ -307,7 +307,7 @@ async fn moves(common: &Common, survey: &Survey) -> Vec<String> {
     )]
 }
 
-fn different_states(survey: &Survey, scrapes: &Scrapes) -> Vec<String> {
+fn different_states(survey: &NodeSurvey, scrapes: &ScrapedMetrics) -> Vec<String> {
     let mut found = Vec::new();
     for (place, one) in survey.reports().enumerate() {
         let index = one.state_hash.index;

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, UNIX_EPOCH};
 
-use crate::cli::cluster::status::Survey;
+use crate::cli::cluster::status::NodeSurvey;
 use crate::cli::shared::connect::http_get;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -27,10 +27,10 @@ const RATIOS: [(&str, f64, &str); 4] = [
 type Series = BTreeMap<String, f64>;
 
 /// The metrics of each node that answered the survey, or why they are missing.
-pub(super) struct Scrapes(BTreeMap<u64, Result<Series, String>>);
+pub(super) struct ScrapedMetrics(BTreeMap<u64, Result<Series, String>>);
 
-impl Scrapes {
-    pub(super) async fn take(survey: &Survey) -> Self {
+impl ScrapedMetrics {
+    pub(super) async fn take(survey: &NodeSurvey) -> Self {
         let mut tasks = Vec::new();
         for answer in &survey.answers {
             let Ok(report) = &answer.status else { continue };
@@ -64,7 +64,7 @@ impl Scrapes {
 
     /// Scrapes again if a node has had failed or slow work, and drops the warnings about what has
     /// stopped, as it does after a cure. Returns a note for each instead.
-    pub(super) async fn drop_past_trouble(&mut self, survey: &Survey) -> Vec<String> {
+    pub(super) async fn drop_past_trouble(&mut self, survey: &NodeSurvey) -> Vec<String> {
         if self.checked().all(|(_, series)| high_ratios(series).next().is_none()) {
             return Vec::new();
         }
@@ -204,7 +204,7 @@ mod tests {
                 "quorate_recent_ratio{{of=\"failed_requests\"}} 1.0\n\
                  quorate_bad_events_total{{of=\"failed_requests\"}} {count}\n"
             );
-            Scrapes([(1, Ok(parse(&text)))].into())
+            ScrapedMetrics([(1, Ok(parse(&text)))].into())
         };
         for (later, notes, warnings) in [(5, 1, 0), (6, 0, 1)] {
             let mut scrapes = node(5);
@@ -221,7 +221,8 @@ mod tests {
                  quorate_state_hash{{stride=\"1024\"}} {hash}.0\n"
             )))
         };
-        let compare = |other| Scrapes([(1, node(1024, 7)), (2, other)].into()).different_states();
+        let compare =
+            |other| ScrapedMetrics([(1, node(1024, 7)), (2, other)].into()).different_states();
         assert_eq!(compare(node(1024, 7)), None);
         assert_eq!(compare(node(2048, 8)), None);
         assert_eq!(compare(node(1024, 8)), Some(([1, 2], "1024".to_owned())));

@@ -11,7 +11,7 @@ use quorate_protocol::wire::client::Status;
 use quorate_tools::etcd_launcher::{cluster_at, saved_config};
 
 use crate::cli::args::Common;
-use crate::cli::cluster::status::{Survey, ask_all};
+use crate::cli::cluster::status::{NodeSurvey, ask_all};
 use crate::cli::shared::config_file::found_config;
 use crate::cli::shared::connect::{addresses, agent_with};
 use crate::config::Config;
@@ -20,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Describes the addresses that belong to other clusters. One that does not answer is not a problem,
 /// because these lists often name former members.
-pub(super) async fn find(common: &Common, survey: &Survey) -> Option<String> {
+pub(super) async fn find(common: &Common, survey: &NodeSurvey) -> Option<String> {
     let config = found_config(common)?;
     let is_configured =
         |address: &str| config.nodes.iter().any(|node| node.client_advertise == address);

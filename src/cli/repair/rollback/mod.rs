@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use quorate_tools::rollback::{Action, EarlierState, Head, Options, Rollback, Wanted, Written};
 
-use self::report::{SHOWN, Summary, counted};
+use self::report::{PlanReport, SHOWN, counted};
 use crate::cli::args::{Common, RollbackArgs, Then};
 use crate::cli::repair::backup;
 use crate::cli::shared::confirm::confirm;
-use crate::cli::shared::connect::http::{Nodes, percent};
+use crate::cli::shared::connect::http::{HttpNodes, percent};
 use crate::cli::shared::connect::{builder, key};
 use crate::cli::shared::output::Failed;
 use crate::cli::shared::revision_at_time::{self, Purpose};
@@ -18,7 +18,7 @@ use crate::cli::shared::stderr::say;
 
 mod report;
 
-struct Command<'a> {
+struct RollbackCommand<'a> {
     common: &'a Common,
     args: &'a RollbackArgs,
     rollback: Rollback<'a>,
@@ -46,10 +46,10 @@ pub fn rollback(common: &Common, args: &RollbackArgs) -> Result<(), Failed> {
         dry_run,
     };
     let rollback = Rollback::connect(common, builder(common)?, &options)?;
-    Command { common, args, rollback }.run(wanted)
+    RollbackCommand { common, args, rollback }.run(wanted)
 }
 
-impl Command<'_> {
+impl RollbackCommand<'_> {
     fn run(&self, wanted: Wanted) -> Result<(), Failed> {
         let Self { common, args, rollback } = self;
         let path = args.resume.clone().unwrap_or_else(|| rollback.plan_path(&wanted));
@@ -90,7 +90,7 @@ impl Command<'_> {
         if args.dry_run {
             return report::dry_run(common, changes).map(|()| false);
         }
-        let summary = Summary::of(changes, &Written::default(), SHOWN)?;
+        let summary = PlanReport::of(changes, &Written::default(), SHOWN)?;
         summary.print(|_| !common.json())?;
         match self.rollback.count_transactions(plan, name)? {
             0 => {
@@ -141,7 +141,8 @@ impl Command<'_> {
         let prefix = percent(head.wanted.covering().first().map_or(&[], |prefix| prefix));
         let text = percent(format!("{what} {step}").as_bytes());
         let query = format!("/v1/events/rollback?prefix={prefix}&text={text}");
-        let sent = Nodes::new(self.common).and_then(|mut it| it.change(http::Method::PUT, &query));
+        let sent =
+            HttpNodes::new(self.common).and_then(|mut it| it.change(http::Method::PUT, &query));
         if let Err(failed) = sent {
             log::debug!("the rollback is not in the timeline: {}", failed.message);
         }

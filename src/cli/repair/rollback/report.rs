@@ -16,9 +16,9 @@ use crate::cli::shared::stderr::say;
 pub(super) const SHOWN: usize = 10;
 
 /// The number of keys of each kind, and the first of them.
-pub(super) struct Summary(BTreeMap<Action, (usize, Vec<Bytes>)>);
+pub(super) struct PlanReport(BTreeMap<Action, (usize, Vec<Bytes>)>);
 
-impl Summary {
+impl PlanReport {
     /// Keeps the names of up to `most` keys of each kind, and of all `KeepChanged` keys. A key that
     /// `written` lists as left alone counts as that, and not as planned.
     pub(super) fn of(plan: Reader<'_>, written: &Written, most: usize) -> Result<Self, Failed> {
@@ -69,7 +69,7 @@ pub(super) fn counted(keys: usize) -> String {
 
 /// Prints all that a plan would do.
 pub(super) fn dry_run(common: &Common, plan: Reader<'_>) -> Result<(), Failed> {
-    let summary = Summary::of(plan, &Written::default(), usize::MAX)?;
+    let summary = PlanReport::of(plan, &Written::default(), usize::MAX)?;
     if common.json() {
         return print_line(json!({"dry_run": true, "revision": null, "keys": summary.rows()}));
     }
@@ -84,7 +84,7 @@ pub(super) fn result(
     written: &Written,
     saved: Option<&Path>,
 ) -> Result<(), Failed> {
-    let summary = Summary::of(plan, written, if common.json() { usize::MAX } else { 0 })?;
+    let summary = PlanReport::of(plan, written, if common.json() { usize::MAX } else { 0 })?;
     let revision = Some(written.revision).filter(|revision| *revision != 0);
     if common.json() {
         let (keys, plan) = (summary.rows(), saved.map(Path::to_string_lossy));

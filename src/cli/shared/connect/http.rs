@@ -22,7 +22,7 @@ use crate::cli::shared::tls_and_token;
 const MOST_HOPS: usize = 5;
 
 /// The nodes of the cluster.
-pub(crate) struct Nodes {
+pub(crate) struct HttpNodes {
     agent: Agent,
     filter: ClusterFilter,
     timeout: Duration,
@@ -33,7 +33,7 @@ pub(crate) struct Nodes {
     pub(crate) has_met_older: bool,
 }
 
-impl Nodes {
+impl HttpNodes {
     pub(crate) fn new(common: &Common) -> Result<Self, Failed> {
         let timeout = Duration::from_millis(common.timeout_ms);
         Ok(Self {

@@ -28,12 +28,12 @@ const TRIAL_NAMES: [&str; 2] = [DEFAULT_NAME, "playground"];
 const THIS_MACHINE: [&str; 4] = ["127.0.0.1", "::1", "0.0.0.0", "::"];
 
 /// A source of endpoints.
-struct Source {
+struct EndpointSource {
     name: String,
     addresses: Vec<String>,
 }
 
-impl Source {
+impl EndpointSource {
     fn of_variable(name: &str) -> Option<Self> {
         let value = std::env::var(name).ok()?;
         let addresses = value.split([',', ' ']).filter(|it| !it.is_empty()).map(str::to_owned);
@@ -84,22 +84,22 @@ pub(crate) fn warn_of_ignored(common: &Common) {
 }
 
 /// The source that wins, and the others. `None` if there is no doubt, as with `--endpoints`.
-fn sources(common: &Common) -> Option<(Source, Vec<Source>)> {
-    let mut ignored: Vec<_> = UNREAD.into_iter().filter_map(Source::of_variable).collect();
+fn sources(common: &Common) -> Option<(EndpointSource, Vec<EndpointSource>)> {
+    let mut ignored: Vec<_> = UNREAD.into_iter().filter_map(EndpointSource::of_variable).collect();
     if !common.endpoints.is_empty() {
         let name = "QUORATE_ENDPOINTS";
         std::env::var(name).ok().filter(|value| *value == common.endpoints.join(","))?;
         ignored.extend(configured(common));
-        return Some((Source::of_variable(name)?, ignored));
+        return Some((EndpointSource::of_variable(name)?, ignored));
     }
     let variable = std::env::var_os("QUORATE_CONFIG");
     if variable.is_some_and(|path| common.config_file().starts_with(path)) {
         let local = Config::load(Path::new(LOCAL_CONFIG), &BTreeMap::new(), &[], None);
-        ignored.extend(local.ok().and_then(|(config, _)| Source::of_config(&config)));
+        ignored.extend(local.ok().and_then(|(config, _)| EndpointSource::of_config(&config)));
     }
     // Most commands end here, without reading the configuration once more.
     ignored.first()?;
-    let used = configured(common).unwrap_or_else(|| Source {
+    let used = configured(common).unwrap_or_else(|| EndpointSource {
         name: "the defaults".to_owned(),
         addresses: DEFAULT_ENDPOINTS.map(str::to_owned).to_vec(),
     });
@@ -107,8 +107,8 @@ fn sources(common: &Common) -> Option<(Source, Vec<Source>)> {
 }
 
 /// A pipe is left unread, because it can be read only once.
-fn configured(common: &Common) -> Option<Source> {
-    Source::of_config(&common.config_file().is_file().then(|| found_config(common))??)
+fn configured(common: &Common) -> Option<EndpointSource> {
+    EndpointSource::of_config(&common.config_file().is_file().then(|| found_config(common))??)
 }
 
 /// One spelling of an address.

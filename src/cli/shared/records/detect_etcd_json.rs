@@ -14,14 +14,14 @@ const NUMBERS: [&str; 3] = ["create_revision", "mod_revision", "version"];
 
 /// What the records so far show about the store that wrote the file.
 #[derive(Default)]
-pub(super) struct Origin {
+pub(super) struct JsonOrigin {
     /// Whether the next record is in the `kvs` of an etcd response.
     pub(super) in_etcd_answer: bool,
     /// Whether the last unambiguous record came from etcd.
     last_was_etcd: Option<bool>,
 }
 
-impl Origin {
+impl JsonOrigin {
     /// Whether etcd wrote this object, which was parsed from `text`.
     pub(super) fn is_etcd(&mut self, object: &Map<String, Value>, text: &str) -> bool {
         if let Some(certain) = self.certainly_etcd(object) {

@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use serde_json::{Map, Value};
 
-use super::detect_etcd_json::Origin;
+use super::detect_etcd_json::JsonOrigin;
 use super::{CR_ALONE, Record};
 use crate::cli::shared::suggestions::meant;
 
@@ -43,7 +43,7 @@ pub(super) enum Lost {
 }
 
 /// Parses a record.
-pub(super) fn record(text: &[u8], origin: &mut Origin) -> Result<(Record, Lost), String> {
+pub(super) fn record(text: &[u8], origin: &mut JsonOrigin) -> Result<(Record, Lost), String> {
     let text = std::str::from_utf8(text).map_err(|_| NOT_UTF8)?;
     let value: Value = serde_json::from_str(text).map_err(|error| syntax_error(text, &error))?;
     let object = value.as_object().ok_or("a record is a JSON object")?;

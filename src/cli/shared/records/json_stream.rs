@@ -5,11 +5,11 @@ use std::io::BufRead;
 
 use serde_json::Value;
 
-use super::{LONGEST_BYTES, Source};
+use super::{LONGEST_BYTES, RecordInput};
 
 /// A streaming reader of JSON objects.
-pub(super) struct Objects {
-    source: Source,
+pub(super) struct JsonStream {
+    source: RecordInput,
     /// The current line number.
     lines: u64,
     /// The line on which the latest object began.
@@ -28,8 +28,8 @@ pub(super) struct Objects {
 
 const CUT_SHORT: &str = "the JSON ends in the middle: was the file cut short?";
 
-impl Objects {
-    pub(super) fn new(source: Source) -> Self {
+impl JsonStream {
+    pub(super) fn new(source: RecordInput) -> Self {
         Self {
             source,
             lines: 1,

@@ -37,7 +37,7 @@ pub struct Record {
     pub value: Bytes,
 }
 
-type Source = Box<dyn BufRead + Send>;
+type RecordInput = Box<dyn BufRead + Send>;
 
 /// The records of a file, or of standard input.
 pub struct Records {
@@ -51,7 +51,7 @@ pub struct Records {
     quiet: bool,
     /// The warnings already printed.
     remarks: BTreeSet<String>,
-    origin: Origin,
+    origin: JsonOrigin,
     /// The next line that is not blank names the columns.
     skip_header: bool,
     header: Header,
@@ -72,8 +72,8 @@ pub struct Records {
 
 /// The input, split into lines or into JSON objects.
 enum Text {
-    Lines(Source),
-    Objects(Objects),
+    Lines(RecordInput),
+    Objects(JsonStream),
 }
 
 impl Records {
@@ -83,7 +83,7 @@ impl Records {
     /// If the file cannot be opened, or has an unsupported format such as gzip or UTF-16.
     pub fn open(file: &str, cells: Cells) -> Result<Self, Failed> {
         let file = without_at(file);
-        let (source, total): (Source, _) = if file == "-" {
+        let (source, total): (RecordInput, _) = if file == "-" {
             (Box::new(BufReader::new(io::stdin())), None)
         } else {
             let opened = File::open(file).map_err(|error| Failed::file(file, &error))?;
@@ -100,7 +100,7 @@ impl Records {
     /// If it cannot be read, or has an unsupported format.
     pub fn of(
         name: &str,
-        mut source: Source,
+        mut source: RecordInput,
         total: Option<u64>,
         cells: Cells,
     ) -> Result<Self, Failed> {
@@ -110,7 +110,7 @@ impl Records {
         let text = io::Cursor::new(head.get(mark..).unwrap_or_default().to_vec()).chain(source);
         let form = match form {
             Form::Lines => Text::Lines(Box::new(text)),
-            Form::Objects => Text::Objects(Objects::new(Box::new(text))),
+            Form::Objects => Text::Objects(JsonStream::new(Box::new(text))),
         };
         let read = mark as u64;
         let name = name.to_owned();
@@ -122,7 +122,7 @@ impl Records {
             line: 0,
             quiet: false,
             remarks: BTreeSet::new(),
-            origin: Origin::default(),
+            origin: JsonOrigin::default(),
             skip_header: false,
             header: Header::default(),
             repeated: RepeatedKeys::default(),
@@ -398,9 +398,9 @@ impl Records {
 #[cfg(test)]
 mod tests;
 
-use detect_etcd_json::Origin;
+use detect_etcd_json::JsonOrigin;
 use detect_format::Form;
 use header::{Header, HeaderCheck};
 use json::Lost;
-use json_stream::Objects;
+use json_stream::JsonStream;
 use repeated_keys::RepeatedKeys;

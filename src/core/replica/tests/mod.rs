@@ -299,7 +299,7 @@ fn only_a_write_that_will_be_resent_holds_up_later_ones() {
         Proposal { command: put(), reply: id, place }
     };
     for (code, holds_up) in [(ErrorCode::Overloaded, true), (ErrorCode::Unsupported, false)] {
-        let mut tickets = pending_requests::Tickets::<Plain>::after(0);
+        let mut tickets = pending_requests::PendingRequests::<Plain>::after(0);
         tickets.check_order(&write(1), NOW, Err(Failure::new(code, ""))).unwrap_err();
         assert_eq!(tickets.check_order(&write(2), NOW, Ok(())).is_err(), holds_up, "{code:?}");
     }

@@ -5,7 +5,7 @@ use quorate_protocol::types::StoreId;
 use quorate_protocol::wire::client::{AccessOp, Get, Op, Put, Success, Token, Transaction};
 
 use super::*;
-use quorate_sim::token_workload::{WARDEN, grant_of, hash};
+use quorate_sim::token_workload::{TOKEN_ADMIN, grant_of, hash};
 
 fn on_failure(op: Op) -> Op {
     Op::Transaction(Transaction { failure: vec![op], ..Transaction::default() })
@@ -46,7 +46,7 @@ fn i33_a_foreign_key_in_a_failure_branch_is_noticed() {
     let mut feed = Feed::of("I33");
     let token = Token { name: "t2".to_owned(), grant: grant_of(2), ends_at: 0 };
     let op = &Op::Access(AccessOp::Create { token, hash: hash(2) });
-    feed.tell(&Fact::Invoked { client: WARDEN, call: 0, op }).unwrap();
+    feed.tell(&Fact::Invoked { client: TOKEN_ADMIN, call: 0, op }).unwrap();
     let mut read = |call, key: &'static str| {
         let op = &on_failure(Op::Get(Get { key: key.into(), ..Get::default() }));
         feed.tell(&Fact::Invoked { client: 2, call, op }).unwrap();

@@ -11,7 +11,7 @@ use quorate_raft::{Boot, Message, Persist, RoleKind, Status};
 use quorate_state::kv::{Command, WriteOp};
 
 use quorate_sim::facts::Fact;
-use quorate_sim::global_state::Known;
+use quorate_sim::global_state::GlobalState;
 use quorate_sim::invariants::{Invariant, all};
 
 mod bank;
@@ -28,7 +28,7 @@ mod watches;
 
 /// Feeds facts to one invariant.
 struct Feed {
-    known: Known,
+    known: GlobalState,
     claim: Box<dyn Invariant>,
 }
 
@@ -37,7 +37,7 @@ impl Feed {
     /// entry.
     fn of(id: &str) -> Self {
         let claim = all().into_iter().find(|claim| claim.id() == id).unwrap();
-        let mut feed = Self { known: Known::default(), claim };
+        let mut feed = Self { known: GlobalState::default(), claim };
         for node in 1..=3 {
             feed.start(node, 1, None, &first()).unwrap();
         }

@@ -18,7 +18,7 @@ use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
 use crate::history::Operation;
-use crate::token_workload::{WARDEN, whose};
+use crate::token_workload::{TOKEN_ADMIN, whose};
 use crate::world::cluster::Cluster;
 use crate::world::ending::PROBE;
 use crate::world::queue::Event;
@@ -93,19 +93,19 @@ impl Clients {
     }
 
     /// Adds the client that manages tokens, if the plan has one.
-    pub(crate) fn add_warden(&mut self, cluster: &mut Cluster) {
-        if cluster.plan.workload.wardens == 0 {
+    pub(crate) fn add_token_admin(&mut self, cluster: &mut Cluster) {
+        if cluster.plan.workload.token_admins == 0 {
             return;
         }
         let endpoints = (1..=cluster.plan.machines()).map(|id| format!("n{id}")).collect();
-        let chance = Chance::stream(cluster.plan.seed, "client", WARDEN, 0);
-        self.add_client_of(cluster, WARDEN, endpoints, chance);
-        cluster.queue.push(cluster.now + 1, Event::Call { client: WARDEN });
+        let chance = Chance::stream(cluster.plan.seed, "client", TOKEN_ADMIN, 0);
+        self.add_client_of(cluster, TOKEN_ADMIN, endpoints, chance);
+        cluster.queue.push(cluster.now + 1, Event::Call { client: TOKEN_ADMIN });
     }
 
     pub(crate) fn habits_of(&self, cluster: &Cluster, seed: u64, id: u64) -> CallGenerator {
         match id {
-            WARDEN => CallGenerator::of_warden(seed, id, cluster.plan.workload.clients),
+            TOKEN_ADMIN => CallGenerator::of_token_admin(seed, id, cluster.plan.workload.clients),
             _ => CallGenerator::new(seed, id),
         }
     }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use quorate_core::applied_watermark::Source;
+use quorate_core::applied_watermark::DurableIn;
 use quorate_core::corruption_check;
 use quorate_core::replica::{Applied, Apply, Effects, Outcome, Proposal, look_up, recall};
 use quorate_protocol::types::{ChangeRefusal, Index, Moment, NodeId, Ticket};
@@ -387,7 +387,7 @@ impl Cluster {
     }
 
     pub(crate) fn applied(&mut self, id: NodeId, clock_ms: u64, answers: Vec<(Reply, Outcome)>) {
-        self.show_state(id, Source::Log);
+        self.show_state(id, DurableIn::Log);
         for (reply, outcome) in answers {
             self.server().answer_write(id, &reply, outcome);
         }

@@ -23,13 +23,13 @@ use crate::coverage::{Coverage, Sometimes};
 use crate::host::{self, Address};
 use crate::world::server::tunnels::Relays;
 
-pub(crate) type Host = host::Host<Reply, Question>;
+pub(crate) type Host = host::Host<Reply, ConnectionRead>;
 pub(crate) type Input = replica::Input<Host>;
 
 /// A running node.
 pub(crate) struct Process {
     pub(crate) replica: Replica<Host>,
-    pub(crate) reads: Reads<Question>,
+    pub(crate) reads: Reads<ConnectionRead>,
     pub(crate) shared: Arc<Shared>,
     pub(crate) wal: Wal,
     pub(crate) state: StateMachine,
@@ -229,13 +229,13 @@ impl Address for Reply {
 
 /// A read of a connection.
 #[derive(Clone, Debug)]
-pub(crate) struct Question {
+pub(crate) struct ConnectionRead {
     pub(crate) conn: u64,
     pub(crate) id: u64,
     pub(crate) op: ReadOp,
 }
 
-impl Asked for Question {
+impl Asked for ConnectionRead {
     fn read(&self) -> Option<&ReadOp> {
         Some(&self.op)
     }

@@ -1,7 +1,7 @@
 //! Starts and crashes of processes, their effect on the disk, and the file `applied` that gives the
 //! next start its applied watermark.
 
-use quorate_core::applied_watermark::{Applied, AppliedWatermark, SYNC_INTERVAL, Source};
+use quorate_core::applied_watermark::{Applied, AppliedWatermark, DurableIn, SYNC_INTERVAL};
 use quorate_core::fs::memory::Faults;
 use quorate_core::replica::{AppliedSummary, Shared};
 use quorate_core::store_presence::StoreBegins;
@@ -278,7 +278,7 @@ impl Cluster {
     }
 
     /// Publishes and records a new state, before anything is answered from it.
-    pub(crate) fn show_state(&mut self, node: NodeId, source: Source) {
+    pub(crate) fn show_state(&mut self, node: NodeId, source: DurableIn) {
         self.set_applied_summary(node);
         self.check_sizes(node);
         let Some(process) = &self.machine(node).process else { return };
@@ -299,7 +299,7 @@ impl Cluster {
         if let Some(shared) = self.shared(node).filter(|_| self.level(node) < V0_4) {
             shared.set_store_begins(StoreBegins::At(Index(0)));
         }
-        self.show_state(node, Source::Log);
+        self.show_state(node, DurableIn::Log);
         let Some(process) = &self.machine(node).process else { return };
         let watermark = self.watermark(node);
         if watermark.is_reached_by(process.state.position()) {

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::applied_watermark::Source;
+use quorate_core::applied_watermark::DurableIn;
 use quorate_core::capacity::{Capacities, Capacity, Policy};
 use quorate_core::replica;
 use quorate_protocol::types::{Index, NodeId};
@@ -277,7 +277,7 @@ impl Cluster {
         if self.ends_at(id, Point::Replaced) {
             return;
         }
-        self.show_state(id, Source::Snapshot);
+        self.show_state(id, DurableIn::Snapshot);
         self.server().answer_reads(id);
         self.server().publish(id);
         let rest = self.rest();

@@ -12,7 +12,7 @@ use quorate_state::kv::ReadOp;
 
 use super::Cluster;
 use super::audit::unanswered_requests::Request;
-use super::process::{Input, Question};
+use super::process::{ConnectionRead, Input};
 use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::plan::Power;
@@ -190,8 +190,8 @@ impl Cluster {
         }
     }
 
-    fn aimed_question(&mut self) -> Question {
+    fn aimed_question(&mut self) -> ConnectionRead {
         self.aim.last_id += 1;
-        Question { conn: AIMED, id: self.aim.last_id, op: ReadOp::Get(Get::default()) }
+        ConnectionRead { conn: AIMED, id: self.aim.last_id, op: ReadOp::Get(Get::default()) }
     }
 }

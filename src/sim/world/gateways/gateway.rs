@@ -12,7 +12,7 @@ use quorate_protocol::wire::client::{ErrorCode, Failure};
 use quorate_raft as raft;
 use quorate_state::kv::drawn;
 
-use super::etcd::Api;
+use super::etcd::EtcdApi;
 use super::faults::Faults;
 use super::links::Packet;
 use super::own_results::increment_of;
@@ -20,7 +20,9 @@ use super::{CALLS_END, Checked, Scene, Waiter, checks, violated};
 use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::world::cluster::Cluster;
-use crate::world::cluster::process::{GATEWAY, Input, Process, Question, Reply, Sender, salt};
+use crate::world::cluster::process::{
+    ConnectionRead, GATEWAY, Input, Process, Reply, Sender, salt,
+};
 
 pub(super) const SESSION_TTL_MS: u64 = 60_000;
 
@@ -40,7 +42,7 @@ struct Settings {
 pub(super) struct Gateway {
     pub(super) id: NodeId,
     pub(super) forwarder: Forwarder<Waiter>,
-    pub(super) etcd: Api,
+    pub(super) etcd: EtcdApi,
     /// Whether calls on this node must succeed promptly, because no fault excuses them.
     pub(super) is_spared: bool,
     pub(super) overloaded_until: Moment,
@@ -83,7 +85,7 @@ impl Gateway {
                 salt: salt(id, epoch),
                 ..settings.forward
             }),
-            etcd: Api::default(),
+            etcd: EtcdApi::default(),
             is_spared: false,
             overloaded_until: Moment(0),
             full_until: Moment(0),
@@ -305,7 +307,7 @@ impl Gateway {
         }
         for (tag, op) in effects.reads {
             self.asked.insert(tag, now);
-            cluster.server().read(self.id, Question { conn: GATEWAY, id: tag, op });
+            cluster.server().read(self.id, ConnectionRead { conn: GATEWAY, id: tag, op });
         }
         if let Some(position) = effects.committed {
             cluster.feed(self.id, raft::Input::Committed(position));

@@ -14,7 +14,7 @@ use crate::coverage::Sometimes;
 use crate::facts::Fact;
 use crate::world::clients::other_clusters::reply;
 use crate::world::cluster::Cluster;
-use crate::world::cluster::process::{Question, Reply};
+use crate::world::cluster::process::{ConnectionRead, Reply};
 use crate::world::cluster::swarm::AIMED;
 use crate::world::ending::PROBE;
 use crate::world::queue::Event;
@@ -181,7 +181,7 @@ impl Server<'_> {
     }
 
     /// Answers each read once its index is applied.
-    pub(crate) fn ask_state(&mut self, node: NodeId, questions: Vec<(Index, Question)>) {
+    pub(crate) fn ask_state(&mut self, node: NodeId, questions: Vec<(Index, ConnectionRead)>) {
         let Some((process, now)) = self.cluster.wind(node).filter(|_| !questions.is_empty()) else {
             return;
         };
@@ -198,7 +198,7 @@ impl Server<'_> {
         }
     }
 
-    fn answer_read(&mut self, node: NodeId, question: &Question) {
+    fn answer_read(&mut self, node: NodeId, question: &ConnectionRead) {
         self.cluster.note_answer(node, question, None);
         if self.is_turned_out(question.conn, node) {
             return;
@@ -218,7 +218,12 @@ impl Server<'_> {
         self.answer_restricted(question.conn, question.id, result);
     }
 
-    pub(crate) fn refuse_read(&mut self, node: NodeId, question: &Question, failure: Failure) {
+    pub(crate) fn refuse_read(
+        &mut self,
+        node: NodeId,
+        question: &ConnectionRead,
+        failure: Failure,
+    ) {
         self.cluster.note_answer(node, question, Some(&failure));
         if failure.code == ErrorCode::NoLeader && self.cluster.machine(node).leads() {
             self.cluster.observer.sometimes(Sometimes::ReadRefusedOnStepDown);

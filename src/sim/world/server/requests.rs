@@ -19,7 +19,7 @@ use crate::coverage::Sometimes;
 use crate::facts::Fact;
 use crate::random_workload::etcd::translate;
 use crate::token_workload::hash;
-use crate::world::cluster::process::{Input, Process, Question};
+use crate::world::cluster::process::{ConnectionRead, Input, Process};
 use crate::world::queue::Event;
 use crate::world::server::{Conn, ConnState};
 
@@ -94,17 +94,23 @@ impl Server<'_> {
                 let command = Command::CloseSession { session };
                 self.propose(conn, &command, Some(id), None);
             }
-            Op::Get(get) => self.query(node, session, Question { conn, id, op: ReadOp::Get(get) }),
+            Op::Get(get) => {
+                self.query(node, session, ConnectionRead { conn, id, op: ReadOp::Get(get) })
+            }
             Op::Range(range) => {
                 let op = ReadOp::Range(Box::new(range), PAGE);
-                self.query(node, session, Question { conn, id, op });
+                self.query(node, session, ConnectionRead { conn, id, op });
             }
             Op::Lease(LeaseOp::KeepAlive(lease)) => self.renew_if_own(node, conn, id, lease),
             Op::Lease(LeaseOp::Info(lease)) => {
-                self.query(node, session, Question { conn, id, op: ReadOp::Lease(lease, true) });
+                self.query(
+                    node,
+                    session,
+                    ConnectionRead { conn, id, op: ReadOp::Lease(lease, true) },
+                );
             }
             Op::Lease(LeaseOp::List(after)) => {
-                self.query(node, session, Question { conn, id, op: ReadOp::Leases(after) });
+                self.query(node, session, ConnectionRead { conn, id, op: ReadOp::Leases(after) });
             }
             Op::Resolve { session, id: of } => {
                 let command = Command::Resolve { session, id: of };
@@ -165,7 +171,7 @@ impl Server<'_> {
     }
 
     /// Renews a lease, through the leader if the connection is relayed.
-    pub(crate) fn renew(&mut self, node: NodeId, lease: u64, question: Question) {
+    pub(crate) fn renew(&mut self, node: NodeId, lease: u64, question: ConnectionRead) {
         if self.is_relayed(question.conn) {
             let request = forward::Request::Renew(lease);
             return self.pass_on(node, question.conn, Some(question.id), request);
@@ -174,7 +180,7 @@ impl Server<'_> {
     }
 
     /// A client reads, which keeps its session alive.
-    fn query(&mut self, node: NodeId, session: u64, question: Question) {
+    fn query(&mut self, node: NodeId, session: u64, question: ConnectionRead) {
         if session != 0
             && let Some(command) = self.keep_alive(question.conn, session)
         {
@@ -183,7 +189,7 @@ impl Server<'_> {
         self.read(node, question);
     }
 
-    pub(crate) fn read(&mut self, node: NodeId, question: Question) {
+    pub(crate) fn read(&mut self, node: NodeId, question: ConnectionRead) {
         let may_use_lease = self.cluster.plan.knobs.lease_reads;
         self.cluster.step(node, Input::Read { questions: vec![question], may_use_lease });
     }
@@ -265,7 +271,7 @@ impl Server<'_> {
     /// The id of a client's token at this node. Only the workload's clients present tokens.
     pub(crate) fn token_of(&mut self, node: NodeId, client: u64) -> Result<u64, Failure> {
         let workload = &self.cluster.plan.workload;
-        if workload.wardens == 0 || !(1..=workload.clients).contains(&client) {
+        if workload.token_admins == 0 || !(1..=workload.clients).contains(&client) {
             return Ok(0);
         }
         let process = self.cluster.machine(node).process.as_ref();
@@ -292,7 +298,7 @@ impl Server<'_> {
         let has_token = self.cluster.conns.get(&conn).is_some_and(|known| known.token != 0);
         let reads_first =
             self.way(conn).renewal_check(has_token, is_limited) != RenewalCheck::Nothing;
-        let question = Question { conn, id, op: ReadOp::Lease(lease, reads_first) };
+        let question = ConnectionRead { conn, id, op: ReadOp::Lease(lease, reads_first) };
         if !reads_first {
             return self.renew(node, lease, question);
         }
@@ -316,7 +322,7 @@ impl Server<'_> {
                 }
                 if is_own {
                     let op = ReadOp::Lease(lease.lease, false);
-                    return self.renew(node, lease.lease, Question { conn, id, op });
+                    return self.renew(node, lease.lease, ConnectionRead { conn, id, op });
                 }
                 result = Err(Failure::new(ErrorCode::PermissionDenied, "it has others' keys"));
             }

@@ -21,7 +21,7 @@ use super::Server;
 use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::world::cluster::audit::unanswered_requests::Request::Relayed;
-use crate::world::cluster::process::{Question, salt};
+use crate::world::cluster::process::{ConnectionRead, salt};
 use crate::world::queue::{Event, Hop};
 
 /// The round trip that is reported to the nodes, in runs where they are far apart.
@@ -444,7 +444,11 @@ impl Server<'_> {
                 self.cluster.propose_encoded(node, command, Some((conn, id)), place);
             }
             Request::Renew(lease) => {
-                self.renew(node, lease, Question { conn, id, op: ReadOp::Lease(lease, false) });
+                self.renew(
+                    node,
+                    lease,
+                    ConnectionRead { conn, id, op: ReadOp::Lease(lease, false) },
+                );
             }
             other => unreachable!("simulated connections do not relay {other:?}"),
         }

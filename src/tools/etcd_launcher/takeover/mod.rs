@@ -20,7 +20,7 @@ use quorate_actors::runtime::sockets::tls::Tls;
 use quorate_backup::etcd_directory::{self, EtcdDirectory};
 use quorate_config::{Config, Node};
 use quorate_core::start::{
-    Answers, Decision, EtcdFlags, EtcdLog, Files, Flags, Part, Question, Step, decide,
+    Answers, Decision, EtcdFlags, EtcdLog, Files, Flags, Part, PeerQuestion, Step, decide,
 };
 use quorate_etcd::takeover::cluster_name;
 use quorate_node::founding::record_fenced;
@@ -109,7 +109,7 @@ impl Preparation {
                     return Ok(Self::TakeOver { found: found.into(), is_forced });
                 }
                 (Decision::Force, _) => return Ok(Self::Force),
-                (Decision::Wait(Question::MembersWithData), _) => {
+                (Decision::Wait(PeerQuestion::MembersWithData), _) => {
                     return Ok(Self::CheckEmpty(files.into(), flags));
                 }
                 _ if forces && files.has_store() => return Ok(Self::IgnoreForce),

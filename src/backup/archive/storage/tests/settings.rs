@@ -4,7 +4,7 @@ use std::io;
 
 use jiff::Timestamp;
 
-use super::super::credentials::{Cache, Source};
+use super::super::credentials::{Cache, CredentialSource};
 use super::super::{Storage, endpoint};
 use super::{EMPTY_LIST, Mock, error, home};
 
@@ -91,7 +91,8 @@ fn a_role_without_a_usable_source_is_refused() {
         ("source_profile = b\n[profile b]\nrole_arn = b\nsource_profile = default", "loop"),
     ] {
         let (_home, environment) = home("", &format!("[default]\nrole_arn = a\n{rest}"));
-        let said = Source::of(&environment.settings().unwrap()).err().unwrap().to_string();
+        let said =
+            CredentialSource::of(&environment.settings().unwrap()).err().unwrap().to_string();
         assert!(said.contains(why), "{said}");
     }
 }
@@ -115,7 +116,8 @@ fn missing_credentials_are_refused_with_the_setting_at_fault() {
         ("AWS_SHARED_CREDENTIALS_FILE=~/keys", "", "~/keys, which does not exist"),
     ] {
         let (_home, environment) = home(variables, file);
-        let said = Source::of(&environment.settings().unwrap()).err().unwrap().to_string();
+        let said =
+            CredentialSource::of(&environment.settings().unwrap()).err().unwrap().to_string();
         assert!(said.contains(why) && !said.contains("hidden"), "{why}: {said}");
     }
 }

@@ -14,7 +14,7 @@ use quorate_protocol::wire::client::{ErrorCode, Failure};
 
 use crate::coverage::Sometimes;
 use crate::world::cluster::Cluster;
-use crate::world::cluster::process::{Input, Question, Reply};
+use crate::world::cluster::process::{ConnectionRead, Input, Reply};
 
 /// How long a leader may gather renewals, or writes that it must look up.
 const GATHERING_US: u64 = 20_000;
@@ -189,7 +189,12 @@ impl Cluster {
     }
 
     /// Notes the answer to a read or a renewal.
-    pub(crate) fn note_answer(&mut self, node: NodeId, to: &Question, refusal: Option<&Failure>) {
+    pub(crate) fn note_answer(
+        &mut self,
+        node: NodeId,
+        to: &ConnectionRead,
+        refusal: Option<&Failure>,
+    ) {
         let Some(process) = &mut self.machine_mut(node).process else { return };
         let kinds = [Request::Read(to.conn, to.id), Request::Renewal(to.conn, to.id)];
         let arrived = kinds.into_iter().find_map(|request| process.waits.end(request));

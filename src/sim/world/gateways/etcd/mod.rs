@@ -37,7 +37,7 @@ use stream::Stream;
 
 /// The calls and the stream of one process.
 #[derive(Default)]
-pub(super) struct Api {
+pub(super) struct EtcdApi {
     calls: BTreeMap<u64, Running>,
     stream: Stream,
     /// The highest revision in any result of this node.
@@ -49,7 +49,7 @@ struct Running {
     call: Pin<Box<dyn Future<Output = Result<Response, Error>>>>,
 }
 
-impl Api {
+impl EtcdApi {
     pub(super) fn start_call(&mut self, scene: &mut Scene) {
         let request = Request::draw(&mut scene.chance, &scene.timeline);
         let number = scene.timeline.called(request.clone());
@@ -107,7 +107,7 @@ impl Api {
     }
 }
 
-/// The store of one call. It holds each read or write until the [`Api`] has its result.
+/// The store of one call. It holds each read or write until the [`EtcdApi`] has its result.
 #[derive(Default)]
 struct Port {
     asked: RefCell<Option<Call>>,
