@@ -101,7 +101,9 @@ impl SharedClusterCheck {
             nodes_to_ask.into_iter().map(|witness| question.ask(witness)).collect();
         while let Some((witness, answer)) = pending.next().await {
             let mut check = self.check();
-            answer.inspect(|answer| check.hear(&witness, answer));
+            if let Some(answer) = &answer {
+                check.hear(&witness, answer);
+            }
             if check.has_own_store(address, reply) {
                 return;
             }

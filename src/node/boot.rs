@@ -48,7 +48,9 @@ pub fn prepare(
 ) -> Result<Start, Error> {
     let measure = memory::gauge(config, share);
     let config = &memory::fitted(config, share);
-    memory::warning(config).inspect(|warning| log::warn!("memory: {warning}"));
+    if let Some(warning) = memory::warning(config) {
+        log::warn!("memory: {warning}");
+    }
     // An embedded node may have glibc's allocator. That reuses freed memory only within an arena, and
     // hands an exited thread's arena to the next new thread (`arena_thread_freeres`), which here is
     // the state machine's. If any other thread loaded the state, overwrites would double its memory.
@@ -61,7 +63,9 @@ pub fn prepare(
     });
     let mut start = loaded.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
     // Only now does the directory of a new node exist.
-    memory::directory_warning(&node.data_dir, share).inspect(|text| log::warn!("memory: {text}"));
+    if let Some(text) = memory::directory_warning(&node.data_dir, share) {
+        log::warn!("memory: {text}");
+    }
     start.settings.room.measure = measure;
     let is_chosen = config.is_set("limits.connections");
     open_files::fit(&mut start.settings, is_chosen, share);

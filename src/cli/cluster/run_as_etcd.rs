@@ -46,7 +46,9 @@ pub fn etcd(common: &Common, flags: &[String]) -> Result<(), Failed> {
     let launcher = Launcher::new(common, line, &common.set)?;
     let Some(signals) = signals else {
         launcher.notes.iter().for_each(|note| warn(false, note));
-        launcher.security_warning().inspect(|text| warn(false, text));
+        if let Some(text) = launcher.security_warning() {
+            warn(false, &text);
+        }
         return if purpose == Purpose::Check { check(&launcher) } else { print_config(&launcher) };
     };
     let log = NodeLog::install(&launcher.config, common.verbose);
@@ -55,7 +57,9 @@ pub fn etcd(common: &Common, flags: &[String]) -> Result<(), Failed> {
     if launcher.flag_set.is_on("enable-v2") {
         log::warn!(target: LOG_TARGET, "flags: despite --enable-v2, clients of version 2 of the API will fail");
     }
-    launcher.security_warning().inspect(|text| log::warn!(target: LOG_TARGET, "flags: {text}"));
+    if let Some(text) = launcher.security_warning() {
+        log::warn!(target: LOG_TARGET, "flags: {text}");
+    }
     node::log_warnings(&launcher.warnings);
     if launcher.contacts_peers() {
         boot_wait::wait(&launcher.config.nodes[0])?;

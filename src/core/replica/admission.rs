@@ -31,6 +31,14 @@ enum Shortage {
     Leases(LeaseRoom),
 }
 
+/// What a leader does with a command, unless its connection's order forbids that.
+enum Verdict {
+    Accept,
+    /// Decide again after the command has been looked up.
+    Hold,
+    Refuse(Failure),
+}
+
 impl Shortage {
     /// The reason to refuse this command, if it adds data.
     fn reason_for(&self, command: &Bytes) -> Option<&str> {
@@ -72,10 +80,12 @@ impl<H: Host> Admission<H> {
         if shortage.is_none() && is_orderly && raft.shared.allows_everything() {
             return proposals;
         }
-        let judge = |(number, proposal)| {
-            self.judge(proposal, looked_up.get(number).copied(), shortage.as_mut(), raft)
+        let admit_one = |(number, proposal)| {
+            let claim = looked_up.get(number).copied();
+            let verdict = self.judge(&proposal, claim, shortage.as_mut(), raft);
+            self.carry_out(verdict, proposal, raft)
         };
-        proposals.into_iter().enumerate().filter_map(judge).collect()
+        proposals.into_iter().enumerate().filter_map(admit_one).collect()
     }
 
     fn shortage(&mut self, looked_up: &[Claim], raft: &RaftWithRequests<H>) -> Option<Shortage> {
@@ -104,44 +114,85 @@ impl<H: Host> Admission<H> {
         }
     }
 
+    /// `claim` is `None` until the command has been looked up.
     fn judge(
         &mut self,
-        proposal: Proposal<H::Reply>,
+        proposal: &Proposal<H::Reply>,
         claim: Option<Claim>,
         shortage: Option<&mut Shortage>,
-        raft: &mut RaftWithRequests<H>,
-    ) -> Option<Proposal<H::Reply>> {
-        let command = &proposal.command;
-        let is_disk_full = matches!(shortage, Some(Shortage::Disk(_)));
+        raft: &RaftWithRequests<H>,
+    ) -> Verdict {
+        let verdict = self.judge_command(&proposal.command, claim, shortage, raft);
+        // It must not overtake a held write of its connection.
+        if connection_number::<H>(proposal).is_some_and(|it| self.duplicate_checks.blocks(it)) {
+            return Verdict::Hold;
+        }
+        // A retry gets its first reply, even if the command would be refused now.
+        let may_be_retry = claim.is_none() && Command::write_id(&proposal.command).is_some();
+        if may_be_retry && matches!(verdict, Verdict::Refuse(_)) {
+            return Verdict::Hold;
+        }
+        verdict
+    }
+
+    /// Judges a command by the members' levels and by the space that is left.
+    fn judge_command(
+        &mut self,
+        command: &Bytes,
+        claim: Option<Claim>,
+        shortage: Option<&mut Shortage>,
+        raft: &RaftWithRequests<H>,
+    ) -> Verdict {
         let check = |reason: Option<&str>| {
             raft.shared.with_upgrade(|it| check_proposal(command, reason, it))
         };
-        let mut checked = check(shortage.as_ref().and_then(|it| it.reason_for(command)));
-        let lacks_space = checked.as_ref().is_err_and(Failure::is_out_of_space);
-        if lacks_space && is_disk_full && raft.node.expects_relief(raft.now) {
-            let text =
-                "the leader's disk is nearly full, and another node may take over: try again";
-            checked = Err(Failure::new(ErrorCode::Overloaded, text));
+        let Err(failure) = check(shortage.as_ref().and_then(|it| it.reason_for(command))) else {
+            return Verdict::Accept;
+        };
+        if !failure.is_out_of_space() {
+            return Verdict::Refuse(failure);
         }
-        let may_fit = lacks_space && !is_disk_full;
-        if may_fit && claim.zip(shortage).is_some_and(|(claim, it)| self.fits(claim, it)) {
-            checked = check(None);
+        if matches!(shortage, Some(Shortage::Disk(_))) {
+            let may_hand_over = raft.node.expects_relief(raft.now);
+            return Verdict::Refuse(if may_hand_over { disk_nearly_full() } else { failure });
         }
-        let connection = H::connection_of(&proposal.reply).map(|it| H::number_and_window(it).0);
-        let may_be_retry = claim.is_none() && Command::write_id(command).is_some();
-        let is_blocked =
-            connection.is_some_and(|connection| self.duplicate_checks.blocks(connection));
-        if is_blocked || (checked.is_err() && may_be_retry) || (may_fit && claim.is_none()) {
-            if !self.duplicate_checks.is_full() {
-                let (bytes, ordered) = (command.len(), proposal.place.and(connection));
+        // A full store still takes some writes. Only the look-up shows how much this one adds.
+        let Some(claim) = claim else { return Verdict::Hold };
+        if !shortage.is_some_and(|it| self.fits(claim, it)) {
+            return Verdict::Refuse(failure);
+        }
+        // It has room, but the other rules still apply.
+        match check(None) {
+            Ok(()) => Verdict::Accept,
+            Err(failure) => Verdict::Refuse(failure),
+        }
+    }
+
+    /// Returns the proposal if it may go to Raft. Otherwise holds or refuses it.
+    fn carry_out(
+        &mut self,
+        verdict: Verdict,
+        proposal: Proposal<H::Reply>,
+        raft: &mut RaftWithRequests<H>,
+    ) -> Option<Proposal<H::Reply>> {
+        let checked = match verdict {
+            Verdict::Accept => Ok(()),
+            Verdict::Refuse(failure) => Err(failure),
+            Verdict::Hold if self.duplicate_checks.is_full() => {
+                Err(raft.failure(Refusal::Overloaded))
+            }
+            Verdict::Hold => {
+                let bytes = proposal.command.len();
+                let ordered = proposal.place.and(connection_number::<H>(&proposal));
                 self.duplicate_checks.hold(proposal, bytes, ordered);
                 return None;
             }
-            checked = Err(raft.failure(Refusal::Overloaded));
+        };
+        if let Err(failure) = keep_order(&proposal, checked, raft) {
+            raft.refuse(proposal, failure);
+            return None;
         }
-        let Err(failure) = keep_order(&proposal, checked, raft) else { return Some(proposal) };
-        raft.refuse(proposal, failure);
-        None
+        Some(proposal)
     }
 
     /// Notes the end of an advance of the clock. Returns the commands to look up after it.
@@ -183,6 +234,16 @@ impl<H: Host> Admission<H> {
         proposals.extend(held);
         (proposals, looked_up)
     }
+}
+
+fn connection_number<H: Host>(proposal: &Proposal<H::Reply>) -> Option<u64> {
+    let (number, _) = H::number_and_window(H::connection_of(&proposal.reply)?);
+    Some(number)
+}
+
+fn disk_nearly_full() -> Failure {
+    let text = "the leader's disk is nearly full, and another node may take over: try again";
+    Failure::new(ErrorCode::Overloaded, text)
 }
 
 /// Adds the order's verdict to the other checks of a write.

@@ -63,8 +63,10 @@ impl<H: Host> ClockAdvances<H> {
     ) {
         self.proposer.follow(raft.now, raft.node.serving_term(), self.timed);
         let count = self.renewals.len().min(MOST_RENEWED);
-        let doubted = usize::from(duplicate_checks.asks_for_round(raft.now));
-        if let Some(advance_ms) = self.proposer.due(raft.now, count + doubted) {
+        // All held writes together wait for an advance as one more renewal would.
+        let needs_round = duplicate_checks.asks_for_round(raft.now);
+        let waiting = count + usize::from(needs_round);
+        if let Some(advance_ms) = self.proposer.due(raft.now, waiting) {
             self.propose(advance_ms, count, raft, entries, duplicate_checks);
         }
     }

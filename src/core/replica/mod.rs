@@ -221,7 +221,9 @@ impl<H: Host> Replica<H> {
             self.advances.settled();
             self.admission.advance_settled(ticket, is_committed)
         });
-        self.has_store_number = self.has_store_number || self.raft.shared.keep_to_store(&mut out);
+        if !self.has_store_number {
+            self.has_store_number = self.raft.shared.keep_to_store(&mut out);
+        }
         if let Some(last) = out.apply.as_ref().and_then(|apply| apply.entries.last()) {
             self.replay.handed = last.index;
             self.learn_where_store_begins(last.position());
@@ -300,8 +302,10 @@ impl<H: Host> Replica<H> {
     /// not to be retries.
     fn propose(&mut self, proposals: Vec<Proposal<H::Reply>>, looked_up: &[Claim]) {
         if self.is_stopping {
-            let refuse = |it: Proposal<_>| self.raft.refuse(it, refusals::leaving());
-            return proposals.into_iter().for_each(refuse);
+            for proposal in proposals {
+                self.raft.refuse(proposal, refusals::leaving());
+            }
+            return;
         }
         self.entries.found_store(&mut self.raft, &mut self.advances.proposer);
         self.entries.propose_time(&mut self.raft);

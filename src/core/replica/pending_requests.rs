@@ -178,7 +178,9 @@ impl<H: Host> PendingRequests<H> {
 
     /// Forgets a denied write of this proposal's connection.
     pub(super) fn forget_denial(&mut self, proposal: &Proposal<H::Reply>, id: u64) {
-        self.denied(proposal).and_then(|denied| denied.remove(&id));
+        if let Some(denied) = self.denied(proposal) {
+            denied.remove(&id);
+        }
     }
 
     fn denied(&mut self, proposal: &Proposal<H::Reply>) -> Option<&mut BTreeMap<u64, WriteId>> {
@@ -210,9 +212,13 @@ impl<H: Host> PendingRequests<H> {
     /// kept for one more tick, because its writes may still be on their way here.
     pub(super) fn forget_connections(&mut self) {
         self.orders.retain(|_, known| {
-            let is_gone =
-                H::has_ended(&known.connection) && std::mem::replace(&mut known.had_ended, true);
-            !(is_gone || (known.order.awaits_nothing() && known.denied.is_empty()))
+            if H::has_ended(&known.connection) {
+                if known.had_ended {
+                    return false;
+                }
+                known.had_ended = true;
+            }
+            !known.order.awaits_nothing() || !known.denied.is_empty()
         });
     }
 }

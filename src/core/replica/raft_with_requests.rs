@@ -99,8 +99,7 @@ impl<H: Host> RaftWithRequests<H> {
 
     pub(super) fn read(&mut self, questions: Vec<H::Question>, may_use_lease: bool) {
         let tickets = vec![self.tickets.add(Waiting::Reads(questions))];
-        let input = if may_use_lease { Input::LeaseRead } else { Input::Read };
-        self.step(input(tickets));
+        self.step(if may_use_lease { Input::LeaseRead(tickets) } else { Input::Read(tickets) });
     }
 
     /// Refuses a command without asking Raft.
@@ -135,7 +134,8 @@ impl<H: Host> RaftWithRequests<H> {
     /// Begins or ends the seclusion.
     pub(super) fn follow_directory(&mut self, out: &mut Effects<H>) {
         if !self.shared.is_directory_lost() {
-            out.persists.extend(self.secluded.take().into_iter().flatten());
+            let held = self.secluded.take().unwrap_or_default();
+            out.persists.extend(held);
         } else if self.secluded.is_none() {
             self.secluded = Some(Vec::new());
             self.step(Input::StepDown);
@@ -158,8 +158,10 @@ impl<H: Host> RaftWithRequests<H> {
         }
         self.follow_state();
         if let Some(held) = &mut self.secluded {
-            raft.persist.iter().for_each(|it| self.host.observe(Observation::HoldsBack(it)));
-            held.extend(raft.persist.take());
+            if let Some(persist) = raft.persist.take() {
+                self.host.observe(Observation::HoldsBack(&persist));
+                held.push(persist);
+            }
             raft.messages.clear();
         }
         out.persists.extend(raft.persist);

@@ -118,59 +118,71 @@ pub enum Cause {
     OtherCluster,
 }
 
-/// A group of rules either ends the search with a decision, or lets the next group look.
-type Rules<T = ()> = Result<T, Decision>;
-
 /// Decides what a node does next.
+///
+/// Each `check_` function below is a group of rules. It returns a decision, or `None` to leave that
+/// to the next group.
 #[must_use]
 pub fn decide(files: &Files, flags: &Flags, answers: &Answers) -> Decision {
-    let all = || {
-        match flags.etcd {
-            Some(etcd) => check_member(files, etcd)?,
-            None => check_no_etcd(files)?,
-        }
-        check_restore(files.restore.as_ref())?;
-        check_lock(files)?;
-        check_fenced(files, flags)?;
-        let owner = owner(files)?;
-        if let Some(etcd) = flags.etcd {
-            check_etcd_flags(files, etcd, flags.joins, answers)?;
-        }
-        let Some(owner) = owner else { return without_data(files, flags, answers) };
-        if let Some(node) = &flags.node {
-            check_first_start(files, flags, answers, owner, node)?;
-            check_owner(files, owner, node)?;
-        }
-        with_data(files, owner)
+    if let Some(decision) = check_directory(files, flags) {
+        return decision;
+    }
+    let owner = match owner(files) {
+        Ok(owner) => owner,
+        Err(refusal) => return refusal.into(),
     };
-    all().unwrap_or_else(|decision| decision)
+    if let Some(etcd) = flags.etcd
+        && let Some(decision) = check_etcd_flags(files, etcd, flags.joins, answers)
+    {
+        return decision;
+    }
+    let Some(owner) = owner else { return without_data(files, flags, answers) };
+    if let Some(node) = &flags.node
+        && let Some(decision) = check_first_start(files, flags, answers, owner, node)
+            .or_else(|| check_owner(files, owner, node))
+    {
+        return decision;
+    }
+    with_data(files, owner)
+}
+
+/// The rules that hold whoever owns the directory.
+fn check_directory(files: &Files, flags: &Flags) -> Option<Decision> {
+    let by_etcds_files = match flags.etcd {
+        Some(etcd) => check_member(files, etcd),
+        None => check_no_etcd(files),
+    };
+    by_etcds_files
+        .or_else(|| check_restore(files.restore.as_ref()))
+        .or_else(|| check_lock(files))
+        .or_else(|| check_fenced(files, flags))
 }
 
 /// With etcd's flags, `member` stands for the whole store, as it does in etcd.
-fn check_member(files: &Files, etcd: EtcdFlags) -> Rules {
+fn check_member(files: &Files, etcd: EtcdFlags) -> Option<Decision> {
     let path = &files.path;
     if files.is_switching {
-        return check_lock(files).and(Err(Decision::Prepare(Step::FinishSwitch)));
+        return check_lock(files).or(Some(Decision::Prepare(Step::FinishSwitch)));
     }
     match &files.member {
-        Member::Usual => Ok(()),
-        Member::Etcd => Err(take_over(files, etcd)?),
-        Member::Removed => check_lock(files).and(Err(Decision::Prepare(Step::SetDataAside))),
-        Member::Foreign => refuse(
+        Member::Usual => None,
+        Member::Etcd => Some(take_over(files, etcd)),
+        Member::Removed => check_lock(files).or(Some(Decision::Prepare(Step::SetDataAside))),
+        Member::Foreign => Some(refuse(
             Cause::Foreign,
             format!(
                 "{path}/member belongs to another data directory, and holds no data: Quorate's data \
                  is in the files beside it. Put that whole directory back; it may be \
                  {path}/replaced-N. No data was changed"
             ),
-        ),
-        Member::Unreadable(error) => refuse(Cause::Unreadable, error.clone()),
+        )),
+        Member::Unreadable(error) => Some(refuse(Cause::Unreadable, error.clone())),
     }
 }
 
-fn take_over(files: &Files, etcd: EtcdFlags) -> Rules<Decision> {
+fn take_over(files: &Files, etcd: EtcdFlags) -> Decision {
     let path = &files.path;
-    let log = files.etcd_log.as_ref().ok_or(Decision::Read(Part::EtcdLog))?;
+    let Some(log) = &files.etcd_log else { return Decision::Read(Part::EtcdLog) };
     if log.first_file.is_none() {
         let text = format!(
             "etcd's log is not in {}, so its database may lack writes. Check --wal-dir. If the log is \
@@ -180,9 +192,11 @@ fn take_over(files: &Files, etcd: EtcdFlags) -> Rules<Decision> {
         );
         return refuse(Cause::EtcdsFiles, text);
     }
-    let is_restored = files.is_restored_by_etcd.ok_or(Decision::Read(Part::EtcdDatabase))?;
+    let Some(is_restored) = files.is_restored_by_etcd else {
+        return Decision::Read(Part::EtcdDatabase);
+    };
     if let Identity::Damaged(what) = &files.identity {
-        return Err(Refusal::damaged(path, what).into());
+        return Refusal::damaged(path, what).into();
     }
     if files.has_store() && !is_restored {
         let text = format!(
@@ -192,40 +206,38 @@ fn take_over(files: &Files, etcd: EtcdFlags) -> Rules<Decision> {
         );
         return refuse(Cause::EtcdsFiles, text);
     }
-    Ok(Decision::TakeOver { is_forced: etcd.forces && !files.had_force_flag })
+    Decision::TakeOver { is_forced: etcd.forces && !files.had_force_flag }
 }
 
 /// Keeps a node from starting empty beside etcd's data, or in the middle of a takeover.
-fn check_no_etcd(files: &Files) -> Rules {
+fn check_no_etcd(files: &Files) -> Option<Decision> {
     let is_etcds = matches!(files.identity, Identity::New | Identity::Lost)
         && matches!(files.member, Member::Etcd | Member::Unreadable(_));
     if !is_etcds && !files.is_switching {
-        return Ok(());
+        return None;
     }
     let text = format!(
         "{} holds etcd's data. Nothing was changed. To take it over, start `quorate etcd` with \
          etcd's flags. To copy it to a node with a config.toml, see `quorate migrate --help`",
         files.path
     );
-    refuse(Cause::EtcdsFiles, text)
+    Some(refuse(Cause::EtcdsFiles, text))
 }
 
-fn check_restore(restore: Option<&InterruptedRestore>) -> Rules {
-    restore.map_or(Ok(()), |restore| Err(Refusal::interrupted(restore).into()))
+fn check_restore(restore: Option<&InterruptedRestore>) -> Option<Decision> {
+    restore.map(|restore| Refusal::interrupted(restore).into())
 }
 
-fn check_lock(files: &Files) -> Rules {
-    files.holder.as_ref().map_or(Ok(()), |holder| Err(Refusal::in_use(&files.path, holder).into()))
+fn check_lock(files: &Files) -> Option<Decision> {
+    files.holder.as_ref().map(|holder| Refusal::in_use(&files.path, holder).into())
 }
 
-fn check_fenced(files: &Files, flags: &Flags) -> Rules {
-    match &files.fenced {
-        None => Ok(()),
-        Some(_) if flags.joins && matches!(files.identity, Identity::New) => {
-            Err(Decision::Prepare(Step::ForgetFenced))
-        }
-        Some(why) => refuse(Cause::Fenced, why.clone()),
+fn check_fenced(files: &Files, flags: &Flags) -> Option<Decision> {
+    let why = files.fenced.as_ref()?;
+    if flags.joins && matches!(files.identity, Identity::New) {
+        return Some(Decision::Prepare(Step::ForgetFenced));
     }
+    Some(refuse(Cause::Fenced, why.clone()))
 }
 
 /// `None` if the directory is new.
@@ -256,28 +268,33 @@ pub fn check_format(path: &str, format: u64) -> Result<(), Refusal> {
     Err(Refusal { cause: Cause::Newer, message })
 }
 
-fn check_etcd_flags(files: &Files, etcd: EtcdFlags, joins: bool, answers: &Answers) -> Rules {
+fn check_etcd_flags(
+    files: &Files,
+    etcd: EtcdFlags,
+    joins: bool,
+    answers: &Answers,
+) -> Option<Decision> {
     if files.has_store() {
         // etcd acts at every start with the flag, which splits a cluster that has grown again.
-        return if etcd.forces && !files.had_force_flag { Err(Decision::Force) } else { Ok(()) };
+        return (etcd.forces && !files.had_force_flag).then_some(Decision::Force);
     }
-    if etcd.has_wal_dir
-        && let Some(file) =
-            &files.etcd_log.as_ref().ok_or(Decision::Read(Part::EtcdLog))?.first_file
-    {
-        let text = format!(
-            "{file} is a log of etcd, but the data directory is empty. Check --data-dir, or empty \
-             --wal-dir. No data was changed"
-        );
-        return refuse(Cause::EtcdsFiles, text);
+    if etcd.has_wal_dir {
+        let Some(log) = &files.etcd_log else { return Some(Decision::Read(Part::EtcdLog)) };
+        if let Some(file) = &log.first_file {
+            let text = format!(
+                "{file} is a log of etcd, but the data directory is empty. Check --data-dir, or empty \
+                 --wal-dir. No data was changed"
+            );
+            return Some(refuse(Cause::EtcdsFiles, text));
+        }
     }
     if joins || !etcd.is_reachable {
-        return Ok(());
+        return None;
     }
     // A founder asks only the members that it lists, and recognizes only those that run Quorate.
     let why = match &answers.member_with_data {
-        None => return Err(Decision::Wait(PeerQuestion::MembersWithData)),
-        Some(MemberWithData::NotFound) => return Ok(()),
+        None => return Some(Decision::Wait(PeerQuestion::MembersWithData)),
+        Some(MemberWithData::NotFound) => return None,
         Some(MemberWithData::Caller(address)) => founded_again(&format!("a member at {address}")),
         Some(MemberWithData::Etcd(address)) => format!(
             "the member at {address} has etcd's data, and this one has none, so it does not found an \
@@ -285,7 +302,7 @@ fn check_etcd_flags(files: &Files, etcd: EtcdFlags, joins: bool, answers: &Answe
              Quorate on all members. To begin without any data, empty all data directories"
         ),
     };
-    Err(Decision::Prepare(Step::RecordFenced(why)))
+    Some(Decision::Prepare(Step::RecordFenced(why)))
 }
 
 /// The error for a node without data that `peer` takes for a member of its cluster.
@@ -298,14 +315,18 @@ pub fn founded_again(peer: &str) -> String {
     )
 }
 
-fn without_data(files: &Files, flags: &Flags, answers: &Answers) -> Rules<Decision> {
-    if !joins(flags, answers, true)? {
+fn without_data(files: &Files, flags: &Flags, answers: &Answers) -> Decision {
+    let Some(joins) = joins(flags, answers, true) else {
+        return Decision::Wait(PeerQuestion::ListedNodes);
+    };
+    if !joins {
         // A restore that was interrupted early has marked only some directories. The others would
         // form an empty cluster.
-        return check_restore(files.restore_beside.as_ref()).map(|()| Decision::Found);
+        return check_restore(files.restore_beside.as_ref()).unwrap_or(Decision::Found);
     }
-    let RunningCluster { address, name, id } =
-        answers.cluster.as_ref().ok_or(Decision::Wait(PeerQuestion::ClusterToJoin))?;
+    let Some(RunningCluster { address, name, id }) = &answers.cluster else {
+        return Decision::Wait(PeerQuestion::ClusterToJoin);
+    };
     if let Some(node) = flags.node.as_ref().filter(|node| node.cluster != *name) {
         let text = format!(
             "{address} belongs to cluster \"{name}\", and node {} is configured for \"{}\": make \
@@ -314,16 +335,17 @@ fn without_data(files: &Files, flags: &Flags, answers: &Answers) -> Rules<Decisi
         );
         return refuse(Cause::OtherCluster, text);
     }
-    Ok(Decision::Join(*id))
+    Decision::Join(*id)
 }
 
-/// Whether the node is told to join a cluster, or has sought and found one.
-fn joins(flags: &Flags, answers: &Answers, may_seek: bool) -> Rules<bool> {
+/// Whether the node is told to join a cluster, or has sought and found one. `None` until the
+/// listed nodes have answered.
+fn joins(flags: &Flags, answers: &Answers, may_seek: bool) -> Option<bool> {
     let seeks = may_seek && flags.node.as_ref().is_some_and(|node| node.seeks_cluster);
     if flags.joins || !seeks {
-        return Ok(flags.joins);
+        return Some(flags.joins);
     }
-    answers.is_cluster_running.ok_or(Decision::Wait(PeerQuestion::ListedNodes))
+    answers.is_cluster_running
 }
 
 /// Until a node has taken part in a cluster, it may start again with another list, or join.
@@ -333,28 +355,31 @@ fn check_first_start(
     answers: &Answers,
     owner: &Owner,
     node: &Configured,
-) -> Rules {
-    let Some(first_start) = files.first_start else { return Ok(()) };
+) -> Option<Decision> {
+    let first_start = files.first_start?;
     // A node that the others may have accepted seeks no other cluster, and keeps its directory.
-    let joins = joins(flags, answers, first_start.was_refused)?;
+    let Some(joins) = joins(flags, answers, first_start.was_refused) else {
+        return Some(Decision::Wait(PeerQuestion::ListedNodes));
+    };
     // With etcd's flags, the operator does not choose the id.
     let is_own = owner.node == node.id || flags.etcd.is_some();
     let is_outdated = is_own && (joins || owner.cluster_id != node.cluster_id);
-    // Only the log is proof: a version that ignores `first-start` may have run here since.
-    if is_outdated && files.is_unused.ok_or(Decision::Read(Part::Term))? {
-        return Err(Decision::Prepare(Step::Discard));
+    if !is_outdated {
+        return None;
     }
-    Ok(())
+    // Only the log is proof: a version that ignores `first-start` may have run here since.
+    let Some(is_unused) = files.is_unused else { return Some(Decision::Read(Part::Term)) };
+    is_unused.then_some(Decision::Prepare(Step::Discard))
 }
 
-fn check_owner(files: &Files, owner: &Owner, node: &Configured) -> Rules {
+fn check_owner(files: &Files, owner: &Owner, node: &Configured) -> Option<Decision> {
     if owner.node != node.id || owner.cluster != node.cluster {
         let text = format!(
             "data directory {} belongs to node {} of cluster \"{}\", not to node {} of cluster \
              \"{}\": check `data_dir` in the configuration, or --id",
             files.path, owner.node, owner.cluster, node.id, node.cluster
         );
-        return refuse(Cause::Foreign, text);
+        return Some(refuse(Cause::Foreign, text));
     }
     if let (Some(there), Some(wanted)) = (&files.engine, &node.engine)
         && there != wanted
@@ -364,24 +389,25 @@ fn check_owner(files: &Files, owner: &Owner, node: &Configured) -> Rules {
              \"{there}\". A log cannot be converted; replace the node to change its storage",
             node.id
         );
-        return refuse(Cause::OtherEngine, text);
+        return Some(refuse(Cause::OtherEngine, text));
     }
-    Ok(())
+    None
 }
 
-fn with_data(files: &Files, owner: &Owner) -> Rules<Decision> {
+fn with_data(files: &Files, owner: &Owner) -> Decision {
     if let Some(what) = &files.peers_damage {
-        return Err(Refusal::damaged(&files.path, what).into());
+        return Refusal::damaged(&files.path, what).into();
     }
-    Ok(match files.startup_check.clone().ok_or(Decision::Read(Part::Data))? {
+    let Some(check) = files.startup_check.clone() else { return Decision::Read(Part::Data) };
+    match check {
         StartupCheck::Start => Decision::Start,
         StartupCheck::Repair { cause, needs_leader } => Decision::Repair { cause, needs_leader },
         StartupCheck::Stop(damage) => Refusal::of_log(&files.path, owner.node, &damage).into(),
-    })
+    }
 }
 
-fn refuse<T>(cause: Cause, message: String) -> Rules<T> {
-    Err(Refusal { cause, message }.into())
+fn refuse(cause: Cause, message: String) -> Decision {
+    Decision::Refuse(Refusal { cause, message })
 }
 
 /// The refusals that the commands which open a directory share with a start.
@@ -478,16 +504,15 @@ impl Decision {
                 "the switch to a new store in {path} is unfinished: start `quorate etcd`, which \
                  finishes it"
             )),
-            Self::TakeOver { .. } | Self::Read(Part::EtcdLog | Part::EtcdDatabase) => (files
-                .member
-                == Member::Etcd
-                && files.has_store())
-            .then(|| {
-                format!(
-                    "{path}/member holds etcd's data, so a start with etcd's flags does not use \
+            Self::TakeOver { .. } | Self::Read(Part::EtcdLog | Part::EtcdDatabase) => {
+                let has_both_stores = files.member == Member::Etcd && files.has_store();
+                has_both_stores.then(|| {
+                    format!(
+                        "{path}/member holds etcd's data, so a start with etcd's flags does not use \
                          Quorate's store. To keep that, move `member` and `in-place-of-etcd` away"
-                )
-            }),
+                    )
+                })
+            }
             Self::Start
             | Self::Repair { .. }
             | Self::Found

@@ -55,7 +55,7 @@ impl LogState {
         self.hides_entries.as_ref().or(self.hides_vote.as_ref())
     }
 
-    /// Takes what a hole has hidden from a mark or a header.
+    /// Learns the term, the vote and the last entry from a mark or a header, if a hole hid them.
     pub(super) fn resume(&mut self, summary: Summary) {
         if self.hides_vote.take().is_some() {
             self.hard_state = summary.hard_state;

@@ -126,7 +126,9 @@ impl Site {
         self.stop(host);
         match self.copies.remove(&host) {
             Some(older) => {
-                older.identity.inspect(|it| self.history.note_older_copy(it.incarnation));
+                if let Some(it) = &older.identity {
+                    self.history.note_older_copy(it.incarnation);
+                }
                 self.stopped.insert(host, older);
             }
             None => drop(self.copies.insert(host, self.directory(host).clone())),

@@ -96,7 +96,9 @@ impl ValueFiles {
     pub(crate) fn check(&self) {
         for file in self.all().iter().filter(|file| !file.is_damaged.load(Ordering::Acquire)) {
             let is_in_use = |_: &String| self.files.get().contains_key(&file.number());
-            file.fault().filter(is_in_use).inspect(|fault| file.give_up(fault));
+            if let Some(fault) = file.fault().filter(is_in_use) {
+                file.give_up(&fault);
+            }
         }
     }
 

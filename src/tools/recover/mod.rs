@@ -47,7 +47,9 @@ pub fn recover(
     if let Some(others) = others {
         longest_log::require(frontend, dir, others, data, &found.best)?;
     }
-    damage(&found.startup_check).inspect(|damage| frontend.warn(damage));
+    if let Some(damage) = damage(&found.startup_check) {
+        frontend.warn(&damage);
+    }
     let missing = missing(dir, &found);
     let Rebuilt { state, from, to, lost_keys, flaws } = found.best;
     let lost = lost_keys.iter().map(|key| format!("the value of {} is lost", quoted(key)));

@@ -124,7 +124,9 @@ fn act_as_their_owner(frontend: &dyn Frontend, nodes: &[&Node]) -> Result<(), Er
             other.data_dir.display()
         )));
     }
-    act_as_owner(&first.data_dir).inspect(|text| frontend.warn(text));
+    if let Some(text) = act_as_owner(&first.data_dir) {
+        frontend.warn(&text);
+    }
     Ok(())
 }
 

@@ -99,7 +99,9 @@ pub(super) fn serve(common: &Common, args: &NodeArgs, launch: Launch) -> Result<
     }
     // With etcd's flags, the launcher has done this before its first write.
     if etcd.is_none() {
-        act_as_owner(&node.data_dir).inspect(|text| log::warn!("disk: {text}"));
+        if let Some(text) = act_as_owner(&node.data_dir) {
+            log::warn!("disk: {text}");
+        }
     }
     exposure::check(&config, node)?;
     crate::config::this_machine::warn_of_unreachable(&config, node);

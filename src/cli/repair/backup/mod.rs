@@ -59,7 +59,9 @@ pub fn backup(common: &Common, command: &BackupCommand) -> Result<(), Failed> {
             let shows_head = matches!(format, BackupFormat::Quorate) && recipients.is_empty();
             let rotation = Rotation::begin(file, keep_ms)?;
             // The owner's own rotation must read a file to learn whether it may remove it.
-            act_as_owner(file).inspect(|text| common.note(text));
+            if let Some(text) = act_as_owner(file) {
+                common.note(&text);
+            }
             rotate(common, &rotation, shows_head, save)
         }
         BackupCommand::Follow(args) => {

@@ -86,7 +86,11 @@ impl Preparation {
         match purpose {
             Purpose::Print => return Ok(Self::Nothing),
             Purpose::Check => {}
-            Purpose::Start => _ = act_as_owner(dir).inspect(|text| frontend.warn_at_start(text)),
+            Purpose::Start => {
+                if let Some(text) = act_as_owner(dir) {
+                    frontend.warn_at_start(&text);
+                }
+            }
         }
         let wal = flag_set.text("wal-dir").map(PathBuf::from);
         // No other member can know a port that the system chooses, or reach the default address.
