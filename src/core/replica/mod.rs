@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `host.rs`, `effects.rs` | what goes in, and what comes out |
 //! | `raft_with_requests.rs`, `pending_requests.rs` | Raft with the requests that wait in it, and their order |
+//! | `effect_checks.rs` | the assertions on what Raft hands to the disk and the state |
 //! | `admission.rs` | which commands a leader proposes, holds or refuses |
 //! | `write_throttle.rs` | how a leader slows commands while memory is tight |
 //! | `setup_entries.rs`, `clock_advances.rs` | a leader's own entries: founding, limits and time; the clock |
@@ -28,6 +29,7 @@ use crate::store_presence::StoreBegins;
 mod admission;
 mod clock_advances;
 mod conditions;
+mod effect_checks;
 mod effects;
 mod host;
 mod pending_requests;

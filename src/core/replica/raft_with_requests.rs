@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::effect_checks::EffectChecks;
 use super::pending_requests::{PendingRequests, Waiting};
 use super::{Apply, Effects, Host, Observation, Outcome, Proposal, Shared};
 use quorate_protocol::types::{Moment, Ticket};
@@ -22,6 +23,7 @@ pub(super) struct RaftWithRequests<H: Host> {
     pub(super) host: H,
     /// The time of the current step or drain.
     pub(super) now: Moment,
+    checks: EffectChecks,
     /// The last `is_current` that was reported to the levels; `None` until the store has its number.
     followed: Option<bool>,
     /// The disk writes that wait for the lost data directory; `None` unless the node is secluded.
@@ -35,6 +37,7 @@ impl<H: Host> RaftWithRequests<H> {
     pub(super) fn new(node: Node, shared: Arc<Shared>, host: H, tickets_after: u64) -> Self {
         let tickets = PendingRequests::after(tickets_after);
         Self {
+            checks: EffectChecks::new(node.status().term),
             node,
             tickets,
             shared,
@@ -67,6 +70,7 @@ impl<H: Host> RaftWithRequests<H> {
             return;
         }
         self.host.observe(Observation::Steps(&input));
+        self.checks.receive(&input);
         self.node.step(self.now, input);
         self.tickets.note_refusals(self.node.refused());
     }
@@ -151,6 +155,7 @@ impl<H: Host> RaftWithRequests<H> {
     ) {
         let mut raft = self.node.drain(self.now);
         self.host.observe(Observation::Drained(&raft));
+        self.checks.hand_out(&raft);
         self.shared.set_read_index(self.node.read_index());
         self.tickets.note_drained(&raft.refused);
         if raft.membership.is_some() || !raft.notes.is_empty() {

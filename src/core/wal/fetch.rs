@@ -10,6 +10,7 @@
 
 use bytes::Bytes;
 
+use super::assert_contiguous;
 use super::format::{self, Kind, RECORD, decode_entry, decode_record, io};
 use super::write::Wal;
 use quorate_protocol::store::StoreError;
@@ -50,6 +51,7 @@ impl Wal {
             let found = self.entries_in(&part, sequence, (after, to), entries, bytes);
             if !found.is_empty() {
                 let prev = self.terms.at(after);
+                assert_contiguous(prev, &found);
                 return Ok(Some(Fetched { prev, entries: found }));
             }
             let unreadable = self.end_of_records(&part, sequence);

@@ -93,6 +93,7 @@ pub use replay::{Keep, Replay, Replayed};
 pub use salvage::{Salvaged, owner, salvage};
 pub use scrub::{Scrub, ScrubStep};
 pub use terms::Terms;
+pub(crate) use terms::assert_contiguous;
 pub use write::Wal;
 
 /// The owner of a log.

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use super::Terms;
+use super::{Terms, assert_contiguous};
 use quorate_protocol::types::{Entry, Index, Position, Settled, Unloaded};
 use quorate_state::kv::newest_access;
 
@@ -129,11 +129,17 @@ impl Replay {
     }
 
     /// Returns the rebuilt log.
+    ///
+    /// # Panics
+    /// If its parts do not join. That is a bug here: damaged records have been refused before.
     #[must_use]
     pub fn finish(self) -> Replayed {
         let Self { terms, base, unloaded, entries, settled_bytes, .. } = self;
         let settled =
             Settled { entries: base.index.0 - terms.begin().index.0, bytes: settled_bytes };
-        Replayed { terms, base, unloaded, entries: entries.into(), settled }
+        let entries = Vec::from(entries);
+        let last = assert_contiguous(unloaded.last().unwrap_or(base), &entries);
+        assert!(last == terms.last(), "the entries end at {last}, and the log at {}", terms.last());
+        Replayed { terms, base, unloaded, entries, settled }
     }
 }

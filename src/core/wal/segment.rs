@@ -136,7 +136,10 @@ impl Segment {
         let unsure = usize::try_from(tail.end - tail.vouched).unwrap_or(usize::MAX);
         let mut bytes = vec![0; unsure];
         let read = file.read_at(tail.vouched, &mut bytes).map_err(failed)?;
-        assert!(read == unsure, "{path} is shorter than it was a moment ago");
+        if read != unsure {
+            let what = "the file is shorter than it was a moment ago".to_owned();
+            return Err(StoreError::Damaged { path, offset: tail.vouched, what });
+        }
         file.write_at(tail.vouched, &bytes).map_err(failed)?;
         file.sync().map_err(failed)?;
         fs.sync_dir(format::DIR).map_err(failed)?;

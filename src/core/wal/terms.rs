@@ -1,6 +1,6 @@
 //! The bounds of a log and the terms of its entries, without the entries themselves.
 
-use quorate_protocol::types::{Index, Position};
+use quorate_protocol::types::{Entry, Index, Position};
 
 /// The positions of a log's entries. Terms rarely change, so only the changes are stored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,9 +36,7 @@ impl Terms {
     /// # Panics
     /// If the position leaves a gap, or its term is lower than the last entry's.
     pub fn append(&mut self, position: Position) {
-        let last = self.last;
-        assert!(position.index == last.index.next(), "{position} after {last} leaves a gap");
-        assert!(position.term >= last.term, "{position} after {last}: the term falls");
+        assert_follows(self.last, position);
         if self.runs.last().is_none_or(|run| run.term != position.term) {
             self.runs.push(position);
         }
@@ -72,4 +70,18 @@ impl Terms {
         run.filter(|_| index > self.begin.index)
             .map_or(self.begin, |run| Position { term: run.term, index })
     }
+}
+
+/// Asserts that `entries` continue a log that ends with `last`. Returns the new end.
+pub(crate) fn assert_contiguous(mut last: Position, entries: &[Entry]) -> Position {
+    for entry in entries {
+        assert_follows(last, entry.position());
+        last = entry.position();
+    }
+    last
+}
+
+fn assert_follows(last: Position, next: Position) {
+    assert!(next.index == last.index.next(), "{next} after {last} leaves a gap");
+    assert!(next.term >= last.term, "{next} after {last}: the term falls");
 }

@@ -52,6 +52,12 @@ pub fn is_armed(mutant: Mutant) -> bool {
     ARMED.get() == Some(mutant)
 }
 
+/// Whether any bug is enabled.
+#[must_use]
+pub fn is_any_armed() -> bool {
+    ARMED.get().is_some()
+}
+
 /// Whether the bug with this name is enabled.
 #[macro_export]
 macro_rules! mutant {

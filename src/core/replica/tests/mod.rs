@@ -1,5 +1,6 @@
 //! The decisions that no simulated run reaches. The simulator checks the others.
 
+mod assertions;
 mod published;
 mod throttling;
 

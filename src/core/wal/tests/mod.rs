@@ -11,6 +11,7 @@ use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{ClusterId, Index, Member, Membership, Payload, Term};
 use quorate_raft::LogStore;
 
+mod assertions;
 mod cuts;
 mod damage;
 mod failed_sync;
