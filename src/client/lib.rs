@@ -115,7 +115,6 @@ mod owned_task;
 mod pages;
 mod payments;
 mod queue;
-mod queue_item;
 mod range_mirror;
 mod registration;
 mod renewal;
@@ -125,6 +124,7 @@ mod slow_dials;
 mod socket;
 mod stale;
 mod store;
+mod taken_item;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -158,7 +158,6 @@ pub use members::{Addresses, ReplaceError, Safety, Transferred};
 pub use pages::Pages;
 pub use payments::Spent;
 pub use queue::{Queue, Queued};
-pub use queue_item::Taken;
 pub use quorate_net::tls::Security;
 pub use quorate_protocol::client::Resume;
 pub use quorate_protocol::types::NodeId;
@@ -176,6 +175,7 @@ pub use registration::Registration;
 pub use replacement::Replacement;
 pub use results::{Appended, Deleted, DeletedRange, Found, Incremented, Read, Swapped, Written};
 pub use store::{Scan, Store};
+pub use taken_item::Taken;
 pub use wait_queue::Contender;
 // Shared with the `quorate` command. They may change in any version.
 #[doc(hidden)]

@@ -8,8 +8,8 @@ use quorate_protocol::wire::client::{KeyRange, KeyValue, Range, Relation, Target
 use crate::lease::{is_gone, too_slow};
 use crate::lock_guard::Held;
 use crate::pages::Pages;
-use crate::queue_item::{DELAYED, Taken, delaying_ttl};
 use crate::runtime::sleep;
+use crate::taken_item::{DELAYED, Taken, delaying_ttl};
 use crate::wait_limits::{LEASE_ATTEMPTS, Limit, PAUSE, is_temporary};
 use crate::watching::watched;
 use crate::{Client, Committed, Error, ErrorCode, Event, EventKind, Lease, Txn};

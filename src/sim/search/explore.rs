@@ -7,8 +7,8 @@ use quorate_protocol::types::Term;
 
 use super::checks::History;
 use super::fingerprint::Print;
+use super::reactions::Reactions;
 use super::state::{Choice, State, Used};
-use super::transitions::Reactions;
 use super::{Bounds, Explored, Start, Violation};
 
 /// Visits every state reachable from `start` within `bounds`. Stops at the first state that breaks

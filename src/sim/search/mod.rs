@@ -49,10 +49,10 @@ mod explore;
 mod fingerprint;
 mod machine;
 mod packet;
+mod reactions;
 mod reduce;
 mod start;
 mod state;
-mod transitions;
 
 use std::fmt;
 

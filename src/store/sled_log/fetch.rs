@@ -8,7 +8,7 @@ use quorate_raft::Fetched;
 
 use super::SledLog;
 use super::format::{Extent, Item, next_item, parse_record};
-use super::read::damaged;
+use super::scan::damaged;
 use crate::sled_db::Db;
 
 impl SledLog {

@@ -8,7 +8,7 @@ use quorate_core::wal::{Identity, Keep, Recovered, Salvaged};
 use quorate_protocol::store::StoreError;
 
 use super::format::{Item, RECORD, next_item, parse_key, parse_record};
-use super::read::{DATABASE, WATERMARK, check, refused, without_panic};
+use super::scan::{DATABASE, WATERMARK, check, refused, without_panic};
 use super::{CACHE_BYTES, SledLog};
 use crate::scratch_copy::{ScratchCopy, WithoutRoom};
 use crate::sled_db::{Db, Space};

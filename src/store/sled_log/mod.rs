@@ -23,7 +23,7 @@
 mod fetch;
 mod format;
 mod inspect;
-mod read;
+mod scan;
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -69,13 +69,13 @@ impl SledLog {
         identity: Identity,
         keep: Keep,
     ) -> Result<(Self, Recovered), StoreError> {
-        read::without_panic(path, || read::open(path, CACHE_BYTES, &identity, keep))
+        scan::without_panic(path, || scan::open(path, CACHE_BYTES, &identity, keep))
     }
 
     /// Whether a directory contains a sled log.
     #[must_use]
     pub fn is_in(path: &Path) -> bool {
-        path.join(read::DATABASE).exists() || path.join(read::WATERMARK).exists()
+        path.join(scan::DATABASE).exists() || path.join(scan::WATERMARK).exists()
     }
 
     fn usable(&self) -> Result<(), StoreError> {
