@@ -23,16 +23,17 @@ pub async fn playground(args: &PlaygroundArgs) -> Result<(), Failed> {
     });
     let options =
         Options { nodes: args.nodes, port: args.port, script: args.script.clone(), chaos };
-    let summary = playground::run(&Terminal::new(), |text| warn(false, text), &options).await?;
+    let summary =
+        playground::run(&PlaygroundTerminal::new(), |text| warn(false, text), &options).await?;
     summary.lines.into_iter().try_for_each(print_line)?;
     Ok(summary.outcome?)
 }
 
-struct Terminal {
+struct PlaygroundTerminal {
     bar: ProgressBar,
 }
 
-impl Terminal {
+impl PlaygroundTerminal {
     fn new() -> Self {
         let bar = ProgressBar::new_spinner();
         bar.set_style(
@@ -43,7 +44,7 @@ impl Terminal {
     }
 }
 
-impl Console for Terminal {
+impl Console for PlaygroundTerminal {
     fn print(&self, line: &str) {
         if std::io::stderr().is_terminal() {
             self.bar.println(line);

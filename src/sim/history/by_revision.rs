@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_protocol::wire::client::{EventKind, Events, Op, Success};
 
 use super::model::Entry;
-use super::multi_key_model::{Changed, Draft, Past, has_written};
+use super::multi_key_model::{Changed, DraftModel, Past, has_written};
 use super::order::{LowerBounds, Order};
 use super::violation::{Rule, Violation};
 use super::{Execution, Operation};
@@ -154,7 +154,7 @@ impl Store {
         if revision > self.newest {
             return wrong(Rule::Revision, format!("the store never reached revision {revision}"));
         }
-        let mut draft = Draft::at(&self.past, sees);
+        let mut draft = DraftModel::at(&self.past, sees);
         if !draft.execute(&operation.op, Some(told)) {
             let op = &operation.op;
             return wrong(
@@ -175,7 +175,7 @@ impl Store {
     fn is_unexplained(&self, change: &Events) -> bool {
         let deleted = change.events.first().filter(|event| event.kind == EventKind::Delete);
         let lease = deleted.map_or(0, |event| event.entry.lease);
-        let end_lease = |draft: &mut Draft<'_>| {
+        let end_lease = |draft: &mut DraftModel<'_>| {
             draft.end_lease(lease);
             true
         };
@@ -184,8 +184,8 @@ impl Store {
     }
 
     /// Whether `execute` succeeds, and changes exactly what an unclaimed revision does.
-    fn causes(&self, revision: u64, execute: impl FnOnce(&mut Draft<'_>) -> bool) -> bool {
-        let mut draft = Draft::at(&self.past, revision - 1);
+    fn causes(&self, revision: u64, execute: impl FnOnce(&mut DraftModel<'_>) -> bool) -> bool {
+        let mut draft = DraftModel::at(&self.past, revision - 1);
         execute(&mut draft) && self.unclaimed.get(&revision) == Some(&draft.changed)
     }
 }

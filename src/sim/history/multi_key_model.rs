@@ -38,13 +38,13 @@ impl Past {
 
 /// The store at one revision, with the writes of one operation on top.
 #[derive(Debug)]
-pub(super) struct Draft<'a> {
+pub(super) struct DraftModel<'a> {
     past: &'a Past,
     revision: u64,
     pub(super) changed: Changed,
 }
 
-impl<'a> Draft<'a> {
+impl<'a> DraftModel<'a> {
     pub(super) fn at(past: &'a Past, revision: u64) -> Self {
         Self { past, revision, changed: Changed::new() }
     }

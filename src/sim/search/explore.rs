@@ -22,7 +22,7 @@ use super::{Bounds, Explored, Start, Violation};
 /// states exceeds 32 bits.
 #[must_use]
 pub fn explore(start: &Start, bounds: &Bounds) -> Explored {
-    let mut search = Search::new(start, *bounds);
+    let mut search = Exploration::new(start, *bounds);
     search.run();
     let machines = search.reactions.machines();
     let complete = search.violation.is_none() && !search.cut_short;
@@ -39,7 +39,7 @@ struct Step {
     choice: Choice,
 }
 
-struct Search {
+struct Exploration {
     bounds: Bounds,
     last_term: Term,
     firsts: Vec<State>,
@@ -53,7 +53,7 @@ struct Search {
     violation: Option<Violation>,
 }
 
-impl Search {
+impl Exploration {
     fn new(start: &Start, bounds: Bounds) -> Self {
         let is_symmetric = start.is_symmetric() && bounds.change.is_empty();
         let touched = if bounds.reduced && is_symmetric { 0 } else { u8::MAX };

@@ -40,7 +40,7 @@ fn select(keys: &Keys, first: &Bytes, range_end: &Bytes) -> Vec<KeyValue> {
 }
 
 /// The execution of one request.
-pub(super) struct Execution<'a> {
+pub(super) struct ModelExecution<'a> {
     before: &'a State,
     /// The keys at each revision.
     past: &'a [Rc<Keys>],
@@ -49,7 +49,7 @@ pub(super) struct Execution<'a> {
     pub(super) errors: Vec<Error>,
 }
 
-impl<'a> Execution<'a> {
+impl<'a> ModelExecution<'a> {
     pub(super) fn of(
         request: &Request,
         before: &'a State,
