@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::ReadAt;
-use super::etcd_file::{Bolt, transactions};
+use super::read::{Bolt, transactions};
 use crate::file::schema::COMPACTIONS;
 
 /// How often to look for a pause between two commits.

@@ -16,9 +16,9 @@ mod frozen;
 mod read;
 mod write;
 
-pub use etcd_file::ReadAt;
-pub(super) use etcd_file::{Bolt, FileRange, Row};
 pub use frozen::Frozen;
+pub use read::ReadAt;
+pub(super) use read::{Bolt, FileRange, Row};
 pub(super) use write::{Rows, write};
 
 const MAGIC: u32 = 0xED0C_DAED;
