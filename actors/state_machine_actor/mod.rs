@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 use actix::prelude::*;
-use quorate_core::applied_watermark::Source;
+use quorate_core::applied_watermark::DurableIn;
 use quorate_core::replica::{self, AppliedSummary, Reads, Shared};
 use quorate_protocol::types::Entry;
 use quorate_protocol::wire::client::Failure;
@@ -111,7 +111,7 @@ impl StateMachineActor {
     ) -> Self {
         let watchers = Watchers::of(&mut state, queues, Arc::clone(&shared_state), metrics.clone());
         // The start has made the log agree with the checkpoint.
-        gate.record(&parts.shared, state.position(), Source::Log);
+        gate.record(&parts.shared, state.position(), DurableIn::Log);
         let reads = Reads::default();
         let spill = Spill::new(Arc::clone(&parts.space.values), RECENT_VALUES_BYTES).into();
         let actor = Self {
@@ -207,7 +207,7 @@ impl Handler<Apply> for StateMachineActor {
         let shared = &self.parts.shared;
         let Summary { clock_ms, revision, .. } = shared.applied_summary().summary;
         if let Some(last) = entries.last() {
-            self.gate.record(shared, last.position(), Source::Log);
+            self.gate.record(shared, last.position(), DurableIn::Log);
         }
         let mut answers = Answers::default();
         let (replaced, copy) = self.apply(&entries, waiting, &mut answers);

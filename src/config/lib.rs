@@ -31,7 +31,7 @@ pub mod keys;
 pub mod multi_machine;
 mod odd_spaces;
 mod print;
-mod read;
+mod raw_config;
 mod secrets;
 #[cfg(test)]
 mod tests;
@@ -39,7 +39,7 @@ pub mod this_machine;
 
 pub use addresses::{peer_in, without_scheme};
 use check::Check;
-use diagnostics::Source;
+use diagnostics::ConfigText;
 pub use diagnostics::{ConfigErrors, Warning};
 pub use environment::environment;
 pub use hosts::host_fault;
@@ -47,7 +47,7 @@ pub use keys::MOST_THREADS;
 use keys::{Kind, find};
 pub use print::{explain, print, shipped};
 pub use quorate_net::address_of;
-use read::{RawConfig, Setting, Value};
+use raw_config::{RawConfig, Setting, Value};
 
 macro_rules! section {
     ($(#[$doc:meta])* $name:ident, $prefix:literal { $($field:ident : $kind:ident),* $(,)? }) => {
@@ -303,7 +303,7 @@ impl Config {
         flags: &[(String, String)],
         node: Option<NodeId>,
     ) -> Result<(Self, Vec<Warning>), ConfigErrors> {
-        let source = Source { name, text };
+        let source = ConfigText { name, text };
         if let Some(problem) = source.unquotable() {
             return Err(ConfigErrors { file: name.to_owned(), problems: vec![problem] });
         }

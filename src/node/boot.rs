@@ -21,16 +21,16 @@ use quorate_store::damaged_checkpoints;
 use quorate_store::data_dir::{DataDir, Wanted};
 use quorate_store::disk::Disk;
 use quorate_store::log_engines::{self, Unopened};
-use quorate_store::open_file_check::Presence;
+use quorate_store::open_file_check::OpenFileCheck;
 use quorate_store::scratch_copy::WithoutRoom;
-use quorate_store::space::FileSystem;
-use quorate_store::startup_check::{Examined, Examiner};
+use quorate_store::space::DiskSpace;
+use quorate_store::startup_check::{Examined, StartupExaminer};
 
 use crate::file_checks::{Files, Reread};
 use crate::open_files::{self, Share};
 use crate::settings::{cluster_id, membership, settings};
 use crate::start::{Launcher, decide_opened};
-use crate::state_files::OnDisk;
+use crate::state_files::StateFilesOnDisk;
 use crate::{Error, ErrorKind, memory};
 
 /// Loads everything a node needs to start, after [`advance`](crate::start::advance). `joins` is the
@@ -48,7 +48,9 @@ pub fn prepare(
 ) -> Result<Start, Error> {
     let measure = memory::gauge(config, share);
     let config = &memory::fitted(config, share);
-    memory::warning(config).inspect(|warning| log::warn!("memory: {warning}"));
+    if let Some(warning) = memory::warning(config) {
+        log::warn!("memory: {warning}");
+    }
     // An embedded node may have glibc's allocator. That reuses freed memory only within an arena, and
     // hands an exited thread's arena to the next new thread (`arena_thread_freeres`), which here is
     // the state machine's. If any other thread loaded the state, overwrites would double its memory.
@@ -61,7 +63,9 @@ pub fn prepare(
     });
     let mut start = loaded.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
     // Only now does the directory of a new node exist.
-    memory::directory_warning(&node.data_dir, share).inspect(|text| log::warn!("memory: {text}"));
+    if let Some(text) = memory::directory_warning(&node.data_dir, share) {
+        log::warn!("memory: {text}");
+    }
     start.settings.room.measure = measure;
     let is_chosen = config.is_set("limits.connections");
     open_files::fit(&mut start.settings, is_chosen, share);
@@ -84,9 +88,9 @@ fn load(
         joins: joins.is_some(),
     };
     let mut data = DataDir::open(&node.data_dir, &wanted)?;
-    let disk = Box::new(FileSystem::of(&node.data_dir));
+    let disk = Box::new(DiskSpace::of(&node.data_dir));
     let log_files = Arc::new(Disk::new(&node.data_dir));
-    let examiner = Examiner {
+    let examiner = StartupExaminer {
         data: &data,
         disk: Arc::clone(&log_files),
         options: config.storage.log_options(data.log_owner()),
@@ -112,8 +116,9 @@ fn load(
     settings.queues.history_times |= data.required_level() >= quorate_state::feature_levels::V0_4;
     let values = checkpoints.values();
     values.halt_with(disk_failed);
-    let state_files = Box::new(OnDisk::of(&node.data_dir, &checkpoints, data.log_owner()));
-    let presence = Presence::of(log_files, &checkpoints);
+    let state_files =
+        Box::new(StateFilesOnDisk::of(&node.data_dir, &checkpoints, data.log_owner()));
+    let presence = OpenFileCheck::of(log_files, &checkpoints);
     let checkpoints = Box::new(checkpoints.beside_other_work());
     let watermark = WatermarkFile::open(&node.data_dir, data.incarnation());
     let watermark = Arc::new(watermark.map_err(|error| damaged(node, &error))?);
@@ -147,7 +152,7 @@ fn follow_decision(
     config: &Config,
     node: &Node,
     launcher: Launcher,
-    examiner: &Examiner<'_>,
+    examiner: &StartupExaminer<'_>,
 ) -> Result<(Option<Unopened>, Loaded), Error> {
     let started = Instant::now();
     let failed = |error| damaged(node, &error);

@@ -1,4 +1,4 @@
-//! The lock workload: tenants take places in a lock's queue (its "line") and read the queue. Some
+//! The lock workload: clients take places in a lock's queue (its "line") and read the queue. Some
 //! calls imitate faulty clients and try every way of writing a place without a lease.
 
 use bytes::Bytes;
@@ -6,7 +6,7 @@ use quorate_protocol::wire::client::{
     Append, CompareAndSwap, Expect, Increment, KeyRange, Op, Put, Range, Transaction,
 };
 
-use crate::random::Chance;
+use crate::chance::Chance;
 
 /// The key prefix of all places in the queue.
 pub(crate) const PREFIX: &str = "lock/job/";

@@ -33,7 +33,7 @@ pub enum FileFault {
 
 /// What a running node's data directory must hold.
 #[derive(Debug)]
-pub struct Presence {
+pub struct OpenFileCheck {
     /// Each lasting path, with its device and inode at the start.
     lasting: Vec<(PathBuf, Inode)>,
     log: Arc<Disk>,
@@ -42,7 +42,7 @@ pub struct Presence {
     checkpoint: CurrentFile,
 }
 
-impl Presence {
+impl OpenFileCheck {
     /// Notes the files of a directory whose log and checkpoint are open.
     #[must_use]
     pub fn of(log: Arc<Disk>, checkpoints: &SledCheckpoints) -> Self {

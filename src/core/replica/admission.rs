@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 
-use super::raft_with_requests::Consensus;
+use super::raft_with_requests::RaftWithRequests;
 use super::setup_entries::propose;
 use super::{Effects, Host, Lookup, Proposal};
 use crate::full_store::{LeaseRoom, Reserve};
@@ -31,6 +31,14 @@ enum Shortage {
     Leases(LeaseRoom),
 }
 
+/// What a leader does with a command, unless its connection's order forbids that.
+enum Verdict {
+    Accept,
+    /// Decide again after the command has been looked up.
+    Hold,
+    Refuse(Rejection),
+}
+
 impl Shortage {
     /// The reason to refuse this command, if it adds data.
     fn reason_for(&self, command: &Bytes) -> Option<&str> {
@@ -49,7 +57,7 @@ impl<H: Host> Admission<H> {
     }
 
     /// Resets the reserve if this node no longer leads. Call it at each tick.
-    pub(super) fn follow_role(&mut self, raft: &Consensus<H>) {
+    pub(super) fn follow_role(&mut self, raft: &RaftWithRequests<H>) {
         if !raft.node.leads() {
             self.reserve = Reserve::default();
         }
@@ -61,7 +69,7 @@ impl<H: Host> Admission<H> {
         &mut self,
         proposals: Vec<Proposal<H::Reply>>,
         looked_up: &[Claim],
-        raft: &mut Consensus<H>,
+        raft: &mut RaftWithRequests<H>,
     ) -> Vec<Proposal<H::Reply>> {
         // On a follower, Raft refuses everything and names the leader.
         if !raft.node.leads() {
@@ -72,13 +80,15 @@ impl<H: Host> Admission<H> {
         if shortage.is_none() && is_orderly && raft.shared.allows_everything() {
             return proposals;
         }
-        let judge = |(number, proposal)| {
-            self.judge(proposal, looked_up.get(number).copied(), shortage.as_mut(), raft)
+        let admit_one = |(number, proposal)| {
+            let claim = looked_up.get(number).copied();
+            let verdict = self.judge(&proposal, claim, shortage.as_mut(), raft);
+            self.carry_out(verdict, proposal, raft)
         };
-        proposals.into_iter().enumerate().filter_map(judge).collect()
+        proposals.into_iter().enumerate().filter_map(admit_one).collect()
     }
 
-    fn shortage(&mut self, looked_up: &[Claim], raft: &Consensus<H>) -> Option<Shortage> {
+    fn shortage(&mut self, looked_up: &[Claim], raft: &RaftWithRequests<H>) -> Option<Shortage> {
         if let Some(reason) = raft.host.disk_shortage() {
             return Some(Shortage::Disk(reason));
         }
@@ -104,44 +114,84 @@ impl<H: Host> Admission<H> {
         }
     }
 
+    /// `claim` is `None` until the command has been looked up.
     fn judge(
         &mut self,
-        proposal: Proposal<H::Reply>,
+        proposal: &Proposal<H::Reply>,
         claim: Option<Claim>,
         shortage: Option<&mut Shortage>,
-        raft: &mut Consensus<H>,
-    ) -> Option<Proposal<H::Reply>> {
-        let command = &proposal.command;
-        let is_disk_full = matches!(shortage, Some(Shortage::Disk(_)));
+        raft: &RaftWithRequests<H>,
+    ) -> Verdict {
+        let verdict = self.judge_command(&proposal.command, claim, shortage, raft);
+        // It must not overtake a held write of its connection.
+        if connection_number::<H>(proposal).is_some_and(|it| self.duplicate_checks.blocks(it)) {
+            return Verdict::Hold;
+        }
+        // A retry gets its first reply, even if the command would be refused now.
+        let may_be_retry = claim.is_none() && Command::write_id(&proposal.command).is_some();
+        if may_be_retry && matches!(verdict, Verdict::Refuse(_)) {
+            return Verdict::Hold;
+        }
+        verdict
+    }
+
+    /// Judges a command by the members' levels and by the space that is left.
+    fn judge_command(
+        &mut self,
+        command: &Bytes,
+        claim: Option<Claim>,
+        shortage: Option<&mut Shortage>,
+        raft: &RaftWithRequests<H>,
+    ) -> Verdict {
         let check = |reason: Option<&str>| {
             raft.shared.with_upgrade(|it| check_proposal(command, reason, it))
         };
-        let mut checked = check(shortage.as_ref().and_then(|it| it.reason_for(command)));
-        let lacks_space = matches!(checked, Err(Rejection::NoSpace(_)));
-        if lacks_space && is_disk_full && raft.node.expects_relief(raft.now) {
-            let text =
-                "the leader's disk is nearly full, and another node may take over: try again";
-            checked = Err(Rejection::Other(Failure::new(ErrorCode::Overloaded, text)));
+        let no_space = match check(shortage.as_ref().and_then(|it| it.reason_for(command))) {
+            Ok(()) => return Verdict::Accept,
+            Err(other @ Rejection::Other(_)) => return Verdict::Refuse(other),
+            Err(no_space @ Rejection::NoSpace(_)) => no_space,
+        };
+        if matches!(shortage, Some(Shortage::Disk(_))) {
+            let may_hand_over = raft.node.expects_relief(raft.now);
+            return Verdict::Refuse(if may_hand_over { disk_nearly_full() } else { no_space });
         }
-        let may_fit = lacks_space && !is_disk_full;
-        if may_fit && claim.zip(shortage).is_some_and(|(claim, it)| self.fits(claim, it)) {
-            checked = check(None);
+        // A full store still takes some writes. Only the look-up shows how much this one adds.
+        let Some(claim) = claim else { return Verdict::Hold };
+        if !shortage.is_some_and(|it| self.fits(claim, it)) {
+            return Verdict::Refuse(no_space);
         }
-        let connection = H::connection_of(&proposal.reply).map(|it| H::number_and_window(it).0);
-        let may_be_retry = claim.is_none() && Command::write_id(command).is_some();
-        let is_blocked =
-            connection.is_some_and(|connection| self.duplicate_checks.blocks(connection));
-        if is_blocked || (checked.is_err() && may_be_retry) || (may_fit && claim.is_none()) {
-            if !self.duplicate_checks.is_full() {
-                let (bytes, ordered) = (command.len(), proposal.place.and(connection));
+        // It has room, but the other rules still apply.
+        match check(None) {
+            Ok(()) => Verdict::Accept,
+            Err(other) => Verdict::Refuse(other),
+        }
+    }
+
+    /// Returns the proposal if it may go to Raft. Otherwise holds or refuses it.
+    fn carry_out(
+        &mut self,
+        verdict: Verdict,
+        proposal: Proposal<H::Reply>,
+        raft: &mut RaftWithRequests<H>,
+    ) -> Option<Proposal<H::Reply>> {
+        let checked = match verdict {
+            Verdict::Accept => Ok(()),
+            Verdict::Refuse(rejection) => Err(rejection),
+            Verdict::Hold if self.duplicate_checks.is_full() => {
+                Err(Rejection::Other(raft.failure(Refusal::Overloaded)))
+            }
+            Verdict::Hold => {
+                let bytes = proposal.command.len();
+                let ordered = proposal.place.and(connection_number::<H>(&proposal));
                 self.duplicate_checks.hold(proposal, bytes, ordered);
                 return None;
             }
-            checked = Err(Rejection::Other(raft.failure(Refusal::Overloaded)));
+        };
+        if let Err(failure) = keep_order(&proposal, checked, raft) {
+            raft.refuse(proposal, failure);
+            return None;
         }
-        let Err(failure) = keep_order(&proposal, checked, raft) else { return Some(proposal) };
-        raft.refuse(proposal, failure);
-        None
+        Some(proposal)
     }
 
     /// Notes the end of an advance of the clock. Returns the commands to look up after it.
@@ -163,7 +213,7 @@ impl<H: Host> Admission<H> {
     pub(super) fn release(
         &mut self,
         found: Vec<Lookup>,
-        raft: &mut Consensus<H>,
+        raft: &mut RaftWithRequests<H>,
         out: &mut Effects<H>,
     ) -> (Vec<Proposal<H::Reply>>, Vec<Claim>) {
         let mut held = self.duplicate_checks.release().into_iter();
@@ -185,6 +235,16 @@ impl<H: Host> Admission<H> {
     }
 }
 
+fn connection_number<H: Host>(proposal: &Proposal<H::Reply>) -> Option<u64> {
+    let (number, _) = H::number_and_window(H::connection_of(&proposal.reply)?);
+    Some(number)
+}
+
+fn disk_nearly_full() -> Rejection {
+    let text = "the leader's disk is nearly full, and another node may take over: try again";
+    Rejection::Other(Failure::new(ErrorCode::Overloaded, text))
+}
+
 /// Adds the order's verdict to the other checks of a write.
 ///
 /// A write that is refused for lack of space blocks no later write, which may be the delete that
@@ -194,7 +254,7 @@ impl<H: Host> Admission<H> {
 fn keep_order<H: Host>(
     proposal: &Proposal<H::Reply>,
     checked: Result<(), Rejection>,
-    raft: &mut Consensus<H>,
+    raft: &mut RaftWithRequests<H>,
 ) -> Result<(), Failure> {
     let lacks_space = matches!(checked, Err(Rejection::NoSpace(_)));
     let checked = checked.map_err(Rejection::into_failure);
@@ -223,7 +283,10 @@ fn keep_order<H: Host>(
 }
 
 /// Refuses a command for which the [throttle](super::write_throttle) has no room.
-pub(super) fn refuse_surplus<H: Host>(proposal: Proposal<H::Reply>, raft: &mut Consensus<H>) {
+pub(super) fn refuse_surplus<H: Host>(
+    proposal: Proposal<H::Reply>,
+    raft: &mut RaftWithRequests<H>,
+) {
     let text = "writes are slowed, because a member is near its memory limit: try again";
     let failure = Failure::new(ErrorCode::Overloaded, text);
     let checked = keep_order(&proposal, Err(Rejection::Other(failure)), raft);

@@ -7,12 +7,13 @@
 //!
 //! | File | Job |
 //! |---|---|
-//! | `process_context.rs`, `effects.rs` | what goes in, and what comes out |
+//! | `host.rs`, `effects.rs` | what goes in, and what comes out |
 //! | `raft_with_requests.rs`, `pending_requests.rs` | Raft with the requests that wait in it, and their order |
+//! | `effect_checks.rs` | the assertions on what Raft hands to the disk and the state |
 //! | `admission.rs` | which commands a leader proposes, holds or refuses |
 //! | `write_throttle.rs` | how a leader slows commands while memory is tight |
 //! | `setup_entries.rs`, `clock_advances.rs` | a leader's own entries: founding, limits and time; the clock |
-//! | `measurements.rs`, `replay_limit.rs` | how a node reacts to its disk and its links; when a start would take too long |
+//! | `conditions.rs`, `replay_limit.rs` | how a node reacts to its disk and its links; when a start would take too long |
 //! | `reads.rs`, `shared.rs`, `refusals.rs` | the state's side; what is published; error messages |
 
 use std::sync::Arc;
@@ -27,10 +28,11 @@ use crate::store_presence::StoreBegins;
 
 mod admission;
 mod clock_advances;
+mod conditions;
+mod effect_checks;
 mod effects;
-mod measurements;
+mod host;
 mod pending_requests;
-mod process_context;
 mod raft_with_requests;
 mod reads;
 pub mod refusals;
@@ -42,16 +44,16 @@ mod tests;
 mod write_throttle;
 
 use admission::Admission;
-use clock_advances::Advances;
+use clock_advances::ClockAdvances;
+use conditions::ReportedConditions;
+pub use conditions::{Conditions, Yielding};
 pub use effects::{Applied, Apply, Effects, Input, Lookup, Operation, Outcome, Proposal};
-use measurements::Reported;
-pub use measurements::{Conditions, Yielding};
+pub use host::{Host, Observation};
 use pending_requests::Waiting;
-pub use process_context::{Host, Observation};
-use raft_with_requests::Consensus;
+use raft_with_requests::RaftWithRequests;
 pub use reads::{Asked, Reads, look_up, recall};
-use replay_limit::Replay;
-use setup_entries::OwnEntries;
+use replay_limit::ReplayLimit;
+use setup_entries::SetupEntries;
 pub use shared::{AppliedSummary, Shared};
 use write_throttle::{Released, WriteThrottle};
 
@@ -78,13 +80,13 @@ pub struct Config {
 /// A node without its I/O. Call [`step`](Self::step) with any number of inputs, then
 /// [`drain`](Self::drain), and carry out all effects.
 pub struct Replica<H: Host> {
-    raft: Consensus<H>,
+    raft: RaftWithRequests<H>,
     throttle: WriteThrottle<H::Reply>,
     admission: Admission<H>,
-    advances: Advances<H>,
-    entries: OwnEntries,
-    reported: Reported,
-    replay: Replay,
+    advances: ClockAdvances<H>,
+    entries: SetupEntries,
+    reported: ReportedConditions,
+    replay: ReplayLimit,
     /// Whether new requests are refused.
     is_stopping: bool,
     /// Whether the store's number is committed in this node's log.
@@ -99,13 +101,13 @@ impl<H: Host> Replica<H> {
     /// Wraps a recovered node.
     pub fn new(node: Node, config: Config, shared: Arc<Shared>, host: H) -> Self {
         Self {
-            entries: OwnEntries::new(config, node.status().last_index),
-            raft: Consensus::new(node, shared, host, config.tickets_after),
+            entries: SetupEntries::new(config, node.status().last_index),
+            raft: RaftWithRequests::new(node, shared, host, config.tickets_after),
             throttle: WriteThrottle::new(config.held_bytes),
             admission: Admission::new(config.held_bytes),
-            advances: Advances::new(config.clock_interval),
-            reported: Reported::default(),
-            replay: Replay::new(config.snapshot_entries),
+            advances: ClockAdvances::new(config.clock_interval),
+            reported: ReportedConditions::default(),
+            replay: ReplayLimit::new(config.snapshot_entries),
             is_stopping: false,
             has_store_number: false,
             await_checkpoint: Vec::new(),
@@ -221,7 +223,9 @@ impl<H: Host> Replica<H> {
             self.advances.settled();
             self.admission.advance_settled(ticket, is_committed)
         });
-        self.has_store_number = self.has_store_number || self.raft.shared.keep_to_store(&mut out);
+        if !self.has_store_number {
+            self.has_store_number = self.raft.shared.keep_to_store(&mut out);
+        }
         if let Some(last) = out.apply.as_ref().and_then(|apply| apply.entries.last()) {
             self.replay.handed = last.index;
             self.learn_where_store_begins(last.position());
@@ -234,7 +238,7 @@ impl<H: Host> Replica<H> {
 
     /// Call it before the state advances to a committed entry.
     fn learn_where_store_begins(&self, entry: Position) {
-        let Consensus { shared, node, .. } = &self.raft;
+        let RaftWithRequests { shared, node, .. } = &self.raft;
         if !shared.has_store() && shared.store_begins() == StoreBegins::Unknown {
             shared.set_store_begins(StoreBegins::told_by(entry, &node.status()));
         }
@@ -300,8 +304,10 @@ impl<H: Host> Replica<H> {
     /// not to be retries.
     fn propose(&mut self, proposals: Vec<Proposal<H::Reply>>, looked_up: &[Claim]) {
         if self.is_stopping {
-            let refuse = |it: Proposal<_>| self.raft.refuse(it, refusals::leaving());
-            return proposals.into_iter().for_each(refuse);
+            for proposal in proposals {
+                self.raft.refuse(proposal, refusals::leaving());
+            }
+            return;
         }
         self.entries.found_store(&mut self.raft, &mut self.advances.proposer);
         self.entries.propose_time(&mut self.raft);

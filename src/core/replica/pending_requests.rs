@@ -27,7 +27,7 @@ pub(super) enum Waiting<H: Host> {
 }
 
 /// The waiting requests, and the connections that have writes to resend.
-pub(super) struct Tickets<H: Host> {
+pub(super) struct PendingRequests<H: Host> {
     waiting: HashTable<(Ticket, Waiting<H>)>,
     last: u64,
     /// The write whose latency is being sampled, and its start.
@@ -53,7 +53,7 @@ fn hash(ticket: Ticket) -> u64 {
     ticket.0.wrapping_mul(0x9E37_79B9_7F4A_7C15)
 }
 
-impl<H: Host> Tickets<H> {
+impl<H: Host> PendingRequests<H> {
     pub(super) fn after(last: u64) -> Self {
         Self {
             waiting: HashTable::new(),
@@ -178,7 +178,9 @@ impl<H: Host> Tickets<H> {
 
     /// Forgets a denied write of this proposal's connection.
     pub(super) fn forget_denial(&mut self, proposal: &Proposal<H::Reply>, id: u64) {
-        self.denied(proposal).and_then(|denied| denied.remove(&id));
+        if let Some(denied) = self.denied(proposal) {
+            denied.remove(&id);
+        }
     }
 
     fn denied(&mut self, proposal: &Proposal<H::Reply>) -> Option<&mut BTreeMap<u64, WriteId>> {
@@ -210,9 +212,13 @@ impl<H: Host> Tickets<H> {
     /// kept for one more tick, because its writes may still be on their way here.
     pub(super) fn forget_connections(&mut self) {
         self.orders.retain(|_, known| {
-            let is_gone =
-                H::has_ended(&known.connection) && std::mem::replace(&mut known.had_ended, true);
-            !(is_gone || (known.order.awaits_nothing() && known.denied.is_empty()))
+            if H::has_ended(&known.connection) {
+                if known.had_ended {
+                    return false;
+                }
+                known.had_ended = true;
+            }
+            !known.order.awaits_nothing() || !known.denied.is_empty()
         });
     }
 }

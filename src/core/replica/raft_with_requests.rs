@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::pending_requests::{Tickets, Waiting};
+use super::effect_checks::EffectChecks;
+use super::pending_requests::{PendingRequests, Waiting};
 use super::{Apply, Effects, Host, Observation, Outcome, Proposal, Shared};
 use quorate_protocol::types::{Moment, Ticket};
 use quorate_protocol::wire::client::Failure;
@@ -15,13 +16,14 @@ use quorate_raft::{self as raft, Input, Node, Persist, Refusal};
 use quorate_state::kv::Command;
 
 /// Raft, and what the other parts of a replica need to feed it.
-pub(super) struct Consensus<H: Host> {
+pub(super) struct RaftWithRequests<H: Host> {
     pub(super) node: Node,
-    pub(super) tickets: Tickets<H>,
+    pub(super) tickets: PendingRequests<H>,
     pub(super) shared: Arc<Shared>,
     pub(super) host: H,
     /// The time of the current step or drain.
     pub(super) now: Moment,
+    checks: EffectChecks,
     /// The last `is_current` that was reported to the levels; `None` until the store has its number.
     followed: Option<bool>,
     /// The disk writes that wait for the lost data directory; `None` unless the node is secluded.
@@ -31,10 +33,11 @@ pub(super) struct Consensus<H: Host> {
     refused: Vec<(H::Reply, Outcome)>,
 }
 
-impl<H: Host> Consensus<H> {
+impl<H: Host> RaftWithRequests<H> {
     pub(super) fn new(node: Node, shared: Arc<Shared>, host: H, tickets_after: u64) -> Self {
-        let tickets = Tickets::after(tickets_after);
+        let tickets = PendingRequests::after(tickets_after);
         Self {
+            checks: EffectChecks::new(node.status().term),
             node,
             tickets,
             shared,
@@ -67,6 +70,7 @@ impl<H: Host> Consensus<H> {
             return;
         }
         self.host.observe(Observation::Steps(&input));
+        self.checks.receive(&input);
         self.node.step(self.now, input);
         self.tickets.note_refusals(self.node.refused());
     }
@@ -99,8 +103,7 @@ impl<H: Host> Consensus<H> {
 
     pub(super) fn read(&mut self, questions: Vec<H::Question>, may_use_lease: bool) {
         let tickets = vec![self.tickets.add(Waiting::Reads(questions))];
-        let input = if may_use_lease { Input::LeaseRead } else { Input::Read };
-        self.step(input(tickets));
+        self.step(if may_use_lease { Input::LeaseRead(tickets) } else { Input::Read(tickets) });
     }
 
     /// Refuses a command without asking Raft.
@@ -135,7 +138,8 @@ impl<H: Host> Consensus<H> {
     /// Begins or ends the seclusion.
     pub(super) fn follow_directory(&mut self, out: &mut Effects<H>) {
         if !self.shared.is_directory_lost() {
-            out.persists.extend(self.secluded.take().into_iter().flatten());
+            let held = self.secluded.take().unwrap_or_default();
+            out.persists.extend(held);
         } else if self.secluded.is_none() {
             self.secluded = Some(Vec::new());
             self.step(Input::StepDown);
@@ -151,6 +155,7 @@ impl<H: Host> Consensus<H> {
     ) {
         let mut raft = self.node.drain(self.now);
         self.host.observe(Observation::Drained(&raft));
+        self.checks.hand_out(&raft);
         self.shared.set_read_index(self.node.read_index());
         self.tickets.note_drained(&raft.refused);
         if raft.membership.is_some() || !raft.notes.is_empty() {
@@ -158,8 +163,10 @@ impl<H: Host> Consensus<H> {
         }
         self.follow_state();
         if let Some(held) = &mut self.secluded {
-            raft.persist.iter().for_each(|it| self.host.observe(Observation::HoldsBack(it)));
-            held.extend(raft.persist.take());
+            if let Some(persist) = raft.persist.take() {
+                self.host.observe(Observation::HoldsBack(&persist));
+                held.push(persist);
+            }
             raft.messages.clear();
         }
         out.persists.extend(raft.persist);

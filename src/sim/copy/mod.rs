@@ -10,9 +10,9 @@ use quorate_state::feature_levels::{V0_4, of_write};
 use quorate_state::kv::copy::{CopyOp, Stage, is_copying};
 use quorate_state::kv::{Command, WriteOp};
 
-use crate::random::Chance;
+use crate::chance::Chance;
 use replicas::Replicas;
-use source::Source;
+use source::SourceModel;
 
 mod checks;
 mod passwords;
@@ -33,7 +33,7 @@ const MOST_ROUNDS: u64 = 5_000;
 
 struct Run {
     chance: Chance,
-    source: Source,
+    source: SourceModel,
     replicas: Replicas,
     /// The steps that each command has yet to send.
     senders: [VecDeque<CopyOp>; 2],
@@ -48,7 +48,7 @@ struct Run {
 pub fn run(seed: u64) -> Result<(), String> {
     let mut run = Run {
         chance: Chance::stream(seed, "copy", 0, 0),
-        source: Source::new(),
+        source: SourceModel::new(),
         replicas: Replicas::default(),
         senders: Default::default(),
         late: BTreeMap::new(),

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Fault, Knobs, Plan, Power, Target, Upkeep};
-use crate::random::Chance;
+use crate::chance::Chance;
 
 /// The delays that all nodes share for a while.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -110,6 +110,6 @@ impl Plan {
         workload.stuck_percent = 0;
         workload.late_millionths = 0;
         workload.heirs_per_mille = 0;
-        workload.wardens = 0;
+        workload.token_admins = 0;
     }
 }

@@ -2,7 +2,7 @@
 
 use super::clients::Clients;
 use super::operator::Operators;
-use quorate_core::applied_watermark::Source;
+use quorate_core::applied_watermark::DurableIn;
 use quorate_core::fs::Fs;
 use quorate_core::fs::memory::{Faults, MemoryFs};
 use quorate_core::replica::{self, Operation};
@@ -10,9 +10,9 @@ use quorate_core::wal::{Keep, inspect, scan};
 use quorate_protocol::types::NodeId;
 use quorate_raft::Input;
 
+use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::plan::{Fault, Power, Shape, Target};
-use crate::random::Chance;
 use crate::world::cluster::Cluster;
 use crate::world::cluster::machine::Armed;
 use crate::world::cluster::process::Reply;
@@ -421,7 +421,7 @@ fn shorten_log(cluster: &mut Cluster, id: NodeId) -> bool {
     let trial = machine.fs.copy();
     trial.cut(&path, length);
     let is_lost = inspect(&trial, &options).is_ok_and(|log| log.last().index < applied.entry.index);
-    if is_lost && applied.source == Source::Log {
+    if is_lost && applied.source == DurableIn::Log {
         machine.fs.cut(&path, length);
         machine.rotten = true;
     }

@@ -10,7 +10,7 @@ use super::peers::read_peers;
 use crate::dir_error::{DataDirError, failed};
 use crate::first_start::FirstStartFile;
 use crate::layout::{FENCED, FORCE_FLAG_SEEN};
-use crate::{applied_watermark, etcd_marker, locks, log_engines, replacing, restoring};
+use crate::{applied_watermark, etcd_member_file, locks, log_engines, replacing, restoring};
 
 /// Like [`survey`], for a process that has not locked the directory: it looks for one that has.
 ///
@@ -38,7 +38,7 @@ pub fn survey(dir: &Path) -> Result<Files, DataDirError> {
         }),
         fenced: std::fs::read_to_string(dir.join(FENCED)).ok(),
         restore,
-        member: match etcd_marker::find(dir) {
+        member: match etcd_member_file::find(dir) {
             Err(error) if error.is_shortage() => return Err(error),
             found => found.unwrap_or_else(|error| Member::Unreadable(error.to_string())),
         },

@@ -12,7 +12,7 @@ use quorate_config::without_scheme;
 use quorate_node::founding::{FROM_FLAGS, is_from_flags};
 use quorate_protocol::types::{ClusterId, Index, Member, MemberRole, Membership, NodeId};
 use quorate_server::run::Probe;
-use quorate_store::etcd_marker;
+use quorate_store::etcd_member_file;
 
 use super::takeover::force_new_cluster;
 use super::translation::Translation;
@@ -161,7 +161,7 @@ impl FromFlags {
     /// A failure is not fatal, because a node on a full disk must still run.
     fn mark(&self) {
         let dir = &self.translation.data_dir;
-        match etcd_marker::put(dir) {
+        match etcd_member_file::put(dir) {
             Ok(()) => self.is_marked.set(true),
             Err(error) => log::warn!(
                 target: LOG_TARGET,

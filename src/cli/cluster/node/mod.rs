@@ -4,7 +4,7 @@
 //! node is never half started.
 
 use quorate_actors::runtime::fatal::ShutdownHandle;
-use quorate_core::start::{Answers, Decision, Flags, Question, RunningCluster};
+use quorate_core::start::{Answers, Decision, Flags, PeerQuestion, RunningCluster};
 use quorate_node::open_files::Share;
 use quorate_node::settings::membership;
 use quorate_node::start::{self, Launcher};
@@ -99,7 +99,9 @@ pub(super) fn serve(common: &Common, args: &NodeArgs, launch: Launch) -> Result<
     }
     // With etcd's flags, the launcher has done this before its first write.
     if etcd.is_none() {
-        act_as_owner(&node.data_dir).inspect(|text| log::warn!("disk: {text}"));
+        if let Some(text) = act_as_owner(&node.data_dir) {
+            log::warn!("disk: {text}");
+        }
     }
     exposure::check(&config, node)?;
     crate::config::this_machine::warn_of_unreachable(&config, node);
@@ -158,13 +160,13 @@ fn cluster_to_join(
     let client = || tls_and_token::prepare_join(config, node.id).map(|()| connect::client());
     loop {
         match start::advance(config, node, &flags, &answers)? {
-            Decision::Wait(Question::ListedNodes) => {
+            Decision::Wait(PeerQuestion::ListedNodes) => {
                 let client = client()?;
                 let asking = join::listed_cluster(config, node.id, &client);
                 join = connect::run(async { Ok(asking.await) })?;
                 answers.is_cluster_running = Some(!join.is_empty());
             }
-            Decision::Wait(Question::ClusterToJoin) => {
+            Decision::Wait(PeerQuestion::ClusterToJoin) => {
                 let addresses = addresses_to_join(config, &join)?;
                 let client = client()?;
                 let asking = join::running_cluster(node.id, &addresses, &client);

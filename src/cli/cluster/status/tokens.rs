@@ -3,7 +3,7 @@
 use quorate_protocol::client::Symptom;
 use quorate_protocol::wire::client::ErrorCode;
 
-use super::{Answer, Cause, Survey};
+use super::{Answer, Cause, NodeSurvey};
 use crate::cli::shared::output::{Failed, exit};
 
 impl Answer {
@@ -24,7 +24,7 @@ impl Answer {
     }
 }
 
-impl Survey {
+impl NodeSurvey {
     /// Names the nodes that have not accepted the token, and says what to do.
     #[must_use]
     pub fn token_problem(&self) -> Option<String> {

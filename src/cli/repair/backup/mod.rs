@@ -21,7 +21,7 @@ use quorate_backup::encryption::Recipients;
 use quorate_backup::rotation::Rotation;
 use quorate_backup::spool::Spool;
 use quorate_backup::verified_source::{copy_verified, read_head};
-use quorate_backup::{Observer, Source};
+use quorate_backup::{BackupInput, Observer};
 use quorate_client::Consistency;
 use quorate_client::download::{NotCopied, NotSent, Request, lacks_store};
 use quorate_state::kv::StateMachine;
@@ -59,7 +59,9 @@ pub fn backup(common: &Common, command: &BackupCommand) -> Result<(), Failed> {
             let shows_head = matches!(format, BackupFormat::Quorate) && recipients.is_empty();
             let rotation = Rotation::begin(file, keep_ms)?;
             // The owner's own rotation must read a file to learn whether it may remove it.
-            act_as_owner(file).inspect(|text| common.note(text));
+            if let Some(text) = act_as_owner(file) {
+                common.note(&text);
+            }
             rotate(common, &rotation, shows_head, save)
         }
         BackupCommand::Follow(args) => {
@@ -96,7 +98,7 @@ pub(crate) fn source<'a>(
     identity: &'a Identity,
     to: Option<Then>,
     line: Option<&'a str>,
-) -> Source<'a> {
+) -> BackupInput<'a> {
     let goal = |then: &Then| match then {
         Then::Revision(revision) => Goal::Revision(*revision),
         Then::Time(time) => {
@@ -104,10 +106,10 @@ pub(crate) fn source<'a>(
         }
     };
     let identities = Box::new(|| encryption_keys::identities(identity.identity.as_deref()));
-    Source { path, identities, to: to.map(|then| (goal(&then), then.to_string())), line }
+    BackupInput { path, identities, to: to.map(|then| (goal(&then), then.to_string())), line }
 }
 
-fn inspect(common: &Common, source: &Source<'_>, verifies: bool) -> Result<(), Failed> {
+fn inspect(common: &Common, source: &BackupInput<'_>, verifies: bool) -> Result<(), Failed> {
     if is_archive(source.path) {
         return archive::show(common, source, verifies);
     }

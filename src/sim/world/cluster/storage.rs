@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::applied_watermark::Source;
+use quorate_core::applied_watermark::DurableIn;
 use quorate_core::capacity::{Capacities, Capacity, Policy};
 use quorate_core::replica;
 use quorate_protocol::types::{Index, NodeId};
@@ -17,10 +17,10 @@ use super::Cluster;
 use super::checkpoint::Checkpoint;
 use super::machine::{Machine, fingerprint};
 use super::process::{Storing, Work};
+use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
 use crate::plan::{Point, Power};
-use crate::random::Chance;
 use crate::world::queue::Event;
 
 /// How many bytes of trimmed segments are freed in one step.
@@ -279,7 +279,7 @@ impl Cluster {
         if self.ends_at(id, Point::Replaced) {
             return;
         }
-        self.show_state(id, Source::Snapshot);
+        self.show_state(id, DurableIn::Snapshot);
         self.server().answer_reads(id);
         self.server().publish(id);
         let rest = self.rest();

@@ -20,7 +20,7 @@ use quorate_actors::runtime::sockets::tls::Tls;
 use quorate_backup::etcd_directory::{self, EtcdDirectory};
 use quorate_config::{Config, Node};
 use quorate_core::start::{
-    Answers, Decision, EtcdFlags, EtcdLog, Files, Flags, Part, Question, Step, decide,
+    Answers, Decision, EtcdFlags, EtcdLog, Files, Flags, Part, PeerQuestion, Step, decide,
 };
 use quorate_etcd::takeover::cluster_name;
 use quorate_node::founding::record_fenced;
@@ -86,7 +86,11 @@ impl Preparation {
         match purpose {
             Purpose::Print => return Ok(Self::Nothing),
             Purpose::Check => {}
-            Purpose::Start => _ = act_as_owner(dir).inspect(|text| frontend.warn_at_start(text)),
+            Purpose::Start => {
+                if let Some(text) = act_as_owner(dir) {
+                    frontend.warn_at_start(&text);
+                }
+            }
         }
         let wal = flag_set.text("wal-dir").map(PathBuf::from);
         // No other member can know a port that the system chooses, or reach the default address.
@@ -109,7 +113,7 @@ impl Preparation {
                     return Ok(Self::TakeOver { found: found.into(), is_forced });
                 }
                 (Decision::Force, _) => return Ok(Self::Force),
-                (Decision::Wait(Question::MembersWithData), _) => {
+                (Decision::Wait(PeerQuestion::MembersWithData), _) => {
                     return Ok(Self::CheckEmpty(files.into(), flags));
                 }
                 _ if forces && files.has_store() => return Ok(Self::IgnoreForce),
