@@ -8,7 +8,7 @@ use quorate_raft::{
     AppendOutcome, Message, Note, Persist, Refusal, RoleKind, StepDownReason, TransferCause,
 };
 
-use crate::coverage::limits_in_recovery::Combinations;
+use crate::coverage::limits_in_recovery::LimitsInRecovery;
 use crate::coverage::{Coverage, Sometimes};
 use crate::facts::Fact;
 use crate::global_state::GlobalState;
@@ -70,7 +70,7 @@ impl Tally {
 /// The observer of one run.
 pub struct Observer {
     invariants: Invariants,
-    meetings: Combinations,
+    meetings: LimitsInRecovery,
     /// How often each coverage situation occurred.
     pub coverage: Coverage,
     /// The counters of a run.
@@ -91,7 +91,7 @@ impl Observer {
     pub fn new(story: bool) -> Self {
         Self {
             invariants: Invariants::new(),
-            meetings: Combinations::default(),
+            meetings: LimitsInRecovery::default(),
             coverage: Coverage::default(),
             tally: Tally::default(),
             trace: 0,

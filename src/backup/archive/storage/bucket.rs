@@ -13,7 +13,7 @@ use super::super::file_names::File;
 use super::aws_settings::Environment;
 use super::s3::{Call, S3Server};
 use super::s3_response::{children, text_of, xml};
-use super::upload::Parts;
+use super::upload::UploadParts;
 use super::{Listed, Storage, Upload};
 use crate::error::{Cause, Error};
 
@@ -102,7 +102,7 @@ impl Storage for Bucket {
     }
 
     fn begin(&self, name: &str) -> io::Result<Box<dyn Upload + '_>> {
-        Ok(Box::new(Parts::new(self, name)))
+        Ok(Box::new(UploadParts::new(self, name)))
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {

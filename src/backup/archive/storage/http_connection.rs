@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_net::tls::{Files, Keyring, Rules, StsRole};
+use quorate_net::tls::{Files, Keyring, Role, Rules};
 use ureq::Agent;
 use ureq::http::Request;
 
@@ -66,7 +66,7 @@ fn trust(settings: &Settings<'_>) -> io::Result<Arc<Keyring>> {
     })?;
     let files = Files { ca: bundle.to_owned(), own: None };
     let rules = Rules { skips_damaged_cas: true, ..Rules::default() };
-    let keyring = Keyring::with_rules(files, StsRole::Client, rules).map(Arc::new);
+    let keyring = Keyring::with_rules(files, Role::Client, rules).map(Arc::new);
     keyring
         .map_err(|why| invalid(format!("{} has no certificates to trust: {why}", bundle.display())))
 }

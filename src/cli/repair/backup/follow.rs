@@ -83,7 +83,7 @@ impl Host for Process {
 
 /// Takes the store from the first node that has one.
 fn contact(common: &Common) -> Result<Contact, Failed> {
-    let status: Status = http::Nodes::new(common)?.try_each("/v1/status")?;
+    let status: Status = http::HttpNodes::new(common)?.try_each("/v1/status")?;
     let addresses = addresses(common, &status)?;
     let store = StoreId(status.store);
     let (address, mark) = first_mark(common, &addresses, store)?;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Barrier, OnceLock};
 use std::time::Duration;
 
 use super::super::bucket::Bucket;
-use super::super::upload::Parts;
+use super::super::upload::UploadParts;
 use super::super::{Storage, Upload, read_whole, write_whole};
 use super::{EMPTY_LIST, KEYS, Mock, Seen, error};
 
@@ -24,8 +24,8 @@ fn accept(request: &Seen) -> (u16, String) {
     (200, body.to_owned())
 }
 
-fn small_parts(bucket: &Bucket) -> Box<Parts<'_>> {
-    let mut parts = Box::new(Parts::new(bucket, "file"));
+fn small_parts(bucket: &Bucket) -> Box<UploadParts<'_>> {
+    let mut parts = Box::new(UploadParts::new(bucket, "file"));
     parts.part_bytes = 4;
     parts.longest_wait = Duration::ZERO;
     parts

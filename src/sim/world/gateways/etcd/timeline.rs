@@ -16,7 +16,7 @@ use quorate_protocol::wire::client::{EventKind, Watch, Watched};
 use quorate_state::kv::Command;
 
 use super::super::{Checked, violated};
-use super::model::{Execution, Keys, State};
+use super::model::{Keys, ModelExecution, State};
 use super::requests::{Request, Response};
 use crate::coverage::{Coverage, Sometimes};
 use crate::oracle::Oracle;
@@ -156,7 +156,7 @@ impl Timeline {
     fn executed_without_response(&self, call: u64) -> Checked {
         let (request, start) = &self.open[&call];
         let could_run = |at: usize| {
-            let (execution, _) = Execution::of(request, &self.states[at], &self.past);
+            let (execution, _) = ModelExecution::of(request, &self.states[at], &self.past);
             execution.errors.is_empty()
                 && (execution.after == self.states[at] || self.leads_on(at, &execution))
         };
@@ -168,7 +168,7 @@ impl Timeline {
 
     /// If the state `at` explains the answer, returns whether the call changed that state.
     fn explains(&self, at: usize, request: &Request, answer: &Answer) -> Option<bool> {
-        let (execution, expected) = Execution::of(request, &self.states[at], &self.past);
+        let (execution, expected) = ModelExecution::of(request, &self.states[at], &self.past);
         let response = match answer {
             Ok(response) => response,
             Err(error) => return execution.errors.contains(error).then_some(false),
@@ -187,14 +187,14 @@ impl Timeline {
 
     /// Whether the execution turns the state `at` into the next state, and no other call explains
     /// that change.
-    fn leads_on(&self, at: usize, execution: &Execution) -> bool {
+    fn leads_on(&self, at: usize, execution: &ModelExecution) -> bool {
         self.unexplained.contains(&at) && execution.after == self.states[at + 1]
     }
 
     pub(crate) fn at_end(&self) -> Checked {
         for &at in &self.unexplained {
             let made_it = |(request, start): &(Request, usize)| {
-                let (execution, _) = Execution::of(request, &self.states[at], &self.past);
+                let (execution, _) = ModelExecution::of(request, &self.states[at], &self.past);
                 *start <= at && execution.errors.is_empty() && self.leads_on(at, &execution)
             };
             if !self.open.values().any(made_it) {
