@@ -34,7 +34,11 @@ fn released_lines_keep_their_places_and_searches_find_no_new_line() {
     let header = "NODE ROLE CLIENT TERM LAST COMMIT APPLIED LAG CONTACT STATE VERSION";
     assert_eq!(split(lines[1]), split(header));
     assert!(lines[5].starts_with("data  "), "{text}");
-    assert_eq!(lines[6], format!("level {LEVEL}"));
+    assert_eq!(
+        lines[6],
+        format!("level {LEVEL} (the newest data format that every node can read)")
+    );
+    status_with(&cluster, &[" s into the past", " (for a downgrade of Quorate)"]);
     for word in ["n1", "n2", "n3", "leader", "follower", "voters", "cluster", "*", "!"] {
         assert!(!lines[6..].concat().contains(word), "{word}: {text}");
     }

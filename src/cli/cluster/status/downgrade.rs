@@ -75,21 +75,19 @@ impl Downgrade {
     }
 
     pub(super) fn line(&self) -> String {
-        match self {
+        let state = match self {
             Self::Open { to, is_held: true } => {
-                format!("way back  open to {to}, while a member runs that version")
+                format!("open to {to}, while a member runs that version")
             }
             Self::Open { to, is_held: false } => {
-                format!("way back  open to {to}, until the store uses a newer feature")
+                format!("open to {to}, until the store uses a newer feature")
             }
-            Self::Closed => "way back  closed: older versions cannot read the data".to_owned(),
-            Self::Unknown { silent } if silent.is_empty() => {
-                "way back  unknown: no node leads".to_owned()
-            }
-            Self::Unknown { silent } => {
-                format!("way back  unknown: no answer from {}", nodes(silent))
-            }
-        }
+            Self::Closed => "closed: older versions cannot read the data".to_owned(),
+            Self::Unknown { silent } if silent.is_empty() => "unknown: no node leads".to_owned(),
+            Self::Unknown { silent } => format!("unknown: no answer from {}", nodes(silent)),
+        };
+        // Scripts match the start of the line, so the explanation goes last.
+        format!("way back  {state} (for a downgrade of Quorate)")
     }
 }
 

@@ -33,10 +33,13 @@ impl Level {
     pub(super) fn line(&self) -> String {
         let level = self.cluster.map_or("unknown".to_owned(), |level| level.to_string());
         if self.held_back_by.is_empty() {
-            return format!("level {level}");
+            return format!("level {level} (the newest data format that every node can read)");
         }
         let old = nodes(&self.held_back_by);
-        format!("level {level}, held back by {old}: upgrade to reach level {}", self.newest)
+        format!(
+            "level {level}, held back by {old}: upgrade to reach level {} (a newer data format)",
+            self.newest
+        )
     }
 }
 

@@ -348,7 +348,7 @@ fn space(survey: &NodeSurvey) -> Option<String> {
     let parts = if parts.is_empty() { String::new() } else { format!("; {}", parts.join(", ")) };
     Some(format!(
         "size  {} of a quota of {} ({percent} %), history of {} from revision {oldest_revision}, at \
-         least {reach}{parts}",
+         least {reach} into the past{parts}",
         in_words(size_bytes),
         in_words(quota_bytes),
         in_words(history_bytes)
