@@ -10,8 +10,13 @@ permissions:
 
 jobs:
   build:
+    strategy:
+      matrix:
+        include:
+          - { machine: x86_64, command: release }
+          - { machine: aarch64, command: campaigns arm64 }
     runs-on: ubuntu-24.04
-    timeout-minutes: 360
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v5
         with:
@@ -30,10 +35,10 @@ jobs:
         run: |
           sudo env "PATH=$PATH" "CARGO_HOME=$HOME/.cargo" "RUSTUP_HOME=$HOME/.rustup" \
             GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0=safe.directory "GIT_CONFIG_VALUE_0=$PWD" \
-            CARGO_INCREMENTAL=0 cargo xtask release --install
+            CARGO_INCREMENTAL=0 cargo xtask ${{ matrix.command }} --install
       - uses: actions/upload-artifact@v7
         with:
-          name: files
+          name: ${{ matrix.machine }}
           path: target/files
           if-no-files-found: error
 
@@ -47,8 +52,14 @@ jobs:
     steps:
       - uses: actions/download-artifact@v8
         with:
-          name: files
-          path: files
+          path: parts
+      - name: Join the files of both machines, and their checksums
+        run: |
+          mkdir files
+          mv parts/*/quorate[-_]* files
+          cat parts/*/SHA256SUMS >files/SHA256SUMS
+          cd files
+          sha256sum --check --strict SHA256SUMS
       - name: Create a draft, which a maintainer publishes
         env:
           GH_TOKEN: ${{ github.token }}

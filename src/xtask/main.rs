@@ -13,7 +13,7 @@ mod versions;
 use std::process::ExitCode;
 
 use progress::Progress;
-use steps::{CI, RELEASE, Step};
+use steps::{CAMPAIGNS, CI, Step};
 
 const USAGE: &str = "\
 Usage: cargo xtask COMMAND
@@ -21,11 +21,12 @@ Usage: cargo xtask COMMAND
   quick [NAME]                  the tests that start no node, or those with NAME in their name
   ci [OPTION] [STEP..]          the steps of CI that are due, or the given ones
   release [OPTION] [STEP..]     check and build a release, or resume that on the same commit
+  campaigns [OPTION] [STEP..]   the checks that take hours, or resume them on the same commit
   bench [NAME [ARGUMENT..]]     a benchmark: side_by_side (the default) or operations
   fuzz [NAME..] [--minutes N]   fuzz each handwritten parser, by default for 10 minutes
   mutants [OPTION..]            run or resume a round of bugs that cargo-mutants chooses
 
-Options of ci and release:
+Options of ci, release and campaigns:
   --all                         also the steps that are not due; a release always runs them
   --list                        print the steps, and what is missing for each; run nothing
   --install                     install what is missing without asking
@@ -41,10 +42,11 @@ Options of mutants, besides --install:
 /// The test programs that start no node, besides the unit tests.
 const QUICK: [&str; 5] = ["quorate_*", "parsers", "simulator", "specification", "tidy"];
 
+/// What a command without the name of a step does with those that have passed on this commit.
 #[derive(Clone, Copy, PartialEq)]
-enum Purpose {
-    Ci,
-    Release,
+enum Passed {
+    Repeat,
+    LeaveOut,
 }
 
 fn main() -> ExitCode {
@@ -52,8 +54,9 @@ fn main() -> ExitCode {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let done = match words.as_slice() {
         ["quick", rest @ ..] => quick(rest),
-        ["ci", rest @ ..] => run_steps(&CI.iter().collect::<Vec<_>>(), rest, Purpose::Ci),
-        ["release", rest @ ..] => release(rest),
+        ["ci", rest @ ..] => run_steps(&CI.iter().collect::<Vec<_>>(), rest, Passed::Repeat),
+        ["release", rest @ ..] => resume(&steps::of_release(), rest),
+        ["campaigns", rest @ ..] => resume(&CAMPAIGNS.iter().collect::<Vec<_>>(), rest),
         ["bench", rest @ ..] => bench(rest),
         ["fuzz", rest @ ..] => fuzz::run(rest),
         ["mutants", rest @ ..] => mutants::run(rest),
@@ -84,13 +87,11 @@ fn bench(words: &[&str]) -> Result<(), String> {
     shell::cargo(&[&command, arguments].concat())
 }
 
-fn release(words: &[&str]) -> Result<(), String> {
-    let [versions, after_ci @ ..] = &RELEASE;
-    let steps: Vec<&Step> = [versions].into_iter().chain(&CI).chain(after_ci).collect();
-    run_steps(&steps, &[words, &["--all"]].concat(), Purpose::Release)
+fn resume(steps: &[&'static Step], words: &[&str]) -> Result<(), String> {
+    run_steps(steps, &[words, &["--all"]].concat(), Passed::LeaveOut)
 }
 
-fn run_steps(all: &[&'static Step], words: &[&str], purpose: Purpose) -> Result<(), String> {
+fn run_steps(all: &[&'static Step], words: &[&str], passed: Passed) -> Result<(), String> {
     let (options, names): (Vec<&str>, Vec<&str>) = words.iter().partition(|it| it.starts_with('-'));
     if let Some(other) = options.iter().find(|it| !["--all", "--list", "--install"].contains(it)) {
         return Err(format!("{other:?} is not an option\n\n{USAGE}"));
@@ -107,8 +108,8 @@ fn run_steps(all: &[&'static Step], words: &[&str], purpose: Purpose) -> Result<
         due_steps::keep_due(&mut chosen);
     }
     // Without `--all`, a step may leave out tests that a release needs.
-    let progress = is_thorough.then(Progress::of_release).transpose()?;
-    let resumes = purpose == Purpose::Release && names.is_empty();
+    let progress = is_thorough.then(Progress::of_sources).transpose()?;
+    let resumes = passed == Passed::LeaveOut && names.is_empty();
     if let Some(progress) = progress.as_ref().filter(|_| resumes) {
         for step in chosen.extract_if(.., |step| progress.has_passed(step.name)) {
             println!("{} is left out: it has passed on this commit", step.name);

@@ -1,4 +1,4 @@
-//! Remembers which steps of a release have passed, so that it resumes where it stopped.
+//! Remembers which steps have passed, so that a release or the campaigns resume where they stopped.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ const SOURCES: &str = "{ git rev-parse HEAD; \
 pub(crate) struct Progress(PathBuf);
 
 impl Progress {
-    pub(crate) fn of_release() -> Result<Self, String> {
+    pub(crate) fn of_sources() -> Result<Self, String> {
         Ok(Self::at(&shell::root().join("target/release-steps"), shell::output(SOURCES)?.trim()))
     }
 

@@ -35,20 +35,30 @@ pub(crate) fn all(steps: &[&'static Step], progress: Option<&Progress>) -> Resul
         has_failed.fetch_or(finished.result.is_err(), Ordering::Relaxed);
         Some(finished)
     };
-    let last = steps.iter().position(|step| matches!(step.work, Work::Last(_)));
-    let (first, last) = steps.split_at(last.unwrap_or(steps.len()));
-    let mut finished = std::thread::scope(|scope| {
+    let is_alone = |step: &Step| matches!(step.work, Work::Alone(_));
+    let groups = steps.chunk_by(|step, next| !is_alone(step) && !is_alone(next));
+    let finished: Vec<_> = groups.flat_map(|group| in_two_lanes(group, &unless_failed)).collect();
+    report(steps, &finished, began.elapsed())
+}
+
+/// Runs the steps that only compute beside the others, and waits for all. The second argument of
+/// `run` says whether a step runs beside others.
+fn in_two_lanes(
+    steps: &[&'static Step],
+    run: &(impl Fn(&Step, bool) -> Option<Finished> + Sync),
+) -> Vec<Finished> {
+    std::thread::scope(|scope| {
         let (queue, queued) = mpsc::channel();
         let lane = scope.spawn(|| -> Vec<_> {
-            queued.into_iter().filter_map(|step| unless_failed(step, true)).collect()
+            queued.into_iter().filter_map(|step| run(step, true)).collect()
         });
         let mut finished = Vec::new();
-        for (place, step) in first.iter().enumerate() {
-            let is_followed = first[place..].iter().any(|it| !matches!(it.work, Work::Beside(_)));
+        for (place, step) in steps.iter().enumerate() {
+            let is_followed = steps[place..].iter().any(|it| !matches!(it.work, Work::Beside(_)));
             if matches!(step.work, Work::Beside(_)) && is_followed {
                 queue.send(*step).expect("the lane waits for steps");
             } else {
-                finished.extend(unless_failed(step, false));
+                finished.extend(run(step, false));
             }
         }
         drop(queue);
@@ -61,9 +71,7 @@ pub(crate) fn all(steps: &[&'static Step], progress: Option<&Progress>) -> Resul
             finished.push(beside);
         }
         finished
-    });
-    finished.extend(last.iter().filter_map(|step| unless_failed(step, false)));
-    report(steps, &finished, began.elapsed())
+    })
 }
 
 fn timed(step: &Step, is_beside: bool, progress: Option<&Progress>) -> Finished {
@@ -74,7 +82,7 @@ fn timed(step: &Step, is_beside: bool, progress: Option<&Progress>) -> Finished 
     let run = || match step.work {
         Work::Function(function) => function(),
         Work::Beside(line) if is_beside => logged(step.name, line),
-        Work::Line(line) | Work::Beside(line) | Work::Last(line) => {
+        Work::Line(line) | Work::Beside(line) | Work::Alone(line) => {
             shell::finish(&mut shell::bash(line, false), line)
         }
     };
@@ -134,12 +142,27 @@ mod tests {
 
     #[test]
     fn a_failure_beside_other_steps_fails_the_run_before_its_last_steps() {
-        static LAST: Step = step("last", Work::Last("touch target/failure-on-purpose.ran"));
+        static LAST: Step = step("last", Work::Alone("touch target/failure-on-purpose.ran"));
         static BESIDE: Step = step("failure-on-purpose", Work::Beside("false | cat; true"));
         assert!(
             all(&[&BESIDE, &FINE, &LAST], None).unwrap_err().starts_with("failure-on-purpose: ")
         );
         assert!(std::fs::remove_file(log_of(BESIDE.name).with_extension("ran")).is_err());
+    }
+
+    #[test]
+    fn steps_share_the_machine_again_after_one_that_ran_alone() {
+        static CLEAR: Step = step("clear", Work::Alone("rm -f target/lanes.{began,ended}"));
+        static BESIDE: Step = step(
+            "lanes",
+            Work::Beside(
+                "timeout 60 sh -c 'until [ -e target/lanes.began ]; do sleep 0.01; done'; \
+                 touch target/lanes.ended",
+            ),
+        );
+        static NEXT: Step = step("next", Work::Line("mkdir -p target; touch target/lanes.began"));
+        static CHECK: Step = step("check", Work::Alone("rm target/lanes.{began,ended}"));
+        assert_eq!(all(&[&CLEAR, &BESIDE, &NEXT, &CHECK], None), Ok(()));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The steps of CI and of a release. Each builds what it uses, so that it can run alone.
+//! The steps of CI, a release and the campaigns. Each builds what it uses, so that it can run alone.
 
 use crate::prerequisites::{self, Need};
 use crate::versions;
@@ -10,8 +10,9 @@ pub(crate) enum Work {
     /// A line for bash that only computes. It runs in parallel with the next steps, which mostly
     /// wait.
     Beside(&'static str),
-    /// A line that starts only once all earlier steps have passed, also those that ran beside others.
-    Last(&'static str),
+    /// A line that has the machine to itself. It starts once all earlier steps have passed, also
+    /// those that ran beside others.
+    Alone(&'static str),
     Function(fn() -> Result<(), String>),
 }
 
@@ -181,34 +182,37 @@ const PACKAGING_A_RELEASE: &[Need] = &[
     prerequisites::RELEASE_TOOLS,
 ];
 
-/// A release runs the first of these, then all of [`CI`], then the others.
-pub(crate) static RELEASE: [Step; 12] = [
+static VERSIONS: Step = Step {
+    name: "versions",
+    summary: "everything is committed, and the packages, the changelog and the tag agree",
+    needs: &[],
+    work: Work::Function(versions::check),
+};
+
+const PRODUCTION: &[Need] =
+    &[prerequisites::C, prerequisites::MICROMAMBA, prerequisites::RELEASE_TOOLS];
+
+static INSTRUMENT: Step = Step {
+    name: "instrument",
+    summary: "a build for x86-64 that counts which code runs",
+    needs: PRODUCTION,
+    work: Work::Beside("packaging/production/build instrument"),
+};
+
+/// All that use the optimized binary share one build of it.
+static AFTER_CI: [Step; 5] = [
     Step {
-        name: "versions",
-        summary: "everything is committed, and the packages, the changelog and the tag agree",
-        needs: &[],
-        work: Work::Function(versions::check),
+        name: "train",
+        summary: "that build runs under load, and leaves a profile",
+        needs: PRODUCTION,
+        // A busy machine would change the load, and with it the profile.
+        work: Work::Alone("packaging/production/build train"),
     },
     Step {
-        name: "macos",
-        summary: "the Rust code and its tests pass the type check for macOS",
-        needs: &[prerequisites::C, prerequisites::MICROMAMBA, prerequisites::CROSS_RUST],
-        work: Work::Last(".ci/macos"),
-    },
-    Step {
-        name: "pods",
-        summary: "a kubeadm cluster moves from etcd, is restored and upgraded, and its pods keep running",
-        needs: &[
-            prerequisites::ROOT,
-            prerequisites::C,
-            prerequisites::ETCD,
-            prerequisites::SYSTEM_TOOLS,
-            prerequisites::ENGINE,
-            prerequisites::POD_RUNTIME,
-            prerequisites::MICROMAMBA,
-            prerequisites::KUBERNETES,
-        ],
-        work: Work::Last("cargo build --quiet; examples/kubernetes/pods/run target/debug/quorate"),
+        name: "binary",
+        summary: "the profile-guided binary for x86-64, which needs only glibc 2.28",
+        needs: PRODUCTION,
+        work: Work::Beside("packaging/production/build"),
     },
     Step {
         name: "chart",
@@ -225,16 +229,10 @@ pub(crate) static RELEASE: [Step; 12] = [
             prerequisites::KUBERNETES,
             prerequisites::DNS,
         ],
-        work: Work::Last(
+        work: Work::Line(
             "cargo build --quiet; tests/released/build 27c23041; \
              examples/kubernetes/pods/run-chart target/debug/quorate",
         ),
-    },
-    Step {
-        name: "binary",
-        summary: "the profile-guided binary for x86-64, which needs only glibc 2.28",
-        needs: &[prerequisites::C, prerequisites::MICROMAMBA, prerequisites::RELEASE_TOOLS],
-        work: Work::Last("packaging/production/build"),
     },
     Step {
         name: "costs",
@@ -245,7 +243,49 @@ pub(crate) static RELEASE: [Step; 12] = [
             prerequisites::MICROMAMBA,
             prerequisites::RELEASE_TOOLS,
         ],
-        work: Work::Last(".ci/measure dist costs"),
+        work: Work::Alone(".ci/measure dist costs"),
+    },
+    Step {
+        name: "files",
+        summary: "the archive, the Debian package, the wheel and their checksums, in target/files",
+        needs: PACKAGING_A_RELEASE,
+        work: Work::Alone("packaging/build dist target/files; packaging/test target/files"),
+    },
+];
+
+/// The steps of a release, in their order.
+///
+/// Each of its two optimized builds ends with a long link on one core, so it runs beside steps that
+/// mostly wait. Nothing runs beside `test` and `slow`, whose tests depend on timing.
+pub(crate) fn of_release() -> Vec<&'static Step> {
+    let first_beside = CI.iter().position(|step| matches!(step.work, Work::Beside(_)));
+    let (tests, others) = CI.split_at(first_beside.unwrap_or(CI.len()));
+    let steps = [&VERSIONS].into_iter().chain(tests).chain([&INSTRUMENT]);
+    steps.chain(others).chain(&AFTER_CI).collect()
+}
+
+/// The checks that take too long for a release.
+pub(crate) static CAMPAIGNS: [Step; 7] = [
+    Step {
+        name: "macos",
+        summary: "the Rust code and its tests pass the type check for macOS",
+        needs: &[prerequisites::C, prerequisites::MICROMAMBA, prerequisites::CROSS_RUST],
+        work: Work::Alone(".ci/macos"),
+    },
+    Step {
+        name: "pods",
+        summary: "a kubeadm cluster moves from etcd, is restored and upgraded, and its pods keep running",
+        needs: &[
+            prerequisites::ROOT,
+            prerequisites::C,
+            prerequisites::ETCD,
+            prerequisites::SYSTEM_TOOLS,
+            prerequisites::ENGINE,
+            prerequisites::POD_RUNTIME,
+            prerequisites::MICROMAMBA,
+            prerequisites::KUBERNETES,
+        ],
+        work: Work::Alone("cargo build --quiet; examples/kubernetes/pods/run target/debug/quorate"),
     },
     Step {
         name: "memory",
@@ -256,7 +296,7 @@ pub(crate) static RELEASE: [Step; 12] = [
             prerequisites::MICROMAMBA,
             prerequisites::RELEASE_TOOLS,
         ],
-        work: Work::Last(
+        work: Work::Alone(
             ".ci/measure dist drift; .ci/measure release drift; .ci/measure dist mixed",
         ),
     },
@@ -265,25 +305,19 @@ pub(crate) static RELEASE: [Step; 12] = [
         summary: "4,000 seeds of the simulator reach every situation that it counts",
         needs: &[prerequisites::C],
         // Only a debug build checks for overflows.
-        work: Work::Last("cargo run --quiet --bin sim -- --seeds 4000 --twice-every 20"),
+        work: Work::Alone("cargo run --quiet --bin sim -- --seeds 4000 --twice-every 20"),
     },
     Step {
         name: "actors",
         summary: "the tests of order and the torture find each bug that is planted in the actors",
         needs: &[prerequisites::C],
-        work: Work::Last(".ci/actor-bugs"),
+        work: Work::Alone(".ci/actor-bugs"),
     },
     Step {
         name: "hunt",
         summary: "every planted bug is found again, and recorded with this commit",
         needs: &[prerequisites::C],
-        work: Work::Last("cargo run --quiet --bin sim -- --record all"),
-    },
-    Step {
-        name: "files",
-        summary: "the archive, the Debian package, the wheel and their checksums, in target/files",
-        needs: PACKAGING_A_RELEASE,
-        work: Work::Last("packaging/build dist target/files; packaging/test target/files"),
+        work: Work::Alone("cargo run --quiet --bin sim -- --record all"),
     },
     Step {
         name: "arm64",
@@ -300,7 +334,7 @@ pub(crate) static RELEASE: [Step; 12] = [
             prerequisites::ARM64_TOOLS,
             prerequisites::OWN_BINFMT,
         ],
-        work: Work::Last("packaging/arm64/build target/files; packaging/arm64/test target/files"),
+        work: Work::Alone("packaging/arm64/build target/files; packaging/arm64/test target/files"),
     },
 ];
 
@@ -342,8 +376,29 @@ mod tests {
     #[test]
     fn the_page_for_contributors_lists_every_step() {
         let page = include_str!("../../CONTRIBUTING.md");
-        for step in CI.iter().chain(&RELEASE) {
+        for step in of_release().into_iter().chain(&CAMPAIGNS) {
             assert!(page.contains(&format!("| `{}` |", step.name)), "{}", step.name);
         }
+    }
+
+    #[test]
+    fn a_release_has_all_of_ci_and_no_campaign() {
+        let is_in_release = |step: &Step| of_release().iter().any(|it| it.name == step.name);
+        assert!(CI.iter().all(is_in_release));
+        assert!(!CAMPAIGNS.iter().any(is_in_release));
+    }
+
+    #[test]
+    fn a_release_runs_nothing_beside_the_tests_that_depend_on_timing() {
+        let steps = of_release();
+        let undisturbed = steps.iter().take_while(|step| !matches!(step.work, Work::Beside(_)));
+        assert_eq!(undisturbed.filter(|step| ["test", "slow"].contains(&step.name)).count(), 2);
+    }
+
+    #[test]
+    fn the_scheduled_workflow_runs_every_campaign() {
+        let names: Vec<&str> = CAMPAIGNS.iter().map(|step| step.name).collect();
+        let workflow = include_str!("../../.github/workflows/campaigns.yml");
+        assert!(workflow.contains(&format!("step: [{}]", names.join(", "))));
     }
 }

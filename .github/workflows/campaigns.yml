@@ -1,0 +1,40 @@
+# This workflow passes actionlint, but has not run on a forge yet.
+name: Campaigns
+
+on:
+  schedule:
+    - cron: "43 1 * * 6"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: campaigns-${{ github.ref }}
+
+jobs:
+  campaign:
+    strategy:
+      fail-fast: false
+      matrix:
+        step: [macos, pods, memory, coverage, actors, hunt, arm64]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          init-shell: none
+      - name: Install the pinned toolchain
+        run: rustup toolchain install
+      # The step `arm64` enters a user namespace, where root has no special rights to others' files.
+      - name: Let root reach the checkout and the toolchain
+        run: chmod o+rx "$HOME"
+      - name: Run the campaign, as root for those that need cgroups or namespaces
+        run: |
+          sudo env "PATH=$PATH" "CARGO_HOME=$HOME/.cargo" "RUSTUP_HOME=$HOME/.rustup" \
+            GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0=safe.directory "GIT_CONFIG_VALUE_0=$PWD" \
+            CARGO_INCREMENTAL=0 cargo xtask campaigns --install ${{ matrix.step }}
