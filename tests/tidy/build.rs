@@ -52,7 +52,7 @@ fn the_binary_and_the_tests_share_one_build_of_each_crate() {
     assert!(twice.is_empty(), "the tests turn on more features of {twice:#?}");
 }
 
-/// With `test = false`, `cargo test -p CRATE` would run nothing, and succeed.
+/// With `test = false` for its library, `cargo test -p CRATE` would run nothing, and succeed.
 #[test]
 fn each_crates_tests_run_by_its_name_and_by_the_plain_command() {
     let (workspace, core_tests) = (read("Cargo.toml"), read("tests/core/Cargo.toml"));
@@ -62,7 +62,9 @@ fn each_crates_tests_run_by_its_name_and_by_the_plain_command() {
     };
     let default_members = list("default-members");
     for member in list("members") {
-        assert!(!read(&format!("{member}/Cargo.toml")).contains("\ntest = false"), "{member}");
+        let manifest = read(&format!("{member}/Cargo.toml"));
+        let library = manifest.split("\n[").find(|table| table.starts_with("lib]"));
+        assert!(!library.is_some_and(|it| it.contains("\ntest = false")), "{member}");
         let is_in_core_tests = core_tests.contains(&format!("\"../../{member}/lib.rs\""));
         assert!(default_members.contains(&member) != is_in_core_tests, "{member}: never or twice");
     }

@@ -1,7 +1,7 @@
 //! The replicated table of tokens and users, and the commands that change it.
 //!
-//! A node authenticates a client when it connects. `authorize.rs` checks each command against this
-//! table again when the command is applied.
+//! A node authenticates a client when it connects. `executor/authorizer.rs` checks each command
+//! against this table again when the command is applied.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -9,7 +9,7 @@
 //!
 //! The sender has no session, and may be killed, or run twice. So each step names its attempt and the
 //! revision that it follows. A step that comes late or twice changes nothing, and one that would
-//! leave a gap is refused. `data/migration_steps.rs` executes the steps. All types here are part of the log
+//! leave a gap is refused. `executor/copier.rs` executes the steps. All types here are part of the log
 //! format.
 
 use bytes::Bytes;

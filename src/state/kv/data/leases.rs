@@ -12,7 +12,7 @@
 //! # How a lease expires
 //!
 //! 1. The leader proposes a `Clock` command (`clock_proposer.rs`).
-//! 2. Every replica applies the command in `StateMachine::advance` (`state/mod.rs`).
+//! 2. Every replica applies the command in `StateMachine::advance` (`state_machine/mod.rs`).
 //! 3. [`Leases::advance`] returns the expired leases.
 //! 4. `Data::end_lease` (`data/mod.rs`) removes each of them and deletes its keys.
 
