@@ -26,7 +26,7 @@ def delete_namespace(machine: Machine, api: Api) -> None:
 
 
 def undo_a_delete(machine: Machine, control_plane: ControlPlane) -> None:
-    """Deletes a namespace, and brings it back as docs/backups/kubernetes-namespace.md says."""
+    """Deletes a namespace, and brings it back as docs/backups/undo.md says."""
     api = control_plane.servers[1]
     api.call("POST", "/api/v1/namespaces", {"metadata": {"name": "shop"}})
     spec = {"replicas": 2, "selector": {"matchLabels": {"app": "web"}}, "template": template(1)}
