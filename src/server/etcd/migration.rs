@@ -13,10 +13,16 @@ pub(super) async fn step(call: &Call, request: CopyRequest) -> Result<Empty, Err
     let op = deserialize::from_slice::<CopyOp>(&request.op).map_err(|error| {
         Error::new(Code::InvalidArgument, format!("quorate: invalid copy step: {error}"))
     })?;
+    let finishes = op.finishes();
     match call.execute(WriteOp::Copy(Box::new(op))).await {
         Ok(_) => Ok(Empty {}),
         Err(failure) if failure.code == ErrorCode::BadRequest => {
             Err(Error::new(Code::Aborted, failure.message))
+        }
+        // After this code, `migrate` knows that the store was not opened, and unfreezes etcd.
+        Err(failure) if finishes && failure.code == ErrorCode::PermissionDenied => {
+            let advice = "use an admin's token for all keys. To copy users, it must never expire";
+            Err(Error::new(Code::Aborted, format!("{}: {advice}", failure.message)))
         }
         Err(failure) if failure.is_out_of_space() => {
             Err(Error::new(Code::FailedPrecondition, failure.message))

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate_protocol::wire::client::rights::Need;
 use quorate_protocol::wire::client::{AccessOp, KeyRange, Mode, Role};
 
-use super::copy::CopyOp;
+use super::copy::{CopyOp, CopyStep};
 use super::users::{UserChange, UserOp};
 use super::{ReadOp, Step, Transaction, WriteOp};
 
@@ -45,6 +45,11 @@ impl WriteOp {
             };
         }
         // Users, their passwords and their roles never expire.
+        if let Self::Copy(op) = self
+            && let CopyOp::Step(_, CopyStep::Finish { users, .. }) = &**op
+        {
+            return users.is_enabled || !users.users.is_empty() || !users.roles.is_empty();
+        }
         let Self::Users(op) = self else { return false };
         op.adds()
             || matches!(

@@ -103,6 +103,27 @@ fn a_copy_needs_an_empty_cluster_that_has_room() {
     assert!(refusal().contains("must be empty"));
 }
 
+#[test]
+fn an_expiring_token_imports_no_users() {
+    let source = start(1, "");
+    let from = source.endpoint(1);
+    let original = Gateway::at(from);
+    original.ok("/auth/user/add", &json!({"name": "root", "password": "word"}));
+    let cluster = start(1, "");
+    let following = follow(&cluster, from, &[]);
+    wait_for_revision(&Gateway::at(cluster.endpoint(1)), put(&original, "first", "1", 0));
+    drop(following);
+    let file = |name: &str| cluster.dir.path().join(name).to_str().unwrap().to_owned();
+    let (root, on_call) = (file("root"), file("on-call"));
+    cluster.quorate(&["auth", "init", "--out", &root]).success();
+    let create = ["token", "create", "on-call", "--role", "admin", "--ttl", "1h"];
+    cluster.quorate(&[&create[..], &["--token-file", &root, "--out", &on_call]].concat()).success();
+
+    let refused = finish(&cluster, from, &["--token-file", &on_call]);
+    assert!(refused.err.contains("expires") && refused.err.contains("not opened"), "{refused:?}");
+    finish(&cluster, from, &["--token-file", &root]).success();
+}
+
 #[tokio::test]
 async fn a_copy_that_differs_from_its_source_is_not_opened() {
     let source = start(1, "");

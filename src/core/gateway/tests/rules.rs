@@ -137,8 +137,12 @@ fn a_follower_confirms_a_read_unless_its_way_needs_the_leader_or_the_node_is_una
 #[test]
 fn an_expiring_admin_gives_no_access_that_lasts_longer() {
     use quorate_protocol::wire::client::{Mode, Token};
-    use quorate_state::kv::users::{UserChange, UserOp};
+    use quorate_state::kv::users::{User, UserChange, UserOp, Users};
     let access = |op| WriteOp::Access(Box::new(op));
+    let import = |users| {
+        WriteOp::Copy(Box::new(CopyOp::Step(1, CopyStep::Finish { revision: 1, leases: 0, users })))
+    };
+    let root = User { number: 1, password: None, roles: ["root".into()].into() };
     let create = |ends_at| {
         let token = Token { name: "new".into(), grant: Grant::of(Role::Reader), ends_at };
         access(AccessOp::Create { token, hash: [0; 32] })
@@ -166,6 +170,10 @@ fn an_expiring_admin_gives_no_access_that_lasts_longer() {
         (user(UserChange::Grant("root".into())), true),
         (user(UserChange::Delete), false),
         (WriteOp::Users(Box::new(UserOp::Disable)), true),
+        (import(Users { changes: 2, ..Users::default() }), false),
+        (import(Users { users: [("root".into(), root)].into(), ..Users::default() }), true),
+        (import(Users { roles: [("app".into(), [].into())].into(), ..Users::default() }), true),
+        (import(Users { is_enabled: true, ..Users::default() }), true),
     ] {
         assert_eq!(lasting.write(&op), Ok(()));
         let refusal = code(Admission { ends_at: Some(100), ..lasting }.write(&op));
