@@ -82,6 +82,17 @@ test("calls, watches and locks go on when the token is replaced and revoked", as
   await assert.rejects(db.get("a/n"), { code: "unauthenticated" });
 });
 
+test("each write after a revocation is refused", async (t) => {
+  const { cluster } = await setUp(t);
+  await run(cluster, "auth init --out root.token");
+  await run(cluster, "token create app --role writer --out app.token --token-file root.token");
+  const db = await connect(cluster.endpoints, { tokenFile: `${cluster.folder}/app.token` });
+  t.after(() => db.close());
+  await db.put("a", "1");
+  await run(cluster, "token revoke app --token-file root.token");
+  for (const value of "234") await assert.rejects(db.put("a", value), { code: "unauthenticated" });
+});
+
 test("the environment is read only if no endpoints are given", async (t) => {
   const tokens = [];
   const address = await mockNode(t, ({ hello }) => void (hello && tokens.push(hello.token)));

@@ -398,6 +398,9 @@ class Calls:
         verdict = outcome(refusal.code, refusal.message)
         if verdict in ("unknown", "again in doubt"):
             call.in_doubt = call.is_write
+        if refusal.code == "unauthenticated" and self._refusal in STILL_SERVING:
+            # The node closes the connection now, so a later write on it would end as unknown.
+            self._refusal = refusal.code
         if verdict in ("unknown", "not executed"):
             return False
         if not self._refusal or (self._refusal in STILL_SERVING and refusal.code != "overloaded"):

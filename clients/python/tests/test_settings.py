@@ -68,6 +68,24 @@ async def test_calls_watches_and_locks_outlive_a_revoked_token(cluster, admin, t
         assert (await anext(changes)).value == b"2"
 
 
+async def test_each_write_after_a_revocation_is_refused(cluster, admin):
+    async with quorate.connect(cluster.endpoints, token="old-secret") as db:
+        await db.put("a", "1")
+        admin.call("token_revoke", {"name": "old"})
+        for _ in range(3):
+            with pytest.raises(quorate.NotExecuted, match="unauthenticated"):
+                await db.put("a", "2")
+
+
+def test_each_blocking_write_after_a_revocation_is_refused(cluster, admin):
+    with sync.connect(cluster.endpoints, token="old-secret") as db:
+        db.put("a", "1")
+        admin.call("token_revoke", {"name": "old"})
+        for _ in range(3):
+            with pytest.raises(quorate.NotExecuted, match="unauthenticated"):
+                db.put("a", "2")
+
+
 async def test_a_token_changes_under_load_without_unknown_writes(cluster, admin, monkeypatch):
     monkeypatch.setattr(rotation, "TOKEN_SECONDS", 0.02)
     token = "old-secret"

@@ -253,8 +253,13 @@ impl Session {
             ErrorCode::StaleRequest | ErrorCode::Internal if is_write || is_admin => {
                 self.give_up(token, &failure.to_string());
             }
+            // The node closes the connection now, so a later write on it would end as unknown.
+            ErrorCode::Unauthenticated => {
+                self.not_executed(token, failure);
+                self.leave(None, false);
+            }
             // Tokens change and nodes are upgraded, so an earlier attempt may have been accepted.
-            ErrorCode::Unauthenticated | ErrorCode::PermissionDenied | ErrorCode::Unsupported => {
+            ErrorCode::PermissionDenied | ErrorCode::Unsupported => {
                 self.not_executed(token, failure);
             }
             // An earlier attempt may be the cause, as in "node 4 is a member already".

@@ -107,6 +107,22 @@ fn a_client_that_is_turned_away_says_so_and_stops() {
 }
 
 #[test]
+fn no_write_is_sent_after_the_token_was_refused() {
+    let mut rig = Rig::greeted(|_| {});
+    let refusal = Outcome::NotExecuted(Failure::new(ErrorCode::Unauthenticated, "no"));
+    let first = rig.call(put());
+    rig.refuse(1, ErrorCode::Unauthenticated);
+    assert_eq!(rig.outcome(first), refusal);
+    let second = rig.call(put());
+    assert_eq!(rig.ids(), [1], "the node is closing this connection");
+    rig.after(1_000);
+    rig.session.connected(rig.now);
+    rig.run();
+    rig.refuse(0, ErrorCode::Unauthenticated);
+    assert_eq!(rig.outcome(second), refusal);
+}
+
+#[test]
 fn without_a_session_a_lost_write_is_unknown_at_once_and_never_sent_again() {
     let mut rig = Rig::new(|config| config.sessionless = true);
     rig.greet(0, 1);
