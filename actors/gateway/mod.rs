@@ -71,6 +71,7 @@ pub(crate) use client::Bound;
 pub use client::{Client, WriteId};
 pub(crate) use route_batch::Batch;
 pub use stream_memory::StreamMemory;
+pub use usage_queries::Asker;
 pub use watches::Watches;
 
 /// The most backups that are downloaded at a time. Each keeps its own copy of the state in memory.

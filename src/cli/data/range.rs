@@ -37,10 +37,20 @@ pub async fn list(common: &Common, args: &ListArgs) -> Result<(), Failed> {
         at: None,
         escapes: args.escapes.clone(),
     };
-    match &args.delimiter {
+    let listed = match &args.delimiter {
         Some(delimiter) => level::list(common, &range_args, delimiter).await,
         None => range(common, &range_args).await,
+    };
+    listed.map_err(with_prefix_advice)
+}
+
+/// A listing is refused as a whole, which surprises those who expect to see their own keys.
+fn with_prefix_advice(failed: Failed) -> Failed {
+    if failed.code != ErrorCode::PermissionDenied.as_str() {
+        return failed;
     }
+    let advice = "Name a prefix that the token covers: quorate ls PREFIX";
+    Failed { message: format!("{}. {advice}", failed.message), ..failed }
 }
 
 /// Runs `quorate range`.

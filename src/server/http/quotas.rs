@@ -2,7 +2,8 @@
 
 use actix_web::http::Method;
 use actix_web::{HttpRequest, HttpResponse, Resource, web};
-use quorate_protocol::wire::client::rights::{Need, Rights};
+use quorate_actors::gateway::Asker;
+use quorate_protocol::wire::client::rights::Need;
 use quorate_protocol::wire::client::{Failure, KeyRange};
 use quorate_state::kv::{StateMachine, WriteOp};
 use serde_json::{Value, json};
@@ -21,7 +22,8 @@ pub(super) fn route() -> Resource {
 
 /// The quotas of the prefixes whose keys the caller may all read.
 #[expect(clippy::unnecessary_wraps, reason = "every survey has this form")]
-fn list(state: &StateMachine, rights: &Rights, _: &Params) -> Result<Value, Failure> {
+fn list(state: &StateMachine, asker: &Asker, _: &Params) -> Result<Value, Failure> {
+    let rights = &asker.rights;
     let all = state.quotas();
     let shown =
         all.filter(|(prefix, _)| rights.meets(&Need::Read(KeyRange::Prefix((*prefix).clone()))));

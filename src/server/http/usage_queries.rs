@@ -4,6 +4,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use actix_web::{HttpRequest, HttpResponse, Resource, web};
+use quorate_actors::gateway::Asker;
 use quorate_protocol::wire::client::rights::{Need, Rights};
 use quorate_protocol::wire::client::{ErrorCode, Failure, KeyRange};
 use quorate_state::kv::{
@@ -21,7 +22,7 @@ const MOST_ROWS: u64 = 10_000;
 /// About how many rows an answer has if the request sets no limit.
 const USUAL_ROWS: u64 = 200;
 
-type Survey = fn(&StateMachine, &Rights, &Params) -> Result<Value, Failure>;
+type Survey = fn(&StateMachine, &Asker, &Params) -> Result<Value, Failure>;
 
 pub(super) fn routes() -> [Resource; 5] {
     [
@@ -51,7 +52,7 @@ pub(super) async fn serve(
         no_body(body.into_inner()).await?;
         let keys = KeyRange::prefix(params.bytes("prefix").unwrap_or_default());
         let rows = count(&params, "limit", USUAL_ROWS).unwrap_or(0);
-        let found = client.survey(keys, rows, move |state, rights| survey(state, rights, &params));
+        let found = client.survey(keys, rows, move |state, asker| survey(state, asker, &params));
         Ok(report(&client, &found.await?))
     };
     respond(&request, answer.await)
@@ -79,7 +80,8 @@ pub(super) fn marked(mut answer: Value, rights: &Rights, keys: KeyRange) -> Valu
     answer
 }
 
-fn usage(state: &StateMachine, rights: &Rights, params: &Params) -> Result<Value, Failure> {
+fn usage(state: &StateMachine, asker: &Asker, params: &Params) -> Result<Value, Failure> {
+    let rights = &asker.rights;
     let prefix = params.bytes("prefix").unwrap_or_default();
     let depth = count(params, "depth", 1)?;
     let most = count(params, "limit", 100)?;
@@ -109,8 +111,8 @@ fn usage(state: &StateMachine, rights: &Rights, params: &Params) -> Result<Value
 }
 
 /// One page of an owner's leases, with the total number of its leases and of their keys.
-fn leases(state: &StateMachine, rights: &Rights, params: &Params) -> Result<Value, Failure> {
-    rights.check("of this request", || vec![Need::Read(KeyRange::all())])?;
+fn leases(state: &StateMachine, asker: &Asker, params: &Params) -> Result<Value, Failure> {
+    asker.require(Need::Read(KeyRange::all()))?;
     let owner = params.text("owner").ok_or_else(|| bad_request("this request needs `owner`"))?;
     let after = params.number("after")?.unwrap_or(0);
     let later = state.leases_of(&owner).filter(|(lease, _)| *lease > after);
@@ -120,7 +122,8 @@ fn leases(state: &StateMachine, rights: &Rights, params: &Params) -> Result<Valu
     Ok(json!({"leases": page.collect::<Value>(), "count": all, "keys": keys}))
 }
 
-fn locks(state: &StateMachine, rights: &Rights, params: &Params) -> Result<Value, Failure> {
+fn locks(state: &StateMachine, asker: &Asker, params: &Params) -> Result<Value, Failure> {
+    let rights = &asker.rights;
     let prefix = params.bytes("prefix").unwrap_or_default();
     let (lines, omitted) = state.wait_queues(&prefix, count(params, "limit", 200)?, rights);
     let row = |WaitQueue { kind, name, holder, waiters, waiting }: &WaitQueue| {
@@ -156,9 +159,9 @@ fn contender(state: &StateMachine, Contender { entry, since }: &Contender) -> Va
     with_bytes(row, &[("key", &entry.key), ("value", &entry.value)])
 }
 
-fn history(state: &StateMachine, rights: &Rights, params: &Params) -> Result<Value, Failure> {
+fn history(state: &StateMachine, asker: &Asker, params: &Params) -> Result<Value, Failure> {
     let key = params.bytes("key").ok_or_else(|| bad_request("this request needs `key`"))?;
-    rights.check("of this request", || vec![Need::ReadKey(key.clone())])?;
+    asker.require(Need::ReadKey(key.clone()))?;
     let before = params.number("before")?.unwrap_or(u64::MAX);
     let most = count(params, "limit", 1_000)?;
     let newest = state.history().stamped().rev();
@@ -182,7 +185,7 @@ fn change((change, stamp): (&KeyChange, Option<&Stamp>)) -> Value {
 }
 
 /// The revision at a time. It is null if the history does not reach back that far.
-fn revision(state: &StateMachine, _: &Rights, params: &Params) -> Result<Value, Failure> {
+fn revision(state: &StateMachine, _: &Asker, params: &Params) -> Result<Value, Failure> {
     let time =
         params.number("time_ms")?.ok_or_else(|| bad_request("this request needs `time_ms`"))?;
     let history = state.history();

@@ -58,7 +58,7 @@ async fn a_limited_admin_manages_only_the_tokens_for_its_keys_and_not_for_longer
 const BEYOND_A_PREFIX: &str = "compact 1, snapshot, leader transfer, member remove 1 --yes, \
     member promote 1, member add 2 --peer 127.0.0.1:1 --client 127.0.0.1:2, auth mode off, \
     quota set a/ 1MiB, quota remove b/, backup save all.backup, export, lease list, get b, \
-    history b, lock b --list";
+    history b, lock b --list, backup forget, ls, ls --delimiter /";
 /// Commands that any token may run.
 const FOR_ANY_TOKEN: &str =
     "status, leader, members, doctor, du, events, top --once, quota list, lock --list";
@@ -91,6 +91,26 @@ async fn a_command_that_is_refused_says_so() {
     ] {
         let said = guarded.run_as(name, line).err;
         assert_eq!(said.contains("covers only some keys"), is_partial, "{line}: {said}");
+    }
+}
+
+#[tokio::test]
+async fn a_refusal_names_the_token() {
+    let guarded = Guarded::start(1, "").await;
+    let team = guarded.issue("team", "--role admin --prefix a/");
+    for request in ["GET /v1/kv/b", "GET /v1/history?key=b", "GET /v1/leases?owner=root"] {
+        let (_, said) = guarded.http(1, request, Some(&team)).await;
+        assert!(said.contains(r#"token \"team\" (admin of \"a/\") may not"#), "{request}: {said}");
+    }
+}
+
+#[tokio::test]
+async fn a_refused_listing_asks_for_a_prefix() {
+    let guarded = Guarded::start(1, "").await;
+    guarded.issue("team", "--role reader --prefix a/");
+    for line in ["ls", "ls --delimiter /"] {
+        let said = guarded.run_as("team", line).err;
+        assert!(said.contains("quorate ls PREFIX"), "{line}: {said}");
     }
 }
 

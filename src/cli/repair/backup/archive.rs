@@ -1,6 +1,5 @@
 //! `backup show`, `backup verify` and `backup forget` for an archive.
 
-use std::slice;
 use std::time::Duration;
 
 use quorate_actors::runtime::clock::unix_ms;
@@ -82,20 +81,18 @@ pub(super) fn forget(common: &Common) -> Result<(), Failed> {
     admitted(&survey.answers)?;
     survey.one_cluster()?;
     let timeout = Duration::from_millis(common.timeout_ms);
-    let forget_at =
-        |address: &str| Ok(prepared(http_agent().delete(url(address, "/v1/archives"))).call());
     let mut missed = Vec::new();
     for Answer { address, status, .. } in &survey.answers {
         match status {
-            Ok(status) if status.archives.is_empty() => {}
-            Ok(_) => {
-                if let Err(misses) = ask_in_turn(slice::from_ref(address), timeout, forget_at)? {
-                    match misses.failure(str::to_owned) {
-                        failed if failed.exit == exit::UNREACHABLE => missed.push(failed.message),
-                        failed => return Err(failed),
-                    }
+            Ok(status) if status.archives.is_empty() && status.lacks_store() => {}
+            Ok(status) => match forget_at(address, timeout) {
+                Ok(()) => {}
+                // A node without archives is asked only whether the token may do this.
+                Err(failed) if status.archives.is_empty() && failed.exit != exit::NOT_PERMITTED => {
                 }
-            }
+                Err(failed) if failed.exit == exit::UNREACHABLE => missed.push(failed.message),
+                Err(failed) => return Err(failed),
+            },
             Err(why) => missed.push(format!("{address}: {why}")),
         }
     }
@@ -112,4 +109,11 @@ pub(super) fn forget(common: &Common) -> Result<(), Failed> {
             print_line("the nodes no longer expect an archive, unless `backup follow` still runs")
         }
     }
+}
+
+fn forget_at(address: &str, timeout: Duration) -> Result<(), Failed> {
+    let request =
+        |address: &str| Ok(prepared(http_agent().delete(url(address, "/v1/archives"))).call());
+    let answer = ask_in_turn(&[address.to_owned()], timeout, request)?;
+    answer.map(drop).map_err(|misses| misses.failure(str::to_owned))
 }
