@@ -141,6 +141,34 @@ async fn a_token_is_offered_only_its_own_keys_and_actions() {
 
 #[tokio::test]
 #[ignore = "needs Chromium"]
+async fn a_token_for_a_queue_and_a_lock_sees_no_error() {
+    let mut browser = Browser::start().await;
+    let cluster = Cluster::start(quorate(), 1, "");
+    cluster.client().await.queue("mail").put("hello").await.unwrap();
+    let root = cluster.dir.path().join("root.token");
+    let root = root.to_str().unwrap();
+    cluster.quorate(&["auth", "init", "--out", root]).success();
+    let create = "token create mailer --role writer --queue mail --lock nightly --token-file";
+    let words: Vec<_> = create.split(' ').chain([root]).collect();
+    let mailer = cluster.quorate(&words).trimmed().success();
+    browser.open(&format!("http://{}/ui/#keys", cluster.endpoint(1))).await;
+    enter_token(&mut browser, &mailer).await;
+    until_text(&mut browser, "only for queues, locks or elections").await;
+    assert_eq!(browser.value(&format!("!{}", button("Export all"))).await, true);
+    for (view, text) in [
+        ("held", "Only a token for all keys"),
+        ("events", "Timeline"),
+        ("clients", "covers only some keys"),
+        ("keys", "only for queues"),
+    ] {
+        browser.click(&format!("nav a[href='#{view}']")).await;
+        until_text(&mut browser, text).await;
+        assert_eq!(browser.value("document.querySelectorAll('main p.bad').length").await, 0);
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
 async fn without_a_leader_a_new_tab_can_enter_a_token() {
     let mut browser = Browser::start().await;
     let mut cluster = Cluster::start(quorate(), 2, "");

@@ -20,6 +20,7 @@ const MIN_PAUSE_MS = 700;
 /** The extra pause while the store has as many keys as before: most likely only values changed. */
 const SAME_COUNT_MS = 4000;
 const NOT_READABLE = "Your token may not read this folder.";
+const NO_PREFIX = "Your token is only for queues, locks or elections, so no keys are listed.";
 
 export class KeyList {
   /** @type {Row[]} */
@@ -159,6 +160,7 @@ export class KeyList {
   /** @param {Listing} listing */
   #summary({ prefixes, find, folder }) {
     const count = this.#rows.length;
+    if (this.keys.prefixes.length === 0) return NO_PREFIX;
     if (prefixes.length === 0) return NOT_READABLE;
     if (this.#start) return "";
     const where = folder.length > 0 ? " in this folder" : "";

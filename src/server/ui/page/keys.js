@@ -25,11 +25,12 @@ const TYPING_MS = 200;
 const CHECK_MS = 500;
 /** A longer entry among a token's prefixes stands for one queue, lock or election. */
 const PREFIX_BYTES = 256;
+const ALL_KEYS = [new Uint8Array()];
 
 export class Keys {
   place = placeOf("#keys");
-  /** The prefixes that the token is limited to. @type {Uint8Array[]} */
-  prefixes = [];
+  /** The prefixes that the token may list. @type {Uint8Array[]} */
+  prefixes = ALL_KEYS;
   changes = new Changes(this);
   #list = new KeyList(this);
   /** @type {Pane | undefined} */
@@ -194,12 +195,13 @@ export class Keys {
   #applyRights(granted) {
     this.#rights = JSON.stringify(granted);
     this.#listed = "";
-    this.prefixes = granted.prefixes
+    const listable = granted.prefixes
       .filter((prefix) => prefix.length <= PREFIX_BYTES)
       .map((prefix) => Uint8Array.from(prefix));
-    this.#create.hidden = !mayWrite();
-    if (this.prefixes.length === 1 && addressOf(this.place) === "#keys") {
-      this.adjust({ folder: folderOf(this.prefixes[0]) });
+    this.prefixes = granted.prefixes.length > 0 ? listable : ALL_KEYS;
+    this.#create.hidden = !mayWrite() || this.prefixes.length === 0;
+    if (listable.length === 1 && addressOf(this.place) === "#keys") {
+      this.adjust({ folder: folderOf(listable[0]) });
     }
     this.#draw();
   }

@@ -22,10 +22,10 @@ export const startsWith = (key, prefix) => prefix.every((byte, index) => byte ==
 /**
  * The prefixes within a folder that may be read, in order. A request must stay within one.
  * @param {Uint8Array} folder
- * @param {Uint8Array[]} allowed the token's prefixes; none means all keys
+ * @param {Uint8Array[]} allowed the token's prefixes
  */
 export function readableParts(folder, allowed) {
-  if (allowed.length === 0 || allowed.some((prefix) => startsWith(folder, prefix))) return [folder];
+  if (allowed.some((prefix) => startsWith(folder, prefix))) return [folder];
   const parts = allowed.filter((prefix) => startsWith(prefix, folder)).sort(compare);
   return parts.filter((part, at) => !parts.slice(0, at).some((wider) => startsWith(part, wider)));
 }
@@ -42,7 +42,7 @@ export class Listing {
   /**
    * @param {import("./key-store.js").KeyStore} store
    * @param {import("./key-address.js").Place} place
-   * @param {Uint8Array[]} allowed the token's prefixes; none means all keys
+   * @param {Uint8Array[]} allowed the token's prefixes
    */
   constructor(store, { folder, find, isFlat }, allowed) {
     this.store = store;
