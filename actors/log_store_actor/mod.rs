@@ -172,9 +172,7 @@ impl Actor for LogStoreActor {
         ctx.run_interval(POLL_INTERVAL, |actor, ctx| {
             actor.trim(ctx);
             actor.follow_damage(ctx);
-            if actor.parts.space.lacks_bytes(actor.store.bytes()) {
-                actor.begin_to_reclaim(ctx);
-            }
+            actor.give_back_space(ctx);
         });
     }
 

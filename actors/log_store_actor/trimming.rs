@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use actix::prelude::*;
+use quorate_protocol::types::Index;
 
 use super::LogStoreActor;
 use crate::messages::{Reclaim, Trim};
@@ -32,18 +33,45 @@ impl LogStoreActor {
         } else {
             self.needless
         };
-        // Damaged files are kept for no archive. An earlier trim may have had to leave them.
-        let damaged = self.parts.space.log_damaged_through.copy();
-        let damaged = damaged.filter(|through| *through <= self.needless);
-        if through > self.trimmed || damaged.is_some() {
-            let through = through.max(damaged.unwrap_or(through));
+        // Damaged and wasteful files are kept for no archive. An earlier trim may have had to leave them.
+        let space = &self.parts.space;
+        let sealed = [space.log_damaged_through.copy(), space.waste.in_log_through.copy()];
+        let sealed = sealed.into_iter().flatten().filter(|it| *it <= self.needless).max();
+        if through > self.trimmed || sealed.is_some() {
+            let through = through.max(sealed.unwrap_or(through));
             self.trimmed = self.trimmed.max(through);
             self.store.trim(through).unwrap_or_else(|error| log_failed(&error));
             self.begin_to_reclaim(ctx);
         }
     }
 
-    pub(super) fn begin_to_reclaim(&mut self, ctx: &mut Context<Self>) {
+    /// While the disk is low on space, frees the spare segments and seals the active one. Raft then
+    /// covers the sealed segments with a checkpoint, and trims them.
+    pub(super) fn give_back_space(&mut self, ctx: &mut Context<Self>) {
+        let mut through = None;
+        if self.parts.space.lacks_bytes(self.store.bytes()) {
+            through = self.seal_for_space(ctx);
+            self.begin_to_reclaim(ctx);
+        }
+        if through != self.parts.space.waste.in_log_through.copy() {
+            self.parts.space.waste.in_log_through.set(through);
+        }
+    }
+
+    fn seal_for_space(&mut self, ctx: &mut Context<Self>) -> Option<Index> {
+        if self.parts.shared.is_directory_lost() {
+            return None;
+        }
+        self.sync(ctx);
+        // A new segment needs room, and a failed write would stop the node.
+        let space = &self.parts.space;
+        space.measure_now();
+        let least_gain = space.least_gain().filter(|_| space.inodes.has_room())?;
+        let free = space.free_bytes(self.store.bytes());
+        self.store.seal_for_space(least_gain, free).unwrap_or_else(|error| log_failed(&error))
+    }
+
+    fn begin_to_reclaim(&mut self, ctx: &mut Context<Self>) {
         if !self.is_reclaim_scheduled {
             self.is_reclaim_scheduled = true;
             ctx.notify(Reclaim);

@@ -77,6 +77,8 @@ impl replica::Host for ProcessHost {
             wants_checkpoint: space.wants_checkpoint.swap(false, Ordering::Relaxed),
             is_checkpoint_damaged: space.is_checkpoint_damaged.load(Ordering::Relaxed),
             log_damaged_through: space.log_damaged_through.copy(),
+            is_checkpoint_wasteful: space.waste.in_checkpoint.swap(false, Ordering::Relaxed),
+            log_wasteful_through: space.waste.in_log_through.copy(),
             is_stopping: self.node_status.shutdown_stage.is_stopping(),
             is_state_silent: supervisor::is_state_silent(),
             trouble: findings

@@ -91,9 +91,11 @@ pub enum Input {
     },
     /// An operator wants a checkpoint now.
     Checkpoint,
-    /// The checkpoint is damaged, so another one is needed even without new entries.
+    /// The checkpoint is damaged, or wastes the space of a full disk. So another one is needed even
+    /// without new entries.
     CheckpointDamaged,
-    /// The log on disk is damaged until it is trimmed through this entry. It is repeated until then.
+    /// The log on disk is damaged, or wastes the space of a full disk, until it is trimmed through this
+    /// entry. It is repeated until then.
     LogDamaged(Index),
     /// A checkpoint could not be saved, and is to be tried again.
     CaptureFailed,

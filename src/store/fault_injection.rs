@@ -82,6 +82,10 @@ impl LogStore for FaultyLog {
         self.log.vouch()
     }
 
+    fn seal_for_space(&mut self, least_gain: u64, free: u64) -> Result<Option<Index>, StoreError> {
+        self.log.seal_for_space(least_gain, free)
+    }
+
     fn last_index(&self) -> Index {
         self.log.last_index()
     }

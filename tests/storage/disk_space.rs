@@ -277,6 +277,56 @@ async fn deleting_keys_lets_a_postponed_checkpoint_fit_and_writes_resume() {
     }
 }
 
+/// On the smallest disk all data is in the log's active segment. On the largest a checkpoint has
+/// moved it to files of values.
+#[tokio::test]
+#[ignore = "needs root, to mount"]
+async fn deleting_all_keys_on_a_full_disk_lets_writes_resume_with_the_default_settings() {
+    for disk_mib in [310, 330, 390] {
+        let more = format!("min_free_bytes = {}\n", 256 * MIB);
+        let (mut cluster, _small) = one_on_a_small_disk(disk_mib * MIB, &more);
+        let client = cluster.client().await;
+        client.put("small", "1").await.unwrap();
+        let mut number = 0;
+        while refused(&client, put_bytes(&format!("key/{number}"), 100_000)).await.is_none() {
+            number += 1;
+        }
+        assert!(number > 100, "refused after {number} writes already");
+
+        cluster.quorate(&["del", "--prefix", "key/", "--yes"]).success();
+        cluster.quorate(&["del", "small"]).success();
+        let revision = client.get("key/0").await.unwrap().revision;
+        cluster.quorate(&["compact", &revision.to_string()]).success();
+        until_writes_are_taken(&client).await;
+        cluster.restart_all();
+        cluster.leader().await;
+        wait_for("one key", TIMEOUT, async || cluster.status(1).await.filter(|it| it.keys == 1))
+            .await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs root, to mount"]
+async fn a_node_whose_disk_stays_low_gives_back_its_log_and_then_makes_no_more_checkpoints() {
+    let more = format!("min_free_bytes = {}\n", 256 * MIB);
+    let (cluster, small) = one_on_a_small_disk(400 * MIB, &more);
+    let client = cluster.client().await;
+    for number in 0..200 {
+        client.put(format!("key/{number}"), vec![b'v'; 100_000]).await.unwrap();
+    }
+    small.fill(220 * MIB);
+    let has_short_log = async || cluster.status(1).await.filter(|it| it.log_bytes <= MIB);
+    wait_for("a short log", TIMEOUT, has_short_log).await;
+    let checkpoints_after_a_while = async || {
+        tokio::time::sleep(Duration::from_secs(3)).await;
+        let (_, metrics) = http(cluster.endpoint(1), "GET /metrics", b"").unwrap();
+        let is_count = |line: &&str| line.starts_with("quorate_checkpoints_total");
+        metrics.lines().find(is_count).unwrap().to_owned()
+    };
+    assert_eq!(checkpoints_after_a_while().await, checkpoints_after_a_while().await);
+    assert!(status_of_first(&cluster).await.has_alarm(LOW_SPACE));
+}
+
 /// A follower stores its leader's entries even when low on space. Only the leader's free space
 /// decides whether writes are accepted.
 #[tokio::test]

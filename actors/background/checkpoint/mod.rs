@@ -146,10 +146,13 @@ impl CheckpointActor {
     ) -> Result<Duration, NotSaved> {
         let started = Instant::now();
         let position = state.position();
+        let data_bytes = state.summary().state_bytes + state.history().bytes();
+        let is_low = self.parts.space.least_gain().is_some();
         self.store.offer_room(self.parts.space.room().saturating_sub(room));
         let saved = self.store.save(state, changes);
         self.parts.space.is_checkpoint_damaged.store(self.store.is_damaged(), Ordering::Relaxed);
         saved?;
+        self.parts.space.note_checkpoint(is_low.then_some(data_bytes));
         let took = started.elapsed();
         self.metrics.checkpoints.inc();
         self.metrics.checkpoint_seconds.observe(took.as_secs_f64());

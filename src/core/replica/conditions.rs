@@ -34,6 +34,10 @@ pub struct Conditions {
     pub is_checkpoint_damaged: bool,
     /// The entry through which the log must be trimmed, to remove its damaged files.
     pub log_damaged_through: Option<Index>,
+    /// Whether the disk is low on space, and a new checkpoint would be smaller than the last one.
+    pub is_checkpoint_wasteful: bool,
+    /// The entry through which the log must be trimmed, because the disk is low on space.
+    pub log_wasteful_through: Option<Index>,
     /// Whether the process is about to stop.
     pub is_stopping: bool,
     /// Whether the state machine's thread has stopped responding.
@@ -79,6 +83,13 @@ impl ReportedConditions {
             raft.step(Input::CheckpointDamaged);
         }
         if let Some(through) = conditions.log_damaged_through {
+            raft.step(Input::LogDamaged(through));
+        }
+        // Files that waste the space of a full disk are replaced in the same way as damaged ones.
+        if conditions.is_checkpoint_wasteful && !raft.node.is_capturing() {
+            raft.step(Input::CheckpointDamaged);
+        }
+        if let Some(through) = conditions.log_wasteful_through {
             raft.step(Input::LogDamaged(through));
         }
         let has_0_3 = raft.shared.members_reach(V0_3);

@@ -58,7 +58,7 @@
 //! # Limitations
 //!
 //! * Trimming removes only whole segments, and keeps a segment as long as a later one truncates
-//!   entries in it.
+//!   entries in it. On a disk that is low on space, a segment is therefore sealed before it is full.
 //! * The log alone cannot show that its end is gone: the last segment, or the last records together
 //!   with their mark. The [startup check](crate::file_consistency) compares it with the node's other
 //!   files.

@@ -45,6 +45,8 @@ pub struct Wal {
     gone: VecDeque<Spare>,
     /// The segments with damage that cannot be corrected, until they are trimmed.
     damaged: BTreeSet<u64>,
+    /// The newest segment that was sealed to free its space. It may have been trimmed since.
+    sealed_for_space: Option<u64>,
     /// What was mended since the last call of `findings`.
     mended: Vec<String>,
     failed: Option<StoreError>,
@@ -130,6 +132,7 @@ impl Wal {
             spares: vec![],
             gone: VecDeque::new(),
             damaged: scan.damaged,
+            sealed_for_space: None,
             mended: vec![],
             failed: None,
         };
@@ -276,18 +279,30 @@ impl Wal {
         self.damaged.insert(sequence);
     }
 
-    /// The base of the oldest segment after `damaged` with which the log can begin.
-    fn base_after(&self, damaged: u64) -> Option<Index> {
+    /// The base of the oldest segment after `sequence` with which the log can begin.
+    fn base_after(&self, sequence: u64) -> Option<Index> {
         let mut lowest_cut = Index(u64::MAX);
         let mut oldest = None;
         let all = self.sealed.iter().copied().chain([self.segment.extent()]);
-        for extent in all.rev().take_while(|extent| extent.sequence > damaged) {
+        for extent in all.rev().take_while(|extent| extent.sequence > sequence) {
             lowest_cut = lowest_cut.min(extent.cuts_from.unwrap_or(lowest_cut));
             if lowest_cut > extent.base.index && extent.base.index > Index(0) {
                 oldest = Some(extent.base.index);
             }
         }
         oldest
+    }
+
+    /// Makes sure that a trim can remove this segment, and returns the entry through which it must
+    /// reach. A new segment's header restates the last entry, the term and the vote.
+    fn seal_off(&mut self, sequence: u64) -> Result<Option<Index>, StoreError> {
+        self.make_durable()?;
+        if self.base_after(sequence).is_none() && self.last_index() > Index(0) {
+            let rolled = self.roll();
+            self.failed = rolled.clone().err();
+            rolled?;
+        }
+        Ok(self.base_after(sequence))
     }
 
     /// Durably records the log's first segment. Earlier segments are ignored from then on, so they
@@ -470,16 +485,24 @@ impl LogStore for Wal {
         LogFindings { mended: std::mem::take(&mut self.mended), damaged }
     }
 
-    /// A new segment's header restates the last entry, the term and the vote.
     fn seal_off_damage(&mut self) -> Result<Option<Index>, StoreError> {
         let Some(damaged) = self.damaged.last().copied() else { return Ok(None) };
-        self.make_durable()?;
-        if self.base_after(damaged).is_none() && self.last_index() > Index(0) {
-            let rolled = self.roll();
-            self.failed = rolled.clone().err();
-            rolled?;
+        self.seal_off(damaged)
+    }
+
+    /// The answer stays the same until the trim, so that a checkpoint can reach it while the log grows.
+    fn seal_for_space(&mut self, least_gain: u64, free: u64) -> Result<Option<Index>, StoreError> {
+        let new_bytes = self.options.preallocate_bytes.max(HEADER as u64);
+        if free < 2 * new_bytes {
+            return Ok(None);
         }
-        Ok(self.base_after(damaged))
+        // A reused file would keep its whole length.
+        self.gone.extend(self.spares.drain(..));
+        let bytes = self.sealed.iter().map(|it| it.bytes).sum::<u64>() + self.segment.length;
+        let is_worthwhile = bytes.saturating_sub(new_bytes) >= least_gain;
+        let untrimmed = self.sealed_for_space.filter(|it| *it >= self.first().sequence);
+        self.sealed_for_space = untrimmed.or(is_worthwhile.then_some(self.segment.sequence));
+        self.sealed_for_space.map_or(Ok(None), |sequence| self.seal_off(sequence))
     }
 
     fn last_index(&self) -> Index {

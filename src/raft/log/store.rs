@@ -118,6 +118,21 @@ pub trait LogStore: Send {
         Ok(None)
     }
 
+    /// For a disk that is low on space. If a trim of all present entries would free at least
+    /// `least_gain` bytes, makes sure that it can, and returns the entry through which it must reach.
+    /// That may need a new file, for which the disk has `free` bytes. Staged changes may become
+    /// durable.
+    ///
+    /// # Errors
+    /// Any I/O error. It is fatal.
+    fn seal_for_space(
+        &mut self,
+        _least_gain: u64,
+        _free: u64,
+    ) -> Result<Option<Index>, StoreError> {
+        Ok(None)
+    }
+
     /// The index of the last entry, staged ones included; 0 when there is none.
     fn last_index(&self) -> Index;
 

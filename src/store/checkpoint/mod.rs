@@ -17,7 +17,8 @@
 //! there are too many runs, or if the changes would reach three quarters of the state's size. Their
 //! size is estimated from the mean record size. The data on disk is therefore at most about twice the
 //! size of the state, or three times if the changing records are unusually large. One more copy exists
-//! while a fresh database is written.
+//! while a fresh database is written. On a disk that is low on space, every checkpoint is a full one
+//! if that fits.
 //!
 //! Once the history has a `Retention`, records hold only the places of large values, which are in
 //! plain files (`values.rs`). A large value is then written once, and the sizes above exclude such
@@ -276,7 +277,10 @@ impl CheckpointStore for SledCheckpoints {
         let moves_values = self.values.retire_emptiest(spare);
         let unnamed = self.values.begin_checkpoint();
         let moves_values = moves_values || unnamed.moves_values();
-        let saved = match changes.filter(|it| !moves_values && self.fits_as_changes(&state, it)) {
+        // Only a full checkpoint frees the records of deleted keys.
+        let shrinks = self.values.is_disk_low() && self.unwritten_bytes(&state) <= self.spare_bytes;
+        let is_full = moves_values || shrinks;
+        let saved = match changes.filter(|it| !is_full && self.fits_as_changes(&state, it)) {
             Some(changes) => self.save_changes(state, changes),
             None => self.save_all(state),
         };

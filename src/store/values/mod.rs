@@ -52,6 +52,8 @@ pub struct ValueFiles {
     spilled: AtomicU64,
     /// How many bytes may be unused in the files before values are moved.
     allowed_waste: AtomicU64,
+    /// See [`ValueStore::set_least_gain`].
+    least_gain: Published<Option<u64>>,
 }
 
 #[derive(Debug)]
@@ -75,6 +77,7 @@ impl ValueFiles {
             synced: RwLock::ranked(Rank::ValueSync, Ok(())),
             spilled: AtomicU64::new(0),
             allowed_waste: AtomicU64::new(u64::MAX),
+            least_gain: Published::default(),
         })
     }
 
@@ -196,6 +199,15 @@ impl ValueStore for ValueFiles {
 
     fn wants_checkpoint(&self) -> bool {
         self.has_much_to_reclaim()
+    }
+
+    fn set_least_gain(&self, bytes: Option<u64>) {
+        if self.least_gain.copy() != bytes {
+            self.least_gain.set(bytes);
+        }
+        if bytes.is_some() {
+            self.close_wasteful_heads();
+        }
     }
 
     fn damage(&self) -> Damage {

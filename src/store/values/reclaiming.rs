@@ -15,6 +15,10 @@ use super::file::StoredFile;
 /// A checkpoint is due when it would free this much, or would have this much to sync.
 const MUCH_BYTES: u64 = 64 << 20;
 
+/// One part in this many of a file may be bytes between its values. Moving the values does not free
+/// those, so checkpoints that tried to would never end.
+const OVERHEAD_SHARE: u64 = 512;
+
 /// The files that the checkpoint in progress will not refer to.
 pub(crate) struct Unnamed(Vec<Arc<StoredFile>>);
 
@@ -38,9 +42,26 @@ impl ValueFiles {
 
     /// Allows unused space of at least half the state's size. Moving values also rewrites all
     /// records, which are no larger than the state, so this work stays in proportion to the writes.
+    /// A disk that is low on space allows much less.
     pub(crate) fn allow_waste_for(&self, state_bytes: u64) {
         let allowed = (state_bytes / 2).max(self.used_bytes() / 8).max(MUCH_BYTES);
-        self.allowed_waste.store(allowed, Ordering::Relaxed);
+        let when_low = self.least_gain.copy().map(|gain| gain + self.used_bytes() / OVERHEAD_SHARE);
+        self.allowed_waste.store(when_low.unwrap_or(allowed).min(allowed), Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_disk_low(&self) -> bool {
+        self.least_gain.copy().is_some()
+    }
+
+    /// Stops appending to the files that have unused values, because a file that still grows cannot
+    /// be freed.
+    pub(super) fn close_wasteful_heads(&self) {
+        let has_waste = |file: &StoredFile| {
+            file.length().saturating_sub(file.usage().bytes()) > file.length() / OVERHEAD_SHARE
+        };
+        for slot in &self.heads {
+            slot.lock().take_if(|head| has_waste(&head.stored));
+        }
     }
 
     /// The files that are partly used, and not retired yet.
@@ -51,9 +72,10 @@ impl ValueFiles {
     }
 
     pub(super) fn has_much_to_reclaim(&self) -> bool {
-        let unused = self.all().iter().filter(|it| it.is_unused()).map(|it| it.length()).sum();
+        let unused: u64 = self.all().iter().filter(|it| it.is_unused()).map(|it| it.length()).sum();
         let waste: u64 = self.partly_used().iter().map(|file| file.waste()).sum();
-        self.spilled.load(Ordering::Relaxed).max(unused) >= MUCH_BYTES
+        self.spilled.load(Ordering::Relaxed) >= MUCH_BYTES
+            || unused >= self.least_gain.copy().unwrap_or(MUCH_BYTES).min(MUCH_BYTES)
             || waste > self.allowed_waste.load(Ordering::Relaxed)
     }
 

@@ -25,13 +25,19 @@ use crate::runtime::{log_target, tasks};
 mod inodes;
 mod memory;
 mod memory_pressure;
+mod waste;
 
 use inodes::InodeGauge;
 pub(crate) use memory::MemoryGauge;
 pub(crate) use memory_pressure::Shortage;
+use waste::Waste;
 
 /// The alarm in `status` of a node that refuses writes for lack of space.
 pub use quorate_protocol::wire::client::LOW_SPACE;
+
+/// About how much disk an empty store may keep: one segment of sled, and the waste that is too small
+/// to free. The reserve leaves this much room, or deleting all keys could not end the alarm.
+const EMPTY_STORE_BYTES: u64 = 24 << 20;
 
 /// The latest measurement of free space, and the alarm's state.
 #[derive(Debug)]
@@ -45,6 +51,7 @@ pub struct Space {
     pub(crate) is_checkpoint_damaged: AtomicBool,
     /// The entry through which the log must be trimmed, to remove its damaged files.
     pub(crate) log_damaged_through: Published<Option<Index>>,
+    pub(crate) waste: Waste,
     /// Whether a received snapshot waits for room on the disk.
     pub(crate) snapshot_awaits_room: AtomicBool,
     /// Writes are refused below this many free bytes; 0 disables the check.
@@ -75,6 +82,7 @@ impl Space {
             wants_checkpoint: AtomicBool::new(false),
             is_checkpoint_damaged: AtomicBool::new(false),
             log_damaged_through: Published::default(),
+            waste: Waste::default(),
             snapshot_awaits_room: AtomicBool::new(false),
             least,
             free: AtomicU64::new(u64::MAX),
@@ -116,9 +124,11 @@ impl Space {
                 self.found(free, log_bytes);
                 self.inodes.found(self.disk.inodes());
                 if !self.judge(free) && !self.inodes.is_low() && self.least > 0 {
-                    self.disk.keep_reserve(free.saturating_sub(self.enough()));
+                    let spare = free.saturating_sub(self.enough());
+                    self.disk.keep_reserve(spare.saturating_sub(EMPTY_STORE_BYTES));
                     self.disk.keep_inodes(self.inodes.spare());
                 }
+                self.values.set_least_gain(self.least_gain());
             }
             Err(error) => {
                 if !self.warned.swap(true, Ordering::Relaxed) {
@@ -266,12 +276,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 impl NodeStatus {
     fn measure_values(&self) {
-        let history_disk_bytes =
-            self.space.history_room(self.shared.applied_summary().summary.state_bytes);
+        let applied = self.shared.applied_summary();
+        let state_bytes = applied.summary.state_bytes;
+        let history_disk_bytes = self.space.history_room(state_bytes);
         self.shared.change_capacities(|all| {
             all.learn(self.node(), Capacity { history_disk_bytes, ..all.own() });
         });
         self.space.wants_checkpoint.store(self.space.values.wants_checkpoint(), Ordering::Relaxed);
+        self.space.look_for_waste(state_bytes + applied.history.bytes);
     }
 
     /// Measures once before the node serves requests, then periodically on a separate thread.

@@ -115,3 +115,24 @@ fn a_refusal_names_what_is_low() {
     space.inodes.found(Some(Inodes { free: 200, total: 300 }));
     assert_eq!(names(), [false, true]);
 }
+
+#[test]
+fn a_low_disk_gets_one_checkpoint_and_another_only_when_the_data_has_shrunk() {
+    const MIB: u64 = 1 << 20;
+    let space = gauge(256 * MIB);
+    space.checkpoint_bytes.store(50 * MIB, Ordering::Relaxed);
+    let is_due = |free, data_bytes| {
+        space.found(free, 0);
+        space.judge(free);
+        space.look_for_waste(data_bytes);
+        space.waste.in_checkpoint.load(Ordering::Relaxed)
+    };
+    assert!(!is_due(256 * MIB, 0), "the disk is not low");
+    assert!(!is_due(127 * MIB, 0), "no checkpoint fits");
+    assert!(is_due(255 * MIB, 40 * MIB));
+    space.note_checkpoint(Some(40 * MIB));
+    assert_eq!(
+        [41, 40, 37, 36].map(|mib| is_due(255 * MIB, mib * MIB)),
+        [false, false, false, true]
+    );
+}

@@ -150,3 +150,46 @@ fn a_segment_stays_while_a_staged_truncation_reaches_into_it() {
     let (_, found) = open(&fs, 5_000).unwrap();
     assert!(found.entries.ends_with(&entries));
 }
+
+const PLENTY: u64 = 1 << 30;
+
+#[test]
+fn a_log_on_a_full_disk_gives_back_its_active_segment_and_then_rests() {
+    for (segment_bytes, trimmed) in [(1 << 20, 0), (6_000, 30)] {
+        let fs = MemoryFs::default();
+        let (mut wal, _) = open(&fs, segment_bytes).unwrap();
+        wal.save_hard_state(hard(1, 2)).unwrap();
+        for index in 1..=40 {
+            wal.append(&[entry(index, 1, 200)]).unwrap();
+            wal.sync().unwrap();
+        }
+        // In the second case this leaves spares.
+        wal.trim(Index(trimmed)).unwrap();
+        assert_eq!(wal.seal_for_space(1_000, PLENTY).unwrap(), Some(Index(40)));
+        wal.trim(Index(40)).unwrap();
+        while wal.reclaim(1_000, true).unwrap() {}
+        assert_eq!(on_disk(&fs), 4_096);
+        assert_eq!(wal.seal_for_space(1_000, PLENTY).unwrap(), None);
+        fs.crash(Crash::SyncedOnly);
+        let (_, found) = open(&fs, segment_bytes).unwrap();
+        assert_eq!((found.last(), found.hard_state), (entry(40, 1, 0).position(), hard(1, 2)));
+    }
+}
+
+#[test]
+fn a_log_is_sealed_for_space_once_per_trim_and_only_if_a_new_segment_fits() {
+    let fs = MemoryFs::default();
+    let (mut wal, _) = open(&fs, 1 << 20).unwrap();
+    wal.append(&[entry(1, 1, 5_000)]).unwrap();
+    wal.sync().unwrap();
+    assert_eq!(wal.seal_for_space(1_000, 4_096).unwrap(), None, "no room");
+    assert_eq!(wal.seal_for_space(10_000, PLENTY).unwrap(), None, "too little to gain");
+    assert_eq!(names(&fs).len(), 1);
+    for index in 2..=4 {
+        assert_eq!(wal.seal_for_space(1_000, PLENTY).unwrap(), Some(Index(1)));
+        wal.append(&[entry(index, 1, 5_000)]).unwrap();
+    }
+    assert_eq!(names(&fs).len(), 2);
+    wal.trim(Index(1)).unwrap();
+    assert_eq!(wal.seal_for_space(1_000, PLENTY).unwrap(), Some(Index(4)));
+}

@@ -43,6 +43,10 @@ pub trait ValueStore: Debug + Send + Sync {
         false
     }
 
+    /// Says that the disk is low on space, so that a checkpoint should free even this few bytes.
+    /// `None` ends that.
+    fn set_least_gain(&self, _bytes: Option<u64>) {}
+
     /// The damage that was found since the files were opened.
     fn damage(&self) -> Damage {
         Damage::default()
