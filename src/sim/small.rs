@@ -77,7 +77,7 @@ impl Small {
         let first = |seed: u64| {
             let earlier = u128::from(seed.saturating_sub(1)) * u128::from(self.budget());
             let wrapped = earlier.div_ceil(1_000) % (1 << 63);
-            1 + u64::try_from(wrapped).expect("it is below 2^63")
+            1 + u64::try_from(wrapped).unwrap_or_default()
         };
         first(large.start)..first(large.end)
     }

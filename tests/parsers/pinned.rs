@@ -14,7 +14,7 @@ fn expect(name: &'static str, refusal: Option<&'static str>, input: fn() -> Vec<
         let verdict = Target::named(name).feed(&input());
         match refusal {
             Some(part) => {
-                assert!(verdict.as_ref().is_err_and(|it| it.contains(part)), "{verdict:?}")
+                assert!(verdict.as_ref().is_err_and(|it| it.contains(part)), "{verdict:?}");
             }
             None => assert_eq!(verdict, Ok(())),
         }

@@ -47,7 +47,7 @@ pub fn etcd(common: &Common, flags: &[String]) -> Result<(), Failed> {
     let Some(signals) = signals else {
         launcher.notes.iter().for_each(|note| warn(false, note));
         if let Some(text) = launcher.security_warning() {
-            warn(false, &text);
+            warn(false, text);
         }
         return if purpose == Purpose::Check { check(&launcher) } else { print_config(&launcher) };
     };

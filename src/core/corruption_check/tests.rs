@@ -227,7 +227,7 @@ fn an_outvoted_node_does_not_trust_its_own_files() {
 #[test]
 fn if_all_voters_stop_at_once_they_serve_again() {
     let stop = |node: &CorruptionCheck| {
-        node.resume(QuarantineState { stage: Healing, cause: String::new() })
+        node.resume(QuarantineState { stage: Healing, cause: String::new() });
     };
     let group = Group::of(&[1, 1, 1]);
     group.nodes[..2].iter().for_each(stop);

@@ -71,7 +71,7 @@ impl Invariant for RevokedTokens {
                 self.vain.insert(*call, *client);
             }
             Fact::Completed { client: TOKEN_ADMIN, call, outcome } => {
-                self.note_token_outcome(*call, outcome)
+                self.note_token_outcome(*call, outcome);
             }
             Fact::Completed { call, outcome, .. } => {
                 if let (Some(client), Outcome::Done(success)) = (self.vain.remove(call), outcome) {

@@ -16,13 +16,15 @@ static ALLOCATOR: PeakAlloc = PeakAlloc;
 /// A parser's verdict. The error is its reason for a refusal.
 pub(crate) type Verdict = Result<(), String>;
 
+type Repair = fn(&[u8]) -> Vec<u8>;
+
 /// One parser.
 pub(crate) struct Target {
     pub(crate) name: &'static str,
     /// Inputs that the parser accepts after their repair.
     pub(crate) samples: fn() -> Vec<Vec<u8>>,
     /// Corrects the checksums of an input, if the format has any.
-    pub(crate) repair: Option<fn(&[u8]) -> Vec<u8>>,
+    pub(crate) repair: Option<Repair>,
     /// Reads an input as the product does.
     pub(crate) parse: fn(&[u8]) -> Verdict,
     /// The memory that any input may take.

@@ -98,10 +98,10 @@ pub(super) fn serve(common: &Common, args: &NodeArgs, launch: Launch) -> Result<
         boot_wait::wait(node)?;
     }
     // With etcd's flags, the launcher has done this before its first write.
-    if etcd.is_none() {
-        if let Some(text) = act_as_owner(&node.data_dir) {
-            log::warn!("disk: {text}");
-        }
+    if etcd.is_none()
+        && let Some(text) = act_as_owner(&node.data_dir)
+    {
+        log::warn!("disk: {text}");
     }
     exposure::check(&config, node)?;
     crate::config::this_machine::warn_of_unreachable(&config, node);

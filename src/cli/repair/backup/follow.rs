@@ -34,10 +34,10 @@ pub(super) fn follow(common: &Common, args: &FollowArgs) -> Result<(), Failed> {
     let host =
         Arc::new(Process { json: common.json(), is_quiet: common.quiet, started: Instant::now() });
     // A new archive is not given away: its data would be open to the owner of the place.
-    if args.destination.is_dir() {
-        if let Some(text) = crate::store::ownership::act_as_owner(&args.destination) {
-            host.warn(&text);
-        }
+    if args.destination.is_dir()
+        && let Some(text) = crate::store::ownership::act_as_owner(&args.destination)
+    {
+        host.warn(&text);
     }
     let archiver = Archiver::new(&args.destination, settings, host)?;
     let stops = stop_flag().map_err(|error| Failed::file("the signal handlers", &error))?;

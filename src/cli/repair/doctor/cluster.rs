@@ -11,7 +11,9 @@ use super::findings::Findings;
 use super::metrics::ScrapedMetrics;
 use super::{archives, moved_members, other_clusters};
 use crate::cli::args::Common;
-use crate::cli::cluster::status::{Answer, Cause, SPLIT_ABOVE, NodeSurvey, admitted, as_json, role};
+use crate::cli::cluster::status::{
+    Answer, Cause, NodeSurvey, SPLIT_ABOVE, admitted, as_json, role,
+};
 use crate::cli::shared::config_file::found_config;
 use crate::cli::shared::connect::{client, endpoints};
 use crate::cli::shared::output::{Failed, exit};

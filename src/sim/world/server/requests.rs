@@ -95,7 +95,7 @@ impl Server<'_> {
                 self.propose(conn, &command, Some(id), None);
             }
             Op::Get(get) => {
-                self.query(node, session, ConnectionRead { conn, id, op: ReadOp::Get(get) })
+                self.query(node, session, ConnectionRead { conn, id, op: ReadOp::Get(get) });
             }
             Op::Range(range) => {
                 let op = ReadOp::Range(Box::new(range), PAGE);

@@ -62,7 +62,7 @@ impl Findings {
         }
         match jwt::open(config, node) {
             Ok(verifier) => {
-                findings.passed.extend(verifier.map(|it| format!("JWTs: {}", it.describe())))
+                findings.passed.extend(verifier.map(|it| format!("JWTs: {}", it.describe())));
             }
             Err(error) => findings.add(Err(error.into())),
         }
