@@ -16,6 +16,7 @@
 //! * [`health`]: which members are healthy, and how many may fail.
 //! * [`wire`]: the MessagePack protocol between nodes.
 //! * [`wal`]: the write-ahead log's format and recovery, over the [`fs::Fs`] trait.
+//! * [`locator`]: which bit has flipped in a long record or value.
 //! * [`gateway`]: whether and where a client's request is executed.
 //! * [`forward`]: how any node executes a write exactly once, through the leader.
 //! * [`tunnel`]: how a follower serves a client's connection in the leader's place.
@@ -43,6 +44,7 @@ pub mod full_store;
 pub mod gateway;
 pub mod handshake;
 pub mod health;
+pub mod locator;
 pub mod log_feed;
 pub mod member_names;
 pub mod repack_schedule;

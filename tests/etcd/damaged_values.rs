@@ -49,8 +49,9 @@ fn place(cluster: &Cluster, id: u64, revision: u64) -> (PathBuf, usize) {
     let files = fs::read_dir(cluster.data_dir(id).join("state/values")).unwrap();
     let find = |path: PathBuf| {
         let bytes = fs::read(&path).unwrap();
-        let number = bytes.chunks(VALUE_BYTES).position(|value| value.starts_with(start))?;
-        Some((path, number * VALUE_BYTES))
+        let stride = VALUE_BYTES + quorate_core::locator::BYTES;
+        let number = bytes.chunks(stride).position(|value| value.starts_with(start))?;
+        Some((path, number * stride))
     };
     files.map(|entry| entry.unwrap().path()).find_map(find).unwrap()
 }
@@ -217,7 +218,8 @@ fn a_value_that_only_the_log_has_replaced_stops_neither_recover_nor_a_start() {
     put(&node, 2 + PUTS);
     cluster.kill(1);
     let (file, offset) = place(&cluster, 1, 1 + PUTS);
-    flip(&file, offset);
+    // A start would correct one bit.
+    (offset..offset + 2).for_each(|offset| flip(&file, offset));
     let dir = cluster.dir.path().display();
     cluster.quorate(&split(&format!("recover --from {dir}/n1 --out {dir}/saved"))).success();
     cluster.start_node(1);

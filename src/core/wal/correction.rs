@@ -3,22 +3,18 @@
 //! A bit counts as found only if flipping it back makes the checksum right. The checksum has 64
 //! bits, and at most 2^20 bits are tried, so the chance of a wrong correction is below 2^-43.
 //!
-//! The checksum does not show where the bit is, and trying them all takes time that grows with the
-//! square of the length. So each long record is followed by a mark with a *locator*: the sum of the
-//! payload's 32-bit words, and the sum of those sums' running totals. A flipped bit changes the first
-//! by its value, and the second by its value times its distance from the end.
+//! Each long record is followed by a mark with a [locator](crate::locator), which shows the bit.
 
 use super::Identity;
 use super::format::{self, HEADER, HEADER_FIELDS, Header, Kind, LogRecord, RECORD};
 use super::reader::Reader;
+use crate::locator::{self, BYTES as LOCATOR};
 use quorate_protocol::store::StoreError;
 
 /// The longest payload without a locator. Trying all its bits takes about 20 ms.
 const SHORT: usize = 4 << 10;
 /// The longest payload whose bits are ever tried, which takes seconds.
 const LONGEST_SEARCHED: usize = 128 << 10;
-/// The size of a locator.
-const LOCATOR: usize = 16;
 /// How many bits a record's length takes, at its start.
 const LENGTH_BITS: usize = 32;
 
@@ -41,37 +37,12 @@ pub(super) struct Correction {
 
 /// The locator that follows a record with this payload, if it needs one.
 pub(super) fn locator(payload: &[u8]) -> Option<Vec<u8>> {
-    (payload.len() > SHORT).then(|| sums(payload).map(u64::to_le_bytes).concat())
+    (payload.len() > SHORT).then(|| locator::of(payload))
 }
 
 /// The space on disk that a record with this payload takes, with its locator.
 pub(super) fn size_with_locator(payload: usize) -> usize {
     format::record_size(payload) + if payload > SHORT { format::record_size(LOCATOR) } else { 0 }
-}
-
-/// Counts the padding too, so that it makes no difference whether `payload` has it.
-fn sums(payload: &[u8]) -> [u64; 2] {
-    let (whole, rest) = payload.split_at(payload.len() / 8 * 8);
-    let mut padded = rest.to_vec();
-    padded.resize(rest.len().next_multiple_of(8), 0);
-    let add = |[sum, total]: [u64; 2], word: &[u8; 4]| {
-        let sum = sum.wrapping_add(u32::from_le_bytes(*word).into());
-        [sum, total.wrapping_add(sum)]
-    };
-    whole.as_chunks().0.iter().chain(padded.as_chunks().0).fold([0, 0], add)
-}
-
-/// The only bit of a padded payload that can explain the difference from its locator.
-fn locate(payload: &[u8], locator: &[u8]) -> Option<usize> {
-    let [written_sum, written_total] = locator.as_chunks::<8>().0 else { return None };
-    let difference = |now: u64, written: &[u8; 8]| {
-        now.wrapping_sub(u64::from_le_bytes(*written)).cast_signed().unsigned_abs()
-    };
-    let [sum, total] = sums(payload);
-    let value = difference(sum, written_sum);
-    let from_end = usize::try_from(difference(total, written_total).checked_div(value)?).ok()?;
-    let word = (payload.len() / 4).checked_sub(from_end)?;
-    Some(word * 32 + value.trailing_zeros() as usize)
 }
 
 /// Corrects the unreadable record at an offset.
@@ -114,7 +85,8 @@ fn payload_bits(record: &[u8], next: Option<LogRecord>, effort: Effort) -> std::
     match next {
         _ if payload.len() <= SHORT => all,
         Some(next) if next.kind == Kind::Mark && next.payload.len() == LOCATOR => {
-            locate(payload, &next.payload).map_or(0..0, |bit| all.start + bit..all.start + bit + 1)
+            locator::flipped_bit(payload, &next.payload)
+                .map_or(0..0, |bit| all.start + bit..all.start + bit + 1)
         }
         Some(_) if effort == Effort::Thorough && payload.len() <= LONGEST_SEARCHED => all,
         Some(_) | None => 0..0,

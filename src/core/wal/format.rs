@@ -91,7 +91,7 @@ pub(super) enum Kind {
     HardState = 3,
     /// The segment ends here; another follows.
     Seal = 4,
-    /// Changes nothing. Its payload is a [`Summary`] or a [locator](super::correction), or is empty.
+    /// Changes nothing. Its payload is a [`Summary`] or a [locator](crate::locator), or is empty.
     Mark = 5,
     /// The log restarts after a snapshot's last entry.
     Reset = 6,

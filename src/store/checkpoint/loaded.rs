@@ -1,5 +1,6 @@
 //! A checkpoint that is read without a change to its files, and opened for writing only afterwards.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -79,14 +80,24 @@ impl Loaded {
         let values: Arc<dyn ValueStore> = Arc::new(ValueFiles::open(path)?);
         let scratch = ScratchCopy::of(path.parent().unwrap_or(path), path, WithoutRoom::Fail)?;
         mend_in(&scratch.path, Extent::All)?;
-        opening(path, || {
+        let (state, mut flaws) = opening(path, || {
             let mut database = Database::open(&scratch.path, cache_bytes)?;
             // This needs less memory than salvaging.
             if let Ok(Ok(state)) = catching(|| database.load(Arc::clone(&values))) {
                 return Ok((state.unwrap_or_default(), Vec::new()));
             }
             database.salvage()?.finish(&values).map_err(|error| damaged(path, error.to_string()))
-        })
+        })?;
+        flaws.extend(correct_values(&state));
+        Ok((state, flaws))
+    }
+
+    /// The parts of the data directory that have a flipped bit, which [`open`](Self::open) corrects.
+    #[must_use]
+    pub fn flipped_bits(&self) -> Vec<&'static str> {
+        let parts =
+            [("state/db", self.has_flipped_bit), ("state/values", self.has_corrected_value)];
+        parts.into_iter().filter_map(|(part, is_flipped)| is_flipped.then_some(part)).collect()
     }
 
     pub(super) fn empty(path: &Path) -> Result<Self, StoreError> {
@@ -208,6 +219,14 @@ impl Loaded {
         }
         Ok((store, state))
     }
+}
+
+/// Reads the keys' current values, and corrects each that has one flipped bit. The others stay lost.
+fn correct_values(state: &StateMachine) -> Vec<Flaw> {
+    let damaged = state.unreadable_keys();
+    _ = state.current_values().correct();
+    let lost = BTreeSet::from_iter(state.unreadable_keys());
+    damaged.into_iter().filter(|key| !lost.contains(key)).map(Flaw::Corrected).collect()
 }
 
 /// Mends the database in a folder. Returns whether that has changed it.

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use quorate_core::locator;
 use quorate_protocol::store::StoreError;
 use quorate_state::kv::{Damage, Usage, ValueFile};
 use quorate_sync::Published;
@@ -153,6 +154,12 @@ impl ValueFile for StoredFile {
     fn read(&self, offset: u64, bytes: &mut [u8]) -> Result<(), StoreError> {
         let read = self.folder.open(self.number).and_then(|file| file.read_exact_at(bytes, offset));
         read.map_err(|error| io_error("read", &self.folder.file(self.number), &error))
+    }
+
+    fn flipped_bit(&self, offset: u64, value: &[u8]) -> Option<usize> {
+        let mut written = [0; locator::BYTES];
+        self.read(offset + value.len() as u64, &mut written).ok()?;
+        locator::flipped_bit(value, &written)
     }
 
     fn path(&self) -> String {

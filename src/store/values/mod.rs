@@ -1,5 +1,6 @@
 //! The files of large values, in `state/values/`. Checkpoints and the history refer to a value by
-//! file, offset and length, and store its checksum. So a file contains nothing but values.
+//! file, offset and length, and store its checksum. So a file contains nothing but values, and
+//! a [`locator`] after each long one. Versions up to 0.7.0 never read those bytes, and do not write them.
 //!
 //! Files are only appended to, and a restarted node appends only to new files. A file is removed
 //! once no value in it is used. If the remaining files waste too much space, a checkpoint moves the
@@ -13,6 +14,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use quorate_core::locator;
 use quorate_protocol::store::StoreError;
 use quorate_state::kv::{Damage, ValueFile, ValueLocation, ValueStore, Writer};
 use quorate_sync::{Mutex, Published, Rank, RwLock};
@@ -138,16 +140,19 @@ impl ValueFiles {
 
     fn append_to(&self, head: &Head, values: &[Arc<[u8]>]) -> io::Result<Vec<ValueLocation>> {
         let start = head.stored.length();
-        write_all(&mut &*head.file, values)?;
+        let locators: Vec<Vec<u8>> = values.iter().map(|value| locator_of(value)).collect();
+        let pairs = || values.iter().zip(&locators);
+        let parts: Vec<&[u8]> = pairs().flat_map(|(value, locator)| [&**value, locator]).collect();
+        write_all(&mut &*head.file, &parts)?;
         // Otherwise one large sync would delay the log's syncs, and the unwritten pages would count
         // towards a cgroup's memory limit.
-        forget_cached(&head.file, start, values.iter().map(|value| value.len() as u64).sum());
+        forget_cached(&head.file, start, parts.iter().map(|part| part.len() as u64).sum());
         self.unsynced.lock().insert(head.stored.number(), Arc::clone(&head.file));
         let mut end = start;
-        let places = values.iter().map(|value| {
-            let length = value.len() as u64;
-            end += length;
-            ValueLocation::new(Arc::clone(&head.stored) as _, end - length, length)
+        let places = pairs().map(|(value, locator)| {
+            let offset = end;
+            end += (value.len() + locator.len()) as u64;
+            ValueLocation::new(Arc::clone(&head.stored) as _, offset, value.len() as u64)
         });
         let places = places.collect::<Option<_>>().ok_or(ErrorKind::FileTooLarge)?;
         head.stored.length.store(end, Ordering::Release);
@@ -219,10 +224,15 @@ impl ValueStore for ValueFiles {
     }
 }
 
-/// Writes the values without joining them first.
-fn write_all(to: &mut impl Write, values: &[Arc<[u8]>]) -> io::Result<()> {
-    let parts = values.iter().filter(|value| !value.is_empty());
-    let mut rest = &mut parts.map(|value| IoSlice::new(value)).collect::<Vec<_>>()[..];
+/// What follows a value in its file. It is empty if the value is short enough to try each bit.
+fn locator_of(value: &[u8]) -> Vec<u8> {
+    if value.len() > ValueLocation::LONGEST_SEARCHED { locator::of(value) } else { Vec::new() }
+}
+
+/// Writes the parts without joining them first.
+fn write_all(to: &mut impl Write, parts: &[impl AsRef<[u8]>]) -> io::Result<()> {
+    let parts = parts.iter().map(AsRef::as_ref).filter(|part| !part.is_empty());
+    let mut rest = &mut parts.map(IoSlice::new).collect::<Vec<_>>()[..];
     while !rest.is_empty() {
         match to.write_vectored(rest) {
             Ok(0) => return Err(ErrorKind::WriteZero.into()),

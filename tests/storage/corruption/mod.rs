@@ -6,6 +6,7 @@ use std::process::Command;
 
 use quorate_harness::{Cluster, TIMEOUT, run, split, wait_for};
 
+mod checkpoint;
 mod every_file;
 mod fixture;
 mod log;
@@ -89,7 +90,7 @@ async fn recover_uses_the_older_checkpoint_if_the_newer_changes_cannot_be_read()
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn recover_saves_all_but_the_lost_value_despite_a_damaged_log_and_identity() {
     let stopped = Stopped::new(1, "segments").await;
-    spoil_all(&stopped.dir.join("state/values"), "<004>");
+    (0..2).for_each(|_| spoil_all(&stopped.dir.join("state/values"), "<004>"));
     (0..2).for_each(|_| spoil_all(&stopped.dir.join("log"), "<059>"));
     std::fs::write(stopped.dir.join("identity.toml"), [0xff; 100]).unwrap();
     let (code, said) = stopped.recover().code_and_text();

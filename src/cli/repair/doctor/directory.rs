@@ -91,20 +91,31 @@ fn own_data(common: &Common, path: &Path, flags: &Flags) -> Result<(), Failed> {
     for path in &exposed {
         findings.note(format_args!("access      other users can read {}", path.display()))?;
     }
-    let has_flaws = found.log.as_ref().is_some_and(|log| !log.found().flaws.is_empty());
+    let fine = match mended_by_a_start(&found) {
+        Some(parts) => {
+            &format!("its data is whole, and the next start mends {parts}: check this disk")
+        }
+        None if exposed.is_empty() => "nothing is wrong with it",
+        None => "its data is whole, but not private: the next start corrects that",
+    };
     let details = json!({
         "node": data.node(), "cluster": data.cluster(), "cluster_id": data.cluster_id(),
         "last_index": found.log.map_or(Index(0), |log| log.found().last().index),
         "checkpoint_index": found.checkpoint.map_or(Index(0), |loaded| loaded.state.applied()),
     });
-    let fine = if has_flaws {
-        "its data is whole, and the next start mends its log: check this disk"
-    } else if exposed.is_empty() {
-        "nothing is wrong with it"
-    } else {
-        "its data is whole, but not private: the next start corrects that"
-    };
     findings.finish(details, fine, code)
+}
+
+/// The parts that have damage which costs nothing.
+fn mended_by_a_start(found: &Examined) -> Option<&'static str> {
+    let in_log = found.log.as_ref().is_some_and(|log| !log.found().flaws.is_empty());
+    let in_checkpoint = found.checkpoint.as_ref().is_ok_and(|it| !it.flipped_bits().is_empty());
+    match (in_log, in_checkpoint) {
+        (true, true) => Some("its log and its checkpoint"),
+        (true, false) => Some("its log"),
+        (false, true) => Some("its checkpoint"),
+        (false, false) => None,
+    }
 }
 
 fn describe_log(found: &Examined) -> String {
@@ -138,8 +149,10 @@ fn describe_checkpoint(found: &Examined) -> String {
         (_, Ok(loaded)) if loaded.state.applied() == Index(0) => "none yet".to_owned(),
         (_, Ok(loaded)) => {
             let summary = loaded.state.summary();
+            let flaw = |part| format!("; {part} has a flipped bit, which the node corrects");
+            let flaws: String = loaded.flipped_bits().into_iter().map(flaw).collect();
             format!(
-                "{} keys as of {}, revision {}, state hash {:016x}: ok",
+                "{} keys as of {}, revision {}, state hash {:016x}: ok{flaws}",
                 summary.keys,
                 loaded.state.position(),
                 summary.revision,

@@ -53,10 +53,6 @@ pub trait ValueStore: Debug + Send + Sync {
     }
 }
 
-/// The longest value whose flipped bit is searched for. That takes about a second, and the time grows
-/// with the square of the length.
-const LONGEST_CORRECTED: usize = 32 << 10;
-
 /// The damage that a [`ValueStore`] has found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Damage {
@@ -93,6 +89,12 @@ pub trait ValueFile: Debug + Send + Sync {
     /// # Errors
     /// If the disk fails.
     fn read(&self, offset: u64, bytes: &mut [u8]) -> Result<(), StoreError>;
+
+    /// The bit that has probably flipped in `value`, which was read at `offset`. A file need not know
+    /// that for a value of up to [`ValueLocation::LONGEST_SEARCHED`].
+    fn flipped_bit(&self, _offset: u64, _value: &[u8]) -> Option<usize> {
+        None
+    }
 
     /// The file's name, for messages.
     fn path(&self) -> String;
@@ -139,6 +141,10 @@ pub struct ValueLocation {
 }
 
 impl ValueLocation {
+    /// The longest value in which each bit is tried, to find a flipped one. That takes about a second,
+    /// and the time grows with the square of the length.
+    pub const LONGEST_SEARCHED: usize = 32 << 10;
+
     /// Creates a place. Returns `None` if the offset or the length is 4 GiB or more.
     #[must_use]
     pub fn new(file: Arc<dyn ValueFile>, offset: u64, length: u64) -> Option<Self> {
@@ -168,8 +174,14 @@ impl ValueLocation {
 
     /// The value, if it differs from the bytes in the file in one bit.
     fn corrected(&self, hash: u64) -> Option<Vec<u8>> {
-        let bytes = self.read_unchecked().ok().filter(|bytes| bytes.len() <= LONGEST_CORRECTED)?;
-        super::find_flipped_bit(&bytes, |bytes| xxh3_64(bytes) == hash)
+        let mut bytes = self.read_unchecked().ok()?.to_vec();
+        let fits = |bytes: &[u8]| xxh3_64(bytes) == hash;
+        if bytes.len() <= Self::LONGEST_SEARCHED {
+            return super::find_flipped_bit(&bytes, fits);
+        }
+        let bit = self.file.flipped_bit(self.offset.into(), &bytes)?;
+        *bytes.get_mut(bit / 8)? ^= 1 << (bit % 8);
+        fits(&bytes).then_some(bytes)
     }
 
     /// Reads the value, and verifies it.
@@ -308,8 +320,9 @@ impl LargeValues {
             copies.is_lost = false;
             true
         };
-        let mut lost = self.0.iter().filter(|large| large.copies().is_lost).peekable();
-        lost.peek().is_some() && lost.all(|large| correct(large))
+        let lost: Vec<_> = self.0.iter().filter(|large| large.copies().is_lost).collect();
+        let corrected = lost.iter().filter(|large| correct(large)).count();
+        corrected > 0 && corrected == lost.len()
     }
 
     /// Orders the values so that [`load_some`](Self::load_some) reads each file from its start.

@@ -131,6 +131,32 @@ fn a_start_corrects_one_bit_in_each_current_value_and_writes_them_again() {
     same(open(dir.path()).unwrap().1.as_ref(), &state);
 }
 
+/// Trying each bit of these values would take hours.
+#[test]
+fn a_start_and_recover_correct_one_bit_anywhere_in_a_long_value() {
+    let length = 3_000_003;
+    for (place, bit) in [(0, 1), (length / 2, 16), (length - 1, 128), (length, 1), (length + 99, 2)]
+    {
+        let dir = TempDir::new().unwrap();
+        let path = dir.path().join("state");
+        let (mut store, _) = open(&path).unwrap();
+        let mut state = retaining(MIB);
+        (0..2).for_each(|key| put_alike(&mut state, key, length));
+        save(&mut store, &mut state);
+        drop(store);
+        crate::locks::await_release(&path.join("db"));
+        let file = files(&path).remove(0);
+        let mut bytes = std::fs::read(&file).unwrap();
+        bytes[place] ^= bit;
+        std::fs::write(&file, bytes).unwrap();
+        assert!(
+            Loaded::salvage(&path, CACHE).unwrap().0.unreadable_keys().is_empty(),
+            "at {place}"
+        );
+        same(open(&path).unwrap().1.as_ref(), &state);
+    }
+}
+
 #[test]
 fn a_damaged_old_value_costs_only_the_history_before_it() {
     for harm in HARMS {
