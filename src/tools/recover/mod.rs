@@ -137,13 +137,17 @@ pub(crate) fn missing(dir: &Path, found: &Salvage) -> String {
     if to.index < found.known {
         let more = if found.is_end_unknown { " or further" } else { "" };
         missing.push(format!(
-            "the writes after revision {revision} are missing (entries {} to {}{more})",
+            "the writes after revision {revision} are missing (entries {} to {}{more}), if those \
+             entries held any",
             to.index.next(),
             found.known
         ));
     } else if found.is_end_unknown {
-        missing
-            .push(format!("any writes after revision {revision} (entry {}) are missing", to.index));
+        missing.push(format!(
+            "writes after revision {revision} (entry {}) may be missing: none is known, but the log \
+             is too damaged to show where it ended",
+            to.index
+        ));
     }
     if !lost_keys.is_empty() {
         missing.push(format!("the keys named above are missing ({} in all)", lost_keys.len()));

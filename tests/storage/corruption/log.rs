@@ -76,6 +76,23 @@ async fn a_start_passes_over_damage_that_its_checkpoint_covers_and_then_drops_th
     assert_starts_with_all_keys(&mut cluster).await;
 }
 
+/// The checkpoint has every write, but no file proves that.
+#[tokio::test]
+async fn recover_does_not_claim_that_writes_are_missing_if_it_knows_of_none() {
+    let (mut cluster, segment) = single_node().await;
+    cluster.quorate(&["snapshot"]).success();
+    cluster.kill(1);
+    let mut bytes = std::fs::read(&segment).unwrap();
+    let newest = bytes.windows(8).position(|it| it == b"<newest>").unwrap();
+    bytes[newest / 512 * 512..].fill(0);
+    std::fs::write(&segment, bytes).unwrap();
+    let (dir, saved) = (cluster.data_dir(1), cluster.dir.path().join("saved"));
+    let words = ["recover", "--from", dir.to_str().unwrap(), "--out", saved.to_str().unwrap()];
+    let (code, said) = cluster.quorate(&words).code_and_text();
+    assert!(said.contains("3 keys") && !said.contains("are missing"), "{said}");
+    assert!(code == Some(76) && said.contains("may be missing"), "{said}");
+}
+
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn the_scrub_answers_damage_that_no_checkpoint_covers_with_a_checkpoint() {
