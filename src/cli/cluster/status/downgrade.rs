@@ -1,6 +1,7 @@
 //! Whether the nodes can go back to an older version.
 
 use quorate_protocol::types::NodeId;
+use quorate_protocol::wire::client::{CANNOT_RESTART, Status};
 use quorate_state::feature_levels::{LEVEL, V0_2};
 use serde::Serialize;
 
@@ -26,6 +27,11 @@ pub(super) enum Downgrade {
     Unknown {
         silent: Vec<NodeId>,
     },
+    /// These members may not start again. An older version cannot pass over damage in the log.
+    #[serde(rename = "unknown")]
+    Endangered {
+        cannot_restart: Vec<NodeId>,
+    },
 }
 
 /// What is known of one member.
@@ -49,6 +55,17 @@ impl Downgrade {
         let members: Vec<_> = survey.health.members.iter().map(|it| member(it.member.id)).collect();
         Self::for_members(&members, survey.leader().is_some())
             .filter(|_| survey.health.split.is_none())
+            .map(|found| found.with_alarms(survey.reports()))
+    }
+
+    /// A downgrade needs a restart of each member.
+    fn with_alarms<'a>(self, reports: impl Iterator<Item = &'a Status>) -> Self {
+        let alarmed = reports.filter(|report| report.has_alarm(CANNOT_RESTART));
+        let cannot_restart: Vec<_> = alarmed.map(|report| NodeId(report.node)).collect();
+        match self {
+            Self::Open { .. } if !cannot_restart.is_empty() => Self::Endangered { cannot_restart },
+            other => other,
+        }
     }
 
     fn for_members(members: &[Member], has_leader: bool) -> Option<Self> {
@@ -85,6 +102,9 @@ impl Downgrade {
             Self::Closed => "closed: older versions cannot read the data".to_owned(),
             Self::Unknown { silent } if silent.is_empty() => "unknown: no node leads".to_owned(),
             Self::Unknown { silent } => format!("unknown: no answer from {}", nodes(silent)),
+            Self::Endangered { cannot_restart } => {
+                format!("unknown: {} may not come back after a restart", nodes(cannot_restart))
+            }
         };
         // Scripts match the start of the line, so the explanation goes last.
         format!("way back  {state} (for a downgrade of Quorate)")
@@ -117,5 +137,18 @@ mod tests {
         }
         let leaderless = Downgrade::for_members(&[Needs(3); 3], false);
         assert_eq!(leaderless, Some(Downgrade::Unknown { silent: vec![] }));
+    }
+
+    #[test]
+    fn the_way_back_is_not_open_while_a_member_has_a_hole_in_its_log() {
+        let open = || Downgrade::Open { to: "0.5.0", is_held: false };
+        let well = Status { node: 1, ..Status::default() };
+        let damaged = Status { node: 2, alarms: vec![CANNOT_RESTART.into()], ..well.clone() };
+        assert_eq!(open().with_alarms([&well].into_iter()), open());
+        let found = open().with_alarms([&well, &damaged].into_iter());
+        assert!(found.line().starts_with("way back  unknown: node 2 may not come back"));
+        let expected = serde_json::json!({"state": "unknown", "cannot_restart": [2]});
+        assert_eq!(serde_json::json!(found), expected);
+        assert_eq!(Downgrade::Closed.with_alarms([&damaged].into_iter()), Downgrade::Closed);
     }
 }
