@@ -288,7 +288,7 @@ async fn deleting_all_keys_on_a_full_disk_lets_writes_resume_with_the_default_se
         let client = cluster.client().await;
         client.put("small", "1").await.unwrap();
         let mut number = 0;
-        while refused(&client, put_bytes(&format!("key/{number}"), 100_000)).await.is_none() {
+        while refused(&client, put_bytes(format!("key/{number}"), 100_000)).await.is_none() {
             number += 1;
         }
         assert!(number > 100, "refused after {number} writes already");
