@@ -7,16 +7,7 @@ use std::process::ExitCode;
 use quorate::cli;
 use quorate::cli::args::{Cli, parsing, value_parsers};
 use quorate::cli::shared::output::exit;
-
-#[cfg(all(unix, feature = "jemalloc"))]
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
-
-/// glibc does not reuse memory that one thread has allocated and another has freed, so the quota
-/// would not keep a node within its limit.
-#[cfg(not(all(unix, feature = "jemalloc")))]
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+use quorate_allocator as _;
 
 fn main() -> ExitCode {
     cli::locks::lock::become_job_if_asked();

@@ -181,7 +181,7 @@ async fn run(prepared: Prepared, layout: Layout, owner: &mut Owner) -> Result<()
             _ = asks_to_stop.wait_for(|asks| *asks) => {}
         }
     };
-    Ok(run::run(start, first_start, listeners, &probe, until_stop).await?)
+    Ok(run::run(start, first_start, listeners, &probe, Box::pin(until_stop)).await?)
 }
 
 /// Records the node's current addresses in the list of members. Clients learn addresses from that

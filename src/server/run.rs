@@ -1,6 +1,5 @@
 //! Runs a node: starts its actors and its listeners, and stops them in order.
 
-use std::future::Future;
 use std::io;
 use std::pin::pin;
 use std::sync::{Arc, OnceLock};
@@ -8,7 +7,7 @@ use std::thread::ThreadId;
 use std::time::Duration;
 
 use actix_web::dev::{Server, ServerHandle};
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::{LocalBoxFuture, join_all, try_join_all};
 use quorate_actors::lifecycle::{self, Start};
 use quorate_actors::runtime::fatal::{ShutdownHandle, guard};
 use quorate_actors::runtime::{supervisor, tasks};
@@ -51,12 +50,24 @@ pub enum NodeError {
 ///
 /// # Panics
 /// If the thread has no [`ShutdownHandle`].
-pub async fn run(
+#[must_use]
+pub fn run<'a>(
+    start: Start,
+    first_start: Option<FirstStart>,
+    listeners: Listeners,
+    probe: &'a Probe,
+    stop: LocalBoxFuture<'a, ()>,
+) -> LocalBoxFuture<'a, Result<(), NodeError>> {
+    // Behind a box, it is compiled once, here, and not again by each caller.
+    Box::pin(serve(start, first_start, listeners, probe, stop))
+}
+
+async fn serve(
     start: Start,
     first_start: Option<FirstStart>,
     listeners: Listeners,
     probe: &Probe,
-    stop: impl Future<Output = ()>,
+    stop: LocalBoxFuture<'_, ()>,
 ) -> Result<(), NodeError> {
     let settings = Arc::new(start.settings.clone());
     let sockets = Sockets::open(listeners, &settings.web)?;

@@ -33,6 +33,7 @@ use ureq::RequestBuilder;
 use ureq::typestate::WithoutBody;
 
 use crate::Error;
+use crate::runtime::Work;
 use load::Load;
 use measurements::Measurements;
 use node_usage::{NodeUsage, Nodes, Readings};
@@ -85,7 +86,18 @@ pub struct Results {
 ///
 /// # Errors
 /// If no client can connect, a size exceeds the cluster's limit, or a key belongs to a user.
-pub async fn run(
+#[must_use]
+pub fn run<'a>(
+    target: &'a Target,
+    settings: &'a Settings,
+    machine: HardwareTimings,
+    earlier: Option<&'a Earlier>,
+    new_bar: &'a NewBar<'a>,
+) -> Work<'a, Results> {
+    Box::pin(fill_and_measure(target, settings, machine, earlier, new_bar))
+}
+
+async fn fill_and_measure(
     target: &Target,
     settings: &Settings,
     machine: HardwareTimings,

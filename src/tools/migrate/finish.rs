@@ -14,6 +14,7 @@ use super::freeze::and;
 use super::{Halt, Migration, unreadable};
 use crate::etcd_limits::check_users;
 use crate::migrate::LOGINS_APPLY;
+use crate::runtime::Work;
 use crate::{Cause, Error};
 
 /// Without `--freeze`, etcd's revision must stay the same for this long before the comparison
@@ -36,7 +37,15 @@ impl Migration<'_> {
     ///
     /// # Errors
     /// If etcd still receives writes or differs from the copy, or `interrupted` completes first.
-    pub async fn finish(
+    pub fn finish<'a>(
+        &'a self,
+        freezes: bool,
+        interrupted: LocalBoxFuture<'a, ()>,
+    ) -> Work<'a, ()> {
+        Box::pin(self.open_unless_interrupted(freezes, interrupted))
+    }
+
+    async fn open_unless_interrupted(
         &self,
         freezes: bool,
         interrupted: LocalBoxFuture<'_, ()>,

@@ -12,6 +12,7 @@ use quorate_etcd::messages::CopyReport;
 use quorate_state::kv::copy::{CopyState, Stage};
 
 use crate::grpc::GrpcClient;
+use crate::runtime::Work;
 use crate::{Cause, Error, Frontend};
 use source::EtcdSource;
 
@@ -109,7 +110,11 @@ impl<'a> Migration<'a> {
     ///
     /// # Errors
     /// If either side refuses, or the data does not fit.
-    pub async fn copy(&self, monitor: Target) -> Result<(), Error> {
+    pub fn copy(&self, monitor: Target) -> Work<'_, ()> {
+        Box::pin(self.copy_until_finished(monitor))
+    }
+
+    async fn copy_until_finished(&self, monitor: Target) -> Result<(), Error> {
         self.source.revision().await?;
         let (_, copy) = self.report().await?;
         self.source.voters().await?;

@@ -138,7 +138,7 @@ pub(super) fn serve(common: &Common, args: &NodeArgs, launch: Launch) -> Result<
     let system = actix_rt::System::new();
     let probe = Probe::default();
     let stop = systemd::report_until(&probe, stop.started());
-    let run = quorate_server::run::run(start, first_start, listeners, &probe, stop);
+    let run = quorate_server::run::run(start, first_start, listeners, &probe, Box::pin(stop));
     let ended = match etcd {
         Some(etcd) => system.block_on(etcd.follow_during(&probe, run)),
         None => system.block_on(run),
