@@ -145,7 +145,8 @@ async fn doctor_reports_problems_of_a_directory_and_of_a_cluster() {
     let log = used.join("log");
     let last = std::fs::read_dir(&log).unwrap().map(|entry| entry.unwrap().path()).max().unwrap();
     let mut bytes = std::fs::read(&last).unwrap();
-    bytes[5_000] ^= 1;
+    // A node would correct one bit.
+    bytes[5_000] ^= 0b11;
     std::fs::write(&last, bytes).unwrap();
     let Finished { code, out, err, .. } = cluster.quorate(&["doctor", used.to_str().unwrap()]);
     assert_eq!(code, Some(76), "{out}{err}");
