@@ -305,6 +305,62 @@ async fn deleting_all_keys_on_a_full_disk_lets_writes_resume_with_the_default_se
     }
 }
 
+/// On a low disk the history holds deleted values in memory, and a checkpoint must write them.
+#[tokio::test]
+#[ignore = "needs root, to mount"]
+async fn deleting_large_values_on_a_low_disk_starts_no_checkpoint_that_fills_it() {
+    let more = format!("min_free_bytes = {}\n", 32 * MIB);
+    let (cluster, _small) = one_on_a_small_disk(120 * MIB, &more);
+    let client = cluster.client().await;
+    // So much history makes the store keep its values in files.
+    for _ in 0..22 {
+        client.put("early", vec![b'v'; 900_000]).await.unwrap();
+    }
+    client.delete("early").await.unwrap();
+    for _ in 0..2 {
+        client.put("small", "1").await.unwrap();
+        compact_all(&cluster, &client).await;
+        wait_until("a checkpoint", || cluster.quorate(&["snapshot"]).code == Some(0));
+    }
+    let mut number = 0;
+    while refused(&client, put_bytes(format!("key/{number}"), 900_000)).await.is_none() {
+        number += 1;
+    }
+    for number in 0..number {
+        client.delete(format!("key/{number}")).await.unwrap();
+    }
+
+    let (code, said) = cluster.quorate(&["snapshot"]).code_and_text();
+    assert!(code == Some(0) || said.contains("no room on its disk"), "{code:?} {said}");
+    client.delete("small").await.unwrap();
+    compact_all(&cluster, &client).await;
+    until_writes_are_taken(&client).await;
+}
+
+#[tokio::test]
+#[ignore = "needs root, to mount"]
+async fn an_emptied_store_gives_back_its_files_with_less_than_half_of_the_limit_free() {
+    let more = format!("min_free_bytes = {}\n", 64 * MIB);
+    let (cluster, small) = one_on_a_small_disk(300 * MIB, &more);
+    let client = cluster.client().await;
+    client.put("small", "1").await.unwrap();
+    for number in 0..100 {
+        client.put(format!("key/{number}"), vec![b'v'; 900_000]).await.unwrap();
+    }
+    wait_until("a checkpoint", || cluster.quorate(&["snapshot"]).code == Some(0));
+    small.fill(24 * MIB);
+
+    cluster.quorate(&["del", "--prefix", "key/", "--yes"]).success();
+    client.delete("small").await.unwrap();
+    compact_all(&cluster, &client).await;
+    until_writes_are_taken(&client).await;
+}
+
+async fn compact_all(cluster: &Cluster, client: &Client) {
+    let revision = client.get("small").await.unwrap().revision;
+    cluster.quorate(&["compact", &revision.to_string()]).success();
+}
+
 #[tokio::test]
 #[ignore = "needs root, to mount"]
 async fn a_node_whose_disk_stays_low_gives_back_its_log_and_then_makes_no_more_checkpoints() {

@@ -242,7 +242,7 @@ impl CheckpointActor {
 
     fn has_room_for(&self, bytes: u64) -> bool {
         self.parts.space.measure_now();
-        self.parts.space.has_room_for(bytes)
+        self.parts.space.fits_checkpoint(bytes)
     }
 
     /// Never returns if the node has halted.

@@ -311,7 +311,7 @@ impl CheckpointStore for SledCheckpoints {
             Some(changes) if self.fits_as_changes(state, changes) => {
                 let usual = all.state_bytes / (all.keys + all.sessions).max(1);
                 let records = changes.noted().saturating_mul(usual).min(all.state_bytes);
-                records + changes.history_bytes(state)
+                records + changes.history_bytes(state) + changes.unwritten_value_bytes(state)
             }
             Some(_) | None => u64::MAX,
         };

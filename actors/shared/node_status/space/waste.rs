@@ -6,12 +6,15 @@
 //!
 //! Each step must free a [least gain](Space::least_gain), so a node without writes comes to rest.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use quorate_protocol::types::Index;
 use quorate_sync::Published;
 
 use super::Space;
+
+/// What even the checkpoint of an empty store needs: one segment of sled.
+const LEAST_CHECKPOINT_BYTES: u64 = 8 << 20;
 
 /// What a node has found to give back.
 #[derive(Debug, Default)]
@@ -23,6 +26,8 @@ pub(crate) struct Waste {
     /// The size of the state and its history in the last checkpoint. `None` unless that was made while
     /// the disk was low, because any other one may have waste.
     saved_bytes: Published<Option<u64>>,
+    /// The size of the state and its history now.
+    data_bytes: AtomicU64,
 }
 
 impl Space {
@@ -32,15 +37,27 @@ impl Space {
         self.low.load(Ordering::Relaxed).then(|| (self.least / 64).max(1 << 20))
     }
 
+    /// Whether a checkpoint of this size fits. One that frees twice its size may also use the last
+    /// half of the space that is kept free, because nothing else would give that space back.
+    pub(crate) fn fits_checkpoint(&self, bytes: u64) -> bool {
+        let in_files =
+            self.log_bytes.load(Ordering::Relaxed) + self.checkpoint_bytes.load(Ordering::Relaxed);
+        let waste = in_files.saturating_sub(self.waste.data_bytes.load(Ordering::Relaxed));
+        let pays = bytes.saturating_mul(2) <= waste.min(self.free.load(Ordering::Relaxed));
+        self.has_room_for(bytes) || (pays && self.inodes.has_room())
+    }
+
     /// Decides whether a checkpoint is due for a state and a history of `data_bytes`.
     pub(super) fn look_for_waste(&self, data_bytes: u64) {
+        self.waste.data_bytes.store(data_bytes, Ordering::Relaxed);
         let has_waste = |least_gain| match self.waste.saved_bytes.copy() {
             Some(saved) => {
                 saved.saturating_sub(data_bytes) >= least_gain || self.values.wants_checkpoint()
             }
             None => self.checkpoint_bytes.load(Ordering::Relaxed) >= least_gain,
         };
-        let is_due = self.has_room_for(0) && self.least_gain().is_some_and(has_waste);
+        let may_fit = self.has_room_for(0) || self.fits_checkpoint(LEAST_CHECKPOINT_BYTES);
+        let is_due = may_fit && self.least_gain().is_some_and(has_waste);
         self.waste.in_checkpoint.store(is_due, Ordering::Relaxed);
     }
 

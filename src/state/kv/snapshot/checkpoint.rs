@@ -21,6 +21,7 @@ use crate::kv::key_map::small_bytes::SmallBytes;
 use crate::kv::record::{self, Record};
 use crate::kv::sessions::replies::Reply;
 use crate::kv::state_machine::StateMachine;
+use crate::kv::value::Value;
 use crate::kv::value::encoding::Form;
 use crate::kv::value::files::LargeValues;
 
@@ -125,6 +126,24 @@ impl Changes {
     #[must_use]
     pub fn history_bytes(&self, state: &StateMachine) -> u64 {
         state.history().bytes_from(self.parts.1.saturating_sub(1))
+    }
+
+    /// The size of the large values that the checkpoint must write to files, before its records.
+    /// Replaced values are among them if the disk had no room for them earlier.
+    #[must_use]
+    pub fn unwritten_value_bytes(&self, state: &StateMachine) -> u64 {
+        let (map, history) = (state.data().map(), state.history());
+        if history.checkpoint_form() != Form::Placed {
+            return 0;
+        }
+        let mut slots = self.slots.clone();
+        slots.sort_unstable();
+        slots.dedup();
+        let current = slots.into_iter().filter_map(|slot| map.at(slot));
+        let current = current.map(|(_, item)| item.value.unwritten_bytes());
+        let chunks = self.changed_parts(history).into_iter().filter_map(|part| history.chunk(part));
+        let replaced = chunks.map(|chunk| chunk.values().map(Value::unwritten_bytes).sum::<u64>());
+        current.chain(replaced).sum()
     }
 
     /// The numbers of the history chunks that were added or dropped. Includes the checkpoint's last

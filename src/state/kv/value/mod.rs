@@ -165,6 +165,12 @@ impl Value {
         })
     }
 
+    /// The length of a large value that is in no file yet, and otherwise 0.
+    pub(in crate::kv) fn unwritten_bytes(&self) -> u64 {
+        let unwritten = self.as_large().filter(|large| !large.has_lasting_place());
+        unwritten.map_or(0, |large| large.length as u64)
+    }
+
     /// The bytes, if they are in memory without a loan.
     pub(super) fn in_memory(&self) -> Option<Bytes> {
         match &self.0 {
