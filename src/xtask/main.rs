@@ -82,7 +82,11 @@ fn quick(names: &[&str]) -> Result<(), String> {
 }
 
 fn bench(words: &[&str]) -> Result<(), String> {
-    let (name, arguments) = words.split_first().unwrap_or((&"side_by_side", &[]));
+    let (name, arguments) = words.split_first().unwrap_or((&"side_by_side", &["--help"]));
+    if *name == "side_by_side" {
+        let mut script = shell::bash(r#"exec benches/side_by_side/run "$@""#, false);
+        return shell::finish(script.arg(name).args(arguments), "benches/side_by_side/run");
+    }
     let command = ["bench", "-p", "quorate", "--features", "jemalloc", "--bench", name, "--"];
     shell::cargo(&[&command, arguments].concat())
 }

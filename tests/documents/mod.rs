@@ -11,7 +11,6 @@ use quorate_harness::{Cluster, Setup};
 
 use crate::quorate;
 
-mod benchmark_tables;
 mod commands;
 mod deploying;
 mod links;
