@@ -3,7 +3,7 @@
 //! A bit counts as found only if flipping it back makes the checksum right. The checksum has 64
 //! bits, and at most 2^20 bits are tried, so the chance of a wrong correction is below 2^-43.
 //!
-//! Each long record is followed by a mark with a [locator], which shows the bit.
+//! Each long record is followed by a mark with a [mod@locator], which shows the bit.
 
 use super::Identity;
 use super::format::{self, HEADER, HEADER_FIELDS, Header, Kind, LogRecord, RECORD};
