@@ -128,7 +128,9 @@ fn a_low_disk_gets_one_checkpoint_and_another_only_when_the_data_has_shrunk() {
         space.waste.in_checkpoint.load(Ordering::Relaxed)
     };
     assert!(!is_due(256 * MIB, 0), "the disk is not low");
-    assert!(!is_due(127 * MIB, 0), "no checkpoint fits");
+    assert!(!is_due(127 * MIB, 40 * MIB), "it frees too little to use the space that is kept free");
+    assert!(is_due(127 * MIB, 0), "it frees twice its size");
+    assert!(!is_due(15 * MIB, 0), "no checkpoint fits");
     assert!(is_due(255 * MIB, 40 * MIB));
     space.note_checkpoint(Some(40 * MIB));
     assert_eq!(
