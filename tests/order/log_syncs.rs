@@ -32,16 +32,27 @@ async fn a_single_node_answers_and_shows_no_write_before_its_sync() {
     calls.assert_answered().await;
 }
 
+/// Starts a put, and returns the leader's last index once it has grown. A held sync does not show
+/// that: it may be an earlier entry's, and the status follows the log with a delay.
+async fn appended_put(three: &Three) -> (Pending, u64) {
+    let last_index = async || status(&three.cluster, three.leader).await.last_index;
+    three.barrier(three.follower).await;
+    let before = last_index().await;
+    let put = Pending::put(&three.client);
+    let has_grown = async || Some(last_index().await).filter(|last| *last > before);
+    let last = wait_for("new entry", TIMEOUT, has_grown).await;
+    (put, last)
+}
+
 #[tokio::test]
 async fn a_follower_acknowledges_no_entry_before_its_sync() {
     let three = Three::start().await;
-    let Three { cluster, leader, follower, third, client } = &three;
+    let Three { cluster, follower, third, .. } = &three;
     [follower, third].into_iter().for_each(|node| hold_log(cluster, *node));
-    let mut put = Pending::put(client);
+    let (mut put, last) = appended_put(&three).await;
     for &node in [follower, third] {
         cluster.disk(node).await_held_call().await;
         three.barrier(node).await;
-        let last = status(cluster, *leader).await.last_index;
         assert!(three.acknowledged(node).await < last, "acknowledged before the follower's sync");
     }
     put.assert_silent("a follower's sync").await;
@@ -52,12 +63,11 @@ async fn a_follower_acknowledges_no_entry_before_its_sync() {
 #[tokio::test]
 async fn a_leader_does_not_count_itself_before_its_sync() {
     let three = Three::start().await;
-    let Three { cluster, leader, follower, third, client } = &three;
+    let Three { cluster, leader, follower, third, .. } = &three;
     three.hold(*leader, *third, "AppendEntries");
     hold_log(cluster, *leader);
-    let mut put = Pending::put(client);
+    let (mut put, last) = appended_put(&three).await;
     cluster.disk(*leader).await_held_call().await;
-    let last = status(cluster, *leader).await.last_index;
     let is_stored = async || (three.acknowledged(*follower).await >= last).then_some(());
     wait_for("acknowledgement", TIMEOUT, is_stored).await;
     three.barrier(*follower).await;
