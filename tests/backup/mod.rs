@@ -128,9 +128,20 @@ async fn recover_from_a_survivor(settings: &str) {
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn doctor_reports_problems_of_a_directory_and_of_a_cluster() {
+    const COVERED: &str = "before the checkpoint";
+    const UNCOVERED: &str = "after the checkpoint";
     let mut cluster = Cluster::start(quorate(), 3, SMALL);
     cluster.leader().await;
+    let client = cluster.client().await;
+    client.put("mark", COVERED).await.unwrap();
     fill(&cluster, 1_200).await;
+    let has_checkpoint = async || cluster.status(1).await.filter(|it| it.snapshot_index > 0);
+    wait_for("checkpoint", TIMEOUT, has_checkpoint).await;
+    // Only a later record shows that one was synced. Damage in the last one is a torn write.
+    for value in [UNCOVERED, "later", "last"] {
+        client.put("mark", value).await.unwrap();
+        cluster.settled().await;
+    }
     wait_until("a healthy cluster", || {
         let Finished { code, out, .. } = cluster.quorate(&["doctor"]);
         // A busy machine causes warnings about slow requests.
@@ -144,13 +155,16 @@ async fn doctor_reports_problems_of_a_directory_and_of_a_cluster() {
     assert!(err.contains("quorate member replace"), "{err}");
     let log = used.join("log");
     let last = std::fs::read_dir(&log).unwrap().map(|entry| entry.unwrap().path()).max().unwrap();
-    let mut bytes = std::fs::read(&last).unwrap();
-    // A node would correct one bit.
-    bytes[5_000] ^= 0b11;
-    std::fs::write(&last, bytes).unwrap();
-    let Finished { code, out, err, .. } = cluster.quorate(&["doctor", used.to_str().unwrap()]);
-    assert_eq!(code, Some(76), "{out}{err}");
-    assert!(out.contains("is damaged at byte"), "{out}");
+    for (value, expected) in [(COVERED, 0), (UNCOVERED, 76)] {
+        let mut bytes = std::fs::read(&last).unwrap();
+        let place = bytes.windows(value.len()).position(|it| it == value.as_bytes()).unwrap();
+        // A node would correct one bit.
+        bytes[place] ^= 0b11;
+        std::fs::write(&last, bytes).unwrap();
+        let Finished { code, out, err, .. } = cluster.quorate(&["doctor", used.to_str().unwrap()]);
+        assert_eq!(code, Some(expected), "{value}: {out}{err}");
+        assert!(out.contains("is damaged at byte"), "{out}");
+    }
 }
 
 /// The contents of every file in a directory, except the lock file, whose holder changes.
