@@ -110,6 +110,8 @@ class Cluster(testing.Cluster):
     def frozen(self, node: int) -> Iterator[None]:
         """Stop a node for the length of a block. Its connections stay open."""
         self._processes[node].send_signal(signal.SIGSTOP)
+        # A process runs on until one of its threads has handled the signal.
+        os.waitpid(self._processes[node].pid, os.WUNTRACED)
         try:
             yield
         finally:

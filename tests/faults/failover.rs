@@ -8,7 +8,7 @@ use quorate_harness::load::Load;
 use quorate_harness::ops::{get, put};
 use quorate_harness::{Cluster, TIMEOUT, wait_for};
 use quorate_protocol::wire::client::{Consistency, Get, Op, Success};
-use rustix::process::{Signal, WaitId, WaitIdOptions, waitid};
+use rustix::process::Signal;
 
 use crate::{STEADY, quorate};
 
@@ -95,9 +95,6 @@ async fn answers_alone(lease_reads: bool, consistency: Consistency) -> bool {
     let read = Op::Get(Get { key: "key".into(), consistency, ..Get::default() });
     for id in cluster.ids().into_iter().filter(|id| *id != leader) {
         cluster.pause(id);
-        // A thread may run on for a moment after the signal.
-        let stopped = WaitIdOptions::STOPPED | WaitIdOptions::NOWAIT;
-        waitid(WaitId::Pid(cluster.pid(id)), stopped).unwrap();
     }
     let is_answered = client.call(read.clone(), BRIEF).await.is_ok();
     let is_refused = async || client.call(read.clone(), BRIEF).await.err();

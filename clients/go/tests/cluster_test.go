@@ -105,9 +105,19 @@ func stop(command *exec.Cmd) {
 	_ = command.Wait()
 }
 
-func (c *cluster) kill(node int)   { stop(c.nodes[node]) }
-func (c *cluster) freeze(node int) { check(c.t, c.nodes[node].Process.Signal(syscall.SIGSTOP)) }
-func (c *cluster) thaw(node int)   { check(c.t, c.nodes[node].Process.Signal(syscall.SIGCONT)) }
+func (c *cluster) kill(node int) { stop(c.nodes[node]) }
+func (c *cluster) thaw(node int) { check(c.t, c.nodes[node].Process.Signal(syscall.SIGCONT)) }
+
+// freeze returns once the node has stopped. It runs on until one of its threads handles the signal.
+func (c *cluster) freeze(node int) {
+	process := c.nodes[node].Process
+	check(c.t, process.Signal(syscall.SIGSTOP))
+	var err error = syscall.EINTR
+	for err == syscall.EINTR {
+		_, err = syscall.Wait4(process.Pid, nil, syscall.WUNTRACED, nil)
+	}
+	check(c.t, err)
+}
 
 // quorate runs a command, and returns its output.
 func (c *cluster) quorate(arguments ...string) string {

@@ -14,6 +14,7 @@ import subprocess
 import textwrap
 import time
 from pathlib import Path
+from signal import SIGSTOP
 
 QUORATE = os.environ["BINARY"]
 PROXY = "db.example.com:7101"
@@ -177,6 +178,9 @@ class Cluster:
     def signal(self, ids, number):
         for id in ids:
             self.nodes[id].send_signal(number)
+            if number == SIGSTOP:
+                # A process runs on until one of its threads has handled the signal.
+                os.waitid(os.P_PID, self.nodes[id].pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def kill(self, id):
         node = self.nodes.pop(id)

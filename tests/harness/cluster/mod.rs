@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use quorate_client::{Builder, Client, Security};
 use quorate_protocol::wire::client::{Op, Status, Success};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use tempfile::TempDir;
 
 use crate::cli::{Finished, run};
@@ -224,9 +224,15 @@ impl Cluster {
         wait_for(&format!("end of node {id}"), within, async || self.ended(id)).await
     }
 
-    /// Sends a signal to a node.
+    /// Sends a signal to a node. After SIGSTOP it waits until the node has stopped, because all
+    /// threads run on until one of them has handled the signal.
     pub fn signal(&self, id: u64, signal: Signal) {
         kill_process(self.pid(id), signal).expect("the node can be signalled");
+        if signal == Signal::STOP {
+            let halted = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+            let wait = || waitid(WaitId::Pid(self.pid(id)), halted);
+            rustix::io::retry_on_intr(wait).expect("the node is a child");
+        }
     }
 
     /// Pauses a node with SIGSTOP.
