@@ -9,7 +9,7 @@ use quorate_protocol::wire::client::EventKind;
 use serde::{Deserialize, Serialize};
 
 use super::evicted_deletes::Forgotten;
-use super::retention::{Rule, second_of};
+use super::retention::{Rule, Weight, second_of};
 use super::timestamps::Stamp;
 use super::{Chunk, History, KeyChange};
 use crate::kv::Mismatch;
@@ -67,7 +67,8 @@ impl StoredChunk {
             let ended = LeaseId::or_zero(*ended);
             ChangeRecord(*revision, is_gone, ended, RawBytes(key), before, second, *stamp, new)
         });
-        let weight = self.chunk.weight;
+        // The chunk's own total is not checked yet, and a flipped bit there would exhaust the memory.
+        let weight: Weight = self.chunk.changes.iter().map(KeyChange::weight).sum();
         let bytes = if form == Form::Placed { weight.memory } else { weight.bytes };
         record::encode_with_room(&changes.collect::<Vec<_>>(), usize::try_from(bytes).unwrap_or(0))
     }

@@ -123,6 +123,16 @@ fn any_bit_in_the_history_is_found_by_the_scrub_and_by_each_copy() {
 }
 
 #[test]
+fn no_bit_in_the_history_stops_a_copy_that_is_encoded_before_its_check() {
+    for_each_flip_in_the_history(|intact, damaged, _| {
+        let records = |it: &StateMachine| {
+            [it.checkpoint_records().count() as u64, it.chunk(&Bytes::new(), usize::MAX).records]
+        };
+        assert_eq!(records(&damaged.state), records(&intact.state));
+    });
+}
+
+#[test]
 fn after_any_bit_in_the_history_a_watch_gets_true_events_until_it_ends_as_compacted() {
     for_each_flip_in_the_history(|mut intact, mut damaged, from| {
         let is_stream = from % 2 == 0;
