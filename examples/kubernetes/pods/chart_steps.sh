@@ -47,11 +47,11 @@ install_the_released_chart() {
     use_namespace upgraded
     mkdir released
     git -C "$project" archive $released packaging | tar --extract --directory released
-    # The upgrade asks for three machines. Anti-affinity does not apply to a Node without this label.
+    # Both charts ask for three machines. Anti-affinity does not apply to a Node without this label.
     kubectl label node cp kubernetes.io/hostname- >/dev/null
     head -c 32 /dev/urandom | base64 >peer.secret
     kubectl create secret generic --from-file=peer.secret quorate >/dev/null
-    helm install ledger released/packaging/kubernetes/chart --set image=localhost/quorate:released "${small[@]}"
+    helm install ledger released/packaging/kubernetes/chart --set image=localhost/quorate:released,antiAffinity=required "${small[@]}"
     wait_for_pods
 }
 
