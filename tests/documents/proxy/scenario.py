@@ -41,7 +41,8 @@ ETCDCTL = ["etcdctl", "--endpoints", f"https://{PROXY}", "--cacert", "ca.pem"]
 ETCDCTL += ["--dial-timeout", "60s", "--command-timeout", "60s"]
 CURL = ["curl", "-sSf", "--cacert", "ca.pem"]
 PIPES = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "bufsize": 1}
-TTL = 30
+# Holders renew after a third. The rest must outlast the pause, and up to 20 s after a split vote.
+TTL = 60
 """The locks' time to live in seconds. It outlasts a failover on a busy machine."""
 UNKNOWN = (0, 502, 504)
 NOT_EXECUTED = (307, 503)
