@@ -1,7 +1,7 @@
 //! Chooses which of the steps that few commits can break run for this commit.
 
 use crate::shell;
-use crate::steps::{ALL_EXAMPLES, LONGER_SLOW, SHORTER_SLOW, Step};
+use crate::steps::{SHORTER_SLOW, Step};
 
 /// Each of these steps runs when a path with one of its prefixes has changed, and otherwise in turn.
 /// For `slow`, that concerns only its longest tests.
@@ -76,22 +76,12 @@ pub(crate) fn keep_due(steps: &mut Vec<&Step>) {
         let why = "its files are unchanged, and it is not its turn";
         if name == SHORTER_SLOW.name {
             println!("{name} leaves out its longest tests: {why}");
-            replace(steps, &SHORTER_SLOW);
+            steps.iter_mut().filter(|step| step.name == name).for_each(|it| *it = &SHORTER_SLOW);
         } else {
             println!("{name} is left out: {why}");
             steps.retain(|step| step.name != name);
         }
     }
-}
-
-/// Makes the steps run all their tests, also those that otherwise take turns.
-pub(crate) fn make_all_due(steps: &mut [&Step]) {
-    replace(steps, &LONGER_SLOW);
-    replace(steps, &ALL_EXAMPLES);
-}
-
-fn replace(steps: &mut [&Step], variant: &'static Step) {
-    steps.iter_mut().filter(|step| step.name == variant.name).for_each(|step| *step = variant);
 }
 
 fn left_out(commits: usize, changed: &[&str]) -> Vec<&'static str> {

@@ -106,9 +106,7 @@ fn run_steps(all: &[&'static Step], words: &[&str], passed: Passed) -> Result<()
         return Ok(());
     }
     let is_thorough = options.contains(&"--all");
-    if is_thorough {
-        due_steps::make_all_due(&mut chosen);
-    } else if names.is_empty() {
+    if !is_thorough && names.is_empty() {
         due_steps::keep_due(&mut chosen);
     }
     // Without `--all`, a step may leave out tests that a release needs.

@@ -91,7 +91,20 @@ pub(crate) static CI: [Step; 12] = [
         needs: &[prerequisites::C, prerequisites::ETCD],
         work: Work::Line(".ci/go"),
     },
-    EXAMPLES,
+    Step {
+        name: "examples",
+        summary: "the tutorial, the examples and applications, PostgreSQL under Patroni, the benchmark's plot",
+        needs: &[
+            prerequisites::C,
+            prerequisites::CLIPPY,
+            prerequisites::NODE,
+            prerequisites::PYTHON,
+            prerequisites::CLIENT_TOOLS,
+            prerequisites::ETCD,
+            prerequisites::PATRONI,
+        ],
+        work: Work::Line(".ci/examples"),
+    },
     Step {
         name: "kubernetes",
         summary: "the Helm chart, kubeadm, and a control plane through failovers and a move from etcd",
@@ -144,29 +157,6 @@ const SLOW: Step = Step {
 pub(crate) static SHORTER_SLOW: Step =
     Step { work: Work::Line(".ci/slow --profile shorter"), ..SLOW };
 
-/// Runs in place of `slow` with `--all`. Otherwise the clients' runtimes take turns.
-pub(crate) static LONGER_SLOW: Step =
-    Step { work: Work::Line("QUORATE_RUNTIMES=all .ci/slow"), ..SLOW };
-
-const EXAMPLES: Step = Step {
-    name: "examples",
-    summary: "the tutorial, the examples and applications, PostgreSQL under Patroni, the benchmark's plot",
-    needs: &[
-        prerequisites::C,
-        prerequisites::CLIPPY,
-        prerequisites::NODE,
-        prerequisites::PYTHON,
-        prerequisites::CLIENT_TOOLS,
-        prerequisites::ETCD,
-        prerequisites::PATRONI,
-    ],
-    work: Work::Line(".ci/examples"),
-};
-
-/// Runs in place of `examples` with `--all`. Otherwise the applications take turns.
-pub(crate) static ALL_EXAMPLES: Step =
-    Step { work: Work::Line("QUORATE_APPLICATIONS=all .ci/examples"), ..EXAMPLES };
-
 /// A debug build does without the release's tools.
 const PACKAGING: &[Need] = PACKAGING_A_RELEASE.split_last().expect("it is not empty").1;
 const PACKAGING_A_RELEASE: &[Need] = &[
@@ -199,21 +189,22 @@ static INSTRUMENT: Step = Step {
     work: Work::Beside("packaging/production/build instrument"),
 };
 
-/// All that use the optimized binary share one build of it.
-static AFTER_CI: [Step; 5] = [
-    Step {
-        name: "train",
-        summary: "that build runs under load, and leaves a profile",
-        needs: PRODUCTION,
-        // A busy machine would change the load, and with it the profile.
-        work: Work::Alone("packaging/production/build train"),
-    },
-    Step {
-        name: "binary",
-        summary: "the profile-guided binary for x86-64, which needs only glibc 2.28",
-        needs: PRODUCTION,
-        work: Work::Beside("packaging/production/build"),
-    },
+static TRAIN: Step = Step {
+    name: "train",
+    summary: "that build runs under load, and leaves a profile",
+    needs: PRODUCTION,
+    // A busy machine would change the load, and with it the profile.
+    work: Work::Alone("packaging/production/build train"),
+};
+
+static BINARY: Step = Step {
+    name: "binary",
+    summary: "the profile-guided binary for x86-64, which needs only glibc 2.28",
+    needs: PRODUCTION,
+    work: Work::Beside("packaging/production/build"),
+};
+
+static AFTER_CI: [Step; 3] = [
     Step {
         name: "chart",
         summary: "the Helm chart is installed, upgraded, grown and restored, with real pods under load",
@@ -255,22 +246,41 @@ static AFTER_CI: [Step; 5] = [
 
 /// The steps of a release, in their order.
 ///
-/// Each of its two optimized builds ends with a long link on one core, so it runs beside steps that
-/// mostly wait. Nothing runs beside `test` and `slow`, whose tests depend on timing.
+/// Each of its two optimized builds ends with a long link on one core. So each runs beside one half
+/// of CI, in the processor time that the tests leave while they wait.
 pub(crate) fn of_release() -> Vec<&'static Step> {
     let first_beside = CI.iter().position(|step| matches!(step.work, Work::Beside(_)));
-    let (tests, others) = CI.split_at(first_beside.unwrap_or(CI.len()));
-    let steps = [&VERSIONS].into_iter().chain(tests).chain([&INSTRUMENT]);
-    steps.chain(others).chain(&AFTER_CI).collect()
+    let (first_half, second_half) = CI.split_at(first_beside.unwrap_or(CI.len()));
+    let steps = [&VERSIONS, &INSTRUMENT].into_iter().chain(first_half);
+    steps.chain([&TRAIN, &BINARY]).chain(second_half).chain(&AFTER_CI).collect()
 }
 
 /// The checks that take too long for a release.
-pub(crate) static CAMPAIGNS: [Step; 7] = [
+pub(crate) static CAMPAIGNS: [Step; 8] = [
     Step {
         name: "macos",
         summary: "the Rust code and its tests pass the type check for macOS",
         needs: &[prerequisites::C, prerequisites::MICROMAMBA, prerequisites::CROSS_RUST],
         work: Work::Alone(".ci/macos"),
+    },
+    Step {
+        name: "runtimes",
+        summary: "the clients on all their runtimes, and all applications; in CI they take turns",
+        needs: &[
+            prerequisites::C,
+            prerequisites::CLIPPY,
+            prerequisites::NEXTEST,
+            prerequisites::NODE,
+            prerequisites::PYTHON,
+            prerequisites::CLIENT_TOOLS,
+            prerequisites::CHROMIUM,
+            prerequisites::MICROMAMBA,
+        ],
+        work: Work::Alone(
+            "QUORATE_RUNTIMES=all PATH=$PWD/target/clients/bin:$PATH \
+             cargo nextest run --run-ignored only clients::runtimes::; \
+             QUORATE_APPLICATIONS=all .ci/applications",
+        ),
     },
     Step {
         name: "pods",
@@ -386,13 +396,6 @@ mod tests {
         let is_in_release = |step: &Step| of_release().iter().any(|it| it.name == step.name);
         assert!(CI.iter().all(is_in_release));
         assert!(!CAMPAIGNS.iter().any(is_in_release));
-    }
-
-    #[test]
-    fn a_release_runs_nothing_beside_the_tests_that_depend_on_timing() {
-        let steps = of_release();
-        let undisturbed = steps.iter().take_while(|step| !matches!(step.work, Work::Beside(_)));
-        assert_eq!(undisturbed.filter(|step| ["test", "slow"].contains(&step.name)).count(), 2);
     }
 
     #[test]
