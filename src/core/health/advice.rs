@@ -136,7 +136,8 @@ fn newest_copy(reports: &[&Status]) -> Source {
     // Emptied nodes can hold an election among themselves, and so get a later term without any data.
     let applied = reports.iter().map(|it| it.applied_index).max().unwrap_or_default();
     let has_begun_anew = |it: &Status| it.lacks_store() && it.last_index < applied;
-    match reports.iter().filter(|it| !it.is_blank() && !has_begun_anew(it)).max_by_key(rank) {
+    let has_copy = |it: &Status| !it.is_blank() && end_of_copy(it).1 > 0;
+    match reports.iter().filter(|it| has_copy(it) && !has_begun_anew(it)).max_by_key(rank) {
         Some(it) if it.has_alarm(DIRECTORY_LOST) => Source::Memory(NodeId(it.node)),
         Some(it) => Source::Directory(NodeId(it.node)),
         None => Source::Elsewhere,

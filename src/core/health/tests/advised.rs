@@ -79,6 +79,14 @@ fn the_cluster_is_rebuilt_from_the_newest_copy_that_can_be_saved() {
 }
 
 #[test]
+fn a_memory_in_which_nothing_is_applied_is_no_source() {
+    for has_store in [Some(false), Some(true)] {
+        let unapplied = Status { has_store, last_index: 12, ..in_memory(2, 0, 0) };
+        assert_eq!(advice(&[&unapplied]).pop(), Some(Advice::Rebuild(Source::Elsewhere)));
+    }
+}
+
+#[test]
 fn a_later_term_among_emptied_nodes_does_not_outrank_the_data() {
     let of_five = |report| Status { members: member_rows(&voters(5)), ..report };
     let emptied = of_five(Status { has_store: Some(false), ..on_disk(1, 3, 2) });
