@@ -48,6 +48,18 @@ fn a_quiet_cluster_repairs_itself_without_a_new_entry() {
     panic!("never reached: {missing:?}");
 }
 
+#[test]
+fn a_log_that_begins_earlier_without_the_file_first_has_lost_nothing() {
+    assert_eq!(Small::Quiet.run(3_840_422_461, None).violations, []);
+}
+
+#[test]
+fn no_cluster_is_rebuilt_from_an_empty_memory() {
+    for seed in [19_202_110_309, 19_202_112_504] {
+        assert_eq!(Small::Advice.run(seed, None).violations, [], "{seed}");
+    }
+}
+
 /// The scrub stands for any step of a repair that never comes. Healing would hurry it.
 #[test]
 fn a_repair_that_does_not_end_in_a_quiet_cluster_is_noticed() {

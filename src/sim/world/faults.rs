@@ -6,8 +6,8 @@ use quorate_core::applied_watermark::DurableIn;
 use quorate_core::fs::Fs;
 use quorate_core::fs::memory::{Faults, MemoryFs};
 use quorate_core::replica::{self, Operation};
-use quorate_core::wal::{Keep, inspect, scan};
-use quorate_protocol::types::NodeId;
+use quorate_core::wal::{Keep, Recovered, inspect, scan};
+use quorate_protocol::types::{Entry, NodeId};
 use quorate_raft::Input;
 
 use crate::chance::Chance;
@@ -371,16 +371,21 @@ impl Hole {
     }
 }
 
+/// Whether `found` has the same term, vote and entries as `whole`. It may begin earlier: without the
+/// file `first`, a start also reads the segments that a trim had not removed yet.
+fn has_all(found: &Recovered, whole: &Recovered) -> bool {
+    let Some(earlier) = found.entries.strip_suffix(&whole.entries[..]) else { return false };
+    let base = earlier.last().map_or(found.base, Entry::position);
+    (found.hard_state, base) == (whole.hard_state, whole.base)
+}
+
 /// I17: reads copies of a stopped node's log that have a hole each. Those that are accepted must give
 /// the same term, vote and entries after the checkpoint as the log itself. Returns a refused hole.
 fn try_holes(cluster: &mut Cluster, id: NodeId, chance: &mut Chance) -> Option<Hole> {
     let machine = cluster.machine(id);
     let options = machine.log_options(&cluster.plan.knobs);
     let covered = machine.checkpoint.as_ref().map(|it| it.position().index).unwrap_or_default();
-    let read = |fs: &MemoryFs| {
-        let log = scan(fs, &options, Keep::after(covered)).ok()?.recovered;
-        Some((log.hard_state, log.base, log.entries))
-    };
+    let read = |fs: &MemoryFs| Some(scan(fs, &options, Keep::after(covered)).ok()?.recovered);
     let disk = machine.fs.copy();
     let whole = read(&disk)?;
     let mut refused = None;
@@ -390,7 +395,7 @@ fn try_holes(cluster: &mut Cluster, id: NodeId, chance: &mut Chance) -> Option<H
         hole.tear(&copy);
         match read(&copy) {
             None => refused = Some(hole),
-            Some(found) if found == whole => {}
+            Some(found) if has_all(&found, &whole) => {}
             Some(_) => {
                 let Hole { path, bytes } = hole;
                 let what = format!("node {id} would lose synced data to {bytes:?} of {path}");
