@@ -80,6 +80,10 @@ async fn a_deletion_goes_on_across_a_failover_and_counts_each_key_once() {
     browser.until("document.querySelector('progress')?.value !== 0").await;
     cluster.kill(leader);
     client.put("a/000", "again").await.unwrap();
+    // On a busy machine, the whole deletion takes longer than one wait allows.
+    for keys in (50..600).step_by(50) {
+        browser.until(&format!("!(document.querySelector('progress')?.value < {keys})")).await;
+    }
     until_text(&mut browser, "Deleted 600 keys in a/.").await;
     assert_eq!(cluster.quorate(&["ls"]).success(), "a/000\n");
 }
