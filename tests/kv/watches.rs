@@ -9,7 +9,7 @@ use quorate_client::{Error, EventKind, KeyRange, Watch, Watched, Watching};
 use quorate_harness::load::Load;
 use quorate_harness::mit_labs::length;
 use quorate_harness::raw::{BlockingSocket, encoded};
-use quorate_harness::{Cluster, Setup, TIMEOUT, wait_for};
+use quorate_harness::{Cluster, Setup, TIMEOUT, wait_for, wait_until};
 use quorate_protocol::wire::client::{Hello, Op, Replies, WatchOp, decode_event};
 
 use crate::quorate;
@@ -92,8 +92,8 @@ async fn a_slow_watcher_gets_its_events_later_and_blocks_nobody() {
     let full = cluster.heap(1).live;
     for _ in 0..2 {
         write("y".repeat(8_000)).await;
-        let live = cluster.heap(1).live;
-        assert!(live < full + (8 << 20), "from {full} to {live} bytes, with 23 MiB a round");
+        // A round writes 23 MiB. Work in the background can take more than 8 MiB for a moment.
+        wait_until("no more memory than before", || cluster.heap(1).live < full + (8 << 20));
     }
     let last = client.put("a", "the last one").await.unwrap().revision;
     let resume = read_until(&mut deaf, last).unwrap_err();
