@@ -5,6 +5,9 @@
 //! So a node that starts without state has a store only once it has applied all that its first leader
 //! had committed. It then keeps the store, also across restarts, unless it loses its checkpoint.
 //!
+//! A new store begins with [its number](crate::handshake::StoreNumber). Before that entry, a node
+//! can still turn out to belong to an older store, whose keys and tokens it lacks.
+//!
 //! [`Shared`](crate::replica::Shared) enforces this in two places. Without a store, the state counts
 //! as below the [applied watermark](crate::applied_watermark), so nothing is read from it. And the
 //! node publishes no tokens, so no caller has any right.

@@ -19,9 +19,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_protocol::types::{Index, Moment, Position};
+use quorate_protocol::types::{Entry, Index, Moment, Payload, Position};
 use quorate_protocol::wire::client::{ErrorCode, Failure, Success};
 use quorate_raft::{self as raft, Node};
+use quorate_state::feature_levels::V0_2;
 use quorate_state::kv::Claim;
 
 use crate::store_presence::StoreBegins;
@@ -226,14 +227,26 @@ impl<H: Host> Replica<H> {
         if !self.has_store_number {
             self.has_store_number = self.raft.shared.keep_to_store(&mut out);
         }
-        if let Some(last) = out.apply.as_ref().and_then(|apply| apply.entries.last()) {
+        if let Some(Apply { entries, .. }) = &out.apply
+            && let Some(last) = entries.last()
+        {
             self.replay.handed = last.index;
-            self.learn_where_store_begins(last.position());
+            if !self.precede_store_number(entries) {
+                self.learn_where_store_begins(last.position());
+            }
         }
         if out.capture {
             self.replay.restart();
         }
         out
+    }
+
+    /// Whether these committed entries come before the store's number, which is the first command
+    /// unless a member runs version 0.1.0. They may be those of another store than the node's.
+    fn precede_store_number(&self, entries: &[Entry]) -> bool {
+        !self.has_store_number
+            && !entries.iter().any(|entry| matches!(entry.payload, Payload::Command(_)))
+            && self.raft.shared.members_reach(V0_2)
     }
 
     /// Call it before the state advances to a committed entry.

@@ -38,6 +38,9 @@ impl NewDisks {
         if applied <= Index(1) {
             return Some(format!("node {id} answers from an empty state"));
         }
+        if !node.state.store().is_known() {
+            return Some(format!("node {id} answers before its store has a number"));
+        }
         let earlier = self.applied_before(node.store(), started.checked_sub(STEP_DOWN_ROUNDS)?)?;
         (applied < earlier).then(|| {
             format!("node {id} answers at index {applied}, but joined its store after {earlier}")
@@ -46,7 +49,7 @@ impl NewDisks {
 
     fn applied_before(&self, store: StoreId, round: u64) -> Option<Index> {
         let rounds = self.applied.range((store.0, 0)..=(store.0, round));
-        rounds.map(|(_, index)| *index).max().filter(|_| store.is_known())
+        rounds.map(|(_, index)| *index).max()
     }
 }
 

@@ -110,6 +110,13 @@ fn a_node_that_sends_no_messages_reports_another_store() {
     assert!(broken.is_empty(), "{broken:#?}");
 }
 
+/// In this life, a node takes the old store's number while the first leader of a new one feeds it.
+#[test]
+fn a_leader_without_a_number_gives_no_node_a_store() {
+    let broken = lifecycle::run(9_601_070_222, &mut Coverage::default());
+    assert!(broken.is_empty(), "{broken:#?}");
+}
+
 #[test]
 fn the_claim_holds_in_runs_that_skip_revisions() {
     let mut coverage = Coverage::default();
