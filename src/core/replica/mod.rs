@@ -215,6 +215,11 @@ impl<H: Host> Replica<H> {
     /// In the same cases as [`Node::drain`].
     pub fn drain(&mut self, now: Moment) -> Effects<H> {
         self.raft.begin(now);
+        if !self.has_store_number && !self.raft.shared.has_store() {
+            // The number is then committed with the first leader's empty entry, so a request that
+            // has waited for that leader finds a store.
+            self.entries.found_store(&mut self.raft, &mut self.advances.proposer);
+        }
         self.release_throttled();
         if self.advances.has_renewals() || self.admission.duplicate_checks.needs_round() {
             self.advance_clock();
