@@ -207,6 +207,26 @@ fn a_node_does_not_campaign_while_its_log_lacks_the_number_that_it_has_adopted()
 }
 
 #[test]
+fn a_follower_has_no_store_before_it_applies_the_number() {
+    let mut solo = Solo::first_of(3, &[], false);
+    for peer in [2, 3] {
+        solo.shared.change_levels(|levels| levels.learn(NodeId(peer), V0_2));
+    }
+    let name = Command::NameStore { number: StoreId(7), revision: 0 };
+    let mut prev = Position { term: Term(1), index: Index(1) };
+    let has_store = [Payload::Noop, Payload::Command(name.encode())].map(|payload| {
+        let (term, index) = (Term(2), Index(prev.index.0 + 1));
+        let entries = vec![Entry { term, index, payload }];
+        let message = raft::Message::AppendEntries { term, prev, commit: index, entries };
+        solo.run(raft::Input::Received { from: NodeId(2), message }.into());
+        prev = solo.state.position();
+        assert_eq!(prev.index, index);
+        solo.shared.has_store()
+    });
+    assert_eq!(has_store, [false, true]);
+}
+
+#[test]
 fn a_copy_that_fails_for_damaged_memory_is_not_tried_again() {
     for failure in [raft::Input::CaptureFailed, raft::Input::SnapshotFailed { peer: NodeId(2) }] {
         let Solo { mut replica, shared, now, .. } = Solo::leader(&[], false);
