@@ -227,6 +227,19 @@ fn a_follower_has_no_store_before_it_applies_the_number() {
 }
 
 #[test]
+fn a_write_that_waited_for_a_lost_directory_is_made_when_it_is_back() {
+    let Solo { mut replica, shared, now, .. } = Solo::leader(&[], false);
+    replica.step(now, Input::Propose(vec![Proposal { command: put(), reply: 1, place: None }]));
+    let is_written = [true, false].map(|is_lost| {
+        shared.set_directory_lost(is_lost);
+        replica.step(now, Input::Tick);
+        let mut entries = replica.drain(now).persists.into_iter().flat_map(|it| it.entries);
+        entries.any(|entry| entry.payload == Payload::Command(put()))
+    });
+    assert_eq!(is_written, [false, true]);
+}
+
+#[test]
 fn a_copy_that_fails_for_damaged_memory_is_not_tried_again() {
     for failure in [raft::Input::CaptureFailed, raft::Input::SnapshotFailed { peer: NodeId(2) }] {
         let Solo { mut replica, shared, now, .. } = Solo::leader(&[], false);
