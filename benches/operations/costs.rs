@@ -18,7 +18,7 @@ const RECORD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/operations/co
 /// The calls of each run, which are sent one at a time.
 const CALLS: u64 = 3_000;
 const WATCHERS: u64 = 20;
-/// Timers and the allocator add instructions that vary from run to run: for a put, by 7 % with one
+/// Timers and the allocator add instructions that vary from run to run: for a put, by 14 % with one
 /// binary. So the recorded figures should be those of a middling run.
 const TOLERANCE_PERCENT: u64 = 10;
 
