@@ -49,9 +49,16 @@ impl Tenants {
         statuses.into_iter().find_map(|mut it| it.causes.remove("greedy_client"))
     }
 
+    /// Asks only the leader. A former leader keeps its alarm for up to a second, and may drop it
+    /// before the new leader raises its own.
     async fn await_alarm(&self, words: &str) {
         let names = |it: &String| it.contains("\"leaky\" has") && it.contains(words);
-        wait_for(words, TIMEOUT, async || self.alarm().await.filter(names)).await;
+        let raised = async || {
+            let statuses = self.guarded.cluster.statuses().await;
+            let mut leader = statuses.into_iter().find(|it| it.role == "leader")?;
+            leader.causes.remove("greedy_client").filter(names)
+        };
+        wait_for(words, TIMEOUT, raised).await;
         let doctor = self.guarded.as_root(&["doctor"]);
         assert!(doctor.code == Some(1) && doctor.err.contains("\"leaky\""), "{}", doctor.text());
     }
