@@ -64,13 +64,10 @@ impl StateMachineActor {
         (Replaced::default(), Some(copy))
     }
 
-    /// Moves replaced values to a file, unless the disk is low on space.
+    /// Moves replaced values to a file, as far as the disk has room.
     pub(super) fn spill(&self, replaced: Replaced) {
-        let mut spill = self.spill.borrow_mut();
-        if !self.parts.space.may_spill() {
-            return spill.hold(replaced);
-        }
-        self.count_spilled(spill.add(replaced));
+        let room = self.parts.space.room_to_spill();
+        self.count_spilled(self.spill.borrow_mut().add(replaced, room));
     }
 
     pub(super) fn count_spilled(&self, written: Result<usize, StoreError>) {

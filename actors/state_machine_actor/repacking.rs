@@ -19,10 +19,11 @@ impl Handler<RepackSome> for StateMachineActor {
         let started = clock.now();
         let slice = Slice::of(PAUSE);
         // Recently replaced values are scattered over many pages, and cannot move while they are listed.
-        let may_write = space.may_spill() && !shared.is_directory_lost();
+        let room = space.room_to_spill();
+        let may_write = room > 0 && !shared.is_directory_lost();
         let mut spill = self.spill.borrow_mut();
         if may_write && pass.sheds(&spill) {
-            self.count_spilled(spill.shed());
+            self.count_spilled(spill.shed(room));
         } else {
             move_some(&mut pass, &mut self.state.write(), slice);
         }

@@ -44,22 +44,19 @@ impl Rebuild {
         if applied < damaged.index { Next::Read(applied) } else { Next::Replace }
     }
 
-    /// Applies the next entries. Without `has_room`, replaced values stay in memory.
+    /// Applies the next entries. Writes at most `room` bytes of replaced values, and returns how many.
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn apply(&mut self, entries: &[Entry], has_room: bool) -> Result<(), String> {
+    pub fn apply(&mut self, entries: &[Entry], room: u64) -> Result<u64, String> {
+        let mut written = 0;
         for entry in entries {
             self.state.apply(entry);
             self.state.trim_history();
-            let replaced = self.state.take_replaced();
-            if has_room {
-                self.spill.add(replaced).map_err(|error| error.to_string())?;
-            } else {
-                self.spill.hold(replaced);
-            }
+            let added = self.spill.add(self.state.take_replaced(), room.saturating_sub(written));
+            written += added.map_err(|error| error.to_string())? as u64;
         }
-        Ok(())
+        Ok(written)
     }
 
     /// The rebuilt state.

@@ -30,14 +30,19 @@ impl Small {
         Self(at.to_owned())
     }
 
+    fn free(&self) -> u64 {
+        let disk = rustix::fs::statvfs(&self.0).unwrap();
+        disk.f_bavail * disk.f_frsize
+    }
+
     /// Fills the file system until only `leave` bytes are free.
     fn fill(&self, leave: u64) {
         let path = self.0.join("filler");
         let mut file = File::options().create(true).append(true).open(path).unwrap();
         loop {
-            let free = rustix::fs::statvfs(&self.0).unwrap();
-            let free = free.f_bavail * free.f_frsize;
-            let Some(more) = free.checked_sub(leave).filter(|more| *more > 0) else { return };
+            let Some(more) = self.free().checked_sub(leave).filter(|more| *more > 0) else {
+                return;
+            };
             let piece = usize::try_from(more.min(MIB)).unwrap();
             if file.write_all(&vec![1; piece]).is_err() {
                 return;
@@ -312,16 +317,7 @@ async fn deleting_large_values_on_a_low_disk_starts_no_checkpoint_that_fills_it(
     let more = format!("min_free_bytes = {}\n", 32 * MIB);
     let (cluster, _small) = one_on_a_small_disk(120 * MIB, &more);
     let client = cluster.client().await;
-    // So much history makes the store keep its values in files.
-    for _ in 0..22 {
-        client.put("early", vec![b'v'; 900_000]).await.unwrap();
-    }
-    client.delete("early").await.unwrap();
-    for _ in 0..2 {
-        client.put("small", "1").await.unwrap();
-        compact_all(&cluster, &client).await;
-        wait_until("a checkpoint", || cluster.quorate(&["snapshot"]).code == Some(0));
-    }
+    begin_to_keep_values_in_files(&cluster, &client).await;
     let mut number = 0;
     while refused(&client, put_bytes(format!("key/{number}"), 900_000)).await.is_none() {
         number += 1;
@@ -335,6 +331,41 @@ async fn deleting_large_values_on_a_low_disk_starts_no_checkpoint_that_fills_it(
     client.delete("small").await.unwrap();
     compact_all(&cluster, &client).await;
     until_writes_are_taken(&client).await;
+}
+
+#[tokio::test]
+#[ignore = "needs root, to mount"]
+async fn deleted_values_that_move_to_files_do_not_fill_the_disk() {
+    let more = format!("min_free_bytes = {}\n", 32 * MIB);
+    let (cluster, small) = one_on_a_small_disk(200 * MIB, &more);
+    let client = cluster.client().await;
+    begin_to_keep_values_in_files(&cluster, &client).await;
+    for number in 0..48 {
+        client.put(format!("key/{number}"), vec![b'v'; 900_000]).await.unwrap();
+    }
+    small.fill(38 * MIB);
+    let has_measured = async || cluster.status(1).await.filter(|it| it.free_bytes <= 38 * MIB);
+    wait_for("a measurement", TIMEOUT, has_measured).await;
+
+    cluster.quorate(&["del", "--prefix", "key/", "--yes"]).success();
+    client.delete("small").await.unwrap();
+    // A checkpoint may take half of the limit.
+    assert!(small.free() >= 16 * MIB, "{} MiB are free", small.free() / MIB);
+    compact_all(&cluster, &client).await;
+    until_writes_are_taken(&client).await;
+}
+
+/// A store does so once it has had much history.
+async fn begin_to_keep_values_in_files(cluster: &Cluster, client: &Client) {
+    for _ in 0..22 {
+        client.put("early", vec![b'v'; 900_000]).await.unwrap();
+    }
+    client.delete("early").await.unwrap();
+    for _ in 0..2 {
+        client.put("small", "1").await.unwrap();
+        compact_all(cluster, client).await;
+        wait_until("a checkpoint", || cluster.quorate(&["snapshot"]).code == Some(0));
+    }
 }
 
 #[tokio::test]
@@ -451,6 +482,42 @@ async fn a_follower_whose_disk_is_full_ends_with_74_and_comes_back() {
     cluster.settled().await;
     let is_well = async || cluster.status(1).await.filter(|status| status.alarms.is_empty());
     wait_for("the alarm's end", TIMEOUT, is_well).await;
+}
+
+#[tokio::test]
+#[ignore = "needs root, to mount"]
+async fn a_snapshot_that_arrives_quickly_is_refused_before_it_fills_the_disk() {
+    let more = format!(
+        "min_free_bytes = {MIB}\nsegment_bytes = {MIB}\n[raft]\ntrailing_entries = 0\ncatch_up_bytes = 0\n"
+    );
+    let mut cluster = Setup::new(quorate(), 3).more(&more).prepare();
+    let small = Small::mount(&cluster.data_dir(1), 32 * MIB);
+    for id in 1..=3 {
+        cluster.start_node(id);
+    }
+    lead_elsewhere(&cluster).await;
+    cluster.settled().await;
+    cluster.kill(1);
+    let client = cluster.client().await;
+    // So much history makes the store keep its values in files, and the log larger than the state.
+    for number in 0..200 {
+        client.put(format!("key/{}", number % 60), vec![b'v'; 900_000]).await.unwrap();
+    }
+    client.put("small", "1").await.unwrap();
+    compact_all(&cluster, &client).await;
+    for id in [2, 3] {
+        let has_trimmed = async || cluster.status(id).await.filter(|it| it.first_index > 50);
+        wait_for("a trimmed log", TIMEOUT, has_trimmed).await;
+    }
+
+    // The values must leave 16 MiB for the checkpoint, give or take a piece of the snapshot.
+    small.fill(18 * MIB);
+    cluster.start_node(1);
+    wait_until("a refusal", || {
+        let is_refused = lines_with(&cluster, "snapshot: refused") > 0;
+        assert!(small.free() >= 12 * MIB, "{} MiB are free", small.free() / MIB);
+        is_refused
+    });
 }
 
 /// Whether such a start succeeds depends on the room that is left in the log's newest file.

@@ -75,7 +75,9 @@ fn rebuild(local: &Local) -> Result<bool, String> {
         match rebuild.next(&node_status.shared.comparison, damaged) {
             Next::Drop => break,
             Next::Read(after) => {
-                rebuild.apply(&read(local, after, damaged)?, node_status.space.may_spill())?;
+                let entries = read(local, after, damaged)?;
+                let space = &node_status.space;
+                space.spend(rebuild.apply(&entries, space.room_to_spill())?);
             }
             Next::Replace => match ask(local.state_machine.send(Rebuilt(rebuild)))? {
                 Some(refused) => rebuild = refused,

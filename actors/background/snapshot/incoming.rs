@@ -126,7 +126,9 @@ impl SnapshotActor {
             );
             return Err(NO_ROOM.to_owned());
         }
+        let written = receiving.builder.written_bytes();
         receiving.builder.add_chunk(bytes).map_err(|error| error.to_string())?;
+        self.parts.space.spend(receiving.builder.written_bytes().saturating_sub(written));
         if receiving.builder.position() != Some(receiving.position) {
             return Err("the snapshot differs from the one that was offered".to_owned());
         }

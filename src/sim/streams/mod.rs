@@ -215,7 +215,7 @@ impl<'a> Node<'a> {
     fn catch_up(&mut self) -> Checked {
         let notices = catch_up(&mut self.publisher, &self.state, || true);
         self.state.trim_history();
-        self.spill.add(self.state.take_replaced()).expect("files in memory do not fail");
+        self.spill.add(self.state.take_replaced(), u64::MAX).expect("files in memory do not fail");
         self.repack_some();
         self.receive(notices, 0)
     }

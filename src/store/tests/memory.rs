@@ -107,7 +107,7 @@ impl Node {
         self.logged += command.len() as u64;
         let (index, payload) = (self.state.applied().next(), Payload::Command(command));
         self.state.apply(&Entry { term: Term(1), index, payload }).unwrap().unwrap();
-        self.spill.add(self.state.take_replaced()).unwrap();
+        self.spill.add(self.state.take_replaced(), u64::MAX).unwrap();
         self.state.trim_history();
         if self.logged > MEMORY / 8 {
             self.checkpoint();

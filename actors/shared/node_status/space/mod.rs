@@ -7,7 +7,8 @@
 //! A shortage of inodes counts as low space, since the log and the values need new files.
 //!
 //! A separate thread measures the space, because a network file system may hang.
-//! Between measurements the log's growth counts as used, so a burst of writes cannot slip through.
+//! Between measurements the log's growth and the values that move to files count as used, so a burst
+//! of writes cannot slip through.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -57,7 +58,7 @@ pub struct Space {
     /// Writes are refused below this many free bytes; 0 disables the check.
     least: u64,
     /// The free bytes at the last measurement; `u64::MAX` before the first.
-    free: AtomicU64,
+    measured_free: AtomicU64,
     /// Bytes of the log on disk.
     pub log_bytes: AtomicU64,
     /// Bytes of the checkpoint on disk.
@@ -85,7 +86,7 @@ impl Space {
             waste: Waste::default(),
             snapshot_awaits_room: AtomicBool::new(false),
             least,
-            free: AtomicU64::new(u64::MAX),
+            measured_free: AtomicU64::new(u64::MAX),
             log_bytes: AtomicU64::new(0),
             checkpoint_bytes: AtomicU64::new(0),
             measured_log_bytes: AtomicU64::new(0),
@@ -145,7 +146,12 @@ impl Space {
     /// The free bytes, minus the log's growth since the last measurement.
     pub fn free_bytes(&self, log_bytes: u64) -> u64 {
         let grown = log_bytes.saturating_sub(self.measured_log_bytes.load(Ordering::Relaxed));
-        self.free.load(Ordering::Relaxed).saturating_sub(grown)
+        self.measured_free.load(Ordering::Relaxed).saturating_sub(grown)
+    }
+
+    /// The [free bytes](Self::free_bytes) at the log's current size.
+    fn free_now(&self) -> u64 {
+        self.free_bytes(self.log_bytes.load(Ordering::Relaxed))
     }
 
     /// Whether writes are refused.
@@ -167,7 +173,7 @@ impl Space {
     /// Stores a measurement, and clears the alarm if there is enough space.
     fn found(&self, free: u64, log_bytes: u64) {
         self.measured_log_bytes.store(log_bytes, Ordering::Relaxed);
-        self.free.store(free, Ordering::Relaxed);
+        self.measured_free.store(free, Ordering::Relaxed);
         if self.low.load(Ordering::Relaxed) && free >= self.enough() {
             self.low.store(false, Ordering::Relaxed);
             log::info!(
@@ -227,32 +233,32 @@ impl Space {
 
     /// Whether a checkpoint of this size fits. It may use half of the space that is kept free.
     pub(crate) fn has_room_for(&self, bytes: u64) -> bool {
-        let free = self.free.load(Ordering::Relaxed);
+        let free = self.free_now();
         self.least == 0 || (free >= bytes.saturating_add(self.least / 2) && self.inodes.has_room())
     }
 
-    /// Whether replaced values may move to files. The space below the limit is kept for the log, and
-    /// for the checkpoint that frees the space of deleted keys.
-    pub(crate) fn may_spill(&self) -> bool {
-        self.has_room_for(0) && self.has_plenty_for(0)
+    /// How many bytes of replaced values may move to files. The space below the limit is kept for the
+    /// log, and for the checkpoint that frees the space of deleted keys.
+    pub(crate) fn room_to_spill(&self) -> u64 {
+        if self.has_room_for(0) { self.free_now().saturating_sub(self.least) } else { 0 }
     }
 
     /// Counts bytes as used until the next measurement.
     pub(crate) fn spend(&self, bytes: u64) {
         let less = |free: u64| Some(free.saturating_sub(bytes));
-        let _ = self.free.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
+        let _ = self.measured_free.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
     }
 
     /// How many bytes a checkpoint may write.
     pub(crate) fn room(&self) -> u64 {
-        self.free.load(Ordering::Relaxed).saturating_sub(self.least / 2)
+        self.free_now().saturating_sub(self.least / 2)
     }
 
     /// How much disk space the history may take: half of what would be free without the history.
     /// The other half is for the growth of the data and the log.
     fn history_room(&self, state_bytes: u64) -> u64 {
         let not_state = self.values.bytes().saturating_sub(state_bytes);
-        self.free.load(Ordering::Relaxed).saturating_add(not_state).saturating_sub(self.least) / 2
+        self.free_now().saturating_add(not_state).saturating_sub(self.least) / 2
     }
 
     /// Whether free bytes or inodes are below one and a half times the alarm's threshold.
@@ -263,7 +269,7 @@ impl Space {
 
     /// Whether this many more bytes fit without raising the alarm.
     pub(crate) fn has_plenty_for(&self, bytes: u64) -> bool {
-        self.free.load(Ordering::Relaxed) >= bytes.saturating_add(self.least)
+        self.free_now() >= bytes.saturating_add(self.least)
     }
 }
 

@@ -54,6 +54,16 @@ fn what_the_log_grows_between_two_looks_counts_as_used() {
 }
 
 #[test]
+fn no_writer_is_offered_the_space_that_the_log_has_taken_since_the_measurement() {
+    let space = gauge(800);
+    space.found(1_000, 0);
+    space.log_bytes.store(150, Ordering::Relaxed);
+    assert_eq!((space.room(), space.room_to_spill()), (450, 50));
+    assert!(space.has_room_for(450) && !space.has_room_for(451));
+    assert!(space.has_plenty_for(50) && !space.has_plenty_for(51));
+}
+
+#[test]
 fn no_bound_is_no_alarm() {
     let space = gauge(0);
     space.found(0, 0);

@@ -43,7 +43,7 @@ impl Space {
         let in_files =
             self.log_bytes.load(Ordering::Relaxed) + self.checkpoint_bytes.load(Ordering::Relaxed);
         let waste = in_files.saturating_sub(self.waste.data_bytes.load(Ordering::Relaxed));
-        let pays = bytes.saturating_mul(2) <= waste.min(self.free.load(Ordering::Relaxed));
+        let pays = bytes.saturating_mul(2) <= waste.min(self.free_now());
         self.has_room_for(bytes) || (pays && self.inodes.has_room())
     }
 

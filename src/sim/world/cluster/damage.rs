@@ -180,7 +180,7 @@ impl Cluster {
             Next::Replace => return self.finish_rebuild(id, rebuild.finish(), error),
             Next::Read(after) => match log_feed::read(&mut process.wal, after, damaged) {
                 Ok(Found::Entries(_, entries)) => {
-                    rebuild.apply(&entries, true).expect("files in memory do not fail");
+                    rebuild.apply(&entries, u64::MAX).expect("files in memory do not fail");
                 }
                 Err(_) if process.damage.has_hole => {
                     return process.shared.comparison.note_failed_rebuild();

@@ -216,7 +216,10 @@ impl Cluster {
     pub(crate) fn spill(&mut self, id: NodeId) {
         let Some(machine) = self.machines.get_mut(&id) else { return };
         let Some(process) = &mut machine.process else { return };
-        process.spill.add(process.state.take_replaced()).expect("files in memory do not fail");
+        process
+            .spill
+            .add(process.state.take_replaced(), u64::MAX)
+            .expect("files in memory do not fail");
         machine.files.cover(&mut self.observer.coverage);
     }
 

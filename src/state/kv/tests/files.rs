@@ -22,14 +22,21 @@ fn get(revision: u64) -> ReadOp {
 }
 
 #[test]
+fn replaced_values_move_to_a_file_only_as_far_as_it_has_room_and_the_rest_follow_later() {
+    let mut state = with_values(&[300; 6]).state;
+    let mut spill = Spill::new(Arc::new(MemoryFiles::default()), 0);
+    let written = [0, 299, 600, 599, 9_000].map(|room| spill.add(state.take_replaced(), room));
+    assert_eq!(written.map(Result::unwrap), [0, 0, 600, 300, 600]);
+}
+
+#[test]
 fn replaced_values_over_256_bytes_leave_memory_down_to_three_quarters_of_their_limit() {
     for (length, most_bytes, written) in
         [(256, 0, 0), (257, 0, 1_285), (300, 1_500, 0), (300, 1_200, 600)]
     {
         let mut state = with_values(&[length; 6]).state;
         let mut spill = Spill::new(Arc::new(MemoryFiles::default()), most_bytes);
-        spill.hold(state.take_replaced());
-        assert_eq!(spill.add(Default::default()).unwrap(), written);
+        assert_eq!(spill.add(state.take_replaced(), u64::MAX).unwrap(), written);
         let on_disk = || state.find(&get(2)).unwrap().on_disk();
         let loan = on_disk().map(|values| values.lend());
         assert!(on_disk().is_none());

@@ -135,11 +135,11 @@ fn replaced_values_go_to_a_file_first_and_keep_their_places() {
     let retention = Retention { memory_bytes: u64::MAX, ..Retention::default() };
     replica.apply(&Command::Retain(retention)).unwrap();
     replica.write_all((0..17).map(|_| put("a", &"v".repeat(1_000))));
-    assert_eq!(spill.add(replica.state.take_replaced()).unwrap(), 0);
+    assert_eq!(spill.add(replica.state.take_replaced(), u64::MAX).unwrap(), 0);
     let before = records(&replica);
     let mut first = Repack::default();
     while first.sheds(&spill) {
-        assert_eq!(spill.shed().unwrap(), 1_000);
+        assert_eq!(spill.shed(u64::MAX).unwrap(), 1_000);
     }
     pass(&mut replica, |_| {});
     assert_eq!(files.bytes(), (16_000, 16_000));

@@ -125,7 +125,7 @@ fn replaced_values_leave_memory_although_a_copy_of_the_state_has_them() {
     let then = all_at(&copy, 0);
     write(&mut replica, "a", 2_000);
     write(&mut replica, "a", 3_000);
-    spill.add(replica.state.take_replaced()).unwrap();
+    spill.add(replica.state.take_replaced(), u64::MAX).unwrap();
     assert_eq!(MemoryFiles::bytes(&files), (1_000, 1_000), "nothing had the second value");
     assert!(!copy.data().map().get(b"a").unwrap().value.is_in_memory());
     assert_eq!(all_at(&copy, 0), then);
@@ -185,8 +185,11 @@ fn replicas_evict_alike_and_read_alike_wherever_their_values_are() {
                 1 => other.state = sent(&other.state, &files),
                 2 => files.retire(),
                 3..30 => other.state.trim_history(),
-                30..35 => spill.hold(other.state.take_replaced()),
-                _ => _ = spill.add(other.state.take_replaced()).unwrap(),
+                30..35 => {
+                    let room = random.below(3) * 500;
+                    assert!(spill.add(other.state.take_replaced(), room).unwrap() as u64 <= room);
+                }
+                _ => _ = spill.add(other.state.take_replaced(), u64::MAX).unwrap(),
             }
             let [one, two] = [&steady, &other].map(|it| it.state.history().fingerprint());
             assert_eq!((one, steady.state.hash()), (two, other.state.recompute_hash()));
@@ -240,7 +243,7 @@ fn damaged_and_sound() -> (Replica, Replica, Arc<MemoryFiles>) {
     for revision in 2..10 {
         write(&mut sound, "a", 1_000);
         write(&mut damaged, "a", 1_000);
-        spill.add(damaged.state.take_replaced()).unwrap();
+        spill.add(damaged.state.take_replaced(), u64::MAX).unwrap();
         if revision == 5 {
             files.spoil();
         }

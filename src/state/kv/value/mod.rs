@@ -167,8 +167,7 @@ impl Value {
 
     /// The length of a large value that is in no file yet, and otherwise 0.
     pub(in crate::kv) fn unwritten_bytes(&self) -> u64 {
-        let unwritten = self.as_large().filter(|large| !large.has_lasting_place());
-        unwritten.map_or(0, |large| large.length as u64)
+        self.as_large().map_or(0, |large| large.unwritten_bytes())
     }
 
     /// The bytes, if they are in memory without a loan.
@@ -271,6 +270,10 @@ impl Large {
 
     fn has_lasting_place(&self) -> bool {
         self.copies().place.as_ref().is_some_and(ValueLocation::lasts)
+    }
+
+    fn unwritten_bytes(&self) -> u64 {
+        if self.has_lasting_place() { 0 } else { self.length as u64 }
     }
 
     /// Drops the bytes from memory. The value must have a place, unless it was loaded as lost.

@@ -57,9 +57,30 @@ impl Spill {
         Self { store, recent: Replaced::default(), most_bytes }
     }
 
-    /// Like [`add`](Self::add), for a full disk: only values that are already in a file leave
-    /// memory.
-    pub fn hold(&mut self, replaced: Replaced) {
+    /// Takes the result of [`StateMachine::take_replaced`](crate::kv::StateMachine::take_replaced).
+    /// If too much is in memory then, the oldest values go to a file, as far as they fit in `room`
+    /// bytes. Returns the bytes written.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn add(&mut self, replaced: Replaced, room: u64) -> Result<usize, StoreError> {
+        let kept_bytes = self.most_bytes / 4 * 3;
+        let excess = (self.recent.bytes + replaced.bytes).saturating_sub(kept_bytes);
+        if excess as u64 > room {
+            self.add_unwritten(replaced);
+        } else {
+            self.recent.values.extend(replaced.values);
+            self.recent.bytes += replaced.bytes;
+        }
+        if self.recent.bytes <= self.most_bytes {
+            return Ok(0);
+        }
+        self.shorten(kept_bytes, room)
+    }
+
+    /// Values that are already in a file leave memory at once, so that they do not wait behind those
+    /// that have no room.
+    fn add_unwritten(&mut self, replaced: Replaced) {
         for large in replaced.values.into_iter().filter_map(|(value, _)| value.upgrade()) {
             if large.has_lasting_place() {
                 large.release(true);
@@ -69,42 +90,33 @@ impl Spill {
         }
     }
 
-    /// Takes the result of [`StateMachine::take_replaced`](crate::kv::StateMachine::take_replaced).
-    /// If too much is in memory then, the oldest values go to a file. Returns the bytes written.
-    ///
-    /// # Errors
-    /// If the disk fails.
-    pub fn add(&mut self, replaced: Replaced) -> Result<usize, StoreError> {
-        let Replaced { values, bytes } = &mut self.recent;
-        values.extend(replaced.values);
-        *bytes += replaced.bytes;
-        if *bytes <= self.most_bytes {
-            return Ok(0);
-        }
-        self.shorten(self.most_bytes / 4 * 3)
-    }
-
     pub(in crate::kv) fn is_empty(&self) -> bool {
         self.recent.values.is_empty()
     }
 
-    /// Moves a few of the oldest values to a file early. Returns the bytes written.
+    /// Moves a few of the oldest values to a file early, as far as they fit in `room` bytes. Returns
+    /// the bytes written.
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn shed(&mut self) -> Result<usize, StoreError> {
+    pub fn shed(&mut self, room: u64) -> Result<usize, StoreError> {
         self.recent.values.shrink_to(2 * self.recent.values.len());
-        self.shorten(self.recent.bytes.saturating_sub(self.most_bytes / Self::PARTS))
+        self.shorten(self.recent.bytes.saturating_sub(self.most_bytes / Self::PARTS), room)
     }
 
-    fn shorten(&mut self, kept_bytes: usize) -> Result<usize, StoreError> {
+    fn shorten(&mut self, kept_bytes: usize, mut room: u64) -> Result<usize, StoreError> {
         let Replaced { values, bytes } = &mut self.recent;
         let mut oldest = LargeValues::default();
         while *bytes > kept_bytes
-            && let Some((value, length)) = values.pop_front()
+            && let Some((value, length)) = values.front()
         {
+            let large = value.upgrade();
+            let needed = large.as_deref().map_or(0, Large::unwritten_bytes);
+            let Some(left) = room.checked_sub(needed) else { break };
+            room = left;
             *bytes -= length;
-            oldest.0.extend(value.upgrade());
+            values.pop_front();
+            oldest.0.extend(large);
         }
         let mut written = 0;
         oldest.write(&*self.store, Writer::State, |batch| {

@@ -54,7 +54,7 @@ impl Node {
 
     fn spill(&mut self) -> Arc<MemoryFiles> {
         let files = Arc::new(MemoryFiles::default());
-        Spill::new(files.clone(), 0).add(self.state.take_replaced()).unwrap();
+        Spill::new(files.clone(), 0).add(self.state.take_replaced(), u64::MAX).unwrap();
         files
     }
 

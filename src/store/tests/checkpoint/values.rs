@@ -74,7 +74,7 @@ fn files_stay_within_bounds_and_a_crash_at_any_time_finds_the_last_checkpoint() 
         let mut overwrite = |state: &mut StateMachine, first: u64| {
             for number in first..first + 100 {
                 put_alike(state, if number % 10 == 0 { number } else { 1 }, 200_000);
-                spill.add(state.take_replaced()).unwrap();
+                spill.add(state.take_replaced(), u64::MAX).unwrap();
             }
         };
         overwrite(&mut state, 1_000 * round);
@@ -164,7 +164,7 @@ fn a_damaged_old_value_costs_only_the_history_before_it() {
         let (mut store, _) = open(dir.path()).unwrap();
         let mut state = retaining(MIB);
         (0..2).for_each(|_| put_alike(&mut state, 1, 1_000));
-        Spill::new(store.values(), 0).add(state.take_replaced()).unwrap();
+        Spill::new(store.values(), 0).add(state.take_replaced(), u64::MAX).unwrap();
         put_alike(&mut state, 1, 1_000);
         save(&mut store, &mut state);
         drop(store);
@@ -214,7 +214,7 @@ fn a_lost_value_that_the_log_has_replaced_is_reported_and_can_be_spilled() {
         let loaded = Loaded::records(&path, CACHE, WithoutRoom::Fail).unwrap();
         let loaded = loaded.with_values(1, |state| put_alike(state, 1, 1_000)).unwrap();
         let (store, mut found) = loaded.open(CACHE).unwrap();
-        Spill::new(store.values(), 0).add(found.take_replaced()).unwrap();
+        Spill::new(store.values(), 0).add(found.take_replaced(), u64::MAX).unwrap();
         assert_eq!(found.history().lost_before(), Some(found.revision()));
     }
 }
