@@ -128,10 +128,11 @@ async fn a_full_disk_refuses_writes_and_serves_reads_and_a_restart_works_on_it()
     let client = cluster.client().await;
     client.put("key", "before").await.unwrap();
 
-    // The node fills its own disk. It must refuse writes while the accepted ones still fit.
+    // The node fills its own disk. It must refuse writes while the accepted ones still fit. No
+    // value is replaced, because a start frees the files of such values, which lets writes in.
     let mut written = 0;
     let sentence = loop {
-        match refused(&client, put_bytes("big", 50_000)).await {
+        match refused(&client, put_bytes(format!("big/{written}"), 50_000)).await {
             None => written += 50_000,
             Some(sentence) => break sentence,
         }
