@@ -10,8 +10,9 @@
 //! ```
 //!
 //! Commands go down to an `Addr` that the sender owns. Events come up through a `Recipient` that the
-//! receiver provided. Handlers only record their input and schedule one drain, which runs when the
-//! mailbox is empty and acts on all input at once. No actor awaits another.
+//! receiver provided. Handlers only record their input and schedule one drain, which acts on all of
+//! it at once. It runs when the mailbox is empty, or after 256 messages (`actix:src/mailbox.rs`). No
+//! actor awaits another.
 //!
 //! | around the five actors | subject |
 //! |---|---|

@@ -1,8 +1,6 @@
 //! The tests with real nodes, as one program: it is linked once, and tests that wait run beside
 //! each other. `tests/README.md` says what each module covers.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
 mod administration;
 mod backup;
 mod cli;

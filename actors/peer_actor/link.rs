@@ -232,8 +232,8 @@ async fn carry(
                 let bytes = packed.len();
                 pings.traffic.sent_bytes.inc_by(bytes as u64);
                 let sent = socket.send(Message::Binary(packed)).await;
-                let _ = dial.queued.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |now| {
-                    Some(now.saturating_sub(bytes))
+                dial.queued.update(Ordering::Relaxed, Ordering::Relaxed, |now| {
+                    now.saturating_sub(bytes)
                 });
                 if let Err(error) = sent {
                     return error.to_string();

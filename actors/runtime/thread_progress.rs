@@ -102,7 +102,7 @@ impl SupervisedThreads {
     /// rounds, because by its age alone it would also expire in a pause of the whole process.
     pub(super) fn stuck(&self, now: Moment) -> Option<Stuck> {
         let is_due = |last| (now.since(Moment(last)) >= ROUND).then_some(now.0);
-        if self.counted_at.fetch_update(Relaxed, Relaxed, is_due).is_ok() {
+        if self.counted_at.try_update(Relaxed, Relaxed, is_due).is_ok() {
             self.missed_rounds.fetch_add(1, Relaxed);
         }
         let expired = Stuck::among([(SUPERVISOR, self.missed_rounds.load(Relaxed))]);

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
 
 use age::stream::StreamWriter;
-use age::x25519::{Identity, Recipient};
 use age::{DecryptError, Decryptor, Encryptor};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::error::{Cause, Error};
+use crate::keys::{Identity, Recipient};
 
 /// How an encrypted file begins.
 pub(crate) const MAGIC: &[u8] = b"age-encryption.org/";
@@ -39,7 +39,7 @@ impl Recipients {
         if self.is_empty() {
             return Ok(Encrypting::Plain(to));
         }
-        let keys = self.0.iter().map(|key| key as &dyn age::Recipient);
+        let keys = self.0.iter().map(Recipient::as_age);
         let encryptor = Encryptor::with_recipients(keys).map_err(io::Error::other)?;
         Ok(Encrypting::Age(encryptor.wrap_output(to)?))
     }
@@ -99,7 +99,7 @@ impl Identities {
         from: R,
         name: &str,
     ) -> Result<impl Read + use<R>, Locked> {
-        let keys = self.0.iter().map(|key| key as &dyn age::Identity);
+        let keys = self.0.iter().map(Identity::as_age);
         Decryptor::new(from).and_then(|it| it.decrypt(keys)).map_err(|error| {
             let why = match error {
                 DecryptError::NoMatchingKeys if self.0.is_empty() => {

@@ -21,6 +21,7 @@ pub mod etcd_directory;
 pub mod etcd_snapshot;
 pub mod https;
 mod input;
+pub mod keys;
 mod progress_callbacks;
 pub mod rotation;
 pub mod spool;

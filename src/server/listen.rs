@@ -1,5 +1,5 @@
 //! Builds each listener's service like `actix_web::HttpServer::listen` (`actix-web:src/server.rs`,
-//! 4.18), with a `TlsDetector` in front. `HttpServer` accepts either only plain TCP, or only TLS with HTTP/2.
+//! 4.25), with a `TlsDetector` in front. `HttpServer` accepts either only plain TCP, or only TLS with HTTP/2.
 //! Here a connection's first bytes choose between HTTP/1.1 and HTTP/2, with or without TLS.
 
 use std::future::ready;

@@ -50,7 +50,6 @@ pub enum NodeError {
 ///
 /// # Panics
 /// If the thread has no [`ShutdownHandle`].
-#[must_use]
 pub fn run<'a>(
     start: Start,
     first_start: Option<FirstStart>,

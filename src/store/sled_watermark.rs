@@ -136,7 +136,7 @@ fn decode(bytes: &[u8]) -> Option<DurableEnd> {
     if xxh3_64(body).to_le_bytes() != checksum {
         return None;
     }
-    let mut words = body.chunks_exact(8).map(|word| word.try_into().map_or(0, u64::from_le_bytes));
+    let mut words = body.as_chunks().0.iter().copied().map(u64::from_le_bytes);
     let mut word = || words.next();
     if word()? != 1 {
         return None;

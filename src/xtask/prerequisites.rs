@@ -55,8 +55,11 @@ pub(crate) const PATCH: Need = Need {
     probe: "hash patch prlimit",
     remedy: Remedy::Apt("patch util-linux"),
 };
-pub(crate) const NODE: Need =
-    Need { name: "Node.js", probe: "hash node npm", remedy: Remedy::Apt("nodejs npm") };
+pub(crate) const NODE: Need = Need {
+    name: "Node.js 26",
+    probe: "hash npm; node --eval 'process.exit(parseInt(process.versions.node) >= 26 ? 0 : 1)'",
+    remedy: Remedy::Advice("install it or a later version, with npm: https://nodejs.org"),
+};
 pub(crate) const PYTHON: Need = Need {
     name: "Python",
     probe: "python3 -c 'import ensurepip, venv'",
@@ -149,20 +152,23 @@ pub(crate) const KUBERNETES: Need = Need {
         ".ci/conda kubernetes kubernetes-{server,client}=1.34.3 kubernetes-helm=4.2.0",
     ),
 };
-/// A standard library only works with the compiler that built it, so this installs both.
-pub(crate) const CROSS_RUST: Need = Need {
-    name: "Rust for Linux on arm64 and for macOS, in target/",
-    probe: "cd target/cross/conda-meta; ls rust{,-std-aarch64-{unknown-linux-gnu,apple-darwin}}-1.94.0-*",
-    remedy: Remedy::Run(
-        ".ci/conda cross rust{,-std-aarch64-{unknown-linux-gnu,apple-darwin}}=1.94.0",
-    ),
+pub(crate) const MACOS_TARGET: Need = Need {
+    name: "Rust's standard library for macOS",
+    probe: "[ -d \"$(rustc --print target-libdir --target aarch64-apple-darwin)\" ]",
+    remedy: Remedy::Run("rustup target add aarch64-apple-darwin"),
 };
-/// A profile's format belongs to one version of LLVM. `rustc -Vv` prints that of the pinned Rust.
+pub(crate) const ARM64_TARGET: Need = Need {
+    name: "Rust's standard library for Linux on arm64",
+    probe: "[ -d \"$(rustc --print target-libdir --target aarch64-unknown-linux-gnu)\" ]",
+    remedy: Remedy::Run("rustup target add aarch64-unknown-linux-gnu"),
+};
+/// A profile's format belongs to one version of LLVM, so the tool comes with the compiler.
 pub(crate) const RELEASE_TOOLS: Need = Need {
-    name: "llvm-profdata and glibc 2.28, in target/",
-    probe: "cd target/release-tools/conda-meta; ls llvm-tools-22.1.2-* sysroot_linux-{64,aarch64}-2.28-*",
+    name: "llvm-profdata, and glibc 2.28 in target/",
+    probe: "[ -x \"$(rustc --print target-libdir)/../bin/llvm-profdata\" ]; \
+            ls target/release-tools/conda-meta/sysroot_linux-{64,aarch64}-2.28-*",
     remedy: Remedy::Run(
-        ".ci/conda release-tools llvm-tools=22.1.2 sysroot_linux-{64,aarch64}=2.28",
+        "rustup component add llvm-tools; .ci/conda release-tools sysroot_linux-{64,aarch64}=2.28",
     ),
 };
 pub(crate) const ARM64_TOOLS: Need = Need {

@@ -260,7 +260,7 @@ pub(crate) static CAMPAIGNS: [Step; 8] = [
     Step {
         name: "macos",
         summary: "the Rust code and its tests pass the type check for macOS",
-        needs: &[prerequisites::C, prerequisites::MICROMAMBA, prerequisites::CROSS_RUST],
+        needs: &[prerequisites::C, prerequisites::MACOS_TARGET],
         work: Work::Alone(".ci/macos"),
     },
     Step {
@@ -339,7 +339,7 @@ pub(crate) static CAMPAIGNS: [Step; 8] = [
             prerequisites::PYTHON,
             prerequisites::MICROMAMBA,
             prerequisites::BOOK_TOOLS,
-            prerequisites::CROSS_RUST,
+            prerequisites::ARM64_TARGET,
             prerequisites::RELEASE_TOOLS,
             prerequisites::ARM64_TOOLS,
             prerequisites::OWN_BINFMT,

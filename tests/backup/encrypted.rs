@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::process::Command;
 
+use age::pq::Identity;
 use age::secrecy::ExposeSecret;
-use age::x25519::Identity;
 use quorate_harness::{Cluster, Setup, run, run_with_input, split, wait_until};
 
 use super::archive::Archive;
@@ -79,19 +79,25 @@ async fn an_encrypted_backup_or_archive_shows_no_value_and_needs_its_key() {
 async fn the_program_age_and_quorate_read_each_others_files() {
     let cluster = Cluster::start(quorate(), 1, "");
     fill(&cluster, 5_000).await;
-    let key = cluster.dir.path().join("key").to_str().unwrap().to_owned();
-    run(Command::new("age-keygen").args(["-o", &key])).success();
-    let public = run(Command::new("age-keygen").args(["-y", &key])).success();
     let age = |line: &str, input: &[u8]| {
         let file = cluster.dir.path().join("input");
         std::fs::write(&file, input).unwrap();
         run(Command::new("age").args(split(line)).arg(file)).raw_out
     };
-    let ours = cluster.quorate(&["backup", "save", "-", "--encrypt-to", public.trim()]).raw_out;
-    let plain = age(&format!("--decrypt -i {key}"), &ours);
-    let theirs = age(&format!("--encrypt -r {public}"), &plain);
-    for bytes in [plain, theirs] {
-        let verify = cluster.command(&["backup", "verify", "-", "--identity", &key]);
-        assert!(run_with_input(verify, &bytes).success().contains("5000 keys"));
-    }
+    let [classic, post_quantum] = [("classic", &[][..]), ("pq", &["-pq"])].map(|(name, flags)| {
+        let key = cluster.dir.path().join(name).to_str().unwrap().to_owned();
+        run(Command::new("age-keygen").args(flags).args(["-o", &key])).success();
+        let public = run(Command::new("age-keygen").args(["-y", &key])).success().trim().to_owned();
+        let ours = cluster.quorate(&["backup", "save", "-", "--encrypt-to", &public]).raw_out;
+        let plain = age(&format!("--decrypt -i {key}"), &ours);
+        let theirs = age(&format!("--encrypt -r {public}"), &plain);
+        for bytes in [plain, theirs] {
+            let verify = cluster.command(&["backup", "verify", "-", "--identity", &key]);
+            assert!(run_with_input(verify, &bytes).success().contains("5000 keys"));
+        }
+        format!("--encrypt-to={public}")
+    });
+    let mixed = cluster.quorate(&["backup", "save", "-", &classic, &post_quantum]);
+    assert!(mixed.code == Some(2) && mixed.err.contains("only one kind"), "{}", mixed.err);
+    assert!(mixed.raw_out.is_empty());
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use age::x25519::Identity;
+use age::pq::Identity;
 use quorate_harness::{Cluster, split};
 use tempfile::TempDir;
 

@@ -2,8 +2,6 @@
 //! client must interpret them. The Python and JavaScript clients are tested against it.
 //! `QUORATE_REWRITE=1` regenerates the file.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
 use std::fmt::Write;
 use std::path::Path;
 

@@ -2,8 +2,6 @@
 //! errors. The modules cover fatal errors, observing and managing a cluster, work for one copy
 //! only, and what the program keeps for itself.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::Command;

@@ -9,6 +9,7 @@ use quorate_harness::grpc::{Grpc, RANGE, all_keys};
 use quorate_harness::json::b64;
 use quorate_harness::raw::Socket;
 use quorate_harness::{Cluster, Setup, TIMEOUT, wait_for};
+use quorate_protocol::hex::hex;
 use quorate_protocol::wire::client::{Append, LeaseOp, Op, Success};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -104,7 +105,7 @@ async fn digest(address: &str, revision: i64) -> Value {
         let numbers = format!("{} {} {}", it.create_revision, it.mod_revision, it.version);
         digest.update(format!("{} {} {numbers}\n", b64(&it.key), b64(&it.value)));
     }
-    json!({"count": keys.len(), "sha256": format!("{:x}", digest.finalize())})
+    json!({"count": keys.len(), "sha256": hex(&digest.finalize())})
 }
 
 /// All keys and values that were stored, as `quorate export` prints them.

@@ -1,8 +1,6 @@
 //! Checks what the compiler cannot: the core's purity, the layering, and that tables and paths are
 //! up to date.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
 use std::path::Path;
 
 mod build;

@@ -6,7 +6,7 @@
 //!   and on the stored password, which every node has and the holder has not. So the holder can neither
 //!   change the time nor make a token of the first form, and a login writes nothing to the log.
 
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use quorate_protocol::types::{StoreId, TokenId};
 use quorate_protocol::wire::client::TokenHash;
 use quorate_state::feature_levels::V0_4;

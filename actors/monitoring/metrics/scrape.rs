@@ -198,8 +198,8 @@ impl Scrape<'_> {
     }
 }
 
-/// A quota with its prefix as a label. The encoder does not escape labels, so bytes that could end
-/// a label are percent-encoded, as in a URL.
+/// A quota with its prefix as a label. A prefix need not be text, so bytes that a label cannot hold
+/// as they are get percent-encoded, as in a URL.
 fn named((prefix, quota): (&Bytes, &Quota)) -> (String, Quota) {
     let written = |byte: &u8| match byte {
         b'"' | b'\\' | b'%' | ..b' ' | 0x7f.. => format!("%{byte:02X}"),

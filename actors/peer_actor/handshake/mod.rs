@@ -1,7 +1,7 @@
 //! The checks and proofs of the peer handshake. This module does no network I/O.
 
 use bytes::Bytes;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use quorate_core::wire::peer::{
     Challenge, PROTOCOL_VERSION, PeerHello, Prover, Refused, RefusedWhy, transcript,
 };
@@ -73,8 +73,7 @@ pub fn prove(
     challenge: &Challenge,
 ) -> Bytes {
     let Some(secret) = secret else { return Bytes::new() };
-    let mut mac =
-        <Hmac<Sha256> as Mac>::new_from_slice(secret).expect("HMAC takes keys of any length");
+    let mut mac = Hmac::<Sha256>::new_from_slice(secret).expect("HMAC takes keys of any length");
     mac.update(&transcript(prover, hello, challenge));
     Bytes::copy_from_slice(&mac.finalize().into_bytes())
 }

@@ -148,7 +148,7 @@ impl Pool {
 
     /// Returns whether this many bytes can be allocated at once, and if so, counts them.
     pub(crate) fn take_headroom(&self, bytes: u64) -> bool {
-        self.headroom.fetch_update(Relaxed, Relaxed, |free| free.checked_sub(bytes)).is_ok()
+        self.headroom.try_update(Relaxed, Relaxed, |free| free.checked_sub(bytes)).is_ok()
     }
 
     pub(crate) fn set_headroom(&self, bytes: u64) {

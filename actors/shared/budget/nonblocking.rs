@@ -27,7 +27,7 @@ impl Shares {
     /// Grants up to half of the total, if at least half of `amount` is free.
     pub(super) fn take(&self, amount: usize) -> Option<Share> {
         let fits = |held| amount <= self.total.div_ceil(2) && held + amount / 2 <= self.total;
-        self.held.fetch_update(Relaxed, Relaxed, |held| fits(held).then(|| held + amount)).ok()?;
+        self.held.try_update(Relaxed, Relaxed, |held| fits(held).then(|| held + amount)).ok()?;
         Some(Share { amount, held: Arc::clone(&self.held) })
     }
 }

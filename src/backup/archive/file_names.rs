@@ -55,7 +55,7 @@ impl From<StateStamp> for Moment {
 impl fmt::Display for Moment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let time = Timestamp::from_millisecond(self.time_ms.cast_signed()).unwrap_or_default();
-        let local = time.to_zoned(jiff::tz::TimeZone::system());
+        let local = time.to_zoned_datetime(jiff::tz::TimeZone::system());
         write!(f, "{} (revision {})", local.strftime("%F %T%.1f %:z"), self.revision)
     }
 }

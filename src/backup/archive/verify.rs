@@ -70,7 +70,7 @@ impl Verification<'_> {
         for base in bases {
             let Some((head, state)) = self.sound(base, self.reader.base(base))? else { continue };
             marks.push(StateStamp { index: base.last, hash: head.hash, ..StateStamp::default() });
-            spare = Some(Replay::new(state)).filter(|_| base.last >= log.after);
+            spare = (base.last >= log.after).then(|| Replay::new(state));
             self.replay = self.replay.take().or_else(|| spare.take());
         }
         if let Some(Err(what)) =

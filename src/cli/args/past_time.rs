@@ -3,7 +3,7 @@
 use jiff::civil::{DateTime, Time};
 use jiff::fmt::temporal::Pieces;
 use jiff::tz::{AmbiguousOffset, TimeZone};
-use jiff::{Span, Timestamp, Zoned};
+use jiff::{Span, Timestamp, ZonedDateTime};
 
 const FORMS: &str = "write a time such as 14:03, 14:03:20, -10m, \"2026-01-31 14:03\" or \
                      2026-01-31T14:03:00Z";
@@ -12,7 +12,7 @@ const FORMS: &str = "write a time such as 14:03, 14:03:20, -10m, \"2026-01-31 14
 #[derive(Clone, Debug)]
 pub struct PastTime {
     /// The time by this machine's clock.
-    pub(crate) local: Zoned,
+    pub(crate) local: ZonedDateTime,
     /// Whether the time is relative to now, so that it can also be computed from another clock.
     pub(crate) is_relative: bool,
     pub(crate) written: String,
@@ -37,11 +37,11 @@ pub(super) fn past_time(word: &str) -> Result<PastTime, String> {
         return Err("the variable TZ names no time zone that this machine knows".to_owned());
     }
     let word = word.trim();
-    let local = parse(word, &Timestamp::now().to_zoned(zone.unwrap_or(TimeZone::UTC)))?;
+    let local = parse(word, &Timestamp::now().to_zoned_datetime(zone.unwrap_or(TimeZone::UTC)))?;
     Ok(PastTime { local, is_relative: word.starts_with('-'), written: word.to_owned() })
 }
 
-fn parse(word: &str, now: &Zoned) -> Result<Zoned, String> {
+fn parse(word: &str, now: &ZonedDateTime) -> Result<ZonedDateTime, String> {
     if word.starts_with('-') {
         word.parse::<Span>().and_then(|span| now.checked_add(span)).map_err(|_| FORMS.to_owned())
     } else if is_time_of_day(word) {
@@ -59,7 +59,7 @@ fn compact(word: &str) -> String {
 }
 
 /// The most recent moment with this time of day, which may be yesterday.
-fn time_of_day(word: &str, now: &Zoned) -> Result<Zoned, String> {
+fn time_of_day(word: &str, now: &ZonedDateTime) -> Result<ZonedDateTime, String> {
     let padded = if word.find(':') == Some(1) { format!("0{word}") } else { word.to_owned() };
     // jiff would ignore an offset here.
     let is_plain = word.bytes().all(|byte| byte.is_ascii_digit() || b":.".contains(&byte));
@@ -68,7 +68,7 @@ fn time_of_day(word: &str, now: &Zoned) -> Result<Zoned, String> {
     in_zone(day.map_err(|_| FORMS)?.to_datetime(time), now.time_zone())
 }
 
-fn full_date(word: &str, zone: &TimeZone) -> Result<Zoned, String> {
+fn full_date(word: &str, zone: &TimeZone) -> Result<ZonedDateTime, String> {
     let pieces = Pieces::parse(word).ok().filter(|_| word.contains('-')).ok_or(FORMS)?;
     let time = pieces.date().to_datetime(pieces.time().unwrap_or(Time::midnight()));
     let named = pieces.to_time_zone().map_err(|error| error.to_string())?;
@@ -76,21 +76,21 @@ fn full_date(word: &str, zone: &TimeZone) -> Result<Zoned, String> {
     in_zone(time, offset.or(named).as_ref().unwrap_or(zone))
 }
 
-fn in_zone(time: DateTime, zone: &TimeZone) -> Result<Zoned, String> {
-    let zoned = zone.to_ambiguous_zoned(time);
+fn in_zone(time: DateTime, zone: &TimeZone) -> Result<ZonedDateTime, String> {
+    let zoned = zone.to_ambiguous_zoned_datetime(time);
     let (AmbiguousOffset::Gap { before, after } | AmbiguousOffset::Fold { before, after }) =
         zoned.offset()
     else {
         return zoned.unambiguous().map_err(|_| FORMS.to_owned());
     };
     let [before, after] = [before, after].map(|offset| {
-        Timestamp::UNIX_EPOCH.to_zoned(TimeZone::fixed(offset)).strftime("%:z").to_string()
+        Timestamp::UNIX_EPOCH.to_zoned_datetime(TimeZone::fixed(offset)).strftime("%:z").to_string()
     });
     Err(format!("the clocks were changed at that time: write {time}{before} or {time}{after}"))
 }
 
 /// A time with its zone. A fraction of a second is shown to a tenth.
-pub(crate) fn shown(time: &Zoned) -> String {
+pub(crate) fn shown(time: &ZonedDateTime) -> String {
     let name = time.time_zone().iana_name().map(|name| format!(" ({name})")).unwrap_or_default();
     format!("{}{name}", time.strftime("%F %T%.1f %:z"))
 }
@@ -101,7 +101,7 @@ mod tests {
 
     fn parsed(word: &str) -> Result<String, String> {
         let zone = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
-        let now = "2026-10-25T09:00:00Z".parse::<Timestamp>().unwrap().to_zoned(zone);
+        let now = "2026-10-25T09:00:00Z".parse::<Timestamp>().unwrap().to_zoned_datetime(zone);
         parse(word, &now).map(|time| time.timestamp().to_string())
     }
 

@@ -74,7 +74,7 @@ fn print(common: &Common, members: &[MemberInfo], health: &Health) -> Result<(),
         return print_line(json!({ "health": health, "members": members }));
     }
     let mut table = Table::new();
-    table.load_preset(NOTHING).set_header(["NODE", "ROLE", "CLIENT", "PEER"]);
+    table.load_style(NOTHING).set_header(["NODE", "ROLE", "CLIENT", "PEER"]);
     for member in members {
         let id = format!("n{}", member.id);
         table.add_row([id, member.role.clone(), member.client.clone(), member.peer.clone()]);

@@ -28,7 +28,7 @@ pub fn du(common: &Common, args: &DuArgs) -> Result<(), Failed> {
         return print_line(answer);
     }
     let mut table = Table::new();
-    table.load_preset(NOTHING).set_header(["SIZE", "BYTES", "KEYS", "HISTORY", "PREFIX"]);
+    table.load_style(NOTHING).set_header(["SIZE", "BYTES", "KEYS", "HISTORY", "PREFIX"]);
     for row in rows {
         let prefix = decode(row["prefix_base64"].as_str().unwrap_or_default())?;
         let name = if prefix.is_empty() { "(no folder)".to_owned() } else { escape(&prefix) };

@@ -84,7 +84,7 @@ fn list(common: &Common, answer: &Value) -> Result<(), Failed> {
         return print_line(answer);
     }
     let mut table = Table::new();
-    table.load_preset(NOTHING).set_header(["SIZE", "QUOTA", "USED", "PREFIX"]);
+    table.load_style(NOTHING).set_header(["SIZE", "QUOTA", "USED", "PREFIX"]);
     for Row { prefix, size_bytes, quota_bytes } in rows(answer)? {
         let used = format!("{} %", size_bytes.saturating_mul(100) / quota_bytes.max(1));
         let [size, quota] = [size_bytes, quota_bytes].map(|bytes| HumanBytes(bytes).to_string());

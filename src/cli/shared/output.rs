@@ -455,7 +455,7 @@ pub(crate) fn print_table(rows: &[Value]) -> Result<(), Failed> {
         return Ok(());
     }
     let mut table = Table::new();
-    table.load_preset(NOTHING).set_header(columns.iter().map(|name| name.to_uppercase()));
+    table.load_style(NOTHING).set_header(columns.iter().map(|name| name.to_uppercase()));
     for row in rows {
         table.add_row(columns.iter().map(|name| cell(&row[*name])));
     }

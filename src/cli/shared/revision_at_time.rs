@@ -17,7 +17,7 @@ use crate::cli::shared::stderr::say;
 /// Formats a time from the history in this machine's time zone.
 pub(crate) fn local(unix_ms: i64) -> String {
     let time = Timestamp::from_millisecond(unix_ms).unwrap_or_default();
-    time.to_zoned(TimeZone::system()).strftime("%F %T%.1f %:z").to_string()
+    time.to_zoned_datetime(TimeZone::system()).strftime("%F %T%.1f %:z").to_string()
 }
 
 /// The answer of `/v1/revision`.
@@ -103,7 +103,7 @@ pub(crate) fn revision_at(common: &Common, time: &PastTime, to: Purpose) -> Resu
     let mut ask = |ms: i64| nodes.retry::<Found>(&format!("/v1/revision?time_ms={}", ms.max(0)));
     let Found { revision, earliest, latest, oldest_ms } = ask(time_ms)?;
     let placed = Timestamp::from_millisecond(time_ms).unwrap_or_default();
-    let time = shown(&placed.to_zoned(time.local.time_zone().clone()));
+    let time = shown(&placed.to_zoned_datetime(time.local.time_zone().clone()));
     let Some(revision) = revision else {
         let start = oldest_ms.map(|ms| format!(": it begins at {}", local(ms))).unwrap_or_default();
         let text = format!(
@@ -151,7 +151,7 @@ mod tests {
     /// Places a time that is 60 s ago by this machine's clock. Returns the earliest, the placed and
     /// the latest time, in seconds from now.
     fn placed(is_relative: bool, lead: i64, difference: u64, led: u64) -> Option<[i64; 3]> {
-        let local = Timestamp::from_second(-60).unwrap().to_zoned(TimeZone::UTC);
+        let local = Timestamp::from_second(-60).unwrap().to_zoned_datetime(TimeZone::UTC);
         let time = PastTime { local, is_relative, written: String::new() };
         let clock =
             ClusterTime { leader_ms: 0, difference_ms: difference * 1_000, led_ms: led * 1_000 };

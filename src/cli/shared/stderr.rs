@@ -120,7 +120,7 @@ impl Turns {
             (last.is_multiple_of(2) || began.elapsed() >= TURN_TIMEOUT).then(|| next(last))
         };
         loop {
-            match self.0.fetch_update(Ordering::SeqCst, Ordering::SeqCst, claim) {
+            match self.0.try_update(Ordering::SeqCst, Ordering::SeqCst, claim) {
                 Ok(last) => return Turn { turns: self, number: next(last) },
                 Err(_) => std::thread::sleep(TURN_POLL),
             }

@@ -235,7 +235,8 @@ pub const KEYS: &[Key] = &[
     key(
         "limits.batch",
         int(1_024, 1, 65_536, "messages"),
-        "The most messages that an actor takes from its mailbox before it acts on them.",
+        "The most messages that an actor takes from its mailbox before it acts on them. Larger \
+         values than 256 act like 256.",
     ),
     key(
         "limits.peer_queue_bytes",

@@ -227,7 +227,8 @@ impl Visitor<'_> for Base64Visitor {
         BASE64.decode(text).or_else(|_| BASE64.decode(standard())).map(Bytes::from).map_err(
             |error| {
                 let position = match error {
-                    DecodeError::InvalidByte(at, _) | DecodeError::InvalidLastSymbol(at, _) => at,
+                    DecodeError::InvalidByte(offset, _)
+                    | DecodeError::InvalidLastSymbol { offset, .. } => offset,
                     DecodeError::InvalidLength(_) | DecodeError::InvalidPadding => {
                         text.len() / 4 * 4
                     }

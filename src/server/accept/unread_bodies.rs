@@ -3,7 +3,7 @@
 //! Many clients read no response until they have sent their whole request, and Java 17 waits for
 //! ever if HTTP/2 tells it to stop. The web server would discard a chunked body by itself, but
 //! without a limit, and nothing wakes it if its buffer is full when the handler drops the body
-//! (`actix-http:src/h1/dispatcher.rs`, 3.20).
+//! (`actix-http:src/h1/dispatcher.rs`, 3.25).
 
 use std::cell::RefCell;
 use std::pin::Pin;

@@ -51,7 +51,7 @@ async fn change(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
         }
         let id = write_id(idempotency(request.headers())?, acked(request.headers())?);
         client.write(WriteOp::SetQuota { prefix: prefix.clone(), bytes }, id).await?;
-        let row = json!({"quota_bytes": Some(bytes).filter(|_| !removes)});
+        let row = json!({"quota_bytes": (!removes).then_some(bytes)});
         Ok(HttpResponse::Ok().json(with_bytes(row, &[("prefix", &prefix)])))
     };
     respond(&request, answer.await)

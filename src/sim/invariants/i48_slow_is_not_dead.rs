@@ -44,7 +44,7 @@ impl Invariant for SlowIsNotDead {
                 self.written_ms = now_ms;
                 let only_disks = slowness.link_ms == 0 && slowness.pause_ms == 0;
                 let has_begun = now_ms >= slowness.from_ms + slowness.sync_ms;
-                self.steady = Some(entry.term).filter(|_| only_disks && has_begun);
+                self.steady = (only_disks && has_begun).then_some(entry.term);
             }
             // The allowed gap between writes covers one change of leader. A crash or a transfer
             // causes another change, so the gap starts again.

@@ -202,7 +202,7 @@ impl Quota {
     #[must_use]
     pub fn exceeded_in(failure: &Failure) -> Option<&str> {
         let (_, rest) = failure.message.split_once(BEFORE_PREFIX)?;
-        Some(rest.rsplit_once(AFTER_PREFIX)?.0).filter(|_| failure.is_out_of_space())
+        failure.is_out_of_space().then_some(rest.rsplit_once(AFTER_PREFIX)?.0)
     }
 }
 

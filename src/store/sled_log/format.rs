@@ -78,11 +78,7 @@ fn unchecked<const N: usize>(bytes: &[u8]) -> Option<[u64; N]> {
     if body.len() != 8 * N || xxh3_64(body).to_le_bytes() != checksum {
         return None;
     }
-    let mut words = [0; N];
-    for (word, bytes) in words.iter_mut().zip(body.chunks_exact(8)) {
-        *word = u64::from_le_bytes(bytes.try_into().ok()?);
-    }
-    Some(words)
+    Some(body.as_chunks().0.as_array()?.map(u64::from_le_bytes))
 }
 
 /// The summary of a record that is kept in memory.

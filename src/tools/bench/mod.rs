@@ -86,7 +86,6 @@ pub struct Results {
 ///
 /// # Errors
 /// If no client can connect, a size exceeds the cluster's limit, or a key belongs to a user.
-#[must_use]
 pub fn run<'a>(
     target: &'a Target,
     settings: &'a Settings,

@@ -67,7 +67,6 @@ impl<'a> Settings<'a> {
 ///
 /// # Errors
 /// When the watches do not begin, or the writer fails.
-#[must_use]
 pub fn run<'a>(target: &'a Target, settings: Settings<'a>) -> Work<'a, Results> {
     Box::pin(measure_events(target, settings))
 }

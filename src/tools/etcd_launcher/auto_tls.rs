@@ -5,7 +5,7 @@ use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use jiff::{ToSpan, Zoned};
+use jiff::{ToSpan, ZonedDateTime};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, date_time_ymd};
 
 use super::addresses::Url;
@@ -41,7 +41,8 @@ pub(super) fn write(data_dir: &Path, side: &str, urls: &[Url], years: u64) -> Re
 
 fn make(side: &str, urls: &[Url], years: u64) -> Result<[String; 3], rcgen::Error> {
     let mut own = CertificateParams::new(urls.iter().flat_map(Url::hosts).collect::<Vec<_>>())?;
-    let end = Zoned::now().saturating_add(i64::try_from(years.min(1_000)).unwrap_or(1).years());
+    let end =
+        ZonedDateTime::now().saturating_add(i64::try_from(years.min(1_000)).unwrap_or(1).years());
     own.not_after =
         date_time_ymd(end.year().into(), end.month().cast_unsigned(), end.day().cast_unsigned());
     let key = KeyPair::generate()?;

@@ -116,7 +116,7 @@ impl Checker {
 
     async fn write(self: Arc<Self>, writer: u64, endpoints: Vec<String>) {
         let client = self.connect_writer(writer, &endpoints).await;
-        for token in 0.. {
+        for token in 0..u64::MAX {
             let rate = self.wait_for_load(writer).await;
             let began = Instant::now();
             let key = format!("playground/{writer}/{}", token / TOKENS);

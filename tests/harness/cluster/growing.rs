@@ -40,7 +40,7 @@ impl Cluster {
         assert!(self.ids().into_iter().all(|id| !self.is_running(id)), "a node runs");
         let mut text = std::fs::read_to_string(&self.config).expect("the configuration is there");
         let free = free_addresses(2 * self.addresses.len() as u64);
-        for (id, new) in self.ids().into_iter().zip(free.chunks_exact(2)) {
+        for (id, new) in self.ids().into_iter().zip(free.as_chunks::<2>().0) {
             let (peer, client) = self.addresses_of(id);
             for (old, new) in [peer, client].iter().zip(new) {
                 text = text.replace(&format!("\"{old}\""), &format!("\"{new}\""));

@@ -1,7 +1,11 @@
 //! A client of etcd's API that stays with one member, and reports each call as a native operation
 //! and outcome. The calls of both protocols can thus be judged as one history.
 
-#![expect(clippy::missing_errors_doc, reason = "every error is the outcome of the call")]
+#![expect(
+    clippy::missing_errors_doc,
+    clippy::result_large_err,
+    reason = "every error is the outcome of the call"
+)]
 
 use std::sync::Arc;
 use std::time::Duration;

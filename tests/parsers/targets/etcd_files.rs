@@ -186,7 +186,8 @@ fn own_snapshot() -> Vec<u8> {
 
 /// The rows of a node's snapshot in which each bucket is one page, in the order of their names.
 fn rows_in(file: &[u8]) -> Vec<[&[u8]; 3]> {
-    let mut leaves: Vec<Vec<[&[u8]; 2]>> = file.chunks_exact(4_096).skip(3).map(rows_of).collect();
+    let mut leaves: Vec<Vec<[&[u8]; 2]>> =
+        file.as_chunks::<4_096>().0.iter().skip(3).map(|page| rows_of(page)).collect();
     let buckets = leaves.pop().expect("the last page lists the buckets");
     let all = buckets.into_iter().zip(leaves);
     all.flat_map(|([name, _], rows)| rows.into_iter().map(move |[key, value]| [name, key, value]))
@@ -222,8 +223,8 @@ fn repair_bolt(input: &[u8]) -> Vec<u8> {
 /// A file as etcd has it: `key` is a branch with leaves, and the small buckets are inline.
 fn bolt_file(parts: &[&[u8]]) -> Vec<u8> {
     let mut buckets = std::collections::BTreeMap::<&[u8], Vec<[&[u8]; 2]>>::new();
-    for row in parts.chunks_exact(3) {
-        buckets.entry(row[0]).or_default().push([row[1], row[2]]);
+    for &[bucket, key, value] in parts.as_chunks().0 {
+        buckets.entry(bucket).or_default().push([key, value]);
     }
     let mut file = vec![0; 2 * PAGE_BYTES];
     let mut list = Vec::new();

@@ -245,8 +245,8 @@ impl Space {
 
     /// Counts bytes as used until the next measurement.
     pub(crate) fn spend(&self, bytes: u64) {
-        let less = |free: u64| Some(free.saturating_sub(bytes));
-        let _ = self.measured_free.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
+        let less = |free: u64| free.saturating_sub(bytes);
+        self.measured_free.update(Ordering::Relaxed, Ordering::Relaxed, less);
     }
 
     /// How many bytes a checkpoint may write.

@@ -41,7 +41,7 @@ impl RepeatedWarnings {
         let slot = &self.slots[usize::try_from(kind.finish() % SLOTS as u64).unwrap_or(0)];
         let empty = now.duration_since(self.started).as_secs() / WINDOW.as_secs() * PER_WINDOW;
         let next = |old: u64| Some(old.max(empty) + 1).filter(|new| new % PER_WINDOW <= MOST);
-        match slot.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).map(next) {
+        match slot.try_update(Ordering::Relaxed, Ordering::Relaxed, next).map(next) {
             Ok(Some(new)) if new % PER_WINDOW == MOST => Turn::LogLast,
             Ok(_) => Turn::Log,
             Err(_) => Turn::Skip,

@@ -281,7 +281,7 @@ fn print_table(survey: &NodeSurvey) -> Result<(), Failed> {
     print_line(headline(survey))?;
     let leader = survey.leader();
     let mut table = Table::new();
-    table.load_preset(NOTHING);
+    table.load_style(NOTHING);
     table.set_header([
         "NODE", "ROLE", "CLIENT", "TERM", "LAST", "COMMIT", "APPLIED", "LAG", "CONTACT", "STATE",
         "VERSION",

@@ -38,7 +38,7 @@ fn lines<T>(columns: &[&Column<T>], rows: &[T]) -> Vec<String> {
         return Vec::new();
     }
     let mut table = Table::new();
-    table.load_preset(NOTHING).set_header(columns.iter().map(|column| column.head));
+    table.load_style(NOTHING).set_header(columns.iter().map(|column| column.head));
     table.add_rows(rows.iter().map(|row| columns.iter().map(move |column| column.text(row))));
     for (drawn, column) in table.column_iter_mut().zip(columns) {
         drawn.set_padding((0, 2));

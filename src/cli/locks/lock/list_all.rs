@@ -36,7 +36,7 @@ pub(super) fn list(common: &Common) -> Result<(), Failed> {
     }
     let mut table = Table::new();
     table
-        .load_preset(NOTHING)
+        .load_style(NOTHING)
         .set_header(["NAME", "KIND", "STATE", "FOR", "HOLDER", "BY", "LEASE", "FROM"]);
     for lock in locks {
         table.add_row(row(lock, &lock["holder"], "holds")?);

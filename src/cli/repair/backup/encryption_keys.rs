@@ -4,6 +4,7 @@ use std::path::Path;
 
 use quorate_backup::Error;
 use quorate_backup::encryption::{Identities, Recipients};
+use quorate_backup::keys::Recipient;
 use quorate_tools::files::read_bounded;
 use quorate_tools::text::is_utf16;
 
@@ -31,17 +32,23 @@ fn keys_in<T: std::str::FromStr>(path: &Path, kind: &str) -> Result<Vec<T>, Erro
 
 /// Each word is a key, or a file of keys.
 pub(super) fn recipients(words: &[String]) -> Result<Recipients, Error> {
-    let mut keys = Vec::new();
+    let mut keys: Vec<Recipient> = Vec::new();
     for word in words {
         match word.trim().parse() {
             Ok(key) => keys.push(key),
             Err(_) if word.starts_with("age1") && !Path::new(word).exists() => {
                 return Err(Error::usage(format!(
-                    "--encrypt-to: {word} is mistyped, or is not a key that plain age-keygen makes"
+                    "--encrypt-to: {word} is mistyped, or is not a key that age-keygen makes"
                 )));
             }
             Err(_) => keys.extend(keys_in(Path::new(word), "public keys such as age1...")?),
         }
+    }
+    if keys.iter().any(Recipient::is_post_quantum) && !keys.iter().all(Recipient::is_post_quantum) {
+        return Err(Error::usage(
+            "--encrypt-to: post-quantum keys (age1pq1...) protect nothing beside other keys: \
+             give only one kind",
+        ));
     }
     Ok(Recipients(keys))
 }

@@ -299,7 +299,7 @@ fn is_object(line: &[u8]) -> bool {
 
 /// Whether a line has only spaces, or only tabs, which is how a spreadsheet writes an empty row.
 fn is_blank(line: &[u8]) -> bool {
-    [b' ', b'\t'].iter().any(|blank| line.iter().all(|byte| byte == blank || *byte == b'\r'))
+    b" \t".iter().any(|blank| line.iter().all(|byte| byte == blank || *byte == b'\r'))
 }
 
 /// Why a node with these limits would refuse a record.

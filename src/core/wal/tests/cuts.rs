@@ -18,7 +18,7 @@ struct Mains {
 impl Mains {
     fn spend(&self) -> io::Result<()> {
         let less = |left: usize| left.checked_sub(1);
-        let spent = self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
+        let spent = self.left.try_update(Ordering::Relaxed, Ordering::Relaxed, less);
         spent.map(drop).map_err(|_| io::Error::other("no power"))
     }
 }

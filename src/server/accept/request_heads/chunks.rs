@@ -1,7 +1,7 @@
 //! Finds the end of a chunked body.
 //!
 //! In every body that the web server accepts, a line ends one byte after its first CR
-//! (`actix-http:src/h1/chunked.rs`, 3.20). Nothing is checked here, because the server reads no
+//! (`actix-http:src/h1/chunked.rs`, 3.25). Nothing is checked here, because the server reads no
 //! further request after a body that it refuses.
 
 /// A place in a chunked body, outside the chunks' data.

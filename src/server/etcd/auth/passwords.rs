@@ -64,7 +64,7 @@ pub(super) fn verify(password: &str, stored: &Password) -> Option<String> {
         return is_right.then(|| derive_token(password, &with_token(stored.salt, "")))?;
     }
     let token = derive_token(password, stored)?;
-    bool::from(Sha256::digest(&token).ct_eq(&stored.token_hash)).then_some(token)
+    bool::from(Sha256::digest(&token).as_slice().ct_eq(&stored.token_hash)).then_some(token)
 }
 
 /// The result has the form of Quorate's own tokens, so that messages redact it too.

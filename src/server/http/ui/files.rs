@@ -6,6 +6,7 @@ use actix_web::http::header::{
     AcceptEncoding, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, ETAG, Encoding, VARY,
 };
 use actix_web::{HttpMessage, HttpRequest, HttpResponse, Resource, web};
+use quorate_protocol::hex::hex;
 use sha2::{Digest, Sha256};
 
 use super::security_headers;
@@ -49,7 +50,7 @@ impl File {
     /// Browsers keep the file, but ask before each use, so an upgrade shows at the next load. The
     /// middleware turns this response into 304, which still carries the current policy.
     fn response(&self, request: &HttpRequest, web: &Web) -> HttpResponse {
-        let tag = self.tag.get_or_init(|| format!("{:.16x}", Sha256::digest(self.gzip)));
+        let tag = self.tag.get_or_init(|| hex(&Sha256::digest(self.gzip)[..8]));
         let mut response = HttpResponse::Ok();
         security_headers::add_headers(&mut response, request, &web.gateway.node_status);
         response

@@ -46,7 +46,7 @@ impl Cluster {
             self.frozen_since(id).is_some_and(|since| now_ms >= since / 1_000 + NOTICED_MS);
         let yielding = if self.calm { Yielding::Never } else { Yielding::ToPriority };
         let yielding =
-            Some(yielding).filter(|_| self.plan.freeze.is_some() || !self.plan.knobs.priorities);
+            (self.plan.freeze.is_some() || !self.plan.knobs.priorities).then_some(yielding);
         let Some(process) = &mut self.machine_mut(id).process else { return };
         let conditions = &mut process.replica.host().conditions;
         conditions.is_state_silent = is_silent;

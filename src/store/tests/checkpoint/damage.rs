@@ -41,7 +41,8 @@ fn a_flipped_bit_never_replaces_a_good_checkpoint() {
         save(&mut store, &mut state);
         let good = state.point_in_time();
         put(&mut state, 1, bytes);
-        let changes = Some(state.take_changes()).filter(|_| !is_full);
+        let changes = state.take_changes();
+        let changes = (!is_full).then_some(changes);
         let mut damaged = state.point_in_time();
         assert!(damaged.flip_bit(b"key/1", 3));
         assert!(matches!(store.save(damaged, changes), Err(NotSaved::Memory(_))), "{bytes}");

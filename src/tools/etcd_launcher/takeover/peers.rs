@@ -8,6 +8,7 @@ use quorate_actors::runtime::sockets::tls::Tls;
 use quorate_actors::shared::node_status::first_start;
 use quorate_config::Config;
 use quorate_etcd::takeover::{Caller, Stage};
+use quorate_protocol::hex::hex;
 use rustls::{AlertDescription, CertificateError};
 use sha2::{Digest, Sha256};
 use ureq::typestate::WithoutBody;
@@ -30,7 +31,7 @@ const COPY_TIME: Duration = Duration::from_secs(1_800);
 /// Shows that a member knows `cluster.secret_file`, if there is one. No web page can send it.
 pub(super) fn pass(config: &Config) -> String {
     let secret = config.secret.as_deref().unwrap_or_default();
-    format!("{:x}", Sha256::new_with_prefix(PASS_HEADER).chain_update(secret).finalize())
+    hex(&Sha256::new_with_prefix(PASS_HEADER).chain_update(secret).finalize())
 }
 
 pub(super) fn has_auto_tls(config: &Config) -> bool {

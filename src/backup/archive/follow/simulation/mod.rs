@@ -9,10 +9,10 @@ mod invariants;
 
 use std::ops::Range;
 
-use age::x25519::Identity;
 use quorate_protocol::random::Random;
 
 use super::*;
+use crate::keys::Identity;
 use cluster::Link;
 use disk::{Disk, Fault};
 
