@@ -16,6 +16,9 @@ use quorate_actors::shared::settings::Web;
 
 use crate::browsers;
 
+/// Stands for an empty `Host`, which the web server would refuse. RFC 6761 §6.4 reserves the name.
+pub(crate) const NO_HOST: &str = "invalid";
+
 /// The reason to refuse a request, if any. `clients` returns the members' client addresses. With
 /// `nameless`, a request without a host is accepted; browsers never send one.
 #[must_use]
@@ -71,8 +74,8 @@ pub(super) fn host_of(uri: &Uri, headers: &HeaderMap) -> String {
         let text = authority.as_str();
         return text.rsplit_once('@').map_or(text, |(_, host)| host).to_owned();
     }
-    let named = headers.get(HOST).map(HeaderValue::as_bytes).unwrap_or_default();
-    String::from_utf8_lossy(named).into_owned()
+    let named = headers.get(HOST).filter(|host| *host != NO_HOST).map(HeaderValue::as_bytes);
+    String::from_utf8_lossy(named.unwrap_or_default()).into_owned()
 }
 
 /// The response to a refused request.

@@ -83,7 +83,7 @@ fn in_chunks(mut value: &str, random: &mut Random) -> String {
         let extension = pick(random, &["", "", " ", ";a=1", "\t;0=\"f\""]);
         parts.push(format!("{size}{extension}\r\n{chunk}\r\n"));
     }
-    let end = pick(random, &["0", "00;a", "0\r\nA: 1\r\nB: 2", "0\r\nA: \n\n1"]);
+    let end = pick(random, &["0", "00;a", "0\r\nA: 1\r\nB: 2"]);
     parts.concat() + end + "\r\n\r\n"
 }
 
@@ -153,6 +153,38 @@ async fn curl_may_post_nothing_through_nginx_and_leave_its_url_as_typed() {
         ask(address, "GET", "/v1/kv?prefix=é<", &[], "").json()["entries"][0]["key"],
         "é<1>"
     );
+}
+
+/// A proxy may end the body at the bare line feeds, and take the rest for another request.
+#[tokio::test]
+async fn a_trailer_with_a_bare_line_feed_writes_nothing_and_ends_the_connection() {
+    let cluster = Cluster::start(quorate(), 1, "");
+    let client = cluster.client().await;
+    client.put("a", "old").await.unwrap();
+    let put = "PUT /v1/kv/a HTTP/1.1\r\nHost: localhost\r\n";
+    let chunks = "Transfer-Encoding: chunked\r\n\r\n3\r\nnew\r\n0\r\nA: \n\n1\r\n\r\n";
+    let both = format!("{put}{chunks}{put}Content-Length: 4\r\n\r\nnext");
+    let mut connection = connect(cluster.endpoint(1));
+    connection.get_mut().write_all(both.as_bytes()).unwrap();
+    let mut responses = String::new();
+    connection.read_to_string(&mut responses).unwrap();
+    assert!(!responses.contains("HTTP/1.1 200"), "{responses}");
+    assert_eq!(ask(cluster.endpoint(1), "GET", "/v1/kv/a", &[], "").body, "old");
+}
+
+#[tokio::test]
+async fn scripts_and_health_checks_may_repeat_a_type_or_send_an_odd_host() {
+    let cluster = Cluster::start(quorate(), 1, "");
+    cluster.client().await.put("key", "there").await.unwrap();
+    let get = |path, headers| {
+        let head = format!("GET {path} HTTP/1.1\r\n{headers}\r\nConnection: close\r\n\r\n");
+        raw(cluster.endpoint(1), &head).status
+    };
+    let twice = "Host: localhost\r\nContent-Type: text/plain\r\ncontent-type: text/plain";
+    assert_eq!(get("/v1/kv/key", twice), 200);
+    for host in ["Host:", "Host: /run/proxy.sock", "Host: evil.example/@localhost"] {
+        assert_eq!([get("/healthz", host), get("/v1/kv/key", host)], [200, 403], "{host}");
+    }
 }
 
 #[test]

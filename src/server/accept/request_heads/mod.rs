@@ -2,13 +2,17 @@
 //! reads them. A handler cannot do that, because the server decides while it parses.
 //!
 //! * After `Connection: upgrade`, the server closes the connection, whatever the response says
-//!   (`actix-http:src/h1/codec.rs`, 3.20). Java offers an upgrade with every request, and so does a
+//!   (`actix-http:src/h1/codec.rs`, 3.25). Java offers an upgrade with every request, and so does a
 //!   usual configuration of nginx. The offer is removed, unless it is a websocket's handshake.
-//! * After `Upgrade: websocket`, it takes all further input as the body. Some proxies add that to
-//!   every request. It is removed too, unless the request is a GET with a `Sec-WebSocket-Key`.
+//! * After `Upgrade: websocket` with that offer, it takes all further input as the body. Some proxies
+//!   add both to every request. It is removed too, unless the request is a GET with a
+//!   `Sec-WebSocket-Key`.
 //! * It refuses a POST in HTTP/1.0 without a length (`actix-http:src/h1/decoder.rs`), as nginx
 //!   sends it for `curl -X POST`. It has no body (RFC 9112 §6.3), so it gets the length 0.
 //! * It refuses some bytes in a URL that curl sends as they were typed. They are percent-encoded.
+//! * It refuses a second `Content-Type`, and a `Host` that is empty or has more than a name and a
+//!   port. Scripts and health checks send those. The first type counts, and the host is left for
+//!   `browsers::origin` to judge.
 //!
 //! A body must never be mistaken for a head. So this uses the server's own parser for heads, and
 //! follows only a body with one `Content-Length`, or in chunks. After any other, and after a
@@ -23,6 +27,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use httparse::{Header, Request, Status};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use crate::browsers::origin::NO_HOST;
 use chunks::Place;
 
 mod chunks;
@@ -172,6 +177,7 @@ fn judge_head(input: &[u8]) -> Verdict {
     };
     let mut declared = None;
     let (mut offers_upgrade, mut offers_websocket, mut has_key) = (false, false, false);
+    let (mut types, mut has_odd_host) = (0, false);
     let unknown = (THE_REST, None);
     for header @ Header { name, value } in request.headers.iter() {
         if name.eq_ignore_ascii_case("content-length") {
@@ -182,43 +188,48 @@ fn judge_head(input: &[u8]) -> Verdict {
             declared = Some(if is_chunked { (0, Some(Place::START)) } else { unknown });
         } else if name.eq_ignore_ascii_case("connection") {
             offers_upgrade |= options(value).any(is_upgrade);
+        } else if name.eq_ignore_ascii_case("host") {
+            has_odd_host |= value.is_empty() || value.iter().copied().any(is_refused_in_host);
         }
+        types += usize::from(is_type(header));
         offers_websocket |= is_websocket(header);
         has_key |= name.eq_ignore_ascii_case("sec-websocket-key");
     }
-    if offers_websocket && has_key && request.method == Some("GET") {
-        return Verdict::Unchanged(THE_REST, None);
-    }
-    offers_upgrade |= offers_websocket;
-    let body =
-        if request.method == Some("CONNECT") { unknown } else { declared.unwrap_or_default() };
+    let is_handshake = offers_websocket && has_key && request.method == Some("GET");
+    let ends_http = is_handshake || request.method == Some("CONNECT");
+    let body = if ends_http { unknown } else { declared.unwrap_or_default() };
     let needs_length =
         declared.is_none() && request.version == Some(0) && request.method == Some("POST");
-    if offers_upgrade || needs_length || request.path.unwrap_or_default().bytes().any(is_refused) {
-        let head = rewrite(&request, needs_length).expect("writing to memory cannot fail");
-        return Verdict::Rewritten { length, head: head.into(), body };
+    let has_odd_path = request.path.unwrap_or_default().bytes().any(is_refused);
+    let has_vain_offer = (offers_upgrade || offers_websocket) && !is_handshake;
+    if has_vain_offer || needs_length || has_odd_path || has_odd_host || types > 1 {
+        let head = rewrite(&request, has_vain_offer, needs_length);
+        let head = head.expect("writing to memory cannot fail").into();
+        return Verdict::Rewritten { length, head, body };
     }
     Verdict::Unchanged(body.0.saturating_add(length as u64), body.1)
 }
 
-fn rewrite(request: &Request<'_, '_>, needs_length: bool) -> Result<Vec<u8>> {
+fn rewrite(request: &Request<'_, '_>, drops_offer: bool, needs_length: bool) -> Result<Vec<u8>> {
     let mut head = Vec::new();
     write!(head, "{} ", request.method.unwrap_or_default())?;
-    for byte in request.path.unwrap_or_default().bytes() {
-        if is_refused(byte) {
-            write!(head, "%{byte:02X}")?;
-        } else {
-            head.push(byte);
-        }
-    }
+    head.extend(encoded(request.path.unwrap_or_default().as_bytes(), is_refused)?);
     write!(head, " HTTP/1.{}\r\n", request.version.unwrap_or_default())?;
     let mut add = |name: &str, value: &[u8]| {
         for part in [name.as_bytes(), b": ", value, b"\r\n"] {
             head.extend_from_slice(part);
         }
     };
-    for Header { name, value } in request.headers.iter().filter(|it| !is_websocket(it)) {
-        if name.eq_ignore_ascii_case("connection") {
+    let mut has_type = false;
+    for header @ Header { name, value } in request.headers.iter() {
+        let is_second_type = is_type(header) && std::mem::replace(&mut has_type, true);
+        if is_second_type || (drops_offer && is_websocket(header)) {
+            continue;
+        }
+        if name.eq_ignore_ascii_case("host") {
+            let host = if value.is_empty() { NO_HOST.as_bytes() } else { value };
+            add(name, &encoded(host, is_refused_in_host)?);
+        } else if drops_offer && name.eq_ignore_ascii_case("connection") {
             // The server refuses a head with that many, so further ones would only take memory.
             let kept = options(value).filter(|it| !is_upgrade(it)).take(HEADERS + 1);
             kept.for_each(|option| add(name, option));
@@ -233,6 +244,18 @@ fn rewrite(request: &Request<'_, '_>, needs_length: bool) -> Result<Vec<u8>> {
     Ok(head)
 }
 
+fn encoded(text: &[u8], is_refused: fn(u8) -> bool) -> Result<Vec<u8>> {
+    let mut out = Vec::with_capacity(text.len());
+    for &byte in text {
+        if is_refused(byte) {
+            write!(out, "%{byte:02X}")?;
+        } else {
+            out.push(byte);
+        }
+    }
+    Ok(out)
+}
+
 /// The items of a `Connection` header.
 fn options(value: &[u8]) -> impl Iterator<Item = &[u8]> {
     value.split(|byte| *byte == b',').map(<[u8]>::trim_ascii)
@@ -242,6 +265,10 @@ fn is_websocket(Header { name, value }: &Header<'_>) -> bool {
     is_upgrade(name.as_bytes()) && value.trim_ascii().eq_ignore_ascii_case(b"websocket")
 }
 
+fn is_type(header: &Header<'_>) -> bool {
+    header.name.eq_ignore_ascii_case("content-type")
+}
+
 fn is_upgrade(option: &[u8]) -> bool {
     option.eq_ignore_ascii_case(b"upgrade")
 }
@@ -249,6 +276,11 @@ fn is_upgrade(option: &[u8]) -> bool {
 /// Whether the server refuses this byte in a path or in a query (`http:src/uri/path.rs`, 0.2).
 fn is_refused(byte: u8) -> bool {
     matches!(byte, b'"' | b'<' | b'>' | b'`' | 0x80..)
+}
+
+/// From `actix-http:src/h1/decoder.rs`.
+fn is_refused_in_host(byte: u8) -> bool {
+    matches!(byte, b'@' | b'/' | b'?' | b'#')
 }
 
 #[cfg(test)]
