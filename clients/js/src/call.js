@@ -54,10 +54,8 @@ export class Call {
   deadline;
   deadlineIndex = 0;
   stopListening = ignore;
-  /** @type {(ok: Arguments) => void} */
-  #resolve = ignore;
-  /** @type {(error: unknown) => void} */
-  #reject = ignore;
+  /** @type {PromiseWithResolvers<Arguments>} */
+  #outcome = Promise.withResolvers();
 
   /**
    * @param {string} name
@@ -71,10 +69,7 @@ export class Call {
     this.isWrite = !READS.has(name);
     this.isRenewal = name === "lease_keep_alive";
     /** @type {Promise<Arguments>} */
-    this.answer = new Promise((resolve, reject) => {
-      this.#resolve = resolve;
-      this.#reject = reject;
-    });
+    this.answer = this.#outcome.promise;
   }
 
   /** Whether it renews the session. Other reads do not. */
@@ -85,13 +80,13 @@ export class Call {
   /** @param {Arguments} ok */
   succeed(ok) {
     this.#finish();
-    this.#resolve(ok);
+    this.#outcome.resolve(ok);
   }
 
   /** @param {unknown} error */
   fail(error) {
     this.#finish();
-    this.#reject(error);
+    this.#outcome.reject(error);
   }
 
   #finish() {

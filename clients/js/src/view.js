@@ -93,15 +93,13 @@ export class View {
       this.#hasUnseenChanges = false;
       return;
     }
-    let stopListening = () => {};
-    await new Promise((resolve, reject) => {
-      const waiter = { resolve, reject };
-      this.#waiters.add(waiter);
-      stopListening = onAbort(signal, () => {
-        this.#waiters.delete(waiter);
-        reject(signal?.reason);
-      });
-    }).finally(() => stopListening());
+    const waiter = Promise.withResolvers();
+    this.#waiters.add(waiter);
+    const stopListening = onAbort(signal, () => {
+      this.#waiters.delete(waiter);
+      waiter.reject(signal?.reason);
+    });
+    await waiter.promise.finally(stopListening);
   }
 
   /** Stops the updates. The last entries stay readable. */

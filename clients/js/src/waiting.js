@@ -85,10 +85,9 @@ export function waitAtMost(limitMs, promise) {
  */
 export async function sleep(delayMs, signal) {
   if (delayMs <= 0) return;
-  let remove = () => {};
-  await waitAtMost(delayMs, new Promise((resolve) => {
-    remove = onAbort(signal, () => resolve(undefined));
-  }));
+  const aborted = Promise.withResolvers();
+  const remove = onAbort(signal, () => aborted.resolve(undefined));
+  await waitAtMost(delayMs, aborted.promise);
   remove();
 }
 
