@@ -1,4 +1,5 @@
 //! The two kinds of keys that `age-keygen` makes: X25519 by default, and post-quantum with `-pq`.
+//! Both are read in upper or lower case, as Bech32 allows. The crate reads only what `age` writes.
 
 #![expect(deprecated, reason = "the crate deprecates X25519, which most users' keys are")]
 
@@ -39,6 +40,7 @@ impl FromStr for Recipient {
     type Err = NotAKey;
 
     fn from_str(text: &str) -> Result<Self, NotAKey> {
+        let text = text.to_ascii_lowercase();
         let post_quantum = || text.parse().ok().map(Box::new).map(Self::PostQuantum);
         text.parse().ok().map(Self::X25519).or_else(post_quantum).ok_or(NotAKey)
     }
@@ -88,6 +90,7 @@ impl FromStr for Identity {
     type Err = NotAKey;
 
     fn from_str(text: &str) -> Result<Self, NotAKey> {
+        let text = text.to_ascii_uppercase();
         let post_quantum = || text.parse().ok().map(Box::new).map(Self::PostQuantum);
         text.parse().ok().map(Self::X25519).or_else(post_quantum).ok_or(NotAKey)
     }

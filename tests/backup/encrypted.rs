@@ -74,6 +74,36 @@ async fn an_encrypted_backup_or_archive_shows_no_value_and_needs_its_key() {
     }
 }
 
+#[test]
+fn no_message_repeats_a_private_key_wherever_it_stands() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("old"), "age-encryption.org/v1\n").unwrap();
+    let key = Identity::generate();
+    let (secret, public) = (key.to_string().expose_secret().to_owned(), key.to_public());
+    for given in [format!("{public}\n{secret}"), format!("{public},{secret}"), secret[1..].into()] {
+        for line in ["save new --encrypt-to", "verify old --identity"] {
+            let mut command = Command::new(quorate());
+            command.current_dir(&dir).args(["--endpoints", "127.0.0.1:1", "backup"]);
+            let refused = run(command.args(split(line)).arg(&given));
+            let is_about_keys = refused.err.contains("key") || refused.err.contains("KEY");
+            assert!(refused.code != Some(0) && is_about_keys, "{}", refused.err);
+            assert!(!refused.err.contains(&secret[20..40]) && refused.err.len() < 500, "{line}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn keys_work_in_upper_and_in_lower_case() {
+    let cluster = Cluster::start(quorate(), 1, "");
+    fill(&cluster, 1).await;
+    let (file, public) = new_key(cluster.dir.path(), "key");
+    std::fs::write(&file, std::fs::read_to_string(&file).unwrap().to_lowercase()).unwrap();
+    let saved = cluster.quorate(&["backup", "save", "-", "--encrypt-to", &public.to_uppercase()]);
+    assert_eq!(saved.code, Some(0), "{}", saved.err);
+    let verify = cluster.command(&["backup", "verify", "-", "--identity", &file]);
+    run_with_input(verify, &saved.raw_out).success();
+}
+
 #[tokio::test]
 #[ignore = "needs the program age"]
 async fn the_program_age_and_quorate_read_each_others_files() {

@@ -10,6 +10,22 @@ use quorate_tools::text::is_utf16;
 
 const KEY_FILE_BYTES: u64 = 1 << 20;
 const PRIVATE: &str = "AGE-SECRET-KEY-";
+/// A key has at least 59 letters and digits in a row, and few words in a path have this many.
+const LONGEST_WORD: usize = 24;
+
+/// An argument as a message may repeat it: without whatever could be part of a key.
+fn without_keys(argument: &str) -> String {
+    let runs = argument.split_inclusive(|letter: char| !letter.is_ascii_alphanumeric());
+    runs.map(|run| {
+        let end = run.trim_start_matches(|letter: char| letter.is_ascii_alphanumeric());
+        if run.len() - end.len() <= LONGEST_WORD {
+            return run.to_owned();
+        }
+        let public_start = if run.starts_with("age1") { &run[..12] } else { "" };
+        format!("{public_start}...{end}")
+    })
+    .collect()
+}
 
 /// Parses the lines of a file of keys. A line may be a secret, so no message repeats one.
 fn keys_in<T: std::str::FromStr>(path: &Path, kind: &str) -> Result<Vec<T>, Error> {
@@ -17,6 +33,7 @@ fn keys_in<T: std::str::FromStr>(path: &Path, kind: &str) -> Result<Vec<T>, Erro
     if name.to_ascii_uppercase().contains(PRIVATE) {
         return Err(Error::usage(format!("a private key was given in place of a file of {kind}")));
     }
+    let name = if path.exists() { name.into_owned() } else { without_keys(&name) };
     let read = std::fs::File::open(path).and_then(|file| read_bounded(file, KEY_FILE_BYTES));
     let bytes = read.map_err(|error| Error::file(&name, &error))?;
     if is_utf16(&bytes) {
@@ -37,6 +54,7 @@ pub(super) fn recipients(words: &[String]) -> Result<Recipients, Error> {
         match word.trim().parse() {
             Ok(key) => keys.push(key),
             Err(_) if word.starts_with("age1") && !Path::new(word).exists() => {
+                let word = without_keys(word);
                 return Err(Error::usage(format!(
                     "--encrypt-to: {word} is mistyped, or is not a key that age-keygen makes"
                 )));
