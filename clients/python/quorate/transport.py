@@ -49,7 +49,7 @@ NEXT_IP_SECONDS = 0.25
 """How long one IP address of a host is tried before the next one joins in (RFC 8305)."""
 BUGS = (AttributeError, ImportError, NameError, NotImplementedError, TypeError)
 """Errors of a dial that no node and no network can cause."""
-CLIENT_NAME = "quorate-python/0.8.0"
+CLIENT_NAME = "quorate-python/0.9.0"
 
 log = logging.getLogger("quorate")
 
