@@ -14,7 +14,6 @@ use quorate_protocol::types::{Index, NodeId, StoreId};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::runtime::fatal::{exit, fatal};
-use crate::runtime::log_target;
 use crate::shared::node_status::metadata_handle::{Metadata, Write};
 
 /// Others reach it through [`Metadata`].
@@ -104,6 +103,6 @@ impl StreamHandler<Write> for MetadataActor {
 
 fn warn_if_unsaved(what: &str, result: io::Result<()>) {
     if let Err(error) = result {
-        log::warn!(target: log_target::METADATA_WRITER, "node: cannot save {what}: {error}");
+        log::warn!("node: cannot save {what}: {error}");
     }
 }

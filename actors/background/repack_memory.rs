@@ -11,7 +11,7 @@ use quorate_state::kv::{Repack, in_words};
 
 use crate::messages::RepackSome;
 use crate::monitoring::metrics::Metrics;
-use crate::runtime::{log_target, tasks};
+use crate::runtime::tasks;
 use crate::shared::node_status::NodeStatus;
 use crate::state_machine_actor::StateMachineActor;
 
@@ -39,7 +39,6 @@ pub(crate) fn start(
             metrics.repacked_bytes.inc_by(pass.moved_bytes());
             metrics.repacks.inc();
             log::debug!(
-                target: log_target::REPACK_MEMORY,
                 "memory: moved {} in {worked:.0?}; {} were resident for {} of data",
                 in_words(pass.moved_bytes()),
                 in_words(before.used_bytes),

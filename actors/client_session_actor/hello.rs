@@ -14,7 +14,6 @@ use super::{ClientSessionActor, Phase};
 use crate::gateway::auth::caller::Caller;
 use crate::gateway::{Batch, Bound, Client};
 use crate::messages::{Bind, HelloAnswer, HelloReply, Unbind};
-use crate::runtime::log_target;
 use crate::shared::budget::ConnectionSlot;
 
 /// The session that a `hello` asks for.
@@ -80,10 +79,7 @@ impl HelloState {
 impl ClientSessionActor {
     pub(super) fn greet(&mut self, hello: &Hello, ctx: &mut Context<Self>) {
         if let Some(client) = &hello.client {
-            log::debug!(
-                target: log_target::SESSION_HELLO,
-                "client: connection {} is {client}", self.connection
-            );
+            log::debug!("client: connection {} is {client}", self.connection);
             if let Some(meter) = self.client.meter() {
                 meter.rename(client.as_bytes());
             }

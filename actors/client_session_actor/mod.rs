@@ -37,7 +37,7 @@ use crate::messages::{
     SocketClosed, Unbound, WatchEnd, Written,
 };
 use crate::monitoring::metrics::{Metrics, Timers};
-use crate::runtime::{log_target, supervisor};
+use crate::runtime::supervisor;
 use crate::shared::budget::{Account, ROOM_INTERVAL};
 
 mod ending;
@@ -291,10 +291,7 @@ impl ClientSessionActor {
         self.output.flush_answers(most, has_session, node_status, |id, is_ok| {
             if let Phase::Open(session) = self.phase {
                 let session = SessionId::or_zero(session);
-                log::trace!(
-                    target: log_target::SESSION,
-                    "request {session}:{id} answered, ok: {is_ok}"
-                );
+                log::trace!("request {session}:{id} answered, ok: {is_ok}");
             }
             if self.ending.is_bye(id) && is_ok {
                 self.phase = Phase::Leaving;
@@ -391,10 +388,7 @@ impl ClientSessionActor {
 
     fn close(&mut self, code: u16, reason: &str, ctx: &mut Context<Self>) {
         if code != 1000 {
-            log::debug!(
-                target: log_target::SESSION,
-                "client: connection {} closed: {code} {reason}", self.connection
-            );
+            log::debug!("client: connection {} closed: {code} {reason}", self.connection);
         }
         self.phase = Phase::Leaving;
         self.input.clear();

@@ -19,7 +19,7 @@ use crate::gateway::{Batch, Client, WriteId};
 use crate::messages::Inbox;
 use crate::messages::reply::{Outcome, Reply};
 use crate::monitoring::client_stats::Activity;
-use crate::runtime::{log_target, tasks};
+use crate::runtime::tasks;
 use crate::shared::node_status::level_exchange::draw;
 
 impl ClientSessionActor {
@@ -36,7 +36,6 @@ impl ClientSessionActor {
             (Phase::New, Op::Hello(hello)) => self.greet(hello, ctx),
             (Phase::Open(session), op) if !matches!(op, Op::Hello(_)) => {
                 log::trace!(
-                    target: log_target::SESSION_REQUESTS,
                     "request {}:{id} {name} came in on connection {}",
                     SessionId::or_zero(session),
                     self.connection

@@ -8,7 +8,6 @@ use quorate_raft::LogFindings;
 use super::LogStoreActor;
 use crate::messages::MendLog;
 use crate::runtime::fatal::log_failed;
-use crate::runtime::log_target;
 use crate::shared::events::timeline;
 
 impl LogStoreActor {
@@ -36,7 +35,7 @@ impl LogStoreActor {
     }
 
     fn announce(&self, what: &str) {
-        log::warn!(target: log_target::LOG_STORE, "log: {what}. Check this disk");
+        log::warn!("log: {what}. Check this disk");
         let node = self.parts.shared.node();
         self.parts.event_store.record(timeline::ALARM, format!("On n{node}, {what}."));
     }

@@ -21,7 +21,7 @@ use crate::monitoring::metrics::Metrics;
 use crate::runtime::clock::Clock;
 use crate::runtime::fatal::{exit, fatal, log_failed};
 use crate::runtime::logging::trace;
-use crate::runtime::{log_target, thread_progress};
+use crate::runtime::thread_progress;
 use crate::shared::node_status::event_store_handle::EventStore;
 use crate::shared::node_status::findings::SharedFindings;
 use crate::shared::node_status::latencies::Latencies;
@@ -158,7 +158,7 @@ impl LogStoreActor {
             self.parts.findings.update(|found| found.note_sync(now, is_slow.then_some(took)));
         }
         if is_slow {
-            log::warn!(target: log_target::LOG_STORE, "log: a sync took {} ms", took.as_millis());
+            log::warn!("log: a sync took {} ms", took.as_millis());
         }
     }
 }
@@ -220,10 +220,7 @@ impl Handler<Fetch> for LogStoreActor {
             if peer == self.parts.shared.node() {
                 log_failed(&error);
             }
-            log::warn!(
-                target: log_target::LOG_STORE,
-                "log: {error}. Node {peer} gets a snapshot instead"
-            );
+            log::warn!("log: {error}. Node {peer} gets a snapshot instead");
             self.parts.findings.note_log_error(&error);
             None
         });

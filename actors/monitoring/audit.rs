@@ -9,7 +9,6 @@ use quorate_protocol::wire::client::{Failure, KeyRange, OpResult, Success};
 use quorate_state::kv::WriteOp;
 use quorate_state::kv::copy::CopyOp;
 
-use crate::runtime::log_target;
 use crate::runtime::logging::or_unknown;
 use crate::shared::events::timeline::{self, Incident, LARGE_DELETE};
 use crate::shared::node_status::NodeStatus;
@@ -141,7 +140,7 @@ impl AuditedAction {
                 let plural = if keys == 1 { "" } else { "s" };
                 let text =
                     format!("{}: removed {keys} key{plural}, at revision {revision}", self.text);
-                log::info!(target: log_target::AUDIT, "audit: {text}");
+                log::info!("audit: {text}");
                 self.event_store.report(match self.kind {
                     timeline::DELETE => Incident::Delete { who: self.who, text, keys, revision },
                     kind => Incident::Plain { kind, text },
@@ -158,18 +157,12 @@ impl AuditedAction {
         }
         match result {
             Ok(()) if index.0 != 0 => {
-                log::info!(
-                    target: log_target::AUDIT,
-                    "audit: {}: done, at log index {index}", self.text
-                );
+                log::info!("audit: {}: done, at log index {index}", self.text);
             }
-            Ok(()) => log::info!(target: log_target::AUDIT, "audit: {}: done", self.text),
+            Ok(()) => log::info!("audit: {}: done", self.text),
             // The client retries after these errors, and the retry is logged instead.
             Err(failure) if failure.code.is_refusal() => {}
-            Err(failure) => log::info!(
-                target: log_target::AUDIT,
-                "audit: {}: refused, {}", self.text, failure.code
-            ),
+            Err(failure) => log::info!("audit: {}: refused, {}", self.text, failure.code),
         }
     }
 }

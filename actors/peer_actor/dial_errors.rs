@@ -10,7 +10,6 @@ use tokio_tungstenite::tungstenite::error::ProtocolError;
 use tokio_tungstenite::tungstenite::http::StatusCode;
 
 use super::dial_address::Dial;
-use crate::runtime::log_target;
 use crate::runtime::logging::Repeated;
 
 /// Why there is no connection.
@@ -95,10 +94,7 @@ impl DialErrors {
     pub(super) fn say(&mut self, dial: &Dial, error: &str) {
         let since = *self.since.get_or_insert_with(Instant::now);
         if since.elapsed() >= QUIET_TIME && self.said.is_due(error) {
-            log::warn!(
-                target: log_target::PEER_DIAL_ERRORS,
-                "peer: cannot reach node {} at {}: {error}", dial.peer, dial.way.address
-            );
+            log::warn!("peer: cannot reach node {} at {}: {error}", dial.peer, dial.way.address);
         }
     }
 }

@@ -28,7 +28,6 @@ use super::handshake::{STORE_HEADER, judge_certificate, store_in, store_ping};
 use super::hello::shake_hands;
 use super::pings::Pings;
 use crate::messages::{LinkDown, LinkUp, Received};
-use crate::runtime::log_target;
 use crate::runtime::sockets::keepalive;
 use crate::runtime::sockets::tls::to_peers;
 use crate::shared::node_status::first_start;
@@ -76,10 +75,7 @@ pub(crate) async fn keep_connected(
         let started = Instant::now();
         let ended = match connect(&mut dial, max_wait).await {
             Ok(socket) => {
-                log::info!(
-                    target: log_target::PEER_LINK,
-                    "peer: connected to node {} at {}", dial.peer, dial.way.address
-                );
+                log::info!("peer: connected to node {} at {}", dial.peer, dial.way.address);
                 pause = SHORTEST_PAUSE;
                 max_wait = SHORTEST_HANDSHAKE;
                 said = DialErrors::default();
@@ -95,7 +91,6 @@ pub(crate) async fn keep_connected(
                     () = hang_up.notified() => "the queued entries are outdated".to_owned(),
                 };
                 log::info!(
-                    target: log_target::PEER_LINK,
                     "peer: lost the connection to node {}: {}",
                     dial.peer,
                     plain_end(&ended)
@@ -111,10 +106,7 @@ pub(crate) async fn keep_connected(
                 error.why
             }
         };
-        log::trace!(
-            target: log_target::PEER_LINK,
-            "peer: node {}: {ended} after {:?}", dial.peer, started.elapsed()
-        );
+        log::trace!("peer: node {}: {ended} after {:?}", dial.peer, started.elapsed());
         down.do_send(LinkDown);
         dial.node_status.peers.traffic.of(dial.peer).failures.inc();
         let millis = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);

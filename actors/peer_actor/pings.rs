@@ -12,7 +12,6 @@ use quorate_core::health::{Offset, Offsets, too_far};
 use quorate_protocol::types::{Index, NodeId};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
-use crate::runtime::log_target;
 use crate::shared::node_status::NodeStatus;
 use crate::shared::node_status::peer_traffic::PeerTraffic;
 
@@ -125,7 +124,7 @@ impl<'a> Pings<'a> {
         let warning = too_far(self.peer, round_trip, raft.election_timeout);
         let is_due = self.warned.is_none_or(|warned| warned.elapsed() > WARN_EVERY);
         if let Some(warning) = warning.filter(|_| both_vote && is_due) {
-            log::warn!(target: log_target::PEER_PINGS, "peer: {warning}");
+            log::warn!("peer: {warning}");
             self.warned = Some(Instant::now());
         }
     }

@@ -15,7 +15,6 @@ use quorate_state::kv::in_words;
 
 use super::NodeParts;
 use crate::runtime::clock::Clock;
-use crate::runtime::log_target;
 use crate::runtime::logging::Repeated;
 use crate::shared::events::describe::sentence;
 use crate::shared::events::{Event, EventKind, timeline};
@@ -141,17 +140,13 @@ impl EventRecorder {
         let quota = self.shared.quota_bytes();
         let (logged_quota, is_full) = &mut self.quota;
         if std::mem::replace(logged_quota, quota) != quota {
-            log::info!(
-                target: log_target::EVENT_RECORDER,
-                "quota: {}, the lowest of the members", in_words(quota)
-            );
+            log::info!("quota: {}, the lowest of the members", in_words(quota));
         }
         // A store may cross its quota with every write, so the recovery is logged only once there
         // is some room.
         if !*is_full && size >= quota {
             *is_full = true;
             log::warn!(
-                target: log_target::EVENT_RECORDER,
                 "quota: the store has {} of data, and its quota is {} (storage.quota_bytes): writes \
                  that add data are refused. To make room, {}; or raise the quota",
                 in_words(size),
@@ -160,7 +155,7 @@ impl EventRecorder {
             );
         } else if *is_full && size < quota - quota / 32 {
             *is_full = false;
-            log::info!(target: log_target::EVENT_RECORDER, "quota: the store has room again");
+            log::info!("quota: the store has room again");
         }
     }
 
@@ -169,14 +164,10 @@ impl EventRecorder {
     fn log_disk(&mut self, hangs: bool) {
         match (std::mem::replace(&mut self.disk_hangs, hangs), hangs) {
             (false, true) => log::warn!(
-                target: log_target::EVENT_RECORDER,
                 "alarm: {DISK_HANGS}: this node has waited for its disk for more than a second: look \
                  at that disk"
             ),
-            (true, false) => log::info!(
-                target: log_target::EVENT_RECORDER,
-                "alarm: {DISK_HANGS} has ended"
-            ),
+            (true, false) => log::info!("alarm: {DISK_HANGS} has ended"),
             (false, false) | (true, true) => {}
         }
     }
@@ -245,13 +236,13 @@ fn log_note(note: &Note) {
         | Note::WentBack { .. }
         | Note::Dropped { .. }
         | Note::NeedsSnapshot { .. } => {
-            log::warn!(target: log_target::EVENT_RECORDER, "raft: {note}");
+            log::warn!("raft: {note}");
         }
         Note::Voted { .. }
         | Note::AsksPreVotes { .. }
         | Note::WouldVote { .. }
         | Note::NoVote { .. }
-        | Note::Serves { .. } => log::debug!(target: log_target::EVENT_RECORDER, "raft: {note}"),
+        | Note::Serves { .. } => log::debug!("raft: {note}"),
         Note::Follows { .. }
         | Note::Campaigns { .. }
         | Note::Leads { .. }
@@ -261,6 +252,6 @@ fn log_note(note: &Note) {
         | Note::Transfers { .. }
         | Note::TransferFailed { .. }
         | Note::Installed { .. }
-        | Note::Truncated { .. } => log::info!(target: log_target::EVENT_RECORDER, "raft: {note}"),
+        | Note::Truncated { .. } => log::info!("raft: {note}"),
     }
 }

@@ -12,7 +12,7 @@ use quorate_raft as raft;
 use crate::messages::{DropBacklog, Retire, Transmit};
 use crate::peer_actor::dial_address::Dialler;
 use crate::peer_actor::{self, PeerActor};
-use crate::runtime::{log_target, tasks};
+use crate::runtime::tasks;
 
 /// The most non-members that this node dials at a time.
 const MOST_GUESTS: usize = 16;
@@ -146,10 +146,7 @@ impl Peers {
         }
         let guests = self.open.keys().filter(|other| self.is_guest(**other)).count();
         if guests >= MOST_GUESTS && !self.open.contains_key(&id) {
-            log::debug!(
-                target: log_target::RAFT_PEERS,
-                "peer: node {id} is not a member, and the limit on guests is reached"
-            );
+            log::debug!("peer: node {id} is not a member, and the limit on guests is reached");
             return;
         }
         self.reach(id, address);

@@ -9,7 +9,7 @@ use quorate_core::replica::{self, Conditions, Observation, Yielding};
 use super::lag_tolerance::{LagTolerance, Progress};
 use crate::messages::Question;
 use crate::messages::reply::{Connection, Reply};
-use crate::runtime::{log_target, supervisor};
+use crate::runtime::supervisor;
 use crate::shared::node_status::NodeStatus;
 use crate::shared::node_status::level_exchange;
 use crate::shared::settings::Settings;
@@ -101,13 +101,9 @@ impl replica::Host for ProcessHost {
             }
             Observation::Published { old, new } => self.node_status.leadership.announce(old, new),
             Observation::RaisesRevision { from, to, is_by_clock } => {
-                log::info!(
-                    target: log_target::RAFT_HOST,
-                    "raft: raising the restored store's revision from {from} to {to}"
-                );
+                log::info!("raft: raising the restored store's revision from {from} to {to}");
                 if !is_by_clock {
                     log::warn!(
-                        target: log_target::RAFT_HOST,
                         "raft: the new revision is normally taken from the time, but this \
                          machine's clock is wrong or behind the backup's revision. The revisions \
                          may overlap those of another restored cluster: see `restore \

@@ -4,7 +4,6 @@
 pub mod clock;
 pub mod fatal;
 pub mod histogram;
-pub(crate) mod log_target;
 pub mod logging;
 mod procfs;
 pub mod sockets;

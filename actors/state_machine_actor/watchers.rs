@@ -18,7 +18,7 @@ use crate::messages::{
 };
 use crate::monitoring::metrics::Metrics;
 use crate::runtime::time_slice::Slice;
-use crate::runtime::{log_target, tasks, value_reads};
+use crate::runtime::{tasks, value_reads};
 use crate::shared::applied_state::SharedState;
 use crate::shared::settings::Queues;
 
@@ -109,10 +109,7 @@ impl Watchers {
             let is_own = matches!(why, WatchEnd::Cancelled | WatchEnd::Closed);
             let level = if is_own { log::Level::Debug } else { log::Level::Info };
             let reason = why.as_str();
-            log::log!(
-                target: log_target::WATCHERS,
-                level, "watch: {count} watch(es) of connection {connection} ended: {reason}"
-            );
+            log::log!(level, "watch: {count} watch(es) of connection {connection} ended: {reason}");
             self.metrics.watches_ended(why.as_str(), count);
         }
     }

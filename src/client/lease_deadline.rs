@@ -8,9 +8,6 @@ use tokio::sync::watch;
 
 use crate::clock::{self, sleep_until};
 
-/// Users filter the messages about leases by this name.
-const LOG_TARGET: &str = "quorate_client::lease";
-
 /// The [`clock`] time until which a lease is certainly held. It cannot be extended once it has passed.
 #[derive(Clone, Debug)]
 pub(crate) struct LeaseDeadline {
@@ -56,7 +53,6 @@ impl LeaseDeadline {
     pub(crate) fn warn_of_loss(&self, lease: u64) {
         if self.is_news.swap(false, Ordering::SeqCst) {
             log::warn!(
-                target: LOG_TARGET,
                 "lease {lease} is lost, with its keys and any lock on it: it could not be renewed \
                  in time, or was ended by somebody else"
             );

@@ -18,9 +18,6 @@ use crate::range_mirror::Entries;
 use crate::runtime::timeout;
 use crate::{Client, Error, Watching};
 
-/// Users filter by this name, so it does not follow the module's path.
-const LOG_TARGET: &str = "quorate_client::present";
-
 /// The default interval of the watch's progress reports, in milliseconds.
 const PROGRESS_MS: u64 = 250;
 
@@ -67,7 +64,7 @@ impl Client {
         for _ in 1..ATTEMPTS {
             match self.merge(range, &watch).await {
                 Err(error @ Error::Compacted { .. }) => {
-                    log::warn!(target: LOG_TARGET, "restarting a list: {error}");
+                    log::warn!("restarting a list: {error}");
                 }
                 merged => return merged,
             }

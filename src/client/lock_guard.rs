@@ -12,9 +12,6 @@ use crate::runtime::{sleep, timeout};
 use crate::wait_limits::{PAUSE, RELEASE_WAIT, is_temporary};
 use crate::{Client, Committed, Error, Txn, clock};
 
-/// Users filter by this name, so it does not follow the module's path.
-const LOG_TARGET: &str = "quorate_client::held";
-
 /// Why work that needs a lock did not start or did not finish.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -172,7 +169,7 @@ impl Held {
             Ok(0) if clock::now() < until => return Err(Lost),
             Ok(_) => {}
             Err(error) => {
-                log::info!(target: LOG_TARGET, "could not release a lock, so it will expire: {error}");
+                log::info!("could not release a lock, so it will expire: {error}");
             }
         }
         Ok(())

@@ -16,9 +16,6 @@ use crate::runtime::sleep;
 use crate::wait_limits::{LEASE_ATTEMPTS, Limit, PAUSE, is_temporary};
 use crate::{Client, Error, EventKind, Txn};
 
-/// Users filter by this name, so it does not follow the module's path.
-const LOG_TARGET: &str = "quorate_client::line";
-
 /// A waiter polls if it cannot start a watch, as when the connection has too many watches. Each
 /// waiter ahead of it adds this much to its polling interval, so that a long queue does not keep
 /// the cluster busy.
@@ -118,7 +115,7 @@ impl WaitQueue {
             match self.join(value).await {
                 Ok(place) => *held = place,
                 Err(error) if is_temporary(&error) => {
-                    log::info!(target: LOG_TARGET, "{}: still waiting: {error}", self.prefix);
+                    log::info!("{}: still waiting: {error}", self.prefix);
                     sleep(PAUSE).await;
                 }
                 Err(error) => return Err(error),
@@ -152,7 +149,7 @@ impl WaitQueue {
                     Ok(Some(has_turn)) => return has_turn,
                     Ok(None) => {}
                     Err(error) => {
-                        log::info!(target: LOG_TARGET, "{}: still waiting: {error}", self.prefix);
+                        log::info!("{}: still waiting: {error}", self.prefix);
                         sleep(PAUSE).await;
                     }
                 }

@@ -17,9 +17,6 @@ use quorate_store::open_file_check::OpenFileCheck;
 use crate::start::{Launcher, decide_opened};
 use crate::{exposure, jwt, last_heard, timeline_file, tls};
 
-/// Users filter the log by this name, so it does not follow the module's path.
-const LOG_TARGET: &str = "quorate_node::inspector";
-
 /// Reads the configuration as the next start would, or returns the report of its errors.
 pub type Reread = Box<dyn Fn() -> Result<Config, String> + Send + Sync>;
 
@@ -43,9 +40,7 @@ impl NodeFiles for Files {
 
     fn save_timeline(&self, records: Unsaved) -> bool {
         let saved = timeline_file::save(&self.node.data_dir, &records);
-        saved
-            .inspect_err(|error| log::debug!(target: LOG_TARGET, "events: not saved: {error}"))
-            .unwrap_or(true)
+        saved.inspect_err(|error| log::debug!("events: not saved: {error}")).unwrap_or(true)
     }
 
     fn load_notes(&self) -> Notes {
@@ -54,9 +49,7 @@ impl NodeFiles for Files {
 
     fn save_notes(&self, notes: &Notes) -> bool {
         let saved = last_heard::save(&self.node.data_dir, notes);
-        saved
-            .inspect_err(|error| log::debug!(target: LOG_TARGET, "notes: not saved: {error}"))
-            .is_ok()
+        saved.inspect_err(|error| log::debug!("notes: not saved: {error}")).is_ok()
     }
 
     fn directory(&self) -> Result<(), String> {
@@ -78,7 +71,7 @@ impl NodeFiles for Files {
             && next.secret.is_some()
             && settings.secrets.replace(next.secret.clone(), next.other_secret.clone());
         if has_new_secrets {
-            log::info!(target: LOG_TARGET, "peer: new connections use the changed secret");
+            log::info!("peer: new connections use the changed secret");
         }
         let loaded = settings.tls.as_ref();
         let taken = loaded.map_or(Ok(false), |tls| tls::reload(&self.config, &self.node, tls));
@@ -131,7 +124,7 @@ impl NodeFiles for Files {
 
     fn answer(&self, request: &TokenRequest, result: Result<(), String>) {
         if let Err(error) = auth_recovery::answer(&self.node.data_dir, request, result) {
-            log::warn!(target: LOG_TARGET, "node: cannot answer `quorate auth recover`: {error}");
+            log::warn!("node: cannot answer `quorate auth recover`: {error}");
         }
     }
 }

@@ -23,9 +23,6 @@ use crate::owner_requests::{OwnerRequest, answer_all, await_ready};
 use crate::start::{self, Launcher};
 use crate::{Config, Ended, Error, ErrorKind, boot, exposure, founding, join, jwt, tls};
 
-/// Users filter the log by this name, so it does not follow the module's path.
-const LOG_TARGET: &str = "quorate_node::life";
-
 /// How often to look whether the node's locks are free.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// How long to wait for a stopped node's locks to become free. The wait is limited because another
@@ -193,10 +190,7 @@ async fn record_addresses(probe: &Probe) {
         Err(error) => Err(error.to_string()),
     };
     if let Err(why) = recorded {
-        log::warn!(
-            target: LOG_TARGET,
-            "node: the list of members may still have this node's earlier ports: {why}"
-        );
+        log::warn!("node: the list of members may still have this node's earlier ports: {why}");
     }
 }
 

@@ -10,9 +10,6 @@ use std::path::{Path, PathBuf};
 
 use crate::layout::{self, Property};
 
-/// Users filter by this name, so it does not follow the module's path.
-const LOG_TARGET: &str = "quorate_store::private";
-
 /// Creates a file that only its owner can read.
 pub(crate) fn create_new(path: &Path) -> io::Result<File> {
     File::options().read(true).write(true).create_new(true).mode(0o600).open(path)
@@ -43,7 +40,7 @@ pub(crate) fn protect_all(data_dir: &Path) {
 pub(crate) fn protect(path: &Path) {
     match restrict(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => {
-            log::warn!(target: LOG_TARGET, "disk: other users may be able to read {}: chmod: {error}", path.display());
+            log::warn!("disk: other users may be able to read {}: chmod: {error}", path.display());
         }
         _ => {}
     }

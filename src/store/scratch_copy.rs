@@ -19,9 +19,6 @@ use crate::open_file_check::inode;
 use crate::sled_db::{SEGMENT_BYTES, io_error};
 use crate::{inodes, permissions, sled_files};
 
-/// Users filter by this name, so it does not follow the module's path.
-const LOG_TARGET: &str = "quorate_store::trial";
-
 /// The space that a copy should leave to other programs, and the least that sled needs in it.
 const SPARE_BYTES: [u64; 2] = [3 * SEGMENT_BYTES as u64, 1 << 20];
 /// The inodes that must be free, for the copy's files and for the rest of a start.
@@ -90,7 +87,7 @@ impl ScratchCopy {
         if without_room == WithoutRoom::Fail {
             return Err(io_error("check", original, &io::Error::other(text)));
         }
-        log::warn!(target: LOG_TARGET, "disk: {} is opened before it is checked, because {text}", original.display());
+        log::warn!("disk: {} is opened before it is checked, because {text}", original.display());
         Ok(Self { path: original.to_owned(), kind: Kind::Original })
     }
 

@@ -5,7 +5,6 @@ use std::path::Path;
 
 mod build;
 mod linux;
-mod log_targets;
 mod texts;
 
 /// Every file and folder of the project, as a path from its root.

@@ -18,7 +18,7 @@ use crate::messages::{
 };
 use crate::monitoring::metrics::Metrics;
 use crate::runtime::fatal::{disk_failed, exit, fatal, unwind_if_halted};
-use crate::runtime::{log_target, thread_progress};
+use crate::runtime::thread_progress;
 use crate::shared::node_status::findings::SharedFindings;
 use crate::shared::node_status::scrub_handle::ScrubHandle;
 use crate::shared::node_status::shutdown_stage::ShutdownStage;
@@ -97,10 +97,7 @@ impl CheckpointActor {
             } else {
                 "inodes".to_owned()
             };
-            log::warn!(
-                target: log_target::CHECKPOINT,
-                "checkpoint: postponed until the disk has more free {lacking}"
-            );
+            log::warn!("checkpoint: postponed until the disk has more free {lacking}");
         }
         has_room
     }
@@ -157,10 +154,7 @@ impl CheckpointActor {
         self.metrics.checkpoints.inc();
         self.metrics.checkpoint_seconds.observe(took.as_secs_f64());
         self.parts.space.checkpoint_bytes.store(self.store.bytes(), Ordering::Relaxed);
-        log::debug!(
-            target: log_target::CHECKPOINT,
-            "checkpoint: durable up to {position} in {} ms", took.as_millis()
-        );
+        log::debug!("checkpoint: durable up to {position} in {} ms", took.as_millis());
         // The time spent on writing values does not lengthen the pause: a longer pause would only
         // leave more values to write.
         Ok(self.rest(took.saturating_sub(self.store.values_time()), room))
@@ -200,10 +194,7 @@ impl CheckpointActor {
         if !self.store.is_damaged() {
             disk_failed(error);
         }
-        log::warn!(
-            target: log_target::CHECKPOINT,
-            "checkpoint: {error}. It is damaged, and is replaced as soon as possible"
-        );
+        log::warn!("checkpoint: {error}. It is damaged, and is replaced as soon as possible");
         self.parts.findings.update(|found| _ = found.checkpoint.get_or_insert(error.to_string()));
         let started = Instant::now();
         while !self.is_ending() && started.elapsed() < RETRY {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::runtime::log_target;
 use crate::shared::node_status::NodeStatus;
 
 #[derive(Default)]
@@ -15,10 +14,10 @@ impl AlarmLog {
     pub(super) fn update(&mut self, node_status: &NodeStatus) {
         let causes = node_status.with_signs(|signs| signs.causes());
         for (alarm, cause) in causes.iter().filter(|(it, _)| !self.logged.contains_key(*it)) {
-            log::warn!(target: log_target::HOUSEKEEPING, "alarm: {alarm}: this node {cause}");
+            log::warn!("alarm: {alarm}: this node {cause}");
         }
         for alarm in self.logged.keys().filter(|alarm| !causes.contains_key(*alarm)) {
-            log::info!(target: log_target::HOUSEKEEPING, "alarm: {alarm} has ended");
+            log::info!("alarm: {alarm} has ended");
         }
         self.logged = causes;
     }

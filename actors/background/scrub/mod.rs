@@ -13,7 +13,7 @@ use quorate_protocol::store::Scrubbed;
 use quorate_protocol::types::Index;
 
 use crate::gateway::forward::local::Local;
-use crate::runtime::{log_target, tasks};
+use crate::runtime::tasks;
 use crate::shared::events::timeline;
 use crate::shared::node_status::NodeStatus;
 
@@ -78,6 +78,6 @@ pub(crate) fn start(mut files: Box<dyn StateFiles>, local: Local) {
 
 /// Reports a finding or its cure at once. A small state is cured before the alarms are next looked at.
 fn announce(node_status: &NodeStatus, what: &str) {
-    log::warn!(target: log_target::SCRUB, "state: this node {what}");
+    log::warn!("state: this node {what}");
     node_status.event_store.record(timeline::ALARM, format!("n{} {what}.", node_status.node()));
 }

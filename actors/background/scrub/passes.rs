@@ -12,7 +12,6 @@ use rustix::time::{ClockId, clock_gettime};
 use super::StateFiles;
 use crate::gateway::forward::local::Local;
 use crate::messages::MendLog;
-use crate::runtime::log_target;
 use crate::shared::node_status::NodeStatus;
 
 /// The pause before each pass.
@@ -57,7 +56,7 @@ impl Passes {
             });
         }
         if !goes_on {
-            log::debug!(target: log_target::SCRUB_PASSES, "scrub: a pass has ended");
+            log::debug!("scrub: a pass has ended");
             *self = Self::new();
             if node_status.findings.get().checkpoint.is_some() {
                 self.next = Part::Checkpoint;

@@ -9,7 +9,7 @@ use super::{StateFiles, announce};
 use crate::gateway::forward::local::Local;
 use crate::messages::EndWatches;
 use crate::runtime::logging::Repeated;
-use crate::runtime::{log_target, tasks};
+use crate::runtime::tasks;
 use crate::shared::node_status::NodeStatus;
 
 pub(super) struct QuarantineWriter {
@@ -65,10 +65,7 @@ impl QuarantineWriter {
         match files.save_quarantine_state(&quarantine_state) {
             Ok(()) => self.saved = quarantine_state.stage,
             Err(error) if self.warnings.is_due(FILE) => {
-                log::warn!(
-                    target: log_target::SCRUB_QUARANTINE,
-                    "state: cannot save {FILE}: {error}"
-                );
+                log::warn!("state: cannot save {FILE}: {error}");
             }
             Err(_) => {}
         }

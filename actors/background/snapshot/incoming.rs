@@ -12,7 +12,6 @@ use tokio::sync::oneshot;
 
 use super::SnapshotActor;
 use crate::messages::{Offered, SnapshotReceived, Tidy};
-use crate::runtime::log_target;
 
 pub(super) struct Receiving {
     from: NodeId,
@@ -86,15 +85,11 @@ impl SnapshotActor {
         }
         let (builder, bytes) = match self.receiving.take() {
             Some(known) if known.position == position && known.from == from => {
-                log::info!(
-                    target: log_target::SNAPSHOT_INCOMING,
-                    "snapshot: resuming {position} from node {from}"
-                );
+                log::info!("snapshot: resuming {position} from node {from}");
                 (known.builder, known.bytes)
             }
             _ => {
                 log::info!(
-                    target: log_target::SNAPSHOT_INCOMING,
                     "snapshot: receiving {position} with {records} records from node {from}"
                 );
                 (Builder::of_snapshot(Arc::clone(&self.parts.space.values)), 0)
@@ -120,10 +115,7 @@ impl SnapshotActor {
         receiving.bytes += bytes.len() as u64;
         if receiving.builder.writes_files() && !self.parts.space.has_room_for(ROUNDED) {
             self.lacks_room_for = Some((receiving.bytes, Instant::now()));
-            log::warn!(
-                target: log_target::SNAPSHOT_INCOMING,
-                "snapshot: refused, as there is {NO_ROOM}"
-            );
+            log::warn!("snapshot: refused, as there is {NO_ROOM}");
             return Err(NO_ROOM.to_owned());
         }
         let written = receiving.builder.written_bytes();
@@ -155,19 +147,13 @@ impl SnapshotActor {
         match receiving.builder.finish() {
             Ok(state) if own.is_other(state.store()) => {
                 let why = format!("it is of store {:x}, not {:x}", state.store(), own.number());
-                log::warn!(
-                    target: log_target::SNAPSHOT_INCOMING,
-                    "snapshot: refused the one from node {}: {why}", receiving.from
-                );
+                log::warn!("snapshot: refused the one from node {}: {why}", receiving.from);
                 self.parts.peers.conflicts.other_cluster(receiving.from, "", state.store());
                 drop(reply.send(SnapshotMessage::Refused(why)));
             }
             Ok(_) if !self.may_store(receiving.bytes.saturating_sub(written)) => {
                 self.lacks_room_for = Some((receiving.bytes, Instant::now()));
-                log::warn!(
-                    target: log_target::SNAPSHOT_INCOMING,
-                    "snapshot: refused, as there is {NO_ROOM}"
-                );
+                log::warn!("snapshot: refused, as there is {NO_ROOM}");
                 drop(reply.send(SnapshotMessage::Refused(NO_ROOM.to_owned())));
             }
             Ok(state) => {
@@ -178,10 +164,7 @@ impl SnapshotActor {
                 self.above.received.do_send(SnapshotReceived { position, membership });
             }
             Err(error) => {
-                log::warn!(
-                    target: log_target::SNAPSHOT_INCOMING,
-                    "snapshot: refused the one from node {}: {error}", receiving.from
-                );
+                log::warn!("snapshot: refused the one from node {}: {error}", receiving.from);
                 drop(reply.send(SnapshotMessage::Refused(error.to_string())));
             }
         }

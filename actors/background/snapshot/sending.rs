@@ -15,7 +15,6 @@ use tokio_tungstenite::tungstenite;
 use crate::messages::{SendingEnded, SnapshotFailed, SnapshotSent, SnapshotStarted};
 use crate::peer_actor::dial_address::{Dial, Socket};
 use crate::peer_actor::link::{LONGEST_HANDSHAKE, connect};
-use crate::runtime::log_target;
 use crate::shared::node_status::scrub_handle::ScrubHandle;
 use crate::shared::node_status::transfers::Transfers;
 
@@ -72,10 +71,7 @@ pub async fn send(mut dial: Dial, state: Arc<StateMachine>, recipients: Recipien
             Err(Broken { why, progressed, is_final }) => {
                 // Log each reason once: during an installation it repeats five times a second.
                 if why != said {
-                    log::info!(
-                        target: log_target::SNAPSHOT_SENDING,
-                        "snapshot: sending to node {peer} was interrupted: {why}"
-                    );
+                    log::info!("snapshot: sending to node {peer} was interrupted: {why}");
                     said = why;
                 }
                 if is_final {

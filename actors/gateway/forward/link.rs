@@ -19,7 +19,7 @@ use crate::messages::{Drain, Returned};
 use crate::peer_actor::dial_address::{Dial, Dialler, Socket};
 use crate::peer_actor::dial_errors::Cause;
 use crate::peer_actor::link::{LONGEST_HANDSHAKE, connect};
-use crate::runtime::{log_target, tasks};
+use crate::runtime::tasks;
 
 /// The connection number in the route of a node that leads.
 pub(crate) const LOCAL: u64 = 0;
@@ -141,7 +141,6 @@ async fn run(
             Err(error) if dial.since.elapsed() >= TIMEOUT => {
                 if dial.node_status.raft().leader == Some(dial.peer) {
                     log::warn!(
-                        target: log_target::FORWARD_LINK,
                         "forward: cannot pass requests to the leader, node {} (versions up to \
                          0.2.0 do not accept them): {}",
                         dial.peer,
@@ -157,10 +156,7 @@ async fn run(
     is_up.store(true, Ordering::Relaxed);
     owner.changed.do_send(Drain);
     if let Err(why) = carry(socket, queue, &owner.answers).await {
-        log::debug!(
-            target: log_target::FORWARD_LINK,
-            "forward: lost the connection to node {}: {why}", dial.peer
-        );
+        log::debug!("forward: lost the connection to node {}: {why}", dial.peer);
     }
     owner.changed.do_send(Drain);
 }

@@ -10,7 +10,6 @@ use quorate_raft::Status;
 
 use super::{Bound, TunnelActor, UNTAGGED, distance};
 use crate::messages::{Bind, HelloAnswer, Unbind, Unbound};
-use crate::runtime::log_target;
 
 impl TunnelActor {
     /// Decides on the connections that wait.
@@ -30,10 +29,7 @@ impl TunnelActor {
                 Admission::Redirect => bind.reply.send(Err(self.local.node_status.not_leader())),
                 Admission::Direct => bind.reply.send(Ok(HelloAnswer::Direct)),
                 Admission::Through(tunnel) => {
-                    log::debug!(
-                        target: log_target::TUNNEL_ADMITTING,
-                        "client: connection {} is relayed to the leader", bind.connection
-                    );
+                    log::debug!("client: connection {} is relayed to the leader", bind.connection);
                     let is_demanded = situation.is_demanded(bind.wish);
                     self.bound
                         .insert(bind.connection, Bound { unbound: bind.unbound, is_demanded });

@@ -17,7 +17,6 @@ use crate::gateway::forward::{APPLIED, return_address};
 use crate::messages::reply::{Answers, Connection, Outcome, Reply};
 use crate::messages::{Answered, Bind, CountWaiting, Drain, PassOn, Returned, Share, Unbound};
 use crate::peer_actor::dial_address::Dialler;
-use crate::runtime::log_target;
 use crate::shared::node_status::level_exchange::draw;
 use quorate_core::replica::refusals::leaving;
 
@@ -102,10 +101,7 @@ impl TunnelActor {
     fn follow_leader(&mut self, now: Moment) {
         let write_delay = self.local.node_status.raft().write_delay;
         if self.tunnels.is_stuck(now, write_delay) {
-            log::warn!(
-                target: log_target::TUNNEL,
-                "forward: relayed requests take too long: redirecting their clients"
-            );
+            log::warn!("forward: relayed requests take too long: redirecting their clients");
             self.suspended_until = now + TIMEOUT;
         }
         if self.local.node_status.transfers.receiving.copy().is_some() {

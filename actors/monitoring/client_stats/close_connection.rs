@@ -4,7 +4,6 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::task::Waker;
 
 use super::Meter;
-use crate::runtime::log_target;
 
 impl Meter {
     /// Whether the node has closed the connection. The socket must then fail.
@@ -31,10 +30,7 @@ impl Meter {
     }
 
     pub(super) fn close(&self) {
-        log::info!(
-            target: log_target::CLOSING,
-            "client: closing the connection of {} for an operator", self.describe()
-        );
+        log::info!("client: closing the connection of {} for an operator", self.describe());
         self.cut();
     }
 

@@ -13,7 +13,6 @@ use quorate_state::fair_shares::Shareholder;
 use quorate_state::kv::in_words;
 
 use super::{ClientStats, Meter};
-use crate::runtime::log_target;
 use crate::runtime::logging::Repeated;
 use crate::runtime::sockets::kernel_buffers;
 use crate::shared::budget::{CONNECTION_BYTES, FULL_SOCKET_BYTES, Purpose};
@@ -54,10 +53,7 @@ pub(crate) async fn run(client_stats: ClientStats, connections_shed: Counter) {
         let chosen = choose(candidates, wanted);
         if let Some(text) = report(node_status, &chosen) {
             if warnings.is_due("closed") {
-                log::warn!(
-                    target: log_target::SHEDDING,
-                    "memory: {text} `quorate top` shows what clients hold"
-                );
+                log::warn!("memory: {text} `quorate top` shows what clients hold");
             }
             node_status.event_store.record(timeline::MEMORY, text);
             connections_shed.inc_by(chosen.len() as u64);

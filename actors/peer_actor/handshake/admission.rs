@@ -6,7 +6,6 @@ use quorate_core::wire::peer::{Refused, RefusedWhy};
 use quorate_protocol::types::{Member, StoreId};
 
 use super::refused;
-use crate::runtime::log_target;
 use crate::shared::node_status::NodeStatus;
 
 /// The header in which each side sends its store's number, or 0. Older versions ignore it.
@@ -65,10 +64,7 @@ pub async fn admit(node_status: &NodeStatus, peer: Peer) -> Result<(), Refused> 
         let store = node_status.shared.store_number();
         let written = if peer.store.is_known() && !store.number().is_known() {
             if node_status.shared.adopt_store(peer.store, has_met) {
-                log::debug!(
-                    target: log_target::HANDSHAKE_ADMISSION,
-                    "peer: node {} has named the store {:x}", peer.disk.node, peer.store
-                );
+                log::debug!("peer: node {} has named the store {:x}", peer.disk.node, peer.store);
             }
             continue;
         } else if store.is_missing_in_log() && node_status.metadata.store.copy() != store.number() {

@@ -11,7 +11,6 @@ use quorate_protocol::types::{Index, NodeId};
 use sha2::Sha256;
 use subtle::ConstantTimeEq;
 
-use crate::runtime::log_target;
 use crate::shared::node_status::NodeStatus;
 use crate::shared::settings::Settings;
 
@@ -194,7 +193,6 @@ pub fn judge_challenge(
 pub(super) fn compare_timeouts(hello: &PeerHello, challenge: &Challenge) {
     if challenge.election_timeout_ms != hello.election_timeout_ms {
         log::warn!(
-            target: log_target::PEER_HANDSHAKE,
             "peer: node {} has raft.election_timeout_ms = {}, this node {}: make them equal",
             hello.to,
             challenge.election_timeout_ms,

@@ -7,8 +7,6 @@ use std::time::Duration;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 
-use crate::runtime::log_target;
-
 /// The time within which a peer must acknowledge sent data.
 const UNACKNOWLEDGED: Duration = Duration::from_secs(5);
 /// How many keepalive probes may go unanswered before an idle connection is closed.
@@ -25,10 +23,7 @@ pub fn watch(stream: &TcpStream, max_wait: Option<Duration>) {
         set = set.and_then(|()| limit(&socket, time));
     }
     if let Err(error) = set {
-        log::debug!(
-            target: log_target::KEEPALIVE,
-            "tcp: cannot set keepalive, so a dead connection is noticed late: {error}"
-        );
+        log::debug!("tcp: cannot set keepalive, so a dead connection is noticed late: {error}");
     }
 }
 

@@ -6,15 +6,13 @@ use std::net::{IpAddr, SocketAddr};
 
 use tokio::net::TcpStream;
 
-use crate::runtime::log_target;
-
 /// Makes the kernel take no more from the node while this many bytes are unsent (`tcp_notsent_lowat`
 /// in the kernel's networking/ip-sysctl). Bytes in flight do not count, so a distant reader is not
 /// slowed.
 pub fn limit_unsent(stream: &TcpStream, bytes: u32) {
     #[cfg(target_os = "linux")]
     if let Err(error) = socket2::SockRef::from(stream).set_tcp_notsent_lowat(bytes) {
-        log::debug!(target: log_target::QUEUES, "tcp: cannot limit the unsent bytes: {error}");
+        log::debug!("tcp: cannot limit the unsent bytes: {error}");
     }
     #[cfg(not(target_os = "linux"))]
     let _ = (stream, bytes);

@@ -9,7 +9,6 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use quorate_net::tls::certificate::day;
 use quorate_net::tls::{End, Keyring, Security};
 
-use crate::runtime::log_target;
 use crate::runtime::logging::Repeated;
 
 /// The certificates that a node presents and trusts.
@@ -93,10 +92,7 @@ pub(crate) fn warn_of_ends(tls: &Tls) {
     for (_, end) in ends(tls).iter().filter(|(_, end)| is_near(end)) {
         let file = end.file.display();
         let day = day(end.at);
-        log::warn!(
-            target: log_target::TLS,
-            "tls: the certificate in {file} expires on {day}: see `quorate certs --help`"
-        );
+        log::warn!("tls: the certificate in {file} expires on {day}: see `quorate certs --help`");
     }
 }
 
@@ -123,6 +119,6 @@ impl Collector for Ends {
 /// Logs a warning about refused connections, at most once a minute.
 pub fn complain(said: &Repeated, sentence: &str) {
     if said.is_due(sentence) {
-        log::warn!(target: log_target::TLS, "{sentence}");
+        log::warn!("{sentence}");
     }
 }

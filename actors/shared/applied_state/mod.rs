@@ -11,7 +11,6 @@ use quorate_state::fair_shares::Shares;
 use quorate_state::kv::{Counts, StateMachine};
 use quorate_sync::{Mutex, MutexGuard, Published, Rank, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use crate::runtime::log_target;
 use crate::runtime::logging::Repeated;
 
 mod applied_access;
@@ -76,7 +75,6 @@ impl SharedState {
     pub(crate) fn note_failure(&self, failure: &Failure) {
         if failure.code == ErrorCode::Compacted && self.compacted.is_due("compacted") {
             log::warn!(
-                target: log_target::APPLIED_STATE,
                 "history: a client was refused ({}); unless the history was compacted on purpose, \
                  raise storage.history_bytes or storage.history_ms",
                 failure.message

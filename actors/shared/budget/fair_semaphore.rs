@@ -9,7 +9,6 @@ use tokio::time::timeout;
 
 use super::fair_queue::{Accounts, Owner};
 use super::memory_pool::{Account, Charge, Purpose};
-use crate::runtime::log_target;
 use crate::runtime::logging::Repeated;
 
 /// An amount that all threads of a node share. If it is one of bytes, it has their purpose.
@@ -125,10 +124,7 @@ impl Budget {
     pub fn refusal(&self) -> Failure {
         let setting = self.0.setting;
         if self.0.refusals.is_due(setting) {
-            log::warn!(
-                target: log_target::FAIR_SEMAPHORE,
-                "client: a request was refused, because too many are waiting ({setting})"
-            );
+            log::warn!("client: a request was refused, because too many are waiting ({setting})");
         }
         self.overloaded()
     }

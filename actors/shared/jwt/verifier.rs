@@ -24,7 +24,7 @@ use super::public_key::{Algorithm, PublicKey};
 use super::rules::{Claims, Rules};
 use super::token::Token;
 use crate::runtime::logging::{Repeated, or_unknown};
-use crate::runtime::{log_target, tasks};
+use crate::runtime::tasks;
 
 const CACHED_GENUINE: usize = 10_000;
 const CACHED_REFUSED: usize = 1_000;
@@ -120,7 +120,7 @@ impl Verifier {
         if is_news || new.keys != old.keys || new.describe() != old.describe() {
             self.file.set(new);
             self.changes.fetch_add(1, Ordering::SeqCst);
-            log::info!(target: log_target::AUDIT, "audit: jwt.keys reloaded: {}", self.describe());
+            log::info!("audit: jwt.keys reloaded: {}", self.describe());
         }
         Ok(())
     }
@@ -193,7 +193,7 @@ impl Verifier {
         let from = or_unknown(from);
         let line = format!("audit: {name:?} from {from}: login with a JWT of {subject:?}");
         if self.logged_logins.is_due(&line) {
-            log::info!(target: log_target::AUDIT, "{line}");
+            log::info!("{line}");
         }
     }
 
@@ -202,7 +202,7 @@ impl Verifier {
         self.refusals.get_or_create(&[("cause", refusal.label())]).inc();
         let line = format!("audit: a login from {} is refused: {text}", or_unknown(from));
         if self.logged_refusals.is_due(&line) {
-            log::info!(target: log_target::AUDIT, "{line}");
+            log::info!("{line}");
         }
     }
 }

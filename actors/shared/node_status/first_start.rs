@@ -11,7 +11,7 @@ use quorate_sync::Published;
 
 use super::metadata_handle::{Metadata, Write};
 use crate::runtime::logging::Repeated;
-use crate::runtime::{log_target, tasks};
+use crate::runtime::tasks;
 
 /// The header by which a dialling node says that it has no data. Older versions ignore it.
 pub const HEADER: &str = "x-quorate-first-start";
@@ -114,9 +114,9 @@ impl FirstStartGate {
             state.metadata.write(Write::Begun);
             self.closed.store(false, Ordering::SeqCst);
             let level = if without.is_empty() { log::Level::Info } else { log::Level::Warn };
-            log::log!(target: log_target::FIRST_START, level, "node: {sentence}");
+            log::log!(level, "node: {sentence}");
         } else if now.since(state.since) >= QUIET && self.said.is_due(&sentence) {
-            log::warn!(target: log_target::FIRST_START, "node: {sentence}");
+            log::warn!("node: {sentence}");
         }
     }
 }

@@ -15,7 +15,6 @@ use tokio_tungstenite::tungstenite::{self, http};
 
 use super::NodeStatus;
 use super::metadata_handle::{Metadata, Write};
-use crate::runtime::log_target;
 
 /// The header that carries a node's level.
 pub const HEADER: &str = "x-quorate-level";
@@ -25,10 +24,7 @@ impl NodeStatus {
     pub fn learn_level(&self, node: NodeId, header: Option<&[u8]>) {
         let level = level_in(header);
         if self.shared.change_levels(|levels| levels.learn(node, level)) && level < LEVEL {
-            log::info!(
-                target: log_target::LEVELS,
-                "peer: node {node} runs an older version: newer features are held back"
-            );
+            log::info!("peer: node {node} runs an older version: newer features are held back");
         }
     }
 

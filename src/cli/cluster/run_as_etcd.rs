@@ -10,9 +10,6 @@ use crate::cli::args::{Common, NodeArgs};
 use crate::cli::shared::output::{Failed, print_bytes, print_line, warn};
 use crate::config::keys;
 
-/// Users filter by this name, so it does not follow the module's path.
-const LOG_TARGET: &str = "quorate::cli::cluster::etcd";
-
 /// Rewrites the arguments of a program named `etcd`, or of `quorate etcd`, to
 /// `quorate etcd -- FLAGS`. None of the flags is Quorate's own option, although some have the same
 /// names.
@@ -52,13 +49,13 @@ pub fn etcd(common: &Common, flags: &[String]) -> Result<(), Failed> {
         return if purpose == Purpose::Check { check(&launcher) } else { print_config(&launcher) };
     };
     let log = NodeLog::install(&launcher.config, common.verbose);
-    log::info!(target: LOG_TARGET, "node: Quorate {} runs in place of etcd", env!("CARGO_PKG_VERSION"));
-    launcher.notes.iter().for_each(|note| log::info!(target: LOG_TARGET, "flags: {note}"));
+    log::info!("node: Quorate {} runs in place of etcd", env!("CARGO_PKG_VERSION"));
+    launcher.notes.iter().for_each(|note| log::info!("flags: {note}"));
     if launcher.flag_set.is_on("enable-v2") {
-        log::warn!(target: LOG_TARGET, "flags: despite --enable-v2, clients of version 2 of the API will fail");
+        log::warn!("flags: despite --enable-v2, clients of version 2 of the API will fail");
     }
     if let Some(text) = launcher.security_warning() {
-        log::warn!(target: LOG_TARGET, "flags: {text}");
+        log::warn!("flags: {text}");
     }
     node::log_warnings(&launcher.warnings);
     if launcher.contacts_peers() {

@@ -24,7 +24,7 @@ use super::rules::{Revoked, Rules, read_revoked};
 use super::server_configs::ServerConfigs;
 use super::verifier::Verifier;
 
-/// Users filter the log by this name, so it does not follow the module's path.
+/// `RUST_LOG=quorate_client=info` must show a client's certificates too.
 const LOG_TARGET: &str = "quorate_client::socket";
 
 /// A certificate and its key.

@@ -17,9 +17,6 @@ use tokio::time::timeout;
 
 use super::Connections;
 
-/// Users filter the log by this name, so it does not follow the module's path.
-const LOG_TARGET: &str = "quorate_server::accept::door";
-
 /// The timeout of the TLS handshake, equal to the timeout for the first request's headers.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The first byte of a TLS handshake (RFC 8446 §5.1). No HTTP method begins with it.
@@ -108,10 +105,7 @@ impl TlsDetector {
             io::ErrorKind::UnexpectedEof
             | io::ErrorKind::ConnectionReset
             | io::ErrorKind::TimedOut => {
-                log::debug!(
-                    target: LOG_TARGET,
-                    "{who}: a connection from {from} was not established: {why}"
-                );
+                log::debug!("{who}: a connection from {from} was not established: {why}");
             }
             _ => complain(&self.said, &format!("{who}: refused a connection from {from}: {why}")),
         }

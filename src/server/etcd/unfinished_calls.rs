@@ -5,9 +5,6 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
-/// Users filter the log by this name, so it does not follow the module's path.
-const LOG_TARGET: &str = "quorate_server::etcd::unfinished";
-
 /// How long a stopping node waits. A call that waits for a leader ends by then.
 const FINISH_TIME: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -32,10 +29,7 @@ impl UnfinishedCalls {
             }
         };
         if timeout(FINISH_TIME, finished).await.is_err() {
-            log::warn!(
-                target: LOG_TARGET,
-                "node: some calls of etcd's API have not ended in time, and may fail"
-            );
+            log::warn!("node: some calls of etcd's API have not ended in time, and may fail");
         }
     }
 }

@@ -23,9 +23,6 @@ use super::{CheckpointError, SledCheckpoints};
 use crate::sled_db::{catching, io_error};
 use crate::sled_files;
 
-/// Users filter by this name, so it does not follow the module's path.
-const LOG_TARGET: &str = "quorate_store::checkpoint::fresh";
-
 const NEXT: &str = "next";
 
 /// A database that is not the checkpoint yet. Its folder is removed when this is dropped.
@@ -39,7 +36,7 @@ struct Folder(PathBuf);
 impl Drop for Folder {
     fn drop(&mut self) {
         if let Err(error) = remove(&self.0) {
-            log::warn!(target: LOG_TARGET, "checkpoint: {error}");
+            log::warn!("checkpoint: {error}");
         }
     }
 }
@@ -103,7 +100,7 @@ impl SledCheckpoints {
         let synced = renamed.and_then(|()| File::open(&home)?.sync_all());
         // sled panics if it cannot sync a file that it closes (`sled-0.34.7:src/pagecache/logger.rs`).
         if let Err(panic) = catching(|| drop(fresh)) {
-            log::warn!(target: LOG_TARGET, "checkpoint: the replaced database could not be closed: {panic}");
+            log::warn!("checkpoint: the replaced database could not be closed: {panic}");
         }
         free_garbage();
         Ok(synced.and_then(|()| sled_files::remove_replaced(&home)).map_err(failed)?)

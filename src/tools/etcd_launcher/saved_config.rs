@@ -19,9 +19,6 @@ use super::translation::Translation;
 use crate::Error;
 use crate::files::{self, LOCAL_CONFIG};
 
-/// Users filter by this name, so it does not follow the module's path.
-const LOG_TARGET: &str = "quorate::cli::cluster::etcd::saved";
-
 /// How often to look whether the node has started, or has its directory back.
 const INTERVAL: Duration = Duration::from_millis(100);
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
@@ -164,7 +161,6 @@ impl FromFlags {
         match etcd_member_file::put(dir) {
             Ok(()) => self.is_marked.set(true),
             Err(error) => log::warn!(
-                target: LOG_TARGET,
                 "node: cannot write {}/member, so etcd could start here: {error}",
                 dir.display()
             ),
@@ -215,15 +211,14 @@ impl FromFlags {
         // The file is not synced, so a power cut may leave it empty.
         if path.metadata().is_ok_and(|file| file.len() > 0) && !is_from_flags(&path) {
             log::warn!(
-                target: LOG_TARGET,
                 "node: {name} was not generated from etcd's flags, so it is not overwritten"
             );
             return true;
         }
         files::replace(&path, text.as_bytes())
             .inspect_err(|error| {
-log::warn!(target: LOG_TARGET, "node: cannot save {name} for other commands: {error}");
-})
+                log::warn!("node: cannot save {name} for other commands: {error}");
+            })
             .is_ok()
     }
 }

@@ -21,7 +21,7 @@ use quorate_state::kv::ValueStore;
 use quorate_sync::Published;
 
 use super::NodeStatus;
-use crate::runtime::{log_target, tasks};
+use crate::runtime::tasks;
 
 mod inodes;
 mod memory;
@@ -134,10 +134,7 @@ impl Space {
             Err(error) => {
                 if !self.warned.swap(true, Ordering::Relaxed) {
                     let place = self.disk.place();
-                    log::warn!(
-                        target: log_target::SPACE,
-                        "disk: cannot measure how much space {place} has left: {error}"
-                    );
+                    log::warn!("disk: cannot measure how much space {place} has left: {error}");
                 }
             }
         }
@@ -176,10 +173,7 @@ impl Space {
         self.measured_free.store(free, Ordering::Relaxed);
         if self.low.load(Ordering::Relaxed) && free >= self.enough() {
             self.low.store(false, Ordering::Relaxed);
-            log::info!(
-                target: log_target::SPACE,
-                "disk: {} free again: writes are accepted", mib(free)
-            );
+            log::info!("disk: {} free again: writes are accepted", mib(free));
         }
     }
 
@@ -192,7 +186,6 @@ impl Space {
     fn judge(&self, free: u64) -> bool {
         if free < self.least && !self.low.swap(true, Ordering::Relaxed) {
             log::warn!(
-                target: log_target::SPACE,
                 "disk: {} free, storage.min_free_bytes is {}: this node refuses writes while it is \
                  the leader. Free some space. Until then, a voter with enough space takes over as \
                  leader",

@@ -18,9 +18,6 @@ use super::job::{Job, Progress};
 use super::restore_check::Finding;
 use crate::error::Error;
 
-/// Users filter by this name, so it does not follow the module's path.
-const LOG_TARGET: &str = "quorate_backup::archive::follow::keeper";
-
 /// The pause after a base, as a multiple of the time that the base took.
 const REST: u32 = 30;
 /// The longest time between two removals of old files, and between two attempts at a repair.
@@ -116,7 +113,7 @@ impl Maintenance {
         let job = Arc::clone(&self.job);
         let failed = |error| job.failed(&error);
         if let Err(error) = job.storage.tidy() {
-            log::debug!(target: LOG_TARGET, "unfinished files were not removed: {error}");
+            log::debug!("unfinished files were not removed: {error}");
         }
         let catalog = catalog(&job.storage).map_err(failed)?;
         if let Some(horizon) = catalog.horizon(job.timeline, job.ages(progress), job.keep) {

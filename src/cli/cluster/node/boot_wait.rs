@@ -12,9 +12,6 @@ use crate::cli::shared::output::{Failed, exit};
 use crate::config::Node;
 use crate::store::data_dir::DataDir;
 
-/// Users filter by this name, so it does not follow the module's path.
-const LOG_TARGET: &str = "quorate::cli::cluster::node::late";
-
 const WAIT: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(250);
 
@@ -40,7 +37,7 @@ fn retry(wait: Duration, check: impl Fn() -> Result<(), Failed>) -> Result<(), F
             });
         }
         if failed.message != logged {
-            log::warn!(target: LOG_TARGET, "node: {failed}; waiting for up to {seconds} s");
+            log::warn!("node: {failed}; waiting for up to {seconds} s");
             systemd::status(&format!("waiting: {failed}"));
             logged = failed.message;
         }

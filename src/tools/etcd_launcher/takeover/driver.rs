@@ -22,9 +22,6 @@ use crate::etcd_launcher::addresses::best_address;
 use crate::etcd_launcher::translation::Translation;
 use crate::offline::unusable;
 
-/// Users filter by this name, so it does not follow the module's path.
-const LOG_TARGET: &str = "quorate::cli::cluster::etcd::takeover::agreement";
-
 struct Driver<'a> {
     context: &'a Context<'a>,
     found: &'a EtcdDirectory,
@@ -52,7 +49,7 @@ pub(super) fn take_over(
     let addresses = driver.run().inspect_err(|_| driver.linger())?;
     announce::begin(context, &cluster_name(&found.account), addresses);
     let kept = driver.replacing.switch().map_err(|error| unusable(&error))?;
-    log::info!(target: LOG_TARGET, "takeover: done. etcd's files are kept in {}", kept.display());
+    log::info!("takeover: done. etcd's files are kept in {}", kept.display());
     Ok(())
 }
 
@@ -108,7 +105,7 @@ impl Driver<'_> {
     fn wait(&mut self, why: String) {
         self.report(&why);
         if why != self.logged {
-            log::warn!(target: LOG_TARGET, "takeover: {why}. So far, etcd can start here again");
+            log::warn!("takeover: {why}. So far, etcd can start here again");
             self.logged = why;
         }
         sleep(PAUSE);
@@ -132,11 +129,10 @@ impl Driver<'_> {
         let Conversion { source, holder, members, id, salt, former } = conversion;
         let Report { account, history_bytes, hash, .. } = source;
         let text = format!("converting etcd's database at revision {}", account.revision);
-        log::info!(target: LOG_TARGET, "takeover: {text}");
+        log::info!("takeover: {text}");
         self.report(&text);
         if self.found.account.is_restored && !account.is_restored {
             log::warn!(
-                target: LOG_TARGET,
                 "takeover: only a minority was restored, so the other members' data is used"
             );
         }

@@ -25,9 +25,6 @@ use crate::Error;
 use crate::offline::{offline, unusable};
 use crate::recover::{missing, require_state};
 
-/// Users filter by this name, so it does not follow the module's path.
-pub(super) const LOG_TARGET: &str = "quorate::cli::cluster::etcd::takeover::forcing";
-
 /// Records in a locked directory whether this start has the flag.
 pub(in crate::etcd_launcher) fn remember(dir: &Path, has_flag: bool) -> io::Result<()> {
     match (has_flag, dir.join(FORCE_FLAG_SEEN).try_exists()?) {
@@ -71,7 +68,6 @@ pub(super) fn force(context: &Context<'_>) -> Result<(), Error> {
         .write(context, &replacing)?;
     let kept = replacing.set_prepared("{}").and_then(|()| replacing.switch());
     log::warn!(
-        target: LOG_TARGET,
         "node: this is now the only member of a new cluster, which lacks any writes that this node \
          had not received. The old files are kept in {}",
         kept.map_err(|error| unusable(&error))?.display()

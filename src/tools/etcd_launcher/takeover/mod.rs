@@ -173,7 +173,6 @@ impl Preparation {
             }
             Self::IgnoreForce => {
                 log::warn!(
-                    target: force_new_cluster::LOG_TARGET,
                     "flags: --force-new-cluster is ignored, because the last start had it too. To \
                      use it again, start once without it"
                 );

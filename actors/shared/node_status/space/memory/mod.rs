@@ -16,7 +16,7 @@ use quorate_state::kv::in_words;
 use super::POLL_INTERVAL;
 use super::memory_pressure::Pressure;
 use crate::runtime::logging::Repeated;
-use crate::runtime::{log_target, tasks};
+use crate::runtime::tasks;
 use crate::shared::budget::{InUse, MemoryTable, Pool, Purpose};
 use crate::shared::node_status::NodeStatus;
 use crate::shared::settings::{Memory, Room};
@@ -111,10 +111,7 @@ impl MemoryGauge {
     fn follow_limit(&self, mut own: Capacity, limit_bytes: Option<u64>) -> Capacity {
         let limit = limit_bytes.unwrap_or(self.room.table.total);
         if self.limit_bytes.swap(limit, Ordering::Relaxed) != limit {
-            log::info!(
-                target: log_target::SPACE_MEMORY,
-                "memory: the limit is now {}", in_words(limit)
-            );
+            log::info!("memory: the limit is now {}", in_words(limit));
             let default = Capacity::of_memory(limit);
             own.history_memory_bytes = default.history_memory_bytes;
             if !self.room.policy.has_own_quota {
@@ -233,7 +230,6 @@ impl NodeStatus {
         gauge.is_lacking.store(own.lacks_memory, Ordering::Release);
         if gauge.is_tight() && self.shared.leads() && gauge.warnings.is_due("tight") {
             log::warn!(
-                target: log_target::SPACE_MEMORY,
                 "memory: {} of {} are used, so writes are slowed. If this lasts, give the node more \
                  memory",
                 in_words(gauge.charged_bytes()),
