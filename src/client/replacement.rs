@@ -99,6 +99,8 @@ fn refused(why: &str) -> Error {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn plan(roles: [&str; 3], id: u64) -> Replacement {
@@ -123,9 +125,7 @@ mod tests {
     #[test]
     fn a_failed_addition_says_in_which_role_to_add_the_member() {
         let unfinished = |id| plan(["voter", "voter", "standby"], id).unfinished(refused("why"));
-        assert!(matches!(unfinished(2), ReplaceError::Adding { peer, .. } if peer == "n2:2"));
-        assert!(
-            matches!(unfinished(3), ReplaceError::AddingStandby { peer, .. } if peer == "n3:2")
-        );
+        assert_matches!(unfinished(2), ReplaceError::Adding { peer, .. } if peer == "n2:2");
+        assert_matches!(unfinished(3), ReplaceError::AddingStandby { peer, .. } if peer == "n3:2");
     }
 }

@@ -2,6 +2,7 @@
 
 #![expect(clippy::wildcard_enum_match_arm, reason = "a played node treats most alike")]
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -207,7 +208,7 @@ async fn a_write_without_an_answer_is_unknown_and_a_read_is_not() {
     // The write must be sent before its deadline, also if the machine stalls.
     let client = client.with_deadline(Duration::from_secs(3));
     let (write, read) = tokio::join!(client.put("k", "v"), client.get("k"));
-    assert!(matches!(write, Err(Error::Unknown { session: 9, id: 2, .. })), "{write:?}");
+    assert_matches!(write, Err(Error::Unknown { session: 9, id: 2, .. }));
     let read = read.expect_err("no answer");
     assert!(read.is_certain(), "{read}");
 }
@@ -222,10 +223,7 @@ async fn a_cluster_that_is_not_there_is_unreachable() {
     let address = socket.local_addr().expect("bound").to_string();
     let builder = Client::builder().endpoint(&address).deadline(Duration::from_secs(3));
     let error = builder.connect().await.expect_err("nobody is there");
-    assert!(
-        matches!(&error, Error::Unreachable { reason } if reason.contains(&address)),
-        "{error}"
-    );
+    assert_matches!(&error, Error::Unreachable { reason } if reason.contains(&address));
     let error = Client::builder().start().expect_err("no endpoint");
     assert!(error.is_certain());
 }
@@ -348,13 +346,15 @@ fn a_stopped_client_says_so_in_the_queue() {
     drop(first);
     client.submit_to(&outcomes, 3, put(), None);
     let (all, _) = second.block_on(take(&mut outcomes, 3));
-    assert!(matches!(all[0], (1, Err(Error::Unknown { .. }))), "a write may be executed: {all:?}");
-    assert!(
-        matches!(all[1], (2, Err(Error::NotExecuted { code: ErrorCode::Internal, .. }))),
+    assert_matches!(all[0], (1, Err(Error::Unknown { .. })), "a write may be executed: {all:?}");
+    assert_matches!(
+        all[1],
+        (2, Err(Error::NotExecuted { code: ErrorCode::Internal, .. })),
         "{all:?}"
     );
-    assert!(
-        matches!(all[2], (3, Err(Error::NotExecuted { code: ErrorCode::Internal, .. }))),
+    assert_matches!(
+        all[2],
+        (3, Err(Error::NotExecuted { code: ErrorCode::Internal, .. })),
         "never handed over: {all:?}"
     );
 }

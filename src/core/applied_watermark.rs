@@ -108,6 +108,8 @@ pub fn below_watermark(node: NodeId) -> Failure {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use quorate_protocol::types::{Entry, Index, Membership, Payload};
 
@@ -133,7 +135,7 @@ mod tests {
     #[test]
     fn a_recorded_entry_is_applied_without_a_leader() {
         let watermark = AppliedWatermark::at_start(Some(at(2, 2)), &boot());
-        assert!(matches!(watermark.replay(), Some(Input::Committed(entry)) if entry == at(2, 2)));
+        assert_matches!(watermark.replay(), Some(Input::Committed(entry)) if entry == at(2, 2));
         assert!(!watermark.is_reached_by(at(1, 1)));
         assert!(watermark.is_reached_by(at(2, 2)));
     }

@@ -135,6 +135,7 @@ fn is_held(path: &Path) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::process::{Command, Stdio};
 
     use super::*;
@@ -151,7 +152,7 @@ mod tests {
             drop(held);
             let once_dropped = take(dir.path());
             child.wait().unwrap();
-            assert!(matches!(while_held, Err(DataDirError::InUse { .. })), "{while_held:?}");
+            assert_matches!(while_held, Err(DataDirError::InUse { .. }));
             once_dropped.unwrap();
         }
     }

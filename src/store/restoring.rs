@@ -243,6 +243,8 @@ fn sync_all(dir: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     /// Two directories, and a function that returns whether each is unfinished.
@@ -292,7 +294,7 @@ mod tests {
                 std::fs::create_dir(beside(&dir)).unwrap();
             }
             let refused = Restoring::begin(&[&dir]);
-            assert!(matches!(refused, Err(DataDirError::NotEmpty { .. })), "{refused:?}");
+            assert_matches!(refused, Err(DataDirError::NotEmpty { .. }));
             assert!(dir.join("notes.txt").exists());
         }
     }

@@ -9,6 +9,7 @@ mod rotation;
 mod s3;
 mod streaming;
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -151,7 +152,7 @@ async fn doctor_reports_problems_of_a_directory_and_of_a_cluster() {
     assert_eq!(cluster.quorate(&["doctor", used.to_str().unwrap()]).code, Some(73));
     cluster.kill(1);
     let Finished { code, out, err, .. } = cluster.quorate(&["doctor"]);
-    assert!(matches!(code, Some(1 | 69)), "{out}{err}");
+    assert_matches!(code, Some(1 | 69), "{out}{err}");
     assert!(err.contains("quorate member replace"), "{err}");
     let log = used.join("log");
     let last = std::fs::read_dir(&log).unwrap().map(|entry| entry.unwrap().path()).max().unwrap();

@@ -1,5 +1,6 @@
 //! The Rust client meets Rust's habits: runtimes that end, `Drop`, loops and borrowed arguments.
 
+use std::assert_matches;
 use std::process::Command;
 use std::time::Duration;
 
@@ -141,10 +142,7 @@ async fn a_loop_over_leaders_outlives_a_moment_without_one_and_reports_a_refusal
     let builder = Client::builder().endpoints(cluster.endpoints()).ca(secured::ca(&cluster));
     let stranger = builder.token(token).deadline(TIMEOUT).start().unwrap();
     let error = stranger.election("boss").leaders().changed().await.unwrap_err();
-    assert!(
-        matches!(error, Error::NotExecuted { code: ErrorCode::PermissionDenied, .. }),
-        "{error}"
-    );
+    assert_matches!(error, Error::NotExecuted { code: ErrorCode::PermissionDenied, .. });
 }
 
 #[tokio::test]
@@ -156,9 +154,9 @@ async fn a_lease_that_is_lost_by_the_clock_refuses_writes_although_the_cluster_s
     held.lost().await;
     let key = String::from("claim");
     let refusal = held.lease().put_if(&key, Expect::Absent, &key).await.unwrap_err();
-    assert!(matches!(refusal, Error::NotExecuted { code: ErrorCode::NotFound, .. }), "{refusal}");
+    assert_matches!(refusal, Error::NotExecuted { code: ErrorCode::NotFound, .. });
     let guarded = held.transaction(Txn::new().put(key.as_str(), key.as_str())).await;
-    assert!(matches!(guarded, Err(LockError::Lost(_))), "{guarded:?}");
+    assert_matches!(guarded, Err(LockError::Lost(_)));
     cluster.resume(1);
 }
 

@@ -1,5 +1,6 @@
 //! Behaviour of the Rust client that the shared scenarios cannot express.
 
+use std::assert_matches;
 use std::cell::Cell;
 use std::time::Duration;
 
@@ -57,10 +58,7 @@ async fn an_emptied_token_file_keeps_the_token_and_a_revoked_one_is_reported() {
     client.store().watch("a").await.unwrap();
     secured::revoke_token(&cluster, "first").await;
     let error = client.get("a").await.unwrap_err();
-    assert!(
-        matches!(error, Error::NotExecuted { code: ErrorCode::Unauthenticated, .. }),
-        "{error}"
-    );
+    assert_matches!(error, Error::NotExecuted { code: ErrorCode::Unauthenticated, .. });
     secured::issue_token(&cluster, "second").await;
     client.get("a").await.unwrap();
 }
@@ -85,7 +83,7 @@ async fn work_that_blocks_beyond_its_lease_reports_the_loss() {
     let cluster = node();
     let lock = cluster.client().await.lock("a").ttl(Duration::from_secs(2));
     let done = lock.run(async |held| wait_until("the lease's end", || held.is_lost())).await;
-    assert!(matches!(done, Err(LockError::Lost(_))), "{done:?}");
+    assert_matches!(done, Err(LockError::Lost(_)));
 }
 
 #[tokio::test]

@@ -1,6 +1,7 @@
 //! Expiring counters, payments, retries in queues and registrations in Rust, where the shared
 //! scenarios cannot reach: contention, `resolve`, and the events that watchers see.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -57,7 +58,7 @@ async fn resolve_says_whether_a_payment_was_paid() {
         // On a busy machine, the deadline can pass before the request is sent.
         let pay = async || resolved(&cluster, &client, hasty.spend("ann", 7, Txn::new())).await;
         let result = wait_for("an unknown outcome", TIMEOUT, pay).await;
-        assert!(matches!(result, Success::Transaction { succeeded, .. } if succeeded == is_paid));
+        assert_matches!(result, Success::Transaction { succeeded, .. } if succeeded == is_paid);
     }
     assert_eq!(client.increment("ann", 0).await.unwrap().number, 3);
 }
@@ -131,5 +132,5 @@ async fn work_under_a_lock_fails_with_the_programs_own_error() {
     assert_eq!(read().await.unwrap(), Some(vec![3]));
     store.put("list", "[1,").await.unwrap();
     let error = read().await.unwrap_err();
-    assert!(matches!(error.downcast_ref(), Some(JsonError::Value { key, .. }) if key == "list"));
+    assert_matches!(error.downcast_ref(), Some(JsonError::Value { key, .. }) if key == "list");
 }

@@ -1,5 +1,6 @@
 //! The client's `Store` API: borrowed keys, complete scans, and a local copy that stays up to date.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use quorate_client::{Client, Error, EventKind, Expect, Increment, KeyRange, Op};
@@ -69,7 +70,7 @@ async fn a_client_can_fail_fast_when_no_node_listens() {
     let builder = Client::builder().endpoints(free_addresses(3)).deadline(60 * TIMEOUT);
     let nobody = tokio::time::timeout(TIMEOUT, builder.connect_now()).await;
     let nobody = nobody.expect("it does not wait for its deadline");
-    assert!(matches!(&nobody, Err(error @ Error::Unreachable { .. }) if error.may_retry()));
+    assert_matches!(&nobody, Err(error @ Error::Unreachable { .. }) if error.may_retry());
     let cluster = cluster(1);
     cluster.leader().await;
     let endpoints = [free_addresses(1), cluster.endpoints()].concat();

@@ -1,5 +1,6 @@
 //! A fatal error ends the node. The program goes on, and can start the node again.
 
+use std::assert_matches;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
@@ -101,7 +102,7 @@ async fn assert_restarts(config: Config, acknowledged: i64) {
 async fn a_failing_sync_ends_the_node_and_is_not_acknowledged() {
     with_failing_disk(async |disk, dir| {
         let (ended, count) = halt(Config::alone(dir), || disk.fail_syncs(i64::MAX)).await;
-        assert!(matches!(&ended, Ended::Disk(why) if why.contains("Input/output")), "{ended:?}");
+        assert_matches!(&ended, Ended::Disk(why) if why.contains("Input/output"));
         assert_eq!(count, 1);
         let (kind, text) = refusal(Config::alone(dir)).await;
         assert!(kind == ErrorKind::Disk && text.contains("Input/output"), "{text}");
@@ -117,7 +118,7 @@ async fn a_failing_sync_ends_the_node_and_is_not_acknowledged() {
 async fn a_full_disk_ends_the_node_and_loses_nothing() {
     with_failing_disk(async |disk, dir| {
         let (ended, count) = halt(Config::alone(dir), || disk.space(Some(1 << 20))).await;
-        assert!(matches!(&ended, Ended::Disk(why) if why.contains("No space left")), "{ended:?}");
+        assert_matches!(&ended, Ended::Disk(why) if why.contains("No space left"));
         disk.heal();
         assert_restarts(Config::alone(dir), count).await;
         count
@@ -211,7 +212,7 @@ async fn panics_at(words: &'static str, config: Config) {
         return drop(passes(command));
     }
     let (ended, count) = halt(config.clone(), || TRAP.set(words)).await;
-    assert!(matches!(&ended, Ended::Broken(why) if why.contains("the trap")), "{ended:?}");
+    assert_matches!(&ended, Ended::Broken(why) if why.contains("the trap"));
     assert_restarts(config, count).await;
     // This would wait for ever if a thread had stopped inside the hook.
     std::panic::set_hook(std::panic::take_hook());
@@ -248,7 +249,7 @@ async fn a_failed_node_whose_disk_hangs_is_reported_and_keeps_its_directory_unti
         wait_for("write", TIMEOUT, async || log_has(dir, "held up").then_some(())).await;
         TRAP.set("node: stopping");
         let ended = tokio::time::timeout(TIMEOUT, node.stop()).await.unwrap();
-        assert!(matches!(ended, Ended::Broken(_)), "{ended:?}");
+        assert_matches!(ended, Ended::Broken(_));
         assert_eq!(refusal(Config::alone(dir)).await.0, ErrorKind::DataInUse);
         disk.heal();
         assert_halted(&node, connection).await;
@@ -302,7 +303,7 @@ async fn the_client_of_a_leader_that_fails_goes_on_with_the_other_members() {
             }
             assert_eq!(client.store().increment("count", 1).await.unwrap(), count);
         }
-        assert!(matches!(nodes[0].ended().await, Ended::Disk(_)));
+        assert_matches!(nodes[0].ended().await, Ended::Disk(_));
         disk.heal();
         let again = start_all(&[config.node(1)]).await;
         let own = again[0].client_builder().pinned(true).start().unwrap();

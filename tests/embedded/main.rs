@@ -2,6 +2,7 @@
 //! errors. The modules cover fatal errors, observing and managing a cluster, work for one copy
 //! only, and what the program keeps for itself.
 
+use std::assert_matches;
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::Command;
@@ -241,7 +242,7 @@ async fn a_node_that_returns_with_an_empty_directory_hears_that_it_is_refused() 
     let node = Node::start(configs[2].clone()).await.unwrap();
     let error = node.ready_within(TIMEOUT).await.unwrap_err();
     assert!(error.to_string().contains("member replace 3"), "{error}");
-    assert!(matches!(node.ended().await, Ended::Refused(_)));
+    assert_matches!(node.ended().await, Ended::Refused(_));
 }
 
 #[tokio::test]
@@ -260,7 +261,7 @@ async fn the_client_uses_the_tls_of_its_node_and_the_token_of_the_program() {
     let token = cluster.dir.path().join("root.token");
     command(&["auth", "init", "--out", token.to_str().unwrap()]);
     let refused = node.client().await.unwrap().put("key", "anonymous").await;
-    assert!(matches!(refused, Err(Error::NotExecuted { .. })), "{refused:?}");
+    assert_matches!(refused, Err(Error::NotExecuted { .. }));
     let backup = cluster.dir.path().join("all.backup");
     let refused = node.client().await.unwrap().save_backup(&backup).await.unwrap_err();
     assert!(refused.to_string().contains("unauthenticated"), "{refused}");

@@ -1,5 +1,6 @@
 //! A program changes its cluster's members and saves backups, without the binary.
 
+use std::assert_matches;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::Duration;
@@ -102,7 +103,7 @@ async fn a_replacement_that_cannot_succeed_removes_nobody() {
     assert_eq!(code(&error), ErrorCode::NotFound);
     let invalid = Addresses { peer: Some("no address".to_owned()), client: None };
     let error = client.replace_member(NodeId(3), invalid, Safety::Forced).await;
-    assert!(matches!(error, Err(ReplaceError::Removing(_))), "{error:?}");
+    assert_matches!(error, Err(ReplaceError::Removing(_)));
     assert_eq!(client.remove_member(NodeId(3), Safety::Forced).await.unwrap().len(), 2);
     client.transfer_leadership(Some(NodeId(3))).await.unwrap_err();
 }
@@ -138,7 +139,7 @@ async fn a_backup_that_fails_leaves_the_old_file_and_a_stale_one_needs_no_quorum
     let dir = TempDir::new().unwrap();
     for path in [dir.path().to_owned(), dir.path().join("absent/all.backup")] {
         let error = client.save_backup(path).await;
-        assert!(matches!(error, Err(BackupError::File { .. })), "{error:?}");
+        assert_matches!(error, Err(BackupError::File { .. }));
     }
     let file = dir.path().join("all.backup");
     std::fs::write(&file, "old").unwrap();
@@ -147,7 +148,7 @@ async fn a_backup_that_fails_leaves_the_old_file_and_a_stale_one_needs_no_quorum
     while changes.next().await.unwrap().leader.is_some() {}
     let own = node.client_builder().pinned(true).start().unwrap();
     let error = own.with_deadline(Duration::from_secs(1)).save_backup(&file).await;
-    assert!(matches!(error, Err(BackupError::Client(_))), "{error:?}");
+    assert_matches!(error, Err(BackupError::Client(_)));
     assert_eq!(std::fs::read(&file).unwrap(), b"old");
     assert_eq!(own.save_stale_backup(&file).await.unwrap().keys, 1);
     assert_eq!(dir.path().read_dir().unwrap().count(), 1);

@@ -1,5 +1,7 @@
 //! The reported sizes add up, a full store can be cleaned up, and a prefix can have its own quota.
 
+use std::assert_matches;
+
 use quorate_client::Error;
 use quorate_harness::greedy::is_no_space;
 use quorate_harness::raw::{Socket, http};
@@ -160,7 +162,7 @@ async fn only_the_full_prefix_is_refused_by_every_protocol_also_after_a_restore(
     let (status, by_http) = gateway.send("PUT", "/v1/kv/k/a", &value).unwrap();
     assert!(status == 503 && by_http.to_string().contains("quorate quota set"), "{by_http}");
     let client = cluster.client().await;
-    assert!(matches!(client.put("k/a", value.clone()).await, Err(Error::NotExecuted { .. })));
+    assert_matches!(client.put("k/a", value.clone()).await, Err(Error::NotExecuted { .. }));
     client.put("other", value).await.unwrap();
     let (_, metrics) = http(&follower, "GET /metrics", b"").unwrap();
     assert!(metrics.contains("quorate_prefix_quota_bytes{prefix=\"k/\"} 1000000"), "{metrics}");

@@ -1,5 +1,6 @@
 //! Records what clients call and what they are answered, on one monotonic clock.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -159,7 +160,7 @@ impl Recorder {
         for key in keys {
             let get = Op::Get(Get { key, ..Get::default() });
             let outcome = self.call(READER, client, get.clone()).await;
-            assert!(matches!(outcome, Outcome::Done(_)), "{get:?} ended with {outcome:?}");
+            assert_matches!(outcome, Outcome::Done(_), "{get:?} ended with {outcome:?}");
         }
     }
 

@@ -1,6 +1,7 @@
 //! Watches on real processes, with restarts, clients that do not read, and thousands of
 //! watchers.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::process::{Command, Stdio};
 
@@ -99,7 +100,7 @@ async fn a_slow_watcher_gets_its_events_later_and_blocks_nobody() {
     let resume = read_until(&mut deaf, last).unwrap_err();
     assert!((WRITES + 2..=last).contains(&resume), "{resume} of {last}");
     let gone = client.watch(Watch { from_revision: 2, ..prefix("a") }).await.unwrap_err();
-    assert!(matches!(gone, Error::Compacted { revision, .. } if revision >= resume), "{gone}");
+    assert_matches!(gone, Error::Compacted { revision, .. } if revision >= resume);
 }
 
 #[tokio::test]

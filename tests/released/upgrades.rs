@@ -1,5 +1,6 @@
 //! Rolling upgrades and downgrades under load, with the binaries of the released versions.
 
+use std::assert_matches;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
@@ -365,7 +366,7 @@ async fn nodes_go_back_before_the_level_is_used() {
             upgrade.stop(id).await;
             if id == 2 && level == 1 {
                 let refused = upgrade.try_level_2(3).await;
-                assert!(matches!(refused, Err(ureq::Error::StatusCode(501))), "{refused:?}");
+                assert_matches!(refused, Err(ureq::Error::StatusCode(501)));
             }
             upgrade.resume(id, level).await;
         }

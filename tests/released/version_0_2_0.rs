@@ -1,5 +1,7 @@
 //! Data stored by version 0.2.0, which has leases, tokens and history as well as keys.
 
+use std::assert_matches;
+
 use quorate_client::{Client, Error, ErrorCode};
 use quorate_harness::{Cluster, Setup};
 use serde_json::Value;
@@ -59,7 +61,7 @@ impl Expected {
         let reader = reader.endpoints(cluster.endpoints()).connect().await.unwrap();
         assert!(reader.range("many/".into()).await.unwrap().count > 0);
         let refused = reader.get("past").await.unwrap_err();
-        assert!(matches!(refused, Error::NotExecuted { code: ErrorCode::PermissionDenied, .. }));
+        assert_matches!(refused, Error::NotExecuted { code: ErrorCode::PermissionDenied, .. });
     }
 }
 

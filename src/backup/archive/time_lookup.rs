@@ -159,6 +159,8 @@ pub(super) fn disagreement(first: u64, last: u64) -> Error {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use quorate_protocol::types::{Index, StoreId};
 
     use super::super::catalog::Catalog;
@@ -186,16 +188,16 @@ mod tests {
     #[test]
     fn a_clock_that_was_briefly_ahead_on_an_idle_store_covers_no_later_time() {
         let logs = [(2, 1_010), (2, 1_030), (2, 90_000), (2, 90_200)];
-        assert!(matches!(locate_in(&logs[..3], 1_020), Located::At(..)));
-        assert!(matches!(locate_in(&logs[..3], 1_040), Located::Nowhere));
-        assert!(matches!(locate_in(&logs, 1_040), Located::At(..)), "the archiver was away");
+        assert_matches!(locate_in(&logs[..3], 1_020), Located::At(..));
+        assert_matches!(locate_in(&logs[..3], 1_040), Located::Nowhere);
+        assert_matches!(locate_in(&logs, 1_040), Located::At(..), "the archiver was away");
     }
 
     #[test]
     fn a_time_during_a_short_jump_is_doubtful() {
         for wrong in [900, 1_140] {
             let logs = [(2, 1_010), (3, wrong), (4, 1_030)];
-            assert!(matches!(locate_in(&logs, 1_015), Located::Doubtful(..)), "{wrong}");
+            assert_matches!(locate_in(&logs, 1_015), Located::Doubtful(..), "{wrong}");
         }
     }
 }

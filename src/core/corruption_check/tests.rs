@@ -1,5 +1,7 @@
 //! Which node stops, which only warns, and how soon.
 
+use std::assert_matches;
+
 use quorate_protocol::types::{Change, Member, Membership};
 use quorate_raft::{Boot, Config, Node};
 
@@ -259,7 +261,7 @@ fn a_wrong_node_is_found_within_six_seconds_at_any_rate() {
             }
             group.node(1).stage() == Found
         });
-        assert!(matches!(found, Some(100..160)), "{per_tick} in 100 ms: {found:?}");
+        assert_matches!(found, Some(100..160), "{per_tick} in 100 ms: {found:?}");
     }
 }
 

@@ -103,6 +103,8 @@ fn conflict(best: &Report, reports: &[&Report]) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use quorate_protocol::types::{Index, Position, Term};
 
     use super::*;
@@ -149,7 +151,7 @@ mod tests {
             Report { account, ..Report::default() }
         });
         assert_eq!(choose(&[&a, &b, &old]), Choice::Take(&a));
-        assert!(matches!(choose(&[&old, &a, &b]), Choice::Refuse(_)));
+        assert_matches!(choose(&[&old, &a, &b]), Choice::Refuse(_));
     }
 
     #[test]
@@ -167,7 +169,7 @@ mod tests {
             };
             Report { account, ..Report::default() }
         });
-        assert!(matches!(choose(&[&restored, &killed, &lagging]), Choice::Refuse(_)));
+        assert_matches!(choose(&[&restored, &killed, &lagging]), Choice::Refuse(_));
     }
 
     #[test]

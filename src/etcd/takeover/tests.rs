@@ -1,5 +1,6 @@
 //! Single members with scripted answers. `src/sim/takeover/` runs whole clusters.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use quorate_protocol::types::Moment;
@@ -37,7 +38,7 @@ fn run(it: &mut Takeover, ms: u64, stages: &[(&str, Stage)], caller: Option<&Cal
             Action::Ask(_) => Input::Answered { stages: stages.clone(), caller: caller.cloned() },
             Action::Prepare(store) => Input::Written(salted(ClusterId(0), store.salt)),
             Action::Record(_) => {
-                assert!(matches!(it.stage(), Stage::Waiting { prepared: None, .. }));
+                assert_matches!(it.stage(), Stage::Waiting { prepared: None, .. });
                 Input::Ready
             }
             action => return action,
@@ -69,17 +70,17 @@ fn a_member_that_was_restored_alone_refuses_a_sibling_cluster_whichever_lists_th
     let caller = |name: &str| Caller { name: name.to_owned(), address: "m2".to_owned() };
     let mut first = start(restored(1, 1), &["m1", "m2"]);
     for ms in [0, 999] {
-        assert!(matches!(run(&mut first, ms, &[], None), Action::Wait(Wait::Callers)));
+        assert_matches!(run(&mut first, ms, &[], None), Action::Wait(Wait::Callers));
     }
     let action = run(&mut first, 1_000, &[], Some(&caller("etcd-8")));
-    assert!(matches!(&action, Action::Switch { calls } if calls == &["m2"]), "{action:?}");
+    assert_matches!(&action, Action::Switch { calls } if calls == &["m2"]);
 
     let sibling_cluster = [("m2", first.stage())];
     for (stages, caller) in [(&sibling_cluster[..], None), (&[], Some(caller("etcd-7")))] {
         let mut late = start(restored(1, 1), &["m2"]);
         run(&mut late, 0, &[], None);
         let action = run(&mut late, 999, stages, caller.as_ref());
-        assert!(matches!(&action, Action::Refuse(why) if why.contains("and so was m2")));
+        assert_matches!(&action, Action::Refuse(why) if why.contains("and so was m2"));
     }
 }
 

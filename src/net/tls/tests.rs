@@ -1,5 +1,6 @@
 //! Tests of both ends of a TLS connection, with generated certificates.
 
+use std::assert_matches;
 use std::path::Path;
 
 use rcgen::{
@@ -244,7 +245,7 @@ async fn only_a_valid_ca_in_the_trusted_file_vouches_for_others() {
             let said = echoed(&showing(&bad, accepts), &client).await.expect_err(wanted);
             assert!(said.contains("CN=test") && said.contains(wanted), "{said}");
             let doubts = server.doubtful_cas();
-            assert!(matches!(&doubts[..], [only] if only.contains(wanted)), "{doubts:?}");
+            assert_matches!(&doubts[..], [only] if only.contains(wanted), "{doubts:?}");
         }
     }
 }

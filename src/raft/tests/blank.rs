@@ -1,6 +1,8 @@
 //! A node with a new disk must not count as the lost voter that it replaces, either in an election
 //! or in a leader's quorum.
 
+use std::assert_matches;
+
 use super::members::{accept, change, member, settled_leader};
 use super::solo::{Solo, at, messages};
 use crate::types::{Change, Index, MemberRole, Membership, Moment, NodeId, Term, Ticket};
@@ -70,7 +72,7 @@ fn a_voter_without_a_log_keeps_no_leader_and_confirms_no_read() {
         if let Some(round) = rounds.max() {
             let reply = Message::HeartbeatReply { term: Term(2), round, last: Index(0) };
             let effects = solo.hear(2, reply);
-            assert!(matches!(effects.notes.first(), Some(Note::Dropped { .. })));
+            assert_matches!(effects.notes.first(), Some(Note::Dropped { .. }));
             answered.extend(effects.reads);
         }
         solo.wait(100);

@@ -1,5 +1,6 @@
 //! Each condition and deadline of reads, promotions, rest and checkpoints, on both of its sides.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use super::members::member;
@@ -132,7 +133,7 @@ fn a_restarted_node_knows_its_checkpoint_and_rests_after_the_next() {
         Input::SnapshotComes,
     ]);
     let percents = [8, 9].map(|it| solo.node.checkpoint_due_at(Moment(0) + ms(it)));
-    assert!(matches!(percents, [Some(300..=500), Some(100)]), "{percents:?}");
+    assert_matches!(percents, [Some(300..=500), Some(100)]);
     assert_eq!(
         [499, 500].map(|it| solo.node.waits_for_snapshot(Moment(0) + ms(it))),
         [true, false]

@@ -1,5 +1,6 @@
 //! Leadership follows priorities and distance, and never causes one outage after another.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use super::checks::Outcome;
@@ -292,7 +293,7 @@ fn older_members_get_no_message_about_trouble() {
     stays(&mut cluster, 1, 3_000);
     for sent in &cluster.sent {
         let Message::Priority { step, .. } = &sent.message else { continue };
-        assert!(matches!(step, PriorityStep::Bid(it) if !it.is_fit && it.trouble == Trouble::None));
+        assert_matches!(step, PriorityStep::Bid(it) if !it.is_fit && it.trouble == Trouble::None);
     }
 }
 

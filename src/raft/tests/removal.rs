@@ -1,6 +1,8 @@
 //! The last steps of a removal, a leadership transfer and a read lease promise, when a node could
 //! leave too early or fall silent.
 
+use std::assert_matches;
+
 use super::members::{accept, all_accept, change, member, settled_leader};
 use super::solo::{Solo, at};
 use crate::types::{
@@ -176,9 +178,9 @@ fn a_leader_that_is_removed_answers_everyone_before_it_goes() {
     all_accept(&mut solo, 3);
     // The removal only awaits its commit, so the leader accepts no new writes.
     let refused = solo.feed([write(3)]).refused;
-    assert!(matches!(refused[..], [(Ticket(3), Refusal::Transferring(_))]), "{refused:?}");
+    assert_matches!(refused[..], [(Ticket(3), Refusal::Transferring(_))], "{refused:?}");
     let again = change(&mut solo, 4, vec![Change::Add(member(4))]);
-    assert!(matches!(again, Some(Refusal::Change(_))), "{again:?}");
+    assert_matches!(again, Some(Refusal::Change(_)));
     solo.sync();
     let mut ended = vec![];
     let mut told = false;

@@ -1,5 +1,7 @@
 //! A node whose state is wrong keeps the others' quorum, and does nothing else.
 
+use std::assert_matches;
+
 use super::checks::Outcome;
 use super::harness::Cluster;
 use crate::{Input, Refusal, Trust};
@@ -20,7 +22,7 @@ fn a_wrong_leader_hands_over_at_once_and_applies_nothing() {
     let refused = cluster.propose(1);
     cluster.run(100);
     assert_eq!(cluster.outcome(refused), Some(Outcome::Refused(Refusal::NoLeader)));
-    assert!(matches!(cluster.leader(), Some(2 | 3)));
+    assert_matches!(cluster.leader(), Some(2 | 3));
     let status = cluster.node(1).status();
     assert!(status.lacks_state && status.state_hangs() && !cluster.node(1).asks_for_snapshot());
     assert_eq!((status.applied, status.snapshot_floor), (applied, applied));

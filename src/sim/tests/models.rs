@@ -1,5 +1,6 @@
 //! The smaller simulations, each of which checks one part of a node with a few seeds.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 
 use quorate_sim::coverage::{Coverage, Sometimes};
@@ -97,7 +98,7 @@ fn a_hunt_begins_with_the_recorded_seed_and_tries_only_simulations_with_the_clai
     let seeds = [7].into_iter().chain(1..=4 * Small::Users.budget());
     assert!(for_users.into_iter().eq(seeds.map(|seed| Trial::Small(Small::Users, seed))));
     let for_any: Vec<Trial> = Trial::of_hunt(Some(7), Some("ASSERT")).take(100).collect();
-    assert!(matches!(&for_any[0], Trial::Large(plan) if plan.seed == 7));
+    assert_matches!(&for_any[0], Trial::Large(plan) if plan.seed == 7);
     for small in Small::ALL {
         assert!([7, 1].iter().all(|seed| for_any.contains(&Trial::Small(small, *seed))));
     }

@@ -1,5 +1,6 @@
 //! The log in sled behaves exactly like the log in segments, and reports lost data.
 
+use std::assert_matches;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -113,10 +114,10 @@ fn the_log_of_another_is_refused_and_so_is_one_without_its_watermark() {
     written(dir.path(), 2);
     let other = Identity { incarnation: 78, ..IDENTITY };
     let refused = open_with(dir.path(), other, Index(0)).map(drop);
-    assert!(matches!(refused, Err(StoreError::Foreign { .. })), "{refused:?}");
+    assert_matches!(refused, Err(StoreError::Foreign { .. }));
     std::fs::remove_file(dir.path().join("watermark")).unwrap();
     let refused = open(dir.path()).map(drop);
-    assert!(matches!(refused, Err(StoreError::Damaged { .. })), "{refused:?}");
+    assert_matches!(refused, Err(StoreError::Damaged { .. }));
 }
 
 #[test]

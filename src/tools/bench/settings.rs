@@ -205,6 +205,8 @@ pub(super) fn parsed(words: &str) -> Result<Settings, Error> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -226,7 +228,7 @@ mod tests {
             ("put --key-bytes 3", "--key-bytes 3 is too small: numbering 10000 keys needs 4 bytes"),
         ] {
             let failed = parsed(words).expect_err(words);
-            assert!(matches!(failed.cause, crate::Cause::Usage), "{words}");
+            assert_matches!(failed.cause, crate::Cause::Usage, "{words}");
             assert!(failed.message.contains(said), "{words}: {}", failed.message);
         }
     }

@@ -160,6 +160,8 @@ pub(super) fn value(bytes: usize, seed: u64) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use quorate_protocol::wire::client::KeyValue;
 
     use super::super::settings::parsed;
@@ -198,11 +200,11 @@ mod tests {
             let Op::CompareAndSwap(swap) = op else { panic!("{op:?}") };
             (swap.expect, workload.answered(asked, answer))
         };
-        assert!(matches!(expected(swap(false, 7)), (Expect::ModRevision(0), Ended::Conflict)));
-        assert!(matches!(expected(swap(true, 9)), (Expect::ModRevision(7), Ended::Done)));
-        assert!(matches!(expected(swap(false, 8)), (Expect::ModRevision(9), Ended::Conflict)));
+        assert_matches!(expected(swap(false, 7)), (Expect::ModRevision(0), Ended::Conflict));
+        assert_matches!(expected(swap(true, 9)), (Expect::ModRevision(7), Ended::Done));
+        assert_matches!(expected(swap(false, 8)), (Expect::ModRevision(9), Ended::Conflict));
         let gone = Error::Unreachable { reason: "gone".to_owned() };
-        assert!(matches!(expected(Err(gone)), (Expect::ModRevision(9), Ended::Failed(_))));
+        assert_matches!(expected(Err(gone)), (Expect::ModRevision(9), Ended::Failed(_)));
     }
 
     #[test]
@@ -222,6 +224,6 @@ mod tests {
         let mut workload = workload("get");
         let (asked, _) = workload.next();
         let nothing = Ok(Success::Get { revision: 1, index: 1, entry: None });
-        assert!(matches!(workload.answered(asked, nothing), Ended::NotFound));
+        assert_matches!(workload.answered(asked, nothing), Ended::NotFound);
     }
 }

@@ -1,5 +1,6 @@
 //! §5.1, §5.2 and §5.4.1: terms, leader election, and the election restriction.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 
 use quorate_protocol::types::{NodeId, Term, Ticket};
@@ -38,7 +39,7 @@ fn requests_of_a_stale_term_are_rejected() {
     let server = || Server::new(3, &[], 5);
     assert!(!server().hear(2, request_vote(4, at(9, 4))).vote());
     let outcome = server().hear(2, append(4, at(1, 1), &[4], 0)).outcome();
-    assert!(matches!(outcome, AppendOutcome::Rejected(_)));
+    assert_matches!(outcome, AppendOutcome::Rejected(_));
     for request in [heartbeat(4, 0, 1), pre_vote(4, at(9, 4))] {
         let mut server = server();
         let said = server.hear(2, request);
@@ -73,7 +74,7 @@ fn a_follower_redirects_to_the_leader() {
     assert_eq!(server.propose(2).refused, [(Ticket(2), leader)]);
     // A follower serves reads itself, at an index from the leader (dissertation §6.4).
     let asked = server.read(3).sent;
-    assert!(matches!(asked[..], [(3, Message::ReadIndex { .. })]), "{asked:?}");
+    assert_matches!(asked[..], [(3, Message::ReadIndex { .. })], "{asked:?}");
 }
 
 /// Raft §5.2: "When servers start up, they begin as followers."

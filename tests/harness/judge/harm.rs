@@ -89,6 +89,8 @@ impl Revisions {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use quorate_protocol::wire::client::{Op, Success};
 
     use super::*;
@@ -113,8 +115,8 @@ mod tests {
         for harmless in [write(10, 6), write(11, 8), read(10, 6), read(11, 7)] {
             assert!(after(harmless).is_none());
         }
-        assert!(matches!(after(write(11, 6)), Some(Harm::Lost(_))));
-        assert!(matches!(after(write(5, 7)), Some(Harm::Lost(_))));
-        assert!(matches!(after(read(11, 6)), Some(Harm::Stale(_))));
+        assert_matches!(after(write(11, 6)), Some(Harm::Lost(_)));
+        assert_matches!(after(write(5, 7)), Some(Harm::Lost(_)));
+        assert_matches!(after(read(11, 6)), Some(Harm::Stale(_)));
     }
 }

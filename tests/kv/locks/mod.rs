@@ -1,6 +1,7 @@
 //! Locks, elections, queues and views on real processes, while nodes and holders are killed and
 //! paused.
 
+use std::assert_matches;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
@@ -188,7 +189,7 @@ async fn a_lock_can_be_requested_in_three_ways_and_lists_its_waiters() {
     client.lease_revoke(next.lease().number()).await.unwrap();
     tokio::time::timeout(TIMEOUT, next.lost()).await.expect("it hears so before its next renewal");
     let late = next.transaction(Txn::new().otherwise().put("late", "x")).await;
-    assert!(matches!(late, Err(LockError::Lost(_))), "{late:?}");
+    assert_matches!(late, Err(LockError::Lost(_)));
     assert!(next.is_lost());
     assert_eq!(client.store().get("late").await.unwrap(), None, "nothing at all is done");
 }
@@ -247,7 +248,7 @@ async fn a_key_is_deleted_with_its_lease_and_watches_get_the_reason() {
     assert_eq!(expired(&watching.next().await.unwrap().events[0]), None);
     assert_eq!(expired(&watching.next().await.unwrap().events[0]), Some(left));
     let late = client.put_on(left, "services/a", "1").await;
-    assert!(matches!(late, Err(Error::NotExecuted { code: ErrorCode::NotFound, .. })), "{late:?}");
+    assert_matches!(late, Err(Error::NotExecuted { code: ErrorCode::NotFound, .. }));
 }
 
 #[tokio::test]
@@ -274,7 +275,7 @@ async fn a_long_range_is_read_at_one_revision_while_it_is_written() {
     assert_eq!(store.get_at("k/00000", old).await.unwrap().unwrap().text(), Some("old"));
     client.compact(newest).await.unwrap();
     let gone = store.scan_at("k/", old).all().await.map(|all| all.len());
-    assert!(matches!(gone, Err(Error::Compacted { .. })), "{gone:?}");
+    assert_matches!(gone, Err(Error::Compacted { .. }));
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! A slow reader delays only itself.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
@@ -182,9 +183,9 @@ async fn a_list_that_waits_for_slow_readers_holds_up_only_the_writes_behind_it()
 
     drop(slow_readers);
     let first = decode_success(&listing, &socket.reply(2).await.unwrap()).unwrap();
-    assert!(matches!(first, Success::Transaction { revision, .. } if revision == before + 1));
+    assert_matches!(first, Success::Transaction { revision, .. } if revision == before + 1);
     let second = decode_success(&put, &socket.reply(3).await.unwrap()).unwrap();
-    assert!(matches!(second, Success::Put { revision, .. } if revision == before + 2));
+    assert_matches!(second, Success::Put { revision, .. } if revision == before + 2);
     socket.reply(7).await.unwrap();
     assert_eq!(list.await.unwrap().kvs.len(), 1_000);
 }

@@ -1,5 +1,7 @@
 //! A reader that stalls costs little, and gets every event once it reads again.
 
+use std::assert_matches;
+
 use quorate_etcd::messages::WatchResponse;
 use quorate_harness::memory_hogs::unread_get;
 use quorate_harness::raw::{Socket, http};
@@ -141,7 +143,7 @@ async fn writes_with_long_lists_wait_for_room_and_keep_their_order() {
         let Success::Transaction { revision, results, .. } = answer else {
             panic!("no transaction")
         };
-        assert!(matches!(&results[1], Success::Range { entries, .. } if entries.len() == 250));
+        assert_matches!(&results[1], Success::Range { entries, .. } if entries.len() == 250);
         assert_eq!(revision, 251 + id);
     }
 }

@@ -1,6 +1,7 @@
 //! Sessions, watches and revisions of one cluster must not be valid in a cluster that replaces it,
 //! whether that cluster is new or restored from a backup.
 
+use std::assert_matches;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -133,7 +134,7 @@ async fn go_on_in_another_store(cluster: &mut Cluster, replace: impl FnOnce(&mut
     };
     // Until a restored store has its own number, the watch ends because of missing history instead.
     let says_why = |text: &str| text.contains("another store") || text.contains("no longer has");
-    assert!(matches!(&ended, Error::Compacted { message, .. } if says_why(message)), "{ended}");
+    assert_matches!(&ended, Error::Compacted { message, .. } if says_why(message));
     let ended = tokio::task::spawn_blocking(move || shell.wait_with_output().unwrap());
     let ended = tokio::time::timeout(TIMEOUT, ended).await.unwrap().unwrap();
     let err = String::from_utf8_lossy(&ended.stderr).into_owned();

@@ -1,5 +1,7 @@
 //! A restored cluster gives out no revision or fencing number of the cluster that it replaces.
 
+use std::assert_matches;
+
 use quorate_client::{Client, Consistency, Error, Get, Op, Success, Watch, Watched};
 use quorate_harness::disk::Shim;
 use quorate_harness::json::{Gateway, b64};
@@ -111,7 +113,7 @@ async fn no_position_of_the_lost_cluster_fits_the_restored_one() {
     let alone = wait_for("a node", TIMEOUT, async || alone.clone().connect().await.ok()).await;
     let stale = Get { key: "kept".into(), consistency: Consistency::Stale, ..Get::default() };
     let read = alone.call(Op::Get(stale), None).await.unwrap();
-    assert!(matches!(read, Success::Get { revision, .. } if revision == saved), "{read:?}");
+    assert_matches!(read, Success::Get { revision, .. } if revision == saved);
     let mut socket = Socket::connect(cluster.endpoint(1)).await.unwrap();
     socket.hello(Some(0)).await.unwrap();
     let resumed = Watch { from_revision: lost + 1, ..Watch::of(Watched::Key("kept".into())) };
@@ -121,7 +123,7 @@ async fn no_position_of_the_lost_cluster_fits_the_restored_one() {
     cluster.start_node(2);
     let client = cluster.client().await;
     assert_eq!(socket.ask(2, begin).await.unwrap_err().code, ErrorCode::Compacted);
-    assert!(matches!(client.watch(resumed).await, Err(Error::Compacted { .. })));
+    assert_matches!(client.watch(resumed).await, Err(Error::Compacted { .. }));
     let node = Gateway::at(cluster.endpoint(1));
     for revision in [saved, lost] {
         let (_, refusal) =
@@ -151,7 +153,7 @@ async fn a_scan_does_not_use_its_revision_in_another_store() {
     }
     assert_eq!(newest.next().await.unwrap().unwrap().value, "current");
     assert!(newest.is_torn());
-    assert!(matches!(chosen.next().await, Some(Err(Error::Compacted { .. }))));
+    assert_matches!(chosen.next().await, Some(Err(Error::Compacted { .. })));
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! Every route of every protocol, at a node that has no store and knows no members.
 
+use std::assert_matches;
 use std::path::Path;
 
 use futures_util::{SinkExt, StreamExt};
@@ -136,7 +137,7 @@ async fn walk_native(address: &str, token: Option<&str>) {
     assert_eq!(socket.ask(100, Op::Ping).await, Ok(Success::Empty));
     assert_eq!(socket.ask(102, Op::Members).await, Ok(Success::Members(Vec::new())));
     let status = socket.ask(101, Op::Status).await;
-    assert!(matches!(&status, Ok(Success::Status(it)) if it.is_blank()), "{status:?}");
+    assert_matches!(&status, Ok(Success::Status(it)) if it.is_blank());
 }
 
 /// The JSON path and the gRPC path of each row in the product's table of etcd's calls.

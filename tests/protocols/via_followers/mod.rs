@@ -1,6 +1,7 @@
 //! Followers that serve clients in the leader's place. Plain websockets show what a node answers,
 //! without the retries of a client.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -161,7 +162,7 @@ async fn every_kind_of_request_works_through_a_follower() {
     assert_eq!(code, 400, "an unknown value of the header is refused");
 
     let status = socket.ask(11, Op::Status).await.unwrap();
-    assert!(matches!(status, Success::Status(status) if status.node == three.leader));
+    assert_matches!(status, Success::Status(status) if status.node == three.leader);
     let transfer = Admin::TransferLeadership { to: NodeId(three.third) };
     assert_eq!(socket.ask(12, Op::Admin(transfer)).await, Ok(Success::Empty));
     assert_eq!(socket.closed().await.unwrap().0, 1012);

@@ -1,5 +1,6 @@
 //! Stale reads are answered by the nearest node, with or without a leader.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use quorate_client::{Builder, Client, Consistency, Error, ErrorCode, Get};
@@ -61,7 +62,7 @@ async fn the_nearest_node_answers_unless_it_lacks_a_revision_that_the_client_nee
         client.put("b", "mine").await.unwrap();
         assert_eq!(client.get_stale("b").await.unwrap().entry.unwrap().value, "mine");
         let error = client.read(Get { min_revision: 999, ..get.clone() }).await.unwrap_err();
-        assert!(matches!(error, Error::NotExecuted { code: ErrorCode::BadRequest, .. }), "{error}");
+        assert_matches!(error, Error::NotExecuted { code: ErrorCode::BadRequest, .. });
     };
     tokio::join!(
         check(Get { min_revision, ..get.clone() }),

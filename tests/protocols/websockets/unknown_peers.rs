@@ -2,6 +2,8 @@
 //! date. Their number is limited, because any program that reaches the peer address can pose as
 //! one.
 
+use std::assert_matches;
+
 use quorate_actors::peer_actor::handshake::{nonce, prove};
 use quorate_actors::shared::node_status::level_exchange::{HEADER, LEVEL};
 use quorate_core::wire::peer::{
@@ -66,7 +68,7 @@ async fn shake_hands(mut guest: Guest, hello: PeerHello) -> Result<Guest, String
     };
     let proof = prove(None, Prover::Dialler, &hello, &challenge);
     guest.send(say(&Handshake::Proof(proof))).await.unwrap();
-    assert!(matches!(hear(&mut guest).await, Handshake::Welcome));
+    assert_matches!(hear(&mut guest).await, Handshake::Welcome);
     Ok(guest)
 }
 

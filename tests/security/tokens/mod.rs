@@ -3,6 +3,7 @@
 mod scopes;
 mod shares;
 
+use std::assert_matches;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -129,7 +130,7 @@ async fn a_missing_token_is_unauthenticated_and_a_narrow_one_gets_permission_den
         assert_eq!(code(writes.call(Op::Lease(op), None).await), ErrorCode::PermissionDenied);
     }
     let told = writes.call(Op::Lease(LeaseOp::Info(lease)), None).await.unwrap();
-    assert!(matches!(told, Success::Lease(told) if told.keys == Some(vec![])));
+    assert_matches!(told, Success::Lease(told) if told.keys == Some(vec![]));
     let own = writes.lease_grant(Duration::from_secs(60)).await.unwrap().lease;
     writes.put_on(own, "app/a", "2").await.unwrap();
     writes.call(Op::Lease(LeaseOp::KeepAlive(own)), None).await.unwrap();

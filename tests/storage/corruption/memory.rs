@@ -1,5 +1,6 @@
 //! Flips a bit in the memory of a running node.
 
+use std::assert_matches;
 use std::os::unix::fs::FileExt;
 
 use quorate_client::{Error, Expect, Watch, Watched};
@@ -141,7 +142,7 @@ async fn a_misnamed_change_ends_a_watch_as_compacted_and_the_rebuild_restores_it
             cluster.status(1).await.is_some_and(|it| it.has_alarm("state_replaced"))
         }
         Err(error) => {
-            assert!(matches!(error, Error::Compacted { .. }), "{error}");
+            assert_matches!(error, Error::Compacted { .. });
             true
         }
     })

@@ -1,5 +1,7 @@
 //! When a call is resent or given up, and what each kind of answer does to it.
 
+use std::assert_matches;
+
 use quorate_protocol::types::{SessionId, TokenId};
 
 use super::*;
@@ -84,10 +86,10 @@ fn a_failure_ends_a_write_or_has_it_resent_after_a_pause() {
         assert_eq!(codes(at(&mut failed(&failure), 10)), [(2, Some(code))]);
     }
     let renewed = commands(at(&mut failed(&Failure::new(ErrorCode::SessionExpired, "")), 20));
-    assert!(matches!(
+    assert_matches!(
         renewed[..],
         [Command::CloseSession { session: 77 }, Command::OpenSession { .. }]
-    ));
+    );
     let (mut forwarder, tag) = sent(Call::Admin(Admin::Snapshot));
     forwarder.answered(Moment(0), answer(tag, Err(UnknownOutcome)), None);
     assert_eq!(codes(at(&mut forwarder, 0)), [(2, Some(UnknownOutcome))]);
@@ -161,14 +163,11 @@ fn a_write_goes_without_a_session_only_if_the_state_has_no_room_for_one() {
         );
         at(&mut forwarder, 20)
     };
-    assert!(matches!(
+    assert_matches!(
         commands(refused(9, ErrorCode::Overloaded))[..],
         [Command::Write { session: 0, .. }]
-    ));
-    assert!(matches!(
-        commands(refused(0, ErrorCode::Overloaded))[..],
-        [Command::OpenSession { .. }]
-    ));
+    );
+    assert_matches!(commands(refused(0, ErrorCode::Overloaded))[..], [Command::OpenSession { .. }]);
     assert_eq!(
         codes(refused(9, ErrorCode::Unauthenticated)),
         [(1, Some(ErrorCode::Unauthenticated))]

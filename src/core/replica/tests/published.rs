@@ -1,5 +1,7 @@
 //! What a replica publishes for the other threads, and what it proposes unasked.
 
+use std::assert_matches;
+
 use quorate_protocol::types::{Change, MemberRole, StoreId};
 use quorate_protocol::wire::client::{Admin, Get};
 use quorate_state::feature_levels::V0_4;
@@ -140,12 +142,10 @@ fn an_added_member_has_no_vote_and_a_transfer_to_node_0_leaves_the_choice() {
         let add = Admin::AddMember { id: NodeId(2), peer: "p".into(), client: "c".into(), standby };
         let added = [Change::Add(Member { role, ..Member::voter(NodeId(2), "p", "c") })];
         let forced = Operation::from(add).forced();
-        assert!(
-            matches!(forced, Operation::ChangeMembers { changes, force: true } if changes == added)
-        );
+        assert_matches!(forced, Operation::ChangeMembers { changes, force: true } if changes == added);
     }
     let any = Operation::from(Admin::TransferLeadership { to: NodeId(0) });
-    assert!(matches!(any, Operation::TransferLeadership { to: None }));
+    assert_matches!(any, Operation::TransferLeadership { to: None });
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! The excerpts of the log that a node serves to an archive.
 
+use std::assert_matches;
+
 use quorate_protocol::types::{Position, StoreId};
 
 use super::*;
@@ -44,6 +46,6 @@ fn the_feed_has_only_applied_entries_and_identifies_the_one_before_them() {
         let Found::Entries(before, found) = read(1, applied) else { panic!("no entries") };
         assert_eq!((before, &found[..]), (fingerprint(&entries[0]), expected));
     }
-    assert!(matches!([read(1, 5), read(2, 4)], [Found::NotYet, Found::NotYet]));
+    assert_matches!([read(1, 5), read(2, 4)], [Found::NotYet, Found::NotYet]);
     assert_ne!(fingerprint(&entry(1, 1, 10)), fingerprint(&entry(1, 2, 10)));
 }

@@ -1,5 +1,7 @@
 //! Reading entries back while the log is in use.
 
+use std::assert_matches;
+
 use super::*;
 use quorate_raft::Fetched;
 
@@ -75,7 +77,7 @@ fn a_fetch_reports_damage_and_the_log_stays_usable() {
     let mut file = crate::fs::Fs::open(&fs, &first, false).unwrap();
     file.write_at(at as u64, &[9]).unwrap();
     let refused = wal.fetch(Index(1), Index(5), 9, 9_999);
-    assert!(matches!(refused, Err(StoreError::Damaged { .. })), "{refused:?}");
+    assert_matches!(refused, Err(StoreError::Damaged { .. }));
     assert_eq!(all_after(&mut wal, Index(2), (9, 9_999)).len(), 3);
     wal.append(&[entry(6, 6, 1)]).unwrap();
     wal.sync().unwrap();

@@ -2,6 +2,8 @@
 
 #![expect(clippy::indexing_slicing, reason = "tests")]
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use quorate_state::kv::{Command, StateMachine, WriteOp};
 use serde_json::json;
@@ -122,7 +124,7 @@ fn changes_that_etcd_has_rejected_add_no_member() {
         [(0, 1, "a"), (0, 2, "b"), (0, 3, "a"), (3, 4, "c"), (2, 5, "d"), (1, 2, ""), (2, 1, "b")];
     let all = all.map(|(kind, member, url)| change(kind, member, url));
     let members = Writer::of(&all.each_ref().map(|it| (1, &it[..]))).account().unwrap().members;
-    assert!(matches!(&members[..], [only] if only.id == 1 && only.peers() == ["b"]), "{members:?}");
+    assert_matches!(&members[..], [only] if only.id == 1 && only.peers() == ["b"], "{members:?}");
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Tests of the outcome of calls that reach their deadline.
 
+use std::assert_matches;
+
 use super::*;
 
 #[test]
@@ -31,7 +33,7 @@ fn a_write_that_was_sent_is_unknown_and_a_read_is_not() {
     let read = rig.submit(get());
     rig.run();
     rig.after(10_000);
-    assert!(matches!(rig.outcome(write), Outcome::Unknown { session: 9, id: 1, .. }));
+    assert_matches!(rig.outcome(write), Outcome::Unknown { session: 9, id: 1, .. });
     let Outcome::NotExecuted(failure) = rig.outcome(read) else { panic!("a read") };
     assert_eq!(failure.code, ErrorCode::Timeout);
 }
@@ -45,7 +47,7 @@ fn a_refusal_does_not_settle_an_earlier_sending() {
     rig.greet(9, 2);
     rig.refuse(1, ErrorCode::Overloaded);
     rig.after(10_000);
-    assert!(matches!(rig.outcome(token), Outcome::Unknown { session: 9, id: 1, .. }));
+    assert_matches!(rig.outcome(token), Outcome::Unknown { session: 9, id: 1, .. });
 }
 
 #[test]
@@ -64,7 +66,7 @@ fn a_refusal_is_not_risked_when_there_is_no_time_for_another_answer() {
     assert_eq!(failure.message, "too little time is left to try again; overloaded: no");
     assert_eq!(rig.ids(), [3], "a read risks nothing");
     rig.after(10_000);
-    assert!(matches!(rig.outcome(read), Outcome::NotExecuted(_)));
+    assert_matches!(rig.outcome(read), Outcome::NotExecuted(_));
 }
 
 #[test]
@@ -80,7 +82,7 @@ fn what_is_in_doubt_is_sent_until_the_end() {
     rig.after(40);
     assert_eq!(rig.ids(), [1]);
     rig.reply(1, &Ok(put_ok()));
-    assert!(matches!(rig.outcome(token), Outcome::Done(_)));
+    assert_matches!(rig.outcome(token), Outcome::Done(_));
 }
 
 #[test]
@@ -120,7 +122,7 @@ fn a_late_answer_settles_a_write_that_was_given_up() {
     let mut rig = Rig::greeted(|config| config.silence = Duration::from_secs(60));
     let token = rig.call(put());
     rig.after(10_000);
-    assert!(matches!(rig.outcome(token), Outcome::Unknown { .. }));
+    assert_matches!(rig.outcome(token), Outcome::Unknown { .. });
     rig.reply(1, &Ok(put_ok()));
     assert!(rig.completed.is_empty(), "a call is completed once");
     rig.call(put());

@@ -1,5 +1,7 @@
 //! Tests with nodes that fail, are not the leader, or are silent.
 
+use std::assert_matches;
+
 use super::*;
 
 #[test]
@@ -219,7 +221,7 @@ fn a_refused_write_that_is_not_sent_again_is_acknowledged_by_the_next_one() {
         rig.refuse(2, ErrorCode::Overloaded);
         rig.sent.clear();
         rig.after(40);
-        assert!(matches!(rig.outcome(first), Outcome::NotExecuted(_)));
+        assert_matches!(rig.outcome(first), Outcome::NotExecuted(_));
         assert_eq!(rig.sent.iter().map(|sent| (sent.id, sent.acked)).collect::<Vec<_>>(), [(2, 1)]);
     }
 }

@@ -1,5 +1,7 @@
 //! Tests of a program that has not run for longer than its session lasts.
 
+use std::assert_matches;
+
 use super::*;
 
 fn pause(rig: &mut Rig) {
@@ -43,7 +45,7 @@ fn a_reply_that_waited_beyond_its_deadline_resolves_its_write_in_the_next_sessio
     let token = rig.call(put());
     pause(&mut rig);
     rig.after(0);
-    assert!(matches!(rig.outcome(token), Outcome::Unknown { session: 9, id: 1, .. }));
+    assert_matches!(rig.outcome(token), Outcome::Unknown { session: 9, id: 1, .. });
     rig.reply(1, &Ok(put_ok()));
     rig.session.connected(rig.now);
     rig.run();

@@ -1,5 +1,6 @@
 //! Tests of the session, with a rig that stands in for the socket, the clock and the nodes.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -330,7 +331,7 @@ fn refusals_of_what_the_request_is_are_final() {
     let token = rig.call(op);
     let id = rig.ids()[0];
     rig.refuse(id, ErrorCode::Internal);
-    assert!(matches!(rig.outcome(token), Outcome::Unknown { session: 9, .. }));
+    assert_matches!(rig.outcome(token), Outcome::Unknown { session: 9, .. });
 }
 
 /// During an upgrade, one leader may accept a request that the next one refuses.
@@ -342,5 +343,5 @@ fn unsupported_says_nothing_of_an_earlier_sending() {
     rig.refuse(id, ErrorCode::UnknownOutcome);
     rig.after(100);
     rig.refuse(id, ErrorCode::Unsupported);
-    assert!(matches!(rig.outcome(token), Outcome::Unknown { session: 9, .. }));
+    assert_matches!(rig.outcome(token), Outcome::Unknown { session: 9, .. });
 }

@@ -1,5 +1,7 @@
 //! An operator's command is done, not executed, or unknown.
 
+use std::assert_matches;
+
 use super::*;
 use crate::wire::client::Admin;
 
@@ -10,7 +12,7 @@ fn remove() -> Op {
 #[track_caller]
 fn assert_unknown(rig: &mut Rig, token: u64) {
     let outcome = rig.outcome(token);
-    assert!(matches!(outcome, Outcome::Unknown { session: 0, .. }), "{outcome:?}");
+    assert_matches!(outcome, Outcome::Unknown { session: 0, .. });
 }
 
 /// A command whose first attempt was lost, and whose second attempt has id 2.
@@ -67,6 +69,6 @@ fn a_command_that_was_only_refused_was_not_executed() {
         rig.after(9_901);
         rig.refuse(1, code);
         rig.after(40);
-        assert!(matches!(rig.outcome(token), Outcome::NotExecuted(it) if it.code == code));
+        assert_matches!(rig.outcome(token), Outcome::NotExecuted(it) if it.code == code);
     }
 }

@@ -1,5 +1,7 @@
 //! Tests of resolving writes whose outcome was unknown.
 
+use std::assert_matches;
+
 use super::*;
 
 impl Rig {
@@ -8,7 +10,7 @@ impl Rig {
         let mut rig = Self::greeted(|config| config.silence = Duration::from_secs(60));
         let token = rig.call(put());
         rig.after(10_000);
-        assert!(matches!(rig.outcome(token), Outcome::Unknown { session: 9, id: 1, .. }));
+        assert_matches!(rig.outcome(token), Outcome::Unknown { session: 9, id: 1, .. });
         rig.clear();
         rig
     }
@@ -26,7 +28,7 @@ fn it_is_sent_again_under_its_id_and_ends_once_more() {
     let token = rig.resolve().unwrap();
     assert_eq!(rig.ids(), [1]);
     rig.reply(1, &Ok(put_ok()));
-    assert!(matches!(rig.outcome(token), Outcome::Done(_)));
+    assert_matches!(rig.outcome(token), Outcome::Done(_));
     assert_eq!(rig.resolve(), None, "it is known");
 }
 
@@ -36,7 +38,7 @@ fn without_an_answer_it_can_be_asked_about_again() {
     let token = rig.resolve().unwrap();
     rig.refuse(1, ErrorCode::Overloaded);
     rig.after(10_000);
-    assert!(matches!(rig.outcome(token), Outcome::Unknown { session: 9, id: 1, .. }));
+    assert_matches!(rig.outcome(token), Outcome::Unknown { session: 9, id: 1, .. });
     assert!(rig.resolve().is_some());
 }
 
@@ -45,7 +47,7 @@ fn resolve_returns_a_late_reply() {
     let mut rig = Rig::unknown();
     rig.reply(1, &Ok(put_ok()));
     let token = rig.resolve().unwrap();
-    assert!(matches!(rig.outcome(token), Outcome::Done(_)));
+    assert_matches!(rig.outcome(token), Outcome::Done(_));
     assert!(rig.sent.is_empty());
 }
 
@@ -54,7 +56,7 @@ fn a_refusal_that_came_late_says_that_it_was_not_executed() {
     let mut rig = Rig::unknown();
     rig.refuse(1, ErrorCode::NoLeader);
     let token = rig.resolve().unwrap();
-    assert!(matches!(rig.outcome(token), Outcome::NotExecuted(_)));
+    assert_matches!(rig.outcome(token), Outcome::NotExecuted(_));
 }
 
 #[test]
@@ -82,7 +84,7 @@ fn a_late_failure_that_settles_nothing_leaves_the_write_to_be_resolved() {
         }
         assert_eq!(rig.ids(), [1], "{code:?}");
         rig.reply(1, &Ok(put_ok()));
-        assert!(matches!(rig.outcome(token), Outcome::Done(_)), "{code:?}");
+        assert_matches!(rig.outcome(token), Outcome::Done(_), "{code:?}");
     }
 }
 

@@ -1,5 +1,7 @@
 //! Tests of expired, closed and resumed sessions, and of sessionless connections.
 
+use std::assert_matches;
+
 use super::*;
 
 #[test]
@@ -13,7 +15,7 @@ fn after_expiry_what_was_in_doubt_is_unknown_and_the_rest_goes_over() {
     rig.run();
     rig.clear();
     rig.refuse(0, ErrorCode::SessionExpired);
-    assert!(matches!(rig.outcome(doubtful), Outcome::Unknown { session: 9, id: 1, .. }));
+    assert_matches!(rig.outcome(doubtful), Outcome::Unknown { session: 9, id: 1, .. });
     rig.after(40);
     rig.session.connected(rig.now);
     rig.run();
@@ -49,7 +51,7 @@ fn a_write_that_is_never_answered_in_an_expired_session_is_unknown() {
     rig.run();
     rig.refuse(1, ErrorCode::SessionExpired);
     rig.after(300);
-    assert!(matches!(rig.outcome(tokens[1]), Outcome::Unknown { session: 9, id: 2, .. }));
+    assert_matches!(rig.outcome(tokens[1]), Outcome::Unknown { session: 9, id: 2, .. });
     rig.sent.clear();
     rig.greet(10, 1);
     assert_eq!(rig.ids(), [3], "only the first goes over");
@@ -132,7 +134,7 @@ fn without_a_session_a_lost_write_is_unknown_at_once_and_never_sent_again() {
     rig.run();
     assert_eq!(rig.ids(), [1, 2]);
     rig.lose();
-    assert!(matches!(rig.outcome(write), Outcome::Unknown { session: 0, id: 1, .. }));
+    assert_matches!(rig.outcome(write), Outcome::Unknown { session: 0, id: 1, .. });
     rig.after(20);
     rig.greet(0, 1);
     assert_eq!(rig.ids(), [3], "the read alone");
@@ -140,7 +142,7 @@ fn without_a_session_a_lost_write_is_unknown_at_once_and_never_sent_again() {
     assert_eq!(rig.outcome(read), Outcome::Done(get_ok()));
     let write = rig.call(put());
     rig.refuse(4, ErrorCode::Timeout);
-    assert!(matches!(rig.outcome(write), Outcome::Unknown { session: 0, id: 4, .. }));
+    assert_matches!(rig.outcome(write), Outcome::Unknown { session: 0, id: 4, .. });
     rig.after(60_000);
     assert!(rig.sent.iter().all(|request| request.op != Op::Ping), "there is nothing to keep");
 }

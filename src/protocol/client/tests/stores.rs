@@ -1,5 +1,7 @@
 //! Tests that a session is never used in a store recreated or restored at the same addresses.
 
+use std::assert_matches;
+
 use super::*;
 
 /// Node 1's reply to `hello`, with its store number and the session's next id.
@@ -33,13 +35,13 @@ fn a_session_of_the_same_number_in_another_store_is_not_taken_up() {
     rig.clear();
     assert_eq!(says_hello(&mut rig), Some(9));
     rig.reply(0, &of(6, 9, 4));
-    assert!(matches!(rig.outcome(doubtful), Outcome::Unknown { session: 9, id: 1, .. }));
+    assert_matches!(rig.outcome(doubtful), Outcome::Unknown { session: 9, id: 1, .. });
     assert_eq!((rig.ids(), rig.disconnects), (vec![], 1), "nothing is asked of that session");
     assert_eq!(says_hello(&mut rig), None);
     rig.reply(0, &of(6, 12, 0));
     assert_eq!(rig.ids(), [2]);
     rig.reply(2, &written(2));
-    assert!(matches!(rig.outcome(fresh), Outcome::Done(_)));
+    assert_matches!(rig.outcome(fresh), Outcome::Done(_));
 }
 
 #[test]
@@ -66,9 +68,9 @@ fn without_store_numbers_a_lower_revision_reveals_another_store() {
     assert_eq!(says_hello(&mut rig), Some(9));
     rig.reply(0, &of(0, 9, 0));
     rig.reply(1, &written(40));
-    assert!(matches!(rig.outcome(tokens[0]), Outcome::Done(_)), "it was sent before");
+    assert_matches!(rig.outcome(tokens[0]), Outcome::Done(_), "it was sent before");
     rig.reply(3, &written(42));
-    assert!(matches!(rig.outcome(tokens[2]), Outcome::Done(_)));
+    assert_matches!(rig.outcome(tokens[2]), Outcome::Done(_));
     rig.lose();
     rig.clear();
     says_hello(&mut rig);
@@ -76,9 +78,9 @@ fn without_store_numbers_a_lower_revision_reveals_another_store() {
     let other = rig.call(put());
     let next = rig.call(put());
     rig.reply(4, &written(7));
-    assert!(matches!(rig.outcome(other), Outcome::Unknown { session: 9, id: 4, .. }));
+    assert_matches!(rig.outcome(other), Outcome::Unknown { session: 9, id: 4, .. });
     rig.after(300);
-    assert!(matches!(rig.outcome(next), Outcome::Unknown { session: 9, id: 5, .. }));
+    assert_matches!(rig.outcome(next), Outcome::Unknown { session: 9, id: 5, .. });
     assert_eq!(says_hello(&mut rig), None, "a new session is made");
 }
 
@@ -124,5 +126,5 @@ fn a_resumed_session_continues_above_every_used_id() {
     rig.reply(first.id, &Ok(done));
     assert_eq!(rig.ids(), [first.id + 1]);
     rig.reply(first.id + 1, &written(10));
-    assert!(matches!(rig.outcome(token), Outcome::Done(_)));
+    assert_matches!(rig.outcome(token), Outcome::Done(_));
 }

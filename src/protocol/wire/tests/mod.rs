@@ -1,6 +1,8 @@
 //! Tests of the client protocol: which input is accepted, and how the rest is refused. No input may
 //! cause a panic, or work out of proportion to its size.
 
+use std::assert_matches;
+
 use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
 
@@ -83,8 +85,8 @@ fn a_message_carries_many_requests_and_ends_at_the_first_malformed_one() {
     out.extend_from_slice(&[0xc1]);
     encode_request(&mut out, 3, &Op::Ping, 0);
     let mut requests = Requests::new(&out.freeze(), &Limits::default());
-    assert!(matches!(requests.next(), Some(Ok(Decoded::Request(Request { id: 1, .. })))));
-    assert!(matches!(requests.next(), Some(Ok(Decoded::Request(Request { id: 2, acked: 1, .. })))));
+    assert_matches!(requests.next(), Some(Ok(Decoded::Request(Request { id: 1, .. }))));
+    assert_matches!(requests.next(), Some(Ok(Decoded::Request(Request { id: 2, acked: 1, .. }))));
     let malformed = requests.next().unwrap().unwrap_err();
     assert_eq!(malformed.close_code, 1007);
     assert_eq!(requests.next(), None);

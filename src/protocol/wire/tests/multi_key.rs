@@ -1,5 +1,7 @@
 //! Tests of decoding ranges and transactions, including the error messages.
 
+use std::assert_matches;
+
 use super::*;
 
 /// A request `[7, {transaction: ...}]` as a client writes it.
@@ -49,7 +51,7 @@ fn a_misspelled_prefix_does_not_delete_everything() {
 fn a_page_may_start_after_the_longest_key() {
     let range = Range::of(KeyRange::all());
     let long = vec![b'k'; 4_096];
-    assert!(matches!(asked(&Op::Range(range.beyond(&long))), Ok(Decoded::Request(_))));
+    assert_matches!(asked(&Op::Range(range.beyond(&long))), Ok(Decoded::Request(_)));
     let failure = why(&Op::Range(range.beyond(&[b'k'; 4_097])));
     says(&failure, ErrorCode::TooLarge, "range: start is 4098 bytes, the limit is 4097");
 }
@@ -83,7 +85,7 @@ fn what_cannot_be_a_part_of_a_transaction_is_refused() {
 
 #[test]
 fn a_transaction_has_no_more_operations_than_allowed_also_when_they_are_nested() {
-    assert!(matches!(asked(&doing(vec![put("a"); 128])), Ok(Decoded::Request(_))));
+    assert_matches!(asked(&doing(vec![put("a"); 128])), Ok(Decoded::Request(_)));
     for ops in [vec![put("a"); 129], vec![doing(vec![put("a"); 64]); 2]] {
         let failure = why(&doing(ops));
         assert_eq!(failure.code, ErrorCode::TooLarge);

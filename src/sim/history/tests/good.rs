@@ -1,5 +1,7 @@
 //! Valid histories, which every check must accept.
 
+use std::assert_matches;
+
 use super::*;
 use quorate_protocol::wire::client::Consistency;
 
@@ -197,8 +199,8 @@ fn what_the_data_refuse_has_no_effect() {
     run.done(2, (40, 50), append(&"x".repeat(1_000)));
     run.refused(3, (40, 50), put("c"));
     run.done(1, (60, 70), get());
-    assert!(matches!(run.history[1].outcome, Some(Outcome::NotExecuted(_))));
-    assert!(matches!(run.history[2].outcome, Some(Outcome::NotExecuted(_))));
+    assert_matches!(run.history[1].outcome, Some(Outcome::NotExecuted(_)));
+    assert_matches!(run.history[2].outcome, Some(Outcome::NotExecuted(_)));
     run.passes();
     let refused = run.history[1].op.clone();
     run.log.insert(1, LoggedWrite { index: 2, op: refused });

@@ -1,5 +1,7 @@
 //! Tests of the checkers' reports and of the cost of the search.
 
+use std::assert_matches;
+
 use super::*;
 
 fn assert_text(found: &str, expected: &str) {
@@ -117,7 +119,7 @@ fn a_violation_of_one_key_counts_more_than_the_budget_of_another() {
             lease: 0,
         });
     }
-    assert!(matches!(wgl::check(&run.history, 4), Linearizability::Violation(_)));
+    assert_matches!(wgl::check(&run.history, 4), Linearizability::Violation(_));
 }
 
 #[test]
@@ -138,7 +140,7 @@ impl Run {
     fn fails_undecided(&self) {
         let rule = reported_order::check(&self.history).unwrap_err().rule;
         assert_eq!(rule, Rule::Decidable);
-        assert!(matches!(self.wgl(), Linearizability::Unknown { .. }));
+        assert_matches!(self.wgl(), Linearizability::Unknown { .. });
         let exact = reported_order::check_with_log(&self.history, &self.log).unwrap_err();
         assert_eq!(exact.rule, Rule::Answer);
     }
@@ -182,5 +184,5 @@ fn a_lie_in_two_hundred_crowded_operations_costs_few_steps_too() {
     let mut run = crowded();
     run.shown(43).value = bytes("never");
     let verdict = wgl::check(&run.history, 30_000);
-    assert!(matches!(verdict, Linearizability::Violation(_)), "{verdict:?}");
+    assert_matches!(verdict, Linearizability::Violation(_));
 }

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use bytes::BytesMut;
 use proptest::prelude::*;
 use quorate_protocol::types::TokenId;
@@ -97,7 +99,7 @@ fn bytes_after_a_command_are_refused() {
     for byte in [0, 0x81] {
         let mut buffer = Command::KeepAlive { session: 7 }.encode().to_vec();
         buffer.push(byte);
-        assert!(matches!(Command::decode(&Bytes::from(buffer)), Err(CommandError::Malformed(_))));
+        assert_matches!(Command::decode(&Bytes::from(buffer)), Err(CommandError::Malformed(_)));
     }
 }
 

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::*;
 
 #[test]
@@ -133,7 +135,7 @@ fn a_swap_that_finds_something_else_gives_it_and_changes_nothing() {
         let expected = Success::CompareAndSwap { revision: 2, index, swapped: false, entry };
         assert_eq!(replica.write(swap("a", expect.clone(), Some("3"))), Ok(expected));
         let removal = replica.write(swap("a", expect, None));
-        assert!(matches!(removal, Ok(Success::CompareAndSwap { swapped: false, .. })));
+        assert_matches!(removal, Ok(Success::CompareAndSwap { swapped: false, .. }));
     }
     assert_eq!((replica.value("a").as_deref(), replica.revision()), (Some("1"), 2));
 }
@@ -206,7 +208,7 @@ fn nothing_that_is_kept_keeps_an_entry_alive() {
         let command = Command::Write { session, id, acked: 0, value_bytes: 1_000, op };
         let payload = command.encode();
         let entry = at(state.applied().0 + 1, Payload::Command(payload.clone()));
-        assert!(matches!(state.apply(&entry), Some(Ok(_))), "{command:?}");
+        assert_matches!(state.apply(&entry), Some(Ok(_)), "{command:?}");
         drop(entry);
         assert!(payload.is_unique(), "{command:?}");
     }

@@ -1,5 +1,6 @@
 //! Large values in files, and the upkeep of a long history.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use quorate_protocol::wire::client::{Get, Range};
@@ -88,8 +89,8 @@ fn a_long_history_is_long_work_until_it_is_open_and_is_trimmed_after_a_compactio
     (0..100).for_each(|_| replica.state.trim_history());
     assert!(!replica.state.history().needs_trim());
     let counting = Range { count_only: true, revision: 2_500, ..Range::of("a".into()) };
-    assert!(matches!(
+    assert_matches!(
         replica.state.range(&counting, at_most(1)),
         Ok(Success::Range { count: 1, .. })
-    ));
+    );
 }

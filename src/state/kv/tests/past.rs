@@ -1,5 +1,6 @@
 //! Compares reads at old revisions with a model that keeps a full copy of every revision.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 use quorate_protocol::random::Random;
@@ -245,7 +246,7 @@ fn only_the_first_page_of_a_large_range_counts_all_keys() {
         assert!(replica.state.select_within(&selection, None, 250).is_none());
         let mut page = replica.state.select(&selection, None).map(whole);
         for left in (100..=12_000).rev().step_by(100) {
-            assert!(matches!(page, Ok(Success::Range { count, .. }) if count == left));
+            assert_matches!(page, Ok(Success::Range { count, .. }) if count == left);
             counts.remember(&selection.range, page.as_ref().unwrap(), 0);
             selection.range = selection.range.beyond(&entries(page).last().unwrap().key);
             replica.write(put("b", "meanwhile")).unwrap();

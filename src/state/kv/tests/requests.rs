@@ -1,5 +1,7 @@
 //! What a node finds out about a request before it executes it: size, work, level and options.
 
+use std::assert_matches;
+
 use quorate_protocol::wire::client::{
     Compare, Consistency, Get, KeyRange, Range, Relation, Target,
 };
@@ -170,8 +172,8 @@ fn a_retry_is_answered_without_an_entry_only_with_a_kept_reply() {
         [state.first_reply(&command), state.recall(&command, false), state.recall(&command, true)]
     };
     assert_eq!(answers(session, 1).to_vec(), vec![reply; 3]);
-    assert!(matches!(answers(session, 2), [None, None, Some(Err(_))]));
-    assert!(matches!(answers(99, 1), [Some(Err(_)), ..]));
+    assert_matches!(answers(session, 2), [None, None, Some(Err(_))]);
+    assert_matches!(answers(99, 1), [Some(Err(_)), ..]);
 }
 
 #[test]

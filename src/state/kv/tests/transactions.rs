@@ -1,5 +1,7 @@
 //! Tests of ranges and transactions. The [model](super::model) also tests them with random input.
 
+use std::assert_matches;
+
 use quorate_protocol::wire::client::{
     self, Compare, DeleteRange, Get, Increment, KeyRange, Op, Put, Range, Relation, Target,
 };
@@ -152,9 +154,7 @@ fn a_range_is_deleted_as_one_change_without_its_end() {
         (KeyRange::all(), 1),
     ] {
         let done = replica.write(delete(keys));
-        assert!(
-            matches!(done, Ok(Success::DeleteRange { deleted: found, .. }) if found == deleted)
-        );
+        assert_matches!(done, Ok(Success::DeleteRange { deleted: found, .. }) if found == deleted);
     }
     assert_eq!(replica.revision(), 8);
 }
@@ -174,8 +174,8 @@ fn an_answer_that_is_too_long_to_be_kept_is_refused_and_nothing_is_deleted() {
     // A range read stops when the reply is full, and sets `more`.
     let range = Op::Range(Range::of(KeyRange::all()));
     let (_, results) = results(replica.write(doing(vec![range])));
-    assert!(matches!(&results[0], Success::Range { entries, count: 2, more: true, .. }
-        if entries.len() == 1));
+    assert_matches!(&results[0], Success::Range { entries, count: 2, more: true, .. }
+        if entries.len() == 1);
     assert!(replica.write(delete(false)).is_ok());
 }
 
@@ -208,8 +208,8 @@ fn a_range_is_read_in_pages_both_ways() {
     }
     let count = Range { count_only: true, ..Range::of(KeyRange::all()) };
     let counted = replica.state.range(&count, at_most(4));
-    assert!(matches!(counted, Ok(Success::Range { count: 11, more: false, entries, .. })
-        if entries.is_empty()));
+    assert_matches!(counted, Ok(Success::Range { count: 11, more: false, entries, .. })
+        if entries.is_empty());
 }
 
 /// The deepest accepted request must produce a command and a cached reply that can be decoded.

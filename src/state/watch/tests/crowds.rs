@@ -1,5 +1,7 @@
 //! Many connections together, and watches that the history has moved past.
 
+use std::assert_matches;
+
 use super::*;
 use crate::kv::Retention;
 
@@ -80,10 +82,8 @@ fn a_snapshot_from_beyond_the_history_ends_only_the_watches_whose_keys_changed()
     publisher.replaced(&mut state);
     let notices: BTreeMap<_, _> = publisher.publish(&state, || true).into_iter().collect();
     let is_last = |events: &SharedEvents| events.revision == state.revision();
-    assert!(
-        matches!(&notices[&1][..], [(1, Notice::Stream(StreamNotice::Live(it)))] if is_last(it))
-    );
-    assert!(matches!(&notices[&2][..], [(1, Notice::End(_))]));
+    assert_matches!(&notices[&1][..], [(1, Notice::Stream(StreamNotice::Live(it)))] if is_last(it));
+    assert_matches!(&notices[&2][..], [(1, Notice::End(_))]);
 }
 
 /// The streams report only when they are asked to, and every tenth never does.

@@ -1,5 +1,6 @@
 //! Tests watches against a naive model: a list of all events, filtered for each watch.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Bytes, BytesMut};
@@ -265,9 +266,7 @@ fn run(rig: &mut Rig, step: Step) {
             rig.watches.request(connection, 99, &op, rig.now, &rig.history, &mut out);
             let was_there = rig.asked.remove(&(connection, id)).is_some_and(|asked| !asked.ended);
             let [(_, answers)] = &out.into_iter().collect::<Vec<_>>()[..] else { panic!() };
-            assert!(
-                matches!(&answers[..], [(99, Notice::Answer(answer))] if answer.is_ok() == was_there)
-            );
+            assert_matches!(&answers[..], [(99, Notice::Answer(answer))] if answer.is_ok() == was_there);
         }
         Step::Progress => {
             rig.now = rig.now + LEAST_PROGRESS;

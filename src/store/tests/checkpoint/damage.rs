@@ -1,5 +1,7 @@
 //! What a flipped bit does to a checkpoint, what can be salvaged, and when a start needs a copy.
 
+use std::assert_matches;
+
 use quorate_state::kv::{Flaw, NotSaved, Retention};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -45,7 +47,7 @@ fn a_flipped_bit_never_replaces_a_good_checkpoint() {
         let changes = (!is_full).then_some(changes);
         let mut damaged = state.point_in_time();
         assert!(damaged.flip_bit(b"key/1", 3));
-        assert!(matches!(store.save(damaged, changes), Err(NotSaved::Memory(_))), "{bytes}");
+        assert_matches!(store.save(damaged, changes), Err(NotSaved::Memory(_)), "{bytes}");
         same(store.load().ok().as_ref(), &good);
         assert!(!dir.path().join("next").exists());
         // These changes lack the key of the refused checkpoint.

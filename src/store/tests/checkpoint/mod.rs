@@ -5,6 +5,7 @@ mod layout;
 mod scrub;
 mod values;
 
+use std::assert_matches;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command as Process, Stdio};
@@ -143,7 +144,7 @@ fn checkpoints_that_are_in_use_are_not_taken_for_damaged() {
     let dir = TempDir::new().unwrap();
     let (_held, _) = open(dir.path()).unwrap();
     let refused = SledCheckpoints::open(dir.path(), CACHE).map(drop);
-    assert!(matches!(refused, Err(CheckpointError::Store(_))), "{refused:?}");
+    assert_matches!(refused, Err(CheckpointError::Store(_)));
 }
 
 #[test]
