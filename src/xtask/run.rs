@@ -2,7 +2,6 @@
 
 use std::fs::File;
 use std::process::Stdio;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
@@ -25,32 +24,26 @@ pub(crate) fn list(steps: &[&Step]) {
     }
 }
 
-/// Runs the steps in order, and starts no further one after a failure.
+/// Runs the steps in order. It goes on after a failure, so that one run shows all failures.
 pub(crate) fn all(steps: &[&'static Step], progress: Option<&Progress>) -> Result<(), String> {
     let began = Instant::now();
-    let has_failed = AtomicBool::new(false);
-    let unless_failed = |step: &Step, is_beside| {
-        let finished =
-            (!has_failed.load(Ordering::Relaxed)).then(|| timed(step, is_beside, progress))?;
-        has_failed.fetch_or(finished.result.is_err(), Ordering::Relaxed);
-        Some(finished)
-    };
     let is_alone = |step: &Step| matches!(step.work, Work::Alone(_));
-    let groups = steps.chunk_by(|step, next| !is_alone(step) && !is_alone(next));
-    let finished: Vec<_> = groups.flat_map(|group| in_two_lanes(group, &unless_failed)).collect();
+    let mut finished: Vec<Finished> = Vec::new();
+    for group in steps.chunk_by(|step, next| !is_alone(step) && !is_alone(next)) {
+        if is_alone(group[0]) && finished.iter().any(|it| it.result.is_err()) {
+            break;
+        }
+        finished.extend(in_two_lanes(group, progress));
+    }
     report(steps, &finished, began.elapsed())
 }
 
-/// Runs the steps that only compute beside the others, and waits for all. The second argument of
-/// `run` says whether a step runs beside others.
-fn in_two_lanes(
-    steps: &[&'static Step],
-    run: &(impl Fn(&Step, bool) -> Option<Finished> + Sync),
-) -> Vec<Finished> {
+/// Runs the steps that only compute beside the others, and waits for all.
+fn in_two_lanes(steps: &[&'static Step], progress: Option<&Progress>) -> Vec<Finished> {
     std::thread::scope(|scope| {
         let (queue, queued) = mpsc::channel();
         let lane = scope.spawn(|| -> Vec<_> {
-            queued.into_iter().filter_map(|step| run(step, true)).collect()
+            queued.into_iter().map(|step| timed(step, true, progress)).collect()
         });
         let mut finished = Vec::new();
         for (place, step) in steps.iter().enumerate() {
@@ -58,7 +51,7 @@ fn in_two_lanes(
             if matches!(step.work, Work::Beside(_)) && is_followed {
                 queue.send(*step).expect("the lane waits for steps");
             } else {
-                finished.extend(run(step, false));
+                finished.push(timed(step, false, progress));
             }
         }
         drop(queue);
@@ -118,8 +111,9 @@ fn report(steps: &[&Step], finished: &[Finished], took: Duration) -> Result<(), 
         }
     }
     println!("{:<12}{:>12}", "in all", minutes(took));
-    let named = |it: &Finished| it.result.clone().map_err(|error| format!("{}: {error}", it.name));
-    finished.iter().try_for_each(named)
+    let named = |it: &Finished| Some(format!("{}: {}", it.name, it.result.as_ref().err()?));
+    let failures: Vec<String> = finished.iter().filter_map(named).collect();
+    if failures.is_empty() { Ok(()) } else { Err(failures.join("\n       ")) }
 }
 
 fn verdict(result: &Result<(), String>) -> &'static str {
@@ -166,9 +160,11 @@ mod tests {
     }
 
     #[test]
-    fn no_step_starts_after_a_failure() {
+    fn one_run_reports_every_failed_step() {
         static BROKEN: Step = step("broken", Work::Function(|| Err("on purpose".to_owned())));
-        static LATER: Step = step("later", Work::Function(|| panic!("it has started")));
-        assert_eq!(all(&[&FINE, &BROKEN, &LATER], None), Err("broken: on purpose".to_owned()));
+        static LATER: Step = step("later", Work::Function(|| Err("also".to_owned())));
+        let report = all(&[&BROKEN, &FINE, &LATER], None).unwrap_err();
+        let lines: Vec<&str> = report.lines().map(str::trim).collect();
+        assert_eq!(lines, ["broken: on purpose", "later: also"]);
     }
 }

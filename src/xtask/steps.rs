@@ -59,7 +59,7 @@ pub(crate) static CI: [Step; 12] = [
         name: "test",
         summary: "the README's test command",
         needs: &[prerequisites::C],
-        work: Work::Line(".ci/timed test cargo test"),
+        work: Work::Line(".ci/timed test cargo test --no-fail-fast"),
     },
     SLOW,
     Step {
@@ -380,7 +380,7 @@ mod tests {
         let prompts =
             include_str!("../../README.md").lines().filter_map(|it| it.strip_prefix("$ "));
         let mut commands = prompts.map(|it| it.split(" #").next().unwrap().trim());
-        assert_eq!(commands.nth(1).unwrap(), line.trim_start_matches(".ci/timed test "));
+        assert_eq!(line, format!(".ci/timed test {} --no-fail-fast", commands.nth(1).unwrap()));
     }
 
     #[test]
