@@ -221,7 +221,7 @@ static AFTER_CI: [Step; 3] = [
             prerequisites::DNS,
         ],
         work: Work::Line(
-            "cargo build --quiet; tests/released/build 27c23041; \
+            "cargo build --quiet; tests/released/build; \
              examples/kubernetes/pods/run-chart target/debug/quorate",
         ),
     },

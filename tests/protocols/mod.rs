@@ -4,5 +4,5 @@ mod addresses;
 mod gateway;
 mod http;
 mod malformed_frames;
-pub(crate) mod via_followers;
+mod via_followers;
 mod websockets;

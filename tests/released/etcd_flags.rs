@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use super::digest;
 use super::level_4::{ARCHIVES, unpacked};
-use super::upgrades::{AT_LEVEL_4, TODAY, binary};
+use super::upgrades::Version::{Released, Today};
 
 /// The members `m1` to `m3`, whose data are in `n1` to `n3` below `dir`.
 struct Members {
@@ -89,7 +89,7 @@ async fn released_directories_open_with_their_keys_ids_and_names() {
         let mut keys = expected["keys by flags"].clone();
         // The second start finds the configuration that the first has saved.
         for _ in 0..2 {
-            let _nodes = members.start_all(&binary(TODAY));
+            let _nodes = members.start_all(&Today.binary());
             members.assert_all_have(&expected["members by flags"], &keys).await;
             members.put(0, "written/now");
             keys = digest(&members.clients[0], 0).await;
@@ -98,30 +98,24 @@ async fn released_directories_open_with_their_keys_ids_and_names() {
 }
 
 #[tokio::test]
-#[ignore = "needs the binaries that tests/released/build makes"]
-async fn released_members_are_upgraded_and_go_back_one_by_one() {
-    for old in AT_LEVEL_4 {
-        let dir = TempDir::new().unwrap();
-        let members = Members {
-            dir: dir.path().into(),
-            clients: free_addresses(3),
-            peers: free_addresses(3),
-        };
-        let mut nodes = members.start_all(&binary(old));
-        let mut listed = Value::Null;
-        wait_until("all names", || {
-            listed = ids_and_names(&members.clients[0]);
-            (0..3).all(|place| listed[place][1] == format!("m{}", place + 1))
-        });
-        for version in [TODAY, old] {
-            for place in 0..3 {
-                members.put(place, &format!("{version}/{place}"));
-                let keys = digest(&members.clients[place], 0).await;
-                drop(nodes.remove(place));
-                nodes.insert(place, members.start(place, &binary(version)));
-                members.wait_until_ready(&mut nodes);
-                members.assert_all_have(&listed, &keys).await;
-            }
-        }
+#[ignore = "needs the binary that tests/released/build makes"]
+async fn released_members_are_upgraded_one_by_one_and_go_back_until_the_last() {
+    let dir = TempDir::new().unwrap();
+    let members =
+        Members { dir: dir.path().into(), clients: free_addresses(3), peers: free_addresses(3) };
+    let mut nodes = members.start_all(&Released.binary());
+    let mut listed = Value::Null;
+    wait_until("all names", || {
+        listed = ids_and_names(&members.clients[0]);
+        (0..3).all(|place| listed[place][1] == format!("m{}", place + 1))
+    });
+    let restarts = [(0, Today), (1, Today), (0, Released), (0, Today), (2, Today)];
+    for (number, (place, version)) in restarts.into_iter().enumerate() {
+        members.put(place, &format!("before restart {number}"));
+        let keys = digest(&members.clients[place], 0).await;
+        drop(nodes.remove(place));
+        nodes.insert(place, members.start(place, &version.binary()));
+        members.wait_until_ready(&mut nodes);
+        members.assert_all_have(&listed, &keys).await;
     }
 }

@@ -60,7 +60,7 @@ impl EtcdLoad {
     }
 }
 
-/// A write fails while the node is down, or while it or the leader is older than 0.3.0.
+/// A write fails while the node is down.
 fn write(id: u64, node: &Gateway, acknowledged: &Acknowledged, stop: &Receiver<()>) {
     let mut number = 0;
     while stop.recv_timeout(PACE) == Err(RecvTimeoutError::Timeout) {

@@ -1,4 +1,4 @@
-//! Data that 0.5.0 to 0.7.0 stored at level 4: a quota, a timeline, the plan of a rollback, and a
+//! Data that was stored at level 4 or later: a quota, a timeline, the plan of a rollback, and a
 //! continuous backup. `etcd_flags.rs` opens the directories of members that etcd's flags started.
 
 use std::path::Path;
@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use super::{digest, move_members, on_copies, path, unpack_all};
 use crate::quorate;
 
-pub(super) const ARCHIVES: [&str; 3] = ["0.5.0", "0.6.0", "0.7.0"];
+pub(super) const ARCHIVES: [&str; 4] = ["0.5.0", "0.6.0", "0.7.0", "0.8.0"];
 
 /// A copy of these parts of an archive, and its `expected.json`.
 pub(super) fn unpacked(version: &str, parts: &[&str]) -> (TempDir, Value) {

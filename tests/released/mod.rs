@@ -17,14 +17,11 @@ use tempfile::TempDir;
 
 use crate::quorate;
 
-mod checkpoints;
 mod etcd_flags;
 mod etcd_load;
-mod jwt;
-mod large_results;
 mod level_4;
 mod status;
-mod top;
+mod tokens;
 mod upgrades;
 mod version_0_2_0;
 mod version_0_3_0;

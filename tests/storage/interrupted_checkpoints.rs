@@ -1,4 +1,4 @@
-//! Version 0.6.0 starts from what a kill during a full checkpoint leaves. `QUORATE_SEED` chooses other
+//! A node starts from what a kill during a full checkpoint leaves. `QUORATE_SEED` chooses other
 //! moments.
 
 use std::os::unix::fs::MetadataExt;
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use quorate_harness::Cluster;
 use quorate_sim::chance::Chance;
 
-use super::upgrades::{TODAY, VERSION_0_6_0, binary};
+use crate::quorate;
 
 const SETTINGS: &str =
     "segment_bytes = 1_048_576\n[raft]\ntrailing_entries = 0\ncatch_up_bytes = 0\n";
@@ -16,10 +16,10 @@ const KEYS: u64 = 300;
 
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn a_kill_during_a_full_checkpoint_leaves_all_keys_to_both_versions() {
+async fn a_kill_during_a_full_checkpoint_leaves_all_keys() {
     let seed = std::env::var("QUORATE_SEED").map_or(1, |seed| seed.parse().unwrap());
     let mut chance = Chance::stream(seed, "kills", 0, 0);
-    let mut cluster = Cluster::start(&binary(TODAY), 1, SETTINGS);
+    let mut cluster = Cluster::start(quorate(), 1, SETTINGS);
     let next = cluster.data_dir(1).join("state/next");
     // Keys are long, because their bytes stay in the checkpoint's database.
     let key = |number: u64| format!("{number:x>4000}");
@@ -48,14 +48,11 @@ async fn a_kill_during_a_full_checkpoint_leaves_all_keys_to_both_versions() {
         cluster.kill(1);
         drop(asking.kill());
         asking.wait().unwrap();
-        for version in [VERSION_0_6_0, TODAY] {
-            cluster.kill(1);
-            cluster.start_node_with(1, &binary(version));
-            cluster.leader().await;
-            let entry = cluster.client().await.get(key(chance.below(KEYS))).await.unwrap().entry;
-            assert_eq!(entry.unwrap().value, round.to_string(), "seed {seed}");
-            assert_eq!(cluster.status(1).await.unwrap().keys, KEYS);
-        }
+        cluster.start_node(1);
+        cluster.leader().await;
+        let entry = cluster.client().await.get(key(chance.below(KEYS))).await.unwrap().entry;
+        assert_eq!(entry.unwrap().value, round.to_string(), "seed {seed}");
+        assert_eq!(cluster.status(1).await.unwrap().keys, KEYS);
         assert!(!cluster.data_dir(1).join("state.damaged-1").exists(), "seed {seed}");
     }
     assert!(full > 0, "no full checkpoint was interrupted");

@@ -2,4 +2,5 @@
 
 mod corruption;
 mod disk_space;
+mod interrupted_checkpoints;
 mod snapshots;

@@ -11,8 +11,8 @@ from machine import TARGET
 from runner import new_parser
 from soak.schedule import EVENTS
 
-# The commit of 0.7.0.
-OLD_COMMIT = "27c23041"
+# The commit of 0.8.0.
+OLD_COMMIT = "220aca84"
 UNIT_SECONDS = {"s": 1, "m": 60, "h": 3600, "d": 86400}
 
 
@@ -58,7 +58,7 @@ def parse_options(description: str) -> Options:
     old_binary = shutil.which(given.old)
     if old_binary is None:
         parser.error(
-            f"{given.old} is not a program: run `tests/released/build {OLD_COMMIT}`, "
+            f"{given.old} is not a program: run `tests/released/build`, "
             "or name an older quorate with --from"
         )
     duration = given.duration or seconds("2h")

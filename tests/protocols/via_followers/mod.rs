@@ -18,7 +18,7 @@ use quorate_protocol::wire::client::{
 use crate::{STEADY, quorate};
 
 mod node_choice;
-pub(crate) mod own_results;
+mod own_results;
 mod single_commands;
 mod stale_reads;
 

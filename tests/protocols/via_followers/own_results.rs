@@ -16,7 +16,7 @@ const VALUE_BYTES: usize = 500_000;
 const SWAPS: u64 = 200;
 
 /// A relayed connection, and its session.
-pub(crate) async fn relayed(cluster: &Cluster, node: u64, session: Option<u64>) -> (Socket, u64) {
+async fn relayed(cluster: &Cluster, node: u64, session: Option<u64>) -> (Socket, u64) {
     wait_for("a welcome", TIMEOUT, async || {
         // A node that knows no leader would accept a connection without a session as a direct one.
         cluster.status(node).await?.leader?;
@@ -28,7 +28,7 @@ pub(crate) async fn relayed(cluster: &Cluster, node: u64, session: Option<u64>) 
     .await
 }
 
-pub(crate) async fn put_large_value(cluster: &Cluster) {
+async fn put_large_value(cluster: &Cluster) {
     cluster.client().await.put(KEY, vec![b'v'; VALUE_BYTES]).await.unwrap();
     cluster.settled().await;
 }
@@ -45,13 +45,13 @@ fn assert_large(result: &Success) {
 }
 
 /// Sends many compare-and-swaps that fail with the large value.
-pub(crate) async fn send_swaps(socket: &mut Socket) {
+async fn send_swaps(socket: &mut Socket) {
     socket.send(&Vec::from_iter((1..=SWAPS).map(|id| (id, failing_swap())))).await;
 }
 
 /// Sends those swaps through a follower, and checks their answers. Measure a heap only without a
 /// session: hashing its replies may take long enough to start a checkpoint.
-pub(crate) async fn swap_through(cluster: &Cluster, follower: u64, session: Option<u64>) {
+async fn swap_through(cluster: &Cluster, follower: u64, session: Option<u64>) {
     let (mut socket, _) = relayed(cluster, follower, session).await;
     send_swaps(&mut socket).await;
     for _ in 0..SWAPS {
@@ -61,7 +61,7 @@ pub(crate) async fn swap_through(cluster: &Cluster, follower: u64, session: Opti
 }
 
 /// Checks a large result that comes through the forwarder.
-pub(crate) fn create_or_get(cluster: &Cluster, node: u64) {
+fn create_or_get(cluster: &Cluster, node: u64) {
     let key = b64(KEY);
     let txn = json!({
         "compare": [{"key": key, "target": "CREATE", "create_revision": 0}],

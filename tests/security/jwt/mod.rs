@@ -2,6 +2,7 @@
 
 pub(crate) mod issuer;
 mod mistakes;
+mod rollout;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -18,9 +19,9 @@ use tokio::time::timeout;
 use crate::quorate;
 
 /// A cluster that requires tokens, and has the token `app` for all keys.
-pub(crate) struct Signed {
-    pub(crate) cluster: Cluster,
-    pub(crate) issuer: Issuer,
+struct Signed {
+    cluster: Cluster,
+    issuer: Issuer,
     root: String,
 }
 
@@ -33,7 +34,7 @@ impl Signed {
         Self::guard(cluster, issuer).await
     }
 
-    pub(crate) async fn guard(mut cluster: Cluster, issuer: Issuer) -> Self {
+    async fn guard(mut cluster: Cluster, issuer: Issuer) -> Self {
         cluster.leader().await;
         let root = cluster.quorate(&["auth", "init"]).success().trim().to_owned();
         cluster.show(&root);
@@ -48,7 +49,7 @@ impl Signed {
     }
 
     /// Runs a command with the token in a file.
-    pub(crate) fn run(&self, file: &str, line: &str) -> quorate_harness::Finished {
+    fn run(&self, file: &str, line: &str) -> quorate_harness::Finished {
         let file = self.file(file);
         let mut words = vec!["--token-file", file.to_str().unwrap()];
         words.extend(line.split(' '));
@@ -56,7 +57,7 @@ impl Signed {
     }
 
     /// The status and the body of a request that a follower relays.
-    pub(crate) fn http(&self, node: u64, request: &str, token: &str) -> (u16, String) {
+    fn http(&self, node: u64, request: &str, token: &str) -> (u16, String) {
         let (method, path) = request.split_once(' ').unwrap();
         let node = Gateway::at(self.cluster.endpoint(node)).with("Quorate-Relay", "always");
         let node = node.with("Authorization", &format!("Bearer {token}"));
@@ -86,7 +87,7 @@ impl Signed {
         value.unwrap_or_else(|| panic!("no {name} in {text}")).parse().unwrap()
     }
 
-    pub(crate) async fn grpc(&self, node: u64, token: &str) -> Grpc {
+    async fn grpc(&self, node: u64, token: &str) -> Grpc {
         Grpc::at(self.cluster.endpoint(node)).await.with("token", token)
     }
 

@@ -1,20 +1,16 @@
-//! JWTs while some nodes run 0.7.0, which does not know them.
+//! JWTs while only some nodes have been restarted with the section `[jwt]`.
 
 use quorate_client::Client;
 use quorate_harness::Setup;
 
-use super::upgrades::{VERSION_0_7_0, binary};
+use super::Signed;
+use super::issuer::{Issuer, SECTION, claims, project};
 use crate::quorate;
-use crate::security::jwt::Signed;
-use crate::security::jwt::issuer::{Issuer, SECTION, claims, project};
 
 #[tokio::test]
-#[ignore = "needs the binaries that tests/released/build makes"]
-async fn a_follower_accepts_a_jwt_that_its_old_leader_refuses() {
-    let mut cluster = Setup::new(quorate(), 3).prepare();
-    for id in cluster.ids() {
-        cluster.start_node_with(id, &binary(VERSION_0_7_0));
-    }
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn a_follower_accepts_a_jwt_that_its_leader_refuses() {
+    let cluster = Setup::new(quorate(), 3).start();
     let mut signed = Signed::guard(cluster, Issuer::new()).await;
     let cluster = &mut signed.cluster;
     let [new, old] = cluster.others(cluster.leader().await)[..] else { unreachable!() };
