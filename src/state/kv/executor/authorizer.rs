@@ -5,12 +5,11 @@
 
 use quorate_protocol::types::{Entry, Index, LeaseId, Payload, Position, SessionId, TokenId};
 use quorate_protocol::wire::client::rights::{Need, Rights};
-use quorate_protocol::wire::client::{ErrorCode, Failure, Grant, Mode, Role};
+use quorate_protocol::wire::client::{AccessOp, ErrorCode, Failure, Grant, Mode, Role};
 
-use crate::feature_levels::{V0_3, of_write};
 use crate::kv::access::Access;
 use crate::kv::command::Command;
-use crate::kv::command::write::WriteOp;
+use crate::kv::command::write::{Step, WriteOp};
 use crate::kv::data::leases::Leases;
 use crate::kv::key_map::small_bytes::SmallBytes;
 use crate::kv::sessions::Sessions;
@@ -49,9 +48,7 @@ impl<'a> Authorizer<'a> {
             may_use(rights, session, token, command)?;
         }
         let Command::Write { op, .. } = command else { return Ok(()) };
-        // Older versions lack this check. So that replicas agree, it applies only to commands that
-        // those versions cannot read.
-        if of_write(op) >= V0_3 || !self.access.is_token(token) {
+        if is_checked_when_applied(op) || !self.access.is_token(token) {
             rights.check(&format!("#{token}"), || op.needs())?;
         }
         if rights.is_for_all_keys() { Ok(()) } else { self.owns_leases(rights, op) }
@@ -130,6 +127,45 @@ impl<'a> Authorizer<'a> {
     }
 }
 
+/// Whether a token's rights for this write are checked again when it is applied. A new kind of
+/// write is.
+///
+/// Stored data needs this: logs hold writes of the other kinds that were executed without the
+/// check, and a replay must not refuse them. So the answer for an existing write must never change.
+fn is_checked_when_applied(op: &WriteOp) -> bool {
+    match op {
+        WriteOp::Put { .. }
+        | WriteOp::Append { .. }
+        | WriteOp::Delete { .. }
+        | WriteOp::Increment { .. }
+        | WriteOp::CompareAndSwap { .. }
+        | WriteOp::DeleteRange { .. }
+        | WriteOp::GrantLease { .. }
+        | WriteOp::RevokeLease { .. }
+        | WriteOp::Compact { .. } => false,
+        WriteOp::Update { .. }
+        | WriteOp::Users(_)
+        | WriteOp::Copy(_)
+        | WriteOp::EndLeaseWhenEmpty { .. }
+        | WriteOp::SetQuota { .. } => true,
+        WriteOp::Access(access) => match &**access {
+            AccessOp::Create { token, .. } => token.grant.resources().next().is_some(),
+            AccessOp::Revoke(_) | AccessOp::Set(_) => false,
+        },
+        WriteOp::Transaction(transaction) => {
+            let mut steps = transaction.success.iter().chain(&transaction.failure);
+            transaction.upfront.is_some()
+                || steps.any(|step| match step {
+                    Step::Write(op) => is_checked_when_applied(op),
+                    Step::Get(_) | Step::Scan(_) => false,
+                    Step::WholeScan(_) | Step::Abort(_) | Step::Require(_) | Step::LiftLimits => {
+                        true
+                    }
+                })
+        }
+    }
+}
+
 /// Finds the newest entry after `applied` that changes tokens or the access mode. The state's token
 /// table may be out of date until that entry is applied or overwritten.
 #[must_use]
@@ -173,4 +209,70 @@ fn may_use(
         false => (ErrorCode::SessionExpired, "open a new one"),
     };
     Err(Failure::new(code, format!("session {} was made with another token: {hint}", session.id)))
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use quorate_protocol::wire::client::rights::ResourceKind;
+    use quorate_protocol::wire::client::{Expect, KeyRange, Token};
+
+    use super::*;
+    use crate::kv::copy::{CopyOp, CopyStep};
+    use crate::kv::users::UserOp;
+    use crate::kv::{Scan, Transaction};
+
+    fn token_for(prefix: Bytes) -> WriteOp {
+        let grant = Grant { role: Role::Writer, prefixes: vec![prefix] };
+        let token = Token { name: "a".to_owned(), grant, ends_at: 0 };
+        WriteOp::Access(Box::new(AccessOp::Create { token, hash: [1; 32] }))
+    }
+
+    fn transaction(success: Vec<Step>, failure: Vec<Step>) -> WriteOp {
+        WriteOp::Transaction(Box::new(Transaction { success, failure, ..Transaction::default() }))
+    }
+
+    #[test]
+    fn the_kinds_of_write_that_are_checked_when_applied_never_change() {
+        let key = || Bytes::from("k");
+        let keys = KeyRange::Prefix(key());
+        let scan = Scan { keys, limit: 0, reverse: false, keys_only: false, count_only: false };
+        let unchecked = vec![
+            WriteOp::Put { key: key(), value: key(), lease: 7, return_previous: false },
+            WriteOp::Append { key: key(), value: key() },
+            WriteOp::Delete { key: key(), return_previous: false },
+            WriteOp::Increment { key: key(), by: 1 },
+            WriteOp::CompareAndSwap { key: key(), expect: Expect::Absent, value: None },
+            WriteOp::DeleteRange { keys: KeyRange::Prefix(key()), return_previous: false },
+            WriteOp::GrantLease { lease: 7, ttl_ms: 1 },
+            WriteOp::RevokeLease { lease: 7 },
+            WriteOp::Compact { revision: 1 },
+            token_for(key()),
+            WriteOp::Access(Box::new(AccessOp::Revoke("a".to_owned()))),
+            WriteOp::Access(Box::new(AccessOp::Set(Mode::Require))),
+            transaction(vec![Step::Get(key()), Step::Scan(scan.clone())], vec![]),
+        ];
+        let upfront = Transaction { upfront: Some(vec![]), ..Transaction::default() };
+        let checked = vec![
+            WriteOp::Update { key: key(), value: None, lease: None, return_previous: false },
+            WriteOp::Users(Box::new(UserOp::Enable)),
+            WriteOp::Copy(Box::new(CopyOp::Step(1, CopyStep::Keys(vec![])))),
+            WriteOp::EndLeaseWhenEmpty { lease: 7 },
+            WriteOp::SetQuota { prefix: key(), bytes: 1 },
+            token_for(ResourceKind::Lock.only("a").unwrap()),
+            WriteOp::Transaction(Box::new(upfront)),
+            transaction(vec![Step::WholeScan(scan)], vec![]),
+            transaction(vec![Step::Abort(1)], vec![]),
+            transaction(vec![Step::Require(1)], vec![]),
+            transaction(vec![Step::LiftLimits], vec![]),
+        ];
+        for (writes, is_checked) in [(unchecked, false), (checked, true)] {
+            for op in writes {
+                let on_failure = transaction(vec![], vec![Step::Write(op.clone())]);
+                let nested = transaction(vec![Step::Write(on_failure)], vec![]);
+                assert_eq!(is_checked_when_applied(&op), is_checked, "{op:?}");
+                assert_eq!(is_checked_when_applied(&nested), is_checked, "{nested:?}");
+            }
+        }
+    }
 }
