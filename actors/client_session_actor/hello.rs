@@ -45,8 +45,8 @@ pub(super) enum Greeting {
     /// The node ignores the token, and catches up before it asks for a session without one. Holds
     /// the requested session.
     Settles(Wanted),
-    /// A session with this number is being opened. Without one, its log index becomes its number.
-    Opens(Option<SessionId>),
+    /// A session with this number is being opened.
+    Opens(SessionId),
     /// An existing session is being renewed through the log.
     Resumes(SessionId),
     /// The session exists, and the state machine is asked for its next unused request id.
@@ -201,8 +201,8 @@ impl ClientSessionActor {
             Err(failure) => return self.refuse(failure, ctx),
         };
         match (greeting, answer) {
-            (Greeting::Proves(session), HelloAnswer::Done(_)) => self.bind(session, ctx),
-            (Greeting::Settles(session), HelloAnswer::Done(_))
+            (Greeting::Proves(session), HelloAnswer::Done) => self.bind(session, ctx),
+            (Greeting::Settles(session), HelloAnswer::Done)
             | (Greeting::Binds(session), HelloAnswer::Direct) => self.enter(session, ctx),
             (Greeting::Binds(session), HelloAnswer::Relayed { tunnel }) => {
                 self.client.bind(Some(Bound { connection: self.connection, tunnel }));
@@ -211,10 +211,8 @@ impl ClientSessionActor {
                 self.output.send_sign();
                 self.enter(session, ctx);
             }
-            (Greeting::Opens(number), HelloAnswer::Done(index)) => {
-                self.open(number.or(SessionId::new(index.0)), 0, ctx);
-            }
-            (Greeting::Resumes(session), HelloAnswer::Done(_)) => {
+            (Greeting::Opens(number), HelloAnswer::Done) => self.open(Some(number), 0, ctx),
+            (Greeting::Resumes(session), HelloAnswer::Done) => {
                 self.phase = Phase::Greeting(Greeting::Recalls(session));
                 let reply = self.hello_reply(ctx);
                 let mut batch = Batch::of(&self.client);

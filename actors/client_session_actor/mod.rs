@@ -439,7 +439,7 @@ impl Handler<Answered> for ClientSessionActor {
             self.unanswered.remove();
             match self.phase {
                 Phase::Greeting(greeting) if id == 0 => {
-                    let answer = outcome.result.map(|_| HelloAnswer::Done(outcome.index));
+                    let answer = outcome.result.map(|_| HelloAnswer::Done);
                     self.greeted(greeting, answer, ctx);
                 }
                 Phase::New | Phase::Greeting(_) | Phase::Open(_) | Phase::Leaving => {

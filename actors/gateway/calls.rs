@@ -157,10 +157,8 @@ impl Client {
         self.settle_token().await?;
         self.caller()?;
         let (command, number) = self.new_session()?;
-        let outcome = self.send(|batch, reply| batch.session(command, reply)).await;
-        outcome.result?;
-        let unnamed = || Failure::new(ErrorCode::Internal, "the new session has no number");
-        number.or(SessionId::new(outcome.index.0)).ok_or_else(unnamed)
+        self.send(|batch, reply| batch.session(command, reply)).await.result?;
+        Ok(number)
     }
 
     /// Gives a session its full time to live again.

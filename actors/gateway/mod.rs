@@ -193,10 +193,7 @@ impl Gateway {
 
     /// The `Way` (protocol and route) of an HTTP request that asks to be relayed.
     pub fn relayed_http(&self) -> Way {
-        let status = self.node_status.raft();
-        let levels = self.node_status.level_rows(&status.membership);
-        let leader = levels.iter().find(|row| Some(row.id) == status.leader);
-        Way::of_relay_request(self.node_status.leads(), leader.map(|row| row.level))
+        if self.node_status.leads() { Way::Http } else { Way::RelayedHttp }
     }
 
     /// Waits until this node has applied all that the cluster has committed. Returns the revision.

@@ -74,7 +74,6 @@ impl<'a> Batch<'a> {
     pub(crate) fn write(&mut self, op: WriteOp, id: WriteId, reply: Reply) -> bool {
         let client = self.client;
         let admitted = client.admit(|admission| admission.write(&op));
-        let admitted = admitted.and_then(|()| client.gateway.node_status.shared.keep_way_back(&op));
         let reply = reply.audited(audited_action(client, &op));
         self.count(op.key().is_some(), || Activity::of_write(&op).refused_if(admitted.is_err()));
         if let Err(failure) = admitted {

@@ -58,18 +58,17 @@ impl Client {
         Ok(Some(slot))
     }
 
-    /// Returns the command that opens a session, and the session's number. While a member is too
-    /// old for random numbers, there is no number, and the session is named by its log index.
-    pub(crate) fn new_session(&self) -> Result<(Command, Option<SessionId>), Failure> {
+    /// Returns the command that opens a session, and the session's number.
+    pub(crate) fn new_session(&self) -> Result<(Command, SessionId), Failure> {
         let max_sessions = self.most_sessions()?;
         let limits = &self.gateway.limits;
-        let number = session_number(&self.gateway.node_status);
+        let number = session_number();
         let ttl_ms = session_lifetime_ms(limits.session_ttl_ms, DEFAULT_CLOCK_INTERVAL);
         let open = Command::OpenSession {
             ttl_ms,
             window: limits.window,
             max_sessions,
-            number: SessionId::or_zero(number),
+            number: number.get(),
         };
         Ok((open, number))
     }

@@ -1,7 +1,6 @@
 //! The answers to the steps that a node takes for a client's `hello`.
 
 use actix::{Message, Recipient};
-use quorate_protocol::types::Index;
 use quorate_protocol::wire::client::Failure;
 
 use super::reply::dropped;
@@ -9,8 +8,8 @@ use super::reply::dropped;
 /// How a step has succeeded.
 #[derive(Clone, Copy, Debug)]
 pub enum HelloAnswer {
-    /// A check has passed, or a command has taken effect at this index.
-    Done(Index),
+    /// A check has passed, or a command has taken effect.
+    Done,
     /// The node serves the connection itself.
     Direct,
     /// The node relays the connection to the leader.

@@ -15,7 +15,24 @@ use super::dial_address::{Dial, Socket};
 use super::dial_errors::{Cause, NoConnection};
 use super::handshake::{Refusal, admit, compare_timeouts, hello, judge_challenge};
 use crate::runtime::fatal::{exit, fatal};
+use crate::shared::node_status::level_exchange::judge_level;
 use crate::shared::node_status::metadata_handle::Write;
+
+/// Returns the peer's level. A peer that is too old gets a refusal in place of the hello, so no
+/// answer of it can halt this node.
+pub(super) async fn require_level(
+    dial: &Dial,
+    socket: &mut Socket,
+    header: Option<&[u8]>,
+) -> Result<u64, NoConnection> {
+    let refused = match judge_level(dial.settings.id, dial.peer, header) {
+        Ok(level) => return Ok(level),
+        Err(refused) => refused,
+    };
+    let failure = NoConnection::unverified(refused.reason.clone());
+    drop(socket.send(Message::Binary(encode_handshake(&Handshake::Refused(refused)))).await);
+    Err(failure)
+}
 
 /// `store` is the number that the peer has sent in its response.
 pub(super) async fn shake_hands(

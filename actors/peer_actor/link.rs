@@ -25,7 +25,7 @@ use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use super::dial_address::{Dial, Socket};
 use super::dial_errors::{Cause, DialErrors, NoConnection, not_upgraded, plain, plain_end};
 use super::handshake::{STORE_HEADER, judge_certificate, store_in, store_ping};
-use super::hello::shake_hands;
+use super::hello::{require_level, shake_hands};
 use super::pings::Pings;
 use crate::messages::{LinkDown, LinkUp, Received};
 use crate::runtime::sockets::keepalive;
@@ -133,11 +133,14 @@ pub async fn connect(dial: &mut Dial, max_wait: Duration) -> Result<Socket, NoCo
     let (mut socket, response) = opened?;
     let store = response.headers().get(STORE_HEADER).map(|it| store_in(it.as_bytes()));
     dial.told_store = store.and(dial.told_store);
-    timeout(max_wait, shake_hands(dial, &mut socket, store.unwrap_or_default()))
-        .await
-        .map_err(late)??;
+    let shaking = async {
+        let header = level_exchange::level_header(&response);
+        let level = require_level(dial, &mut socket, header).await?;
+        shake_hands(dial, &mut socket, store.unwrap_or_default()).await.map(|()| level)
+    };
+    let level = timeout(max_wait, shaking).await.map_err(late)??;
     dial.reached();
-    dial.node_status.learn_level(dial.peer, level_exchange::level_header(&response));
+    dial.node_status.learn_level(dial.peer, level);
     Ok(socket)
 }
 

@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use quorate_protocol::types::{Member, NodeId};
-use quorate_state::feature_levels::V0_3;
 use tokio::time::{sleep, timeout};
 
 use super::dial_address::Dialler;
@@ -43,10 +42,9 @@ pub(crate) async fn keep_checking(dialler: Dialler) {
     }
 }
 
-/// The other members that have an open connection. Empty while any member is too old to serve the
-/// URL path that the check uses.
+/// The other members that have an open connection.
 fn connected(node_status: &NodeStatus) -> Vec<Member> {
-    if node_status.first_start.is_closed() || !node_status.members_reach(V0_3) {
+    if node_status.first_start.is_closed() {
         return Vec::new();
     }
     let answering = node_status.peers.round_trips.all();

@@ -91,7 +91,6 @@ impl RaftActor {
         node.step(parts.clock.now(), raft::Input::Advertised { node: settings.id, address });
         let config = replica::Config {
             history_bytes: settings.queues.history_bytes as u64,
-            starts_times: settings.queues.history_times,
             retains: true,
             clock_interval: DEFAULT_CLOCK_INTERVAL,
             held_bytes: settings.raft.uncommitted_bytes,

@@ -15,7 +15,7 @@ use quorate_protocol::types::{Membership, NodeId};
 use quorate_state::kv::{Reach, Retention};
 
 /// A store whose data and history together are smaller than this needs no retention, unless its
-/// history is filling up. Without a retention, its nodes can go back to version 0.3.0.
+/// history is filling up. Without a retention, it has no files of values.
 const SMALL_STORE_BYTES: u64 = 16 << 20;
 
 /// The most memory for the history of a store that no client compacts.

@@ -20,12 +20,6 @@ pub trait Store {
     /// Random bits, for the id of a new lease.
     fn random(&self) -> u64;
 
-    /// Whether all members are known to have this [level](quorate_core::feature_levels). By default
-    /// they do.
-    fn has_level(&self, _level: u64) -> bool {
-        true
-    }
-
     /// The most bytes that a write may replace if its old values must still be in the history just
     /// afterwards.
     fn history_room(&self) -> u64 {

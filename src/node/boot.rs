@@ -110,10 +110,7 @@ fn load(
     if let Some(hash) = state.restored_history() {
         data.set_restored_history(hash)?;
     }
-    let mut settings = settings(config, node, &data);
-    // The history omits times only to allow a downgrade to 0.3.0, which is impossible after a
-    // restore.
-    settings.queues.history_times |= data.required_level() >= quorate_state::feature_levels::V0_4;
+    let settings = settings(config, node, &data);
     let values = checkpoints.values();
     values.halt_with(disk_failed);
     let state_files =

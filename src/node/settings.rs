@@ -189,7 +189,6 @@ fn queues(config: &Config) -> Queues {
             ..Bounds::default()
         },
         history_bytes: size(config.storage.history_bytes),
-        history_times: config.storage.start_times,
         ..Queues::default()
     }
 }
@@ -228,7 +227,6 @@ fn raft(config: &Config, id: NodeId) -> raft::Config {
             Duration::ZERO
         },
         announce_pause: Some(raft::Config::ANNOUNCE_PAUSE),
-        quiet_followers: true,
         lease_reads: raft.lease_reads,
         lease_margin_percent: u32::try_from(raft.lease_margin_percent).unwrap_or(50),
         ..defaults

@@ -59,8 +59,6 @@ pub struct Config {
     /// The shortest pause between two messages that only announce a commit to a follower. With
     /// `None`, followers wait for the next append or heartbeat.
     pub announce_pause: Option<Duration>,
-    /// Whether a follower leaves such announcements unanswered. Versions up to 0.5.0 answer them.
-    pub quiet_followers: bool,
     /// Whether the leader may use a read lease (dissertation §6.4.1) for reads that allow it. Such
     /// reads skip the heartbeat round while a quorum has promised not to elect another leader. This
     /// setting and the election timeout must be the same on all nodes.
@@ -97,7 +95,6 @@ impl Config {
             promote_after: Duration::from_secs(5),
             learner_pause: Duration::from_millis(10),
             announce_pause: None,
-            quiet_followers: true,
             lease_reads: false,
             lease_margin_percent: 20,
         }

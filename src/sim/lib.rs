@@ -18,7 +18,7 @@
 //! | Workloads: random operations, lock queues | [`random_workload`], `lock_workload` |
 //! | Record what happens | [`facts`], [`observer`], [`global_state`] |
 //! | Check the claims after every fact | [`invariants`] |
-//! | Reference models for the checks | [`oracle`], [`old_reader`] |
+//! | Reference models for the checks | [`oracle`] |
 //! | Check linearizability | [`history`] |
 //! | Explain a failure | [`run_log`], [`shrink`] |
 //! | Test the simulator itself | [`canary`], [`coverage`], `bugs/` |
@@ -71,7 +71,6 @@ pub mod ledger;
 pub mod lifecycle;
 mod lock_workload;
 pub mod observer;
-pub mod old_reader;
 pub mod oracle;
 pub mod plan;
 pub mod random_workload;

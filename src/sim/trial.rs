@@ -27,7 +27,7 @@ impl Trial {
         // A record names neither its simulation nor the features of its plan.
         let mut on_record = Vec::new();
         if let Some(seed) = recorded {
-            let plans = if is_owned { Vec::new() } else { plans_on_record(seed) };
+            let plans = if is_owned { Vec::new() } else { Plan::on_record(seed) };
             on_record.extend(plans.into_iter().map(Self::of_plan));
             on_record.extend(small.iter().map(|it| Self::Small(*it, seed)));
         }
@@ -67,13 +67,4 @@ impl Trial {
             Self::Small(small, seed) => small.run(*seed, only_claim).violations.into_iter().next(),
         }
     }
-}
-
-/// Each plan on record with followers that answer announcements, and then with quiet ones.
-fn plans_on_record(seed: u64) -> Vec<Plan> {
-    let recorded = Plan::on_record(seed);
-    let mut plans = recorded.clone();
-    plans.iter_mut().for_each(|plan| plan.knobs.quiet_followers = false);
-    plans.extend(recorded.into_iter().filter(|plan| plan.knobs.quiet_followers));
-    plans
 }

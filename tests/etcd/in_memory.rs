@@ -10,7 +10,6 @@ use quorate_etcd::{Error, Store, json, kv, lease};
 use quorate_protocol::types::{Entry, Index, Payload, Term};
 use quorate_protocol::wire::client::rights::Rights;
 use quorate_protocol::wire::client::{Grant, Limits, OpResult, Role};
-use quorate_state::feature_levels;
 use quorate_state::kv::{Command, ReadOp, StateMachine, WriteOp};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -18,8 +17,8 @@ use serde_json::Value;
 
 pub(crate) struct InMemory {
     state: RefCell<StateMachine>,
-    /// The level of the last call's write, if it made one.
-    pub(crate) level: Cell<Option<u64>>,
+    /// The last call's write, if it made one.
+    pub(crate) written: Cell<Option<WriteOp>>,
     /// Another client's write, which is applied after every read.
     pub(crate) after_reads: Option<WriteOp>,
 }
@@ -31,14 +30,14 @@ impl InMemory {
 
     pub(crate) fn with_history(bytes: u64) -> Self {
         let state = RefCell::new(StateMachine::new());
-        let store = Self { state, level: Cell::new(None), after_reads: None };
+        let store = Self { state, written: Cell::new(None), after_reads: None };
         store.apply(&Command::KeepHistory { bytes });
         store
     }
 
     /// Makes the call at a path below `/v3`. Returns the response or the error.
     pub(crate) fn post(&self, path: &str, request: &Value) -> Value {
-        self.level.set(None);
+        self.written.set(None);
         let result = match path {
             "/kv/range" => self.call(request, kv::range),
             "/kv/put" => self.call(request, kv::put),
@@ -126,7 +125,7 @@ impl Store for InMemory {
             has_space_alarm: false,
         }
         .write(&op)?;
-        assert_eq!(self.level.replace(Some(feature_levels::of_write(&op))), None, "a second write");
+        assert_eq!(self.written.replace(Some(op.clone())), None, "a second write");
         Ok(self.execute(op))
     }
 }

@@ -1,14 +1,14 @@
-//! Requests that need every member to run this version.
+//! The level that a restarted node assumes for a member that is down.
 
 use quorate_harness::wait_until;
-use quorate_state::feature_levels::LEVEL;
+use quorate_state::feature_levels::{FLOOR, LEVEL};
 use serde_json::json;
 
 use crate::etcd::{Gateway, b64, start};
 
 #[test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
-fn a_silent_member_holds_requests_back_only_if_it_was_never_seen_upgraded() {
+fn a_silent_member_has_the_saved_level_and_never_less_than_the_floor() {
     let mut cluster = start(3, "");
     let node = Gateway::at(cluster.endpoint(1));
     let put = json!({"key": b64("a")});
@@ -21,20 +21,21 @@ fn a_silent_member_holds_requests_back_only_if_it_was_never_seen_upgraded() {
             read("level") == format!("{LEVEL}\n") && read("peers.toml").contains("3 =")
         });
     }
-    (1..=3).for_each(|id| cluster.kill(id));
-    (1..=2).for_each(|id| cluster.start_node(id));
-    node.wait_until_healthy();
-    node.ok("/kv/put", &update);
-
-    // Without the file `level`, a directory looks as if the previous version had written it.
-    (1..=2).for_each(|id| cluster.kill(id));
-    dirs.iter().for_each(|dir| std::fs::remove_file(dir.join("level")).unwrap());
-    (1..=2).for_each(|id| cluster.start_node(id));
-    node.wait_until_healthy();
-    node.ok("/kv/put", &put);
-    let (_, refusal) = node.post("/kv/put", &update);
-    assert_eq!(refusal["code"], 12);
-    assert!(refusal["message"].as_str().unwrap().contains("node 3 does not answer"), "{refusal}");
+    cluster.kill(3);
+    for (saved, assumed) in [(None, LEVEL), (Some("1\n"), FLOOR)] {
+        (1..=2).for_each(|id| cluster.kill(id));
+        if let Some(saved) = saved {
+            dirs.iter().for_each(|dir| std::fs::write(dir.join("level"), saved).unwrap());
+        }
+        (1..=2).for_each(|id| cluster.start_node(id));
+        node.wait_until_healthy();
+        node.ok("/kv/put", &update);
+        let (_, status) = node.send("GET", "/v1/status", "").unwrap();
+        assert_eq!(status["levels"][2], json!({"id": 3, "level": assumed}));
+    }
+    let status = || cluster.quorate(&["status"]).out;
+    wait_until("a level that is held back", || status().contains("level 5, held back by node 3"));
+    assert!(status().contains("way back  unknown: no answer from node 3"));
     cluster.start_node(3);
-    wait_until("an accepted update", || node.post("/kv/put", &update).0 == 200);
+    wait_until("a complete upgrade", || !cluster.quorate(&["status"]).out.contains("level"));
 }

@@ -1,9 +1,8 @@
-//! A retry gets the original reply, even if a new write would be refused for lack of space or
-//! because the cluster's level is too low.
+//! A retry gets the original reply, even if a new write would be refused for lack of space.
 
 use quorate_harness::greedy::is_no_space;
 use quorate_harness::raw::Socket;
-use quorate_harness::{Cluster, TIMEOUT, wait_for, wait_until};
+use quorate_harness::{Cluster, TIMEOUT, wait_for};
 use quorate_protocol::wire::client::{Append, ErrorCode, Op};
 use serde_json::{Value, json};
 
@@ -77,8 +76,8 @@ async fn at_the_quota_a_retry_gets_its_first_reply_by_every_protocol_at_every_no
 
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn a_retry_gets_its_first_reply_under_an_operators_alarm_and_while_a_level_is_unknown() {
-    let mut cluster = start(3, "");
+async fn a_retry_gets_its_first_reply_under_an_operators_alarm() {
+    let cluster = start(3, "");
     let leader = cluster.leader().await;
     let session = open_session(&Gateway::at(cluster.endpoint(leader)));
     let address = cluster.endpoint(1).to_owned();
@@ -87,23 +86,9 @@ async fn a_retry_gets_its_first_reply_under_an_operators_alarm_and_while_a_level
     let attempt = |id| -> Value { keyed(&address, session, id).post("/kv/put", &update).1 };
     node.ok("/kv/put", &json!({"key": b64("a")}));
     let is_done = async || Some(attempt(1)["header"]["revision"].take()).filter(Value::is_string);
-    let first = wait_for("known levels", TIMEOUT, is_done).await;
+    let first = wait_for("a first reply", TIMEOUT, is_done).await;
 
     node.ok("/maintenance/alarm", &json!({"action": "ACTIVATE", "alarm": "NOSPACE"}));
     assert_eq!(attempt(1)["header"]["revision"], first);
     assert_eq!(attempt(2)["code"], 8);
-
-    // Without the file `level`, a node does not know the version of a member that is down.
-    let dirs = [1, 2].map(|id| cluster.data_dir(id));
-    for dir in &dirs {
-        let read = |name| std::fs::read_to_string(dir.join(name)).unwrap_or_default();
-        let is_known = || !read("level").is_empty() && read("peers.toml").contains("3 =");
-        wait_until("known members", is_known);
-    }
-    (1..=3).for_each(|id| cluster.kill(id));
-    dirs.iter().for_each(|dir| std::fs::remove_file(dir.join("level")).unwrap());
-    (1..=2).for_each(|id| cluster.start_node(id));
-    node.wait_until_healthy();
-    assert_eq!(attempt(1)["header"]["revision"], first);
-    assert_eq!(attempt(2)["code"], 12);
 }

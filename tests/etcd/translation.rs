@@ -1,4 +1,4 @@
-//! What the comparison with etcd's recorded responses cannot show: levels, limits, concurrent
+//! What the comparison with etcd's recorded responses cannot show: steps, limits, concurrent
 //! writes, and edge cases of JSON.
 
 use quorate_core::gateway::MAX_NESTING;
@@ -7,7 +7,7 @@ use quorate_etcd::messages::{
 };
 use quorate_etcd::{Code, Error, json};
 use quorate_protocol::wire::client::Limits;
-use quorate_state::kv::WriteOp;
+use quorate_state::kv::{Step, WriteOp};
 use serde_json::{Value, json};
 
 use crate::etcd::b64;
@@ -34,9 +34,9 @@ fn run(store: &InMemory, ops: &[Value]) -> Value {
 }
 
 #[test]
-fn level_2_is_used_only_where_no_older_form_has_the_same_meaning() {
+fn comparisons_in_advance_and_whole_scans_are_used_only_where_plain_steps_would_differ() {
     let old_range = json!({"request_range": {"key": "AA==", "range_end": "AA==", "revision": 1}});
-    for (ops, needs_level_2) in [
+    for (ops, is_needed) in [
         (vec![if_absent("a", &[put("a")], &[get("a")])], false),
         (vec![if_absent("a", &[put("a")], &[if_absent("a", &[], &[put("a")])])], false),
         (vec![put("a"), if_absent("b", &[], &[])], false),
@@ -46,7 +46,9 @@ fn level_2_is_used_only_where_no_older_form_has_the_same_meaning() {
     ] {
         let store = InMemory::new();
         assert_eq!(run(&store, &ops)["succeeded"], true);
-        assert_eq!(store.level.get().unwrap() == 2, needs_level_2, "{ops:?}");
+        let Some(WriteOp::Transaction(txn)) = store.written.take() else { panic!("{ops:?}") };
+        let has_whole_scan = txn.success.iter().any(|step| matches!(step, Step::WholeScan(_)));
+        assert_eq!(txn.upfront.is_some() || has_whole_scan, is_needed, "{ops:?}");
     }
 }
 
@@ -63,7 +65,7 @@ fn a_read_only_transaction_sees_one_revision_while_others_write() {
             first["response_range"]["kvs"][0]["mod_revision"],
             response["header"]["revision"]
         );
-        assert_eq!(store.level.get().is_some(), uses_log);
+        assert_eq!(store.written.take().is_some(), uses_log);
     }
 }
 
@@ -116,7 +118,7 @@ fn requests_beyond_a_limit_are_refused_before_anything_is_written() {
     ] {
         let error = run(&store, &ops);
         assert!(error["message"].to_string().contains(text), "{text}: {error}");
-        assert_eq!(store.level.get(), None);
+        assert_eq!(store.written.take(), None);
     }
     for ops in [vec![get("a"); 128], vec![nested(MAX_NESTING)], vec![sized("a", most)]] {
         assert_eq!(run(&store, &ops)["succeeded"], true);

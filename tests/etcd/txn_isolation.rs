@@ -78,5 +78,5 @@ fn a_serializable_transaction_learns_of_a_compaction_without_the_log() {
     reads.iter_mut().for_each(|read| read["request_range"]["serializable"] = true.into());
     let txn = store.post("/kv/txn", &json!({"success": reads}));
     assert_eq!(txn["message"], "etcdserver: mvcc: required revision has been compacted");
-    assert_eq!(store.level.get(), None, "it made no write");
+    assert_eq!(store.written.take(), None, "it made no write");
 }

@@ -7,7 +7,7 @@ use quorate_client::{Client, Watch, Watched};
 use quorate_harness::disk::Shim;
 use quorate_harness::proxy::{Rules, Way};
 use quorate_harness::{Cluster, Setup, TIMEOUT, wait_for, wait_until};
-use quorate_state::feature_levels::{LEVEL, V0_4};
+use quorate_state::feature_levels::LEVEL;
 
 use crate::{STEADY, quorate};
 
@@ -22,12 +22,8 @@ async fn with_levels_saved() -> Cluster {
     let mut cluster = setup(3).start();
     cluster.client().await.put("first", "write").await.unwrap();
     for dir in cluster.ids().into_iter().map(|id| cluster.data_dir(id)) {
-        let has = |file, line: String| {
-            std::fs::read_to_string(dir.join(file)).is_ok_and(|text| text.contains(&line))
-        };
-        wait_until("the saved levels", || {
-            has("identity.toml", format!("format = {V0_4}")) && has("level", LEVEL.to_string())
-        });
+        let saved = || std::fs::read_to_string(dir.join("level")).unwrap_or_default();
+        wait_until("the saved level", || saved().trim() == LEVEL.to_string());
     }
     cluster.restart_all();
     cluster

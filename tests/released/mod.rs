@@ -8,7 +8,7 @@ use quorate_etcd::messages::{RangeRequest, RangeResponse};
 use quorate_harness::grpc::{Grpc, RANGE, all_keys};
 use quorate_harness::json::b64;
 use quorate_harness::raw::Socket;
-use quorate_harness::{Cluster, Setup, TIMEOUT, wait_for};
+use quorate_harness::{Cluster, Setup};
 use quorate_protocol::hex::hex;
 use quorate_protocol::wire::client::{Append, LeaseOp, Op, Success};
 use serde_json::{Value, json};
@@ -190,24 +190,15 @@ async fn a_cluster_whose_log_is_in_sled_goes_on_with_what_0_1_0_stored() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn a_small_store_of_an_older_version_records_times_only_with_start_times() {
+async fn a_store_without_times_records_them_whatever_start_times_says() {
     let mut cluster = on_copies("0.1.0", "bb", SEGMENTS.log);
+    cluster.edit_config("[storage]\n", "[storage]\nstart_times = false\n");
     cluster.start_all();
-    let has_time = async |cluster: &Cluster| {
-        cluster.client().await.put("timed", "value").await.unwrap();
-        cluster.settled().await;
-        let history = cluster.quorate(&["--json", "history", "timed"]).success();
-        let history: Value = serde_json::from_str(&history).unwrap();
-        history["changes"].as_array().unwrap().iter().any(|change| change["time"].is_string())
-    };
-    for _ in 0..3 {
-        assert!(!has_time(&cluster).await, "the way back to 0.3.0 is closed unasked");
-    }
-    cluster.edit_config("[storage]\n", "[storage]\nstart_times = true\n");
-    cluster.restart_all();
-    let is_recorded = async || has_time(&cluster).await.then_some(());
-    wait_for("time of a write", TIMEOUT, is_recorded).await;
+    cluster.client().await.put("timed", "value").await.unwrap();
+    cluster.settled().await;
+    let history = cluster.quorate(&["--json", "history", "timed"]).success();
+    let history: Value = serde_json::from_str(&history).unwrap();
+    assert!(history["changes"][0]["time"].is_string(), "{history}");
 }
 
 /// Extracts a backup from the archive into `dir` and returns its path.
@@ -236,16 +227,16 @@ async fn a_new_cluster_begins_with_a_backup_of_0_1_0() {
     }
 }
 
-/// The missing member may come back with version 0.1.0.
+/// The missing member cannot come back with version 0.1.0: the others would refuse it.
 #[tokio::test]
-async fn nothing_new_is_written_while_a_member_of_unknown_version_is_down() {
+async fn a_store_of_0_1_0_gets_its_number_and_leases_while_a_member_is_down() {
     let mut cluster = on_copies("0.1.0", "bb", "segments");
     cluster.start_node(1);
     cluster.start_node(2);
     let leader = cluster.leader_of(&[1, 2]).await;
     let (mut socket, session) = Socket::in_session(cluster.endpoint(leader), None).await;
-    assert!(session < 1 << 52, "session {session} has a random number");
+    assert!(session >= 1 << 52, "session {session} has no random number");
     let grant = Op::Lease(LeaseOp::Grant { lease: 0, ttl_ms: 1_000 });
-    let refusal = socket.ask(1, grant).await.unwrap_err();
-    assert!(refusal.message.contains("node 3 does not answer"), "{refusal}");
+    socket.ask(1, grant).await.unwrap();
+    assert_ne!(cluster.status(leader).await.unwrap().store, 0);
 }

@@ -34,37 +34,20 @@ fn released_lines_keep_their_places_and_searches_find_no_new_line() {
     let header = "NODE ROLE CLIENT TERM LAST COMMIT APPLIED LAG CONTACT STATE VERSION";
     assert_eq!(split(lines[1]), split(header));
     assert!(lines[5].starts_with("data  "), "{text}");
-    assert_eq!(
-        lines[6],
-        format!("level {LEVEL} (the newest data format that every node can read)")
-    );
-    status_with(&cluster, &[" s into the past", " (for a downgrade of Quorate)"]);
+    assert!(!text.contains("level") && !text.contains("way back"), "{text}");
+    status_with(&cluster, &[" s into the past"]);
     for word in ["n1", "n2", "n3", "leader", "follower", "voters", "cluster", "*", "!"] {
         assert!(!lines[6..].concat().contains(word), "{word}: {text}");
     }
 }
 
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
-fn the_way_back_to_0_4_0_closes_with_the_first_quota_and_stays_closed_without_it() {
-    let mut cluster = setup().start();
-    // The first write of a new store gets a time, which 0.3.0 cannot read.
+fn the_json_of_a_cluster_with_one_version_has_the_newest_level_and_no_way_back() {
+    let cluster = Setup::new(quorate(), 1).start();
     cluster.quorate(&["put", "key", "value"]).success();
-    status_with(&cluster, &["way back  open to 0.4.0, until"]);
-    cluster.kill(3);
-    status_with(&cluster, &["way back  unknown: no answer from node 3"]);
-    cluster.start_node(3);
-    cluster.quorate(&split("--timeout-ms 60000 quota set tenant/ 1MiB")).success();
-    status_with(&cluster, &["way back  open to 0.5.0, until"]);
-    cluster.quorate(&split("quota remove tenant/")).success();
-    let identity = |id| cluster.dir.path().join(format!("n{id}/identity.toml"));
-    let is_marked = |id| std::fs::read_to_string(identity(id)).unwrap().contains("format = 4");
-    wait_until("marked directories", || (1..=3).all(is_marked));
-    cluster.quorate(&["snapshot"]).success();
-    cluster.restart_all();
-    status_with(&cluster, &["way back  open to 0.5.0, until", "safe to stop one of nodes 1, 2, 3"]);
     let status: Value = serde_json::from_str(&cluster.quorate(&["status", "--json"]).out).unwrap();
-    assert_eq!(status["way_back"], json!({"state": "open", "to": "0.5.0", "is_held": false}));
+    assert_eq!(status["level"], json!({"cluster": LEVEL, "newest": LEVEL, "held_back_by": []}));
+    assert_eq!(status["way_back"], json!({"state": "closed"}));
 }
 
 #[test]

@@ -9,7 +9,6 @@
 use hmac::{Hmac, KeyInit, Mac};
 use quorate_protocol::types::{StoreId, TokenId};
 use quorate_protocol::wire::client::TokenHash;
-use quorate_state::feature_levels::V0_4;
 use quorate_state::kv::Access;
 use quorate_state::kv::users::Password;
 use sha2::{Digest, Sha256};
@@ -19,12 +18,11 @@ use crate::gateway::auth::authenticator::Authenticator;
 use crate::runtime::clock::unix_ms;
 
 /// The token that a login of the user `name` returns; `None` if the user is gone. It has no store
-/// suffix while any member is too old to accept suffixes.
+/// suffix while the store has no number.
 pub fn issue(name: &str, secret: String, authenticator: &Authenticator) -> Option<String> {
     let store = authenticator.node_status.store();
     if !authenticator.logins.expire() {
-        let has_suffix = store.is_known() && authenticator.node_status.members_reach(V0_4);
-        return Some(if has_suffix { format!("{secret}.{store:x}") } else { secret });
+        return Some(if store.is_known() { format!("{secret}.{store:x}") } else { secret });
     }
     let (access, _) = authenticator.state.access.get()?;
     let user = access.users().users.get(name)?;

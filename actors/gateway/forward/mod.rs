@@ -122,7 +122,7 @@ impl ForwardActor {
         if let Some(route) = route {
             self.forwarder.set_distance(self.distance(route));
         }
-        let effects = self.forwarder.drain(now, route, || session_number(&self.local.node_status));
+        let effects = self.forwarder.drain(now, route, session_number);
         self.batching.drained(effects.finished.len());
         self.local.announcer.expect(&self.connection, effects.expected);
         self.local.recall_missed(&self.connection, effects.missed);

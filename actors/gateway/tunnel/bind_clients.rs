@@ -44,14 +44,13 @@ impl TunnelActor {
 
     fn situation(&self, now: Moment, status: &Status) -> Situation {
         let node_status = &self.local.node_status;
-        let accepts = |leader| distance::accepts(node_status, &status.membership, leader);
         let has_store = node_status.store().is_known();
         let is_fit = has_store && status.is_kept_up(now) && now >= self.suspended_until;
         Situation {
             node: status.id,
             leader: status.leader,
             distance: distance::to_leader(node_status, &status.membership, status.leader),
-            is_possible: is_fit && status.leader.is_some_and(accepts),
+            is_possible: is_fit && status.leader.is_some(),
             tunnel: self.tunnels.open().filter(|_| node_status.not_ready().is_none()),
         }
     }
@@ -61,9 +60,7 @@ impl TunnelActor {
         let node_status = &self.local.node_status;
         let Status { membership, leader, .. } = Status::clone(&node_status.raft());
         for (peer, _) in distance::far_voters(node_status, &membership) {
-            if distance::accepts(node_status, &membership, peer) {
-                self.links.prepare(now, peer);
-            }
+            self.links.prepare(now, peer);
         }
         if distance::is_close(node_status, &membership, leader) {
             let needless = self.bound.values().filter(|bound| !bound.is_demanded);

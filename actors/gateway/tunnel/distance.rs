@@ -4,7 +4,6 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use quorate_protocol::types::{Membership, NodeId};
-use quorate_state::feature_levels::V0_3;
 
 use crate::shared::node_status::NodeStatus;
 
@@ -51,11 +50,6 @@ pub(super) fn is_beside(members: &Membership, own: NodeId, client: IpAddr) -> bo
     let is_here = |ip: IpAddr| ip.is_loopback() || Some(ip) == address(members, own);
     is_here(client)
         && members.ids().all(|id| id == own || !address(members, id).is_some_and(is_here))
-}
-
-/// Whether the peer's version accepts relayed requests.
-pub(super) fn accepts(node_status: &NodeStatus, members: &Membership, peer: NodeId) -> bool {
-    node_status.level_rows(members).iter().any(|row| row.id == peer && row.level >= V0_3)
 }
 
 fn measured(node_status: &NodeStatus, peer: Option<NodeId>) -> Option<(NodeId, Duration)> {

@@ -1,14 +1,14 @@
 //! Exchanges the members' [levels](quorate_core::feature_levels) and saves them on the disk. Also
-//! draws the random numbers of sessions, leases and stores, whose use depends on the levels.
+//! draws the random numbers of sessions, leases and stores.
 //!
 //! Each side of a connection between nodes sends its level in a header of the websocket's upgrade.
-//! Version 0.1.0 neither sends nor reads it, so a node without the header is at level 0.
 
 use quorate_core::replica::{AppliedSummary, Shared};
+use quorate_core::wire::peer::{Refused, RefusedWhy};
 use quorate_protocol::types::{Membership, NodeId, SessionId, StoreId};
 use quorate_protocol::wire::client::MemberLevel;
+use quorate_state::feature_levels::FLOOR;
 pub use quorate_state::feature_levels::LEVEL;
-use quorate_state::feature_levels::V0_1;
 use quorate_state::kv::drawn;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::tungstenite::{self, http};
@@ -20,9 +20,8 @@ use super::metadata_handle::{Metadata, Write};
 pub const HEADER: &str = "x-quorate-level";
 
 impl NodeStatus {
-    /// Records the level from an authenticated peer's header.
-    pub fn learn_level(&self, node: NodeId, header: Option<&[u8]>) {
-        let level = level_in(header);
+    /// Records the level of an authenticated peer.
+    pub fn learn_level(&self, node: NodeId, level: u64) {
         if self.shared.change_levels(|levels| levels.learn(node, level)) && level < LEVEL {
             log::info!("peer: node {node} runs an older version: newer features are held back");
         }
@@ -34,9 +33,21 @@ impl NodeStatus {
     }
 }
 
-fn level_in(header: Option<&[u8]>) -> u64 {
-    let text = header.and_then(|value| std::str::from_utf8(value).ok());
-    text.and_then(|text| text.parse().ok()).unwrap_or(V0_1)
+/// Reads the level in the header that node `peer` has sent to node `own`.
+///
+/// # Errors
+/// If the peer has no level, or one below the floor. It would stop at an entry of this node, or
+/// compute another state. A node that gets this refusal goes on running.
+pub fn judge_level(own: NodeId, peer: NodeId, header: Option<&[u8]>) -> Result<u64, Refused> {
+    let level = header.and_then(|value| str::from_utf8(value).ok()?.parse().ok());
+    level.filter(|level| *level >= FLOOR).ok_or_else(|| Refused {
+        why: RefusedWhy::Version,
+        reason: format!(
+            "node {peer} runs a version before 0.8.0, which node {own} cannot work with: upgrade \
+             node {peer} to 0.8.0 first, or stop all nodes and start them all with the version of \
+             node {own}"
+        ),
+    })
 }
 
 /// The levels and the store's number that were last read from the disk or sent to it.
@@ -48,7 +59,7 @@ pub(crate) struct SavedLevels {
 
 impl SavedLevels {
     pub(crate) fn new(shared: &Shared, metadata: &Metadata) -> Self {
-        Self { common: shared.levels().common(), used: V0_1, store: metadata.store.copy() }
+        Self { common: shared.levels().common(), used: 0, store: metadata.store.copy() }
     }
 
     /// Saves a change in the background. Call it at each tick.
@@ -74,9 +85,9 @@ impl SavedLevels {
     }
 }
 
-/// The number of a new session; `None` if it must be named by its log index.
-pub(crate) fn session_number(node_status: &NodeStatus) -> Option<SessionId> {
-    if node_status.shared.numbers_sessions() { SessionId::new(draw()) } else { None }
+/// Draws the number of a new session.
+pub(crate) fn session_number() -> SessionId {
+    SessionId::new(draw()).expect("a drawn number is not 0")
 }
 
 /// Builds a websocket request to a peer, with this node's level in a header.
@@ -104,9 +115,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_peer_without_a_readable_level_has_the_oldest() {
-        for (header, level) in [(None, 0), (Some("1"), 1), (Some("x"), 0), (Some("7"), 7)] {
-            assert_eq!(level_in(header.map(str::as_bytes)), level, "{header:?}");
-        }
+    fn a_peer_is_refused_unless_it_names_a_level_from_the_floor_up() {
+        let judge = |header: Option<&str>| {
+            judge_level(NodeId(1), NodeId(2), header.map(str::as_bytes)).map_err(|it| it.why)
+        };
+        assert_eq!([None, Some("x"), Some("4")].map(judge), [Err(RefusedWhy::Version); 3]);
+        assert_eq!([Some("5"), Some("6"), Some("7")].map(judge), [Ok(5), Ok(6), Ok(7)]);
     }
 }

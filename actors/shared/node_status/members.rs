@@ -25,11 +25,6 @@ impl NodeStatus {
         self.raft().added
     }
 
-    /// Whether all members support this level, as far as this node knows.
-    pub fn members_reach(&self, level: u64) -> bool {
-        self.shared.members_reach(level)
-    }
-
     /// The members, as rows of the answer to a `members` request.
     pub fn members(&self) -> Vec<MemberInfo> {
         member_rows(&self.raft().membership)

@@ -8,7 +8,6 @@ use quorate_core::health::{report, widest_difference};
 use quorate_core::replica::AppliedSummary;
 use quorate_protocol::types::{NodeId, StoreId};
 use quorate_protocol::wire::client::{self, CopyStatus, PeerStatus, StateHash};
-use quorate_state::feature_levels::V0_5;
 use quorate_state::kv::StateMachine;
 use quorate_state::kv::backup::Head;
 use quorate_state::kv::copy::{CopyState, Stage};
@@ -72,13 +71,6 @@ impl NodeStatus {
         Head { archives, store, ..head }
     }
 
-    /// See [`client::Status::data_level`].
-    fn data_level(&self, applied: &AppliedSummary) -> u64 {
-        let for_lost_values = if self.findings.get().stores_lost_value { V0_5 } else { 0 };
-        let for_entries = self.directory_level().max(applied.used_level);
-        for_entries.max(applied.stored_level).max(for_lost_values)
-    }
-
     /// The complete answer to `status`.
     pub fn status(&self) -> client::Status {
         // Read these first, so that the figures are at least as new as what they claim.
@@ -104,7 +96,7 @@ impl NodeStatus {
         client::Status {
             archives,
             has_store: Some(has_store),
-            data_level: Some(self.data_level(&applied)),
+            data_level: Some(self.directory_level().max(applied.used_level)),
             cluster: self.cluster().to_owned(),
             cluster_id: self.cluster_id().0,
             store: self.store().0,

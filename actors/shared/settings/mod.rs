@@ -206,9 +206,6 @@ pub struct Queues {
     pub watches: Bounds,
     /// Bytes of recent events kept for watches; 0 disables watches.
     pub history_bytes: usize,
-    /// Whether the history records the time of each change, even if that prevents a downgrade to
-    /// version 0.3.0.
-    pub history_times: bool,
 }
 
 impl Default for Queues {
@@ -228,7 +225,6 @@ impl Default for Queues {
             range_page: Page { entries: 1_000, bytes: 1 << 20 },
             watches: Bounds::default(),
             history_bytes: 4 << 20,
-            history_times: false,
         }
     }
 }

@@ -101,8 +101,8 @@ pub(super) fn state_at(
         let state = checked(replay, goal, &choice.span)?;
         if matches!(goal, Goal::Time(_)) && state.history().time_ms().is_none() {
             warn(
-                "this store records no times (storage.start_times), so this is the last state that \
-                 the archiver saw before that time",
+                "this store records no times, so this is the last state that the archiver saw \
+                 before that time",
             );
         }
         return Ok((head, state, choice.span));

@@ -78,9 +78,9 @@ pub const NODE_KEYS: &[(&str, &str)] = &[
     ),
 ];
 
-/// Keys that tune the node's own queues and files. They are accepted and explained like all others,
-/// but config.toml leaves them out, because an operator has no reason to change them.
-pub const INTERNAL: [&str; 12] = [
+/// Keys that tune the node's own queues and files, or have no effect. They are accepted and explained
+/// like all others, but config.toml leaves them out, because an operator has no reason to change them.
+pub const INTERNAL: [&str; 13] = [
     "raft.memory_bytes",
     "raft.batch_entries",
     "raft.batch_bytes",
@@ -90,6 +90,7 @@ pub const INTERNAL: [&str; 12] = [
     "storage.segment_bytes",
     "storage.preallocate_bytes",
     "storage.sled_cache_bytes",
+    "storage.start_times",
     "limits.batch",
     "limits.peer_queue_bytes",
     "runtime.state_machine",

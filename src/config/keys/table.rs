@@ -185,7 +185,7 @@ pub const KEYS: &[Key] = &[
     key(
         "storage.start_times",
         Kind::Bool(false),
-        "Applies to a small store that an older version created. If true, the store records the time and author of each change once all members are upgraded. After that, its nodes cannot go back to the older version. Other stores always record them.",
+        "Has no effect: every store records the time and author of each change.",
     ),
     key(
         "limits.key_bytes",

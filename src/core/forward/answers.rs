@@ -4,7 +4,7 @@ use super::call::AttemptOutcome;
 use super::own_results::{Stage, missed};
 use super::{Call, Close, Finished, Forwarder, Opening, PAUSE};
 use crate::wire::forward::Answer;
-use quorate_protocol::types::{Index, Moment, Position, SessionId, Term, TokenId};
+use quorate_protocol::types::{Index, Moment, Position, Term, TokenId};
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 use quorate_state::kv::Command;
 
@@ -131,9 +131,8 @@ impl<W> Forwarder<W> {
     }
 
     fn opened(&mut self, now: Moment, opening: &Opening, answer: Answer) {
-        let Opening { token, number, .. } = *opening;
+        let Opening { token, number: session, .. } = *opening;
         let Err(failure) = answer.result else {
-            let Some(session) = number.or(SessionId::new(answer.index.0)) else { return };
             if self.sessions.has(token) {
                 return self.closing.push(session.get());
             }
@@ -146,7 +145,7 @@ impl<W> Forwarder<W> {
                 self.go_without_session(now, token);
             }
             AttemptOutcome::Refused => {}
-            AttemptOutcome::Unknown => self.closing.push(SessionId::or_zero(number)),
+            AttemptOutcome::Unknown => self.closing.push(session.get()),
             AttemptOutcome::Denied | AttemptOutcome::Final => {
                 for tag in self.waiting_for_session(token) {
                     self.fail(now, tag, failure.clone());

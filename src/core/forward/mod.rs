@@ -149,8 +149,7 @@ impl<W> Default for Effects<W> {
 #[derive(Debug)]
 struct Opening {
     token: Option<TokenId>,
-    /// `None` if the entry's index names the session.
-    number: Option<SessionId>,
+    number: SessionId,
     sent: Moment,
     route: Option<Route>,
     /// Keeps its command expected.
@@ -284,12 +283,12 @@ impl<W> Forwarder<W> {
     }
 
     /// Acts on the inputs and the time. `route` is `None` while no leader can be reached.
-    /// `session_number` draws a new session's number, or returns `None` to name it by its log index.
+    /// `session_number` draws a new session's number.
     pub fn drain(
         &mut self,
         now: Moment,
         route: Option<Route>,
-        mut session_number: impl FnMut() -> Option<SessionId>,
+        mut session_number: impl FnMut() -> SessionId,
     ) -> Effects<W> {
         if std::mem::replace(&mut self.route, route) != route {
             for pending in self.calls.values_mut() {
@@ -319,8 +318,8 @@ impl<W> Forwarder<W> {
             self.closing.extend(self.sessions.remove_all());
             // A session may have opened although the answer was lost with its route.
             self.openings.retain(|_, opening| {
-                let is_lost = opening.route != self.route && opening.number.is_some();
-                self.closing.extend(is_lost.then_some(SessionId::or_zero(opening.number)));
+                let is_lost = opening.route != self.route;
+                self.closing.extend(is_lost.then_some(opening.number.get()));
                 !is_lost
             });
         }
@@ -376,7 +375,7 @@ impl<W> Forwarder<W> {
         self.awaited.retain(|(_, tag)| self.calls.contains_key(tag));
         self.openings.retain(|_, opening| {
             let is_lost = now.since(opening.sent) >= TIMEOUT + extra;
-            self.closing.extend(is_lost.then_some(SessionId::or_zero(opening.number)));
+            self.closing.extend(is_lost.then_some(opening.number.get()));
             !is_lost
         });
         self.unconfirmed.retain(|_, close| now < close.expires);

@@ -14,7 +14,7 @@ impl<W> Forwarder<W> {
         &mut self,
         now: Moment,
         tag: u64,
-        session_number: impl FnOnce() -> Option<SessionId>,
+        session_number: impl FnOnce() -> SessionId,
     ) {
         let silence = self.silence();
         let Some(pending) = self.calls.get_mut(&tag) else { return };
@@ -64,7 +64,7 @@ impl<W> Forwarder<W> {
         &mut self,
         now: Moment,
         token: Option<TokenId>,
-        session_number: impl FnOnce() -> Option<SessionId>,
+        session_number: impl FnOnce() -> SessionId,
     ) {
         let route = self.route;
         let silence = self.silence();
@@ -76,12 +76,7 @@ impl<W> Forwarder<W> {
         }
         let Config { session_ttl_ms: ttl_ms, window, max_sessions, .. } = self.config;
         let number = session_number();
-        let command = Command::OpenSession {
-            ttl_ms,
-            window,
-            max_sessions,
-            number: SessionId::or_zero(number),
-        };
+        let command = Command::OpenSession { ttl_ms, window, max_sessions, number: number.get() };
         let tag = self.next_tag();
         let sender =
             Sender { stamp: Stamp { salt: self.config.salt, tag }, distance: self.distance };

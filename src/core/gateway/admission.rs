@@ -10,7 +10,7 @@ use crate::feature_levels::Levels;
 use quorate_protocol::types::Membership;
 use quorate_protocol::wire::client::rights::{Rights, needs};
 use quorate_protocol::wire::client::{AccessOp, ErrorCode, Failure, Limits, Op};
-use quorate_state::feature_levels::{of_op, of_read, of_write};
+use quorate_state::feature_levels::of_write;
 use quorate_state::kv::{Command, ReadOp, WriteOp};
 
 /// The deepest nesting of transactions. The log's decoder has a depth limit, and an entry
@@ -78,7 +78,7 @@ impl Admission<'_> {
                     Limits { value_bytes: self.limits.value_bytes + margin, ..*self.limits };
                 check_sizes(op, &limits, MAX_NESTING).and_then(|()| require_leases(op))
             }
-            Rule::Level => self.level(|| of_write(op)),
+            Rule::Level => self.level(op),
             Rule::Space if self.has_space_alarm && self.way.is_etcd() => {
                 check_space(op, "an operator has raised the NOSPACE alarm")
             }
@@ -89,14 +89,12 @@ impl Admission<'_> {
 
     /// Checks a read.
     pub fn read(&self, op: &ReadOp) -> Result<(), Failure> {
-        self.rights.check(self.name, || op.needs())?;
-        self.level(|| of_read(op))
+        self.rights.check(self.name, || op.needs())
     }
 
     /// Checks any other request.
     pub fn other(&self, op: &Op) -> Result<(), Failure> {
-        self.rights.check(self.name, || needs(op))?;
-        self.level(|| of_op(op))
+        self.rights.check(self.name, || needs(op))
     }
 
     /// Refuses a write by which an expiring token would outlive itself. The state machine does not
@@ -112,8 +110,9 @@ impl Admission<'_> {
         Err(Failure::new(ErrorCode::PermissionDenied, text))
     }
 
-    fn level(&self, needed: impl FnOnce() -> u64) -> Result<(), Failure> {
-        let refusal = self.upgrade.and_then(|(levels, members)| levels.too_new(needed(), members));
+    fn level(&self, op: &WriteOp) -> Result<(), Failure> {
+        let refusal =
+            self.upgrade.and_then(|(levels, members)| levels.too_new(of_write(op), members));
         refusal.map_or(Ok(()), Err)
     }
 }

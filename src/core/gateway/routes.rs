@@ -9,7 +9,6 @@ use quorate_protocol::types::Moment;
 use quorate_protocol::wire::client::rights::Rights;
 use quorate_protocol::wire::client::{Admin, Consistency};
 use quorate_raft::{RoleKind, Status};
-use quorate_state::feature_levels::V0_3;
 
 /// How a request reaches a node. `tests/protocols/gateway` tests every rule with each of these
 /// ways.
@@ -102,14 +101,6 @@ impl Way {
     /// All ways.
     pub const ALL: [Self; 6] =
         [Self::Native, Self::Tunnel, Self::Http, Self::RelayedHttp, Self::EtcdJson, Self::EtcdGrpc];
-
-    /// The `Way` of an HTTP request that asks to be relayed. It is not relayed if this node leads,
-    /// or if the leader is too old to accept forwarded requests.
-    #[must_use]
-    pub fn of_relay_request(leads: bool, leader_level: Option<u64>) -> Self {
-        let is_old = leader_level.is_some_and(|level| level < V0_3);
-        if leads || is_old { Self::Http } else { Self::RelayedHttp }
-    }
 
     /// Whether the client speaks etcd's API, which has no redirects.
     #[must_use]

@@ -12,7 +12,6 @@ use crate::gateway::{DuplicateChecks, Rejection, check_proposal};
 use quorate_protocol::types::{Ticket, WriteId};
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 use quorate_raft::Refusal;
-use quorate_state::feature_levels::V0_2;
 use quorate_state::kv::{Claim, Command};
 
 /// The commands that a leader holds, and what it lets them add to a full store.
@@ -260,16 +259,10 @@ fn keep_order<H: Host>(
     let checked = checked.map_err(Rejection::into_failure);
     if lacks_space {
         match Command::write_id(&proposal.command) {
-            None => {
-                raft.tickets.note_answer(proposal);
-                return checked;
-            }
-            Some(write) if raft.shared.members_reach(V0_2) => {
-                raft.tickets.note_denial(proposal, write);
-                return checked;
-            }
-            Some(_) => {}
+            None => raft.tickets.note_answer(proposal),
+            Some(write) => raft.tickets.note_denial(proposal, write),
         }
+        return checked;
     }
     raft.tickets.check_order(proposal, raft.now, checked)?;
     while let Some(passed) = raft.tickets.denial_before(proposal) {

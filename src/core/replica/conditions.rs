@@ -7,7 +7,6 @@ use super::Host;
 use super::raft_with_requests::RaftWithRequests;
 use quorate_protocol::types::{Index, NodeId};
 use quorate_raft::{Input, Surroundings, Trouble};
-use quorate_state::feature_levels::{V0_3, V0_4};
 
 /// The voters to which a leader hands over leadership automatically.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -92,20 +91,15 @@ impl ReportedConditions {
         if let Some(through) = conditions.log_wasteful_through {
             raft.step(Input::LogDamaged(through));
         }
-        let has_0_3 = raft.shared.members_reach(V0_3);
         let is_member = |id: &NodeId| raft.shared.status().membership.member(*id).is_some();
-        let shortcuts = has_0_3 && conditions.distant.iter().any(is_member);
+        let shortcuts = conditions.distant.iter().any(is_member);
         if std::mem::replace(&mut self.takes_shortcuts, shortcuts) != shortcuts {
             raft.step(Input::Shortcuts(shortcuts));
         }
         let Conditions { yielding, is_stopping, trouble, round_trips, .. } = conditions;
-        let allows_priorities = yielding >= Yielding::ToPriority && has_0_3;
-        let allows_comparing = allows_priorities && raft.shared.members_reach(V0_4);
-        let allows_trouble = yielding >= Yielding::ToHealth && allows_comparing;
         let surroundings = Surroundings {
-            allows_priorities,
-            allows_trouble,
-            allows_comparing,
+            allows_priorities: yielding >= Yielding::ToPriority,
+            allows_trouble: yielding >= Yielding::ToHealth,
             is_stopping,
             trouble,
             round_trips,

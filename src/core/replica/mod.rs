@@ -22,7 +22,6 @@ use std::time::Duration;
 use quorate_protocol::types::{Entry, Index, Moment, Payload, Position};
 use quorate_protocol::wire::client::{ErrorCode, Failure, Success};
 use quorate_raft::{self as raft, Node};
-use quorate_state::feature_levels::V0_2;
 use quorate_state::kv::Claim;
 
 use crate::store_presence::StoreBegins;
@@ -63,8 +62,6 @@ use write_throttle::{Released, WriteThrottle};
 pub struct Config {
     /// The history size that this node proposes when it leads.
     pub history_bytes: u64,
-    /// Whether the operator wants times in the history of a store that 0.3.0 has written.
-    pub starts_times: bool,
     /// Whether a leader proposes a retention when one is due. Without one, the history is limited by
     /// its size alone.
     pub retains: bool,
@@ -102,7 +99,7 @@ impl<H: Host> Replica<H> {
     /// Wraps a recovered node.
     pub fn new(node: Node, config: Config, shared: Arc<Shared>, host: H) -> Self {
         Self {
-            entries: SetupEntries::new(config, node.status().last_index),
+            entries: SetupEntries::new(config),
             raft: RaftWithRequests::new(node, shared, host, config.tickets_after),
             throttle: WriteThrottle::new(config.held_bytes),
             admission: Admission::new(config.held_bytes),
@@ -247,11 +244,10 @@ impl<H: Host> Replica<H> {
     }
 
     /// Whether these committed entries come before the store's number, which is the first command
-    /// unless a member runs version 0.1.0. They may be those of another store than the node's.
+    /// of a new store. They may be those of another store than the node's.
     fn precede_store_number(&self, entries: &[Entry]) -> bool {
         !self.has_store_number
             && !entries.iter().any(|entry| matches!(entry.payload, Payload::Command(_)))
-            && self.raft.shared.members_reach(V0_2)
     }
 
     /// Call it before the state advances to a committed entry.
@@ -338,9 +334,7 @@ impl<H: Host> Replica<H> {
         let refusal = match (self.is_stopping, self.raft.shared.leads()) {
             (true, _) => Some(refusals::leaving()),
             (false, false) => Some(self.raft.not_leader()),
-            (false, true) => self.raft.shared.with_upgrade(|upgrade| {
-                upgrade.and_then(|(levels, members)| levels.renewals_postponed(members))
-            }),
+            (false, true) => None,
         };
         match refusal {
             Some(failure) => self.out.refuse(renewals.into_iter().map(|(_, it)| it), &failure),

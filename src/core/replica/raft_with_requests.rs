@@ -24,8 +24,6 @@ pub(super) struct RaftWithRequests<H: Host> {
     /// The time of the current step or drain.
     pub(super) now: Moment,
     checks: EffectChecks,
-    /// The last `is_current` that was reported to the levels; `None` until the store has its number.
-    followed: Option<bool>,
     /// The disk writes that wait for the lost data directory; `None` unless the node is secluded.
     secluded: Option<Vec<Persist>>,
     /// Writes that were refused without Raft. They are answered after Raft's refusals, so that a
@@ -43,7 +41,6 @@ impl<H: Host> RaftWithRequests<H> {
             shared,
             host,
             now: Moment(0),
-            followed: None,
             secluded: None,
             refused: Vec::new(),
         }
@@ -52,16 +49,6 @@ impl<H: Host> RaftWithRequests<H> {
     /// Call it first in each step and drain.
     pub(super) fn begin(&mut self, now: Moment) {
         self.now = now;
-        self.follow_state();
-    }
-
-    /// Reports the state to the levels, if something has changed.
-    fn follow_state(&mut self) {
-        let is_current = self.node.has_applied_earlier_terms();
-        if self.followed != Some(is_current) {
-            let is_store_known = self.shared.follow_state(is_current);
-            self.followed = is_store_known.then_some(is_current);
-        }
     }
 
     pub(super) fn step(&mut self, input: Input) {
@@ -161,7 +148,6 @@ impl<H: Host> RaftWithRequests<H> {
         if raft.membership.is_some() || !raft.notes.is_empty() {
             self.publish_status();
         }
-        self.follow_state();
         if let Some(held) = &mut self.secluded {
             if let Some(persist) = raft.persist.take() {
                 self.host.observe(Observation::HoldsBack(&persist));

@@ -7,8 +7,8 @@ use super::pending_requests::Waiting;
 use super::raft_with_requests::RaftWithRequests;
 use super::{AppliedSummary, Config, Host, Observation};
 use crate::capacity;
-use quorate_protocol::types::{Index, Moment, StoreId};
-use quorate_state::feature_levels::{V0_4, of_command};
+use quorate_protocol::types::{Moment, StoreId};
+use quorate_state::feature_levels::of_command;
 use quorate_state::kv::{ClockProposer, Command, Summary, due_time, first_revision};
 
 /// How long a proposed limit may take to be applied before it is proposed again.
@@ -20,11 +20,6 @@ const ROOM_FOR_TIME: usize = 256;
 /// Tracks which of these entries this node has proposed, and which it should propose.
 pub(super) struct SetupEntries {
     config: Config,
-    /// Whether this node started without a log. If so, an empty state means a new store, and not
-    /// that old entries are still unapplied.
-    started_empty: bool,
-    /// Whether the operator wants times in the history, or this node has already proposed a time.
-    wants_times: bool,
     last_time_ms: Option<u64>,
     retention_proposed: Option<Moment>,
     /// When the last limit on replies was proposed, and its bytes.
@@ -32,32 +27,21 @@ pub(super) struct SetupEntries {
 }
 
 impl SetupEntries {
-    pub(super) fn new(config: Config, last_index: Index) -> Self {
-        Self {
-            config,
-            started_empty: last_index <= Index(1),
-            wants_times: config.starts_times,
-            last_time_ms: None,
-            retention_proposed: None,
-            reply_limit_proposed: None,
-        }
+    pub(super) fn new(config: Config) -> Self {
+        Self { config, last_time_ms: None, retention_proposed: None, reply_limit_proposed: None }
     }
 
-    /// Proposes the store's number and history size, once all members support them.
+    /// Proposes the store's number and history size, if it lacks them.
     pub(super) fn found_store<H: Host>(
         &self,
         raft: &mut RaftWithRequests<H>,
         proposer: &mut ClockProposer,
     ) {
         let applied = raft.shared.applied_summary();
-        let plain = Command::NameStore { number: StoreId::UNKNOWN, revision: 0 };
-        // If the state awaits its first revision, no member runs an older version: such a version
-        // could not load that state.
-        let lacks_number =
-            !applied.store.is_known() && (applied.awaits_revision || all_read(&plain, raft));
+        let lacks_number = !applied.store.is_known();
         let bytes = self.config.history_bytes;
         let keep = Command::KeepHistory { bytes };
-        let lacks_history = applied.history.bound != Some(bytes) && all_read(&keep, raft);
+        let lacks_history = applied.history.bound != Some(bytes);
         // The published role changes only at the next drain, and commands may come before that.
         if !(lacks_number || lacks_history)
             || !proposer.founds_store(raft.now, raft.node.leads(), true)
@@ -82,13 +66,12 @@ impl SetupEntries {
         let AppliedSummary { summary, history, .. } = raft.shared.applied_summary();
         let wanted = raft.shared.wanted_retention(&history);
         let command = Command::Retain(wanted);
-        if capacity::is_due(&wanted, summary.size_bytes, &history) && all_read(&command, raft) {
+        if capacity::is_due(&wanted, summary.size_bytes, &history) {
             self.retention_proposed = propose(&command, raft).then_some(raft.now);
         }
     }
 
-    /// Proposes the limit on replies. A store gets its first limit only when the replies exceed it,
-    /// because version 0.4.0 cannot read a store that has one.
+    /// Proposes the limit on replies. A store gets its first limit only when the replies exceed it.
     pub(super) fn propose_reply_limit<H: Host>(&mut self, raft: &mut RaftWithRequests<H>) {
         if !raft.node.has_applied_earlier_terms() {
             return;
@@ -107,7 +90,7 @@ impl SetupEntries {
         }
         let is_needed = summary.reply_limit_bytes > 0 || summary.account.replies > bytes;
         let command = Command::LimitReplies { bytes };
-        if is_needed && bytes != summary.reply_limit_bytes && all_read(&command, raft) {
+        if is_needed && bytes != summary.reply_limit_bytes {
             self.reply_limit_proposed = propose(&command, raft).then_some((raft.now, bytes));
         }
     }
@@ -119,29 +102,18 @@ impl SetupEntries {
             return;
         }
         let due = due_time(raft.host.unix_us() / 1_000, self.last_time_ms);
-        let Some(unix_ms) = due.filter(|_| self.records_times(raft)) else { return };
-        self.wants_times = true;
+        let Some(unix_ms) = due else { return };
         if propose(&Command::Time { unix_ms }, raft) {
             self.last_time_ms = Some(unix_ms);
         }
     }
-
-    /// Version 0.3.0 cannot read times. While a store's nodes could still go back to that version,
-    /// times are recorded only if the operator asks for them.
-    fn records_times<H: Host>(&self, raft: &RaftWithRequests<H>) -> bool {
-        let applied = raft.shared.applied_summary();
-        let is_new = applied.summary.revision == 1
-            && (self.started_empty || raft.node.has_applied_earlier_terms());
-        (self.wants_times || is_new || applied.needs_0_4()) && raft.shared.members_reach(V0_4)
-    }
 }
 
-fn all_read<H: Host>(command: &Command, raft: &RaftWithRequests<H>) -> bool {
-    raft.shared.members_reach(of_command(command))
-}
-
-/// Returns whether Raft has accepted the command.
+/// Returns whether Raft has accepted the command. It gets none that a member could not read.
 pub(super) fn propose<H: Host>(command: &Command, raft: &mut RaftWithRequests<H>) -> bool {
+    if !raft.shared.members_reach(of_command(command)) {
+        return false;
+    }
     let ticket = raft.tickets.add(Waiting::Nobody);
     raft.propose_own(ticket, command)
 }

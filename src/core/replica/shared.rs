@@ -17,11 +17,10 @@ use crate::handshake::StoreNumber;
 use crate::member_names::Names;
 use crate::store_presence::{StoreBegins, StorePresence};
 use quorate_protocol::types::{Index, Moment, NodeId, StoreId};
-use quorate_protocol::wire::client::{ErrorCode, Failure, Leader};
+use quorate_protocol::wire::client::{Failure, Leader};
 use quorate_raft::{Refusal, RoleKind, Status, Trust};
-use quorate_state::feature_levels::V0_4;
 use quorate_state::kv::copy::CopyState;
-use quorate_state::kv::{Reach, ReadOp, Retention, StateMachine, Summary, WriteOp};
+use quorate_state::kv::{Reach, ReadOp, Retention, StateMachine, Summary};
 use quorate_sync::{Current, Published};
 
 /// How far the state has got. It changes before any reader sees the new state.
@@ -41,8 +40,6 @@ pub struct AppliedSummary {
     pub awaits_revision: bool,
     /// See [`StateMachine::used_level`].
     pub used_level: u64,
-    /// See [`StateMachine::stored_level`].
-    pub stored_level: u64,
     /// Whether the state has reached the node's applied watermark. [`Shared`] clears it unless the
     /// state is also the store, and is trusted.
     pub is_above_watermark: bool,
@@ -60,7 +57,6 @@ impl AppliedSummary {
             answerable: state.answerable(),
             awaits_revision: state.awaits_revision(),
             used_level: state.used_level(),
-            stored_level: state.stored_level(),
             is_above_watermark: watermark.is_reached_by(state.position()),
         }
     }
@@ -69,11 +65,6 @@ impl AppliedSummary {
     #[must_use]
     pub fn backup_revision(&self) -> Option<u64> {
         self.awaits_revision.then_some(self.summary.revision)
-    }
-
-    /// Whether version 0.3.0 can no longer read the store.
-    pub(super) fn needs_0_4(&self) -> bool {
-        self.history.has_times || self.history.retention.is_some() || self.used_level >= V0_4
     }
 }
 
@@ -357,33 +348,6 @@ impl Shared {
     pub fn members_reach(&self, level: u64) -> bool {
         let status = self.status();
         self.levels.get().reach(level, &status.membership)
-    }
-
-    /// See [`Levels::numbers_sessions`].
-    pub fn numbers_sessions(&self) -> bool {
-        let leads = self.leads();
-        self.with_upgrade(|it| it.is_none_or(|(known, all)| known.numbers_sessions(leads, all)))
-    }
-
-    /// Refuses `lease_end_when_empty` while the store can still go back to 0.3.0. Clients send it
-    /// automatically for every key that has a time to live, and also work without it.
-    ///
-    /// # Errors
-    /// If version 0.3.0 could not read the store after this write.
-    pub fn keep_way_back(&self, op: &WriteOp) -> Result<(), Failure> {
-        if !matches!(op, WriteOp::EndLeaseWhenEmpty { .. }) || self.applied_summary().needs_0_4() {
-            return Ok(());
-        }
-        let text = "after this request, version 0.3.0 could no longer read the store: set \
-                    `storage.start_times` to allow that";
-        Err(Failure::new(ErrorCode::Unsupported, text))
-    }
-
-    /// See [`Levels::follow`]. Returns whether the store has its number.
-    pub(super) fn follow_state(&self, is_current: bool) -> bool {
-        let store = self.applied_summary().store;
-        self.change_levels(|levels| levels.follow(store, is_current));
-        store.is_known()
     }
 
     pub(super) fn follow_members(&self) {

@@ -11,8 +11,8 @@
 //! | `large_answers.rs` | reads a write's entries from the history if the log has no room for them |
 //! | `read_txn.rs` | runs a transaction without writes as reads at one revision |
 //!
-//! A request is translated to a command of [level](quorate_core::feature_levels) 2 only if no older
-//! command has the same meaning, so most requests work during an upgrade.
+//! All versions in a cluster must translate a request to the same command. Otherwise a retry through
+//! another node would be refused as a different request.
 
 mod checks;
 mod compare;

@@ -48,11 +48,11 @@ pub(super) fn leaves(txn: &TxnRequest) -> Vec<&RequestOp> {
 
 /// Converts a transaction with every range as a step, for a check of the client's rights.
 pub(super) fn with_all_ranges(txn: &TxnRequest) -> Result<WriteOp, Error> {
-    convert(txn, &|range| Some(ranges::step(range)))
+    convert(txn, &ranges::step)
 }
 
-/// Gives the step for a range, or `None` to leave the range out.
-type RangeStep<'a> = &'a dyn Fn(&RangeRequest) -> Option<Step>;
+/// Gives the step for a range.
+type RangeStep<'a> = &'a dyn Fn(&RangeRequest) -> Step;
 
 pub(super) fn convert(txn: &TxnRequest, range_step: RangeStep) -> Result<WriteOp, Error> {
     let mut converter = Converter { range_step, written: Vec::new(), compares_written_key: false };
@@ -97,10 +97,10 @@ impl Converter<'_> {
     }
 
     fn branch(&mut self, ops: &[RequestOp]) -> Result<Vec<Step>, Error> {
-        ops.iter().filter_map(|op| self.step(op).transpose()).collect()
+        ops.iter().map(|op| self.step(op)).collect()
     }
 
-    fn step(&mut self, op: &RequestOp) -> Result<Option<Step>, Error> {
+    fn step(&mut self, op: &RequestOp) -> Result<Step, Error> {
         let write = match Part::of(op)? {
             Part::Range(range) => return Ok((self.range_step)(range)),
             Part::Put(put) => {
@@ -113,7 +113,7 @@ impl Converter<'_> {
             }
             Part::Txn(nested) => WriteOp::Transaction(Box::new(self.transaction(nested)?)),
         };
-        Ok(Some(Step::Write(write)))
+        Ok(Step::Write(write))
     }
 }
 

@@ -5,7 +5,6 @@
 //! the range's place. As in etcd, the transaction fails only if it takes that branch.
 
 use quorate_protocol::wire::client::{ErrorCode, Failure, Success};
-use quorate_state::feature_levels::V0_4;
 use quorate_state::kv::{COMPACTED_REVISION, FUTURE_REVISION, Step};
 
 use super::ranges::{self, ReadBudget, Values};
@@ -25,8 +24,7 @@ pub(super) async fn execute(
 ) -> Result<Result<TxnResponse, Failure>, Error> {
     let mut old = OldRanges::of(txn);
     old.read(store).await?;
-    let can_require = old.ranges.is_empty() || store.has_level(V0_4);
-    let op = txn_steps::convert(txn, &|range| old.step(range, can_require))?;
+    let op = txn_steps::convert(txn, &|range| old.step(range))?;
     let result = match writes::execute(store, op).await? {
         Err(failure) if failure.code == ErrorCode::TooLarge => return Ok(Err(failure)),
         result => result.map_err(abort_error)?,
@@ -95,15 +93,11 @@ impl<'a> OldRanges<'a> {
         self.ranges.iter().position(|(old, _)| std::ptr::eq(*old, range))
     }
 
-    /// While some member does not support [`Step::Require`], the earlier read decides instead.
-    fn step(&self, range: &RangeRequest, can_require: bool) -> Option<Step> {
-        let Some(position) = self.position(range) else { return Some(ranges::step(range)) };
+    fn step(&self, range: &RangeRequest) -> Step {
+        let Some(position) = self.position(range) else { return ranges::step(range) };
         match self.ranges[position].1 {
-            Ok(_) | Err(FUTURE_REVISION) if can_require => {
-                Some(Step::Require(range.revision.cast_unsigned()))
-            }
-            Ok(_) => None,
-            Err(reason) => Some(Step::Abort(reason)),
+            Ok(_) | Err(FUTURE_REVISION) => Step::Require(range.revision.cast_unsigned()),
+            Err(reason) => Step::Abort(reason),
         }
     }
 

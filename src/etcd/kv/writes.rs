@@ -1,7 +1,6 @@
 //! Puts and deletes, alone or within a transaction.
 
 use quorate_protocol::wire::client::{ErrorCode, OpResult, Success};
-use quorate_state::feature_levels::V0_4;
 use quorate_state::kv::{Step, Transaction, WriteOp};
 
 use crate::errors::Error;
@@ -17,7 +16,7 @@ pub(super) async fn execute(store: &impl Store, op: WriteOp) -> Result<OpResult,
     let limited = contains(&op, is_limited).then(|| op.clone());
     let mut result = write(store, op).await?;
     if result.as_ref().is_err_and(|failure| failure.code == ErrorCode::TooLarge)
-        && let Some(larger) = limited.and_then(|op| with_higher_limits(op, store.has_level(V0_4)))
+        && let Some(larger) = limited.map(without_limits)
     {
         match write(store, larger).await {
             // An `Idempotency-Key` allows one write only.
@@ -43,26 +42,19 @@ fn is_limited(op: &WriteOp) -> bool {
     )
 }
 
-/// The same write without the limits on the number of keys, or else with the higher limit that
-/// version 0.3.0 has for deletes. This form is tried second, because older versions cannot read it.
-fn with_higher_limits(op: WriteOp, can_lift: bool) -> Option<WriteOp> {
-    let deletes = contains(&op, |op| matches!(op, WriteOp::DeleteRange { .. }));
+/// The same write without the limits on the number of keys. This form is tried second: it has
+/// another request hash, so a retry through a node of 0.8.0 would be refused as a different request.
+fn without_limits(op: WriteOp) -> WriteOp {
     let mut txn = match op {
         WriteOp::Transaction(txn) => txn,
         op => Box::new(Transaction { success: vec![Step::Write(op)], ..Transaction::default() }),
     };
-    if can_lift {
-        txn.success.insert(0, Step::LiftLimits);
-        txn.failure.insert(0, Step::LiftLimits);
-    } else if deletes && txn.upfront.is_none() {
-        txn.upfront = Some(Vec::new());
-    } else {
-        return None;
-    }
-    Some(WriteOp::Transaction(txn))
+    txn.success.insert(0, Step::LiftLimits);
+    txn.failure.insert(0, Step::LiftLimits);
+    WriteOp::Transaction(txn)
 }
 
-/// The result of a single write, also if [`with_higher_limits`] has wrapped it.
+/// The result of a single write, also if [`without_limits`] has wrapped it.
 fn only(result: Success) -> Success {
     match result {
         Success::Transaction { mut results, .. } if results.len() == 1 => results.remove(0),

@@ -171,7 +171,7 @@ impl Node {
         self.state.commit_to(commit.min(self.state.last_index()));
         self.lagging.keep_after(kept_after);
         self.trimmer().trim_kept_entries(now);
-        if !(self.config.quiet_followers && heartbeat.only_announces_commit(&previous)) {
+        if !heartbeat.only_announces_commit(&previous) {
             self.answer_round(from, round);
         }
         if self.applying.asks_for_snapshot(self.state.log()) {

@@ -12,13 +12,10 @@ use crate::types::{NodeId, Term};
 /// The facts from outside Raft that affect the choice of a successor. The caller provides them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Surroundings {
-    /// Whether all members understand [`Message::Priority`]. Otherwise priorities have no effect.
+    /// Whether priorities have an effect, and a leader with a stuck state machine gives way.
     pub allows_priorities: bool,
-    /// Whether all members understand [`Trouble`]. Otherwise a leader in trouble stays.
+    /// Whether a leader in [`Trouble`] gives way.
     pub allows_trouble: bool,
-    /// Whether all members understand [`PriorityStep::Wanted`]. Otherwise no state machine counts
-    /// as stuck.
-    pub allows_comparing: bool,
     /// Whether this process is about to stop.
     pub is_stopping: bool,
     /// This node's trouble.

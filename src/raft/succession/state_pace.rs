@@ -130,7 +130,7 @@ impl StatePace {
         config: &Config,
         succession: &Succession,
     ) -> bool {
-        succession.surroundings.allows_comparing && self.waited(now) >= config.heartbeat
+        succession.surroundings.allows_priorities && self.waited(now) >= config.heartbeat
     }
 
     /// Judges a follower's state machine. Its leader applies, or it would ask for bids.

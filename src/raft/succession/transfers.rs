@@ -94,7 +94,7 @@ impl Transfers<'_> {
     /// Asks the voters for bids if this leader may have to give way.
     pub(crate) fn ask_for_bids(&mut self, now: Moment) {
         let doubts_state =
-            self.succession.surroundings.allows_comparing && self.state_pace.is_late(now);
+            self.succession.surroundings.allows_priorities && self.state_pace.is_late(now);
         if !self.succession.trouble().is_none() || doubts_state {
             for voter in self.state.other_voters() {
                 self.out.send(voter, PriorityStep::Wanted.in_term(self.state.term()));

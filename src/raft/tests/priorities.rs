@@ -283,12 +283,12 @@ fn only_severe_trouble_overrides_an_operators_choice() {
 }
 
 #[test]
-fn older_members_get_no_message_about_trouble() {
+fn a_node_that_may_not_step_aside_sends_no_message_about_trouble() {
     let mut cluster = cluster(&[0; 3]);
     cluster.record = true;
     for id in [1, 2] {
-        let old = Surroundings { allows_trouble: false, trouble: Trouble::Severe, ..allowed() };
-        cluster.feed(id, Input::Surroundings(old));
+        let ill = Surroundings { allows_trouble: false, trouble: Trouble::Severe, ..allowed() };
+        cluster.feed(id, Input::Surroundings(ill));
     }
     stays(&mut cluster, 1, 3_000);
     for sent in &cluster.sent {

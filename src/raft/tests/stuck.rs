@@ -13,8 +13,7 @@ fn cluster(size: u64, tune: impl Fn(&mut Config)) -> Cluster {
         config.apply_bytes = 1;
         tune(config);
     });
-    let allowed =
-        Surroundings { allows_priorities: true, allows_comparing: true, ..Surroundings::default() };
+    let allowed = Surroundings { allows_priorities: true, ..Surroundings::default() };
     for id in cluster.ids() {
         cluster.feed(id, Input::Surroundings(allowed.clone()));
     }

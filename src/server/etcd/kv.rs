@@ -56,10 +56,6 @@ impl Store for Call {
         self.gateway().applied_revision()
     }
 
-    fn has_level(&self, level: u64) -> bool {
-        self.gateway().node_status.members_reach(level)
-    }
-
     fn history_room(&self) -> u64 {
         let history = self.gateway().history();
         let by_age = history.retention.filter(|it| it.recent_ms >= READ_BACK_MS);

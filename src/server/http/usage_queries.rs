@@ -190,9 +190,8 @@ fn revision(state: &StateMachine, _: &Asker, params: &Params) -> Result<Value, F
         params.number("time_ms")?.ok_or_else(|| bad_request("this request needs `time_ms`"))?;
     let history = state.history();
     if history.time_ms().is_none() && state.revision() > 1 {
-        let text = "this store has recorded no times yet, so name a revision. After an upgrade or \
-                    a restore, recording begins with the next write once storage.start_times is \
-                    set";
+        let text = "this store has recorded no times yet, so name a revision. Recording begins \
+                    with the next write";
         return Err(Failure::new(ErrorCode::Unsupported, text));
     }
     let found = history.revision_at(time, state.revision());

@@ -1,5 +1,6 @@
 //! The accepting side of the peers' handshake.
 
+use actix_web::http::header::HeaderValue;
 use actix_ws::{AggregatedMessage, AggregatedMessageStream, Session};
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -7,6 +8,7 @@ use quorate_actors::peer_actor::handshake::{
     admit, judge_certificate, judge_hello, judge_restore, nonce, proof_holds, prove, refused,
     stop_if_fenced, with_other_disk,
 };
+use quorate_actors::shared::node_status::level_exchange::judge_level;
 use quorate_core::handshake::{Disk, Peer, judge_founder};
 use quorate_core::wire::peer::{
     Challenge, Handshake, PeerHello, Prover, Refused, RefusedWhy, decode_handshake,
@@ -17,12 +19,13 @@ use super::{Acceptor, Upgrade};
 use crate::accept::PeerCertificate;
 
 impl Acceptor {
+    /// Returns the peer's hello and its level.
     pub(super) async fn shake_hands(
         &self,
         upgrade: &Upgrade,
         session: &mut Session,
         stream: &mut AggregatedMessageStream,
-    ) -> Result<PeerHello, Refused> {
+    ) -> Result<(PeerHello, u64), Refused> {
         let Handshake::Hello(hello) = hear(stream).await? else {
             return Err(refused(
                 RefusedWhy::Malformed,
@@ -33,6 +36,9 @@ impl Acceptor {
         let source =
             self.judge_source(shown, upgrade.address.parse().ok(), Some(&hello.address)).await;
         source.map_err(|why| refused(RefusedWhy::Node, format!("node {}: {why}", hello.from)))?;
+        // This comes before any check that could halt this node or record a conflict.
+        let header = upgrade.level.as_ref().map(HeaderValue::as_bytes);
+        let level = judge_level(self.settings.id, hello.from, header)?;
         // This check runs only without a secret. It cannot wait for the proof, because a peer of
         // the real cluster would refuse this node's disk before sending one.
         if self.settings.secrets.own().is_none() && !upgrade.is_empty {
@@ -63,7 +69,7 @@ impl Acceptor {
             judge_founder(&self.node_status.membership().1, hello.from)?;
         }
         say(session, &Handshake::Welcome).await?;
-        Ok(hello)
+        Ok((hello, level))
     }
 
     fn judge_store(&self, peer: Peer) -> Result<(), Refused> {

@@ -131,10 +131,10 @@ async fn serve(
     upgrade: Upgrade,
     lane: Lane,
 ) {
-    let Upgrade { address, level, name, .. } = &upgrade;
+    let Upgrade { address, name, .. } = &upgrade;
     let shaking = acceptor.shake_hands(&upgrade, &mut session, &mut stream);
-    let hello = match tokio::time::timeout(LONGEST_HANDSHAKE, shaking).await {
-        Ok(Ok(hello)) => hello,
+    let (hello, level) = match tokio::time::timeout(LONGEST_HANDSHAKE, shaking).await {
+        Ok(Ok(accepted)) => accepted,
         Ok(Err(refusal)) => {
             acceptor.complain(address, &refusal.reason);
             let bytes = encode_handshake(&Handshake::Refused(refusal));
@@ -147,7 +147,7 @@ async fn serve(
     limit.set(peer_frame_bytes(&acceptor.settings));
     let peer = hello.from;
     let identity = Peer { disk: Disk::of(&hello), store: upgrade.store };
-    acceptor.node_status.learn_level(peer, level.as_ref().map(HeaderValue::as_bytes));
+    acceptor.node_status.learn_level(peer, level);
     acceptor.node_status.shared.names.learn(peer, name.as_ref().map(HeaderValue::as_bytes));
     let ended = match lane {
         Lane::Raft => {

@@ -6,7 +6,6 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use quorate_state::feature_levels::{V0_4, of_write};
 use quorate_state::kv::copy::{CopyOp, Stage, is_copying};
 use quorate_state::kv::{Command, WriteOp};
 
@@ -115,9 +114,6 @@ impl Run {
     /// Returns whether the step was accepted.
     fn apply(&mut self, op: CopyOp) -> Result<bool, String> {
         let op = WriteOp::Copy(Box::new(op));
-        if of_write(&op) < V0_4 {
-            return Err("a step would be sent to members that cannot read it".to_owned());
-        }
         let before = self.replicas.leader.revision();
         let is_accepted = self.replicas.write(op)?.is_ok();
         if self.replicas.leader.revision() < before {

@@ -316,14 +316,6 @@ sometimes! {
     ForeignLeaseKept,
     /// a range between two keys was read at an old revision
     PastRangeRead,
-    /// an upgraded node refused a request that an old member cannot read
-    RefusedDuringUpgrade,
-    /// a write that only etcd's API has was refused during an upgrade
-    EtcdWriteHeldBack,
-    /// a write that only etcd's API has was accepted after an upgrade
-    EtcdWriteAfterUpgrade,
-    /// a session was resumed at a node of version 0.1.0
-    ResumedAtAnOldNode,
     /// an idle client kept its connection for longer than a session's time to live
     IdleClientStayed,
     /// a client with short deadlines wrote again while its leader stayed frozen

@@ -1,5 +1,5 @@
 //! I34: each new write of a session has a higher id than all earlier ones. This holds even after
-//! another program resumes the session at a node of version 0.1.0, which does not report used ids.
+//! another program resumes the session.
 //!
 //! A write with a reused id would get the earlier write's reply and never be executed.
 
@@ -24,8 +24,7 @@ impl Invariant for NoIdIsUsedTwice {
     }
 
     fn claim(&self) -> &'static str {
-        "a session never reuses a request id, even if another program resumes it at a node of any \
-         version"
+        "a session never reuses a request id, even if another program resumes it"
     }
 
     fn check(&mut self, _: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {

@@ -4,10 +4,9 @@
 //! answers from its checkpoint before it has applied its log. It also catches a node that has no
 //! record of what it has served, and mistakes that for a first start.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use quorate_protocol::types::{Index, NodeId};
-use quorate_state::feature_levels::V0_4;
 
 use super::Invariant;
 use crate::facts::Fact;
@@ -20,8 +19,6 @@ const SECOND_US: u64 = 1_000_000;
 pub(super) struct NoGoingBack {
     /// When each node first served each newer state.
     served: BTreeMap<NodeId, Vec<(u64, Index)>>,
-    /// The nodes of versions that do not promise this.
-    old: BTreeSet<NodeId>,
 }
 
 impl Invariant for NoGoingBack {
@@ -36,8 +33,6 @@ impl Invariant for NoGoingBack {
 
     fn check(&mut self, known: &GlobalState, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
-            Fact::Version { node, level } if *level < V0_4 => drop(self.old.insert(*node)),
-            Fact::Version { node, .. } => drop(self.old.remove(node)),
             Fact::Replaced { node } => drop(self.served.remove(node)),
             Fact::PowerFailed { node } => {
                 let served = self.served.entry(*node).or_default();
@@ -49,7 +44,7 @@ impl Invariant for NoGoingBack {
                 let newest = served.last().map_or(Index(0), |(_, index)| *index);
                 if *index > newest {
                     served.push((known.now, *index));
-                } else if *index < newest && !self.old.contains(node) {
+                } else if *index < newest {
                     return Err(format!("node {node} serves index {index} after index {newest}"));
                 }
             }

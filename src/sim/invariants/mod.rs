@@ -38,7 +38,6 @@ mod i28_resolve_is_final;
 mod i29_revoked_tokens;
 mod i30_health_reports;
 mod i31_lock_places_expire;
-mod i32_old_members_read_the_log;
 mod i33_token_prefixes;
 mod i34_no_id_is_used_twice;
 mod i35_time_is_counted_once;
@@ -224,7 +223,6 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(i29_revoked_tokens::RevokedTokens::default()),
         Box::new(i30_health_reports::HealthReports::default()),
         Box::new(i31_lock_places_expire::LockPlacesExpire::default()),
-        Box::new(i32_old_members_read_the_log::OldMembersReadTheLog::default()),
         Box::new(i33_token_prefixes::TokenPrefixes::default()),
         Box::new(i34_no_id_is_used_twice::NoIdIsUsedTwice::default()),
         Box::new(i35_time_is_counted_once::TimeIsCountedOnce::default()),

@@ -140,7 +140,6 @@ impl Node {
         shared.set_store_begins(store_begins);
         let config = replica::Config {
             history_bytes: 4_096,
-            starts_times: false,
             retains: false,
             clock_interval: DEFAULT_CLOCK_INTERVAL,
             held_bytes: 1 << 20,

@@ -91,7 +91,6 @@ impl Plan {
             faults: faults(&mut Chance::stream(seed, "faults", 0, 0), machines, run_ms),
             knobs,
             upgrade_ms: Vec::new(),
-            old_level: 0,
             etcd_percent: 0,
             idle_ms: 0,
             swarm: Swarm::default(),
@@ -120,7 +119,6 @@ impl Plan {
         plan.upkeep.lag_events = chance.pick(&[1, 5, 1_000]);
         plan.upkeep.part_events = chance.pick(&[1, 3, 20, 2_048]);
         plan.knobs.announce_commits = Chance::stream(seed, "announce", 0, 0).percent(50);
-        plan.knobs.quiet_followers = Chance::stream(seed, "quiet", 0, 0).percent(75);
         plan.knobs.shortcuts = Chance::stream(seed, "shortcuts", 0, 0).percent(50);
         plan.knobs.priorities = Chance::stream(seed, "priorities", 0, 0).percent(25);
         if Chance::stream(seed, "leases", 0, 0).percent(25) {
@@ -195,7 +193,6 @@ fn knobs(chance: &mut Chance) -> Knobs {
         lying_disks: false,
         lease_reads: false,
         announce_commits: false,
-        quiet_followers: false,
         shortcuts: false,
         priorities: false,
     }

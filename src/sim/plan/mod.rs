@@ -63,9 +63,6 @@ pub struct Plan {
     /// When each initial member is upgraded. Empty if all start with the current version.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub upgrade_ms: Vec<u64>,
-    /// The level that members have before their upgrade.
-    #[serde(default, skip_serializing_if = "is_zero")]
-    pub old_level: u64,
     /// The percentage of explorers' writes that come through etcd's API.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub etcd_percent: u64,
@@ -161,12 +158,9 @@ pub struct Knobs {
     /// Whether leaders use read leases. If so, clock drift stays within the read lease's margin.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lease_reads: bool,
-    /// Whether leaders announce commits between heartbeats. Older versions do not.
+    /// Whether leaders announce commits between heartbeats.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub announce_commits: bool,
-    /// Whether followers leave those announcements unanswered.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub quiet_followers: bool,
     /// Whether followers count majorities themselves, as they do far from their leader.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shortcuts: bool,

@@ -1,14 +1,12 @@
 //! Themes: settings that belong together, for situations that independent draws almost never reach.
 
-use quorate_state::feature_levels::{V0_1, V0_2, V0_3};
-
 use super::{Fault, Plan, Shape, Target, Timed};
 use crate::chance::Chance;
 
 /// A group of related settings. About two seeds in five have a theme.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Theme {
-    /// Members of a released version are upgraded one by one.
+    /// Members of version 0.8.0 are upgraded one by one.
     Upgrade,
     /// Clients with tokens for some keys share keys and leases.
     Tokens,
@@ -77,9 +75,7 @@ impl Plan {
         self.upgrade_ms = (0..self.nodes).map(|place| 1 + time(place == late)).collect();
         self.workload.explorer_percent = 40;
         self.workload.heirs_per_mille = chance.pick(&[0, 50]);
-        self.old_level = chance.pick(&[V0_1, V0_2, V0_3]);
-        // Version 0.1.0 has no tokens, and cannot tell one store from another.
-        self.workload.token_admins = 0;
+        // A new cluster has one version.
         self.made_anew = false;
     }
 

@@ -16,7 +16,7 @@ impl Plan {
         self
     }
 
-    /// The themes that measure time get no bad day, and neither do older versions.
+    /// The themes that measure time get no bad day, and neither does an upgrade.
     pub(super) fn draw_bad_day(&mut self, chance: &mut Chance) {
         self.swarm.repacks = chance.percent(40);
         let is_timed =

@@ -38,9 +38,6 @@ pub struct Storage {
     pub queue_bytes: usize,
     /// The percentage of calls that write a large value.
     pub large_percent: u64,
-    /// Whether leaders put their wall clocks in the log.
-    #[serde(default)]
-    pub has_times: bool,
     /// The limit on the replies of all sessions; 0 for a node's default.
     #[serde(default)]
     pub reply_bytes: u64,
@@ -66,7 +63,6 @@ impl Storage {
             retire_percent: chance.pick(&[0, 10, 50]),
             queue_bytes: chance.pick(&[0, 30_000, 64 << 20]),
             large_percent: chance.pick(&[5, 20, 40]),
-            has_times: !seed.is_multiple_of(3),
         }
     }
 }

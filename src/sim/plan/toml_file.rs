@@ -43,11 +43,7 @@ impl Plan {
         ];
         let upgrade =
             (!self.upgrade_ms.is_empty()).then(|| ("upgrade_ms", inline(&self.upgrade_ms)));
-        let numbers = [
-            ("old_level", self.old_level),
-            ("etcd_percent", self.etcd_percent),
-            ("idle_ms", self.idle_ms),
-        ];
+        let numbers = [("etcd_percent", self.etcd_percent), ("idle_ms", self.idle_ms)];
         let numbers = numbers.iter().filter(|(_, number)| *number > 0);
         let numbers = numbers.map(|(key, number)| (*key, inline(number)));
         let storage = self.storage.map(|storage| ("storage", inline(&storage)));

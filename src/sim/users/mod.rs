@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::{Bytes, BytesMut};
 use quorate_protocol::types::{Entry, Index, Payload, Term, TokenId};
 use quorate_protocol::wire::client::ErrorCode;
-use quorate_state::feature_levels::{V0_3, of_write};
 use quorate_state::kv::{Builder, Command, RecordError, StateMachine, WriteOp};
 
 use crate::chance::Chance;
@@ -68,9 +67,6 @@ struct Replicas {
 
 impl Replicas {
     fn apply(&mut self, login: u64, op: &WriteOp) -> Result<CommandOutcome, String> {
-        if matches!(op, WriteOp::Users(_)) && of_write(op) < V0_3 {
-            return Err("it would be sent to members that cannot read it".to_owned());
-        }
         let index = self.leader.position().index.next();
         let entry = entry(index, login, op.clone());
         let result = self.leader.apply(&entry);

@@ -50,8 +50,6 @@ struct Lookup {
     rights: BTreeMap<TokenId, Rights>,
     /// The users' names, by the hashes of their login tokens.
     logins: BTreeMap<TokenHash, String>,
-    /// See [`Access::has_resources`].
-    has_resources: bool,
 }
 
 /// A token as the cluster stores it.
@@ -105,12 +103,6 @@ impl Access {
     /// The tokens, with their numbers.
     pub fn tokens(&self) -> impl Iterator<Item = (TokenId, &StoredToken)> {
         self.tokens.iter().map(|(number, known)| (*number, known))
-    }
-
-    /// Whether a token names a queue, a lock or an election, which version 0.7.0 does not honor.
-    #[must_use]
-    pub fn has_resources(&self) -> bool {
-        self.lookup.has_resources
     }
 
     /// Returns the mode and the tokens without their hashes: the reply to `tokens`.
@@ -196,10 +188,8 @@ impl Access {
         let encoded = (!is_nothing).then(|| encode(&self));
         self.digest = encoded.as_ref().map_or(0, |encoded| xxh3_64(encoded).max(1));
         self.bytes = encoded.map_or(0, |encoded| encoded.len() as u64 * MEMORY_BY_STORED);
-        let has_resources =
-            self.tokens.values().any(|it| it.token.grant.resources().next().is_some());
         let (rights, logins) = (self.all_rights(), self.users.logins());
-        self.lookup = Arc::new(Lookup { rights, logins, has_resources });
+        self.lookup = Arc::new(Lookup { rights, logins });
         self
     }
 

@@ -29,10 +29,10 @@ use super::dir_error::failed;
 use super::locks::{self, Lock, lock_to_read, take};
 use super::restoring::{self, Restoring};
 
-/// The format of a new directory, which every version reads.
-const FIRST_FORMAT: u64 = 1;
-/// The newest format that this version reads. Above `FIRST_FORMAT`, a directory's format is the
-/// highest level that its log has used.
+/// The format of a new directory. Its node may join a cluster that can still go back to 0.8.0.
+const FIRST_FORMAT: u64 = quorate_state::feature_levels::FLOOR;
+/// The newest format that this version reads. A directory's format rises with the highest level
+/// that its log has used.
 const FORMAT: u64 = quorate_state::feature_levels::LEVEL;
 /// Ids stay below 2^53, so that every client can represent them exactly.
 const MOST: u64 = (1 << 53) - 1;

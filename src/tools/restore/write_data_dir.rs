@@ -7,7 +7,7 @@ use quorate_node::last_heard::expect_archives;
 use quorate_node::settings::cluster_id;
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{ClusterId, HardState};
-use quorate_state::feature_levels::{V0_4, V0_5, V0_8};
+use quorate_state::feature_levels::LEVEL;
 use quorate_state::kv::backup::Head;
 use quorate_state::kv::{Outline, Record};
 use quorate_store::checkpoint::SledCheckpoints;
@@ -68,9 +68,8 @@ pub(crate) fn fill(
     if !config.etcd.name.is_empty() {
         etcd_member_file::put(dir).map_err(|error| nothing_restored(&error))?;
     }
-    // Older versions could see this checkpoint as damaged. The level also turns on recording of times.
-    let level = if state.has_quotas() { V0_5 } else { V0_4 };
-    let level = if state.access().has_resources() { V0_8 } else { level };
-    data.require_level(level).map_err(|error| nothing_restored(&error))?;
+    // The backup may hold anything that this version can store, and an older version could see
+    // such a checkpoint as damaged.
+    data.require_level(LEVEL).map_err(|error| nothing_restored(&error))?;
     data.set_initialized().map_err(|error| unusable(&error))
 }

@@ -30,7 +30,6 @@ pub(crate) enum Request {
     Delete,
     DeleteRange,
     DeleteInTransaction,
-    GrantLease,
     RenewLease,
     RevokeLease,
     Watch,

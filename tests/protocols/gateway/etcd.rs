@@ -47,7 +47,6 @@ impl Etcd {
             Request::Delete => ("/kv/deleterange", json!({"key": key})),
             Request::DeleteRange => ("/kv/deleterange", json!({"key": key, "range_end": longer})),
             Request::DeleteInTransaction => within(json!({"request_delete_range": {"key": key}})),
-            Request::GrantLease => ("/lease/grant", json!({"TTL": 600})),
             Request::RenewLease => ("/lease/keepalive", json!({"ID": self.own.lease})),
             Request::RevokeLease => ("/lease/revoke", json!({"ID": self.own.lease})),
             Request::Watch => ("/watch", json!({"create_request": {"key": key}})),
@@ -138,7 +137,7 @@ fn refusal(text: &str) -> Answer {
         ("request is too large", Answer::TooLarge),
         ("bytes in a key", Answer::TooLarge),
         ("only promote a learner", Answer::Done),
-        ("0.1.0", Answer::TooNew),
+        ("an older version", Answer::TooNew),
         ("database space exceeded", Answer::NoSpace),
         ("too many requests", Answer::Busy),
     ];

@@ -19,7 +19,6 @@ fn parts(request: Request) -> Result<(&'static str, String, usize), &'static str
         Request::Put(bytes) => ("PUT", String::new(), bytes),
         Request::PutLongerKey => ("PUT", "x".to_owned(), 1),
         Request::Delete => ("DELETE", String::new(), 0),
-        Request::GrantLease => ("PUT", "?ttl_ms=600000".to_owned(), 1),
         Request::Operate => ("POST", String::new(), 0),
         Request::ReadInTransaction
         | Request::PutInTransaction(_)

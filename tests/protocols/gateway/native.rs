@@ -62,7 +62,6 @@ impl Native {
             Request::DeleteRange => {
                 Op::DeleteRange(DeleteRange { keys: KeyRange::prefix(key), return_previous: false })
             }
-            Request::GrantLease => Op::Lease(LeaseOp::Grant { lease: 0, ttl_ms: 600_000 }),
             Request::RenewLease => Op::Lease(LeaseOp::KeepAlive(lease)),
             Request::RevokeLease => Op::Lease(LeaseOp::Revoke(lease)),
             Request::Watch => Op::Watch(WatchOp::Begin(Watch::of(Watched::Key(key.into())).into())),
@@ -164,7 +163,7 @@ pub(crate) fn refusal(failure: &Failure) -> Answer {
         }
         ErrorCode::BadRequest if failure.message.contains("nothing was changed") => Answer::Done,
         ErrorCode::TooLarge => Answer::TooLarge,
-        ErrorCode::Unsupported if failure.message.contains("0.1.0") => Answer::TooNew,
+        ErrorCode::Unsupported if failure.message.contains("an older version") => Answer::TooNew,
         ErrorCode::Overloaded if failure.message.contains("min_free_bytes") => Answer::NoSpace,
         ErrorCode::Overloaded | ErrorCode::UnknownOutcome => Answer::Busy,
         ErrorCode::NotLeader | ErrorCode::NoLeader => Answer::NotLeader,

@@ -7,9 +7,8 @@ use quorate_harness::{proxy, wait_until};
 use serde_json::{Value, json};
 
 use crate::protocols::gateway::client::Request::{
-    Delete, DeleteInTransaction, DeleteRange, GrantLease, NextEvent, Operate, Put,
-    PutInTransaction, PutLongerKey, Read, ReadInTransaction, RecentRead, RenewLease, RevokeLease,
-    StaleRead, Watch,
+    Delete, DeleteInTransaction, DeleteRange, NextEvent, Operate, Put, PutInTransaction,
+    PutLongerKey, Read, ReadInTransaction, RecentRead, RenewLease, RevokeLease, StaleRead, Watch,
 };
 use crate::protocols::gateway::client::{Answer, MAX_AGE_MS, Request};
 use crate::protocols::gateway::columns::{At, Column};
@@ -169,7 +168,7 @@ fn token_command(stage: &Stage, words: &[&str]) -> String {
 }
 
 /// Node 3 meets the others, but is gone before the first election. They must assume that it runs
-/// the oldest version, which has no leases.
+/// 0.8.0, which holds back none of the writes that it can read.
 fn level() -> Stage {
     let mut cluster = prepare(3_000);
     for (from, to) in [(1, 2), (2, 3), (3, 1)] {
@@ -186,16 +185,9 @@ fn level() -> Stage {
     cluster.edit_config("[cluster]\n", "[cluster]\nfirst_start_wait_ms = 1_000\n");
     (1..=2).for_each(|id| cluster.start_node(id));
     let mut stage = Stage::of(cluster);
-    let obstacle = |column: Column| {
-        let reason = "tunnels need the level of 0.2.0, and no native write needs more";
-        (column.way == Way::Tunnel).then_some(reason)
-    };
-    let mut scene = stage.scene_unless("a member may run 0.1.0", &[GrantLease, Put(1)], obstacle);
+    let mut scene = stage.scene("a member may run 0.8.0", &WRITES);
     stage.lag(&mut scene);
-    stage.play(
-        scene,
-        |_, request| if request == GrantLease { Answer::TooNew } else { Answer::Done },
-    );
+    stage.play(scene, served);
     stage
 }
 

@@ -6,15 +6,17 @@ use std::assert_matches;
 
 use quorate_actors::peer_actor::handshake::{nonce, prove};
 use quorate_actors::shared::node_status::level_exchange::{HEADER, LEVEL};
+use quorate_core::wire::forward::FORWARD_PATH;
 use quorate_core::wire::peer::{
-    Handshake, PROTOCOL_VERSION, PeerHello, Prover, RAFT_PATH, decode_handshake, encode_handshake,
+    Handshake, PICTURE_PATH, PROTOCOL_VERSION, PeerHello, Prover, RAFT_PATH, Refused, RefusedWhy,
+    SNAPSHOT_PATH, decode_handshake, encode_handshake,
 };
 use quorate_harness::free_addresses;
 use quorate_protocol::types::{ClusterId, NodeId};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
-use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async};
+use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, accept_async, connect_async};
 
 use super::*;
 
@@ -29,12 +31,20 @@ async fn hear(guest: &mut Guest) -> Handshake {
 
 /// Connects as a guest with this address. The error is the reason for a refusal.
 async fn introduce(cluster: &Cluster, from: u64, address: &str) -> Result<Guest, String> {
-    let (guest, _) = connect_async(url(cluster, 1)).await.unwrap();
+    let guest = dial(cluster, RAFT_PATH, Some(LEVEL)).await;
     shake_hands(guest, hello(cluster, 1, from, address)).await
 }
 
-fn url(cluster: &Cluster, id: u64) -> String {
-    format!("ws://{}{RAFT_PATH}", cluster.addresses_of(id).0)
+/// Opens a websocket to node 1, as a peer of this level.
+async fn dial(cluster: &Cluster, path: &str, level: Option<u64>) -> Guest {
+    let url = format!("ws://{}{path}", cluster.addresses_of(1).0);
+    let mut request = url.into_client_request().unwrap();
+    if let Some(level) = level {
+        request.headers_mut().insert(HEADER, level.into());
+    }
+    let (guest, answer) = connect_async(request).await.unwrap();
+    assert_eq!(answer.headers()[HEADER], LEVEL.to_string());
+    guest
 }
 
 /// A number from the identity of a node's disk, if it has one.
@@ -124,39 +134,43 @@ async fn no_more_than_sixteen_guests_are_dialled_and_none_of_an_id_that_cannot_b
     }
 }
 
-/// A node of an older version would stop at an entry that it cannot read.
+const TOO_OLD: &str = "upgrade node 9 to 0.8.0 first, or stop all nodes and start them all";
+
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn sessions_are_numbered_as_the_oldest_member_reads_it() {
-    const DRAWN: u64 = 1 << 52;
-    let mut cluster = Cluster::start(quorate(), 3, "");
-    cluster.settled().await;
-    assert!(at_leader(&cluster, &[1, 2, 3]).await.1 >= DRAWN);
-    cluster.kill(3);
-    // A member that is down does not change how sessions are numbered, neither while the leader
-    // catches up nor afterwards.
-    for _ in 0..2 {
-        assert!(at_leader(&cluster, &[1, 2]).await.1 >= DRAWN);
-    }
+async fn a_peer_before_0_8_0_is_refused_on_every_kind_of_connection() {
+    let cluster = Cluster::start(quorate(), 1, "");
+    let (_socket, _) = at_leader(&cluster, &[1]).await;
     let nobody = free_addresses(1).remove(0);
-    // Node 3 returns without a level header, like version 0.1.0, and is then upgraded.
-    for upgraded in [false, true] {
-        let mut third = Vec::new();
-        for to in [1, 2] {
-            let mut request = url(&cluster, to).into_client_request().unwrap();
-            if upgraded {
-                request.headers_mut().insert(HEADER, LEVEL.into());
-            }
-            let (guest, answer) = connect_async(request).await.unwrap();
-            assert_eq!(answer.headers()[HEADER], LEVEL.to_string());
-            third.push(shake_hands(guest, hello(&cluster, to, 3, &nobody)).await.unwrap());
+    for path in [RAFT_PATH, SNAPSHOT_PATH, FORWARD_PATH, PICTURE_PATH] {
+        for (level, is_refused) in [(None, true), (Some(4), true), (Some(5), false)] {
+            let guest = dial(&cluster, path, level).await;
+            let refusal = shake_hands(guest, hello(&cluster, 1, 9, &nobody)).await.err();
+            assert_eq!(refusal.map(|it| it.contains(TOO_OLD)), is_refused.then_some(true));
         }
-        // The node records the level only after it has sent its welcome.
-        wait_for("a session of that level", TIMEOUT, async || {
-            ((at_leader(&cluster, &[1, 2]).await.1 >= DRAWN) == upgraded).then_some(())
-        })
-        .await;
     }
+    wait_for("a warning", TIMEOUT, async || cluster.log(1).contains(TOO_OLD).then_some(())).await;
+}
+
+#[tokio::test]
+async fn a_dialled_peer_before_0_8_0_gets_a_refusal_and_cannot_halt_the_node() {
+    let mut cluster = Cluster::start(quorate(), 1, "");
+    let (_socket, _) = at_leader(&cluster, &[1]).await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let _guest = introduce(&cluster, 9, &address).await.unwrap();
+    let removed = Handshake::Refused(Refused { why: RefusedWhy::Removed, reason: "gone".into() });
+    wait_for("a warning", TIMEOUT, async || {
+        let (stream, _) = timeout(TIMEOUT, listener.accept()).await.unwrap().unwrap();
+        // The node gives up an attempt if this test is slow.
+        let mut old = accept_async(stream).await.ok()?;
+        let first = decode_handshake(&old.next().await?.ok()?.into_data()).unwrap();
+        assert_matches!(first, Handshake::Refused(it) if it.reason.contains(TOO_OLD));
+        drop(old.send(Message::Binary(encode_handshake(&removed))).await);
+        cluster.log(1).contains(TOO_OLD).then_some(())
+    })
+    .await;
+    assert!(cluster.is_running(1));
+    cluster.client().await.put("key", "value").await.unwrap();
 }
 
 #[tokio::test]

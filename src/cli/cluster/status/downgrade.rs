@@ -1,33 +1,29 @@
 //! Whether the nodes can go back to an older version.
+//!
+//! They can while a member still runs it, because no leader writes an entry that a member cannot
+//! read. Once the last member is upgraded, such an entry may come at any time.
 
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{CANNOT_RESTART, Status};
-use quorate_state::feature_levels::{LEVEL, V0_2};
 use serde::Serialize;
 
-use super::feature_level::level_of;
+use super::feature_level::{Level, level_of};
 use super::{NodeSurvey, nodes};
-
-/// The first version of each level that a release before this program has.
-const OLDER_VERSIONS: [&str; 5] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"];
-const _: () = assert!(OLDER_VERSIONS.len() as u64 >= LEVEL);
 
 /// The `way_back` object of `status --json`.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "state", rename_all = "snake_case")]
 pub(super) enum Downgrade {
-    /// Every member can run the version `to`, and later ones.
+    /// Every member can run the version `to`.
     Open {
-        to: &'static str,
-        /// Whether an old member keeps the store from using a newer level.
-        is_held: bool,
+        to: String,
     },
     Closed,
     /// The data of these members, or an entry that waits for a leader, may need a newer version.
     Unknown {
         silent: Vec<NodeId>,
     },
-    /// These members may not start again. An older version cannot pass over damage in the log.
+    /// These members may not start again.
     #[serde(rename = "unknown")]
     Endangered {
         cannot_restart: Vec<NodeId>,
@@ -36,69 +32,46 @@ pub(super) enum Downgrade {
 
 /// What is known of one member.
 #[derive(Clone, Copy)]
-enum Member {
-    Silent(NodeId),
-    /// It runs an older version, which has this level and does not report what its data needs.
-    Old(u64),
-    /// Its data needs this level.
-    Needs(u64),
+struct Member<'a> {
+    id: NodeId,
+    level: Option<u64>,
+    report: Option<&'a Status>,
 }
 
 impl Downgrade {
-    /// `None` while no member is known to be upgraded.
+    /// `None` if the members are unknown, or are not one cluster.
     pub(super) fn of(survey: &NodeSurvey) -> Option<Self> {
-        let member = |id| match survey.report_of(id).map(|report| report.data_level) {
-            None => Member::Silent(id),
-            Some(None) => Member::Old(level_of(id, survey).unwrap_or(LEVEL)),
-            Some(Some(level)) => Member::Needs(level),
-        };
+        let member = |id| Member { id, level: level_of(id, survey), report: survey.report_of(id) };
         let members: Vec<_> = survey.health.members.iter().map(|it| member(it.member.id)).collect();
-        Self::for_members(&members, survey.leader().is_some())
+        Self::for_members(&members, Level::of(survey).newest, survey.leader().is_some())
             .filter(|_| survey.health.split.is_none())
-            .map(|found| found.with_alarms(survey.reports()))
     }
 
-    /// A downgrade needs a restart of each member.
-    fn with_alarms<'a>(self, reports: impl Iterator<Item = &'a Status>) -> Self {
-        let alarmed = reports.filter(|report| report.has_alarm(CANNOT_RESTART));
+    fn for_members(members: &[Member<'_>], newest: u64, has_leader: bool) -> Option<Self> {
+        let (level, oldest) = members
+            .iter()
+            .filter_map(|it| Some((it.level?, it)))
+            .min_by_key(|(level, _)| *level)?;
+        let reports = || members.iter().filter_map(|it| it.report);
+        // An old member may have been added, or downgraded, after the store used a newer level.
+        if level >= newest || reports().any(|it| it.data_level > Some(level)) {
+            return Some(Self::Closed);
+        }
+        let silent: Vec<_> =
+            members.iter().filter(|it| it.report.is_none()).map(|it| it.id).collect();
+        // A downgrade needs a restart of each member.
+        let alarmed = reports().filter(|report| report.has_alarm(CANNOT_RESTART));
         let cannot_restart: Vec<_> = alarmed.map(|report| NodeId(report.node)).collect();
-        match self {
-            Self::Open { .. } if !cannot_restart.is_empty() => Self::Endangered { cannot_restart },
-            other => other,
-        }
-    }
-
-    fn for_members(members: &[Member], has_leader: bool) -> Option<Self> {
-        let mut needed = None;
-        let mut old = Vec::new();
-        let mut silent = Vec::new();
-        for member in members {
-            match *member {
-                Member::Silent(id) => silent.push(id),
-                Member::Old(level) => old.push(level),
-                Member::Needs(level) => needed = needed.max(Some(level)),
-            }
-        }
-        // A node cannot tell whether 0.1.0 would read its data. That is known only while a member
-        // still runs 0.1.0.
-        let needed = Some(needed?).filter(|level| *level > V0_2 || old.is_empty());
-        let level = old.iter().copied().chain(needed).max()?;
-        let version = usize::try_from(level).ok().and_then(|level| OLDER_VERSIONS.get(level));
-        Some(match version {
-            None => Self::Closed,
-            Some(_) if !silent.is_empty() || !has_leader => Self::Unknown { silent },
-            Some(to) => Self::Open { to, is_held: old.contains(&level) },
+        Some(match oldest.report.filter(|_| silent.is_empty() && has_leader) {
+            None => Self::Unknown { silent },
+            Some(_) if !cannot_restart.is_empty() => Self::Endangered { cannot_restart },
+            Some(report) => Self::Open { to: report.version.clone() },
         })
     }
 
     pub(super) fn line(&self) -> String {
         let state = match self {
-            Self::Open { to, is_held: true } => {
-                format!("open to {to}, while a member runs that version")
-            }
-            Self::Open { to, is_held: false } => {
-                format!("open to {to}, until the store uses a newer feature")
-            }
+            Self::Open { to } => format!("open to {to}, while a member runs that version"),
             Self::Closed => "closed: older versions cannot read the data".to_owned(),
             Self::Unknown { silent } if silent.is_empty() => "unknown: no node leads".to_owned(),
             Self::Unknown { silent } => format!("unknown: no answer from {}", nodes(silent)),
@@ -113,42 +86,52 @@ impl Downgrade {
 
 #[cfg(test)]
 mod tests {
-    use super::Member::{Needs, Old, Silent};
+    use serde_json::{Value, json};
+
     use super::*;
 
+    fn report(version: &str, data_level: u64) -> Status {
+        Status { version: version.to_owned(), data_level: Some(data_level), ..Status::default() }
+    }
+
+    /// The way back of members with these levels and reports.
+    fn way_back(members: [(u64, Option<&Status>); 2], has_leader: bool) -> Value {
+        let member = |(id, (level, report))| Member { id: NodeId(id), level: Some(level), report };
+        let members: Vec<_> = (1..).zip(members).map(member).collect();
+        json!(Downgrade::for_members(&members, 6, has_leader))
+    }
+
     #[test]
-    fn the_way_back_is_open_only_to_a_version_that_every_member_can_run() {
-        let open = |to, is_held| Some(Downgrade::Open { to, is_held });
-        let silent = Silent(NodeId(3));
+    fn the_way_back_is_open_to_a_version_only_while_a_member_runs_it() {
+        let old = (5, Some(&report("0.8.0", 5)));
+        let new = (6, Some(&report("0.9.0", 5)));
+        let has_newer_data = (6, Some(&report("0.9.0", 6)));
+        let open = json!({"state": "open", "to": "0.8.0"});
+        let closed = json!({"state": "closed"});
+        let unknown = json!({"state": "unknown", "silent": [2]});
         for (members, expected) in [
-            ([Old(3), Old(3), silent], None),
-            ([Needs(1), Needs(1), Needs(1)], open("0.2.0", false)),
-            ([Needs(1), Needs(1), Old(0)], open("0.1.0", true)),
-            ([Needs(1), Needs(3), Needs(1)], open("0.4.0", false)),
-            // The old node may have applied an entry of level 3 that the others still lack.
-            ([Needs(1), Needs(1), Old(3)], open("0.4.0", true)),
-            ([Needs(3), Needs(3), silent], Some(Downgrade::Unknown { silent: vec![NodeId(3)] })),
-            ([Needs(3), Needs(4), Needs(4)], open("0.5.0", false)),
-            ([Needs(3), Needs(4), Old(3)], open("0.5.0", false)),
-            ([Needs(4), Needs(5), silent], Some(Downgrade::Closed)),
-            ([Needs(4), Needs(5), Old(3)], Some(Downgrade::Closed)),
+            ([old, old], &open),
+            ([new, old], &open),
+            ([new, new], &closed),
+            ([new, (6, None)], &closed),
+            ([has_newer_data, old], &closed),
+            ([new, (5, None)], &unknown),
+            ([old, (6, None)], &unknown),
         ] {
-            assert_eq!(Downgrade::for_members(&members, true), expected);
+            assert_eq!(&way_back(members, true), expected);
         }
-        let leaderless = Downgrade::for_members(&[Needs(3); 3], false);
-        assert_eq!(leaderless, Some(Downgrade::Unknown { silent: vec![] }));
+        assert_eq!(way_back([new, old], false), json!({"state": "unknown", "silent": []}));
     }
 
     #[test]
     fn the_way_back_is_not_open_while_a_member_has_a_hole_in_its_log() {
-        let open = || Downgrade::Open { to: "0.5.0", is_held: false };
-        let well = Status { node: 1, ..Status::default() };
-        let damaged = Status { node: 2, alarms: vec![CANNOT_RESTART.into()], ..well.clone() };
-        assert_eq!(open().with_alarms([&well].into_iter()), open());
-        let found = open().with_alarms([&well, &damaged].into_iter());
-        assert!(found.line().starts_with("way back  unknown: node 2 may not come back"));
-        let expected = serde_json::json!({"state": "unknown", "cannot_restart": [2]});
-        assert_eq!(serde_json::json!(found), expected);
-        assert_eq!(Downgrade::Closed.with_alarms([&damaged].into_iter()), Downgrade::Closed);
+        let damaged = Status { node: 2, alarms: vec![CANNOT_RESTART.into()], ..report("0.9.0", 5) };
+        let beside = |level, version| {
+            way_back([(level, Some(&report(version, 5))), (6, Some(&damaged))], true)
+        };
+        assert_eq!(beside(5, "0.8.0"), json!({"state": "unknown", "cannot_restart": [2]}));
+        assert_eq!(beside(6, "0.9.0"), json!({"state": "closed"}));
+        let line = Downgrade::Endangered { cannot_restart: vec![NodeId(2)] }.line();
+        assert!(line.starts_with("way back  unknown: node 2 may not come back"));
     }
 }

@@ -2,7 +2,7 @@
 
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::Status;
-use quorate_state::feature_levels::{LEVEL, V0_1, V0_2};
+use quorate_state::feature_levels::LEVEL;
 use serde::Serialize;
 
 use super::{NodeSurvey, nodes};
@@ -13,7 +13,7 @@ pub(super) struct Level {
     /// The lowest level among the members; `None` if one of them is unknown.
     cluster: Option<u64>,
     /// The highest level that a member or this program has.
-    newest: u64,
+    pub(super) newest: u64,
     /// The members that are not known to have the newest level.
     held_back_by: Vec<NodeId>,
 }
@@ -32,9 +32,6 @@ impl Level {
 
     pub(super) fn line(&self) -> String {
         let level = self.cluster.map_or("unknown".to_owned(), |level| level.to_string());
-        if self.held_back_by.is_empty() {
-            return format!("level {level} (the newest data format that every node can read)");
-        }
         let old = nodes(&self.held_back_by);
         format!(
             "level {level}, held back by {old}: upgrade to reach level {} (a newer data format)",
@@ -43,14 +40,17 @@ impl Level {
     }
 }
 
+/// Whether the members are known to have different levels.
+pub(super) fn is_upgrading(survey: &NodeSurvey) -> bool {
+    let levels = || survey.health.members.iter().filter_map(|it| level_of(it.member.id, survey));
+    levels().min() != levels().max()
+}
+
 /// Uses the member's own report first, then the leader's, because the leader enforces the level.
 pub(super) fn level_of(id: NodeId, survey: &NodeSurvey) -> Option<u64> {
     let listed = |report: &Status| report.levels.iter().find(|it| it.id == id).map(|it| it.level);
     // A node that does not know the members lists no level, not even its own.
-    if let Some(own) = survey.report_of(id).filter(|own| !own.members.is_empty()) {
-        // Only versions 0.1 and 0.2 do not report levels.
-        let by_version = if own.version.starts_with("0.1.") { V0_1 } else { V0_2 };
-        return listed(own).or(Some(by_version));
-    }
-    survey.leader().and_then(listed).or_else(|| survey.reports().filter_map(listed).min())
+    let own = survey.report_of(id).and_then(listed);
+    own.or_else(|| survey.leader().and_then(listed))
+        .or_else(|| survey.reports().filter_map(listed).min())
 }

@@ -20,7 +20,7 @@ use crate::cli::shared::connect::cluster_filter::ClusterFilter;
 use crate::cli::shared::connect::{client, http_get};
 use crate::cli::shared::output::{Failed, exit, is_read, print_bytes, print_line};
 use downgrade::Downgrade;
-use feature_level::Level;
+use feature_level::{Level, is_upgrading};
 use liveness::Explanation;
 use safe_to_stop::Stop;
 
@@ -310,11 +310,14 @@ fn print_table(survey: &NodeSurvey) -> Result<(), Failed> {
         return Ok(());
     }
     // Scripts read the lines above by position, so new lines go last.
-    print_line(Level::of(survey).line())?;
+    let is_upgrading = is_upgrading(survey);
+    if is_upgrading {
+        print_line(Level::of(survey).line())?;
+    }
     let placement =
         round_trips::round_trips(survey).into_iter().chain(round_trips::priorities(survey));
     let last = safe_to_stop::lines(survey).into_iter().chain(space(survey)).chain(archives(survey));
-    let downgrade = Downgrade::of(survey).map(|it| it.line());
+    let downgrade = Downgrade::of(survey).filter(|_| is_upgrading).map(|it| it.line());
     placement.chain(last).chain(downgrade).try_for_each(print_line)
 }
 

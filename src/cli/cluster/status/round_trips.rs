@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 
 use quorate_protocol::wire::client::{Status, Successor};
-use quorate_state::feature_levels::V0_3;
 
 use super::NodeSurvey;
 
@@ -40,8 +39,6 @@ pub(super) fn priorities(survey: &NodeSurvey) -> Option<String> {
 fn outlook(leader: &Status, best: &Status) -> String {
     if let Some(Successor { id, wait_ms }) = leader.successor {
         format!("node {id} takes over in {} s", wait_ms.div_ceil(1_000))
-    } else if best.levels.iter().any(|member| member.level < V0_3) {
-        "they apply once all members are upgraded".to_owned()
     } else {
         let needs = "a vote, the whole log, disk space, no alarm and links to all voters";
         format!("node {} is not ready to take over: it needs {needs}", best.node)

@@ -26,7 +26,7 @@ fn forwarder() -> Forwarder<u64> {
 /// Drains at a time in seconds, while the given node leads.
 fn drain(forwarder: &mut Forwarder<u64>, seconds: u64, leader: u64) -> Effects<u64> {
     let route = Route { leader: NodeId(leader), term: Term(leader), connection: 1 };
-    forwarder.drain(Moment(seconds * 1_000_000), Some(route), || SessionId::new(77))
+    forwarder.drain(Moment(seconds * 1_000_000), Some(route), || SessionId::new(77).unwrap())
 }
 
 fn answer(tag: u64, result: Result<Success, ErrorCode>) -> Answer {

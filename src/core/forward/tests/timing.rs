@@ -13,7 +13,7 @@ fn write() -> Call {
 
 fn at(forwarder: &mut Forwarder<u64>, ms: u64) -> Effects<u64> {
     let route = Route { leader: NodeId(1), term: Term(1), connection: 1 };
-    forwarder.drain(Moment(ms * 1_000), Some(route), || SessionId::new(77))
+    forwarder.drain(Moment(ms * 1_000), Some(route), || SessionId::new(77).unwrap())
 }
 
 /// A forwarder with a session that has sent a call, and the call's tag.

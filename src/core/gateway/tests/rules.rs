@@ -1,8 +1,8 @@
 //! Each rule of admission at its boundary, and the route of each way.
 
-use quorate_protocol::wire::client::{Admin, Expect, LeaseOp, Op};
+use quorate_protocol::wire::client::{Admin, Expect, Op};
 use quorate_raft::{Inability, RoleKind};
-use quorate_state::feature_levels::{V0_1, V0_2, V0_3};
+use quorate_state::feature_levels::of_write;
 use quorate_state::kv::ReadOp;
 use quorate_state::kv::copy::{CopyOp, CopyStep, Version};
 
@@ -65,10 +65,10 @@ fn only_writes_that_add_data_need_space() {
 }
 
 #[test]
-fn every_kind_of_request_needs_its_rights_and_members_that_can_read_it() {
+fn every_kind_of_request_needs_its_rights_and_a_write_needs_members_that_can_read_it() {
     let members = heard().membership;
     let mut old = Levels::at_start(NodeId(1), &members, |_| true);
-    old.learn(NodeId(2), V0_1);
+    old.learn(NodeId(2), of_write(&append()) - 1);
     let rights = &Rights::Grant(Grant::of(Role::Reader));
     let limits = &Limits::default();
     let reader = Admission {
@@ -82,14 +82,10 @@ fn every_kind_of_request_needs_its_rights_and_members_that_can_read_it() {
     };
     let denied = [reader.write(&append()), reader.read(&ReadOp::Tokens), reader.other(&Op::Tokens)];
     assert_eq!(denied.map(code), [Some(ErrorCode::PermissionDenied); 3]);
-    let leases = |it: &Admission<'_>| {
-        [it.read(&ReadOp::Leases(0)), it.other(&Op::Lease(LeaseOp::Info(1)))].map(code)
-    };
-    assert_eq!(leases(&reader), [None; 2]);
-    assert_eq!(
-        leases(&Admission { upgrade: Some((&old, &members)), ..reader }),
-        [Some(ErrorCode::Unsupported); 2]
-    );
+    let writer = Admission { rights: &Rights::Grant(Grant::of(Role::Writer)), ..reader };
+    let upgrading = Admission { upgrade: Some((&old, &members)), ..writer };
+    assert_eq!(code(writer.write(&append())), None);
+    assert_eq!(code(upgrading.write(&append())), Some(ErrorCode::Unsupported));
     assert!(!may_gain_rights(rights) && may_gain_rights(&Rights::Roles([].into())));
 }
 
@@ -112,9 +108,6 @@ fn each_way_has_its_routes_for_commands_and_renewals() {
         assert_eq!(checks, [Nothing, with_token, Keys], "{way:?}");
         assert_eq!(way.catch_up_route(), catch_up);
     }
-    let ways = [(true, V0_3), (false, V0_2), (false, V0_3)]
-        .map(|(leads, level)| Way::of_relay_request(leads, Some(level)));
-    assert_eq!(ways, [Way::Http, Way::Http, Way::RelayedHttp]);
 }
 
 #[test]

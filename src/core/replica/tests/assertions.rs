@@ -75,7 +75,7 @@ fn no_write_is_skipped() {
 #[test]
 #[should_panic(expected = "was never handed out")]
 fn a_disk_completes_only_writes_that_it_was_given() {
-    Solo::first_of(1, &[], false).run(Input::Raft(raft::Input::Persisted { seq: 99 }));
+    Solo::first_of(1, &[]).run(Input::Raft(raft::Input::Persisted { seq: 99 }));
 }
 
 #[test]

@@ -86,15 +86,15 @@ fn put() -> bytes::Bytes {
 
 impl Solo {
     /// A leader whose log began with these commands.
-    fn leader(old: &[bytes::Bytes], starts_times: bool) -> Self {
-        let mut solo = Self::first_of(1, old, starts_times);
+    fn leader(old: &[bytes::Bytes]) -> Self {
+        let mut solo = Self::first_of(1, old);
         solo.tick(200);
         assert!(solo.state.store().is_known(), "it leads, and has named its store");
         solo
     }
 
     /// Node 1 as it starts. No other voter ever answers.
-    fn first_of(voters: u64, old: &[bytes::Bytes], starts_times: bool) -> Self {
+    fn first_of(voters: u64, old: &[bytes::Bytes]) -> Self {
         let id = NodeId(1);
         let voters = (1..=voters).map(|id| Member::voter(NodeId(id), "", ""));
         let members = Membership::of(voters.collect());
@@ -112,7 +112,6 @@ impl Solo {
         let shared = Arc::new(Shared::new(node.status(), levels, Capacities::new(id, own, policy)));
         let config = Config {
             history_bytes: all,
-            starts_times,
             retains: true,
             clock_interval: DEFAULT_CLOCK_INTERVAL,
             held_bytes: 1_000,
@@ -176,7 +175,7 @@ impl Solo {
 
     fn with_session() -> Self {
         let open = Command::OpenSession { ttl_ms: 60_000, window: 100, max_sessions: 1, number: 9 };
-        Self::leader(&[open.encode()], false)
+        Self::leader(&[open.encode()])
     }
 
     fn set_capacity(&self, capacity: Capacity) {
@@ -194,7 +193,7 @@ impl Solo {
 
 #[test]
 fn a_write_that_arrives_with_the_first_election_has_a_time() {
-    let mut solo = Solo::first_of(1, &[], false);
+    let mut solo = Solo::first_of(1, &[]);
     // No drain follows the input that wins the election, so the published role is still the old one.
     while !solo.replica.raft.node.leads() {
         solo.now = solo.now + Duration::from_millis(10);
@@ -209,20 +208,28 @@ fn a_write_that_arrives_with_the_first_election_has_a_time() {
 }
 
 #[test]
-fn only_a_store_that_an_older_version_has_written_gets_no_times_unasked() {
-    let has_times = |old: &[bytes::Bytes], starts_times| {
-        let mut solo = Solo::leader(old, starts_times);
-        solo.put();
-        solo.shared.applied_summary().history.has_times
-    };
-    assert!(has_times(&[], false));
-    assert!(!has_times(&[put()], false));
-    assert!(has_times(&[put()], true));
+fn a_store_without_times_gets_them_with_its_next_write() {
+    let mut solo = Solo::leader(&[put()]);
+    assert_eq!(solo.state.history().time_ms(), None);
+    solo.put();
+    assert!(solo.state.history().stamp(solo.state.revision()).is_some());
+}
+
+#[test]
+fn a_leader_proposes_no_entry_of_its_own_that_a_member_cannot_read() {
+    let mut solo = Solo::leader(&[]);
+    let command = Command::Time { unix_ms: 1 };
+    let needed = quorate_state::feature_levels::of_command(&command);
+    let is_proposed = [needed - 1, needed].map(|level| {
+        solo.shared.change_levels(|levels| levels.learn(NodeId(1), level));
+        setup_entries::propose(&command, &mut solo.replica.raft)
+    });
+    assert_eq!(is_proposed, [false, true]);
 }
 
 #[test]
 fn a_node_that_is_stopping_refuses_writes_and_operations() {
-    let mut solo = Solo::leader(&[], false);
+    let mut solo = Solo::leader(&[]);
     solo.run(Input::Stop { steps_down: false });
     solo.put();
     solo.run(Input::Operate(Operation::Checkpoint, 2));
@@ -232,7 +239,7 @@ fn a_node_that_is_stopping_refuses_writes_and_operations() {
 
 #[test]
 fn a_checkpoint_is_answered_when_it_is_durable_and_refused_without_a_directory() {
-    let mut solo = Solo::leader(&[], false);
+    let mut solo = Solo::leader(&[]);
     solo.run(Input::Operate(Operation::Checkpoint, 1));
     assert_eq!(solo.codes(), []);
     let (position, rest) = (solo.state.position(), Duration::ZERO);
@@ -246,7 +253,7 @@ fn a_checkpoint_is_answered_when_it_is_durable_and_refused_without_a_directory()
 fn a_request_for_a_checkpoint_is_not_answered_by_one_that_began_before_the_last_write() {
     let captured =
         |position| raft::Input::Captured { position, rest: Duration::ZERO, state_bytes: 0 }.into();
-    let mut solo = Solo::leader(&[], false);
+    let mut solo = Solo::leader(&[]);
     solo.run(Input::Operate(Operation::Checkpoint, 2));
     let before = solo.state.position();
     solo.put();
@@ -261,7 +268,7 @@ fn a_request_for_a_checkpoint_is_not_answered_by_one_that_began_before_the_last_
 #[test]
 fn a_checkpoint_is_due_by_the_time_of_the_entries_and_sooner_when_the_node_is_idle() {
     let captures = |puts, idle_ticks| {
-        let mut solo = Solo::leader(&[], false);
+        let mut solo = Solo::leader(&[]);
         for _ in 0..puts {
             solo.apply_time = Duration::from_millis(50);
             solo.put();
@@ -277,7 +284,7 @@ fn a_checkpoint_is_due_by_the_time_of_the_entries_and_sooner_when_the_node_is_id
 
 #[test]
 fn a_read_below_the_watermark_waits_for_it_but_not_for_ever() {
-    let Solo { shared, state, .. } = Solo::leader(&[], false);
+    let Solo { shared, state, .. } = Solo::leader(&[]);
     let later = Position { term: Term(9), index: Index(9) };
     shared.set_applied_summary(AppliedSummary::of(
         &state,

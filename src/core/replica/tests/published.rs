@@ -4,13 +4,12 @@ use std::assert_matches;
 
 use quorate_protocol::types::{Change, MemberRole, StoreId};
 use quorate_protocol::wire::client::{Admin, Get};
-use quorate_state::feature_levels::V0_4;
 
 use super::*;
 
 #[test]
 fn watches_need_a_state_above_the_watermark_and_a_directory() {
-    let Solo { shared, .. } = Solo::leader(&[], false);
+    let Solo { shared, .. } = Solo::leader(&[]);
     let applied = shared.applied_summary();
     let admits = |applied| {
         shared.set_applied_summary(applied);
@@ -33,28 +32,8 @@ fn watches_need_a_state_above_the_watermark_and_a_directory() {
 }
 
 #[test]
-fn a_lease_ends_when_empty_only_in_a_store_that_has_left_version_0_3_already() {
-    let Solo { shared, .. } = Solo::leader(&[put()], false);
-    let old = shared.applied_summary();
-    assert_eq!(shared.keep_way_back(&sized("a", 1)), Ok(()));
-    let allows = |applied| {
-        shared.set_applied_summary(applied);
-        shared.keep_way_back(&WriteOp::EndLeaseWhenEmpty { lease: 1 }).is_ok()
-    };
-    let [mut timed, mut retained] = [old; 2];
-    timed.history.has_times = true;
-    retained.history.retention = Some(Default::default());
-    assert_eq!([timed, retained, old].map(allows), [true, true, false]);
-    assert_eq!(
-        [AppliedSummary { used_level: V0_4, ..old }, old].map(allows),
-        [true; 2],
-        "a level stays"
-    );
-}
-
-#[test]
 fn a_leaders_read_waits_only_for_a_revision_that_it_lacks() {
-    let Solo { shared, state, .. } = Solo::leader(&[], false);
+    let Solo { shared, state, .. } = Solo::leader(&[]);
     for get in [Get { min_revision: 5, ..Get::default() }, Get { revision: 5, ..Get::default() }] {
         let indexes =
             [4, 5, 6].map(|revision| shared.index_for(&ReadOp::Get(get.clone()), revision));
@@ -62,12 +41,12 @@ fn a_leaders_read_waits_only_for_a_revision_that_it_lacks() {
     }
     [Moment(9), Moment(3)].into_iter().for_each(|asked| shared.note_confirmed(asked));
     assert_eq!(shared.freshness(NOW, false, |it| it.confirmed), Moment(9));
-    assert!(shared.numbers_sessions() && shared.allows_everything());
+    assert!(shared.allows_everything());
 }
 
 #[test]
 fn a_read_waits_for_its_index_and_for_a_lost_state() {
-    let Solo { shared, state, .. } = Solo::leader(&[], false);
+    let Solo { shared, state, .. } = Solo::leader(&[]);
     let mut reads = Reads::default();
     let asked =
         vec![(state.applied(), ReadOp::Tokens), (state.applied().next(), ReadOp::Leases(0))];
@@ -92,7 +71,7 @@ fn new_limits_are_proposed_once_and_at_most_every_second() {
         Command::Retain(Default::default()),
         Command::LimitReplies { bytes: 1 },
     ];
-    let mut solo = Solo::leader(&old.map(|it| it.encode()), false);
+    let mut solo = Solo::leader(&old.map(|it| it.encode()));
     let mut after = |quota_mib: u64, ticks| {
         let before = solo.state.applied().0;
         solo.set_capacity(Capacity { quota_bytes: quota_mib << 20, ..Capacity::UNLIMITED });
@@ -109,24 +88,24 @@ fn new_limits_are_proposed_once_and_at_most_every_second() {
 
 #[test]
 fn a_replica_rests_only_without_renewals_and_until_a_checkpoint_is_due() {
-    let mut solo = Solo::leader(&[], false);
+    let mut solo = Solo::leader(&[]);
     let rests = |solo: &Solo| solo.replica.rests_until(solo.now).is_some_and(|end| end > solo.now);
     let idle = solo.now + Duration::from_secs(1);
     for (ms, expected) in [(99, [true, true]), (1, [true, false]), (1_900, [false, false])] {
         solo.run(Input::Applied(Applied::of(&solo.state, 0, Duration::from_millis(ms))));
         assert_eq!([rests(&solo), solo.replica.rests_until(idle).is_some()], expected);
     }
-    let mut solo = Solo::leader(&[], false);
+    let mut solo = Solo::leader(&[]);
     solo.replica.step(solo.now, Input::Renew(vec![(1, ReadOp::Tokens)]));
     assert!(!rests(&solo));
 }
 
 #[test]
 fn writes_are_counted_while_they_wait_and_the_first_is_timed() {
-    let Solo { mut replica, now, .. } = Solo::leader(&[put()], false);
+    let Solo { mut replica, now, .. } = Solo::leader(&[put()]);
     let writes = [1, 2].map(|reply| Proposal { command: put(), reply, place: None });
     replica.step(now, Input::Propose(writes.into()));
-    assert_eq!(replica.waiting(), 2);
+    assert_eq!(replica.waiting(), 3, "both writes, and the time before them");
     let seq = replica.drain(now).persists[0].seq;
     let took = Duration::from_millis(7);
     replica.step(now + took, raft::Input::Persisted { seq }.into());
@@ -158,15 +137,15 @@ fn raft_hears_of_each_change_of_the_hosts_conditions_once() {
         (Conditions { distant: vec![NodeId(1)], ..well() }, "Shortcuts(true)"),
         (
             Conditions { is_stopping: true, ..well() },
-            "priorities: false, allows_trouble: false, allows_comparing: false, is_stopping: true",
+            "priorities: false, allows_trouble: false, is_stopping: true",
         ),
         (
             Conditions { yielding: Yielding::ToPriority, ..well() },
-            "priorities: true, allows_trouble: false, allows_comparing: true",
+            "priorities: true, allows_trouble: false",
         ),
         (Conditions { yielding: Yielding::ToHealth, ..well() }, "allows_trouble: true"),
     ] {
-        let mut solo = Solo::leader(&[], false);
+        let mut solo = Solo::leader(&[]);
         *solo.replica.host() = Plain { conditions, inputs: Some(Vec::new()) };
         solo.tick(3);
         let inputs = solo.replica.host().inputs.take().unwrap();
@@ -176,7 +155,7 @@ fn raft_hears_of_each_change_of_the_hosts_conditions_once() {
 
 #[test]
 fn a_read_of_a_future_revision_does_not_wait_for_the_entries_of_a_deposed_leader() {
-    let Solo { shared, state, .. } = Solo::leader(&[], false);
+    let Solo { shared, state, .. } = Solo::leader(&[]);
     let future = ReadOp::Get(Get { revision: 99, ..Get::default() });
     shared.set_read_index(Index(50));
     let mut reads = Reads::default();
@@ -195,7 +174,7 @@ fn a_read_of_a_future_revision_does_not_wait_for_the_entries_of_a_deposed_leader
 #[test]
 fn a_node_does_not_campaign_while_its_log_lacks_the_number_that_it_has_adopted() {
     let campaigns = |number| {
-        let Solo { mut replica, shared, .. } = Solo::first_of(3, &[], false);
+        let Solo { mut replica, shared, .. } = Solo::first_of(3, &[]);
         shared.adopt_store(number, false);
         (1..500).map(|tick| Moment(tick * 10_000)).any(|now| {
             replica.step(now, Input::Tick);
@@ -208,10 +187,7 @@ fn a_node_does_not_campaign_while_its_log_lacks_the_number_that_it_has_adopted()
 
 #[test]
 fn a_follower_has_no_store_before_it_applies_the_number() {
-    let mut solo = Solo::first_of(3, &[], false);
-    for peer in [2, 3] {
-        solo.shared.change_levels(|levels| levels.learn(NodeId(peer), V0_2));
-    }
+    let mut solo = Solo::first_of(3, &[]);
     let name = Command::NameStore { number: StoreId(7), revision: 0 };
     let mut prev = Position { term: Term(1), index: Index(1) };
     let has_store = [Payload::Noop, Payload::Command(name.encode())].map(|payload| {
@@ -228,7 +204,7 @@ fn a_follower_has_no_store_before_it_applies_the_number() {
 
 #[test]
 fn a_write_that_waited_for_a_lost_directory_is_made_when_it_is_back() {
-    let Solo { mut replica, shared, now, .. } = Solo::leader(&[], false);
+    let Solo { mut replica, shared, now, .. } = Solo::leader(&[]);
     replica.step(now, Input::Propose(vec![Proposal { command: put(), reply: 1, place: None }]));
     let is_written = [true, false].map(|is_lost| {
         shared.set_directory_lost(is_lost);
@@ -242,7 +218,7 @@ fn a_write_that_waited_for_a_lost_directory_is_made_when_it_is_back() {
 #[test]
 fn a_copy_that_fails_for_damaged_memory_is_not_tried_again() {
     for failure in [raft::Input::CaptureFailed, raft::Input::SnapshotFailed { peer: NodeId(2) }] {
-        let Solo { mut replica, shared, now, .. } = Solo::leader(&[], false);
+        let Solo { mut replica, shared, now, .. } = Solo::leader(&[]);
         shared.comparison.note_damage("a bit");
         replica.step(now, failure.into());
         assert_eq!(replica.node().trust(), raft::Trust::Withdrawn);

@@ -5,7 +5,7 @@ use crate::write_order::WritePosition;
 
 /// A leader that lets 1 MiB pass each second, and has just got overwrites of these lengths.
 fn tight(most_bytes: usize, lengths: &[usize], is_ordered: bool) -> Solo {
-    let mut solo = Solo::leader(&[], false);
+    let mut solo = Solo::leader(&[]);
     solo.replica.throttle = WriteThrottle::new(most_bytes);
     solo.set_capacity(Capacity { quota_bytes: 32 << 20, ..Capacity::UNLIMITED });
     solo.replica.host().conditions.is_memory_tight = true;

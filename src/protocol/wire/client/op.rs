@@ -17,8 +17,8 @@
 //! 3. **Admission.** Extend `wire/client/rights/` and `src/state/kv/rights.rs`, and for leases
 //!    `src/state/kv/executor/authorizer.rs`. Say in `src/core/gateway/admission.rs` what a write stores,
 //!    and in `src/core/gateway/wait_queue_keys.rs` if it can create a key.
-//! 4. **Upgrades.** A new write raises `LEVEL` in `src/state/feature_levels.rs`, and gets that
-//!    level there. Otherwise older nodes would stop at its log entry.
+//! 4. **Upgrades.** Give a new write the newest level in `src/state/feature_levels.rs`. Otherwise
+//!    older nodes would stop at its log entry.
 //! 5. **Node.** Route the request in `actors/client_session_actor/requests.rs`, and decide in
 //!    `actors/monitoring/audit.rs` whether it belongs in the audit log. Unless it waits by design, add
 //!    it to `QUICK` in `actors/monitoring/metrics/requests.rs`.

@@ -15,7 +15,6 @@ use quorate_state::kv::WriteOp;
 use quorate_state::kv::users::{Keys, Password, Permission, RoleChange, UserChange, UserOp};
 
 use super::execute::execute;
-use super::rehash::may_store_bcrypt;
 use super::{Call, passwords};
 
 pub(in crate::etcd) async fn enable(
@@ -149,12 +148,8 @@ async fn hashed(call: &Call, password: String, clients_hash: &str) -> Result<Pas
         return Err(Error::new(Code::InvalidArgument, text));
     }
     let key = call.idempotency;
-    let is_for_etcd_too = may_store_bcrypt(call);
-    let stored = call
-        .api
-        .shared
-        .passwords
-        .run(call, move || passwords::stored_form(&password, key, is_for_etcd_too));
+    let stored =
+        call.api.shared.passwords.run(call, move || passwords::stored_form(&password, key));
     stored.await?.ok_or_else(|| Error::new(Code::Internal, "quorate: cannot draw a random salt"))
 }
 

@@ -32,19 +32,15 @@ pub(super) const NO_MATCH: Password = Password {
 };
 
 /// The stored form of a new password, for a request with this `Idempotency-Key`. `None` if the system
-/// has no random bytes. If `is_for_etcd_too`, it also gets the hash that etcd needs in a snapshot.
-pub(super) fn stored_form(
-    password: &str,
-    key: Option<IdempotencyKey>,
-    is_for_etcd_too: bool,
-) -> Option<Password> {
+/// has no random bytes. It also gets the hash that etcd needs in a snapshot.
+pub(super) fn stored_form(password: &str, key: Option<IdempotencyKey>) -> Option<Password> {
     let mut stored = NO_MATCH;
     match key {
         Some(key) => stored.salt = *bytes_for(key).last_chunk()?,
         None => getrandom::fill(&mut stored.salt).ok()?,
     }
     let bcrypt = Some(password)
-        .filter(|it| is_for_etcd_too && it.len() <= BCRYPT_BYTES)
+        .filter(|it| it.len() <= BCRYPT_BYTES)
         .and_then(|it| bcrypt::hash_with_salt(it, BCRYPT_COST, stored.salt).ok())
         .map(|hash| hash.to_string());
     Some(Password { bcrypt, ..with_token(stored.salt, &derive_token(password, &stored)?) })

@@ -5,7 +5,6 @@ use quorate_actors::gateway::auth::caller::Caller;
 use quorate_actors::gateway::{Client, WriteId};
 use quorate_etcd::Error;
 use quorate_protocol::wire::client::ErrorCode;
-use quorate_state::feature_levels::V0_5;
 use quorate_state::kv::WriteOp;
 use quorate_state::kv::users::{Password, UserChange, UserOp};
 
@@ -19,7 +18,7 @@ pub(super) async fn rehash(
     old: &Password,
     token: &str,
 ) -> Result<bool, Error> {
-    let bcrypt = old.bcrypt.clone().filter(|_| may_store_bcrypt(call));
+    let bcrypt = old.bcrypt.clone();
     let new = Password { bcrypt, ..passwords::with_token(old.salt, token) };
     let op = UserOp::User(name.to_owned(), UserChange::Rehash(new.clone()));
     // The verified password proves the name, as a certificate would.
@@ -32,9 +31,4 @@ pub(super) async fn rehash(
     let (access, _) = newest(call).await?;
     let stored = access.users().users.get(name).and_then(|user| user.password.as_ref());
     Ok(stored.is_some_and(|stored| stored.token_hash == new.token_hash))
-}
-
-/// Version 0.4.0 accepts no login token of a user that has a bcrypt hash.
-pub(super) fn may_store_bcrypt(call: &Call) -> bool {
-    call.api.gateway.node_status.shared.members_reach(V0_5)
 }

@@ -9,7 +9,6 @@ use quorate_actors::gateway::auth::enable_logins;
 use quorate_actors::runtime::tasks;
 use quorate_actors::shared::settings::RootPassword;
 use quorate_protocol::wire::client::Mode;
-use quorate_state::feature_levels::V0_5;
 use quorate_state::kv::users::{ROOT, UserChange, UserOp};
 use tokio::time::sleep;
 
@@ -51,8 +50,7 @@ async fn step(gateway: &Gateway, password: &str) -> Result<(), String> {
         Some(_) => change(UserChange::Grant(ROOT.to_owned())),
         None => {
             let password = password.to_owned();
-            let is_for_etcd_too = gateway.node_status.members_reach(V0_5);
-            let hash = move || passwords::stored_form(&password, None, is_for_etcd_too);
+            let hash = move || passwords::stored_form(&password, None);
             let stored = tasks::spawn_blocking(hash).await.ok().flatten();
             change(UserChange::Add(Some(stored.ok_or("the password cannot be hashed")?)))
         }

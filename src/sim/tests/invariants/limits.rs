@@ -1,44 +1,13 @@
-//! Versions, tokens, request ids and the cluster's clock: I32 to I35.
+//! Tokens, request ids and the cluster's clock: I33 to I35.
 
 use quorate_protocol::client::Outcome;
-use quorate_protocol::types::StoreId;
-use quorate_protocol::wire::client::{AccessOp, Get, Op, Put, Success, Token, Transaction};
+use quorate_protocol::wire::client::{AccessOp, Get, Op, Success, Token, Transaction};
 
 use super::*;
 use quorate_sim::token_workload::{TOKEN_ADMIN, grant_of, hash};
 
 fn on_failure(op: Op) -> Op {
     Op::Transaction(Transaction { failure: vec![op], ..Transaction::default() })
-}
-
-#[test]
-fn i32_a_new_command_or_field_is_noticed_until_the_last_member_is_upgraded() {
-    let nested = |lease| {
-        let op = WriteOp::from_op(&on_failure(Op::Put(Put { lease, ..Put::default() }))).unwrap();
-        Command::Write { session: 1, id: 1, acked: 0, value_bytes: 1, op }
-    };
-    let clock = |renewed| Command::Clock { advance_ms: 1, renewed };
-    let open = |number| Command::OpenSession { ttl_ms: 1, window: 1, max_sessions: 1, number };
-    let holds = |command: &Command, level| {
-        let mut feed = Feed::of("I32");
-        feed.tell(&Fact::Version { node: NodeId(3), level: 0 }).unwrap();
-        feed.tell(&Fact::Version { node: NodeId(3), level }).unwrap();
-        feed.stage(1, &entries(vec![write(2, 1, &command.encode())])).is_ok()
-    };
-    for old in [nested(0), clock(vec![]), open(0), Command::CloseSession { session: 1 }] {
-        assert!(holds(&old, 0), "{old:?}");
-    }
-    for new in
-        [nested(7), clock(vec![7]), open(7), Command::NameStore { number: StoreId(7), revision: 0 }]
-    {
-        assert!(!holds(&new, 0), "{new:?}");
-        assert!(holds(&new, 1), "{new:?}");
-    }
-    let upfront = quorate_state::kv::Transaction { upfront: Some(vec![]), ..Default::default() };
-    let op = WriteOp::Transaction(Box::new(upfront));
-    let newest = Command::Write { session: 1, id: 1, acked: 0, value_bytes: 1, op };
-    assert!(!holds(&newest, 1));
-    assert!(holds(&newest, 2));
 }
 
 #[test]

@@ -167,8 +167,7 @@ impl Clients {
         let mut chance = Chance::stream(cluster.plan.seed, "heir", id, calls);
         let session = client.session.session();
         let next_id = client.session.next_id();
-        // Nodes of version 0.1.0 rely on the program to hand over an id that is up to date.
-        if !cluster.plan.upgrade_ms.is_empty() || client.will.is_none() && chance.percent(20) {
+        if client.will.is_none() && chance.percent(20) {
             client.will = session.map(|session| Resume { session, next_id });
         }
         client.will.is_some() && chance.below(1_000) < often

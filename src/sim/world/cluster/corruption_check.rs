@@ -111,13 +111,11 @@ impl Cluster {
     }
 
     fn report_state(&mut self, from: NodeId, to: NodeId) {
-        let is_old = self.is_old(from);
-        if self.network.is_cut(from, to) || self.is_old(to) {
+        if self.network.is_cut(from, to) {
             return;
         }
         let Some(sender) = &mut self.machine_mut(from).process else { return };
-        let mut report = sender.shared.comparison.report(sender.reported.entry(to).or_default());
-        report.retain(|_| !is_old);
+        let report = sender.shared.comparison.report(sender.reported.entry(to).or_default());
         let Some(process) = &self.machine(to).process else { return };
         let shared = &process.shared;
         let now = self.machine(to).clock.at(self.now);

@@ -1,8 +1,7 @@
 //! What nodes learn when they connect: each other's disk and version.
 //!
 //! The real handshake identifies a disk by a random number that the disk gets at the node's first
-//! start. An old node runs the same core, but accepts only commands that [`crate::old_reader`] can
-//! decode.
+//! start. An old node runs the same core, but reports the level of version 0.8.0.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,15 +10,12 @@ use quorate_core::feature_levels::Levels;
 use quorate_core::handshake::{Disk, Own, StoreNumber};
 use quorate_core::wire::peer::RefusedWhy;
 use quorate_protocol::types::{Index, Membership, NodeId};
-use quorate_protocol::wire::client::{ErrorCode, Failure, LeaseOp, Op};
-use quorate_state::feature_levels::{LEVEL, V0_1, V0_3, V0_4};
-use quorate_state::kv::{Command, WriteOp};
+use quorate_state::feature_levels::{FLOOR, LEVEL};
 
 use super::Cluster;
 use super::machine::Machine;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
-use crate::old_reader;
 use crate::plan::Power;
 use crate::world::queue::Event;
 
@@ -89,14 +85,9 @@ const RESTART_US: u64 = 50_000;
 pub(crate) struct Versions {
     /// The nodes that are not upgraded yet.
     old: BTreeSet<NodeId>,
-    /// The writes of etcd's API that have passed the check of levels, by session and id.
-    admitted: BTreeSet<(u64, u64)>,
-}
-
-impl Versions {
-    pub(crate) fn was_admitted(&self, request: (u64, u64)) -> bool {
-        self.admitted.contains(&request)
-    }
+    /// Whether an upgraded node has started before it met an old one. It then takes that member for
+    /// one of a new cluster, which has one version.
+    has_strangers: bool,
 }
 
 impl Cluster {
@@ -172,18 +163,13 @@ impl Cluster {
     pub(crate) fn plan_upgrades(&mut self) {
         for (node, at_ms) in (1..=self.plan.nodes).map(NodeId).zip(&self.plan.upgrade_ms) {
             self.versions.old.insert(node);
-            self.observer.tell(self.now, &Fact::Version { node, level: self.plan.old_level });
+            self.observer.tell(self.now, &Fact::Version { node, level: FLOOR });
             self.queue.push(at_ms * 1_000, Event::Upgrade { node });
         }
     }
 
-    /// Whether a node runs version 0.1.0.
-    pub(crate) fn is_old(&self, node: NodeId) -> bool {
-        self.level(node) == V0_1
-    }
-
-    pub(crate) fn level(&self, node: NodeId) -> u64 {
-        if self.versions.old.contains(&node) { self.plan.old_level } else { LEVEL }
+    fn level(&self, node: NodeId) -> u64 {
+        if self.versions.old.contains(&node) { FLOOR } else { LEVEL }
     }
 
     /// Restarts a node with the new version. Nodes that are still old when the faults end stay old.
@@ -203,7 +189,6 @@ impl Cluster {
         if self.versions.old.remove(&node) {
             self.observer.tell(self.now, &Fact::Version { node, level: LEVEL });
             self.exchange_levels(node, node);
-            self.set_applied_summary(node);
         }
     }
 
@@ -218,6 +203,8 @@ impl Cluster {
         levels.restore_common(if is_upgraded { LEVEL } else { machine.common_level });
         levels.learn(node, self.level(node));
         process.shared.change_levels(|known| known.clone_from(&levels));
+        let has_strangers = !self.versions.old.iter().copied().all(has_met);
+        self.versions.has_strangers |= self.level(node) == LEVEL && has_strangers;
     }
 
     /// Both ends of a new connection report their level.
@@ -235,52 +222,16 @@ impl Cluster {
         machine.common_level = process.shared.levels().common();
     }
 
-    /// The failure for a request that this node's own version does not support, if any.
-    pub(crate) fn lacks_feature(&self, node: NodeId, op: &Op, is_etcd: bool) -> Option<Failure> {
-        let is_lacking = if is_etcd {
-            self.level(node) < V0_3
-        } else if matches!(op, Op::Lease(LeaseOp::EndWhenEmpty(_))) {
-            self.level(node) < V0_4
-        } else {
-            self.is_old(node) && !is_in_old_version(op)
-        };
-        is_lacking.then(|| Failure::new(ErrorCode::Unsupported, "not in this version"))
-    }
-
-    /// Checks and counts what the gateway has decided during an upgrade.
-    pub(crate) fn note_admission(
-        &mut self,
-        request: (u64, u64),
-        op: &Op,
-        is_etcd: bool,
-        checked: &Result<(), Failure>,
-    ) {
-        match checked.as_ref().map_err(|failure| failure.code) {
-            Err(ErrorCode::Unsupported) if is_etcd => {
-                self.observer.sometimes(Sometimes::EtcdWriteHeldBack);
-            }
-            Err(ErrorCode::Unsupported) => {
-                assert!(
-                    !is_in_old_version(op),
-                    "an upgrade holds up what both versions can do: {op:?}"
-                );
-                self.observer.sometimes(Sometimes::RefusedDuringUpgrade);
-            }
-            Ok(()) if is_etcd && !self.plan.upgrade_ms.is_empty() => {
-                self.observer.sometimes(Sometimes::EtcdWriteAfterUpgrade);
-                self.versions.admitted.insert(request);
-            }
-            Ok(()) | Err(_) => {}
+    /// Checks that a leader would propose no entry of the newest level while a member is old.
+    pub(crate) fn check_levels(&mut self, leader: NodeId) {
+        let Some(shared) = self.shared(leader) else { return };
+        let old = shared.status().membership.ids().find(|id| self.level(*id) < LEVEL);
+        if let Some(old) = old
+            && !self.versions.has_strangers
+            && shared.members_reach(LEVEL)
+        {
+            self.observer
+                .violated("ASSERT", format!("node {leader} takes node {old} for upgraded"));
         }
-    }
-}
-
-fn is_in_old_version(op: &Op) -> bool {
-    match WriteOp::from_op(op) {
-        Some(op) => {
-            let command = Command::Write { session: 1, id: 1, acked: 0, value_bytes: 1, op };
-            old_reader::read(V0_1, &command.encode()).is_ok()
-        }
-        None => !matches!(op, Op::Lease(_) | Op::Resolve { .. }),
     }
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use quorate_core::gateway::{Rejection, check_proposal};
 use quorate_core::replica::refusals::held_up;
 use quorate_core::replica::{Conditions, Proposal, Yielding};
 use quorate_core::write_order::WritePosition;
@@ -12,7 +11,6 @@ use quorate_protocol::types::{Index, Moment, NodeId, TokenId};
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 use quorate_raft as raft;
 use quorate_raft::Trouble;
-use quorate_state::feature_levels::V0_2;
 use quorate_state::kv::{Command, WriteOp};
 
 use super::Cluster;
@@ -21,7 +19,6 @@ use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::facts::{Fact, Lease};
 use crate::host::{EPOCH_US, Seen};
-use crate::old_reader;
 use crate::world::ending::FOR_GOOD;
 use crate::world::queue::Event;
 
@@ -158,8 +155,9 @@ impl Cluster {
         let interval_ms = self.plan.knobs.clock_interval_ms;
         self.observer.tell(self.now, &Fact::Ticked { node: id, term, interval_ms });
         self.tell_limits_tended(id);
+        self.check_levels(id);
         let mut chance = Chance::stream(self.plan.seed, "reused id", id.0, self.now);
-        if self.calm || self.is_old(id) || chance.below(100) > 0 {
+        if self.calm || chance.below(100) > 0 {
             return;
         }
         let Some((token, session, used)) = self.observer.known().oracle.used_id(chance.draw())
@@ -224,15 +222,6 @@ impl Cluster {
                 self.observer.violated("I51", what);
             }
             self.observer.sometimes(Sometimes::HeldUp);
-        } else if old_reader::read(V0_2, command).is_ok() {
-            // Only a leader that has not caught up may postpone a request. Otherwise clients would
-            // retry for ever.
-            let checked = process.shared.with_upgrade(|it| check_proposal(command, None, it));
-            assert!(
-                checked.map_err(Rejection::into_failure).as_ref() != Err(failure)
-                    || !process.replica.node().has_applied_earlier_terms(),
-                "node {node} neither proposes a request nor refuses it for good"
-            );
         }
     }
 

@@ -430,7 +430,6 @@ impl Machine {
         shared.comparison.resume_copies(&self.compared.copies);
         let config = replica::Config {
             history_bytes: plan.upkeep.history_bytes as u64,
-            starts_times: plan.storage.is_some_and(|storage| storage.has_times),
             retains: plan.storage.is_some(),
             clock_interval: Duration::from_millis(plan.knobs.clock_interval_ms),
             held_bytes: plan.knobs.uncommitted_bytes,
@@ -471,7 +470,6 @@ impl Machine {
             priority: self.priority,
             lease_reads: knobs.lease_reads,
             announce_pause: knobs.announce_commits.then_some(Config::ANNOUNCE_PAUSE),
-            quiet_followers: knobs.quiet_followers,
             ..Config::new(self.id, seed)
         }
     }

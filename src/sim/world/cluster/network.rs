@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use quorate_core::wire::peer;
 use quorate_protocol::types::{Entry, NodeId};
 use quorate_raft::{AppendOutcome, Input, Message};
-use quorate_state::feature_levels::V0_3;
 
 use super::Cluster;
 use crate::chance::Chance;
@@ -394,7 +393,7 @@ impl Cluster {
     /// messages.
     pub(crate) fn overtake(&mut self, from: NodeId, to: NodeId, message: Message) {
         let is_open = self.network.link(to, from).is_some_and(|link| link.connected);
-        if !is_open || self.network.is_cut(from, to) || self.level(to) < V0_3 {
+        if !is_open || self.network.is_cut(from, to) {
             return;
         }
         let disks = self.disks(from, to);

@@ -49,7 +49,7 @@ pub(crate) struct Process {
     pub(crate) refuses_requests: bool,
     /// See [`Fact::Admits`](crate::facts::Fact::Admits).
     pub(crate) has_followed: bool,
-    /// False in a run without small limits, and on a node of an older version.
+    /// False in a run without small limits.
     pub(crate) has_quota: bool,
     /// Whether watches are catching up from the history, one part at a time.
     pub(crate) catches_up: bool,

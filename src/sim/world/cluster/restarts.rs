@@ -4,11 +4,9 @@
 use quorate_core::applied_watermark::{Applied, AppliedWatermark, DurableIn, SYNC_INTERVAL};
 use quorate_core::fs::memory::Faults;
 use quorate_core::replica::{AppliedSummary, Shared};
-use quorate_core::store_presence::StoreBegins;
 use quorate_protocol::store::StoreError;
-use quorate_protocol::types::{Index, NodeId};
+use quorate_protocol::types::NodeId;
 use quorate_raft::Input;
-use quorate_state::feature_levels::V0_4;
 
 use super::Cluster;
 use super::machine::Started;
@@ -262,13 +260,13 @@ impl Cluster {
         true
     }
 
-    /// The applied watermark of a running node. Older versions have none.
+    /// The applied watermark of a running node.
     fn watermark(&self, node: NodeId) -> AppliedWatermark {
-        let process = self.machine(node).process.as_ref().filter(|_| self.level(node) >= V0_4);
+        let process = self.machine(node).process.as_ref();
         process.map(|process| process.watermark).unwrap_or_default()
     }
 
-    /// Updates a node's applied summary. Call this when its state or its version has changed.
+    /// Updates a node's applied summary. Call this when its state has changed.
     pub(crate) fn set_applied_summary(&self, node: NodeId) {
         if let Some(process) = &self.machine(node).process {
             let mut mark = AppliedSummary::of(&process.state, self.watermark(node));
@@ -288,17 +286,13 @@ impl Cluster {
             && shared.store_begins().may_record(record.1.entry.index)
             && shared.require_trust().is_ok();
         self.serves(node);
-        if may_record && self.level(node) >= V0_4 {
+        if may_record {
             self.machine_mut(node).watermark_file.0.push(record);
         }
     }
 
     /// Makes a starting node apply its log up to its applied watermark.
     pub(crate) fn replay_to_watermark(&mut self, node: NodeId) {
-        // Older versions take any state for the store.
-        if let Some(shared) = self.shared(node).filter(|_| self.level(node) < V0_4) {
-            shared.set_store_begins(StoreBegins::At(Index(0)));
-        }
         self.show_state(node, DurableIn::Log);
         let Some(process) = &self.machine(node).process else { return };
         let watermark = self.watermark(node);

@@ -10,7 +10,6 @@ use quorate_core::replica;
 use quorate_protocol::types::{Index, NodeId};
 use quorate_protocol::wire::client::Failure;
 use quorate_raft::{Fetch, Input, Install, LogStore};
-use quorate_state::feature_levels::V0_4;
 use quorate_state::kv::{Changes, Claim, Command, Repack, StateMachine};
 
 use super::Cluster;
@@ -331,13 +330,10 @@ impl Cluster {
                 bytes => bytes,
             },
         };
-        let is_able = self.level(node) >= V0_4;
         let Some(process) = &mut self.machine_mut(node).process else { return };
-        process.has_quota = is_able;
+        process.has_quota = true;
         process.replica.host().is_disk_full = false;
-        if is_able {
-            process.shared.change_capacities(|all| *all = Capacities::new(node, own, policy));
-        }
+        process.shared.change_capacities(|all| *all = Capacities::new(node, own, policy));
 
         self.observer.tell(self.now, &Fact::QuotaSet { node, capacity: own, policy });
     }
@@ -391,7 +387,7 @@ impl Cluster {
     /// Call this after the tick of a leader that has applied all earlier terms.
     pub(super) fn tell_limits_tended(&mut self, node: NodeId) {
         let process = self.machines.get(&node).and_then(|it| it.process.as_ref());
-        if let Some(process) = process.filter(|it| it.has_quota && it.shared.allows_everything()) {
+        if let Some(process) = process.filter(|it| it.has_quota) {
             let status = &*process.shared.status();
             let uncounted_bytes = process.shared.applied_summary().summary.uncounted_reply_bytes;
             self.observer.tell(self.now, &Fact::LimitsTended { status, uncounted_bytes });

@@ -136,7 +136,7 @@ impl Cluster {
         }
         self.aim_read(node);
         self.aim_read(chance.pick(&self.ids()));
-        if self.plan.upgrade_ms.is_empty() && chance.percent(30) {
+        if chance.percent(30) {
             let question = self.aimed_question();
             self.step(node, Input::Renew(vec![(AIMED, question)]));
         }
@@ -177,7 +177,6 @@ impl Cluster {
         let execution = self.observer.known().oracle.at(entry.index.0);
         if let Payload::Command(command) = &entry.payload
             && execution.is_some_and(|it| it.fresh && it.session != 0)
-            && self.plan.upgrade_ms.is_empty()
         {
             self.aim.executed = Some(command.clone());
         }

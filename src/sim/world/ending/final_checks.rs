@@ -45,12 +45,6 @@ impl World {
         for id in core {
             let machine = self.cluster.machines.get_mut(id);
             let Some(process) = machine.and_then(|it| it.process.as_mut()) else { continue };
-            // Until an upgrade is complete each node keeps a history of its own.
-            if !self.cluster.plan.upgrade_ms.is_empty()
-                && process.state.history().shared_bound().is_none()
-            {
-                continue;
-            }
             let oldest = process.state.history().oldest();
             process.state.open_history(oldest);
             let events = process.state.history().from(oldest);

@@ -64,7 +64,6 @@ impl World {
     fn has_steady_links(&self) -> bool {
         let plan = &self.cluster.plan;
         plan.ending == Ending::All
-            && plan.upgrade_ms.is_empty()
             && plan.knobs.election_timeout_ms >= 5 * plan.knobs.heartbeat_ms
             && plan.network.jitter_us <= 5_000
             && plan.clock_rates.iter().all(|rate| (900_000..=1_100_000).contains(rate))

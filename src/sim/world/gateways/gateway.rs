@@ -291,8 +291,9 @@ impl Gateway {
         scene.checks.note_write_delay(status.write_delay);
         let is_closing =
             self.id == STOPPING && now >= STOP_BEGINS && self.forwarder.wind_down() == 0;
-        let mut effects =
-            self.forwarder.drain(now, route, || SessionId::new(drawn(scene.chance.draw())));
+        let mut effects = self.forwarder.drain(now, route, || {
+            SessionId::new(drawn(scene.chance.draw())).expect("a drawn number is not 0")
+        });
         if is_closing && now == STOP_BEGINS {
             // The first closes are lost, so only their repetition satisfies F1.
             effects.requests.clear();

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::replica::{Outcome, Shared};
+use quorate_core::replica::Outcome;
 use quorate_protocol::types::{Index, NodeId, SessionId};
 use quorate_protocol::wire::client::{ErrorCode, Failure, Hello, OpResult, Success, Welcome};
 use quorate_state::kv::{Command, drawn, session_lifetime_ms};
@@ -78,17 +78,12 @@ impl Server<'_> {
         if session == Some(0) {
             return self.greet_without_session(conn, node);
         }
-        if session.is_some() && self.cluster.is_old(node) {
-            self.cluster.observer.sometimes(Sometimes::ResumedAtAnOldNode);
-        }
-        let is_numbered = self.cluster.shared(node).is_some_and(Shared::numbers_sessions);
         let knobs = &self.cluster.plan.knobs;
         let interval = Duration::from_millis(knobs.clock_interval_ms);
         let (command, session) = match session {
             None | Some(0) => {
                 let number =
                     drawn(Chance::stream(self.cluster.plan.seed, "session", conn, 0).draw());
-                let number = if is_numbered { number } else { 0 };
                 // The probe gets one extra session, because the other clients may hold all the rest
                 // for ever.
                 let is_probe =
@@ -123,13 +118,9 @@ impl Server<'_> {
         conn: u64,
         node: NodeId,
         session: u64,
-        index: Index,
         result: OpResult,
     ) -> OpResult {
-        let session = if session == 0 { index.0 } else { session };
         let state = self.cluster.machine(node).process.as_ref().map(|process| &process.state);
-        // Version 0.1.0 does not say which ids were used.
-        let state = state.filter(|_| !self.cluster.is_old(node));
         // The session may have expired right after its keep-alive.
         let recalls = |_| {
             state
@@ -245,7 +236,7 @@ impl Server<'_> {
         match *reply {
             Reply::Client { conn: (conn, _), id, .. } => {
                 if !self.send_back(conn, id, index, &result) {
-                    self.answer_entry(node, conn, id, index, result);
+                    self.answer_entry(node, conn, id, result);
                 }
             }
             Reply::Forwarded(sender) => {
@@ -269,18 +260,11 @@ impl Server<'_> {
     }
 
     /// Answers a request that needed a log entry.
-    pub(crate) fn answer_entry(
-        &mut self,
-        node: NodeId,
-        conn: u64,
-        id: u64,
-        index: Index,
-        result: OpResult,
-    ) {
+    pub(crate) fn answer_entry(&mut self, node: NodeId, conn: u64, id: u64, result: OpResult) {
         let state = self.cluster.conns.get(&conn).map(|known| known.state);
         let result = match state {
             Some(ConnState::Greeting(session)) if id == 0 => {
-                self.greeted(conn, node, session, index, result)
+                self.greeted(conn, node, session, result)
             }
             Some(ConnState::New | ConnState::Greeting(_) | ConnState::Open(_)) | None => result,
         };

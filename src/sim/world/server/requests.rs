@@ -206,11 +206,7 @@ impl Server<'_> {
         let mut chance = Chance::stream(self.cluster.plan.seed, "etcd", session, id);
         let is_etcd = chance.percent(self.cluster.plan.etcd_percent);
         let translated = if is_etcd { translate(op, &mut chance) } else { None };
-        let is_translated = translated.is_some();
-        let checked = match self.cluster.lacks_feature(node, op, is_translated) {
-            Some(failure) => Err(failure),
-            None => self.ask_gateway(conn, node, (session, id), op, translated),
-        };
+        let checked = self.ask_gateway(conn, node, op, translated);
         let is_too_new = checked.as_ref().is_err_and(|it| it.code == ErrorCode::Unsupported);
         if is_too_new {
             self.cluster.observer.tell(self.cluster.now, &Fact::TooNew { session, id });
@@ -222,7 +218,6 @@ impl Server<'_> {
         &mut self,
         conn: u64,
         node: NodeId,
-        request: (u64, u64),
         op: &Op,
         translated: Option<WriteOp>,
     ) -> Result<Option<WriteOp>, Failure> {
@@ -231,15 +226,11 @@ impl Server<'_> {
         let ends_at = self.limited_token(conn).map(|token| token.ends_at).filter(|end| *end != 0);
         let way = self.way(conn);
         let limits = &self.cluster.limits();
-        // When a node resends a write of etcd's API, it does not check the members' level again.
-        let is_resent = translated.is_some() && self.cluster.versions.was_admitted(request);
-        let skips_levels = is_resent || self.cluster.is_old(node);
         let rights = own.as_ref().unwrap_or(all);
         let is_translated = translated.is_some();
         let write = translated.or_else(|| WriteOp::from_op(op));
         let shared = self.cluster.shared(node).expect("a node that takes a request runs");
         let checked = shared.with_upgrade(|upgrade| {
-            let upgrade = upgrade.filter(|_| !skips_levels);
             let admission = Admission {
                 way,
                 name: "client",
@@ -252,14 +243,13 @@ impl Server<'_> {
             match &write {
                 // A translation may widen a comparison beyond the token's keys. Leave that check to
                 // the state machine, so that the oracle can verify it there.
-                Some(write) if is_translated => Admission { upgrade: None, ..admission }
+                Some(write) if is_translated => admission
                     .other(op)
                     .and_then(|()| Admission { rights: all, ..admission }.write(write)),
                 Some(write) => admission.write(write),
                 None => admission.other(op),
             }
         });
-        self.cluster.note_admission(request, op, is_translated, &checked);
         checked.map(|()| write)
     }
 

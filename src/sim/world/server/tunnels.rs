@@ -14,7 +14,6 @@ use quorate_core::wire::forward::{Answer, Decoder, Encoder, Request, shorten};
 use quorate_protocol::types::{Entry, Index, Moment, NodeId, Term};
 use quorate_protocol::wire::client::{OpResult, Relay, Success};
 use quorate_raft::Input;
-use quorate_state::feature_levels::V0_3;
 use quorate_state::kv::ReadOp;
 
 use super::Server;
@@ -127,7 +126,7 @@ impl Server<'_> {
         session: Option<u64>,
         wish: Option<Relay>,
     ) {
-        let Some(wish) = wish.filter(|_| self.cluster.level(node) >= V0_3) else {
+        let Some(wish) = wish else {
             return self.enter(conn, node, session);
         };
         // A client with `Relay::Never` does not wait for a tunnel: it only wants signs of life.
@@ -198,10 +197,7 @@ impl Server<'_> {
             && self.cluster.machine(node).process.as_ref().is_some_and(|process| {
                 Moment(self.cluster.now) >= process.relays.suspended_until
                     && process.state.store().is_known()
-                    && process
-                        .status
-                        .leader
-                        .is_some_and(|leader| self.cluster.level(leader) >= V0_3)
+                    && process.status.leader.is_some()
             })
     }
 
@@ -316,7 +312,7 @@ impl Server<'_> {
             if result.is_ok() && id > 0 {
                 self.cluster.observer.sometimes(Sometimes::Relayed);
             }
-            self.answer_entry(node, conn, id, index, result);
+            self.answer_entry(node, conn, id, result);
         }
     }
 

@@ -101,8 +101,6 @@ pub struct Reach {
     pub bound: Option<u64>,
     /// See [`History::retention`].
     pub retention: Option<Retention>,
-    /// Whether changes get a time.
-    pub has_times: bool,
 }
 
 pub(in crate::kv) fn second_of(clock_ms: u64) -> u32 {
@@ -130,7 +128,6 @@ impl History {
             is_cut: self.oldest() > self.compacted.unwrap_or(0).max(self.begun_after + 1),
             bound: self.shared_bound(),
             retention: self.retention(),
-            has_times: self.timeline.is_some(),
         }
     }
 

@@ -56,12 +56,6 @@ impl Outline {
         self.state.access()
     }
 
-    /// Whether a prefix has a quota, so that version 0.4.0 cannot read the state.
-    #[must_use]
-    pub fn has_quotas(&self) -> bool {
-        !self.state.data().quotas().is_empty()
-    }
-
     /// See [`StateMachine::keys_hash`].
     #[must_use]
     pub fn keys_hash(&self) -> u64 {

@@ -10,7 +10,6 @@ use quorate_protocol::wire::client::{Failure, Get, Lease, OpResult, Range};
 
 use super::StateMachine;
 use crate::fair_shares::{Shareholder, Shares};
-use crate::feature_levels::{V0_2, V0_3, V0_4, V0_5, V0_8};
 use crate::kv::access::Access;
 use crate::kv::clock_proposer::Timed;
 use crate::kv::command::write::WriteOp;
@@ -149,22 +148,6 @@ impl StateMachine {
     #[must_use]
     pub fn expired_keys(&self) -> u64 {
         self.expired_keys
-    }
-
-    /// The level that a version needs to read a checkpoint of this state. The entries that raised
-    /// this level may be gone, for example after a snapshot.
-    #[must_use]
-    pub fn stored_level(&self) -> u64 {
-        let history = self.history();
-        let has_limits = self.sessions.reply_limit() != 0 || !self.data.quotas().is_empty();
-        let needs = [
-            (self.access.has_resources(), V0_8),
-            (has_limits || history.stores_lost_value(), V0_5),
-            (history.retention().is_some() || history.time_ms().is_some(), V0_4),
-            (self.copy().is_some() || self.access.users().has_bcrypt(), V0_4),
-            (!self.access.users().is_unused(), V0_3),
-        ];
-        needs.into_iter().find(|(is_used, _)| *is_used).map_or(V0_2, |(_, level)| level)
     }
 
     /// Whether this state was restored and still has the backup's revision.

@@ -294,15 +294,13 @@ fn entries_that_older_nodes_admitted_keep_their_effect() {
 }
 
 #[test]
-fn a_token_for_one_lock_needs_version_0_8_0_and_cannot_revoke_a_nested_lock() {
+fn a_token_for_one_lock_cannot_revoke_a_nested_lock() {
     use quorate_protocol::wire::client::rights::ResourceKind;
     let mut replica = Replica::default();
     let grant = Grant { role: Role::Writer, prefixes: vec![ResourceKind::Lock.only("a").unwrap()] };
     let token = Token { name: "a".to_owned(), grant, ends_at: 0 };
     replica.access(AccessOp::Create { token, hash: [1; 32] }).unwrap();
     let token = replica.state.applied().0;
-    let levels = [replica.state.used_level(), replica.state.stored_level()];
-    assert_eq!(levels, [crate::feature_levels::V0_8; 2]);
     for (lease, key, is_own) in [(1, "lock/a/1", true), (2, "lock/a/b/2", false)] {
         replica.write(WriteOp::GrantLease { lease, ttl_ms: 9_000 }).unwrap();
         let (key, value) = (bytes(key), bytes(""));

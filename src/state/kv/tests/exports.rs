@@ -61,7 +61,6 @@ fn an_outline_knows_all_that_a_restore_asks_of_the_state() {
     let outline = || Outline::of(&state).unwrap();
     assert_eq!((outline().summary(), outline().position()), (state.summary(), state.position()));
     assert_eq!(Ok(outline().keys_hash()), state.keys_hash(0));
-    assert!(outline().has_quotas() && !Outline::of(&StateMachine::new()).unwrap().has_quotas());
     let facts = |it: Outline| {
         (
             it.oldest_revision(),

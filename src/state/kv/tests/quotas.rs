@@ -1,7 +1,6 @@
 //! The quotas of prefixes.
 
 use super::*;
-use crate::feature_levels::{V0_5, of_command, of_write};
 use crate::kv::Jump;
 
 fn quota(prefix: &str, limit: u64) -> WriteOp {
@@ -86,13 +85,9 @@ fn quotas_are_hashed_stored_and_restored_and_follow_keys_that_expire() {
 }
 
 #[test]
-fn a_quota_needs_a_prefix_and_members_of_this_version() {
+fn a_quota_needs_a_prefix() {
     let refused = Replica::default().write(quota("", 1));
     assert_eq!(code(&refused), Some(ErrorCode::BadRequest));
-    assert_eq!(
-        [of_write(&quota("a", 1)), of_command(&Command::LimitReplies { bytes: 1 })],
-        [V0_5; 2]
-    );
 }
 
 #[test]

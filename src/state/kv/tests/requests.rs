@@ -7,7 +7,7 @@ use quorate_protocol::wire::client::{
 };
 
 use super::*;
-use crate::feature_levels::{V0_1, V0_2, V0_3, V0_4, of_command};
+use crate::feature_levels::{V0_8, of_command};
 use crate::kv::copy::{CopyOp, CopyStep, Version};
 use crate::kv::{RangeCompare, ReadOp, Scan, Selection, Step, Transaction};
 
@@ -119,21 +119,20 @@ fn a_write_is_long_work_by_the_keys_that_it_visits() {
 }
 
 #[test]
-fn a_command_needs_the_version_of_its_newest_part() {
-    let open = |number| Command::OpenSession { ttl_ms: 1, window: 1, max_sessions: 1, number };
-    let name = |revision| Command::NameStore { number: Default::default(), revision };
-    let clock = |renewed| Command::Clock { advance_ms: 1, renewed };
-    let old = if_a_exists(vec![put("a", ""), clear("a".into())], vec![]);
-    for (level, commands) in [
-        (V0_1, vec![open(0), clock(vec![]), sessionless(old)]),
-        (V0_2, vec![open(1), clock(vec![1]), name(0), sessionless(lend("a", 1))]),
-        (
-            V0_3,
-            vec![sessionless(comparing("a".into(), 1)), sessionless(steps(vec![Step::Abort(1)]))],
-        ),
-        (V0_4, vec![name(1), sessionless(steps(vec![Step::LiftLimits]))]),
+fn the_commands_of_version_0_8_0_enter_the_log_while_a_member_runs_it() {
+    let by_token = Command::By { token: 1, command: Box::new(sessionless(lend("a", 1))) };
+    for command in [
+        Command::OpenSession { ttl_ms: 1, window: 1, max_sessions: 1, number: 1 },
+        Command::NameStore { number: Default::default(), revision: 1 },
+        Command::Clock { advance_ms: 1, renewed: vec![1] },
+        Command::Time { unix_ms: 1 },
+        Command::LimitReplies { bytes: 1 },
+        by_token,
+        sessionless(if_a_exists(vec![put("a", ""), clear("a".into())], vec![])),
+        sessionless(comparing("a".into(), 1)),
+        sessionless(steps(vec![Step::Abort(1), Step::LiftLimits])),
     ] {
-        commands.iter().for_each(|it| assert_eq!(of_command(it), level, "{it:?}"));
+        assert_eq!(of_command(&command), V0_8, "{command:?}");
     }
 }
 

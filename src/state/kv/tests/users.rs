@@ -5,7 +5,6 @@ use quorate_protocol::wire::client::rights::Need;
 use quorate_protocol::wire::client::{AccessOp, Grant, Mode, Token};
 
 use super::*;
-use crate::feature_levels::{V0_2, V0_3, V0_4};
 use crate::kv::users::{
     Keys, Password, Permission, Refusal, RoleChange, UserChange, UserOp, Users,
 };
@@ -160,30 +159,4 @@ fn the_newest_change_of_access_is_found_only_among_unapplied_entries() {
     let entries = [(1, change()), (2, change()), (3, put("a", ""))].map(entry);
     let newest = |applied| newest_access(&entries, Index(applied)).map(|it| it.index.0);
     assert_eq!([0, 1, 2].map(newest), [Some(2), Some(2), None]);
-}
-
-#[test]
-fn a_state_needs_the_version_of_the_newest_thing_that_it_stores() {
-    let add =
-        |password| sessionless(WriteOp::Users(Box::new(user("ann", UserChange::Add(password)))));
-    for (command, level) in [
-        (sessionless(put("a", "")), V0_2),
-        (add(None), V0_3),
-        (add(Some(password(1, 1, true))), V0_4),
-        (Command::Time { unix_ms: 1_000 }, V0_4),
-        (Command::Retain(Default::default()), V0_4),
-        (Command::LimitReplies { bytes: 1 }, crate::feature_levels::V0_5),
-        (
-            sessionless(WriteOp::SetQuota { prefix: bytes("a"), bytes: 1 }),
-            crate::feature_levels::V0_5,
-        ),
-    ] {
-        let mut replica = Replica::after([]);
-        replica.apply(&command).unwrap();
-        assert_eq!(
-            [replica.state.stored_level(), replica.state.used_level()],
-            [level; 2],
-            "{command:?}"
-        );
-    }
 }

@@ -60,12 +60,6 @@ impl Users {
     /// The number of the first user that is copied from another store. No log index gets this high.
     pub const FIRST_COPIED: u64 = 1 << 48;
 
-    /// Whether a user still has the password hash that etcd made.
-    #[must_use]
-    pub fn has_bcrypt(&self) -> bool {
-        self.users.values().filter_map(|user| user.password.as_ref()).any(|it| it.bcrypt.is_some())
-    }
-
     pub(super) fn is_unused(&self) -> bool {
         *self == Self::default()
     }

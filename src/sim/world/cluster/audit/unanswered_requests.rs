@@ -175,10 +175,7 @@ impl Cluster {
     /// Notes the answer to a command or to an operator.
     pub(crate) fn note_reply(&mut self, node: NodeId, reply: &Reply, outcome: &Outcome) {
         let Some(request) = Request::of(reply) else { return };
-        // While a member runs version 0.1.0, clients resend a write that lacked space.
-        let is_upgraded = self.plan.upgrade_ms.is_empty();
-        let is_final =
-            |it: &Failure| outcome.index > Index(0) || is_upgraded && it.is_out_of_space();
+        let is_final = |it: &Failure| outcome.index > Index(0) || it.is_out_of_space();
         let refusal = outcome.result.as_ref().err().filter(|it| !is_final(it));
         let Some(process) = &mut self.machine_mut(node).process else { return };
         if let (Request::Command(conn, id), None) = (request, refusal) {
@@ -218,7 +215,7 @@ impl Cluster {
             ErrorCode::Overloaded => has_room && failure.message.contains("too much waiting"),
             _ => false,
         };
-        if is_needless && self.plan.upgrade_ms.is_empty() {
+        if is_needless {
             let what = format!("the cluster is well, and node {node} answers: {failure}");
             self.observer.violated("I51", what);
         }
