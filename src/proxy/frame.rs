@@ -2,10 +2,13 @@
 //! frames, reading a payload, and building a frame.
 
 use std::fmt::Write;
+use std::io::Cursor;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_core::wire::peer::{decode_messages, encode_message};
 use quorate_raft::Message;
+use tokio_tungstenite::tungstenite::protocol::frame::FrameHeader;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::{Data, OpCode};
 
 /// A whole frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,29 +18,25 @@ pub struct Frame {
     /// Where the payload begins.
     header: usize,
     mask: Option<[u8; 4]>,
-    opcode: u8,
+    is_data: bool,
 }
 
 impl Frame {
-    /// Removes the first frame from a buffer, if the frame is complete.
+    /// Removes the first frame from a buffer, if the frame is complete. After an invalid header it
+    /// takes all bytes, for the receiver to refuse.
     pub fn take(buffer: &mut BytesMut) -> Option<Self> {
-        let first = *buffer.first()?;
-        let second = *buffer.get(1)?;
-        let (length, mut header) = match second & 0x7f {
-            126 => (u64::from(u16::from_be_bytes(part(buffer, 2)?)), 4),
-            127 => (u64::from_be_bytes(part(buffer, 2)?), 10),
-            short => (u64::from(short), 2),
+        let mut cursor = Cursor::new(&buffer[..]);
+        let Ok(parsed) = FrameHeader::parse(&mut cursor) else {
+            let bytes = buffer.split().freeze();
+            return Some(Self { bytes, header: 0, mask: None, is_data: false });
         };
-        let mut mask = None;
-        if second & 0x80 != 0 {
-            mask = Some(part(buffer, header)?);
-            header += 4;
-        }
+        let (FrameHeader { opcode, mask, .. }, length) = parsed?;
+        let header = usize::try_from(cursor.position()).ok()?;
         let end = usize::try_from(length).ok()?.checked_add(header)?;
         let is_whole = buffer.len() >= end;
         is_whole.then(|| {
             let bytes = buffer.split_to(end).freeze();
-            Self { bytes, header, mask, opcode: first & 0x0f }
+            Self { bytes, header, mask, is_data: matches!(opcode, OpCode::Data(_)) }
         })
     }
 
@@ -45,41 +44,33 @@ impl Frame {
     /// endpoints close the connection if a record is lost, changed or reordered.
     pub fn take_record(buffer: &mut BytesMut) -> Option<Self> {
         let header = 5;
-        let end = header + usize::from(u16::from_be_bytes(part(buffer, 3)?));
+        let end = header + usize::from(u16::from_be_bytes(*buffer.get(3..)?.first_chunk()?));
         let is_whole = buffer.len() >= end;
         is_whole.then(|| {
             let bytes = buffer.split_to(end).freeze();
-            Self { bytes, header, mask: None, opcode: 2 }
+            Self { bytes, header, mask: None, is_data: true }
         })
     }
 
     /// Builds a frame that holds one binary message.
+    ///
+    /// # Panics
+    /// Never: writing into memory cannot fail.
     #[must_use]
     pub fn binary(payload: &[u8], mask: Option<[u8; 4]>) -> Self {
         let mut out = BytesMut::with_capacity(payload.len() + 14);
-        out.put_u8(0x82);
-        let masked = if mask.is_some() { 0x80 } else { 0 };
-        match (u8::try_from(payload.len()), u16::try_from(payload.len())) {
-            (Ok(short), _) if short < 126 => out.put_u8(masked | short),
-            (_, Ok(middle)) => {
-                out.put_u8(masked | 126);
-                out.put_u16(middle);
-            }
-            _ => {
-                out.put_u8(masked | 127);
-                out.put_u64(payload.len() as u64);
-            }
-        }
-        out.extend_from_slice(&mask.unwrap_or_default()[..if mask.is_some() { 4 } else { 0 }]);
+        FrameHeader { opcode: OpCode::Data(Data::Binary), mask, ..FrameHeader::default() }
+            .format(payload.len() as u64, &mut (&mut out).writer())
+            .expect("writes into memory cannot fail");
         let header = out.len();
         out.extend_from_slice(&masked_with(payload, mask));
-        Self { bytes: out.freeze(), header, mask, opcode: 2 }
+        Self { bytes: out.freeze(), header, mask, is_data: true }
     }
 
     /// Whether this is a data frame rather than a control frame.
     #[must_use]
     pub fn is_data(&self) -> bool {
-        self.opcode < 8
+        self.is_data
     }
 
     /// The unmasked payload.
@@ -147,10 +138,6 @@ impl Write for Name {
     }
 }
 
-fn part<const N: usize>(buffer: &BytesMut, at: usize) -> Option<[u8; N]> {
-    buffer.get(at..at + N)?.try_into().ok()
-}
-
 fn masked_with(payload: &[u8], mask: Option<[u8; 4]>) -> Vec<u8> {
     let mut bytes = payload.to_vec();
     let Some(mask) = mask else { return bytes };
@@ -187,6 +174,13 @@ mod tests {
                 assert_eq!(taken, frame);
             }
         }
+    }
+
+    #[test]
+    fn bytes_with_an_invalid_header_are_passed_on_unchanged() {
+        let mut buffer = BytesMut::from(&b"\x83\x05ab"[..]);
+        assert_eq!(Frame::take(&mut buffer).unwrap().bytes, b"\x83\x05ab"[..]);
+        assert!(buffer.is_empty());
     }
 
     #[test]

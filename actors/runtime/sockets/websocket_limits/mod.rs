@@ -200,6 +200,8 @@ enum Refused {
     TooLong(u64),
     /// The limit shared by all connections was reached.
     Crowded,
+    /// A header has a reserved opcode.
+    Invalid,
 }
 
 impl Stream for Guarded {
@@ -210,7 +212,7 @@ impl Stream for Guarded {
         if limit.exceeded().is_some() || limit.crowded() {
             return Poll::Ready(None);
         }
-        let polled = Pin::new(inner).poll_next(context);
+        let polled = Pin::new(&mut *inner).poll_next(context);
         // End the stream normally. On this error, actix-ws would drop the messages that arrived
         // with the end of the stream, and a client's last message is often `bye`.
         let is_client = held.arriving.is_some();
@@ -229,6 +231,8 @@ impl Stream for Guarded {
                     limit.0.crowded.set(true);
                     return Poll::Ready(None);
                 }
+                // The codec gets this last chunk, so that it reports the protocol error.
+                Err(Refused::Invalid) => *inner = dev::Payload::None,
             }
         }
         polled

@@ -3,7 +3,11 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::{Arriving, FrameLimit, Headers, Refused, Reservation};
+use actix_web::dev::Payload;
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+
+use super::{Arriving, FrameLimit, Guarded, Headers, Refused, Reservation};
 
 fn frame(length: usize, masked: bool) -> Vec<u8> {
     let mut out = vec![0x82];
@@ -42,10 +46,32 @@ fn frames_of_every_size_pass_however_they_are_cut() {
 #[test]
 fn a_header_that_announces_too_much_ends_it_at_once() {
     let mut headers = Headers::default();
-    let terabyte = [&[0x82u8, 0xff][..], &(1u64 << 40).to_be_bytes()].concat();
+    let terabyte = [&[0x82u8, 0xff][..], &(1u64 << 40).to_be_bytes(), &[0; 4]].concat();
     let mut held = Reservation::default();
     assert_eq!(headers.pass(&frame(10, true), 100, &mut held), Ok(()));
     assert_eq!(headers.pass(&terabyte, 100, &mut held), Err(Refused::TooLong(1 << 40)));
+}
+
+#[actix_rt::test]
+async fn after_an_invalid_header_the_codec_gets_no_further_chunk() {
+    let invalid = Bytes::from_static(&[0x83, 0x80, 0, 0, 0, 0]);
+    let chunks = [invalid.clone(), frame(10, true).into()];
+    let guarded = Guarded {
+        inner: Payload::Stream { payload: Box::pin(stream::iter(chunks.map(Ok))) },
+        limit: FrameLimit::new(100),
+        headers: Headers::default(),
+        held: Reservation::default(),
+    };
+    assert_eq!(guarded.map(Result::unwrap).collect::<Vec<_>>().await, [invalid]);
+}
+
+#[test]
+fn an_empty_last_fragment_releases_its_message() {
+    let arriving = Arriving::new(0);
+    let mut held = Reservation::among(&arriving);
+    let message = [&[0x02], &frame(60, true)[1..], &[0x80, 0x80, 0, 0, 0, 0]].concat();
+    assert_eq!(Headers::default().pass(&message, 100, &mut held), Ok(()));
+    assert_eq!(arriving.held.load(Ordering::Relaxed), 0);
 }
 
 #[test]
