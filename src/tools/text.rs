@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use jiff::{Span, SpanRelativeTo};
 use quorate_actors::runtime::logging::is_unprintable;
 
 /// Escapes a name, a key or a value for a terminal: printable text is kept, and other bytes become `\xNN`.
@@ -49,13 +50,10 @@ pub fn printable(text: &str) -> String {
 /// Quotes a word for a command that the user is advised to run, unless no shell would change it.
 #[must_use]
 pub fn shell_word(word: &str) -> String {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "_-./:,@%+=".contains(letter);
-    if !word.is_empty() && word.chars().all(is_plain) {
-        word.to_owned()
-    } else if word.contains(is_unprintable) {
-        format!("$'{}'", escape(word.as_bytes()).replace('\'', "\\'"))
-    } else {
-        format!("'{}'", word.replace('\'', "'\\''"))
+    match shlex::try_quote(word) {
+        Ok(quoted) if !word.contains(is_unprintable) => quoted.into_owned(),
+        // Inside plain quotes, such a character would reach the terminal as it is.
+        _ => format!("$'{}'", escape(word.as_bytes()).replace('\'', "\\'")),
     }
 }
 
@@ -66,27 +64,14 @@ pub fn is_utf16(head: &[u8]) -> bool {
     marked || (head.len() >= 4 && (zeros(0) || zeros(1)))
 }
 
-/// Parses a duration into milliseconds: `10s`, `5m`, `2h`, `1d`, `250ms` or `250`.
+/// Parses a duration into milliseconds: `10s`, `1h30m`, `1d`, `250ms` or `250`.
 ///
 /// # Errors
 /// If the word is not a duration above zero.
 pub fn milliseconds(word: &str) -> Result<u64, String> {
-    let digits = word.trim_end_matches(|letter: char| letter.is_ascii_alphabetic());
-    let scale = match word.strip_prefix(digits) {
-        Some("" | "ms") => 1,
-        Some("s") => 1_000,
-        Some("m") => 60_000,
-        Some("h") => 3_600_000,
-        Some("d") => 86_400_000,
-        _ => 0,
-    };
-    let number = digits.parse::<u64>().ok().and_then(|number| number.checked_mul(scale));
-    let is_time = scale != 0 && !digits.is_empty() && digits.bytes().all(|it| it.is_ascii_digit());
-    match number {
-        Some(time @ 1..) => Ok(time),
-        Some(0) if is_time => Err("the time must be longer than 0".to_owned()),
-        None if is_time => Err("the time is too long".to_owned()),
-        _ => Err("write a time such as 250ms, 10s, 5m, 2h or 1d".to_owned()),
+    match waiting(word)? {
+        0 => Err("the time must be longer than 0".to_owned()),
+        time => Ok(time),
     }
 }
 
@@ -95,7 +80,18 @@ pub fn milliseconds(word: &str) -> Result<u64, String> {
 /// # Errors
 /// If the word is not a duration.
 pub fn waiting(word: &str) -> Result<u64, String> {
-    if matches!(word, "0" | "0ms" | "0s" | "0m" | "0h" | "0d") { Ok(0) } else { milliseconds(word) }
+    const FORMS: &str = "write a time such as 250ms, 10s, 5m, 2h or 1d";
+    const TOO_LONG: &str = "the time is too long";
+    if let Ok(bare) = word.parse() {
+        return Ok(bare);
+    }
+    let time =
+        word.parse().and_then(|it: Span| it.to_duration(SpanRelativeTo::days_are_24_hours()));
+    let time = time.map_err(|error| if error.is_range() { TOO_LONG } else { FORMS })?;
+    if time.subsec_nanos() % 1_000_000 != 0 {
+        return Err("the time must be a whole number of milliseconds".to_owned());
+    }
+    time.as_millis().try_into().map_err(|_| "the time must not be negative".to_owned())
 }
 
 #[cfg(test)]
@@ -117,7 +113,8 @@ mod tests {
             ("jobs/a-1", "jobs/a-1"),
             ("", "''"),
             ("a b;$(c)", "'a b;$(c)'"),
-            ("it's", r"'it'\''s'"),
+            ("it's", r#""it's""#),
+            ("it's $a", r#""it's "'$a'"#),
             ("\x1b'\\\n", r"$'\x1b\'\\\n'"),
         ] {
             assert_eq!(shell_word(word), wanted);
@@ -126,18 +123,37 @@ mod tests {
 
     #[test]
     fn times_have_units_and_a_bare_number_is_milliseconds() {
-        let times =
-            [("250", 250), ("250ms", 250), ("10s", 10_000), ("5m", 300_000), ("2h", 7_200_000)];
-        for (word, wanted) in times {
-            assert_eq!(milliseconds(word), Ok(wanted));
+        for (word, wanted) in [
+            ("250", 250),
+            ("250ms", 250),
+            ("10s", 10_000),
+            ("5m", 300_000),
+            ("2h", 7_200_000),
+            ("1d", 86_400_000),
+            ("36500d", 36_500 * 86_400_000),
+            ("1w", 7 * 86_400_000),
+            ("1.5s", 1_500),
+            ("1h30m", 5_400_000),
+        ] {
+            assert_eq!(milliseconds(word), Ok(wanted), "{word}");
         }
-        for word in
-            ["", "s", "0s", "-1s", "1.5s", "10 s", "10w", "99999999999999999999d", "213503982335d"]
-        {
-            assert!(milliseconds(word).is_err(), "{word}");
-        }
-        for (word, why) in [("213503982335d", "too long"), ("0s", "than 0"), ("1w", "such as")] {
-            assert!(milliseconds(word).unwrap_err().contains(why), "{word}");
+        assert_eq!(["0", "0ms", "0s", "0d"].map(waiting), [const { Ok(0) }; 4]);
+    }
+
+    #[test]
+    fn a_time_that_is_not_an_exact_number_of_milliseconds_is_refused() {
+        for (words, why) in [
+            (&["", "s", "-1", "1.5", "5M", "1mo", "1y", "P1M", "1:30"][..], "such as"),
+            (&["0", "0s"], "than 0"),
+            (&["-1s", "5m ago"], "negative"),
+            (&["1.5ms", "1us"], "whole number"),
+            (&["213503982335d"], "too long"),
+            (&["99999999999999999999", "99999999999999999999d"], "time"),
+        ] {
+            for word in words {
+                let error = milliseconds(word).expect_err(word);
+                assert!(error.contains(why), "{word}: {error}");
+            }
         }
     }
 }

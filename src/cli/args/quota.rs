@@ -1,5 +1,6 @@
 //! The arguments of `quota`.
 
+use bytesize::ByteSize;
 use clap::Subcommand;
 
 use super::{Escapes, Prefix};
@@ -35,22 +36,14 @@ pub enum QuotaCommand {
 
 /// Reads a size. `MB` and `M` are a million bytes; `MiB` and `Mi` are 2^20, as in Kubernetes.
 fn size(text: &str) -> Result<u64, String> {
-    let is_number = |it: char| it.is_ascii_digit() || it == '.';
-    let (number, unit) = text.split_at(text.find(|it| !is_number(it)).unwrap_or(text.len()));
-    let unit = unit.trim_start().to_ascii_lowercase();
-    let unit = unit.strip_suffix('b').unwrap_or(&unit);
-    let (unit, base) = unit.strip_suffix('i').map_or((unit, 1_000_u128), |unit| (unit, 1_024));
-    let power = (0..).zip(["", "k", "m", "g", "t"]).find(|(_, name)| *name == unit);
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let bytes = || {
-        let digits: u128 = [whole, fraction].concat().parse().ok()?;
-        let divisor = 10_u128.checked_pow(fraction.len().try_into().ok()?)?;
-        u64::try_from(digits.checked_mul(base.pow(power?.0))? / divisor).ok()
-    };
-    match bytes() {
-        Some(0) => Err("a quota must be above 0: to remove it, use `quota remove`".to_owned()),
-        Some(bytes) => Ok(bytes),
-        None => {
+    match text.parse() {
+        Ok(ByteSize(0)) => {
+            Err("a quota must be above 0: to remove it, use `quota remove`".to_owned())
+        }
+        // The parser returns this for every larger size too.
+        Ok(ByteSize::MAX) => Err("the size is too large".to_owned()),
+        Ok(ByteSize(bytes)) => Ok(bytes),
+        Err(_) => {
             Err("write a number of bytes, or one with a unit, such as 500MB or 1.5GiB".to_owned())
         }
     }
