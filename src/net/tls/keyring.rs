@@ -247,7 +247,7 @@ impl Keyring {
     pub fn doubtful_cas(&self) -> Vec<String> {
         let usages = match self.role {
             // Others maintain that file, and it usually has some expired CAs.
-            _ if super::system_bundle() == Some(self.files.ca.as_path()) => return vec![],
+            _ if super::system_bundle().as_ref() == Some(&self.files.ca) => return vec![],
             Role::Client | Role::Server { clients_prove: false } => return vec![],
             Role::Server { clients_prove: true } => Role::Client.usages(),
             Role::Member => Role::Member.usages(),

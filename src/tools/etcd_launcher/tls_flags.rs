@@ -50,13 +50,10 @@ pub(super) fn side(flag_set: &FlagSet, prefix: &str, data_dir: &Path) -> Result<
 
 /// The file with the CAs that etcd trusts by default (`go:src/crypto/x509/root_unix.go`).
 fn system_cas() -> Result<PathBuf, Error> {
-    let named = std::env::var("SSL_CERT_FILE").ok().filter(|file| !file.is_empty());
-    let found = named.map(|file| absolute(&file)).or_else(|| Some(Ok(system_bundle()?.into())));
-    found.unwrap_or_else(|| {
-        Err(refused(
-            "--peer-trusted-ca-file is needed, because this machine has no file of trusted CAs",
-        ))
-    })
+    let file = system_bundle().ok_or_else(|| {
+        refused("--peer-trusted-ca-file is needed, because this machine has no file of trusted CAs")
+    })?;
+    absolute(&file.to_string_lossy())
 }
 
 /// The warning for peers that have certificates, but no CA of their own.

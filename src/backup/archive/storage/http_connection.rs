@@ -2,7 +2,7 @@
 //! take as long as it makes progress.
 
 use std::io;
-use std::path::Path;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -59,12 +59,12 @@ pub(super) fn exchange(
 }
 
 fn trust(settings: &Settings<'_>) -> io::Result<Arc<Keyring>> {
-    let named = settings.get(&["AWS_CA_BUNDLE", "SSL_CERT_FILE"], &["ca_bundle"]).map(Path::new);
-    let bundle = named.or(quorate_net::tls::system_bundle());
+    let named = settings.get(&["AWS_CA_BUNDLE", "SSL_CERT_FILE"], &["ca_bundle"]);
+    let bundle = named.map(PathBuf::from).or_else(quorate_net::tls::system_bundle);
     let bundle = bundle.ok_or_else(|| {
         invalid("this machine trusts no authority: install ca-certificates, or set AWS_CA_BUNDLE")
     })?;
-    let files = Files { ca: bundle.to_owned(), own: None };
+    let files = Files { ca: bundle.clone(), own: None };
     let rules = Rules { skips_damaged_cas: true, ..Rules::default() };
     let keyring = Keyring::with_rules(files, Role::Client, rules).map(Arc::new);
     keyring
