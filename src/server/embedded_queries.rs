@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use quorate_actors::monitoring::metrics::Format;
 use quorate_actors::runtime::supervisor;
 use quorate_actors::shared::node_status::leadership::KnownLeader;
 use quorate_protocol::types::{ClusterId, Index, Membership};
@@ -9,7 +10,7 @@ use quorate_protocol::wire::client::{Failure, Status};
 use tokio::sync::watch;
 
 use crate::etcd::Api;
-use crate::http::{metrics, metrics_formats};
+use crate::http::metrics;
 use crate::routes::Parts;
 
 /// A handle to the node that [`run`](crate::run::run) starts. It keeps the node's files open. Its
@@ -94,6 +95,6 @@ impl Probe {
         let Parts { actors, etcd, connections, .. } = self.0.get()?;
         let api = Api::new(Arc::clone(&actors.gateway), Arc::clone(etcd));
         let status = actors.gateway.figures();
-        Some(metrics_formats::plain(&metrics::text(&actors.gateway, &status, connections, &api)))
+        Some(metrics::text(&actors.gateway, &status, connections, &api, Format::Prometheus))
     }
 }

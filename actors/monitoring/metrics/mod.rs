@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
-use prometheus_client::encoding::text::encode;
+use prometheus_client::encoding::{prometheus_text, text};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -43,6 +43,41 @@ const SLOW_SYNC: Duration = Duration::from_millis(500);
 
 /// Labels and their values.
 type Labels = Vec<(&'static str, &'static str)>;
+
+/// A text format of metrics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
+    /// OpenMetrics 1.0.0.
+    OpenMetrics,
+    /// Prometheus's text format 0.0.4.
+    Prometheus,
+}
+
+impl Format {
+    /// The value of `Content-Type`.
+    #[must_use]
+    pub fn content_type(self) -> &'static str {
+        match self {
+            Self::OpenMetrics => "application/openmetrics-text; version=1.0.0; charset=utf-8",
+            Self::Prometheus => prometheus_text::CONTENT_TYPE,
+        }
+    }
+
+    fn encode(self, [first, last]: [&Registry; 2]) -> Result<String, std::fmt::Error> {
+        let mut out = String::new();
+        match self {
+            Self::OpenMetrics => {
+                text::encode_registry(&mut out, first)?;
+                text::encode(&mut out, last)?;
+            }
+            Self::Prometheus => {
+                prometheus_text::encode(&mut out, first)?;
+                prometheus_text::encode(&mut out, last)?;
+            }
+        }
+        Ok(out)
+    }
+}
 
 /// Handles to a node's counters, which clones share.
 /// A gauge that is computed at each scrape, from the status or otherwise, goes in `scrape.rs`.
@@ -225,7 +260,7 @@ impl Metrics {
         self.errors.get_or_create(&vec![("code", code)]).inc();
     }
 
-    /// Encodes all metrics as OpenMetrics text, including those that `now` has already.
+    /// Encodes all metrics as text, including those that `now` has already.
     ///
     /// # Panics
     /// Never: writing into memory cannot fail.
@@ -237,11 +272,9 @@ impl Metrics {
         state: &SharedState,
         process: ProcessUse,
         mut now: Registry,
+        format: Format,
     ) -> String {
         self.leases.set(node_status.shared.applied_summary().summary.leases.cast_signed());
-        let mut out = String::new();
-        encode(&mut out, &self.registry).expect("writes into memory cannot fail");
-        out.truncate(out.rfind("# EOF").unwrap_or(out.len()));
         let own = now.sub_registry_with_prefix("quorate");
         own.register_collector(Box::new(StatusGauges(status.clone())));
         own.register_collector(Box::new(HealthGauges(assess(&[status]))));
@@ -249,8 +282,7 @@ impl Metrics {
         let sample = self.sample(node_status);
         Scrape { registry: own, status, node_status, state, metrics: self }.register(&sample);
         now.register_collector(Box::new(process));
-        encode(&mut out, &now).expect("writes into memory cannot fail");
-        out
+        format.encode([&self.registry, &now]).expect("writes into memory cannot fail")
     }
 
     /// The number of open client connections.

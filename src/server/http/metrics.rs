@@ -9,6 +9,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use quorate_actors::gateway::Gateway;
+use quorate_actors::monitoring::metrics::Format;
 use quorate_actors::shared::budget::Kind;
 use quorate_protocol::wire::client::{ErrorCode, Failure, Op, Status};
 
@@ -37,19 +38,20 @@ pub(super) async fn serve(
             web.scraper(request.head()).await?.may(&Op::Status).await?;
         }
         let status = without_store.unwrap_or_else(|| web.gateway.figures());
-        let text = text(&web.gateway, &status, &web.connections, &api);
-        let (kind, text) = metrics_formats::negotiated(&request, text);
-        Ok(HttpResponse::Ok().insert_header((CONTENT_TYPE, kind)).body(text))
+        let format = metrics_formats::negotiated(&request);
+        let text = text(&web.gateway, &status, &web.connections, &api, format);
+        Ok(HttpResponse::Ok().insert_header((CONTENT_TYPE, format.content_type())).body(text))
     };
     respond(&request, answer.await)
 }
 
-/// All metrics, as OpenMetrics.
+/// All metrics.
 pub(crate) fn text(
     gateway: &Gateway,
     status: &Status,
     connections: &Connections,
     api: &Api,
+    format: Format,
 ) -> String {
     let Gateway { metrics, node_status, state, settings, .. } = gateway;
     let mut registry = Registry::default();
@@ -60,7 +62,7 @@ pub(crate) fn text(
     if settings.web.etcd {
         api.register_series(&mut registry, status);
     }
-    metrics.text(status, node_status, state, (settings.process)(), registry)
+    metrics.text(status, node_status, state, (settings.process)(), registry, format)
 }
 
 fn register_limits(registry: &mut Registry, gateway: &Gateway, connections: &Connections) {

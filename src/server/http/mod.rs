@@ -27,7 +27,7 @@ pub(crate) mod idempotency;
 mod increments;
 mod keys;
 pub(crate) mod metrics;
-pub(crate) mod metrics_formats;
+mod metrics_formats;
 mod middleware;
 mod own_lease;
 mod pages;

@@ -178,4 +178,5 @@ async fn metrics_come_in_the_form_that_is_asked_for() {
     let (kind, text) = metrics("*/*");
     assert!(kind.starts_with("text/plain; version=0.0.4"), "{kind}");
     assert!(text.contains("# TYPE quorate_log_syncs_total counter\n"), "{text}");
+    assert!(!text.contains("# UNIT") && !text.contains("# EOF"), "{text}");
 }
