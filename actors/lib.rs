@@ -11,8 +11,9 @@
 //!
 //! Commands go down to an `Addr` that the sender owns. Events come up through a `Recipient` that the
 //! receiver provided. Handlers only record their input and schedule one drain, which acts on all of
-//! it at once. It runs when the mailbox is empty, or after 256 messages (`actix:src/mailbox.rs`). No
-//! actor awaits another.
+//! it at once. It runs when the mailbox is empty, or after at most 512 messages: actix takes up to 256
+//! at a time, and takes a second lot before it runs a new notification (`actix:src/context_impl.rs`).
+//! `limits.batch` lowers that for Raft and the log. No actor awaits another.
 //!
 //! | around the five actors | subject |
 //! |---|---|

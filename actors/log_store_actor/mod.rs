@@ -187,10 +187,10 @@ impl Handler<Persist> for LogStoreActor {
     type Result = ();
     fn handle(&mut self, Persist(persist): Persist, ctx: &mut Self::Context) {
         self.stage(persist).unwrap_or_else(|error| log_failed(&error));
-        if self.staged == 1 {
-            ctx.notify(Drain);
-        } else if self.staged >= self.batch {
+        if self.staged >= self.batch {
             self.sync(ctx);
+        } else if self.staged == 1 {
+            ctx.notify(Drain);
         }
     }
 }

@@ -72,7 +72,7 @@ pub struct RaftActor {
     saved_levels: SavedLevels,
     /// The most inputs between two drains.
     batch: usize,
-    /// How many inputs there were since the last drain.
+    /// How many inputs there were since the last [`Drain`].
     absorbed: usize,
 }
 
@@ -115,9 +115,9 @@ impl RaftActor {
         self.absorbed += 1;
         if self.absorbed == 1 {
             ctx.notify(Drain);
-        } else if self.absorbed > self.batch {
+        }
+        if self.absorbed.is_multiple_of(self.batch) {
             self.act(ctx);
-            self.absorbed = 1;
         }
     }
 

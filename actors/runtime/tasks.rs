@@ -16,7 +16,7 @@ use tokio::task::JoinHandle;
 
 use super::fatal::{ShutdownHandle, attempt, exit, fatal, guard, has_halted, unwind_if_halted};
 use super::thread_progress::progress;
-use super::threads::{Thread, name_thread};
+use super::threads::Thread;
 
 /// actix's default (`actix:src/mailbox.rs`). `do_send` ignores it.
 const MAILBOX: usize = 16;
@@ -114,12 +114,11 @@ impl OwnThread {
     /// Starts the thread.
     pub(crate) fn named(name: &'static str) -> Self {
         let shutdown = ShutdownHandle::current();
-        let arbiter = Arbiter::new();
+        let arbiter = Arbiter::builder().name(move |_, _| name.to_owned()).build();
         let handle = arbiter.handle();
         let own = shutdown.clone();
         handle.spawn_fn(move || {
             own.adopt_thread();
-            name_thread(name);
             supervise(name);
         });
         shutdown.threads().add(Thread::Arbiter(arbiter));
@@ -191,3 +190,6 @@ pub(crate) fn pause(time: Duration) -> bool {
     }
     false
 }
+
+#[cfg(test)]
+mod tests;

@@ -214,6 +214,8 @@ fn actors_start_tasks_and_threads_only_under_the_guard() {
         "thread::spawn",
         "thread::Builder",
         "Arbiter::new",
+        "Arbiter::builder",
+        "ArbiterBuilder",
         "start_in_arbiter",
         ").start()",
         "::create(",

@@ -219,7 +219,7 @@ impl Default for Queues {
             list_bytes: 1 << 30,
             reply_bytes: 8 << 20,
             client_timeout: Duration::from_secs(30),
-            batch: 1_024,
+            batch: 512,
             peer_queue_bytes: 64 << 20,
             http_requests: 1_024,
             range_page: Page { entries: 1_000, bytes: 1 << 20 },

@@ -234,9 +234,9 @@ pub const KEYS: &[Key] = &[
     ),
     key(
         "limits.batch",
-        int(1_024, 1, 65_536, "messages"),
-        "The most messages that an actor takes from its mailbox before it acts on them. Larger \
-         values than 256 act like 256.",
+        int(512, 1, 65_536, "messages"),
+        "The most messages that Raft and the log each take from their mailbox before they act on \
+         them. Larger values than 512 act like 512.",
     ),
     key(
         "limits.peer_queue_bytes",
