@@ -215,8 +215,7 @@ impl Output {
 
     pub(super) fn close(&self, code: Option<u16>, reason: &str) {
         // A close frame's reason has at most 123 bytes (RFC 6455 §5.5).
-        let end = (0..=reason.len().min(123)).rev().find(|end| reason.is_char_boundary(*end));
-        let reason = reason.get(..end.unwrap_or(0)).unwrap_or_default().to_owned();
+        let reason = reason[..reason.floor_char_boundary(123)].to_owned();
         self.send(Outgoing::Close(code, reason));
     }
 

@@ -37,16 +37,13 @@ impl Stamp {
         let key = [&password.salt[..], &password.token_hash].concat();
         let mac = Hmac::<Sha256>::new_from_slice(&key).expect("HMAC takes a key of any length");
         let mask = mac.chain_update(self.issued_ms.to_be_bytes()).finalize().into_bytes();
-        let bytes = secret.iter().zip(mask).map(|(byte, mask)| byte ^ mask);
-        let digits = bytes.flat_map(|byte| [byte >> 4, byte & 15]);
-        "qt_".chars().chain(digits.filter_map(|it| char::from_digit(it.into(), 16))).collect()
+        let masked: Vec<u8> = secret.iter().zip(mask).map(|(byte, mask)| byte ^ mask).collect();
+        format!("qt_{}", base16ct::lower::encode_string(&masked))
     }
 }
 
 fn bytes_of(secret: &str) -> Option<[u8; 32]> {
-    let digits = secret.strip_prefix("qt_").filter(|digits| digits.len() == 64)?;
-    let byte = |at: usize| u8::from_str_radix(digits.get(2 * at..2 * at + 2)?, 16).ok();
-    (0..32).map(byte).collect::<Option<Vec<_>>>()?.try_into().ok()
+    base16ct::lower::decode_vec(secret.strip_prefix("qt_")?).ok()?.try_into().ok()
 }
 
 /// A token that a caller presented, which may be a login token.

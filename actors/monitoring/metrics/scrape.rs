@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
+use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::counter::ConstCounter;
@@ -201,11 +202,8 @@ impl Scrape<'_> {
 /// A quota with its prefix as a label. A prefix need not be text, so bytes that a label cannot hold
 /// as they are get percent-encoded, as in a URL.
 fn named((prefix, quota): (&Bytes, &Quota)) -> (String, Quota) {
-    let written = |byte: &u8| match byte {
-        b'"' | b'\\' | b'%' | ..b' ' | 0x7f.. => format!("%{byte:02X}"),
-        _ => char::from(*byte).to_string(),
-    };
-    (prefix.iter().map(written).collect(), *quota)
+    const ESCAPED: &AsciiSet = &CONTROLS.add(b'"').add(b'\\').add(b'%');
+    (percent_encode(prefix, ESCAPED).to_string(), *quota)
 }
 
 /// Uses the standard Prometheus names for process metrics.

@@ -1,6 +1,7 @@
 //! Parses percent-encoded keys and query parameters into bytes. Unknown parameters are refused,
 //! because ignoring a misspelt condition could lose data.
 
+use std::borrow::Cow;
 use std::num::{IntErrorKind, ParseIntError};
 use std::str::FromStr;
 
@@ -10,6 +11,7 @@ use actix_web::http::header::{HeaderMap, HeaderName};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use percent_encoding::percent_decode_str;
 use quorate_protocol::wire::client::{Consistency, ErrorCode, Failure};
 use serde_json::{Map, Value};
 
@@ -148,25 +150,15 @@ fn form_decode(text: &str) -> Result<Vec<u8>, Failure> {
     percent_decode(&text.replace('+', " "))
 }
 
+/// The library would keep a `%` that begins no escape, so a mistake would name another key.
 fn percent_decode(text: &str) -> Result<Vec<u8>, Failure> {
-    let mut out = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let Some((byte, after)) = rest.split_first() {
-        rest = after;
-        if *byte != b'%' {
-            out.push(*byte);
-            continue;
-        }
-        let digit = |at: usize| char::from(*rest.get(at)?).to_digit(16);
-        let Some((high, low)) = digit(0).zip(digit(1)) else {
-            return Err(bad_request(format!(
-                "a `%` must be followed by two hexadecimal digits: \"{text}\""
-            )));
-        };
-        out.extend(u8::try_from(high << 4 | low));
-        rest = rest.get(2..).unwrap_or_default();
+    let is_escape = |after: &str| after.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    if !text.split('%').skip(1).all(is_escape) {
+        return Err(bad_request(format!(
+            "a `%` must be followed by two hexadecimal digits: \"{text}\""
+        )));
     }
-    Ok(out)
+    Ok(Cow::from(percent_decode_str(text)).into_owned())
 }
 
 pub(super) fn bad_request(text: impl Into<String>) -> Failure {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use quorate_net::retry::Rounds;
 use quorate_tools::http::refusal::{Refusal, leaves_doubt, plain};
 use serde::de::DeserializeOwned;
@@ -158,5 +159,5 @@ pub(crate) fn decode(text: &str) -> Result<Vec<u8>, Failed> {
 
 /// Encodes bytes for a query.
 pub(crate) fn percent(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("%{byte:02X}")).collect()
+    percent_encode(bytes, NON_ALPHANUMERIC).to_string()
 }

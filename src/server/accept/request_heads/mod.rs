@@ -23,6 +23,7 @@ use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use actix_http::header::list_elements;
 use bytes::{Buf, Bytes, BytesMut};
 use httparse::{Header, Request, Status};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -187,7 +188,7 @@ fn judge_head(input: &[u8]) -> Verdict {
             let is_chunked = declared.is_none() && value.eq_ignore_ascii_case(b"chunked");
             declared = Some(if is_chunked { (0, Some(Place::START)) } else { unknown });
         } else if name.eq_ignore_ascii_case("connection") {
-            offers_upgrade |= options(value).any(is_upgrade);
+            offers_upgrade |= list_elements(value).any(is_upgrade);
         } else if name.eq_ignore_ascii_case("host") {
             has_odd_host |= value.is_empty() || value.iter().copied().any(is_refused_in_host);
         }
@@ -231,7 +232,7 @@ fn rewrite(request: &Request<'_, '_>, drops_offer: bool, needs_length: bool) -> 
             add(name, &encoded(host, is_refused_in_host)?);
         } else if drops_offer && name.eq_ignore_ascii_case("connection") {
             // The server refuses a head with that many, so further ones would only take memory.
-            let kept = options(value).filter(|it| !is_upgrade(it)).take(HEADERS + 1);
+            let kept = list_elements(value).filter(|it| !is_upgrade(it)).take(HEADERS + 1);
             kept.for_each(|option| add(name, option));
         } else {
             add(name, value);
@@ -254,11 +255,6 @@ fn encoded(text: &[u8], is_refused: fn(u8) -> bool) -> Result<Vec<u8>> {
         }
     }
     Ok(out)
-}
-
-/// The items of a `Connection` header.
-fn options(value: &[u8]) -> impl Iterator<Item = &[u8]> {
-    value.split(|byte| *byte == b',').map(<[u8]>::trim_ascii)
 }
 
 fn is_websocket(Header { name, value }: &Header<'_>) -> bool {

@@ -1,15 +1,15 @@
 //! The headers that begin a response, and those that carry its status.
 
-use std::fmt::Write;
-
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue, Response};
+use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 use quorate_etcd::Error;
 
 const STATUS: HeaderName = HeaderName::from_static("grpc-status");
 const MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 /// Clients limit the size of headers, some to 8 KiB, and escapes triple a text's length.
 const ERROR_TEXT_BYTES: usize = 2 << 10;
+const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 
 pub(super) fn head() -> Response<()> {
     let mut response = Response::new(());
@@ -29,13 +29,7 @@ pub(super) fn status(result: Result<(), Error>) -> HeaderMap {
 }
 
 fn percent_encoded(text: &str) -> HeaderValue {
-    let mut encoded = String::new();
-    for byte in text.bytes().take(ERROR_TEXT_BYTES) {
-        if matches!(byte, b' '..=b'~') && byte != b'%' {
-            encoded.push(byte.into());
-        } else {
-            let _ = write!(encoded, "%{byte:02X}");
-        }
-    }
+    let bytes = &text.as_bytes()[..text.floor_char_boundary(ERROR_TEXT_BYTES)];
+    let encoded = percent_encode(bytes, ESCAPED).to_string();
     HeaderValue::from_str(encoded.trim()).expect("printable ASCII is valid in a header")
 }
