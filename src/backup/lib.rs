@@ -19,7 +19,6 @@ pub mod encryption;
 mod error;
 pub mod etcd_directory;
 pub mod etcd_snapshot;
-pub mod https;
 mod input;
 pub mod keys;
 mod progress_callbacks;

@@ -14,7 +14,7 @@ use quorate_state::kv::backup::Head;
 use tokio::sync::oneshot;
 
 use crate::cluster_check::ClusterQuestion;
-use crate::download::{NotCopied, NotSent, Request, copy_verified, lacks_store};
+use crate::download::{NotCopied, NotSent, Request, copy_verified};
 use crate::error::stopped;
 use crate::link::Credentials;
 use crate::token_file::TokenFile;
@@ -191,15 +191,11 @@ impl Saving {
         file.rewind()?;
         let copy = |body| copy_verified(body, &mut *file, |_, _| ());
         let why = match self.request.send(address).map(copy) {
-            Ok(Ok((head, _))) if lacks_store(&head) => {
-                misses.may_pass = true;
-                "it does not have the cluster's data".to_owned()
-            }
             Ok(Ok((head, _))) if head.cluster == self.cluster => return Ok(Some(head)),
             Ok(Ok((head, _))) => format!("it belongs to cluster \"{}\"", head.cluster),
             Ok(Err(NotCopied::File(error))) => return Err(error),
             Ok(Err(NotCopied::Damaged(what))) => format!("the backup did not arrive whole: {what}"),
-            Err(NotSent::Unreachable(error)) => tls::plain(&error),
+            Err(NotSent::Unreachable(error)) => tls::plain(&error.into_io()),
             Err(NotSent::Refused(status, why)) => {
                 let why = why.unwrap_or_else(|| format!("HTTP {status}"));
                 let refusal = || Some(Error::refused(lasting(status)?, &why));

@@ -1,23 +1,23 @@
 //! Downloads a backup from one node and verifies it. The `quorate` command shares this.
 //!
 //! Backups travel over HTTP, not the session, and their decoder blocks. So all of this blocks, and
-//! must run outside any runtime. It speaks just enough HTTP/1.1 for one `GET`.
+//! must run outside any runtime.
 
-use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Read, Write};
+use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_net::Stream;
+use quorate_net::https;
 use quorate_net::tls::{self, Security};
 use quorate_protocol::wire::client::Consistency;
 use quorate_state::kv::Outline;
 use quorate_state::kv::backup::{Head, Reader};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use ureq::Body;
+use ureq::config::{AutoHeaderValue, Config};
+use ureq::http::Response;
 
-use crate::runtime;
-
-/// The most bytes to read of an answer's headers, of a chunk's header, or of a refusal.
-const TEXT_BYTES: u64 = 16 << 10;
-const BUFFER_BYTES: usize = 128 << 10;
+/// The most bytes to read of a refusal.
+const REFUSAL_BYTES: u64 = 16 << 10;
 
 /// The bytes of a backup, as they arrive.
 pub type Download = Box<dyn Read + Send>;
@@ -40,13 +40,7 @@ pub enum NotSent {
     /// It answered with this HTTP status, and perhaps a reason.
     Refused(u16, Option<String>),
     /// It did not answer.
-    Unreachable(io::Error),
-}
-
-impl From<io::Error> for NotSent {
-    fn from(error: io::Error) -> Self {
-        Self::Unreachable(error)
-    }
+    Unreachable(ureq::Error),
 }
 
 /// Why a backup was not copied.
@@ -79,29 +73,47 @@ impl Request {
     /// # Errors
     /// If the node refuses, or does not answer.
     pub fn send_query(&self, address: &str, query: &str) -> Result<Download, NotSent> {
-        let patience = self.patience;
-        let text = self.text(address, query)?;
-        let mut stream = within(patience, tls::dial(address, 0, &self.security))?;
-        within(patience, async {
-            stream.write_all(text.as_bytes()).await?;
-            stream.flush().await
-        })?;
-        let from = BufReader::with_capacity(BUFFER_BYTES, Blocking { stream, patience });
-        match Body::of_answer(from)? {
-            (200, body) => Ok(Box::new(body)),
-            (status, body) => Err(NotSent::Refused(status, reason_in(body))),
+        let answer = self.get(&format!("{address}/v1/backup{query}"));
+        let (head, body) = answer.map_err(NotSent::Unreachable)?.into_parts();
+        match head.status.as_u16() {
+            200 => Ok(Box::new(body.into_reader())),
+            status => Err(NotSent::Refused(status, reason_in(body))),
         }
     }
 
-    fn text(&self, address: &str, query: &str) -> io::Result<String> {
-        let (host, path) = address.split_at(quorate_net::without_path(address).len());
-        let first = format!("GET {path}/v1/backup{query} HTTP/1.1");
-        let mut lines = vec![first, format!("Host: {host}")];
-        lines.extend(self.token.iter().map(|token| format!("Authorization: Bearer {token}")));
-        if lines.iter().any(|line| line.contains(char::is_control)) {
-            return Err(io::Error::other("the address or the token has a control character"));
+    /// Requests a URL that has no scheme yet.
+    fn get(&self, target: &str) -> Result<Response<Body>, ureq::Error> {
+        let call = |scheme, keyring| {
+            let mut request =
+                https::agent(self.config(), keyring).get(format!("{scheme}://{target}"));
+            if let Some(token) = &self.token {
+                request = request.header("authorization", format!("Bearer {token}"));
+            }
+            request.call()
+        };
+        let Security::Tls { keyring, or_clear } = &self.security else { return call("http", None) };
+        match call("https", Some(Arc::clone(keyring))) {
+            Err(ureq::Error::Io(error)) if *or_clear && tls::speaks_no_tls(&error) => {
+                call("http", None)
+            }
+            answer => answer,
         }
-        Ok(lines.join("\r\n") + "\r\nConnection: close\r\n\r\n")
+    }
+
+    /// A proxy from the environment would see all data, and a redirect may lead to another cluster.
+    fn config(&self) -> Config {
+        let patience = Some(self.patience);
+        Config::builder()
+            .proxy(None)
+            .max_redirects(0)
+            .http_status_as_error(false)
+            .user_agent(AutoHeaderValue::None)
+            .timeout_resolve(patience)
+            .timeout_connect(patience)
+            .timeout_send_request(patience)
+            .timeout_recv_response(patience)
+            .timeout_per_read(patience)
+            .build()
     }
 }
 
@@ -131,13 +143,6 @@ pub fn copy_verified(
     verified.map_err(NotCopied::Damaged)
 }
 
-/// Whether a backup comes from a node that has never received a store. Up to version 0.7.0, such a
-/// node sends an empty backup instead of refusing.
-#[must_use]
-pub fn lacks_store(head: &Head) -> bool {
-    head.position.index.0 <= 1 && head.revision <= 1 && head.keys == 0
-}
-
 /// Adapts a reader to the callback that the backup decoder reads from.
 pub fn exact_reader(mut from: impl Read) -> impl FnMut(&mut [u8]) -> Result<(), String> {
     move |buffer| {
@@ -148,112 +153,51 @@ pub fn exact_reader(mut from: impl Read) -> impl FnMut(&mut [u8]) -> Result<(), 
     }
 }
 
-fn within<T>(patience: Duration, step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    let late = |_| Err(io::Error::new(ErrorKind::TimedOut, "timeout: no answer"));
-    runtime::block_on(async { tokio::time::timeout(patience, step).await.unwrap_or_else(late) })
-}
-
-struct Blocking {
-    stream: Stream,
-    patience: Duration,
-}
-
-impl Read for Blocking {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        within(self.patience, self.stream.read(buffer))
-    }
-}
-
-/// The body of an answer (RFC 9112 §6.3, §7.1).
-struct Body<R> {
-    /// Limited to the rest of the body, or of the current chunk.
-    from: io::Take<R>,
-    has_more_chunks: bool,
-}
-
-impl<R: BufRead> Body<R> {
-    /// Reads the headers, and returns the status.
-    fn of_answer(mut from: R) -> io::Result<(u16, Self)> {
-        let mut head = from.by_ref().take(TEXT_BYTES);
-        let first = line(&mut head)?;
-        let status = first.strip_prefix("http/1.").and_then(|rest| rest.split(' ').nth(1));
-        let status = status.and_then(|status| status.parse().ok()).ok_or_else(not_http)?;
-        let mut length = u64::MAX;
-        let mut is_chunked = false;
-        while let Some((name, value)) = line(&mut head)?.split_once(':') {
-            match name {
-                "content-length" => length = value.trim().parse().map_err(|_| not_http())?,
-                "transfer-encoding" => is_chunked = value.contains("chunked"),
-                _ => {}
-            }
-        }
-        let from = from.take(if is_chunked { 0 } else { length });
-        Ok((status, Self { from, has_more_chunks: is_chunked }))
-    }
-
-    fn begin_chunk(&mut self) -> io::Result<()> {
-        let mut head = self.from.get_mut().take(TEXT_BYTES);
-        let mut size = line(&mut head)?;
-        // The previous chunk ends with a line break.
-        if size.is_empty() {
-            size = line(&mut head)?;
-        }
-        let digits = size.split(';').next().unwrap_or_default().trim();
-        let bytes = u64::from_str_radix(digits, 16).map_err(|_| not_http())?;
-        self.from.set_limit(bytes);
-        self.has_more_chunks = bytes > 0;
-        Ok(())
-    }
-}
-
-impl<R: BufRead> Read for Body<R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.has_more_chunks && self.from.limit() == 0 {
-            self.begin_chunk()?;
-        }
-        self.from.read(buffer)
-    }
-}
-
-/// Reads a line, in lower case and without its end.
-fn line(from: &mut impl BufRead) -> io::Result<String> {
-    let mut bytes = Vec::new();
-    from.read_until(b'\n', &mut bytes)?;
-    if !bytes.ends_with(b"\n") {
-        return Err(io::Error::new(ErrorKind::UnexpectedEof, "the answer is cut short"));
-    }
-    Ok(String::from_utf8_lossy(&bytes).trim_end().to_ascii_lowercase())
-}
-
-fn not_http() -> io::Error {
-    io::Error::new(ErrorKind::InvalidData, "the answer is not valid HTTP")
-}
-
-fn reason_in(body: impl Read) -> Option<String> {
-    let mut bytes = Vec::new();
-    body.take(TEXT_BYTES).read_to_end(&mut bytes).ok()?;
+fn reason_in(body: Body) -> Option<String> {
+    let bytes = body.into_with_config().limit(REFUSAL_BYTES).read_to_vec().ok()?;
     crate::socket::message_of(&bytes)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+    use std::io::{BufRead, BufReader};
+    use std::net::TcpListener;
+
     use super::*;
 
-    fn read(answer: &str) -> Result<(u16, String), ErrorKind> {
-        let (status, body) = Body::of_answer(answer.as_bytes()).map_err(|error| error.kind())?;
-        Ok((status, io::read_to_string(body).map_err(|error| error.kind())?))
+    const BEGUN: &str = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n";
+
+    /// Asks a node that sends `answer`, and then stays silent until the client leaves.
+    fn ask(answer: &'static str, patience: Duration) -> Result<Download, NotSent> {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let address = listener.local_addr().expect("its address").to_string();
+        std::thread::spawn(move || {
+            let (stream, _) = listener.accept()?;
+            let mut lines = BufReader::new(&stream).lines().map_while(Result::ok);
+            lines.find(String::is_empty);
+            (&stream).write_all(answer.as_bytes()).map(|()| lines.count())
+        });
+        let consistency = Consistency::Linearizable;
+        Request { security: Security::Clear, token: None, patience, consistency }.send(&address)
     }
 
     #[test]
-    fn a_body_ends_by_its_length_its_last_chunk_or_its_connection() {
-        let sized = "HTTP/1.1 403 Forbidden\r\nContent-Length: 2\r\n\r\nnot this";
-        assert_eq!(read(sized), Ok((403, "no".to_owned())));
-        assert_eq!(read("HTTP/1.0 200 OK\r\n\r\nall"), Ok((200, "all".to_owned())));
-        let chunked = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n";
-        let whole = format!("{chunked}2\r\n\r\n\r\nA;x=y\r\n0123456789\r\n0\r\n\r\nnot this");
-        assert_eq!(read(&whole), Ok((200, "\r\n0123456789".to_owned())));
-        assert_eq!(read(&format!("{chunked}1\r\na\r\n")), Err(ErrorKind::UnexpectedEof));
-        assert_eq!(read(&format!("{chunked}z\r\n")), Err(ErrorKind::InvalidData));
-        assert_eq!(read("SSH-2.0\r\n"), Err(ErrorKind::InvalidData));
+    fn a_redirect_is_a_refusal_with_the_nodes_reason() {
+        let answer = "HTTP/1.1 307 Temporary Redirect\r\nLocation: /elsewhere\r\n\
+                      Content-Length: 16\r\n\r\n{\"message\":\"no\"}";
+        let refusal = ask(answer, Duration::from_secs(60)).err();
+        assert_matches!(refusal, Some(NotSent::Refused(307, Some(why))) if why == "no");
+    }
+
+    #[test]
+    fn a_node_that_falls_silent_ends_the_download() {
+        let patience = Duration::from_millis(200);
+        let silence = ask("", patience).err();
+        assert_matches!(silence, Some(NotSent::Unreachable(ureq::Error::Timeout(_))));
+        // On a busy machine, even the headers may come too late.
+        let body = std::iter::repeat_with(|| ask(BEGUN, patience)).take(100).find_map(Result::ok);
+        let error = io::read_to_string(body.expect("the headers")).expect_err("it has no end");
+        assert!(error.to_string().contains("timeout"), "{error}");
     }
 }

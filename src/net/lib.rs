@@ -16,6 +16,7 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::time::sleep;
 
 mod address;
+pub mod https;
 pub mod retry;
 pub mod secrets;
 mod stream;

@@ -101,13 +101,13 @@ async fn encrypt(
 }
 
 /// A TLS connection over a blocking socket.
-pub type BlockingStream<S> = StreamOwned<ClientConnection, S>;
+pub(crate) type BlockingStream<S> = StreamOwned<ClientConnection, S>;
 
 /// Makes the handshake on a blocking socket. The certificate must name the host of `address`.
 ///
 /// # Errors
 /// When the handshake fails; [`plain`] explains why.
-pub fn encrypt_blocking<S: io::Read + io::Write>(
+pub(crate) fn encrypt_blocking<S: io::Read + io::Write>(
     mut socket: S,
     address: &str,
     keyring: &Keyring,

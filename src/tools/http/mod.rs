@@ -17,7 +17,7 @@ pub fn named_agent(keyring: Option<Arc<Keyring>>, only_tls: bool, name: AutoHead
         .http_status_as_error(false)
         .middleware(refusal::keep_reason)
         .user_agent(name);
-    quorate_backup::https::agent(config.build(), keyring)
+    quorate_net::https::agent(config.build(), keyring)
 }
 
 pub(crate) fn agent_with(keyring: Option<Arc<Keyring>>, only_tls: bool) -> Agent {

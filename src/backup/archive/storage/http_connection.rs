@@ -31,7 +31,7 @@ pub(super) fn agent(settings: &Settings<'_>, has_tls: bool) -> io::Result<Agent>
         .max_idle_connections_per_host(KEPT_CONNECTIONS)
         .proxy(settings.environment.proxy.clone());
     let keyring = has_tls.then(|| trust(settings)).transpose()?;
-    Ok(crate::https::agent(config.build(), keyring))
+    Ok(quorate_net::https::agent(config.build(), keyring))
 }
 
 /// `time_limit` is how long the server may be silent in the first attempt.

@@ -23,7 +23,7 @@ use quorate_backup::spool::Spool;
 use quorate_backup::verified_source::{copy_verified, read_head};
 use quorate_backup::{BackupInput, Observer};
 use quorate_client::Consistency;
-use quorate_client::download::{NotCopied, NotSent, Request, lacks_store};
+use quorate_client::download::{NotCopied, NotSent, Request};
 use quorate_state::kv::StateMachine;
 use quorate_state::kv::backup::{Head, Writer};
 use quorate_store::ownership::act_as_owner;
@@ -33,7 +33,7 @@ use serde_json::json;
 use self::earlier_file::Origin;
 use crate::cli::args::{BackupCommand, BackupFormat, Common, Identity, Then};
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
-use crate::cli::shared::connect::in_turn::{NoStore, ask_in_turn, because};
+use crate::cli::shared::connect::in_turn::{ask_in_turn, because};
 use crate::cli::shared::out_file::OutFile;
 use crate::cli::shared::output::{Failed, print_line};
 use crate::cli::shared::stderr::say;
@@ -182,7 +182,6 @@ fn save(
             Err(error) => return Ok(Err(not_sent(error))),
         };
         match receive(common, body, &mut out, recipients) {
-            Ok((head, _)) if lacks_store(&head) => Ok(Err(NoStore.into())),
             Ok((head, spool)) => {
                 let admitted = filter.admit_by_http(address, &head.cluster)?;
                 Ok(admitted.map(|()| (head, spool)).map_err(because))
@@ -207,7 +206,7 @@ fn save(
 fn not_sent(error: NotSent) -> ureq::Error {
     match error {
         NotSent::Refused(status, message) => of_status(status, message),
-        NotSent::Unreachable(error) => ureq::Error::Io(error),
+        NotSent::Unreachable(error) => error,
     }
 }
 

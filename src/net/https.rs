@@ -6,7 +6,6 @@
 use std::io::{Read, Write};
 use std::sync::Arc;
 
-use quorate_net::tls::{BlockingStream, Keyring, encrypt_blocking};
 use ureq::config::Config;
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{
@@ -14,6 +13,8 @@ use ureq::unversioned::transport::{
     TcpConnector, Transport, TransportAdapter,
 };
 use ureq::{Agent, Error};
+
+use crate::tls::{BlockingStream, Keyring, encrypt_blocking};
 
 /// An HTTP client. Without a keyring, it refuses `https://`.
 #[must_use]
