@@ -41,8 +41,7 @@ func program(t *testing.T, variable string) string {
 	return path
 }
 
-func current(t *testing.T) string  { return program(t, "QUORATE_BINARY") }
-func released(t *testing.T) string { return program(t, "QUORATE_OLD_BINARY") }
+func current(t *testing.T) string { return program(t, "QUORATE_BINARY") }
 
 // prepare writes the configuration. The text in more is appended to its table `storage`.
 func prepare(t *testing.T, size int, more string) *cluster {

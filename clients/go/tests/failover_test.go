@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"sync/atomic"
 	"testing"
 
@@ -180,25 +182,16 @@ func TestTheExample(t *testing.T) {
 
 func TestAProgramForTheReleasedModule(t *testing.T) {
 	t.Parallel()
-	command := exec.Command(program(t, "QUORATE_OLD_PROGRAM"), start(t, 1, "").endpoints...)
+	cluster := start(t, 1, "")
+	token := filepath.Join(cluster.folder, "token")
+	check(t, os.WriteFile(token, []byte("any"), 0o600))
+	command := exec.Command(program(t, "QUORATE_RELEASED_PROGRAM"),
+		cluster.endpoints[0], token, startEtcd(t).endpoints[0])
+	command.Stderr = os.Stderr
 	output, err := command.Output()
 	equal(t, "output", string(output), "unknown: true\ncanceled: true\n"+
 		"quorate: the session has expired: false\n"+
-		"quorate: the session has forgotten the reply: false\nwrites: 2\n")
-	check(t, err)
-}
-
-func TestAProgramForTheReleasedModuleThatRequiresProtection(t *testing.T) {
-	t.Parallel()
-	node := start(t, 1, "").endpoints[0]
-	output, err := exec.Command(program(t, "QUORATE_0_5_PROGRAM"), node, startEtcd(t).endpoints[0]).Output()
-	equal(t, "output", string(output), "unprotected: false, keys: 1\nunprotected: true, keys: 0\n")
-	check(t, err)
-}
-
-func TestAProgramForTheReleasedModuleWithStreamFailover(t *testing.T) {
-	t.Parallel()
-	output, err := exec.Command(program(t, "QUORATE_0_7_PROGRAM"), start(t, 1, "").endpoints...).Output()
-	equal(t, "output", string(output), "renewed: true, value: seen\n")
+		"quorate: the session has forgotten the reply: false\nwrites: 2\n"+
+		"renewed: true, value: seen\nunprotected: true, keys: 0\n")
 	check(t, err)
 }

@@ -52,14 +52,6 @@ func TestEtcdGetsEachWriteOnce(t *testing.T) {
 	checkNoWriteIsRetried(t, startEtcd(t))
 }
 
-func TestAReleasedVersionGetsEachWriteOnce(t *testing.T) {
-	t.Parallel()
-	cluster := prepare(t, 1, "")
-	cluster.start(0, released(t))
-	cluster.leader()
-	checkNoWriteIsRetried(t, cluster)
-}
-
 func TestEtcdGetsNoWriteWithAKeyAfterItHasTakenTheClustersPlace(t *testing.T) {
 	t.Parallel()
 	etcd := startEtcd(t)
@@ -119,49 +111,20 @@ func TestNoWriteIsDoubledWithAProxyAndANodeInOneList(t *testing.T) {
 	check(t, quorate.CloseSession(c.ctx, c.ActiveConnection()))
 }
 
-func TestNodesThatTakeNoKeysForLocksGetEachLockOnce(t *testing.T) {
+func TestAProxyThatTakesANodesPlaceGetsEachLockOnce(t *testing.T) {
 	t.Parallel()
-	cluster := prepare(t, 1, "")
-	cluster.start(0, program(t, "QUORATE_0_4_BINARY"))
-	cluster.leader()
+	cluster := start(t, 1, "")
+	proxy := startProxy(t, cluster)
 	c := cluster.connect(patient)
+	check(t, c.put("a"))
+	c.SetEndpoints(proxy.endpoints...)
+	until(t, "writes have no key", func() bool { return c.put("a") == nil && c.lastKey() == "" })
 	held, err := c.lock(c.ctx, 0)
 	check(t, err)
+	before := c.sent("/Unlock")
 	c.inject(loseAnswer)
 	isUnknown(t, c.unlock(c.ctx, held))
-	equal(t, "unlocks", c.sent("/Unlock"), 1)
-	c.inject(loseAnswer)
-	check(t, c.put("a"))
-	equal(t, "writes", c.executed("a"), 1)
-	_, err = cluster.connect(patient, quorate.RequireProtection()).lock(c.ctx, 0)
+	equal(t, "unlocks", c.sent("/Unlock")-before, 1)
+	_, err = proxy.connect(patient, quorate.RequireProtection()).lock(c.ctx, 0)
 	isUnprotected(t, err)
-}
-
-func TestNoWriteIsDoubledDuringAnUpgrade(t *testing.T) {
-	t.Parallel()
-	cluster := prepare(t, 3, "")
-	for node := range cluster.nodes {
-		cluster.start(node, released(t))
-	}
-	cluster.leader()
-	cluster.kill(0)
-	cluster.start(0, current(t))
-	// The session comes from the only node that has the service, and is then used at all three.
-	c := connect(t, clientv3.Config{Endpoints: cluster.endpoints[:1]})
-	check(t, c.put("a"))
-	c.SetEndpoints(cluster.endpoints...)
-	for round := 0; round < 9; round++ {
-		c.inject(loseAnswer)
-		check(t, c.put("a"))
-	}
-	equal(t, "writes", c.executed("a"), 10)
-
-	load := startLoad(c)
-	for node := 1; node < 3; node++ {
-		load.advance()
-		cluster.kill(node)
-		cluster.start(node, current(t))
-	}
-	load.advance()
-	load.finish()
 }

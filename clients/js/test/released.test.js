@@ -1,5 +1,5 @@
-// Uses every public name of the client as released at commit e00ce1b.
-// It passes on that client, and must keep passing unchanged.
+// A program written against version 0.8.0. It uses every name that the manual shows.
+// Do not change it: whatever fails here also breaks users' programs.
 
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
@@ -30,8 +30,11 @@ test("settings and state", async () => {
   const states = [];
   const onState = (state) => states.push(state);
   const settings = { token: "t", deadline: 20_000, sessionless: true, tls: false, onState };
-  const other = new Client(new Set(cluster.clients), settings);
-  assert.deepEqual([other.state, other.token, other.deadline], ["connecting", "t", 20_000]);
+  const routing = { cluster: "test", relay: false, learnMembers: false, log: () => {} };
+  const files = { ca: undefined, cert: undefined, certKey: undefined, tokenFile: undefined };
+  const other = new Client(new Set(cluster.clients), { ...settings, ...routing, ...files });
+  assert.deepEqual([other.state, other.deadline], ["connecting", 20_000]);
+  other.setToken(async () => "t");
   assert.equal((await other.status(options)).node, 1);
   assert.equal((await other.members(options))[0].role, "voter");
   await other[Symbol.asyncDispose]();
@@ -96,7 +99,9 @@ test("leases", async () => {
   for (const lease of [await db.lease({ ttl: 30_000 }), await new Lease(db, 30_000).begin()]) {
     await lease.put("l", "");
     assert.equal((await db.get("l")).lease, lease.number);
-    assert.deepEqual([lease.ttl, lease.isLost, lease.client.leases.has(lease)], [3e4, false, true]);
+    assert.equal(await lease.claim("l", ""), false);
+    assert.equal(await db.putIf("l", "", "", { lease: lease.number }), true);
+    assert.deepEqual([lease.ttl, lease.isLost], [3e4, false]);
     await lease[Symbol.asyncDispose]();
     await lease.release();
     await lease.renewing;
@@ -111,8 +116,64 @@ test("locks", async () => {
     assert.deepEqual([text, createRevision, lock.signal.aborted], ["me", lock.fence, false]);
     assert.equal((await lock.transaction(new Txn().put("done", ""))).succeeded, true);
     return new Lock(lock.lease, lock.key, lock.fence);
-  }, { ttl: 30_000, holder: "me", signal });
+  }, { ttl: 30_000, holder: "me", wait: 0, signal });
   await assert.rejects(released.transaction(new Txn()), Lost);
+});
+
+test("keys that expire, counters and payments", async () => {
+  const ttl = 600_000;
+  assert.equal(await db.putIf("e", "", null, { ttl }), true);
+  await db.put("e", "1", { ttl });
+  assert.equal(await db.increment("balance", 50, { ttl }), 50);
+  const paid = await db.spend("balance", 30, new Txn().append("e", "0").delete("e"));
+  const [{ length }, { deleted }] = paid.results;
+  assert.deepEqual([paid.succeeded, paid.isShort, length, Number(deleted)], [true, false, 2, 1]);
+  assert.equal((await db.spend("balance", 30)).isShort, true);
+});
+
+test("views and registrations", async () => {
+  const prefix = "services/";
+  const view = await db.view({ prefix, deadline: Infinity });
+  const changes = db.watch({ prefix });
+  await changes.started;
+  const registration = await db.register("services/a", "up", { ttl: 30_000, wait: 30_000, signal });
+  const { revision } = (await changes.next()).value;
+  await changes.return();
+  while (!view.get("services/a")) await view.changed({ signal });
+  assert.deepEqual([view.size, [...view.entries()].length, view.revision], [1, 1, revision]);
+  assert.ok(view.age >= 0);
+  await view.close();
+  const { value: first } = await db.scan({ prefix, limit: 1, keysOnly: true }).next();
+  assert.deepEqual([first.name, first.text], ["services/a", ""]);
+  const kinds = [];
+  for await (const { kind } of db.follow({ prefix, onCurrent: () => registration.close() })) {
+    if (kinds.push(kind) === 2) break;
+  }
+  assert.deepEqual(kinds, ["put", "delete"]);
+});
+
+test("elections and queues", async () => {
+  const election = db.election("planner", { ttl: 30_000 });
+  const delay = 600_000;
+  const queue = db.queue("mails", { ttl: 30_000, retryDelay: delay, maxAttempts: 5, dead: "dead" });
+  const plan = (leading) => queue.put("1", new Txn().ifHeld(leading));
+  const { succeeded, number } = await election.run("me", plan, { wait: 30_000, signal });
+  const leading = await election.campaign("you");
+  for await (const leader of election.leaders()) {
+    assert.deepEqual([leader.text, (await election.leader()).text], ["you", "you"]);
+    break;
+  }
+  assert.equal((await election.candidates()).length, 1);
+  await leading.release();
+  const item = await queue.take({ wait: 0 });
+  assert.deepEqual([succeeded, item.number, item.text, item.attempts], [true, number, "1", 1]);
+  assert.equal(item.signal.aborted, false);
+  await item.acknowledge(new Txn().increment("sent"));
+  assert.deepEqual([leading.wasLost, item.wasLost], [false, false]);
+  await queue.put("later", { delay });
+  await queue.put("fails");
+  await (await queue.take()).release({ delay });
+  assert.deepEqual(await queue.count(), { items: 2, taken: 2 });
 });
 
 test("errors", async () => {
@@ -126,7 +187,10 @@ test("errors", async () => {
   assert.deepEqual([refused.message, refused.mayRetry], ["no_leader: why", true]);
   assert.deepEqual([compacted.code, compacted.revision], ["compacted", 5]);
   assert.equal(unknown.message, "outcome unknown (session 1, id 2): why");
-  await assert.rejects(db.resolve(unknown, options), { session: 1, id: 2, message: /forgotten/ });
+  const { session, id, form } = unknown;
+  const forgotten = { session: 1, id: 2, message: /forgotten/ };
+  await assert.rejects(db.resolve(unknown, options), forgotten);
+  await assert.rejects(db.resolve({ session, id, form }), forgotten);
 });
 
 test("test clusters", async () => {

@@ -7,7 +7,6 @@ import pytest
 import quorate
 from quorate import sync
 
-DEPRECATED = {"lasts", "lasted", "open"}
 RENAMED = {"aclose": "close", "asend": "send", "athrow": "throw"}
 
 
@@ -32,7 +31,7 @@ def test_a_blocking_class_has_all_members(name):
     assert not has_coroutines(blocking)
     assert hasattr(blocking, "__enter__") == hasattr(original, "__aenter__")
     for member, value in inspect.getmembers(original):
-        if not member.startswith("_") and member not in DEPRECATED:
+        if not member.startswith("_"):
             twin = getattr(blocking, RENAMED.get(member, member))
             assert parameters(twin) == parameters(value), member
 

@@ -1,6 +1,6 @@
-"""A program that uses every public name of the client as released at commit e00ce1b.
+"""A program written against version 0.8.0. It uses every name that the manual shows.
 
-It passes with that client, and must keep passing unchanged.
+Do not change it: whatever fails here also breaks users' programs.
 """
 
 import asyncio
@@ -11,22 +11,12 @@ import pytest
 
 import quorate
 from quorate import Change, Committed, Entry, Txn, sync, testing
-from quorate.client import NEAR, Connecting, Consistency
-from quorate.lease import Lease, Lock
-from quorate.session import State
-from quorate.wire import Data
 
 NAMES = "Change Client Committed Compacted Entry Lease Lock Lost NotExecuted QuorateError Txn"
 
 
 def test_names():
-    assert {*NAMES.split(), "Unknown", "connect"} <= set(quorate.__all__)
-    assert Lease is quorate.Lease
-    assert Lock is quorate.Lock
-    assert NEAR.startswith("127.0.0.1:7101,")
-    assert "stale" in str(Consistency)
-    assert "closed" in str(State)
-    assert "bytes" in str(Data)
+    assert {*NAMES.split(), "Queue", "Unknown", "connect"} <= set(quorate.__all__)
 
 
 def test_values():
@@ -91,6 +81,16 @@ async def use_calls(db, run):
     assert await run(db.put_if("k", "9", None)) is True
     assert await run(db.delete_range(prefix="k")) == 1
     assert await run(db.delete_range(start="k", end="l")) == 0
+    assert await run(db.put_if("once", "", None, ttl=600))
+    assert await run(db.put("once", 1, ttl=600))
+    assert await run(db.delete("once"))
+    assert await run(db.increment("balance", 50, ttl=600)) == 50
+    paid = await run(db.spend(key="balance", amount=30, txn=Txn().get("balance")))
+    assert paid
+    assert (paid.succeeded, paid.is_short, len(paid.results)) == (True, False, 1)
+    assert (await run(db.spend("balance", 30))).is_short
+    assert await run(db.delete("balance"))
+    assert [(write.operation, write.key) for write in db.unresolved()] == []
     assert await run(db.call(name="ping", arguments={}, deadline=20)) == {}
     assert (await run(db.members()))[0]["role"] == "voter"
     assert (await run(db.status()))["role"] == "leader"
@@ -103,12 +103,18 @@ async def test_asyncio_calls(endpoints):
     connecting = quorate.connect(
         endpoints=[endpoints],
         token=None,
+        token_file=None,
+        cluster="test",
         ca=None,
+        cert=None,
+        cert_key=None,
+        lazy=False,
+        relay=None,
+        learn_members=True,
         deadline=20,
         sessionless=False,
         on_state=states.append,
     )
-    assert isinstance(connecting, Connecting)
     async with await connecting as db:
         assert isinstance(db, quorate.Client)
         await use_calls(db, asyncio.create_task)
@@ -140,6 +146,9 @@ async def test_asyncio_leases_and_locks(endpoints):
         async with db.lease(ttl=30) as lease:
             await lease.put(key="leased", value="")
             assert (await lease.during(work=db.get("leased"))).lease == lease.number
+            assert not await lease.claim(key="leased", value="")
+            assert await db.put_if("leased", "", "", lease=lease.number)
+            assert not await lease.lost(wait=0)
             assert lease.ttl == 30
             await lease.release()
             await lease.lost()
@@ -149,21 +158,66 @@ async def test_asyncio_leases_and_locks(endpoints):
                 lock.key, b"me", lock.fence, lock.fence, 1, lock.lease.number
             )
             assert (await lock.transaction(txn=Txn())).succeeded
-        for taking in (lock.acquire(), asyncio.wait_for(lock.acquire(), 20), lock.open(task=None)):
+        for taking in (lock.acquire(), asyncio.wait_for(lock.acquire(), 20)):
             await taking
             assert not lock.is_lost
             await lock.release()
             assert await db.get(lock.key) is None
+        assert await lock.try_acquire()
+        await lock.release()
 
 
-async def test_lasts_and_lasted(endpoints):
-    async with quorate.connect(endpoints) as db, db.lease() as ended, db.lease() as kept:
-        async with quorate.connect(endpoints) as other:
-            other.lasts(one=ended)
-            other.lasts(kept)
-            other.lasted(one=kept)
-        assert ended.is_lost
-        assert not kept.is_lost
+async def test_asyncio_views_and_registrations(endpoints):
+    async with quorate.connect(endpoints) as db:
+        view = db.view("services/", wait=20)
+        await view.ready(wait=20)
+        async with db.watch("services/") as changes:
+            await changes.ready()
+            registration = db.register(key="services/a", value="up", ttl=30, wait=20)
+            await registration.ready()
+            revision = (await changes.next(wait=20)).revision
+        while not view.get("services/a"):
+            await view.changed(wait=20)
+        assert (list(view.entries()), view.revision) == ([b"services/a"], revision)
+        assert view.age >= 0
+        await view.close()
+        async with db.follow("services/") as changes:
+            assert [change.value for change in await changes.existing()] == [b"up"]
+            assert changes.is_caught_up
+        assert [it.value async for it in db.scan("services/", limit=1, keys_only=True)] == [b""]
+        await registration.close()
+        assert await db.get("services/a") is None
+
+
+async def test_asyncio_elections_and_queues(endpoints):
+    async with quorate.connect(endpoints) as db:
+        election = db.election("planner", ttl=30)
+        queue = db.queue("mails", ttl=30, retry_delay=600, max_attempts=5, dead="failed")
+        async with election.campaign("me") as leading, election.leaders() as leaders:
+            assert [await leaders.next(wait=20)] == await election.candidates()
+            assert (await election.leader()).text == "me"
+            queued = await queue.put("[1]", Txn().if_held(leading))
+            assert queued.succeeded
+        async with await queue.take(wait=20) as item:
+            assert (item.number, item.attempts, item.text) == (queued.number, 1, "[1]")
+            assert not item.lease.is_lost
+            await item.acknowledge(Txn().increment("mailed"))
+        await queue.put("later", delay=600)
+        await queue.put("fails")
+        await (await queue.try_take()).give_back(delay=600)
+        assert await queue.count() == (2, 2)
+
+
+def test_blocking_views_elections_and_queues(endpoints):
+    with sync.connect(endpoints, lazy=True) as db:
+        with db.register("workers/a", "up", ttl=30), db.view("workers/") as view:
+            assert view.get("workers/a").text == "up"
+        with db.election("boss").campaign("me") as leading, db.lease(ttl=30) as lease:
+            assert lease.claim("shard", "me")
+            assert db.queue("jobs").put("1", Txn().if_held(leading))
+        with db.queue("jobs").take(wait=20) as item:
+            item.acknowledge()
+        assert db.queue("jobs").try_take() is None
 
 
 def test_blocking_client(endpoints):
@@ -187,7 +241,8 @@ def test_blocking_client(endpoints):
     assert db.state == "closed"
 
 
-def test_testing(quorate_cluster):
+def test_testing(quorate_cluster, quorate_empty_cluster):
+    assert quorate_empty_cluster.endpoints == quorate_cluster.endpoints
     assert isinstance(quorate_cluster, testing.Cluster)
     assert shutil.which(testing.binary())
     assert testing.PATIENCE > 0

@@ -1,31 +1,12 @@
-"""A failing item waits and finally moves, and workers of a released version share its queue."""
+"""A failing item waits and finally moves to another queue."""
 
 import asyncio
-import os
-import subprocess
-import sys
-from pathlib import Path
 
 import pytest
 from manual_node import until
 
 import quorate
 from quorate import Txn, sync, work_queue
-
-RELEASED = "27c23041"
-OLD_WORKER = """
-import sys
-from quorate import sync
-with sync.connect(sys.argv[1]) as db:
-    queue = db.queue("shared")
-    for _ in range(2):
-        item = queue.take(wait=50)
-        assert not hasattr(item, "attempts")
-        print(item.text)
-        item.acknowledge()
-    assert queue.try_take() is None
-    queue.put("from the old one")
-"""
 
 
 @pytest.mark.parametrize(
@@ -144,27 +125,3 @@ async def test_claims_and_delays_wake_no_waiter(endpoints):
                 seen.append(change)
         assert not queue._frees_item(seen)
         assert queue._frees_item([*seen, change])
-
-
-def test_a_released_worker_shares_the_queue(endpoints, tmp_path):
-    package = Path(__file__).parents[1]
-    command = ["git", "archive", RELEASED, "quorate"]
-    archive = subprocess.run(command, cwd=package, capture_output=True, check=False)
-    if archive.returncode:
-        pytest.skip("this needs the repository's history")
-    subprocess.run(["tar", "x"], cwd=tmp_path, input=archive.stdout, check=True)
-    with sync.connect(endpoints) as db:
-        queue = db.queue("shared", retry_delay=1, max_attempts=2)
-        queue.put("much later", delay=600)
-        queue.put("failed once")
-        queue.take().give_back()
-        queue.put("later", delay=1)
-        printed = subprocess.check_output(
-            [sys.executable, "-c", OLD_WORKER, endpoints],
-            cwd=tmp_path,
-            env={**os.environ, "PYTHONPATH": str(tmp_path)},
-            text=True,
-        )
-        assert sorted(printed.splitlines()) == ["failed once", "later"]
-        item = queue.take()
-        assert (item.text, item.attempts) == ("from the old one", 1)

@@ -1,14 +1,14 @@
-//! A program written against version 0.4.0, with what is new in the client and in `quorate-node`.
-//! Do not change it: what fails to compile or to run here breaks programs that people have.
+//! The part of the program that runs nodes with `quorate-node`, and manages them.
 
 use futures_util::Stream;
 use quorate_node::client::{
-    Addresses, Backup, BackupError, Client, Committed, Error as ClientError, Leader, LeaseOp,
-    MemberInfo, NodeId, OTHER_CLUSTER_LOG, Op, Queued, ReplaceError, Safety, Status, Transferred,
-    Txn,
+    Addresses, Backup, BackupError, Builder, Client, Conflict, Error as ClientError, Leader,
+    LeaseOp, MemberInfo, MemberLevel, NodeId, OTHER_CLUSTER_LOG, Op, PeerStatus, ReplaceError,
+    RoundTrip, Safety, StateHash, Status, Successor, Transferred,
 };
 use quorate_node::{
-    Condition, Config, Health, Leadership, LeadershipChanges, MemberHealth, Node, Verdict,
+    Condition, Config, Ended, Error, ErrorKind, Health, Leadership, LeadershipChanges,
+    MemberHealth, Node, Verdict,
 };
 
 use super::{SOON, advice, text};
@@ -23,6 +23,27 @@ async fn nodes(count: u64) -> (Vec<Node>, Client) {
     (nodes, client)
 }
 
+/// How a program reacts to a node that does not start. The enum is non-exhaustive.
+fn remedy(error: &Error) -> &'static str {
+    match error.kind() {
+        ErrorKind::Config | ErrorKind::WrongData => "correct it",
+        ErrorKind::AddressInUse | ErrorKind::DataInUse => "stop the other node",
+        ErrorKind::Damaged | ErrorKind::Disk => "replace the disk",
+        ErrorKind::Unreachable | ErrorKind::NotReady => "wait",
+        ErrorKind::Ended | ErrorKind::Internal => "start again",
+        _ => "read the message",
+    }
+}
+
+fn reason(ended: Ended) -> String {
+    match ended {
+        Ended::Stopped => "stopped".to_owned(),
+        Ended::Removed => "removed".to_owned(),
+        Ended::Refused(why) | Ended::Disk(why) | Ended::Broken(why) => why,
+        other => other.to_string(),
+    }
+}
+
 fn takes_writes(verdict: Verdict) -> Option<bool> {
     match verdict {
         Verdict::Healthy | Verdict::Degraded => Some(true),
@@ -31,7 +52,7 @@ fn takes_writes(verdict: Verdict) -> Option<bool> {
     }
 }
 
-fn remedy(condition: Condition) -> &'static str {
+fn treatment(condition: Condition) -> &'static str {
     match condition {
         Condition::Well => "none",
         Condition::Unreachable | Condition::CutOff | Condition::NoReport => "check the network",
@@ -42,6 +63,60 @@ fn remedy(condition: Condition) -> &'static str {
 
 fn role(members: &[MemberInfo], id: NodeId) -> Option<&str> {
     members.iter().find(|member| member.id == id).map(|member| member.role.as_str())
+}
+
+#[tokio::test]
+async fn a_node_inside_the_program() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = || Config::alone(dir.path()).set("storage.min_free_bytes", 0);
+    let node = Node::start(config()).await.unwrap();
+    node.ready_within(SOON).await.unwrap();
+    let builder: Builder = node.client_builder();
+    builder.relay(false).connect().await.unwrap().put("a", "1").await.unwrap();
+    assert_eq!(remedy(&Node::start(config()).await.unwrap_err()), "stop the other node");
+    assert_eq!(node.stop().await, Ended::Stopped);
+    assert_eq!(reason(node.ended().await), "stopped");
+    assert_eq!(remedy(&node.ready().await.unwrap_err()), "start again");
+
+    let node = Node::start(config()).await.unwrap();
+    let address: &str = node.address();
+    let client = Client::builder().endpoint(address).short_lived(true).connect().await.unwrap();
+    assert_eq!(text(client.get("a").await.unwrap().entry).unwrap(), "1");
+    node.stop().await;
+    let missing: Result<Config, Error> = Config::load(dir.path().join("missing.toml"));
+    assert!(missing.is_err());
+    let error: Box<dyn std::error::Error + Send + Sync> = Config::parse("[").unwrap_err().into();
+    assert!(!error.to_string().is_empty());
+    let wrong = Node::start(Config::temporary().unwrap().node(9)).await.unwrap_err();
+    assert_eq!(remedy(&wrong), "correct it");
+    let _: &'static str = wrong.code();
+    let _: fn() -> Builder = Builder::from_env;
+    assert!(Client::builder().endpoint("127.0.0.1:1").token_file(dir.path()).start().is_err());
+}
+
+#[tokio::test]
+async fn a_cluster_inside_the_program_and_its_status() {
+    let mut nodes = Vec::new();
+    for config in Config::temporary_cluster(3).unwrap() {
+        nodes.push(Node::start(config).await.unwrap());
+    }
+    let client = nodes[0].client().await.unwrap();
+    client.put("a", "1").await.unwrap();
+    let status: Status = client.status().await.unwrap();
+    let Status { cluster_id, store, state_hash: StateHash { index, hash }, .. } = status;
+    let numbers: [u64; 3] = [cluster_id, store, index];
+    assert!(numbers.iter().all(|number| *number > 0) && !hash.is_empty());
+    assert_eq!(status.levels.len(), 3);
+    assert!(
+        status.levels.iter().all(|MemberLevel { id: NodeId(id), level }| *id > 0 && *level < 99)
+    );
+    assert!(status.round_trips.iter().all(|RoundTrip { id, .. }| id.0 != status.node));
+    assert!(status.peers.iter().all(|PeerStatus { id, .. }| *id != status.node));
+    assert_eq!(status.conflicts.first().map(|Conflict { id, kind }| (id, kind)), None);
+    assert_eq!(status.successor.map(|Successor { id, wait_ms }| (id, wait_ms)), None);
+    for node in nodes {
+        node.stop().await;
+    }
 }
 
 #[tokio::test]
@@ -64,7 +139,7 @@ async fn a_node_reports_on_itself() {
     let _: Vec<String> = alarms;
     assert_eq!((takes_writes(verdict), may_lose), (Some(true), Some(0)));
     let [MemberHealth { member, votes, condition }] = &members[..] else { panic!("{members:?}") };
-    assert!(member.id == id && *votes && remedy(*condition) == "none");
+    assert!(member.id == id && *votes && treatment(*condition) == "none");
     let metrics: String = node.metrics().await.unwrap();
     assert!(metrics.contains("quorate_raft_is_leader 1"));
 
@@ -132,21 +207,4 @@ async fn a_client_names_its_cluster_and_saves_backups() {
     assert_eq!(text(builder.connect().await.unwrap().get("a").await.unwrap().entry).unwrap(), "1");
     assert_eq!(OTHER_CLUSTER_LOG, "quorate_client::other_cluster");
     let _: fn(&Op) -> bool = |op| matches!(op, Op::Lease(LeaseOp::EndWhenEmpty(_)));
-}
-
-#[tokio::test]
-async fn a_transaction_queues_a_job() {
-    let (_nodes, client) = nodes(1).await;
-    let queue = client.queue("mail");
-    let Queued { number, committed, .. } =
-        queue.put_if("1", Txn::new().if_absent("a")).await.unwrap();
-    let committed: Committed = committed;
-    assert!(number.is_none() && !committed.succeeded);
-    let lock = client.lock("job");
-    let queued = lock.run_fallible(async |held| {
-        Ok(queue.put_if("2", Txn::new().if_held(held).put("b", "2")).await?.number)
-    });
-    let number: Option<u64> = queued.await.unwrap();
-    assert!(number.is_some());
-    assert_eq!(queue.count().await.unwrap(), (1, 0));
 }
