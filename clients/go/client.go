@@ -10,7 +10,7 @@ import (
 )
 
 // askAgainAfter is how long writes are sent without an idempotency key after the servers have
-// refused a session. The cluster may be in the middle of an upgrade, or of a move from etcd.
+// refused a session. The cluster may be in the middle of a move from etcd, or have no room for one.
 const askAgainAfter = 10 * time.Second
 
 // A client holds the sessions of one connection.
@@ -30,12 +30,6 @@ type client struct {
 	sessions map[login]*session
 	openings map[opener]*opening
 	askAfter time.Time
-	// linesAfter is when lock and election calls get idempotency keys again, after no server has
-	// accepted such a key.
-	linesAfter time.Time
-	// lineRefusals counts the consecutive refusals of those keys. It spans all calls, because one call
-	// may have time for only a few attempts.
-	lineRefusals int
 	// doubts has the keys of the unlocks and resignations whose outcome is unknown.
 	doubts map[string]login
 }
@@ -52,32 +46,6 @@ func newClient(lifetime context.Context, conn *grpc.ClientConn, router *router, 
 		doubts:   map[string]login{},
 		isStrict: isStrict,
 	}
-}
-
-// noteLineAttempt records an attempt of a lock or election call. It returns false once such calls
-// should be sent without a key.
-func (c *client) noteLineAttempt(result verdict) bool {
-	c.mutex.Lock()
-	defer c.mutex.Unlock()
-	if result == answered {
-		c.lineRefusals = 0
-	}
-	if result != unserved || c.isStrict {
-		return true
-	}
-	if c.lineRefusals++; c.lineRefusals < mostOddAnswers {
-		return true
-	}
-	c.linesAfter = time.Now().Add(askAgainAfter)
-	return false
-}
-
-// hasKeysForLines returns false for a while after no server has accepted the idempotency key of a
-// lock or election call.
-func (c *client) hasKeysForLines() bool {
-	c.mutex.Lock()
-	defer c.mutex.Unlock()
-	return !time.Now().Before(c.linesAfter)
 }
 
 func (c *client) start(opened message, login login) *session {

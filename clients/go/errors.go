@@ -82,12 +82,9 @@ func (e unknownOutcome) GRPCStatus() *status.Status {
 
 func textOf(err error) string { return status.Convert(err).Message() }
 
-// isExpired recognizes an expired session. It also matches the error text of version 0.3.0, which
-// has no error name.
 func isExpired(err error) bool {
-	text := textOf(err)
 	return status.Code(err) == codes.FailedPrecondition &&
-		(strings.HasSuffix(text, "[session_expired]") || strings.Contains(text, "open a new one"))
+		strings.HasSuffix(textOf(err), "[session_expired]")
 }
 
 func isForgotten(err error) bool {

@@ -23,7 +23,7 @@ type writeKind struct {
 	keyedMethod string
 	// isRepeatable says that etcd's client repeats the call by itself after an error.
 	isRepeatable bool
-	// isOfLine marks lock and election calls. Version 0.4.0 accepts no idempotency key for them.
+	// isOfLine marks lock and election calls.
 	isOfLine bool
 	// waits says that the call joins the line of waiters for a lock or election, and is answered when
 	// it is first in that line.

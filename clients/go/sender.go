@@ -18,7 +18,7 @@ const (
 	longestPause = 500 * time.Millisecond
 	// mostOddAnswers limits the attempts that fail for a reason that may be permanent. gRPC chooses
 	// the server, but this many attempts are enough to find the one node that serves a call among
-	// proxies and older nodes.
+	// proxies and members of etcd.
 	mostOddAnswers = 20
 	// mostMoves limits how often one call is interrupted at a silent node. On a narrow link, the call's
 	// own bytes may be what delays the probe.

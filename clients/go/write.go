@@ -38,11 +38,11 @@ func (w *write) run(ctx context.Context, client *client) error {
 		if session == nil && client.isStrict {
 			return errClosed
 		}
-		if session == nil || w.kind.isOfLine && !client.hasKeysForLines() {
+		if session == nil {
 			return w.withoutKey(ctx)
 		}
 		result, err := w.underKey(ctx, client, session)
-		if result == expired || result == unserved && !w.kind.isOfLine {
+		if result == expired || result == unserved {
 			session.abandon()
 		}
 		switch {
@@ -93,11 +93,10 @@ func (w *write) underKey(ctx context.Context, client *client, session *session) 
 	for odd := new(oddAnswers); ; {
 		result, err := attempt(keyed, w.kind.keyedMethod, w.request, w.reply)
 		w.isInDoubt = w.isInDoubt || result.mayHaveExecuted()
-		givesUpKey := w.kind.isOfLine && !w.isInDoubt && !client.noteLineAttempt(result)
-		if givesUpKey || !odd.allowAnother(result) {
+		if !odd.allowAnother(result) {
 			return result, err
 		}
-		// Older nodes must not delay a write that can do without its key.
+		// etcd and its proxy must not delay a write that can do without its key.
 		if result == unserved && !w.isInDoubt && !client.isStrict {
 			continue
 		}

@@ -249,8 +249,6 @@ impl Client {
     /// deleted. Those events come without [`previous`](crate::Event::previous), whereas `watch`
     /// would end.
     ///
-    /// Nodes of version 0.1.0 end the watch in either case.
-    ///
     /// # Errors
     /// See [`Client::watch`].
     pub async fn watch_omitting_long_previous(&self, watch: Watch) -> Result<Watching, Error> {

@@ -53,8 +53,8 @@ impl SharedClusterCheck {
         Box::pin(async move {
             let mut decision = cluster_check.check().judge(&address, &reply);
             if let HelloDecision::Ask(addresses) = decision {
-                let answers = cluster_check.ask_all(addresses, &question).await;
-                decision = cluster_check.check().conclude(&address, &reply, &answers);
+                cluster_check.ask_all(addresses, &question).await;
+                decision = cluster_check.check().conclude(&address, &reply);
             }
             if decision == HelloDecision::Believe {
                 let time_limit = cluster_check.most_time_limit.max(opening * 5 / 2);
@@ -110,27 +110,20 @@ impl SharedClusterCheck {
         }
     }
 
-    async fn ask_all(
-        &self,
-        mut addresses: Vec<String>,
-        question: &ClusterQuestion,
-    ) -> Vec<Introduction> {
+    async fn ask_all(&self, mut addresses: Vec<String>, question: &ClusterQuestion) {
         let began = Instant::now();
         let asking = |address: String| question.ask(address);
         let mut pending: FuturesUnordered<_> = addresses.iter().cloned().map(asking).collect();
-        let mut answers = Vec::new();
-        while self.check().awaits(&addresses, &answers) {
+        while self.check().awaits(&addresses) {
             let until = began + self.check().time_limit().min(self.most_time_limit);
             let Ok(Some((address, answer))) = timeout_at(until, pending.next()).await else {
                 break;
             };
             if let Some(answer) = answer {
                 self.check().hear(&address, &answer);
-                answers.push(answer);
             }
             addresses.retain(|other| *other != address);
         }
-        answers
     }
 }
 

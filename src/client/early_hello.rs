@@ -66,11 +66,6 @@ impl EarlyHello {
     pub(crate) fn is_accepted(response: &HeaderMap) -> bool {
         response.get(HEADER).is_some_and(|value| value == "accepted")
     }
-
-    /// Whether the node knows the header, and so is newer than 0.2.0.
-    pub(crate) fn is_known(response: &HeaderMap) -> bool {
-        response.contains_key(HEADER)
-    }
 }
 
 #[cfg(test)]

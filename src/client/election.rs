@@ -182,15 +182,6 @@ impl Leaders {
     pub async fn changed(&mut self) -> Result<Option<Contender>, Error> {
         self.0.next().await.unwrap_or_else(|| Err(crate::error::stopped(false)))
     }
-
-    /// Waits for the next item of the stream. `None` means that nobody leads, and is not the end.
-    #[deprecated(
-        since = "0.8.0",
-        note = "a `while let Some(..)` loop ends when nobody leads: use `changed`"
-    )]
-    pub async fn next(&mut self) -> Option<Contender> {
-        StreamExt::next(self).await.flatten()
-    }
 }
 
 impl Stream for Leaders {

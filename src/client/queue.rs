@@ -312,7 +312,7 @@ impl Queue {
                 // An item is free unless the next key is its taker's.
                 let before = match Part::of(&self.name, &entry.key) {
                     Part::Item => free.replace(entry),
-                    // Older nodes accepted claims without a lease, which would never end.
+                    // Stored data needs this: a claim without a lease would never end.
                     Part::Taker if entry.lease == 0 => {
                         let unchanged = Txn::new().if_mod_revision(&entry.key, entry.mod_revision);
                         let _ = self.client.transaction(unchanged.delete(&entry.key)).await?;

@@ -41,8 +41,7 @@ pub(crate) struct Remote {
     pub(crate) opening: Duration,
     /// Whether it has accepted an [`EarlyHello`].
     pub(crate) is_greeted: bool,
-    /// Whether a short-lived client may leave right after `bye`. Nodes up to 0.2.0 drop a message
-    /// that arrives together with the end of the connection.
+    /// Whether the client is short-lived, and so may leave right after `bye`, without waiting for the reply.
     may_leave_early: bool,
 }
 
@@ -197,7 +196,7 @@ async fn connect(
     match client_async_with_config(request, Metered::new(stream), Some(config)).await {
         Ok((ws, response)) => {
             let is_greeted = EarlyHello::is_accepted(response.headers());
-            let may_leave_early = hello.is_some() && EarlyHello::is_known(response.headers());
+            let may_leave_early = hello.is_some();
             let opening = started.elapsed();
             Ok((Remote { address: address.to_owned(), opening, is_greeted, may_leave_early }, ws))
         }

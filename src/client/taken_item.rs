@@ -27,8 +27,7 @@ impl Taken {
         Self { held: Some(held), entry, retry_delay }
     }
 
-    /// How many times the item has been taken, including this time. Workers of versions before 0.8.0
-    /// do not count.
+    /// How many times the item has been taken, including this time.
     #[must_use]
     pub fn attempts(&self) -> u64 {
         self.entry.version - 1

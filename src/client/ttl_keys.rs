@@ -38,7 +38,7 @@ impl Client {
         let writing = self.submit(attach(lease), None);
         let marking = self.submit(Op::Lease(LeaseOp::EndWhenEmpty(lease)), None);
         let (granted, written, marked) = tokio::join!(granting, writing, marking);
-        // Older nodes refuse `EndWhenEmpty`. The lease then stays until it expires.
+        // 0.8.0 refuses `EndWhenEmpty` on some upgraded stores. The lease then stays until it expires.
         if granted.is_ok() && marked.is_err() && written.as_ref().is_err_and(Error::is_certain) {
             drop(self.submit(Op::Lease(LeaseOp::Revoke(lease)), None));
         }

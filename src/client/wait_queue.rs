@@ -215,9 +215,9 @@ impl WaitQueue {
         self.client.read_whole_range(Range::of(KeyRange::prefix(self.prefix.clone()))).await
     }
 
-    /// Repairs a key without a lease, which older nodes accepted. Its owner may still hold the
-    /// lock, so the key is attached to the lease in its name, and deleted only if that lease is
-    /// gone.
+    /// Stored data needs this: a place without a lease would block the line for ever. Its owner may
+    /// still hold the lock, so the key is attached to the lease in its name, and deleted only if
+    /// that lease is gone.
     async fn repair(&self, place: &KeyValue) -> Result<(), Error> {
         let unchanged = Txn::new().if_mod_revision(&place.key, place.mod_revision);
         let digits = String::from_utf8_lossy(&place.key[self.prefix.len()..]);

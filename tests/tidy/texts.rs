@@ -219,7 +219,6 @@ fn the_errors_of_etcd_are_understood() {
 fn nodes_still_write_the_words_that_released_clients_read() {
     let written = [
         ("src/state/watch/", "this connection has {there} watches, the limit is {"),
-        ("src/state/kv/", "has expired: open a new one"),
         ("src/core/forward/", "the request was executed, but "),
         ("src/core/wire/", "the request was executed, but "),
         ("src/etcd/kv/", "the write was executed, but "),

@@ -5,8 +5,8 @@ import { CALL_OPTIONS, openSession } from "./caller.js";
 import { closeWhenDropped } from "./dropped.js";
 import { Election } from "./election.js";
 import { checkOptions, closedError } from "./errors.js";
-import { Lease } from "./lease.js";
-import { RangeReader } from "./list.js";
+import { Lease, leasesOf } from "./lease.js";
+import { RangeReader, sessionOf } from "./list.js";
 import { Contender, hold, watchForLoss } from "./lock.js";
 import { warnOfLoss, warnerOf } from "./loss.js";
 import { payment } from "./payment.js";
@@ -46,8 +46,6 @@ export class Client extends Store {
   #security;
   #isSessionless;
   #closed = new AbortController();
-  /** @type {Set<Lease>} */
-  #leases = new Set();
   /** @type {Promise<void> | undefined} */
   #closing;
 
@@ -66,18 +64,10 @@ export class Client extends Store {
     this.#watches = new WatchPool(route, session, dialNode, this.#closed.signal, log);
     renewalsOf.set(this, new Renewals(opened.openSecond));
     warnerOf.set(this, warn);
+    sessionOf.set(this, session);
     const isObserved = Boolean(settings.onState);
     const remains = { session, watches: this.#watches, closed: this.#closed, warn, isObserved };
     closeWhenDropped(this, remains);
-  }
-
-  /** @deprecated Keep the token yourself. It is left out when a client is printed or copied. */
-  get token() {
-    return this.#security.fixedToken;
-  }
-
-  set token(token) {
-    this.#security.setToken(token);
   }
 
   /**
@@ -86,16 +76,6 @@ export class Client extends Store {
    */
   setToken(token) {
     this.#security.setToken(token);
-  }
-
-  /** @deprecated For the client's own use: the leases that `close` will release. */
-  get leases() {
-    return this.#leases;
-  }
-
-  /** @deprecated For the client's own use: the store that its revisions belong to. */
-  get storeNumber() {
-    return this.#session.store;
   }
 
   /**
@@ -109,7 +89,7 @@ export class Client extends Store {
   }
 
   async #close() {
-    const releaseAll = () => Promise.all([...this.#leases].map((it) => it.releaseAfterWork()));
+    const releaseAll = () => Promise.all([...leasesOf(this)].map((it) => it.releaseAfterWork()));
     this.#closed.abort(closedError());
     await releaseAll();
     await super.close();

@@ -12,7 +12,7 @@ import { link, waitAtMost } from "./waiting.js";
  * @import { AddressBook } from "./address-book.js"
  * @import { Dial, Result, Socket } from "./socket.js"
  */
-/** @typedef {{cluster?: string, code?: string}} Answer A node's cluster and error code. */
+/** @typedef {{cluster?: string, code?: string, store: number}} Answer A reply to `hello`. */
 
 /** The longest wait for other nodes to report their cluster's name. */
 const PATIENCE_MS = 1000;
@@ -63,7 +63,7 @@ export class Home {
    * @param {string} address
    */
   isForeign(address) {
-    if (this.#store.objection(address) === OTHER_STORE) return true;
+    if (this.#store.isForeign(address)) return true;
     return Boolean(this.#name) && (this.#named.get(address) ?? this.#name) !== this.#name;
   }
 
@@ -77,9 +77,10 @@ export class Home {
    * @returns {Promise<Result>}
    */
   async judge(socket, result, isNewSession, dial, signal) {
-    const { cluster, code } = this.#hear(socket.address, result);
-    const objection = (await this.#checkName(socket.address, { cluster, code }, dial, signal)) ||
-      (await this.#checkStore(socket, toldStore(result), dial, signal));
+    const answer = this.#hear(socket.address, result);
+    const { code, store } = answer;
+    const objection = (await this.#checkName(socket.address, answer, dial, signal)) ||
+      (await this.#checkStore(socket, store, dial, signal));
     if (!objection && !code) this.#book.update(socket, result.ok.members);
     if (!objection) return result;
     // Otherwise a client that keeps trying would fill the other cluster with sessions.
@@ -97,19 +98,20 @@ export class Home {
   async #checkName(address, { cluster, code }, dial, signal) {
     const hasConsequences = !code || code === "session_expired" || FINAL_CODES.includes(code);
     if (!hasConsequences && !(this.#name && cluster)) return "";
-    const others = await this.#askAll(this.#inQuestion(address, cluster, code), dial, signal);
+    const others = this.#unaccounted().filter((it) => it !== address);
+    if (!this.#disagreement) await this.#askAll(others, dial, signal);
     if (!this.#name && !this.#disagreement) this.#settle(cluster);
-    return this.#objection(address, cluster, code, others);
+    return this.#objection(address, cluster);
   }
 
   /**
    * @param {Socket} socket
-   * @param {number | undefined} told
+   * @param {number} store
    * @param {Dial} dial
    * @param {AbortSignal} signal
    */
-  async #checkStore({ address, openingMs }, told, dial, signal) {
-    const witnesses = this.#store.witnesses(address, told);
+  async #checkStore({ address, openingMs }, store, dial, signal) {
+    const witnesses = this.#store.witnesses(address, store);
     if (witnesses.length > 0) {
       const limitMs = Math.max(PATIENCE_MS, 3 * openingMs);
       const done = new AbortController();
@@ -117,14 +119,14 @@ export class Home {
       await waitAtMost(limitMs, new Promise((resolve) => {
         const asking = witnesses.map(async (witness) => {
           this.#hear(witness, await (await dial(witness, done.signal, limitMs)).greet(0));
-          if (this.#store.isOwn(address, told)) resolve(true);
+          if (this.#store.isOwn(address, store)) resolve(true);
         });
         Promise.allSettled(asking).then(resolve);
       }));
       unlink();
       done.abort();
     }
-    const objection = this.#store.objection(address, told);
+    const objection = this.#store.objection(address, store);
     if (objection === OTHER_STORE) this.#warnOnce(address, objection);
     return objection;
   }
@@ -135,13 +137,12 @@ export class Home {
    * @returns {Answer}
    */
   #hear(address, { ok, error }) {
-    const { cluster, members } = error ?? ok;
+    const { cluster, members, store = 0 } = error ?? ok;
     const mayBeOwn = !this.#listed.includes(address) || !this.#name || cluster === this.#name;
-    if (mayBeOwn) this.#store.hear(address, toldStore({ ok, error }));
-    if (typeof cluster !== "string") return { code: error?.code };
-    this.#named.set(address, cluster);
+    if (mayBeOwn) this.#store.hear(address, store);
+    if (cluster) this.#named.set(address, cluster);
     if (!this.#name && Array.isArray(members)) members.forEach((it) => this.#members.add(it));
-    return { cluster, code: error?.code };
+    return { cluster, code: error?.code, store };
   }
 
   /** The listed addresses whose cluster must be known before the name is settled. */
@@ -151,78 +152,35 @@ export class Home {
   }
 
   /**
-   * @param {string} address
-   * @param {string | undefined} cluster
-   * @param {string | undefined} code
-   */
-  #inQuestion(address, cluster, code) {
-    if (this.#disagreement) return [];
-    const isDoubtful = code && FINAL_CODES.includes(code) && !this.#named.has(address);
-    const others = (isDoubtful ? this.#listed : this.#unaccounted()).filter((it) => it !== address);
-    const isOwn = this.#name && this.#named.get(address) === this.#name;
-    // Nodes up to 0.3.0 omit the cluster's name from a refusal, so ask again without a session.
-    // That does not help if the node has refused the token.
-    return code === "session_expired" && !cluster && !isOwn ? [...others, address] : others;
-  }
-
-  /**
    * @param {string[]} addresses
    * @param {Dial} dial
    * @param {AbortSignal} signal
    */
   async #askAll(addresses, dial, signal) {
-    /** @type {Answer[]} */
-    const answers = [];
-    if (addresses.length === 0) return answers;
+    if (addresses.length === 0) return;
     const beganAt = performance.now();
     const done = new AbortController();
     const unlink = link(done, signal);
     /** @type {Map<string, Promise<unknown>>} */
     const asking = new Map();
     const ask = async (/** @type {string} */ address) => {
-      const result = await (await dial(address, done.signal)).greet(0);
-      answers.push(this.#hear(address, result));
+      this.#hear(address, await (await dial(address, done.signal)).greet(0));
     };
     for (const address of addresses) {
       asking.set(address, ask(address).catch(() => {}).then(() => asking.delete(address)));
     }
-    while ([...asking.keys()].some((address) => this.#name || !this.#members.has(address))) {
+    while (this.#unaccounted().some((address) => asking.has(address))) {
       const leftMs = beganAt + this.#patienceMs() - performance.now();
-      if (leftMs <= 0 || (this.#name && this.#refusalsIn(answers) === undefined)) break;
+      if (leftMs <= 0) break;
       await waitAtMost(leftMs, Promise.race(asking.values()));
     }
     unlink();
     done.abort();
     // Requests that were aborted must not decide the cluster's name.
     if (signal.aborted) throw new Error("this client was closed");
-    return answers;
-  }
-
-  /**
-   * Counts the final refusals. Returns nothing if a node that may be ours answers otherwise.
-   * @param {Answer[]} answers
-   */
-  #refusalsIn(answers) {
-    const counted = answers.filter(({ cluster }) => !cluster || cluster === this.#name);
-    const allRefuse = counted.every(({ code = "" }) => FINAL_CODES.includes(code));
-    return allRefuse ? counted.length : undefined;
-  }
-
-  /**
-   * Whether to believe a refusal from an address whose cluster is unknown.
-   * @param {string} code
-   * @param {Answer[]} others
-   */
-  #isConfirmed(code, others) {
-    const isFirstContact = [...this.#named.values()].every((cluster) => cluster !== this.#name);
-    if (code === "session_expired") return isFirstContact;
-    const refusals = this.#refusalsIn(others);
-    // While the cluster is unreachable, a refusal from one wrong address must not count as final.
-    return refusals !== undefined && (isFirstContact || 2 * (1 + refusals) >= this.#listed.length);
   }
 
   #patienceMs() {
-    if (this.#name) return PATIENCE_MS;
     // At first contact, one silent address must not make `connect` miss its deadline.
     const hasMajority = 2 * this.#unaccounted().length < this.#listed.length;
     return Math.min(hasMajority ? SHORT_PATIENCE_MS : PATIENCE_MS, this.#mostPatienceMs);
@@ -249,16 +207,10 @@ export class Home {
   /**
    * Why an answer is not believed, or an empty string.
    * @param {string} address
-   * @param {string | undefined} given
-   * @param {string | undefined} code
-   * @param {Answer[]} others
+   * @param {string | undefined} cluster
    */
-  #objection(address, given, code, others) {
+  #objection(address, cluster) {
     if (!this.#name) return this.#disagreement;
-    const cluster = given ?? this.#named.get(address);
-    if (!cluster && code && !this.#isConfirmed(code, others)) {
-      return `${code}, from a node that may not belong to "${this.#name}"`;
-    }
     if (!cluster || cluster === this.#name) return "";
     const reason = `the node belongs to cluster "${cluster}", not to "${this.#name}"`;
     this.#warnOnce(address, reason);
@@ -274,13 +226,4 @@ export class Home {
     this.#reported.add(address);
     this.#warn(withoutCredentials(`${address} is not used: ${reason}`));
   }
-}
-
-/**
- * @param {Result} result
- * @returns {number | undefined}
- */
-function toldStore({ ok, error }) {
-  const { store } = error ?? ok;
-  return store ?? (error ? undefined : 0);
 }

@@ -26,6 +26,16 @@ export const RETRY_MS = 100;
 export const foundEmpty = new WeakSet();
 /** @type {WeakMap<Lease, Promise<unknown>>} The function that runs under a lock, until it ends. */
 export const workOf = new WeakMap();
+/** @type {WeakMap<Client, Set<Lease>>} */
+const openLeases = new WeakMap();
+
+/**
+ * The leases that closing this client will release.
+ * @param {Client} client
+ */
+export function leasesOf(client) {
+  return openLeases.getOrInsertComputed(client, () => new Set());
+}
 
 /**
  * A lease that renews itself until it is released. Its keys are deleted when it ends.
@@ -51,7 +61,7 @@ export class Lease {
     this.client = client;
     this.ttl = ttl;
     this.number = 0;
-    this.#renewals = renewalsOf.get(client) ?? new Renewals();
+    this.#renewals = renewalsOf.getOrInsertComputed(client, () => new Renewals());
   }
 
   /**
@@ -79,7 +89,7 @@ export class Lease {
       throw error;
     }
     this.renewing = this.#keepAlive();
-    this.client.leases.add(this);
+    leasesOf(this.client).add(this);
     return this;
   }
 
@@ -126,7 +136,7 @@ export class Lease {
     const limitMs = Math.min(this.ttl, RELEASE_WAIT_MS);
     this.#releasing ??= waitAtMost(limitMs, this.#revoke(this.number));
     await this.#releasing;
-    this.client.leases.delete(this);
+    leasesOf(this.client).delete(this);
   }
 
   /**
@@ -142,7 +152,7 @@ export class Lease {
       await this.#awaitingWork;
     }
     if (this.#releasing || !workOf.has(this)) await this.release();
-    this.client.leases.delete(this);
+    leasesOf(this.client).delete(this);
   }
 
   [Symbol.asyncDispose]() {

@@ -39,13 +39,9 @@ export function placeKey(prefix, lease) {
  * @returns {Promise<Line>}
  */
 export function readLine(client, prefix, deadline) {
-  const reads = readsInFlight.get(client) ?? new Map();
-  readsInFlight.set(client, reads);
-  if (!reads.has(prefix)) {
-    const reading = readPlaces(client, prefix, deadline);
-    reads.set(prefix, reading.finally(() => reads.delete(prefix)));
-  }
-  return reads.get(prefix);
+  const reads = readsInFlight.getOrInsertComputed(client, () => new Map());
+  const read = () => readPlaces(client, prefix, deadline).finally(() => reads.delete(prefix));
+  return reads.getOrInsertComputed(prefix, read);
 }
 
 /**
@@ -74,7 +70,7 @@ export function placesIn(prefix, entries) {
 }
 
 /**
- * Older versions could store a place without a lease, which would block the line for ever.
+ * Stored data needs this: a place without a lease would block the line for ever.
  * Attaches it to the lease that its key names, or deletes it if that lease is gone.
  * @param {Client} client
  * @param {Entry} place

@@ -6,6 +6,7 @@ import { Entry, after, rangeOf, sameBytes } from "./wire.js";
 
 /**
  * @import { Client } from "./client.js"
+ * @import { Session } from "./session.js"
  * @import { Options } from "./store.js"
  * @import { Change } from "./watch.js"
  * @import { WatchPool } from "./watch-pool.js"
@@ -15,6 +16,9 @@ import { Entry, after, rangeOf, sameBytes } from "./wire.js";
 
 /** The first revision of a store that can have changes. */
 const FIRST_REVISION = 2;
+
+/** @type {WeakMap<Client, Session>} Each client's session, which knows its store. */
+export const sessionOf = new WeakMap();
 
 /** Reads one range of keys. */
 export class RangeReader {
@@ -191,7 +195,7 @@ export class RangeReader {
     const paging = { limit: most < 2 ** 32 ? most : undefined, keys_only: this.#keysOnly };
     const request = { ...range, ...paging, start: start ?? range.start, revision };
     const page = await this.#client.call("range", request, this.#options);
-    const store = this.#client.storeNumber;
+    const store = sessionOf.get(this.#client)?.store ?? 0;
     if (revision && this.#store && this.#store !== store) {
       const message = `revision ${revision} belongs to a store that was replaced`;
       throw new Compacted(message, FIRST_REVISION);

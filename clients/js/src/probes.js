@@ -97,7 +97,7 @@ export class Probes {
   async #wouldServe(socket) {
     const { error } = await socket.hello(0, this.#selector.relayArguments());
     if (error || !socket.hasStore(this.#current.store)) return false;
-    // Old followers accept that hello too, but only one that relays has the leader's status.
+    // A follower may accept that hello without relaying. It then lacks the leader's status.
     socket.send([{ id: 1, op: encode({ status: {} }) }]);
     return (await socket.firstReply())?.[1].ok?.role === "leader";
   }

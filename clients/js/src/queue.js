@@ -258,7 +258,7 @@ export class Queue {
         if (free) yield free;
         free = entry;
       } else if (name === free?.name + TAKER) {
-        // Older nodes accepted claims without a lease, which would never end.
+        // Stored data needs this: a claim without a lease would never end.
         if (entry.lease === 0) await this.#client.deleteIf(name, entry, options);
         else free = undefined;
       }

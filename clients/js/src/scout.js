@@ -49,7 +49,7 @@ export class Scout {
   }
 
   /**
-   * Refreshes the member list while a connection lasts. Up to 0.3.0, a welcome has no such list.
+   * Refreshes the member list while a connection lasts, since members join and leave.
    * @param {Socket} socket
    * @param {() => Promise<Arguments>} ask
    * @param {AbortSignal} signal aborted when the connection ends

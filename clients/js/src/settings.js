@@ -129,10 +129,6 @@ export class Security {
     this.setToken(token);
   }
 
-  get fixedToken() {
-    return typeof this.#token === "string" ? this.#token : undefined;
-  }
-
   /** @param {Settings["token"]} token */
   setToken(token) {
     if (!["undefined", "string", "function"].includes(typeof token)) {

@@ -62,7 +62,7 @@ export async function writeWithTtl(client, { ttl, lease: given, ...options }, wr
   const granting = client.call("lease_grant", { lease, ttl_ms: ttl }, options);
   const grantError = granting.then(() => undefined, dismiss);
   const writing = write({ ...options, lease });
-  // Nodes up to 0.3.0 refuse this. The lease then lasts for its whole time to live.
+  // 0.8.0 refuses this on some upgraded stores. The lease then lasts for its whole time to live.
   const marking = client.call("lease_end_when_empty", { lease }, options);
   marking.catch(dismiss);
   const [, { status }] = await Promise.allSettled([writing, marking]);

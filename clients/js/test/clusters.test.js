@@ -60,28 +60,25 @@ test("a client keeps its first cluster, and waits for the one that it names", as
 });
 
 for (const code of ["session_expired", "unauthenticated"]) {
-  for (const name of ["staging", undefined]) {
-    test(`${code} from another cluster (named ${name}) ends no session or call`, async (t) => {
-      let refusals = 0;
-      let isAway = false;
-      const sessions = [];
-      const own = await mockNode(t, ({ hello }) => {
-        if (isAway && refusals < 2) return refusal("no_leader");
-        if (hello && hello.session !== 0) sessions.push(hello.session);
-        return hello && welcome("prod");
-      });
-      const other = await mockNode(t, ({ hello }) => {
-        if (!isAway) return refusal("no_leader");
-        if (code === "session_expired" && hello.session === 0) return welcome("staging");
-        refusals += 1;
-        return refusal(code, name);
-      });
-      const db = await connected(t, [own, other], { cluster: "prod", relay: false });
-      isAway = true;
-      await db.put("a", "1");
-      assert.deepEqual(sessions, [null, 7]);
+  test(`${code} from another cluster ends no session or call`, async (t) => {
+    let refusals = 0;
+    let isAway = false;
+    const sessions = [];
+    const own = await mockNode(t, ({ hello }) => {
+      if (isAway && refusals < 2) return refusal("no_leader");
+      if (hello && hello.session !== 0) sessions.push(hello.session);
+      return hello && welcome("prod");
     });
-  }
+    const other = await mockNode(t, () => {
+      if (!isAway) return refusal("no_leader");
+      refusals += 1;
+      return refusal(code, "staging");
+    });
+    const db = await connected(t, [own, other], { cluster: "prod", relay: false });
+    isAway = true;
+    await db.put("a", "1");
+    assert.deepEqual(sessions, [null, 7]);
+  });
 }
 
 test("members are not asked for their name", async (t) => {
@@ -111,69 +108,51 @@ test("a leader whose address leads to another cluster is reached through a follo
   assert.equal(far.count("put"), 1);
 });
 
-/** Like a node up to 0.3.0, it lists no members and does not name its cluster in a refusal. */
-function oldNode(t, cluster, tokens, state = () => "up") {
+/** Starts a mock that accepts these tokens. */
+function nodeOf(t, cluster, tokens, state = () => "up") {
   return mockServer(t, (socket, data) => {
     if (state() === "down") return socket.terminate();
     for (const [id, { hello }] of decode(data)) {
       const isKnown = tokens.includes(hello?.token);
-      const greeting = isKnown ? welcome(cluster) : refusal("unauthenticated");
+      const greeting = isKnown ? welcome(cluster) : refusal("unauthenticated", cluster);
       const result = hello ? greeting : { ok: {} };
-      socket.send(encode([id, state() === "up" ? result : refusal("no_leader")]));
+      socket.send(encode([id, state() === "up" ? result : refusal("no_leader", cluster)]));
     }
   });
 }
 
-for (const followers of [1, 2]) {
-  test(`${followers} old nodes may refuse a revoked token after a failover`, async (t) => {
-    const tokens = ["good"];
-    const isOver = () => tokens.length === 0;
-    const leader = await oldNode(t, "prod", tokens, () => (isOver() ? "down" : "up"));
-    const follower = () => oldNode(t, "prod", tokens, () => (isOver() ? "up" : "electing"));
-    const list = [leader, ...(await together(followers, follower))];
-    const db = await connected(t, list, { cluster: "prod", token: "good", relay: false });
-    tokens.pop();
-    await assert.rejects(db.get("a"), { code: "unauthenticated" });
-  });
-}
-
-test("one old node of three may not refuse the token while the others are away", async (t) => {
-  let state = "up";
-  let refusals = 0;
-  const own = await together(2, () => oldNode(t, "prod", ["good"], () => state));
-  const staging = await mockNode(t, () => {
-    refusals += 1;
-    return refusal("unauthenticated");
-  });
-  const db = await connected(t, [...own, staging], { cluster: "prod", token: "good" });
-  state = "down";
-  refusals = 0;
-  while (refusals < 3) {
-    await assert.rejects(db.get("a", { deadline: 500 }), { code: "unreachable" });
-  }
+test("a revoked token is refused after a failover", async (t) => {
+  const tokens = ["good"];
+  const isOver = () => tokens.length === 0;
+  const leader = await nodeOf(t, "prod", tokens, () => (isOver() ? "down" : "up"));
+  const follower = () => nodeOf(t, "prod", tokens, () => (isOver() ? "up" : "electing"));
+  const list = [leader, ...(await together(2, follower))];
+  const db = await connected(t, list, { cluster: "prod", token: "good", relay: false });
+  tokens.pop();
+  await assert.rejects(db.get("a"), { code: "unauthenticated" });
 });
 
-test("an old node of another cluster does not hide the named one", async (t) => {
-  const list = [await oldNode(t, "staging", []), await oldNode(t, "prod", ["good"])];
+test("a refusal of another cluster does not hide the named one", async (t) => {
+  const list = [await nodeOf(t, "staging", []), await nodeOf(t, "prod", ["good"])];
   await (await connected(t, list, { cluster: "prod", token: "good" })).put("a", "1");
   const refused = connected(t, list, { cluster: "prod", token: "wrong" });
   await assert.rejects(refused, { code: "unauthenticated" });
 });
 
 /** Starts a follower, and the node of another store that answers at its leader's address. */
-async function twins(t, isOld = false) {
+async function twins(t) {
   const { leader: twin, near: given } = await sites(t);
   Object.assign(twin, { delayMs: 0, store: 2 });
-  Object.assign(given, { store: 1, relays: "unreachable", refusesWithStore: !isOld });
+  Object.assign(given, { store: 1, relays: "unreachable" });
   return { given, twin };
 }
 
-for (const isOld of [false, true]) {
+for (const learnMembers of [false, true]) {
   for (const hasLed of [false, true]) {
-    test(`a redirect leads to no other store (old: ${isOld}, later: ${hasLed})`, async (t) => {
-      const { given, twin } = await twins(t, isOld);
+    test(`no redirect leads to another store (${learnMembers}, ${hasLed})`, async (t) => {
+      const { given, twin } = await twins(t);
       given.leader = hasLed ? given : twin;
-      const db = await connect(given.address, { learnMembers: isOld, log: () => {} });
+      const db = await connect(given.address, { learnMembers, log: () => {} });
       t.after(() => db.close());
       given.leader = twin;
       await db.put("a", "1");
@@ -191,8 +170,8 @@ test("a client that cannot be relayed says why it avoids the leader", async (t) 
   }
 });
 
-test("an old follower vouches for its leader", async (t) => {
-  const { given, twin: leader } = await twins(t, true);
+test("a follower vouches for its leader", async (t) => {
+  const { given, twin: leader } = await twins(t);
   leader.store = given.store;
   const db = await connect(given.address, { relay: false });
   t.after(() => db.close());

@@ -33,7 +33,7 @@ describe("nodes that are far apart", { concurrency: 4 }, () => {
       assert.deepEqual([...leader.requests, ...far.requests], []);
     });
 
-    test(`an old follower answers stale reads if it has the last write, ${kind}`, async (t) => {
+    test(`without a relay, a follower that is current answers stale reads, ${kind}`, async (t) => {
       const { leader, near } = await sites(t);
       near.relays = "never";
       const states = [];

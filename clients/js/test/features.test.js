@@ -8,6 +8,7 @@ import { runInNewContext } from "node:vm";
 import { decode } from "../src/decode.js";
 import { Utf8, encode } from "../src/encode.js";
 import { Lost, NotExecuted, Txn, connect } from "../src/index.js";
+import { leasesOf } from "../src/lease.js";
 import { collect, eventually, mockNode, setUp, together, watchCount } from "./support.js";
 
 test("a watch begins at the call, and `return` ends it at any time", async (t) => {
@@ -86,7 +87,7 @@ test("competing workers finish each item once", async (t) => {
   const done = await collect(db.scan({ prefix: "done/" }));
   assert.equal(done.map(({ text }) => text).join(""), "1".repeat(150));
   assert.deepEqual(await queue.count(), { items: 0, taken: 0 });
-  await eventually(() => db.leases.size === 0);
+  await eventually(() => leasesOf(db).size === 0);
 });
 
 test("a lost item wakes a worker, and an outage is not an empty queue", async (t) => {

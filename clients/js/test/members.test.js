@@ -72,31 +72,28 @@ test("they also outlive a given address that falls silent", async (t) => {
 });
 
 /** Starts a mock that records what it is asked. */
-async function recording(t, { cluster = "prod", store = 1, isOld = false, refusal } = {}) {
+async function recording(t, { cluster = "prod", store = 1, refusal } = {}) {
   const node = { members: [], asked: [], refusal };
   node.address = await mockNode(t, (op) => {
     node.asked.push(op.hello?.session === 0 ? "look" : Object.keys(op)[0]);
-    if (node.refusal) return { error: { code: node.refusal, message: "on purpose" } };
+    if (node.refusal) return { error: { code: node.refusal, message: "no", cluster, store } };
     if (!op.hello) return { ok: { members: node.members.map((client) => ({ client })) } };
-    const members = isOld ? undefined : node.members;
-    return { ok: { session: 7, limits: {}, cluster, store, members } };
+    return { ok: { session: 7, limits: {}, cluster, store, members: node.members } };
   });
   return node;
 }
 
-for (const isOld of [false, true]) {
-  test(`a member is asked only after the list has failed (old nodes: ${isOld})`, async (t) => {
-    const given = await recording(t, { isOld });
-    const member = await recording(t);
-    given.members = [given.address, member.address];
-    const db = await connected(t, given.address);
-    await db.put("a", "1");
-    assert.deepEqual([member.asked, given.asked.includes("members")], [[], isOld]);
-    given.refusal = "no_leader";
-    await db.put("a", "2");
-    assert.ok(member.asked.includes("put"));
-  });
-}
+test("a member is asked only after the list has failed", async (t) => {
+  const given = await recording(t);
+  const member = await recording(t);
+  given.members = [given.address, member.address];
+  const db = await connected(t, given.address);
+  await db.put("a", "1");
+  assert.deepEqual([member.asked, given.asked.includes("members")], [[], false]);
+  given.refusal = "no_leader";
+  await db.put("a", "2");
+  assert.ok(member.asked.includes("put"));
+});
 
 test("a member that joins is learned, and one that leaves is forgotten", async () => {
   const socket = { address: "given:1", store: 1 };

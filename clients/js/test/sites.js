@@ -11,11 +11,10 @@ const FAR_MS = 300;
 
 class Site {
   delayMs = FAR_MS;
-  /** When it relays: "near", "unreachable" (only if the leader is), or "never" as in 0.2.0. */
+  /** When it relays: "near", "unreachable" (only if the leader is), or "never". */
   relays = "unreachable";
   revision = 1;
   store = 0;
-  refusesWithStore = true;
   isReachable = true;
   ignores = [];
   requests = [];
@@ -66,7 +65,7 @@ class Site {
     const needsLeader = name === "put" || (name === "hello" && (session || asksForRelay));
     if (needsLeader && !this.#serves(hello)) {
       const code = leader ? "not_leader" : "no_leader";
-      const store = (this.refusesWithStore && this.store) || undefined;
+      const store = this.store || undefined;
       return { error: { code, message: "on purpose", leader, store } };
     }
     const ok = { node: this.id, role: this.#serves(hello) ? "leader" : "follower" };

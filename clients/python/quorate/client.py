@@ -31,10 +31,9 @@ from .retries import Retries
 from .route import Route
 from .secret import TokenSource
 from .session import Session, State
-from .settings import DEFAULT_ENDPOINTS as DEFAULT_ENDPOINTS
 from .settings import Settings
 from .streams import Follow, Watch
-from .tasks import Resource, Resources
+from .tasks import Resources
 from .transport import FileName, Trust
 from .txn import Committed, Txn, only_if
 from .view import View
@@ -55,10 +54,6 @@ from .wire import (
 from .work_queue import Queue
 
 Consistency: TypeAlias = Literal["linearizable", "lease", "stale"]
-
-# Deprecated names.
-NEAR = DEFAULT_ENDPOINTS
-Lasting = Resource
 
 
 class Client:
@@ -160,14 +155,6 @@ class Client:
         other._deadline = as_seconds(deadline)
         return other
 
-    def lasts(self, one: Resource) -> None:
-        """Deprecated: to release something together with the client, use `AsyncExitStack`."""
-        self._resources.open.add(one)
-
-    def lasted(self, one: Resource) -> None:
-        """Deprecated: undoes `lasts`."""
-        self._resources.open.discard(one)
-
     # -- Keys
 
     async def get(
@@ -175,7 +162,6 @@ class Client:
     ) -> Entry | None:
         """Read a key, now or at an old revision. Return `None` if it does not exist."""
         arguments: Arguments = {"key": as_bytes(key)}
-        # Defaults are left out: nodes of version 0.1.0 do not know every argument.
         if consistency != "linearizable":
             arguments["consistency"] = consistency
         if revision:
@@ -208,7 +194,7 @@ class Client:
 
         async def end_when_empty() -> None:
             nonlocal ends_when_empty
-            # Nodes up to 0.3.0 refuse this. The lease then lasts for its whole time to live.
+            # 0.8.0 refuses this on some upgraded stores. The lease then lasts for its whole `ttl`.
             with contextlib.suppress(QuorateError):
                 await self._post("lease_end_when_empty", {"lease": lease})
                 ends_when_empty = True

@@ -41,6 +41,8 @@ class Answer(NamedTuple):
     cluster: str | None
     code: str | None
     """The error code, if the node has refused."""
+    store: int
+    """0 if the node has no store yet."""
 
 
 class Home:
@@ -82,7 +84,7 @@ class Home:
         result = await socket.hello(session, token, relay)
         answer = self._hear(socket.address, result)
         objection = await self._check_name(socket.address, answer, token)
-        objection = objection or await self._check_store(socket, _told_store(result), token)
+        objection = objection or await self._check_store(socket, answer.store, token)
         if objection and session is None and answer.code is None:
             # Otherwise a client that keeps trying would fill the other cluster with sessions.
             with contextlib.suppress(Exception):
@@ -97,115 +99,78 @@ class Home:
         return result
 
     async def _check_name(self, address: str, answer: Answer, token: Token) -> str:
-        cluster, code = answer
+        cluster, code, _ = answer
         has_consequences = code in (None, "session_expired") or code in FINAL_REFUSALS
         if not has_consequences and not (self._name and cluster):
             return ""
-        others = await self._ask_all(self._in_question(address, cluster, code), token)
+        if not self._disagreement:
+            await self._ask_all(self._unaccounted() - {address}, token)
         if not self._name and not self._disagreement:
             self._settle(cluster)
-        return self._objection(address, answer, others, token)
+        return self._objection(address, cluster, token)
 
-    async def _check_store(self, socket: Socket, told: int | None, token: Token) -> str:
+    async def _check_store(self, socket: Socket, store: int, token: Token) -> str:
         address = socket.address
         patience = min(PATIENCE_SECONDS, self._most_patience)
         until = now() + max(patience, 3 * socket.opening_seconds)
-        witnesses = self._store.witnesses(address, told)
+        witnesses = self._store.witnesses(address, store)
         asking = {asyncio.create_task(self._ask(witness, token)) for witness in witnesses}
         try:
             while asking and (left := until - now()) > 0:
                 _, asking = await asyncio.wait(
                     asking, timeout=left, return_when=asyncio.FIRST_COMPLETED
                 )
-                if self._store.is_own(address, told):
+                if self._store.is_own(address, store):
                     break
         finally:
             await cancel(*asking)
-        objection = self._store.objection(address, told)
+        objection = self._store.objection(address, store)
         if objection == OTHER_STORE:
             self._warn(address, objection, token)
         return objection
 
-    async def _ask(self, address: str, token: Token) -> Answer | None:
+    async def _ask(self, address: str, token: Token) -> None:
         """Send a sessionless `hello`. The caller limits the time."""
         with contextlib.suppress(Exception):
             socket = await open_socket(address, self._tls)
             try:
-                return self._hear(address, await socket.hello(0, token))
+                self._hear(address, await socket.hello(0, token))
             finally:
                 await socket.leave()
-        return None
 
     def _hear(self, address: str, result: Result) -> Answer:
         body = result["error"] if "error" in result else result["ok"]
         code = body["code"] if "error" in result else None
-        cluster = body.get("cluster")
-        if address not in self._listed or self._name in (None, cluster):
-            self._store.hear(address, _told_store(result))
-        if not isinstance(cluster, str):
-            return Answer(None, code)
-        self._named[address] = cluster
+        answer = Answer(body.get("cluster"), code, body.get("store", 0))
+        if address not in self._listed or self._name in (None, answer.cluster):
+            self._store.hear(address, answer.store)
+        if answer.cluster:
+            self._named[address] = answer.cluster
         if not self._name:
             self._members.update(body.get("members") or ())
-        return Answer(cluster, code)
+        return answer
 
     def _unaccounted(self) -> set[str]:
         """Return the listed addresses whose cluster must be known before the name is settled."""
         return set() if self._name else self._listed - self._named.keys() - self._members
 
-    def _in_question(self, address: str, cluster: str | None, code: str | None) -> set[str]:
-        if self._disagreement:
-            return set()
-        is_own = self._name is not None and self._named.get(address) == self._name
-        # Nodes up to 0.3.0 omit the cluster's name from a refusal, so ask again without a session.
-        # That does not help if the node has refused the token.
-        if code == "session_expired" and not cluster and not is_own:
-            return self._unaccounted() | {address}
-        if code in FINAL_REFUSALS and address not in self._named:
-            return self._listed - {address}
-        return self._unaccounted() - {address}
-
-    async def _ask_all(self, addresses: Collection[str], token: Token) -> list[Answer]:
-        async def ask(address: str) -> None:
-            if answer := await self._ask(address, token):
-                answers.append(answer)
-
+    async def _ask_all(self, addresses: Collection[str], token: Token) -> None:
         began = now()
-        answers: list[Answer] = []
-        asking = {asyncio.create_task(ask(address)): address for address in addresses}
+        asking = {address: asyncio.create_task(self._ask(address, token)) for address in addresses}
         try:
-            while pending := [task for task in asking if self._awaits(task, asking[task])]:
-                left = began + self._patience() - now()
-                if left <= 0 or (self._name and self._refusals_in(answers) is None):
+            while pending := [
+                task for at, task in asking.items() if at in self._unaccounted() and not task.done()
+            ]:
+                if (left := began + self._patience() - now()) <= 0:
                     break
                 await asyncio.wait(pending, timeout=left, return_when=asyncio.FIRST_COMPLETED)
         finally:
-            await cancel(*asking)
-        return answers
-
-    def _awaits(self, task: asyncio.Task[None], address: str) -> bool:
-        return not task.done() and (self._name is not None or address not in self._members)
+            await cancel(*asking.values())
 
     def _patience(self) -> float:
-        has_majority = not self._name and 2 * len(self._unaccounted()) < len(self._listed)
+        has_majority = 2 * len(self._unaccounted()) < len(self._listed)
         seconds = SHORT_PATIENCE_SECONDS if has_majority else PATIENCE_SECONDS
         return min(seconds, self._most_patience)
-
-    def _refusals_in(self, answers: list[Answer]) -> int | None:
-        """Count the final refusals. Return `None` if a node that may be ours answers otherwise."""
-        codes = [code for cluster, code in answers if cluster in (None, self._name)]
-        return len(codes) if FINAL_REFUSALS.issuperset(codes) else None
-
-    def _is_confirmed(self, code: str | None, others: list[Answer]) -> bool:
-        """Return whether to believe a refusal from an address whose cluster is unknown."""
-        is_first_contact = self._name not in self._named.values()
-        if code == "session_expired":
-            return is_first_contact
-        refusals = self._refusals_in(others)
-        if refusals is None:
-            return False
-        # While the cluster is unreachable, a refusal from one wrong address must not be final.
-        return is_first_contact or 2 * (1 + refusals) >= len(self._listed)
 
     def _settle(self, cluster: str | None) -> None:
         """Take the cluster's name from the listed nodes: a leader's address may lead elsewhere."""
@@ -220,13 +185,10 @@ class Home:
         else:
             self._name = next(iter(found), cluster)
 
-    def _objection(self, address: str, answer: Answer, others: list[Answer], token: Token) -> str:
+    def _objection(self, address: str, cluster: str | None, token: Token) -> str:
         """Return why an answer is not believed, or an empty string."""
         if not self._name:
             return self._disagreement
-        cluster = answer.cluster or self._named.get(address)
-        if cluster is None and not self._is_confirmed(answer.code, others):
-            return f'{answer.code}, from a node that may not belong to "{self._name}"'
         if cluster in (None, self._name):
             return ""
         reason = f'the node belongs to cluster "{cluster}", not to "{self._name}"'
@@ -237,10 +199,3 @@ class Home:
         if address not in self._reported:
             self._reported.add(address)
             log.warning("%s", token.redact(f"{address} is not used: {reason}"))
-
-
-def _told_store(result: Result) -> int | None:
-    store: int | None = (
-        result["error"].get("store") if "error" in result else result["ok"].get("store", 0)
-    )
-    return store

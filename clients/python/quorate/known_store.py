@@ -16,48 +16,36 @@ UNCONFIRMED = (
 
 
 class KnownStore:
-    """The stores that nodes have reported. This class does no I/O.
-
-    `told` is the store's number that a node has reported, or 0 if it knows none. It is `None` for a
-    refusal that names no store: nodes up to 0.4.0 name their store only in a welcome.
-    """
+    """The stores that nodes have reported, or 0 for a node that has none. It does no I/O."""
 
     def __init__(self, listed: set[str]) -> None:
         self._listed = listed
         self._own: int | None = None
         self._learned: dict[str, int] = {}
 
-    def hear(self, address: str, told: int | None) -> None:
+    def hear(self, address: str, store: int) -> None:
         """Record a node's store. For a listed node, first check the cluster's name."""
-        if told is None:
-            return
         if address in self._listed:
             # A node that is still catching up reports 0, which must not replace a known store.
-            self._own = told or self._own or 0
+            self._own = store or self._own or 0
         else:
-            self._learned[address] = told
+            self._learned[address] = store
 
-    def witnesses(self, address: str, told: int | None) -> set[str]:
+    def witnesses(self, address: str, store: int) -> set[str]:
         """Return the addresses to ask before a reply is judged."""
-        is_unclear = told is None and self._own != 0 and address not in self._listed
-        others = set() if self.is_own(address, told) else self._listed
-        return others | ({address} if is_unclear else set())
+        return set() if self.is_own(address, store) else self._listed
 
-    def is_own(self, address: str, told: int | None) -> bool:
+    def is_own(self, address: str, store: int) -> bool:
         """Return whether the node is known to have the client's store, or is a listed node."""
-        return address in self._listed or self._own == self._store_at(address, told)
+        return address in self._listed or self._own == store
 
     def is_foreign(self, address: str) -> bool:
         """Return whether the node that answered last at an address certainly has another store."""
-        return self.objection(address, None) == OTHER_STORE
+        return self.objection(address, self._learned.get(address, 0)) == OTHER_STORE
 
-    def objection(self, address: str, told: int | None) -> str:
+    def objection(self, address: str, store: int) -> str:
         """Return why a reply is not believed, or an empty string."""
-        theirs = self._store_at(address, told)
-        # No node has a store while a member runs 0.1.0.
-        if address in self._listed or theirs == (self._own or 0):
+        # Both may be 0: a store gets its number from the cluster's first leader.
+        if address in self._listed or store == (self._own or 0):
             return ""
-        return OTHER_STORE if theirs and self._own else UNCONFIRMED
-
-    def _store_at(self, address: str, told: int | None) -> int:
-        return self._learned.get(address, 0) if told is None else told
+        return OTHER_STORE if store and self._own else UNCONFIRMED

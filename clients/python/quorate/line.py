@@ -141,7 +141,7 @@ class Place:
     async def _repair(self, place: Entry) -> bool:
         """Give a place without a lease the one that it is named after, or else remove it.
 
-        Older clients could write such a place, which would block the line for ever.
+        Stored data needs this: such a place would block the line for ever.
         Return whether the place may still exist.
         """
         if lease := int(place.key[-LEASE_DIGITS:], 16):

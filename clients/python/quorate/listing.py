@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from .client import Client
 
 NO_OLD_REVISION = frozenset({"compacted", "unsupported"})
-"""The revision is gone, or the node is of version 0.1.0 and cannot read old ones."""
+"""The revision is gone, or the node keeps no history."""
 MERGE_ATTEMPTS = 5
 MAX_PAGE_ENTRIES = 1 << 30
 """Keeps a huge `limit` within the integers of the protocol."""

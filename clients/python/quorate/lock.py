@@ -208,10 +208,6 @@ class Lock:
             self._gave_up.add(hold.owner)
             await self._finish(hold)
 
-    async def open(self, task: asyncio.Task[Any] | None) -> None:
-        """Deprecated: use `async with`, or `acquire`."""
-        await self._take(_current_task(), task, has_block=False)
-
     async def __aenter__(self) -> Lock:
         task = _current_task()
         await self._take(task, task, has_block=True)

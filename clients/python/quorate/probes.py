@@ -93,7 +93,7 @@ class Probes:
         welcome = await self._route.home.hello(socket, 0, self._token, relay)
         if "error" in welcome or not socket.has_store(self._current.store):
             return False
-        # Old followers accept that hello too, but only one that relays has the leader's status.
+        # A follower may accept that hello without relaying. It then lacks the leader's status.
         async with timeout(2 * socket.patience):
             await socket.send(encode(1, "status", {}))
             status = await socket.first_result()

@@ -52,7 +52,7 @@ class Scout:
                 await self._has_news.wait()
 
     async def refresh(self, socket: Socket, ask: Callable[[], Awaitable[Result]]) -> None:
-        """Refresh the member list while a connection lasts. Up to 0.3.0, a welcome has none."""
+        """Refresh the member list while a connection lasts, since members join and leave."""
         self.refusal = ""
         while self._book.learns:
             if (left := self._book.updated_at + REFRESH_SECONDS - now()) > 0:

@@ -75,14 +75,6 @@ def _is_free(port: int) -> bool:
     return False
 
 
-def _no_first_start_wait() -> list[str]:
-    """Return the flags that let a new cluster begin without nodes that were never started."""
-    setting = "cluster.first_start_wait_ms"
-    probe = subprocess.run([binary(), "config", "explain", setting], capture_output=True)
-    # Older servers neither wait nor know the setting.
-    return ["--set", f"{setting}=0"] if probe.returncode == 0 else []
-
-
 def _spawn(folder: str, node: int, flags: list[str]) -> subprocess.Popen[bytes]:
     """Start a node from its own thread: `--with-parent` ends it when that *thread* ends."""
     command = [binary(), "--config", "config.toml", "node", "--with-parent", "--id", str(node)]
@@ -136,7 +128,8 @@ class Cluster:
             self._never_started = set(self._clients)
         numbers = list(self._clients) if node is None else [node]
         self._never_started.difference_update(numbers)
-        flags = _no_first_start_wait() if self._never_started else []
+        # A new cluster need not wait for nodes that the test has never started.
+        flags = ["--set", "cluster.first_start_wait_ms=0"] if self._never_started else []
         for number in numbers:
             if number not in self._processes:
                 self._processes[number] = _spawn(self._folder.name, number, flags)

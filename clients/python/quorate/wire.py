@@ -213,10 +213,6 @@ def prefix_end(prefix: bytes) -> bytes | None:
     return head[:-1] + bytes([head[-1] + 1]) if head else None
 
 
-behind = prefix_end
-"""Deprecated: use `prefix_end`."""
-
-
 @dataclass(frozen=True)
 class Leader:
     """A leader's id and client address."""

@@ -222,7 +222,7 @@ class Queue:
                 if self._is_item(key) and key + TAKER not in rows:
                     yield key, row["version"]
                 elif self._is_taker(key) and not row.get("lease"):
-                    # Older nodes accepted claims without a lease, which would never end.
+                    # Stored data needs this: a claim without a lease would never end.
                     remove = Txn().if_unchanged(key, row["mod_revision"]).delete(key)
                     await self._prepare("transaction", remove.arguments)
                     item = key.removesuffix(TAKER)

@@ -11,7 +11,7 @@ FAR_SECONDS = 0.3
 
 
 class Site:
-    """A node. `relays` is "near", "unreachable" (only if the leader is), or "never" (0.2.0)."""
+    """A node. `relays` is "near", "unreachable" (only if the leader is), or "never"."""
 
     def __init__(self, number):
         self.id = number
@@ -21,7 +21,6 @@ class Site:
         self.relays = "unreachable"
         self.revision = 1
         self.store = 0
-        self.refuses_with_store = True
         self.is_reachable = True
         self.ignores = set()
         self.requests = []
@@ -58,7 +57,7 @@ class Site:
         needs_leader = name == "put" or (name == "hello" and (session or asks_for_relay))
         if needs_leader and not self.serves(hello):
             code = "not_leader" if leader else "no_leader"
-            told = {"store": self.store} if self.store and self.refuses_with_store else {}
+            told = {"cluster": "mock", "store": self.store}
             return {"error": {"code": code, "message": "on purpose", "leader": leader, **told}}
         ok = {"node": self.id, "role": "leader" if self.serves(hello) else "follower"}
         if name == "hello":

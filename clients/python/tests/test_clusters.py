@@ -25,6 +25,10 @@ def welcome(cluster, **more):
     return {"ok": {"session": 7, "limits": {}, "cluster": cluster, **more}}
 
 
+def refusal_of(cluster, code):
+    return {"error": {**error(code)["error"], "cluster": cluster}}
+
+
 async def test_a_list_whose_nodes_disagree_is_refused(endpoints, staging):
     for both in ([endpoints, staging], [staging, endpoints]):
         with pytest.raises(quorate.NotExecuted, match="different clusters") as refusal:
@@ -80,8 +84,7 @@ async def test_the_first_name_is_kept_when_the_address_passes_to_another_cluster
 
 
 @pytest.mark.parametrize("code", ["session_expired", "unauthenticated"])
-@pytest.mark.parametrize("is_named", [True, False])
-async def test_a_refusal_by_another_cluster_ends_neither_session_nor_call(code, is_named):
+async def test_a_refusal_by_another_cluster_ends_neither_session_nor_call(code):
     refusals = 0
     is_away = False
     sessions = []
@@ -95,14 +98,12 @@ async def test_a_refusal_by_another_cluster_ends_neither_session_nor_call(code, 
             return welcome("prod")
         return None
 
-    def other(_operation, arguments):
+    def other(*_):
         nonlocal refusals
         if not is_away:
             return error("no_leader")
-        if code == "session_expired" and arguments["session"] == 0:
-            return welcome("staging")
         refusals += 1
-        return {"error": {**error(code)["error"], **({"cluster": "staging"} if is_named else {})}}
+        return refusal_of("staging", code)
 
     async with fake_node(own) as first, fake_node(other) as second:
         db = await quorate.connect([first, second], cluster="prod", relay=False, deadline=50)
@@ -134,21 +135,22 @@ async def test_a_leader_whose_address_leads_to_another_cluster_is_reached_throug
         assert "put" in far.requests
 
 
-def old_node(cluster, tokens, is_ready=lambda: True):
-    """Like a node up to 0.3.0, it lists no members and does not name its cluster in a refusal."""
+def node_of(cluster, tokens, is_ready=lambda: True):
+    """A mock that accepts these tokens."""
 
     def answer(operation, arguments):
         if not is_ready():
-            return error("no_leader")
+            return refusal_of(cluster, "no_leader")
         if operation != "hello":
             return None
-        return welcome(cluster) if arguments["token"] in tokens else error("unauthenticated")
+        is_known = arguments["token"] in tokens
+        return welcome(cluster) if is_known else refusal_of(cluster, "unauthenticated")
 
     return fake_node(answer)
 
 
 @contextlib.asynccontextmanager
-async def before_failover(tokens, others, token):
+async def before_failover(tokens, token):
     """Yield a client that has heard only from the first node, and a function to stop that node."""
 
     async def fail_over():
@@ -158,18 +160,17 @@ async def before_failover(tokens, others, token):
 
     is_over = False
     async with contextlib.AsyncExitStack() as rest, contextlib.AsyncExitStack() as first:
-        addresses = [await first.enter_async_context(old_node("prod", tokens))]
-        for other in others:
-            node = old_node("prod", tokens, lambda: is_over) if other == "prod" else other
+        addresses = [await first.enter_async_context(node_of("prod", tokens))]
+        for _ in range(2):
+            node = node_of("prod", tokens, lambda: is_over)
             addresses.append(await rest.enter_async_context(node))
         db = quorate.connect(addresses, cluster="prod", token=token, relay=False, deadline=20)
         yield await rest.enter_async_context(db), fail_over
 
 
-@pytest.mark.parametrize("followers", [1, 2])
-async def test_old_nodes_may_refuse_a_revoked_token_after_a_failover(followers):
+async def test_a_revoked_token_is_refused_after_a_failover():
     tokens = {"good"}
-    async with before_failover(tokens, ["prod"] * followers, "good") as (db, fail_over):
+    async with before_failover(tokens, "good") as (db, fail_over):
         tokens.clear()
         await fail_over()
         with pytest.raises(quorate.NotExecuted) as refusal:
@@ -177,36 +178,16 @@ async def test_old_nodes_may_refuse_a_revoked_token_after_a_failover(followers):
         assert refusal.value.code == "unauthenticated"
 
 
-async def test_a_working_token_is_kept_if_old_nodes_refuse_the_new_one_after_a_failover():
+async def test_a_working_token_is_kept_if_nodes_refuse_the_new_one_after_a_failover():
     token = "good"
-    async with before_failover({"good"}, ["prod"] * 2, lambda: token) as (db, fail_over):
+    async with before_failover({"good"}, lambda: token) as (db, fail_over):
         token = "wrong"
         await fail_over()
         await db.call("get", {"key": b"a"})
 
 
-async def test_one_old_node_of_three_may_not_refuse_the_token_while_the_others_are_away():
-    refusals = []
-
-    def staging(*_):
-        refusals.append(1)
-        return error("unauthenticated")
-
-    async with contextlib.AsyncExitStack() as second:
-        away = await second.enter_async_context(old_node("prod", {"good"}))
-        others = [fake_node(staging), contextlib.nullcontext(away)]
-        async with before_failover({"good"}, others, "good") as (db, fail_over):
-            await second.aclose()
-            await fail_over()
-            refusals.clear()
-            while len(refusals) < 3:
-                with pytest.raises(quorate.NotExecuted) as refusal:
-                    await db.within(0.5).get("a")
-                assert refusal.value.code == "unreachable"
-
-
-async def test_an_old_node_of_another_cluster_does_not_hide_the_named_one():
-    async with old_node("staging", set()) as wrong, old_node("prod", {"good"}) as own:
+async def test_a_refusal_of_another_cluster_does_not_hide_the_named_one():
+    async with node_of("staging", set()) as wrong, node_of("prod", {"good"}) as own:
         async with quorate.connect([wrong, own], cluster="prod", token="good", deadline=20) as db:
             await db.call("put", {"key": b"a", "value": b"1"})
         with pytest.raises(quorate.NotExecuted) as refusal:
@@ -215,22 +196,20 @@ async def test_an_old_node_of_another_cluster_does_not_hide_the_named_one():
 
 
 @contextlib.asynccontextmanager
-async def twins(is_old=False):
+async def twins():
     """Yield a follower, and the node of another store that answers at its leader's address."""
     async with sites() as (twin, _, given):
         twin.delay = 0
         twin.store = 2
         given.store = 1
         given.relays = "unreachable"
-        given.refuses_with_store = not is_old
         yield given, twin
 
 
-@pytest.mark.parametrize("is_old", [False, True])
 @pytest.mark.parametrize("learn_members", [True, False])
 @pytest.mark.parametrize("has_led", [False, True])
-async def test_a_redirect_does_not_lead_to_another_store(is_old, learn_members, has_led):
-    async with twins(is_old) as (given, twin):
+async def test_a_redirect_does_not_lead_to_another_store(learn_members, has_led):
+    async with twins() as (given, twin):
         given.leader = given if has_led else twin
         async with quorate.connect(given.address, learn_members=learn_members) as db:
             given.leader = twin
@@ -247,8 +226,8 @@ async def test_a_client_that_cannot_be_relayed_says_why_it_avoids_the_leader(sto
             await quorate.connect(given.address, relay=False, deadline=3)
 
 
-async def test_an_old_follower_vouches_for_its_leader():
-    async with twins(is_old=True) as (given, leader):
+async def test_a_follower_vouches_for_its_leader():
+    async with twins() as (given, leader):
         leader.store = given.store
         async with quorate.connect(given.address, relay=False) as db:
             await db.put("a", "1")

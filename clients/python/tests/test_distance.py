@@ -51,7 +51,7 @@ async def test_the_nearest_node_serves_though_it_is_listed_last(sessionless):
 
 
 @pytest.mark.parametrize("sessionless", [False, True])
-async def test_an_old_follower_answers_stale_reads_but_never_keeps_the_session(sessionless):
+async def test_a_follower_that_does_not_relay_answers_only_stale_reads(sessionless):
     states = []
     async with sites() as (leader, _, near):
         near.relays = "never"

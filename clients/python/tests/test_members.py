@@ -56,20 +56,20 @@ def test_a_client_may_keep_to_its_list(three, leader):
 class Node:
     """A mock that records what it is asked. Once `is_down`, it has no leader."""
 
-    def __init__(self, cluster="prod", store=1, members=None, is_old=False):
+    def __init__(self, cluster="prod", store=1, members=None):
         self.members = members
         self.is_down = False
         self.refusal = None
         self.asked = []
         self._welcome = {"session": 7, "limits": {}, "cluster": cluster, "store": store}
-        self._is_old = is_old
 
     def answer(self, name, arguments):
         self.asked.append("look" if arguments.get("session") == 0 else name)
         if self.is_down or self.refusal:
-            return error(self.refusal or "no_leader")
+            about = {field: self._welcome[field] for field in ("cluster", "store")}
+            return {"error": {**error(self.refusal or "no_leader")["error"], **about}}
         if name == "hello":
-            return {"ok": {**self._welcome, "members": None if self._is_old else self.members}}
+            return {"ok": {**self._welcome, "members": self.members}}
         rows = [{"client": address} for address in self.members or ()]
         return {"ok": {"members": rows, "revision": 1}}
 
@@ -85,15 +85,14 @@ async def until(condition):
         await asyncio.sleep(0.01)
 
 
-@pytest.mark.parametrize("is_old", [False, True])
-async def test_a_member_is_asked_only_after_the_list_has_failed(is_old):
-    given = Node(is_old=is_old)
+async def test_a_member_is_asked_only_after_the_list_has_failed():
+    given = Node()
     member = Node()
     async with serving(given, member) as addresses:
         given.members = addresses
         async with quorate.connect(addresses[0]) as db:
             await db.put("a", "1")
-            assert (member.asked, "members" in given.asked) == ([], is_old)
+            assert (member.asked, "members" in given.asked) == ([], False)
             given.is_down = True
             await db.put("a", "2")
             assert "put" in member.asked

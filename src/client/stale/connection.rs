@@ -200,7 +200,7 @@ impl SideConnection {
         let Ok(Success::Hello(welcome)) = decode_success(&self.hello(), &ok) else {
             return Err("the reply to hello is not valid".to_owned());
         };
-        // Version 0.1.0 reports no store.
+        // A node that knows no store yet reports 0.
         let store = main.welcome().map_or(0, |welcome| welcome.store);
         if store != 0 && welcome.store != 0 && welcome.store != store {
             return Err("the node belongs to another store".to_owned());

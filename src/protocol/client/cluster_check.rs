@@ -8,9 +8,8 @@
 //!   never changes. A restored store has the same name, so the session and the watcher detect it.
 //! * A listed address is asked for its cluster's name, unless a node reports it as a member. So a
 //!   correct list costs no connection and no wait, even if some of its nodes are far away or dead.
-//! * Nodes up to 0.3.0 do not name their cluster when they refuse. Their refusal of a session
-//!   counts once the address is known to belong to the cluster. Their refusal of a token also
-//!   counts if the other listed nodes confirm it.
+//! * A refusal over HTTP names no cluster. It counts if its address is known to belong to the
+//!   cluster, or if no node of the cluster has accepted the token.
 //! * At an address that is not listed, the node must also have the client's store:
 //!   see [`ClusterCheck::judge_store`].
 //!
@@ -39,8 +38,7 @@ pub enum HelloDecision {
     PassOver(String),
     /// Send these addresses a sessionless `hello` with the same token. Pass their answers to
     /// [`ClusterCheck::hear`] until [`ClusterCheck::awaits`] is false or
-    /// [`ClusterCheck::time_limit`] is over. Then pass all the answers to
-    /// [`ClusterCheck::conclude`].
+    /// [`ClusterCheck::time_limit`] is over. Then call [`ClusterCheck::conclude`].
     Ask(Vec<String>),
     /// Replace the reply with this refusal.
     Refuse(Failure),
@@ -95,43 +93,36 @@ impl ClusterCheck {
             return HelloDecision::Believe;
         }
         let mut unknown: BTreeSet<&str> = self.unaccounted().map(String::as_str).collect();
-        let is_expiry = reply.refusal == Some(ErrorCode::SessionExpired);
-        if !is_expiry && !self.named.contains_key(address) {
+        if !self.named.contains_key(address) {
             unknown.extend(self.listed.iter().map(String::as_str));
         }
         // Do not ask this node again: if it refused the token, it would refuse a second `hello`
         // too.
         unknown.remove(address);
-        if is_expiry && reply.cluster.is_none() && !self.is_own(address) {
-            unknown.insert(address);
-        }
         if unknown.is_empty() || self.disagreement.is_some() {
-            return self.conclude(address, reply, &[]);
+            return self.conclude(address, reply);
         }
         HelloDecision::Ask(unknown.into_iter().map(str::to_owned).collect())
     }
 
     /// Records what the node at `address` says about its cluster and its store.
     pub fn hear(&mut self, address: &str, reply: &Introduction) {
-        if !self.is_listed(address) {
-            self.stores.hear_learned(address, reply);
-        } else if self.name.is_none() || reply.cluster == self.name {
-            self.stores.hear_listed(reply);
-        }
         let Some(cluster) = &reply.cluster else { return };
+        if !self.is_listed(address) {
+            self.stores.hear_learned(address, reply.store);
+        } else if self.name.is_none() || reply.cluster == self.name {
+            self.stores.hear_listed(reply.store);
+        }
         self.named.insert(address.to_owned(), cluster.clone());
         if self.name.is_none() {
             self.members.extend(reply.members.iter().cloned());
         }
     }
 
-    /// Whether an answer is still needed from one of the `asked` addresses, after these `answers`.
+    /// Whether an answer is still needed from one of the `asked` addresses.
     #[must_use]
-    pub fn awaits(&self, asked: &[String], answers: &[Introduction]) -> bool {
-        match self.name {
-            Some(_) => !asked.is_empty() && self.refusals_in(answers).is_some(),
-            None => asked.iter().any(|address| !self.members.contains(address)),
-        }
+    pub fn awaits(&self, asked: &[String]) -> bool {
+        self.unaccounted().any(|address| asked.contains(address))
     }
 
     /// How long to wait for the answers, counted from when the questions were sent.
@@ -142,12 +133,7 @@ impl ClusterCheck {
     }
 
     /// Decides on a reply without further questions. Never returns [`HelloDecision::Ask`].
-    pub fn conclude(
-        &mut self,
-        address: &str,
-        reply: &Introduction,
-        answers: &[Introduction],
-    ) -> HelloDecision {
+    pub fn conclude(&mut self, address: &str, reply: &Introduction) -> HelloDecision {
         if self.name.is_none() && self.disagreement.is_none() {
             self.settle(reply);
         }
@@ -161,7 +147,7 @@ impl ClusterCheck {
                 let reason = format!("the node belongs to cluster {other:?}, not to {own:?}");
                 self.pass_over(address, reason)
             }
-            None if self.is_confirmed(reply, answers) => HelloDecision::Believe,
+            None if !self.named.values().any(|cluster| cluster == own) => HelloDecision::Believe,
             None => {
                 let code = reply.refusal.unwrap_or(ErrorCode::Internal);
                 HelloDecision::PassOver(format!(
@@ -195,25 +181,6 @@ impl ClusterCheck {
 
     fn is_own(&self, address: &str) -> bool {
         self.name.is_some() && self.named.get(address) == self.name.as_ref()
-    }
-
-    /// Whether the other nodes' answers confirm a refusal from a node whose cluster is unknown.
-    fn is_confirmed(&self, reply: &Introduction, answers: &[Introduction]) -> bool {
-        let is_first_contact = !self.named.keys().any(|address| self.is_own(address));
-        if reply.refusal == Some(ErrorCode::SessionExpired) {
-            return is_first_contact;
-        }
-        // While the cluster is unreachable, a refusal from one wrong address must not count.
-        let is_enough = |others| is_first_contact || 2 * (1 + others) >= self.listed.len();
-        self.refusals_in(answers).is_some_and(is_enough)
-    }
-
-    /// Counts the final refusals. `None` if a node that may be ours answers otherwise.
-    fn refusals_in(&self, answers: &[Introduction]) -> Option<usize> {
-        let may_be_own = |it: &&Introduction| it.cluster.is_none() || it.cluster == self.name;
-        let is_final = |it: &Introduction| it.refusal.is_some() && has_consequences(it);
-        let counted = || answers.iter().filter(may_be_own);
-        counted().all(is_final).then(|| counted().count())
     }
 
     /// The listed addresses whose cluster must be known before the name is settled.

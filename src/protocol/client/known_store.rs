@@ -27,17 +27,15 @@ pub(super) struct KnownStores {
 }
 
 impl KnownStores {
-    pub(super) fn hear_listed(&mut self, reply: &Introduction) {
+    pub(super) fn hear_listed(&mut self, store: u64) {
         // A node that is still catching up reports store 0, which must not replace a known store.
-        self.own = told(reply).filter(|store| *store != 0).or(self.own).or(told(reply));
+        if store != 0 || self.own.is_none() {
+            self.own = Some(store);
+        }
     }
 
-    pub(super) fn hear_learned(&mut self, address: &str, reply: &Introduction) {
-        self.learned.extend(told(reply).map(|store| (address.to_owned(), store)));
-    }
-
-    fn of(&self, address: &str, reply: &Introduction) -> u64 {
-        told(reply).or_else(|| self.learned.get(address).copied()).unwrap_or(0)
+    pub(super) fn hear_learned(&mut self, address: &str, store: u64) {
+        self.learned.insert(address.to_owned(), store);
     }
 }
 
@@ -45,21 +43,16 @@ impl ClusterCheck {
     /// The addresses that must get a sessionless `hello` before the store of `reply` is judged.
     #[must_use]
     pub fn nodes_to_ask(&self, address: &str, reply: &Introduction) -> Vec<String> {
-        let mut nodes_to_ask = Vec::new();
-        if !self.has_own_store(address, reply) {
-            nodes_to_ask.extend(self.listed.iter().cloned());
+        if self.has_own_store(address, reply) {
+            return Vec::new();
         }
-        // Nodes up to 0.4.0 name their store only in a welcome.
-        if !self.is_listed(address) && told(reply).is_none() && self.stores.own != Some(0) {
-            nodes_to_ask.push(address.to_owned());
-        }
-        nodes_to_ask
+        self.listed.iter().cloned().collect()
     }
 
     /// Whether the node is known to have the client's store, or is listed and so trusted with any.
     #[must_use]
     pub fn has_own_store(&self, address: &str, reply: &Introduction) -> bool {
-        self.is_listed(address) || self.stores.own == Some(self.stores.of(address, reply))
+        self.is_listed(address) || self.stores.own == Some(reply.store)
     }
 
     /// Whether the node that answered last at a learned address certainly has another store.
@@ -71,8 +64,8 @@ impl ClusterCheck {
 
     /// Accepts or ignores a reply. Call this after the other nodes have been asked.
     pub fn judge_store(&mut self, address: &str, reply: &Introduction) -> HelloDecision {
-        match (self.stores.own.unwrap_or(0), self.stores.of(address, reply)) {
-            // Both numbers may be 0: the store has no number while a member runs version 0.1.0.
+        match (self.stores.own.unwrap_or(0), reply.store) {
+            // Both numbers may be 0: a store gets its number from the cluster's first leader.
             (own, theirs) if own == theirs || self.is_listed(address) => HelloDecision::Believe,
             (0, _) | (_, 0) => HelloDecision::PassOver(UNCONFIRMED.to_owned()),
             _ => self.pass_over(address, OTHER_STORE.to_owned()),
@@ -83,9 +76,4 @@ impl ClusterCheck {
     pub(super) fn is_listed(&self, address: &str) -> bool {
         self.listed.contains(address)
     }
-}
-
-/// The store that a reply names. `None` if a refusal names none: the node may still have one.
-fn told(reply: &Introduction) -> Option<u64> {
-    (reply.store != 0 || reply.refusal.is_none()).then_some(reply.store)
 }

@@ -162,7 +162,6 @@ impl Session {
 
     fn send(&mut self, message: Bytes, owed: bool) {
         if !owed {
-            self.time_limit.progress = self.now;
             self.heard = self.now;
         }
         self.actions.push_back(Action::Send(message));
@@ -359,8 +358,7 @@ impl Session {
     }
 
     pub(super) fn keep_alive(&mut self) {
-        let due = self.ping_at().into_iter().chain(self.question_at()).min();
-        if !self.is_open() || due.is_none_or(|at| at > self.now) {
+        if !self.is_open() || self.ping_at().is_none_or(|at| at > self.now) {
             return;
         }
         let owed = self.pending.owes();

@@ -56,7 +56,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::types::Moment;
+use crate::types::{Moment, StoreId};
 use crate::wire::client::{ErrorCode, Failure, Limits, Op, Success, Welcome};
 use link::Link;
 use pending_calls::PendingCalls;
@@ -155,7 +155,8 @@ pub struct Session {
     session: Option<u64>,
     /// The reply to the latest `hello`.
     welcome: Option<Welcome>,
-    store: store_identity::Store,
+    /// The store's number, once a node has reported it.
+    store: StoreId,
     unfinished: unknown_outcomes::Unfinished,
     /// Whether the session comes from another program and has not been taken over yet.
     inherits: bool,
@@ -209,7 +210,7 @@ impl Session {
             probing: probing::Probing::default(),
             session,
             welcome: None,
-            store: store_identity::Store::default(),
+            store: StoreId::UNKNOWN,
             unfinished: unknown_outcomes::Unfinished::default(),
             inherits: config.resume.is_some(),
             pause_until: now,
@@ -305,8 +306,7 @@ impl Session {
                 let paused = self.pending.has_unsent() && self.pause_until > self.now;
                 let resume = paused.then_some(self.pause_until);
                 let silent = self.pending.owes().then(|| self.heard + self.silence());
-                let ping = self.ping_at();
-                [resume, silent, ping, self.question_at()].into_iter().flatten().min()
+                [resume, silent, self.ping_at()].into_iter().flatten().min()
             }
         };
         [by_link, self.probe_at(), self.pending.first_deadline()].into_iter().flatten().min()

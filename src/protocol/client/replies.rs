@@ -43,7 +43,7 @@ impl Session {
                     }
                 }
                 Some(Owner::Call(token)) => match reply.result {
-                    Ok(ok) => self.succeeded(token, reply.id, &ok),
+                    Ok(ok) => self.succeeded(token, &ok),
                     Err(failure) => self.refused(token, failure),
                 },
             },
@@ -108,8 +108,8 @@ impl Session {
         self.inherit(welcome.next_id);
         let elsewhere = welcome.leader.clone().filter(|leader| leader.id != welcome.node);
         self.session = Some(welcome.session);
-        // A follower up to version 0.2.0 welcomes a sessionless client without serving it. A
-        // follower that does relay sends a sign of life before its welcome.
+        // A follower without a store welcomes a sessionless client without serving it. A follower
+        // that does relay sends a sign of life before its welcome.
         let may_relay =
             self.wish().is_some() && (welcome.session != 0 || self.time_limit.has_signs);
         let address = self.here();
@@ -178,16 +178,12 @@ impl Session {
         (!self.config.pinned && self.link.address() != Some(&address)).then_some(address)
     }
 
-    fn succeeded(&mut self, token: u64, id: u64, ok: &[u8]) {
+    fn succeeded(&mut self, token: u64, ok: &[u8]) {
         let Some(call) = self.pending.call(token) else { return };
         let is_write = call.op.is_write();
         let is_bye = call.op == Op::Bye;
         match decode_success(&call.op, ok) {
             Ok(success) => {
-                if is_write && let Some(failure) = self.foreign(id, &success) {
-                    self.give_up(token, &failure.to_string());
-                    return self.back_off(failure);
-                }
                 self.learn(&success);
                 self.finish(token, Outcome::Done(success));
             }
@@ -211,7 +207,6 @@ impl Session {
     fn note_progress(&mut self, is_write: bool) {
         self.route.succeeded();
         self.trouble = None;
-        self.time_limit.progress = self.now;
         if is_write {
             self.time_limit.doublings = 0;
         }

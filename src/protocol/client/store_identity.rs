@@ -2,23 +2,11 @@
 //! at the same addresses may have another client's session with the same number. Requests sent
 //! there would get that client's stored replies instead of being executed.
 //!
-//! Random session numbers prevent this, and nodes also report their store's number. Version 0.1.0
-//! does neither, so there a revision that goes backwards reveals a different store.
+//! Random session numbers prevent this, and nodes also report their store's number.
 
 use super::Session;
 use crate::types::StoreId;
-use crate::wire::client::{ErrorCode, Failure, Op, Success, Transaction};
-
-/// What the client knows about the store.
-#[derive(Debug, Default)]
-pub(super) struct Store {
-    /// The store's number, once a node has reported it.
-    number: StoreId,
-    /// The highest revision seen in a reply.
-    revision: u64,
-    /// `(id, revision)`: replies to this id and later ones must have at least this revision.
-    floor: (u64, u64),
-}
+use crate::wire::client::{Op, Transaction};
 
 /// How many ids to skip when resuming another program's session, if the wall clock is below the ids
 /// already used. That program's requests still in flight have ids within this gap.
@@ -28,13 +16,12 @@ impl Session {
     /// Records the store number from a reply to `hello`. Returns whether the session belongs to a
     /// different store.
     pub(super) fn meets_another_store(&mut self, number: StoreId) -> bool {
-        let before = self.store.number;
+        let before = self.store;
         if number.is_known() {
-            self.store.number = number;
+            self.store = number;
         }
-        self.store.floor = (self.pending.next_id(), self.store.revision);
         let resumed = self.session.is_some_and(|session| session != 0);
-        resumed && before.is_known() && before != self.store.number
+        resumed && before.is_known() && before != self.store
     }
 
     /// Takes over another program's session. The node's `next_id` is above all executed ids, but
@@ -51,21 +38,5 @@ impl Session {
         let by_clock = self.config.wall_clock.filter(|now| *now > used);
         self.pending.go_on_from(by_clock.unwrap_or(used.saturating_add(ID_GAP)));
         self.pending.add_first(Op::Transaction(Transaction::default()));
-    }
-
-    /// Returns an error if the reply's revision shows that it comes from a different store.
-    pub(super) fn foreign(&mut self, id: u64, success: &Success) -> Option<Failure> {
-        let (revision, _) = success.place()?;
-        let (first, least) = self.store.floor;
-        let session = self.session.filter(|session| *session != 0)?;
-        if !self.store.number.is_known() && id >= first && revision < least {
-            self.store = Store::default();
-            let text = format!(
-                "session {session} belongs to a store that no longer exists: open a new one"
-            );
-            return Some(Failure::new(ErrorCode::SessionExpired, text));
-        }
-        self.store.revision = self.store.revision.max(revision);
-        None
     }
 }

@@ -9,9 +9,7 @@ use crate::types::Moment;
 
 /// The shortest silence that is suspicious. Nodes send a sign of life every 250 ms.
 const OVERDUE: Duration = Duration::from_millis(400);
-/// How long a node may answer only pings, as a multiple of the allowed silence.
-const PINGED_SILENCES: u32 = 3;
-/// With this many bytes in flight, a ping may be stuck in the queue of a low-bandwidth link.
+/// With this many bytes in flight, silence may only mean that the link has little bandwidth.
 const LARGE_BYTES: u64 = 64 << 10;
 /// How many times the allowed silence may double.
 const MOST_DOUBLINGS: u32 = 3;
@@ -19,9 +17,7 @@ const MOST_DOUBLINGS: u32 = 3;
 /// What the client knows about the current wait for answers.
 #[derive(Debug, Default)]
 pub(super) struct Timeouts {
-    /// When a call last succeeded, or the wait began.
-    pub(super) progress: Moment,
-    /// Whether this connection has carried a sign of life. Nodes up to 0.2.0 send none.
+    /// Whether this connection has carried a sign of life.
     pub(super) has_signs: bool,
     /// An upper bound of the latest connection's round trip.
     pub(super) round_trip: Duration,
@@ -66,15 +62,6 @@ impl Session {
             self.time_limit.round_trip = self.time_limit.round_trip.min(self.now.since(self.heard));
         }
         self.heard = self.now;
-    }
-
-    /// When to ask a node that sends no signs of life whether it is still there.
-    pub(super) fn question_at(&self) -> Option<Moment> {
-        if self.time_limit.has_signs || self.pending.is_pinging() {
-            return None;
-        }
-        let longest = self.config.silence.saturating_mul(PINGED_SILENCES);
-        self.overdue_at().filter(|at| at.since(self.time_limit.progress) < longest)
     }
 
     /// Allows more time on the next connection, if this one may only have lacked bandwidth.

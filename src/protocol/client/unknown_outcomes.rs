@@ -96,13 +96,7 @@ impl Session {
             return Some(token);
         };
         let outcome = match answer {
-            Ok(answer) => {
-                let success = decode_success(&op, &answer).ok()?;
-                if self.foreign(id, &success).is_some() {
-                    return None;
-                }
-                Outcome::Done(success)
-            }
+            Ok(answer) => Outcome::Done(decode_success(&op, &answer).ok()?),
             Err(failure) if failure.code.is_refusal() => Outcome::NotExecuted(failure),
             Err(_) => return None,
         };

@@ -52,7 +52,7 @@ impl ClusterFilter {
 
     /// Decides whether a node may be used. Fails if no cluster is named and the endpoints disagree.
     pub(crate) fn admit(&mut self, address: &str, cluster: &str) -> Result<Admitted, Failed> {
-        let decision = self.check.conclude(address, &naming(cluster), &[]);
+        let decision = self.check.conclude(address, &naming(cluster));
         self.follow(decision)
     }
 
@@ -107,26 +107,22 @@ impl ClusterFilter {
     fn judge(&mut self, address: &str, reply: &Introduction) -> Result<Admitted, Failed> {
         let mut decision = self.check.judge(address, reply);
         if let HelloDecision::Ask(others) = decision {
-            let answers = self.ask_all(&others, self.check.time_limit().min(self.timeout));
-            decision = self.check.conclude(address, reply, &answers);
+            self.ask_all(&others, self.check.time_limit().min(self.timeout));
+            decision = self.check.conclude(address, reply);
         }
         self.follow(decision)
     }
 
-    fn ask_all(&mut self, addresses: &[String], timeout: Duration) -> Vec<Introduction> {
-        let mut answers = Vec::new();
+    fn ask_all(&mut self, addresses: &[String], timeout: Duration) {
         std::thread::scope(|scope| {
             let asking =
                 addresses.iter().map(|it| (it, scope.spawn(move || ask_status(it, timeout))));
             for (address, answer) in asking.collect::<Vec<_>>() {
                 if let Ok(Ok(status)) = answer.join() {
-                    let reply = introduction(&status);
-                    self.check.hear(address, &reply);
-                    answers.push(reply);
+                    self.check.hear(address, &introduction(&status));
                 }
             }
         });
-        answers
     }
 
     fn follow(&mut self, decision: HelloDecision) -> Result<Admitted, Failed> {

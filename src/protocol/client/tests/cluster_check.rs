@@ -29,11 +29,6 @@ fn refusal_of(cluster: &str, code: ErrorCode) -> Introduction {
     sent(&Err(Failure::new(code, "no")), cluster, &[])
 }
 
-/// A refusal by a node up to 0.3.0.
-fn nameless(code: ErrorCode) -> Introduction {
-    Introduction { refusal: Some(code), ..Introduction::default() }
-}
-
 fn is_passed_over(decision: &HelloDecision) -> bool {
     matches!(decision, HelloDecision::PassOver(_))
 }
@@ -52,10 +47,8 @@ fn a_list_whose_nodes_disagree_is_refused_for_good() {
     assert_eq!(check.judge(C, &staging), HelloDecision::Ask(list(&[A, B])));
     assert_eq!(check.time_limit(), Duration::from_secs(1));
     check.hear(A, &welcome_of("prod", &[A, B]));
-    assert!(!check.awaits(&list(&[B]), &[]), "A has vouched for it");
-    let HelloDecision::Refuse(failure) = check.conclude(C, &staging, &[]) else {
-        panic!("believed")
-    };
+    assert!(!check.awaits(&list(&[B])), "A has vouched for it");
+    let HelloDecision::Refuse(failure) = check.conclude(C, &staging) else { panic!("believed") };
     assert!(failure.message.contains(r#"a:1 to "prod", and c:1 to "staging""#), "{failure}");
     assert_eq!(check.judge(C, &staging), HelloDecision::Refuse(failure));
 }
@@ -66,7 +59,7 @@ fn a_silent_address_delays_a_majority_only_briefly_and_is_passed_over_later() {
     let prod = welcome_of("prod", &[A, B]);
     assert_eq!(check.judge(A, &prod), HelloDecision::Ask(list(&[C])));
     assert_eq!(check.time_limit(), Duration::from_millis(250));
-    assert_eq!(check.conclude(A, &prod, &[]), HelloDecision::Believe);
+    assert_eq!(check.conclude(A, &prod), HelloDecision::Believe);
     assert!(is_passed_over(&check.judge(C, &welcome_of("staging", &[C]))));
 }
 
@@ -96,77 +89,17 @@ fn a_foreign_address_leaves_the_races_until_it_returns_to_the_cluster() {
 }
 
 #[test]
-fn an_old_node_is_asked_for_its_name_before_it_may_end_a_session() {
-    let expired = nameless(ErrorCode::SessionExpired);
-    for (cluster, is_believed) in [("prod", true), ("staging", false)] {
-        let mut check = check(Some("prod"));
-        check.judge(A, &welcome_of("prod", &[]));
-        assert_eq!(check.judge(A, &expired), HelloDecision::Believe);
-        assert_eq!(check.judge(B, &expired), HelloDecision::Ask(list(&[B])));
-        check.hear(B, &welcome_of(cluster, &[]));
-        assert_eq!(check.conclude(B, &expired, &[]) == HelloDecision::Believe, is_believed);
-    }
-}
-
-/// Does a driver's work for a reply from `address`. Only the nodes in `up` answer questions.
-fn decide(
-    check: &mut ClusterCheck,
-    address: &str,
-    reply: &Introduction,
-    up: &[(&str, Introduction)],
-) -> HelloDecision {
-    let decision = check.judge(address, reply);
-    let HelloDecision::Ask(asked) = decision else { return decision };
-    let mut answers = Vec::new();
-    for (other, answer) in up.iter().filter(|(other, _)| asked.iter().any(|it| it == other)) {
-        check.hear(other, answer);
-        answers.push(answer.clone());
-    }
-    check.conclude(address, reply, &answers)
-}
-
-#[test]
-fn one_old_node_of_three_may_refuse_the_token_only_if_no_other_has_accepted_it() {
-    let refusal = nameless(ErrorCode::Unauthenticated);
+fn a_refusal_over_http_counts_only_if_no_node_of_the_cluster_accepts_the_token() {
+    let refusal =
+        Introduction { refusal: Some(ErrorCode::PermissionDenied), ..Introduction::default() };
     let mut check = check(Some("prod"));
-    assert_eq!(decide(&mut check, C, &refusal, &[]), HelloDecision::Believe);
-    check.judge(A, &welcome_of("prod", &[]));
-    assert!(is_passed_over(&decide(&mut check, C, &refusal, &[])));
-    assert!(is_passed_over(&decide(
-        &mut check,
-        C,
-        &refusal,
-        &[(B, refusal_of("staging", ErrorCode::Unauthenticated))]
-    )));
-    assert_eq!(check.judge(A, &refusal), HelloDecision::Believe);
-}
-
-#[test]
-fn old_nodes_may_refuse_the_token_after_a_failover() {
-    let refusal = nameless(ErrorCode::Unauthenticated);
-    for answer in [refusal.clone(), refusal_of("prod", ErrorCode::Unauthenticated)] {
-        let mut check = check(Some("prod"));
-        check.judge(A, &welcome_of("prod", &[]));
-        assert_eq!(decide(&mut check, C, &refusal, &[(B, answer)]), HelloDecision::Believe);
-    }
-}
-
-#[test]
-fn an_old_node_of_another_cluster_does_not_hide_the_named_one() {
-    let refusal = nameless(ErrorCode::Unauthenticated);
-    for answer in [welcome_of("prod", &[]), nameless(ErrorCode::NoLeader)] {
-        let mut check = check(Some("prod"));
-        let up = [(A, refusal.clone()), (B, answer.clone())];
-        assert!(is_passed_over(&decide(&mut check, C, &refusal, &up)), "{answer:?}");
-        assert!(!check.awaits(&list(&[A]), &[answer]), "one such answer decides");
-    }
-}
-
-#[test]
-fn an_old_node_that_gives_no_name_may_not_end_a_session() {
-    let mut check = ClusterCheck::new(Some("prod".to_owned()), &list(&[A, B]));
-    check.judge(A, &welcome_of("prod", &[]));
-    assert!(is_passed_over(&decide(&mut check, B, &nameless(ErrorCode::SessionExpired), &[])));
+    assert_eq!(check.judge(C, &refusal), HelloDecision::Ask(list(&[A, B])));
+    check.hear(A, &refusal);
+    check.hear(B, &welcome_of("staging", &[]));
+    assert_eq!(check.conclude(C, &refusal), HelloDecision::Believe);
+    check.hear(A, &welcome_of("prod", &[]));
+    assert!(is_passed_over(&check.conclude(C, &refusal)));
+    assert_eq!(check.judge(A, &refusal), HelloDecision::Believe, "its cluster is known");
 }
 
 #[test]
@@ -182,7 +115,6 @@ fn welcome_in(store: u64) -> Introduction {
     sent(&Ok(Success::Hello(welcome)), "prod", &[])
 }
 
-/// With store 0, this is also the refusal of a node of version 0.4.0.
 fn refusal_in(store: u64, code: ErrorCode) -> Introduction {
     let mut frame = BytesMut::new();
     encode_hello_answer(&mut frame, &Err(Failure::new(code, "no")), "prod", StoreId(store), &[]);
@@ -224,26 +156,17 @@ fn a_first_redirect_leads_only_to_the_store_of_the_node_that_gave_it() {
 }
 
 #[test]
-fn old_nodes_are_asked_for_the_store_that_their_refusals_leave_out() {
-    let redirect = refusal_in(0, ErrorCode::NotLeader);
+fn a_node_that_had_no_store_at_its_redirect_is_asked_again() {
     for (theirs, expected) in [(5, true), (6, false)] {
-        for reply in
-            [welcome_in(theirs), redirect.clone(), refusal_in(0, ErrorCode::SessionExpired)]
-        {
-            let mut check = check_after(&redirect);
-            assert_eq!(
-                is_believed(&mut check, &reply, &[(A, 5), (B, theirs)]),
-                expected,
-                "{reply:?}"
-            );
-        }
+        let mut check = check_after(&refusal_in(0, ErrorCode::NotLeader));
+        assert_eq!(is_believed(&mut check, &welcome_in(theirs), &[(A, 5)]), expected);
     }
 }
 
 #[test]
 fn a_node_that_knows_no_store_yet_neither_vouches_nor_passes() {
     let mut check = check_after(&welcome_in(0));
-    assert!(is_believed(&mut check, &welcome_in(0), &[]), "version 0.1.0 has no stores");
+    assert!(is_believed(&mut check, &welcome_in(0), &[]), "the cluster has had no leader yet");
     assert!(!is_believed(&mut check, &welcome_in(5), &[]));
     assert!(!is_believed(&mut check, &welcome_in(5), &[(A, 0)]));
     assert!(is_believed(&mut check, &welcome_in(5), &[(A, 5)]));

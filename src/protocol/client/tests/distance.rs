@@ -157,19 +157,6 @@ fn signs_of_life_and_arriving_bytes_keep_a_client_at_a_slow_node() {
 }
 
 #[test]
-fn a_node_that_answers_only_pings_is_kept_for_a_while() {
-    let mut rig = Rig::greeted(near);
-    rig.call(put());
-    let waited = rig.time_to_leave(|rig| {
-        if let Some(ping) = rig.sent.pop() {
-            assert_eq!(ping.op, Op::Ping);
-            rig.reply(ping.id, &Ok(Success::Empty));
-        }
-    });
-    assert_eq!(waited, 7_600);
-}
-
-#[test]
 fn large_writes_get_more_time_with_each_attempt() {
     let mut rig = Rig::greeted(near);
     rig.call(Op::Put(Put { key: "k".into(), value: vec![0; 100_000].into(), ..Put::default() }));

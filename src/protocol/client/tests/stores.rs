@@ -58,32 +58,6 @@ fn a_session_continues_whether_or_not_nodes_report_their_store() {
     }
 }
 
-#[test]
-fn without_store_numbers_a_lower_revision_reveals_another_store() {
-    let mut rig = Rig::greeted(|_| {});
-    let tokens = [rig.call(put()), rig.call(put()), rig.call(put())];
-    rig.reply(2, &written(41));
-    rig.lose();
-    rig.clear();
-    assert_eq!(says_hello(&mut rig), Some(9));
-    rig.reply(0, &of(0, 9, 0));
-    rig.reply(1, &written(40));
-    assert_matches!(rig.outcome(tokens[0]), Outcome::Done(_), "it was sent before");
-    rig.reply(3, &written(42));
-    assert_matches!(rig.outcome(tokens[2]), Outcome::Done(_));
-    rig.lose();
-    rig.clear();
-    says_hello(&mut rig);
-    rig.reply(0, &of(0, 9, 0));
-    let other = rig.call(put());
-    let next = rig.call(put());
-    rig.reply(4, &written(7));
-    assert_matches!(rig.outcome(other), Outcome::Unknown { session: 9, id: 4, .. });
-    rig.after(300);
-    assert_matches!(rig.outcome(next), Outcome::Unknown { session: 9, id: 5, .. });
-    assert_eq!(says_hello(&mut rig), None, "a new session is made");
-}
-
 /// The first program ended before its first write was executed, so no node knows its ids.
 #[test]
 fn two_programs_that_resume_a_session_in_turn_share_no_id() {

@@ -27,8 +27,8 @@ struct Rig {
     compacted: bool,
     /// The address of a node that knows no leader and still has all events, even with `compacted`.
     cut_off: &'static str,
-    /// The store's number, if nodes report it, and its newest revision.
-    store: (u64, u64),
+    /// The store's number, or 0 if the nodes know none yet.
+    store: u64,
 }
 
 impl Rig {
@@ -50,7 +50,7 @@ impl Rig {
             ended: Vec::new(),
             compacted: false,
             cut_off: "",
-            store: (0, 1_000),
+            store: 0,
         };
         rig.carry_out();
         rig
@@ -90,11 +90,10 @@ impl Rig {
                     cluster: String::new(),
                     version: String::new(),
                     limits: Limits::default(),
-                    store: self.store.0,
+                    store: self.store,
                     next_id: 0,
                 })),
                 Op::Members => Ok(Success::Members(Vec::new())),
-                Op::Get(_) => Ok(Success::Get { revision: self.store.1, index: 1, entry: None }),
                 Op::Status => Ok(Success::Status(Box::default())),
                 Op::Watch(WatchOp::Begin(_)) if self.compacted && !self.is_at(self.cut_off) => {
                     let failure = Failure::new(ErrorCode::Compacted, "gone");
@@ -111,7 +110,7 @@ impl Rig {
                 other => panic!("{other:?}"),
             };
             let mut out = BytesMut::new();
-            encode_watch_answer(&mut out, request.id, &answer, StoreId(self.store.0));
+            encode_watch_answer(&mut out, request.id, &answer, StoreId(self.store));
             self.watcher.frame(self.now, &out.freeze());
         }
     }
@@ -282,38 +281,36 @@ fn a_node_that_is_silent_or_knows_no_leader_is_left() {
 
 #[test]
 fn a_watch_ends_by_name_where_the_nodes_have_another_store() {
-    for (before, after) in [((5, 1_000), (6, 1_000)), ((0, 1_000), (0, 3))] {
-        let mut rig = Rig::new();
-        rig.watcher.disconnected(rig.now);
-        rig.store = before;
-        rig.pass(Duration::from_secs(1));
-        rig.tell(11..14);
-        // The watch resumes on another node of the same store, although that node lags.
-        rig.watcher.disconnected(rig.now);
-        rig.pass(Duration::from_secs(1));
-        assert_eq!((rig.asked_from(), rig.ended.len()), (vec![14], 0), "{before:?}");
-        rig.watcher.disconnected(rig.now);
-        rig.store = after;
-        rig.pass(Duration::from_secs(1));
-        let [failure] = &rig.ended[..] else { panic!("{before:?}, {after:?}: {:?}", rig.ended) };
-        assert_eq!((failure.code, failure.revision), (ErrorCode::Compacted, Some(2)));
-        assert!(failure.message.contains("another store"), "{failure:?}");
-        assert!(rig.asked.is_empty(), "the node is told that it has ended");
-    }
+    let mut rig = Rig::new();
+    rig.watcher.disconnected(rig.now);
+    rig.store = 5;
+    rig.pass(Duration::from_secs(1));
+    rig.tell(11..14);
+    // The watch resumes on another node of the same store, although that node lags.
+    rig.watcher.disconnected(rig.now);
+    rig.pass(Duration::from_secs(1));
+    assert_eq!((rig.asked_from(), rig.ended.len()), (vec![14], 0));
+    rig.watcher.disconnected(rig.now);
+    rig.store = 6;
+    rig.pass(Duration::from_secs(1));
+    let [failure] = &rig.ended[..] else { panic!("{:?}", rig.ended) };
+    assert_eq!((failure.code, failure.revision), (ErrorCode::Compacted, Some(2)));
+    assert!(failure.message.contains("another store"), "{failure:?}");
+    assert!(rig.asked.is_empty(), "the node is told that it has ended");
 }
 
 #[test]
 fn a_node_that_has_no_number_is_left_while_that_of_the_store_is_known() {
     let mut rig = Rig::new();
     rig.watcher.disconnected(rig.now);
-    rig.store.0 = 5;
+    rig.store = 5;
     rig.pass(Duration::from_secs(1));
     rig.tell(11..12);
-    rig.store.0 = 0;
+    rig.store = 0;
     rig.watcher.disconnected(rig.now);
     (0..5).for_each(|_| rig.pass(Duration::from_secs(1)));
     assert!(rig.asked.is_empty() && rig.addresses.len() > 4, "{:?}", rig.addresses);
-    rig.store.0 = 5;
+    rig.store = 5;
     rig.pass(Duration::from_secs(1));
     assert_eq!((rig.asked_from(), rig.ended.len()), (vec![12], 0));
 }

@@ -23,7 +23,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::route::Route;
 use super::{Config, Dial};
-use crate::types::Moment;
+use crate::types::{Moment, StoreId};
 use crate::wire::client::{
     Begin, ErrorCode, Events, Failure, Hello, NO_RESUMING, Op, RawReply, Replies, Success, WatchOp,
     decode_event, decode_success, encode_request, store_of_reply,
@@ -92,8 +92,6 @@ enum Asked {
     Members,
     /// Whether the node is alive and knows a leader.
     Status,
-    /// The store's newest revision.
-    Revision,
 }
 
 /// All watches of a client.
@@ -119,7 +117,8 @@ pub struct Watcher {
     /// Whether this node has refused a watch that another may serve. The client leaves once all its
     /// watches are answered, so that the watches try each node together, not one watch at a time.
     is_leaving: bool,
-    store: store_change::Store,
+    /// The store's number, once a node has reported it.
+    store: StoreId,
     actions: VecDeque<WatcherAction>,
 }
 
@@ -144,7 +143,7 @@ impl Watcher {
             probed: None,
             blind: None,
             is_leaving: false,
-            store: store_change::Store::default(),
+            store: StoreId::UNKNOWN,
             actions: VecDeque::new(),
         }
     }
@@ -397,10 +396,6 @@ impl Watcher {
             LinkState::Open => match self.asked.get(&id).copied() {
                 Some(Asked::Watch(token)) if event => self.receive_events(token, result),
                 Some(Asked::Watch(token)) => self.answered(token, result),
-                Some(Asked::Revision) => {
-                    self.asked.remove(&id);
-                    self.compared(result);
-                }
                 Some(other) => {
                     self.asked.remove(&id);
                     self.learn(other, result);
@@ -438,7 +433,6 @@ impl Watcher {
                     followed.refusals = Refusals::default();
                 }
                 self.blind = None;
-                self.saw(events.revision);
                 self.actions.push_back(WatcherAction::Told { token, events });
             }
             Ok((_, Err(_))) | Err(_) => self.depart(),
@@ -461,7 +455,7 @@ impl Watcher {
                 let Ok(Success::Watch { revision, .. }) = decode_success(&op, &ok) else {
                     return self.depart();
                 };
-                if !self.compare(store_of_reply(&ok), revision) {
+                if !self.meet(store_of_reply(&ok)) {
                     return;
                 }
                 let Some(followed) = self.watches.get_mut(&token) else { return };

@@ -10,9 +10,8 @@ use std::time::Duration;
 use crate::types::Moment;
 use crate::wire::client::{Begin, ErrorCode, Events, Watch};
 
-/// The longest interval between progress reports. When a node stops, the watch resumes from that
-/// node's last report, which must be recent because the other nodes may have restarted. Nodes of
-/// version 0.1.0 send no final report when they stop.
+/// The longest interval between progress reports. When a node crashes, the watch resumes from that
+/// node's last report, which must be recent because the other nodes may have restarted.
 const PROGRESS_MS: u64 = 1_000;
 
 #[derive(Debug)]

@@ -9,11 +9,11 @@ use crate::wire::scan::{Reader, Token};
 /// The part of a welcome or a refusal that shows whether the client has reached its own cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Introduction {
-    /// The cluster's name. Nodes up to 0.3.0 leave it out of a refusal.
+    /// The cluster's name. A refusal over HTTP has none.
     pub cluster: Option<String>,
-    /// The store's number, or 0 if it is unknown. Nodes up to 0.4.0 leave it out of a refusal.
+    /// The store's number, or 0 if it is unknown.
     pub store: u64,
-    /// The members' client addresses. Only a welcome has them, and nodes up to 0.3.0 omit them.
+    /// The members' client addresses. Only a welcome has them.
     pub members: Vec<String>,
     /// The session of a welcome, or 0.
     pub session: u64,
