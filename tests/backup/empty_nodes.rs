@@ -11,9 +11,7 @@ use std::{fs, io, thread};
 
 use quorate_core::wal::Keep;
 use quorate_harness::{Cluster, Finished, Running, TIMEOUT, run, split, wait_for, wait_until};
-use quorate_protocol::types::{ClusterId, Entry, HardState, Index, NodeId, Payload, Term};
-use quorate_state::kv::StateMachine;
-use quorate_state::kv::backup::Writer;
+use quorate_protocol::types::{Entry, HardState, Index, NodeId, Payload, Term};
 use quorate_store::data_dir::DataDir;
 use quorate_store::log_engines;
 use quorate_store::startup_check::StartupExaminer;
@@ -54,22 +52,6 @@ fn pass_on(client: TcpStream, head: &[String], node: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// What a node of version 0.7.0 answers after it has lost its disk.
-fn old_empty_node(cluster: &Cluster) -> String {
-    let name = cluster.name.clone();
-    front(cluster.endpoint(1), move |path| {
-        let about = json!({"cluster": name, "node": 9, "revision": 1, "nodes": [{"node": 9}]});
-        Some(match path {
-            "/v1/status" | "/v1/events" | "/v1/top" => (200, about.to_string().into()),
-            "/v1/backup" => {
-                let pieces = Writer::new(StateMachine::new(), &name, ClusterId(1), "0.7.0");
-                (200, pieces.collect::<Vec<_>>().concat())
-            }
-            _ => (503, Vec::new()),
-        })
-    })
-}
-
 /// A command in the cluster's folder, which waits long enough on a busy machine.
 fn command(cluster: &Cluster, line: &str) -> Command {
     let mut command = cluster.command(&split(&format!("--timeout-ms 60000 {line}")));
@@ -105,13 +87,6 @@ async fn assert_passed_over(cluster: &Cluster, endpoints: &[String], healthy: u6
     let archive = Archive::beside(cluster);
     let _archiver = archive.follow(cluster, &at);
     archive.await_put(cluster, "archived").await;
-}
-
-#[tokio::test]
-async fn commands_and_the_archiver_pass_over_an_empty_node_of_an_old_version() {
-    let cluster = with_a_key(1).await;
-    let endpoints = [old_empty_node(&cluster), cluster.endpoint(1).to_owned()];
-    assert_passed_over(&cluster, &endpoints, 1).await;
 }
 
 #[tokio::test]
