@@ -488,6 +488,7 @@ async fn work_that_can_fail_under_leases_and_locks() {
 async fn a_transaction_queues_a_job() {
     let cluster = cluster();
     let client = connect(&cluster).await;
+    client.put("a", "1").await.unwrap();
     let queue = client.queue("mail");
     let Queued { number, committed, .. } =
         queue.put_if("1", Txn::new().if_absent("a")).await.unwrap();
