@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 
 import msgpack
-from websockets.asyncio.server import serve
+from support import listening
 from websockets.exceptions import ConnectionClosed
 
 FAR_SECONDS = 0.3
@@ -75,8 +75,7 @@ async def sites():
     nodes[2].relays = "near"
     async with contextlib.AsyncExitStack() as stack:
         for node in nodes:
-            serving = serve(node.handle, "127.0.0.1", 0, process_request=node.open)
-            server = await stack.enter_async_context(serving)
-            node.address = f"127.0.0.1:{next(iter(server.sockets)).getsockname()[1]}"
+            serving = listening(node.handle, process_request=node.open)
+            node.address = await stack.enter_async_context(serving)
             node.leader = nodes[0]
         yield nodes

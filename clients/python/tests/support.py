@@ -20,6 +20,18 @@ async def line_reaches(db, name, length):
 
 
 @contextlib.asynccontextmanager
+async def listening(handle, **options):
+    """Serve websockets on loopback, and yield the address."""
+    server = await serve(handle, "127.0.0.1", 0, **options)
+    try:
+        yield f"127.0.0.1:{next(iter(server.sockets)).getsockname()[1]}"
+    finally:
+        # The server's own end would take ten seconds if a handshake had just begun.
+        server.close()
+        await asyncio.gather(*(socket.wait_closed() for socket in server.connections))
+
+
+@contextlib.asynccontextmanager
 async def fake_server(answer):
     """Serve a websocket on loopback that answers each message with `answer(message)`."""
 
@@ -28,8 +40,8 @@ async def fake_server(answer):
             async for message in socket:
                 await socket.send(answer(message))
 
-    async with serve(handle, "127.0.0.1", 0) as server:
-        yield f"127.0.0.1:{next(iter(server.sockets)).getsockname()[1]}"
+    async with listening(handle) as address:
+        yield address
 
 
 def fake_node(answer):
