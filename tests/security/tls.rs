@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use quorate_client::download::Request;
 use quorate_client::{Client, Security};
 use quorate_harness::proxy::{Rules, Way};
 use quorate_harness::{Cluster, Setup, TIMEOUT, run, split, wait_for, wait_until};
@@ -391,6 +392,21 @@ async fn a_plaintext_cluster_is_moved_to_tls_while_it_serves() {
     let clear = Client::builder().endpoints(cluster.endpoints()).deadline(Duration::from_secs(4));
     let error = clear.connect().await.unwrap_err().to_string();
     assert!(error.contains("encrypted connections only"), "{error}");
+}
+
+#[tokio::test]
+async fn a_backup_comes_from_a_node_without_tls_only_if_the_client_allows_that() {
+    let cluster = Cluster::start(quorate(), 1, "");
+    cluster.leader().await;
+    done(&cluster.config, &["certs", "init"]);
+    let begins = |or_clear| {
+        let security = security(&cluster, or_clear);
+        let consistency = quorate_client::Consistency::Linearizable;
+        let request = Request { security, token: None, patience: TIMEOUT, consistency };
+        request.send(cluster.endpoint(1)).is_ok()
+    };
+    assert!(begins(true));
+    assert!(!begins(false));
 }
 
 async fn restart_each(cluster: &mut Cluster, load: &Load) {
