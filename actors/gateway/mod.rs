@@ -21,6 +21,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use actix::{Addr, AsyncContext, Context};
 use actix_ws::{AggregatedMessageStream, Session};
 use quorate_core::gateway::{ReadRoute, Way};
+use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{ErrorCode, Failure, Limits, Status, Success};
 use quorate_state::kv::{ReadOp, StateMachine};
 use quorate_sync::Published;
@@ -29,7 +30,6 @@ use tokio::sync::Semaphore;
 use crate::gateway::auth::authenticator::Authenticator;
 use crate::gateway::auth::failed_logins::FailedLogins;
 use crate::gateway::dispatch::DispatchActor;
-pub use crate::gateway::forward::incoming::Follower;
 use crate::gateway::forward::local::Local;
 use crate::gateway::forward::{Call, ForwardActor, incoming};
 use crate::gateway::tunnel::TunnelActor;
@@ -264,7 +264,7 @@ impl Gateway {
     /// Executes the requests that another member forwards. Returns why its connection ended.
     pub async fn serve_peer(
         &self,
-        peer: Follower,
+        peer: NodeId,
         session: &mut Session,
         stream: &mut AggregatedMessageStream,
         is_member: impl AsyncFn() -> bool,

@@ -19,27 +19,19 @@ use crate::shared::node_status::level_exchange::draw;
 /// No more requests are read from a connection while this many are unanswered.
 const MOST_UNANSWERED: usize = 65_536;
 
-/// The member at the other end of a link.
-#[derive(Clone, Copy, Debug)]
-pub struct Follower {
-    /// Its id.
-    pub id: NodeId,
-    /// Whether it has asked for [short answers](quorate_core::wire::forward::SHORT_HEADER).
-    pub takes_short_answers: bool,
-}
-
 /// Executes requests and sends back their answers. No request is read while an answer waits for
 /// the socket. Returns why the connection ended.
 pub(crate) async fn serve(
     local: &Local,
     window: u64,
-    Follower { id: peer, takes_short_answers }: Follower,
+    peer: NodeId,
     session: &mut Session,
     stream: &mut AggregatedMessageStream,
     is_member: impl AsyncFn() -> bool,
 ) -> String {
     let (mut unsent, answers) = UnsentAnswers::new(local.node_status.pool());
-    let own = Arc::new(Connection { number: draw(), window: WINDOW, answers, takes_short_answers });
+    let own =
+        Arc::new(Connection { number: draw(), window: WINDOW, answers, takes_short_answers: true });
     let window = window.max(WINDOW);
     let mut senders = Senders { own, window, relayed: BTreeMap::new() };
     let mut decoder = Decoder::default();

@@ -10,7 +10,7 @@ use actix_rt::task::JoinHandle;
 use futures_util::{SinkExt, StreamExt};
 use quorate_core::forward::{Route, TIMEOUT};
 use quorate_core::tunnel::transfer_time;
-use quorate_core::wire::forward::{Decoder, Encoder, LARGE_RESULT_BYTES, Request, shorten};
+use quorate_core::wire::forward::{Decoder, Encoder, Request};
 use quorate_protocol::types::{Moment, NodeId};
 use tokio::sync::mpsc;
 use tokio_tungstenite::tungstenite::Message;
@@ -141,8 +141,7 @@ async fn run(
             Err(error) if dial.since.elapsed() >= TIMEOUT => {
                 if dial.node_status.raft().leader == Some(dial.peer) {
                     log::warn!(
-                        "forward: cannot pass requests to the leader, node {} (versions up to \
-                         0.2.0 do not accept them): {}",
+                        "forward: cannot pass requests to the leader, node {}: {}",
                         dial.peer,
                         error.why
                     );
@@ -189,13 +188,8 @@ async fn carry(
         while let Some(message) = stream.next().await {
             match message.map_err(|error| error.to_string())? {
                 Message::Binary(bytes) => {
-                    let (term, mut answers) =
+                    let (term, answers) =
                         decoder.answers(&bytes).map_err(|error| error.to_string())?;
-                    // An older leader sends large results. Their copies would pile up here until
-                    // this node has applied their entries.
-                    for answer in &mut answers {
-                        shorten(&mut answer.result, LARGE_RESULT_BYTES);
-                    }
                     actor.do_send(Returned { term, answers });
                 }
                 Message::Close(_) => break,

@@ -2,7 +2,7 @@
 //!
 //! Every node computes the same result. So a leader sends only a [short
 //! answer](crate::wire::forward::Answer::is_short) in place of a large result, and keeps no copy
-//! for the follower. An older leader's copy is dropped when it arrives.
+//! for the follower.
 //!
 //! 1. Before a command with a possibly large result is sent, the request gets an `OwnResult`. It
 //!    does so too if the leader is distant, because this node may then be the first to know.

@@ -4,8 +4,8 @@
 //! direction, answers in the other. Messages are numbered from 1, so a duplicate is never accepted.
 //! Each has a length and a checksum, as in [`peer`](super::peer).
 //!
-//! A node that sends [`SHORT_HEADER`] gets a [short answer](Answer::is_short) in place of a large
-//! result, because it computes that result [itself](crate::forward::own_results).
+//! A node gets a [short answer](Answer::is_short) in place of a large result, because it computes
+//! that result [itself](crate::forward::own_results).
 
 use bytes::{Bytes, BytesMut};
 use serde::de::DeserializeOwned;
@@ -24,8 +24,7 @@ use quorate_state::kv::{decode_reply, encode_reply};
 /// The path for forwarded calls, on a node's peer address.
 pub const FORWARD_PATH: &str = "/v1/forward";
 
-/// The header of the upgrade by which a node asks for short answers. Versions up to 0.7.0 neither
-/// send nor read it.
+/// The header of the upgrade without which a leader of 0.8.0 sends large results whole.
 pub const SHORT_HEADER: &str = "quorate-short-answers";
 
 /// A result whose entries take more memory than this is large. Nodes need not agree on it.

@@ -10,7 +10,6 @@ use actix_web::{HttpRequest, HttpResponse, Route, web};
 use actix_ws::{AggregatedMessage, AggregatedMessageStream, CloseCode, CloseReason, Session};
 use futures_util::StreamExt;
 use quorate_actors::background::snapshot::SnapshotActor;
-use quorate_actors::gateway::Follower;
 use quorate_actors::messages::{BytesArrived, Introduced, Received, Silenced};
 use quorate_actors::peer_actor::dial_errors::plain_end;
 use quorate_actors::peer_actor::handshake::{
@@ -25,7 +24,6 @@ use quorate_actors::runtime::tasks;
 use quorate_actors::shared::node_status::{NodeStatus, first_start, level_exchange};
 use quorate_actors::shared::settings::{Settings, peer_frame_bytes};
 use quorate_core::handshake::{Disk, Peer};
-use quorate_core::wire::forward::SHORT_HEADER;
 use quorate_core::wire::peer::{HANDSHAKE_BYTES, Handshake, decode_messages, encode_handshake};
 use quorate_protocol::types::{Moment, NodeId, StoreId};
 
@@ -102,8 +100,7 @@ async fn open(
     let restored = headers.get(RESTORED_HEADER).and_then(|hash| hash.to_str().ok()?.parse().ok());
     let name = headers.get(NAME_HEADER).cloned();
     let store = headers.get(STORE_HEADER).map(|it| store_in(it.as_bytes())).unwrap_or_default();
-    let asks_short = headers.contains_key(SHORT_HEADER);
-    let upgrade = Upgrade { address, level, name, shown, is_empty, restored, store, asks_short };
+    let upgrade = Upgrade { address, level, name, shown, is_empty, restored, store };
     tasks::spawn(serve(acceptor.clone(), session, stream, limit, upgrade, lane));
     Ok(response)
 }
@@ -119,8 +116,6 @@ struct Upgrade {
     /// The hash of the history that the peer was restored with.
     restored: Option<u64>,
     store: StoreId,
-    /// Whether the peer asks for short answers in place of large results.
-    asks_short: bool,
 }
 
 async fn serve(
@@ -177,7 +172,6 @@ async fn serve(
         }
         Lane::Forward => {
             let is_member = async || admit(&acceptor.node_status, identity).await.is_ok();
-            let peer = Follower { id: peer, takes_short_answers: upgrade.asks_short };
             acceptor.reporter.gateway.serve_peer(peer, &mut session, &mut stream, is_member).await
         }
         Lane::Report => acceptor.reporter.answer_peer(&mut session, &mut stream).await,
