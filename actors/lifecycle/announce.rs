@@ -15,15 +15,15 @@ use crate::gateway::forward::Call;
 /// How often a node that has started checks what the cluster has on record.
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// Never returns: a node that catches up may first see an earlier member with the same id, and a
-/// leader of an older version drops the names.
+/// Never returns: a node that catches up may first see an earlier member with the same id.
 pub(super) async fn run(gateway: Arc<Gateway>) {
     let settings = &gateway.settings;
     let id = settings.id;
     let address = &settings.client_advertise;
     let name = &settings.web.etcd_name;
     let mut is_starting = !name.is_empty();
-    // An older leader never records the name, so each leader is asked once.
+    // A leader records only a name that it has heard, and none that is too long. So each leader is
+    // asked once.
     let mut announced_in = None;
     loop {
         sleep(if is_starting { POLL_INTERVAL } else { INTERVAL }).await;

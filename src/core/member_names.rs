@@ -3,12 +3,11 @@
 //! A node sends its name whenever it dials a peer. If its own membership lacks that name, it announces
 //! its client address, and the leader records the name in the same entry.
 //!
-//! Version 0.5.0 reads such entries, but drops the names, also from what it sends as a leader. So a
-//! node lists the name that it has heard while the membership has none.
+//! Until that entry arrives, a node lists the name that it has heard.
 
 use std::collections::BTreeMap;
 
-use quorate_protocol::types::{Change, Member, Membership, NodeId};
+use quorate_protocol::types::{Change, Membership, NodeId};
 use quorate_sync::Published;
 
 const NAME_BYTES: usize = 255;
@@ -33,27 +32,17 @@ impl Names {
         recorded.filter(|name| !name.is_empty()).or_else(|| self.0.get().get(&node).cloned())
     }
 
-    /// The names that the membership lacks, although their members have announced themselves.
-    pub fn unrecorded(&self, members: &Membership) -> BTreeMap<NodeId, String> {
-        let lacks_name = |member: &Member| member.name.is_empty() && member.client != member.peer;
-        let mut names = self.0.copy();
-        names.retain(|id, _| members.member(*id).is_some_and(lacks_name));
-        names
-    }
-
-    /// If `changes` announce a client address, adds that member's name and all unrecorded ones. Other
-    /// recorded names stay, because they may be newer than what this node has heard.
-    pub(crate) fn add_to(&self, changes: &mut Vec<Change>, members: &Membership) {
+    /// If `changes` announce a client address, adds that member's name. Other recorded names stay,
+    /// because they may be newer than what this node has heard.
+    pub(crate) fn add_to(&self, changes: &mut Vec<Change>) {
         let [Change::Move { id, peer: None, .. }] = **changes else { return };
-        let mut names = self.unrecorded(members);
-        names.extend(self.0.get().get(&id).map(|name| (id, name.clone())));
-        changes.extend(names.into_iter().map(|(id, name)| Change::Name(id, name)));
+        changes.extend(self.0.get().get(&id).map(|name| Change::Name(id, name.clone())));
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use quorate_protocol::types::{Entry, Index, MemberRole, Payload, Term};
+    use quorate_protocol::types::{Entry, Index, Member, MemberRole, Payload, Term};
     use quorate_state::kv::StateMachine;
 
     use super::*;
@@ -67,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn an_announcement_renames_only_its_member_and_records_the_missing_names() {
+    fn an_announcement_renames_only_its_member() {
         let members = named(&["before", "newer", "", ""]);
         let names = Names::default();
         for (id, name) in [(1, "after"), (2, "older"), (3, "heard"), (9, "removed")] {
@@ -77,30 +66,21 @@ mod tests {
         assert_eq!(listed, ["newer", "heard", ""]);
         let client = Some("client".to_owned());
         let mut changes = vec![Change::Move { id: NodeId(1), peer: None, client }];
-        names.add_to(&mut changes, &members);
-        assert_eq!(
-            members.changed(&changes, Index(2)),
-            Ok(named(&["after", "newer", "heard", ""]))
-        );
+        names.add_to(&mut changes);
+        assert_eq!(members.changed(&changes, Index(2)), Ok(named(&["after", "newer", "", ""])));
     }
 
     #[test]
-    fn version_0_5_0_reads_a_member_with_a_name_and_has_the_same_state_hash() {
-        #[derive(serde::Serialize, serde::Deserialize)]
-        struct OldMember {
-            id: NodeId,
-            peer: String,
-            client: String,
-            role: MemberRole,
-            added: Index,
-        }
+    fn a_member_without_a_name_keeps_its_stored_form_and_names_are_not_hashed() {
+        type Stored = (NodeId, String, String, MemberRole, Index);
         let members = named(&["red", ""]);
         let bytes = rmp_serde::to_vec(&members).unwrap();
         assert_eq!(rmp_serde::from_slice::<Membership>(&bytes).unwrap(), members);
-        let old: (Vec<OldMember>, Vec<NodeId>, Vec<NodeId>) =
-            rmp_serde::from_slice(&bytes).unwrap();
         let plain = members.without_names();
-        assert_eq!(rmp_serde::to_vec(&old).unwrap(), rmp_serde::to_vec(&plain).unwrap());
+        let bytes = rmp_serde::to_vec(&plain).unwrap();
+        let stored: (Vec<Stored>, Vec<NodeId>, Vec<NodeId>) =
+            rmp_serde::from_slice(&bytes).unwrap();
+        assert_eq!(rmp_serde::to_vec(&stored).unwrap(), bytes);
         let hash = |members| {
             let mut state = StateMachine::new();
             state.apply(&Entry {

@@ -40,9 +40,6 @@ pub(super) fn start(
     let mut notes = files.load_notes();
     notes.archives = notes.archives.resumed(unix_ms());
     node_status.findings.update(|found| found.archives.clone_from(&notes.archives));
-    for (id, name) in notes.names.iter().filter(|(id, _)| **id != node_status.node()) {
-        node_status.shared.names.learn(*id, Some(name.as_bytes()));
-    }
     node_status.shared.comparison.resume_copies(&notes.copies);
     let saved = (notes, Instant::now());
     let directory = DataDirectory { files, node_status, wants_all_records: true, saved };
@@ -96,15 +93,10 @@ impl DataDirectory {
         let records = node_status.event_store.take_unsaved(self.wants_all_records, INTERVAL);
         self.wants_all_records = records.is_none_or(|it| self.files.save_timeline(it));
         let archives = node_status.findings.get().archives.clone();
-        let notes = Notes {
-            archives,
-            names: node_status.shared.names.unrecorded(&node_status.raft().membership),
-            copies: node_status.shared.comparison.copies(),
-        };
+        let notes = Notes { archives, copies: node_status.shared.comparison.copies() };
         let (saved, at) = &self.saved;
-        let is_news = notes.archives.outline() != saved.archives.outline()
-            || notes.names != saved.names
-            || notes.copies != saved.copies;
+        let is_news =
+            notes.archives.outline() != saved.archives.outline() || notes.copies != saved.copies;
         let is_due = is_last_time || is_news || at.elapsed() > ARCHIVES_INTERVAL;
         if is_due && notes != *saved && self.files.save_notes(&notes) {
             self.saved = (notes, Instant::now());

@@ -1,7 +1,5 @@
 //! What housekeeping needs of a node's files. `quorate-node` implements it.
 
-use std::collections::BTreeMap;
-
 use quorate_core::corruption_check::Copies;
 use quorate_core::health::Archives;
 use quorate_protocol::store::TokenRequest;
@@ -56,8 +54,6 @@ pub trait NodeFiles: Send + Sync {
 pub struct Notes {
     /// The continuous backups.
     pub archives: Archives,
-    /// The names that the membership lacks, because an older version leads.
-    pub(super) names: BTreeMap<NodeId, String>,
     pub(super) copies: Copies,
 }
 

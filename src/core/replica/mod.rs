@@ -350,7 +350,7 @@ impl<H: Host> Replica<H> {
                 return self.out.answers.push((reply, Outcome::failed(refusals::leaving())));
             }
             Operation::ChangeMembers { mut changes, force } => {
-                self.raft.shared.names.add_to(&mut changes, &self.raft.node.status().membership);
+                self.raft.shared.names.add_to(&mut changes);
                 raft::Input::ChangeMembers { ticket: ticket(reply), changes, force }
             }
             Operation::TransferLeadership { to: Some(to) }
