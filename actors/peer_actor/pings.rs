@@ -1,7 +1,7 @@
-//! Measures the round trip of one connection with websocket pings, which every version answers.
+//! Measures the round trip of one connection with websocket pings.
 //! Nothing in Raft depends on the result. After its number, a ping carries the node's [`Capacity`],
 //! and then its [report on its state](quorate_core::corruption_check).
-//! The answer repeats the ping and adds the peer's wall clock; versions before 0.5.0 add nothing.
+//! The answer repeats the ping and adds the peer's wall clock.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant, UNIX_EPOCH};
@@ -130,13 +130,11 @@ impl<'a> Pings<'a> {
     }
 }
 
-/// Records what a peer's ping carries, and returns the answer. Versions before 0.4.0 send no
-/// capacity, and accept only an exact copy.
+/// Records what a peer's ping carries, and returns the answer.
 pub fn answer_ping(node_status: &NodeStatus, peer: NodeId, payload: &[u8]) -> Vec<u8> {
-    let mut answer = payload.to_vec();
+    let answer = [payload, &unix_ms().to_be_bytes()].concat();
     if let Some(capacity) = payload.get(size_of::<u64>()..).and_then(Capacity::decode) {
         node_status.shared.change_capacities(|all| all.learn(peer, capacity));
-        answer.extend(unix_ms().to_be_bytes());
     }
     let report = payload.get(size_of::<u64>() + Capacity::BYTES..).unwrap_or_default();
     if node_status.shared.comparison.hear(

@@ -84,8 +84,7 @@ impl Capacity {
         numbers.map(u64::to_be_bytes).concat()
     }
 
-    /// Decodes the output of [`encode`](Self::encode). Other bytes may follow it, and version
-    /// 0.4.0 leaves the last number out.
+    /// Decodes the output of [`encode`](Self::encode). Other bytes may follow it.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let mut numbers = bytes.as_chunks::<8>().0.iter().map(|number| u64::from_be_bytes(*number));
@@ -93,7 +92,7 @@ impl Capacity {
             quota_bytes: numbers.next()?,
             history_memory_bytes: numbers.next()?,
             history_disk_bytes: numbers.next()?,
-            lacks_memory: numbers.next().is_some_and(|number| number != 0),
+            lacks_memory: numbers.next()? != 0,
         })
     }
 
@@ -287,7 +286,7 @@ mod tests {
         known.forget(NodeId(2));
         known.learn(NodeId(9), capacity);
         assert_eq!(known.lacking_memory(&three()), None);
-        assert_eq!(Capacity::decode(&capacity.encode()[..24]), Some(of(GIB)), "version 0.4.0");
+        assert_eq!(Capacity::decode(&capacity.encode()[..24]), None);
     }
 
     #[test]

@@ -155,16 +155,12 @@ impl CorruptionCheck {
         report.encode()
     }
 
-    /// Takes a peer's report, and judges this node. Versions before 0.6.0 send an empty report.
-    /// Returns whether the stage has changed.
+    /// Takes a peer's report, and judges this node. Returns whether the stage has changed.
     pub fn hear(&self, now: Moment, raft: &Status, peer: NodeId, bytes: &[u8]) -> bool {
-        let report = Report::decode(bytes);
-        if report.is_none() && !bytes.is_empty() {
-            return false;
-        }
+        let Some(report) = Report::decode(bytes) else { return false };
         let stage = self.stage();
         self.peers.update(|peers| {
-            peers.hear(now, peer, report.clone());
+            peers.hear(now, peer, &report);
             peers.compare(&self.own, &raft.membership);
         });
         let next = match stage {

@@ -16,8 +16,10 @@ const KEPT: usize = 128;
 #[derive(Clone, Debug, Default)]
 struct Peer {
     heard: Moment,
-    /// `None` if its version sends no reports.
-    report: Option<Report>,
+    /// This field and the next two are from its latest [`Report`].
+    version: u32,
+    is_quarantined: bool,
+    copied_at: Index,
     hashes: BTreeMap<Index, Hash>,
     /// The index and the time since which its state is known to differ from this node's.
     differs_from: Option<(Index, Moment)>,
@@ -32,19 +34,21 @@ pub(super) struct Peers {
 }
 
 impl Peers {
-    pub(super) fn hear(&mut self, now: Moment, id: NodeId, report: Option<Report>) {
+    pub(super) fn hear(&mut self, now: Moment, id: NodeId, report: &Report) {
+        let Report { version, is_quarantined, copied_at, .. } = *report;
         let peer = self.all.entry(id).or_default();
-        let copied_at = |report: &Option<Report>| report.as_ref().map(|it| it.copied_at);
-        let usable = report.as_ref().filter(|it| !it.is_quarantined);
-        if usable.is_none() || copied_at(&report) != copied_at(&peer.report) {
-            *peer = Peer::default();
+        if is_quarantined || copied_at != peer.copied_at {
+            *peer = Peer { copied_at, ..Peer::default() };
         }
-        peer.hashes.extend(usable.into_iter().flat_map(Report::hashes));
+        if !is_quarantined {
+            peer.hashes.extend(report.hashes());
+        }
         while peer.hashes.len() > KEPT {
             peer.hashes.pop_first();
         }
         peer.heard = now;
-        peer.report = report;
+        peer.version = version;
+        peer.is_quarantined = is_quarantined;
     }
 
     /// Compares with each member at the newest common index. Without one, nothing new is known.
@@ -57,7 +61,7 @@ impl Peers {
                 peer.differs_from =
                     differs.then_some(peer.differs_from.unwrap_or((index, peer.heard)));
             }
-            let copied_at = peer.report.as_ref().map_or(0, |it| it.copied_at.0);
+            let copied_at = peer.copied_at.0;
             if copied_at > 0 && common().any(|(_, differs)| !differs) {
                 self.confirmed.insert(id.0, copied_at);
             }
@@ -77,12 +81,12 @@ impl Peers {
 
     pub(super) fn all_run(&self, now: Moment, version: u32) -> bool {
         let mut present = self.all.keys().filter_map(|id| self.present(now, *id));
-        present.all(|peer| peer.report.as_ref().is_some_and(|it| it.version == version))
+        present.all(|peer| peer.version == version)
     }
 
     /// `None` if the peer is absent.
     pub(super) fn is_quarantined(&self, now: Moment, id: NodeId) -> Option<bool> {
-        Some(self.present(now, id)?.report.as_ref()?.is_quarantined)
+        Some(self.present(now, id)?.is_quarantined)
     }
 
     /// Names a majority of the voters that had one hash where this node had another.
@@ -102,7 +106,7 @@ impl Peers {
     /// then only repeat a leader that is wrong.
     fn witness(&self, now: Moment, id: NodeId) -> Option<&BTreeMap<Index, Hash>> {
         let peer = self.present(now, id)?;
-        let copied_at = peer.report.as_ref()?.copied_at;
+        let copied_at = peer.copied_at;
         (copied_at == Index(0) || self.confirmed.get(&id.0) == Some(&copied_at.0))
             .then_some(&peer.hashes)
     }

@@ -134,12 +134,11 @@ fn every_stage_survives_a_restart() {
 
 #[test]
 fn mixed_versions_and_a_change_of_members_only_warn() {
-    let doubts: [fn(&mut Group); 4] = [
+    let doubts: [fn(&mut Group); 3] = [
         |group| {
             group.nodes[4].version += 1;
             group.send(5, 1);
         },
-        |group| _ = group.deliver(5, 1, &[]),
         |group| group.status.membership_committed = false,
         |group| {
             let members = &mut group.status.membership;
