@@ -59,8 +59,7 @@ impl Full {
     }
 }
 
-/// Names the largest of [a store's parts](Account::parts), and the command that frees it. For an
-/// older node, which reports no parts, the advice is to delete keys.
+/// Names the largest of [a store's parts](Account::parts), and the command that frees it.
 #[must_use]
 pub fn way_out<'a>(parts: impl IntoIterator<Item = (&'a str, u64)>) -> String {
     let Some((part, bytes)) = parts.into_iter().max_by_key(|(_, bytes)| *bytes) else {

@@ -182,7 +182,6 @@ fn the_reports_of_released_nodes_are_understood() {
     };
     assert_eq!(kind(503, "not ready: takeover of etcd: waiting"), RefusalKind::Takeover);
     assert_eq!(kind(503, "not ready: no leader"), RefusalKind::NotReady);
-    assert_eq!(kind(404, "no such path: try /ui"), RefusalKind::NoSuchPath);
     assert_eq!(kind(404, "n4 is not a member"), RefusalKind::Other);
 
     assert_eq!(STATE_HANGS, "the node does not apply entries");

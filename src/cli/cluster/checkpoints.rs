@@ -114,7 +114,7 @@ async fn gets_store(common: &Common, client: &Client) -> Result<bool, Error> {
     let mut rounds = Rounds::within(Duration::from_millis(common.timeout_ms));
     loop {
         let answer = client.call(Op::Status, None).await?;
-        if !matches!(answer, Success::Status(status) if status.has_store == Some(false)) {
+        if !matches!(answer, Success::Status(status) if status.lacks_store()) {
             return Ok(true);
         }
         let Some(pause) = rounds.next_pause() else { return Ok(false) };

@@ -10,7 +10,7 @@ use comfy_table::presets::NOTHING;
 use quorate_client::{Addresses, Client, Error, Failure, Leader, Replacement, Safety};
 use quorate_core::health::{Condition, Health, Verdict, quorum};
 use quorate_core::replica::refusals::is_change_refusal;
-use quorate_protocol::types::{ChangeRefusal, NodeId, addresses_collide};
+use quorate_protocol::types::{ChangeRefusal, NodeId};
 use quorate_protocol::wire::client::MemberInfo;
 use quorate_tools::text::shell_word;
 use serde_json::json;
@@ -130,7 +130,7 @@ pub async fn member(common: &Common, command: &MemberCommand) -> Result<(), Fail
     }
 }
 
-/// Uses force only after a refusal. An older leader neither refuses nor knows the forced request.
+/// Uses force only after a refusal, because the forced request needs a connection over HTTP.
 async fn set(
     common: &Common,
     client: &Client,
@@ -196,7 +196,7 @@ async fn add(common: &Common, client: &Client, args: &AddArgs) -> Result<(), Fai
     let id = NodeId(*id);
     let health = NodeSurvey::take_now(common).await?.health;
     let known = newest_members(client.members().await?, &health)?;
-    require_own_addresses(&known, args)?;
+    require_own_client_address(&known, args)?;
     let before = count_voters(&known);
     let members = match standby {
         true => client.add_standby(id, peer, address).await,
@@ -232,16 +232,12 @@ async fn add(common: &Common, client: &Client, args: &AddArgs) -> Result<(), Fai
     Ok(())
 }
 
-/// A leader up to 0.7.0 checks no address. No leader checks the client address, because all members
-/// may have a load balancer's. If only one member has it, it was probably copied.
-fn require_own_addresses(members: &[MemberInfo], new: &AddArgs) -> Result<(), Failed> {
-    let others = || members.iter().filter(|it| it.id.0 != new.id);
-    let sharing: Vec<_> =
-        others().filter(|it| it.client.eq_ignore_ascii_case(&new.client)).collect();
-    let collides =
-        |it: &&MemberInfo| addresses_collide([&new.peer, &new.client], [&it.peer, &it.client]);
-    let only = <[_; 1]>::try_from(sharing).ok().map(|[member]| member);
-    let Some(other) = others().find(collides).or(only) else { return Ok(()) };
+/// The leader lets members share a client address, because all of them may have a load
+/// balancer's. If only one member has it, it was probably copied.
+fn require_own_client_address(members: &[MemberInfo], new: &AddArgs) -> Result<(), Failed> {
+    let shares =
+        |it: &&MemberInfo| it.id.0 != new.id && it.client.eq_ignore_ascii_case(&new.client);
+    let [other] = members.iter().filter(shares).collect::<Vec<_>>()[..] else { return Ok(()) };
     let why = ChangeRefusal::AddressTaken(other.id);
     Err(Failed::new(exit::USAGE, "bad_request", format!("nothing was changed: {why}")))
 }

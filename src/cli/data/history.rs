@@ -96,7 +96,7 @@ fn print_changes(
     let shows_times = args.times || args.at.is_some() || std::io::stdout().is_terminal();
     let stamps = match (shows_times || common.json()).then(|| stamps(common, key)) {
         Some(Err(failed)) if args.times => return Err(failed),
-        // Older nodes have no times, but the changes are useful without them.
+        // The changes are useful without their times.
         Some(Err(failed)) => {
             warn(common.json(), &format!("times and authors are left out: {}", failed.message));
             BTreeMap::new()

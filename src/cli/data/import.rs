@@ -122,15 +122,15 @@ impl Raising<'_> {
         self.above = revision;
         let cluster = copy_target(self.common)?;
         let Err(refused) = cluster.execute(&CopyOp::Raise(revision)).await else { return Ok(()) };
-        // Only warn on older nodes, or with a limited token: import has always worked with those.
+        // Only warn if etcd's API is off or the token is limited: the keys can still be imported.
         if !refused.is(Code::Unimplemented) && !refused.is_about_rights() {
             return Err(cluster.failed(&refused).into());
         }
         self.above = u64::MAX;
         let text = format!(
             "the revision was not raised above etcd's {revision}, so restart all of etcd's \
-             clients. Raising the revision requires an operator's token for all keys, and version \
-             0.4.0 with etcd.enabled ({refused})"
+             clients. Raising the revision requires an operator's token for all keys, and \
+             etcd.enabled ({refused})"
         );
         crate::cli::shared::output::warn(self.common.json(), &text);
         Ok(())

@@ -1,4 +1,4 @@
-//! Asks the nodes which clients hold leases. Older nodes cannot say, and then nothing is shown.
+//! Asks the nodes which clients hold leases. If none answers, nothing is shown.
 
 use std::collections::BTreeMap;
 

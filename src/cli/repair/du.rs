@@ -58,7 +58,6 @@ fn cells(row: &Value, name: String) -> [String; 5] {
     [size(row, "size_bytes"), size(row, "bytes"), keys, size(row, "history_bytes"), name]
 }
 
-/// A node of version 0.4.0 reports no `size_bytes`.
 fn size(row: &Value, field: &str) -> String {
     row[field].as_u64().map_or("-".to_owned(), |bytes| HumanBytes(bytes).to_string())
 }

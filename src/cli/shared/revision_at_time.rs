@@ -54,7 +54,7 @@ pub(crate) struct LeaderTime {
     doubt: [i64; 2],
 }
 
-/// Converts a time to the leader's clock. Nodes of version 0.4.0 do not report their clock.
+/// Converts a time to the leader's clock.
 pub(crate) fn place(nodes: &mut HttpNodes, time: &PastTime) -> Result<LeaderTime, Failed> {
     let (clock, lead) = leaders_clock(nodes)?;
     let now_ms = Timestamp::now().as_millisecond();
@@ -71,11 +71,7 @@ pub(crate) fn place(nodes: &mut HttpNodes, time: &PastTime) -> Result<LeaderTime
 /// Reads the leader's clock. Also returns how far it is certainly ahead of this machine's clock.
 fn leaders_clock(nodes: &mut HttpNodes) -> Result<(ClusterTime, i64), Failed> {
     // Ask twice: the first request may wait for a node, which would make the measurement inexact.
-    match nodes.try_each::<ClusterTime>("/v1/time") {
-        Ok(_) => {}
-        Err(_) if nodes.has_met_older => return Ok((ClusterTime::default(), 0)),
-        Err(_) => drop(nodes.retry::<ClusterTime>("/v1/time")?),
-    }
+    nodes.retry::<ClusterTime>("/v1/time")?;
     let asked = Timestamp::now().as_millisecond();
     let clock: ClusterTime = nodes.retry("/v1/time")?;
     let answered = Timestamp::now().as_millisecond();

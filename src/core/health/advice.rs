@@ -144,8 +144,8 @@ fn newest_copy(reports: &[&Status]) -> Source {
     }
 }
 
-/// The term and index of the last entry that can be saved from a node. Older versions report only
-/// their current term.
+/// The term and index of the last entry that can be saved from a node. If the node does not know
+/// that entry's term, its current term stands in.
 #[must_use]
 pub fn end_of_copy(report: &Status) -> (u64, u64) {
     let (term, index) = if report.has_alarm(DIRECTORY_LOST) {

@@ -212,7 +212,7 @@ pub fn quorum(voters: usize) -> usize {
     voters / 2 + 1
 }
 
-/// A node's election timeout, or the default if its version does not report one.
+/// A node's election timeout, or the default if the report has none.
 #[must_use]
 pub fn election_timeout(report: &Status) -> Duration {
     Duration::from_millis(report.election_timeout_ms.unwrap_or(500))
@@ -223,17 +223,10 @@ struct Sides(Vec<Vec<NodeId>>);
 
 impl Sides {
     fn of(report: &Status) -> Self {
-        let with = |role: &str| -> Vec<NodeId> {
-            report.members.iter().filter(|it| it.role == role).map(|it| it.id).collect()
-        };
-        let incoming = with("voter");
-        // Older versions show a membership change only through the role of the leaving members.
-        let outgoing = if report.outgoing.is_empty() {
-            [incoming.clone(), with("leaving")].concat()
-        } else {
-            report.outgoing.clone()
-        };
-        Self(vec![incoming, outgoing])
+        let voters =
+            report.members.iter().filter(|it| it.role == "voter").map(|it| it.id).collect();
+        let outgoing = Some(report.outgoing.clone()).filter(|outgoing| !outgoing.is_empty());
+        Self(std::iter::once(voters).chain(outgoing).collect())
     }
 
     fn contains(&self, id: NodeId) -> bool {
@@ -327,7 +320,7 @@ fn as_follower(id: NodeId, own: Option<&Status>, leader: &Status) -> Condition {
         None if own.is_none() => Condition::Unreachable,
         None => Condition::CutOff,
         Some(peer) if peer.state.starts_with("snapshot") => Condition::NeedsSnapshot,
-        Some(peer) if !peer.keeps_up.unwrap_or(peer.match_index > 0) => Condition::Behind,
+        Some(peer) if peer.keeps_up == Some(false) => Condition::Behind,
         Some(_) if own.is_some_and(|own| own.leader.is_none()) => Condition::CutOff,
         Some(_) => Condition::Well,
     }

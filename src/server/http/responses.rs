@@ -5,7 +5,7 @@ use actix_web::http::header::{ALLOW, LOCATION, RETRY_AFTER, WWW_AUTHENTICATE};
 use actix_web::http::uri::PathAndQuery;
 use actix_web::http::{Method, StatusCode};
 use actix_web::{HttpRequest, HttpResponse};
-use quorate_protocol::wire::client::{ErrorCode, Failure, NO_SUCH_PATH};
+use quorate_protocol::wire::client::{ErrorCode, Failure};
 use serde_json::json;
 
 use super::Answer;
@@ -78,13 +78,13 @@ pub(super) fn no_method(request: &HttpRequest, allowed: &'static str) -> HttpRes
 
 /// The response if the routes for keys are disabled.
 pub(super) async fn no_keys(request: HttpRequest) -> HttpResponse {
-    let message = format!("{NO_SUCH_PATH}: http.enabled is false");
+    let message = "no such path: http.enabled is false";
     respond(&request, Err(Failure::new(ErrorCode::NotFound, message)))
 }
 
 /// The response for an unknown path. The parameters are those of [`signpost`].
 pub(super) async fn no_path(keys: bool, page: bool) -> HttpResponse {
-    let message = format!("{NO_SUCH_PATH}: {}", signpost(keys, page));
+    let message = format!("no such path: {}", signpost(keys, page));
     HttpResponse::NotFound().json(json!({"code": "not_found", "message": message}))
 }
 

@@ -2,7 +2,6 @@
 //! because ureq's own error contains only the status code.
 
 use quorate_net::tls;
-use quorate_protocol::wire::client::NO_SUCH_PATH;
 use ureq::http::{Request, Response};
 use ureq::middleware::MiddlewareNext;
 use ureq::{Body, Error, SendBody};
@@ -31,8 +30,6 @@ pub enum RefusalKind {
     Takeover,
     /// The node is not ready for another reason.
     NotReady,
-    /// The node does not serve this path.
-    NoSuchPath,
     /// Anything else.
     Other,
 }
@@ -44,9 +41,6 @@ impl Refusal {
         match self.not_ready() {
             Some(why) if why.starts_with(TAKEOVER) => RefusalKind::Takeover,
             Some(_) => RefusalKind::NotReady,
-            None if self.status == 404 && self.message.contains(NO_SUCH_PATH) => {
-                RefusalKind::NoSuchPath
-            }
             None => RefusalKind::Other,
         }
     }

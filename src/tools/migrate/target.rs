@@ -38,7 +38,7 @@ impl Target {
     pub fn failed(&self, refused: &Refused) -> Error {
         let mut failed = self.client.failed(refused);
         if refused.is(Code::Unimplemented) {
-            failed.message += ". All nodes need version 0.4.0 or later, with etcd.enabled";
+            failed.message += ". All nodes need etcd.enabled";
         } else if matches!(failed.cause, Cause::NotPermitted) {
             failed.message += ". --token-file must hold an admin's token for all keys";
         }

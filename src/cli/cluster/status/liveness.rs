@@ -72,7 +72,7 @@ fn readiness(address: &str, timeout: Duration) -> Option<Readiness> {
             match refusal.kind() {
                 RefusalKind::Takeover => Some(Readiness::Takeover(refusal.not_ready()?.to_owned())),
                 RefusalKind::NotReady => Some(Readiness::NotReady),
-                RefusalKind::NoSuchPath | RefusalKind::Other => None,
+                RefusalKind::Other => None,
             }
         }
     }

@@ -141,15 +141,7 @@ async fn ask(address: String, timeout: Duration, closed: ClosedPort) -> Answer {
             ClosedPort::Retry => client.connect().await?,
             ClosedPort::GiveUp => client.connect_now().await?,
         };
-        let mut answer = client.call(Op::Status, None).await;
-        // Older versions do not report the members with the status.
-        if let Ok(Success::Status(status)) = &mut answer
-            && status.members.is_empty()
-            && status.has_store.is_none()
-        {
-            status.members = client.members().await?;
-        }
-        answer
+        client.call(Op::Status, None).await
     };
     let sign = liveness::LivenessProbe::ask(&address, timeout);
     let status = match tokio::time::timeout(timeout, asking).await {
@@ -335,7 +327,7 @@ fn archives(survey: &NodeSurvey) -> Vec<String> {
     all.into_iter().map(line).collect()
 }
 
-/// The quota, and how far back the history reaches. Older nodes report neither.
+/// The quota, and how far back the history reaches.
 fn space(survey: &NodeSurvey) -> Option<String> {
     let status = survey.leader().or_else(|| survey.reports().max_by_key(|it| it.applied_index))?;
     let Status { size_bytes, quota_bytes, oldest_revision, history_ms, history_bytes, .. } =
@@ -455,7 +447,7 @@ fn hashes(answers: &[Answer]) -> String {
         let hash = &status.state_hash;
         *by_index.entry(hash.index).or_default().entry(&hash.hash).or_default() += 1;
     }
-    // The leader of a new cluster of older nodes only seems to lack a store.
+    // The leader of a new cluster is about to found the store, so no data is missing.
     let has_data = |status: &Status| !status.lacks_store() || status.role == "leader";
     let newest = statuses().max_by_key(|status| (has_data(status), status.applied_index));
     if newest.is_some_and(|status| !has_data(status)) {

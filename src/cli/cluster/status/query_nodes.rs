@@ -11,11 +11,8 @@ use quorate_core::health::{
 use quorate_protocol::client::Symptom;
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{Conflict, Status};
-use quorate_raft::longest_lag;
 
-use super::{
-    Answer, Cause, ClosedPort, ask_each, filter_by_name, filter_by_store, leader, stuck_threads,
-};
+use super::{Answer, Cause, ClosedPort, ask_each, filter_by_name, filter_by_store, stuck_threads};
 use crate::cli::args::Common;
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
 use crate::cli::shared::output::{Failed, exit};
@@ -85,15 +82,12 @@ impl NodeSurvey {
         }
         survey.ask(survey.not_asked(), timeout, closed, &mut filter).await?;
         let started = Instant::now();
-        let first = leader(&survey.answers).cloned();
         let election = survey.reports().map(election_timeout).max().unwrap_or_default();
-        let most = Duration::from_millis(common.timeout_ms);
+        let settle_time = (election * 2).min(Duration::from_millis(common.timeout_ms));
         loop {
-            let waits_for_entries = first.as_ref().is_some_and(|it| survey.mark_laggards(it));
             survey.forget_replaced_disks();
             survey.health = assess(&survey.reports().collect::<Vec<_>>());
-            let settle_time = if waits_for_entries { longest_lag(election) } else { election * 2 };
-            if survey.is_settled() || started.elapsed() > settle_time.min(most) {
+            if survey.is_settled() || started.elapsed() > settle_time {
                 if source == ReportAddress::AnyAddress {
                     survey.forget_needless_failures(&filter.filter.endpoints);
                 }
@@ -372,20 +366,6 @@ impl NodeSurvey {
             Verdict::Unknown | Verdict::Stalled => false,
             Verdict::NoLeader | Verdict::NoQuorum | Verdict::Split => true,
         }
-    }
-
-    /// Marks followers as lagging if they still lack entries that the leader had in its `first`
-    /// report, and returns whether there are any. Leaders of older versions do not report this.
-    fn mark_laggards(&mut self, first: &Status) -> bool {
-        let reports = self.answers.iter_mut().filter_map(|it| it.status.as_deref_mut().ok());
-        let same_term = reports.filter(|report| report.term == first.term);
-        let peers = same_term.flat_map(|report| &mut report.peers);
-        let mut any = false;
-        for peer in peers.filter(|it| it.keeps_up.is_none() && it.match_index < first.last_index) {
-            peer.keeps_up = Some(false);
-            any = true;
-        }
-        any
     }
 }
 

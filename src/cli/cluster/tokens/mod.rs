@@ -2,9 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use quorate_client::{
-    Bytes, Client, Error, ErrorCode, Grant, Mode, Resource, ResourceKind, Token, Tokens,
-};
+use quorate_client::{Bytes, Client, Grant, Mode, Resource, ResourceKind, Token, Tokens};
 use quorate_net::tls::certificate::day;
 use quorate_tools::text::{escape, shell_word};
 use serde_json::{Value, json};
@@ -111,8 +109,6 @@ async fn create(common: &Common, client: &Client, args: &CreateArgs) -> Result<(
             hint(common, neighbours(prefix));
         }
     }
-    let are_valid =
-        prefixes.iter().all(|it| it.len() <= Token::PREFIX_BYTES || Resource::parse(it).is_some());
     let grant = Grant { role: args.role, prefixes };
     let end = args.ttl.map(|ttl| SystemTime::now().checked_add(Duration::from_millis(ttl)));
     let ends_at = match end {
@@ -121,15 +117,8 @@ async fn create(common: &Common, client: &Client, args: &CreateArgs) -> Result<(
         None => None,
     };
     let out = TokenDestination::open(common, args.out.as_deref())?;
-    match client.create_token(&args.name, grant, ends_at).await {
-        Ok(secret) => out.write(&args.name, &secret),
-        // An old node takes a resource for a prefix that is too long.
-        Err(Error::NotExecuted { code: ErrorCode::TooLarge, .. }) if are_valid => {
-            let text = "--queue, --lock and --election need version 0.8.0 on all nodes: upgrade them first, or use --prefix";
-            Err(Failed::new(exit::USAGE, ErrorCode::Unsupported.as_str(), text))
-        }
-        Err(error) => Err(error.into()),
-    }
+    let secret = client.create_token(&args.name, grant, ends_at).await?;
+    out.write(&args.name, &secret)
 }
 
 /// The entries of a grant for `--queue`, `--lock` and `--election`.

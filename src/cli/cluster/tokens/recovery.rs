@@ -74,7 +74,7 @@ async fn await_answer(dir: &Path, request: &TokenRequest) -> Result<(), (i32, St
             return answer.map_err(|why| (exit::NO, why));
         }
         if started.elapsed() > TAKEN_WITHIN && auth_recovery::withdraw(dir) {
-            let why = "the node did not take the request: it may still be starting, or be older than 0.4.0";
+            let why = "the node did not take the request: it may still be starting";
             return Err((exit::UNREACHABLE, why.to_owned()));
         }
     }

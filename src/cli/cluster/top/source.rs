@@ -5,8 +5,8 @@ use std::time::Duration;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use quorate_actors::monitoring::client_stats::Order;
 use quorate_server::ui::ClusterTop;
-use quorate_tools::http::refusal::{Refusal, RefusalKind, leaves_doubt, plain};
-use ureq::{Agent, Error, RequestBuilder};
+use quorate_tools::http::refusal::{Refusal, leaves_doubt, plain};
+use ureq::{Agent, RequestBuilder};
 
 use crate::cli::args::Common;
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
@@ -37,7 +37,7 @@ impl ReportSource {
             let answer = source.prepared(source.agent.get(url)).call();
             let body = match answer.and_then(|mut answer| answer.body_mut().read_to_vec()) {
                 Ok(body) => body,
-                Err(error) => return Ok(Err(pass_over(error))),
+                Err(error) => return Ok(Err(error)),
             };
             let top = match serde_json::from_slice::<ClusterTop>(&body) {
                 Ok(top) => top,
@@ -64,10 +64,9 @@ impl ReportSource {
             };
             let (exit, code) = match Refusal::of(&error).map(|refusal| refusal.status) {
                 Some(400) => (exit::USAGE, "bad_request"),
-                Some(404) if !is_older(&error) => (exit::NO, "not_found"),
-                Some(501) => (exit::USAGE, "unsupported"),
+                Some(404) => (exit::NO, "not_found"),
                 _ if leaves_doubt(&error) => (exit::UNKNOWN, "unknown_outcome"),
-                _ => return Ok(Err(pass_over(error))),
+                _ => return Ok(Err(error)),
             };
             Err(Failed::new(exit, code, plain(&error)))
         })
@@ -96,13 +95,4 @@ impl ReportSource {
 
 fn url(address: &str, path: &str) -> String {
     format!("{}://{address}{path}", tls_and_token::scheme(address))
-}
-
-fn is_older(error: &Error) -> bool {
-    let lacks_path = |it: &Refusal| it.kind() == RefusalKind::NoSuchPath;
-    matches!(error, Error::StatusCode(404)) || Refusal::of(error).is_some_and(lacks_path)
-}
-
-fn pass_over(error: Error) -> Error {
-    if is_older(&error) { because("it runs an older version, without `top`") } else { error }
 }

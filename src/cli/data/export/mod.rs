@@ -16,7 +16,7 @@ use crate::cli::shared::{file_modes, revision_at_time};
 
 mod http;
 
-/// The lines have no field for a lease, and programs compare them with those of released versions.
+/// The lines have no field for a lease, and programs compare them with earlier exports.
 const LEASES_ARE_LOST: &str = "leases are not exported: after an import such keys never expire. \
     From a running cluster, `quorate range --prefix PREFIX -o jsonl` marks them for \
     `import --skip-leased`";

@@ -8,7 +8,6 @@ use quorate_backup::archive::follow::{Archiver, Complaints, Contact, Host, Nodes
 use quorate_core::log_feed::StateStamp;
 use quorate_protocol::types::StoreId;
 use quorate_protocol::wire::client::Status;
-use quorate_tools::http::refusal::Refusal;
 use quorate_tools::text::escape;
 use serde_json::json;
 use signal_hook::consts::{SIGINT, SIGTERM};
@@ -111,9 +110,6 @@ fn first_mark(
         Ok(match nodes::mark(&http_agent(), address, patience) {
             Ok((found, mark)) if found == store => Ok((address.to_owned(), mark)),
             Ok(_) => Err(because("it has another store")),
-            Err(error) if Refusal::of(&error).is_some_and(|it| it.status == 404) => {
-                Err(because("it needs an upgrade to version 0.5.0"))
-            }
             Err(error) => Err(error),
         })
     });

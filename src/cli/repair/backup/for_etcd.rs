@@ -118,12 +118,7 @@ fn left_out(file: &EtcdFile<Input>) -> Vec<String> {
             quoted(&unusable)
         ));
     }
-    // Only a node before version 0.6.0 writes an open file for a closed store.
-    if access.of_anybody().is_none() && !file.asks_for_login {
-        texts.push(
-            "etcd will be open to everybody until you run `etcdctl auth enable` there".to_owned(),
-        );
-    } else if locks_out_root(access) {
+    if locks_out_root(access) {
         let step = if access.users().users.contains_key(ROOT) { "passwd" } else { "add" };
         texts.push(format!(
             "etcd will ask for a login, but root cannot log in there. Run `etcdctl user {step} \

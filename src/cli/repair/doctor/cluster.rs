@@ -257,8 +257,8 @@ fn of_member(
     }
 }
 
-/// Compares a disconnected node's log with the leader's. With older versions, a longer log is the
-/// only sign that the other nodes started over with empty disks.
+/// Compares a disconnected node's log with the leader's. A longer log is a sign
+/// that the other nodes started over with empty disks.
 fn compare_logs(own: &Status, leader: &Status) -> String {
     match leader.last_index.checked_sub(own.last_index) {
         Some(0) => String::new(),

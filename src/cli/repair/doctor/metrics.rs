@@ -114,7 +114,7 @@ fn scrape(node: u64, address: &str, limit: Duration) -> Result<Series, String> {
     let text = answer.and_then(|mut answer| answer.body_mut().read_to_string());
     let text = text.map_err(|error| format!("GET /metrics: {error}"))?;
     if !text.contains(&format!("quorate_node_info{{member=\"{node}\"")) {
-        return Err("its version is too old, or a load balancer chose another node".to_owned());
+        return Err("another node answered, as behind a load balancer".to_owned());
     }
     Ok(parse(&text))
 }
@@ -161,9 +161,7 @@ fn warnings(series: &Series) -> Vec<String> {
         let operations = operations(series, label);
         found.push(format!("in the last 5 minutes, {:.1}% {text}{operations}", ratio * 100.0));
     }
-    // Older versions do not tell a failover from a planned change.
-    let changes = value("recent_failovers").or_else(|| value("recent_leader_changes"));
-    if let Some(count) = changes.filter(|it| *it >= MANY_LEADER_CHANGES) {
+    if let Some(count) = value("recent_failovers").filter(|it| *it >= MANY_LEADER_CHANGES) {
         found.push(format!("{count} changes of leader in 15 minutes (QuorateLeaderChanges)"));
     }
     let full_in = value("recent_disk_full_in_seconds");

@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use quorate_net::retry::Rounds;
-use quorate_tools::http::refusal::{Refusal, leaves_doubt, plain};
+use quorate_tools::http::refusal::{leaves_doubt, plain};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use ureq::http::{Method, Uri};
@@ -30,8 +30,6 @@ pub(crate) struct HttpNodes {
     method: Method,
     /// Whether an attempt of the current change may have been executed.
     is_in_doubt: bool,
-    /// Whether some node did not know a path, and so runs an older version.
-    pub(crate) has_met_older: bool,
 }
 
 impl HttpNodes {
@@ -43,7 +41,6 @@ impl HttpNodes {
             timeout,
             method: Method::GET,
             is_in_doubt: false,
-            has_met_older: false,
         })
     }
 
@@ -82,21 +79,14 @@ impl HttpNodes {
     }
 
     fn ask<T: DeserializeOwned>(&mut self, query: &str, timeout: Duration) -> Result<T, Failed> {
-        let lacks_path =
-            |error: &ureq::Error| Refusal::of(error).is_some_and(|it| it.status == 404);
         let parse =
             |body: Vec<u8>| serde_json::from_slice(&body).map_err(|it| because(it.to_string()));
         let asked = ask_in_turn(&self.filter.endpoints.clone(), timeout, |endpoint| {
             let url = format!("{}://{endpoint}{query}", tls_and_token::scheme(endpoint));
             let body = self.follow(url)?;
-            self.has_met_older |= body.as_ref().is_err_and(lacks_path);
             Ok(body.and_then(parse))
         });
         asked?.map_err(|misses| {
-            if misses.errors().all(lacks_path) && !query.starts_with("/v1/kv") {
-                let text = "the nodes run an older version, which cannot answer this: upgrade them";
-                return Failed::new(exit::USAGE, "unsupported", text);
-            }
             let outcome = match self.method {
                 Method::GET => "Nothing more was read",
                 _ => "Nothing was done",

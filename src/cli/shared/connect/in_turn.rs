@@ -12,7 +12,7 @@ use crate::cli::shared::output::{Failed, exit};
 /// A node's answer, or why the next node is asked. The outer error ends the command.
 pub(crate) type Attempt<T> = Result<Result<T, Error>, Failed>;
 
-/// Why a node's answer is not used. Up to version 0.7.0, such a node answers as an empty store.
+/// Why a node's answer is not used: without a store, it can report only on itself.
 #[derive(Debug, thiserror::Error)]
 #[error("it does not have the cluster's data")]
 pub(crate) struct NoStore;
@@ -54,7 +54,7 @@ pub(crate) fn ask_in_turn<T>(
 pub(crate) struct Misses(Vec<(String, Error)>);
 
 impl Misses {
-    pub(crate) fn errors(&self) -> impl Iterator<Item = &Error> {
+    fn errors(&self) -> impl Iterator<Item = &Error> {
         self.0.iter().map(|(_, error)| error)
     }
 

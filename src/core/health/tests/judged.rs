@@ -22,7 +22,6 @@ fn a_followers_condition_follows_from_its_own_report_and_the_leaders() {
         (PeerStatus { last_contact_ms: 1_000, ..heard() }, own(), "n3 runs, but has no contact"),
         (PeerStatus { connected: false, ..heard() }, None, "n3 does not answer"),
         (PeerStatus { state: "snapshot".into(), ..heard() }, own(), "n3 needs a snapshot"),
-        (PeerStatus { match_index: 0, ..heard() }, own(), "n3 answers the leader, but"),
         (PeerStatus { keeps_up: Some(false), ..heard() }, own(), "n3 answers the leader, but"),
         (went_back(true), own(), "n3 has a log that went back"),
         (went_back(false), None, "n3 does not answer"),

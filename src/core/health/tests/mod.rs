@@ -14,8 +14,7 @@ fn voters(count: u64) -> Membership {
     Membership::of((1..=count).map(|id| Member::voter(NodeId(id), "", "")).collect())
 }
 
-/// The report of leader 1 in contact with the given nodes, without the fields that older versions
-/// lack.
+/// The report of leader 1 in contact with the given nodes.
 fn leader(membership: &Membership, heard: &[u64]) -> Status {
     let peer =
         |id: &u64| PeerStatus { id: *id, connected: true, match_index: 9, ..Default::default() };

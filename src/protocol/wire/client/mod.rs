@@ -55,9 +55,6 @@ pub const NO_RESUMING: u64 = 1;
 /// The websocket path for sessions, on a node's client address.
 pub const SESSION_PATH: &str = "/v1/session";
 
-/// How the message of an HTTP 404 begins if the path is unknown, and not a key or a node.
-pub const NO_SUCH_PATH: &str = "no such path";
-
 /// How the name of a program begins that frees a resource, such as `quorate del`. A node keeps a few
 /// connections and sessions beyond its limits for it.
 pub const REPAIR_PROGRAM: &str = "quorate-repair/";

@@ -138,7 +138,7 @@ pub struct Status {
     pub first_index: u64,
     /// The last index in its log.
     pub last_index: u64,
-    /// The term of the entry at `last_index`. Nodes up to 0.7.0 omit it.
+    /// The term of the entry at `last_index`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_term: Option<u64>,
     /// The term of the entry at `applied_index`, if the node knows it.
@@ -168,7 +168,7 @@ pub struct Status {
     pub state_hash: StateHash,
     /// The followers. Only the leader reports them.
     pub peers: Vec<PeerStatus>,
-    /// The store's number, or 0 if unknown. Older nodes omit this field and those below.
+    /// The store's number, or 0 if unknown.
     pub store: u64,
     /// The members according to the node's log.
     pub members: Vec<MemberInfo>,
@@ -225,8 +225,7 @@ pub struct Status {
     /// The archives whose `quorate backup follow` commands have reported to the node.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub archives: Vec<ArchiveStatus>,
-    /// Whether the node has the cluster's keys and tokens. Nodes up to 0.7.0 omit it, so ask
-    /// [`Self::lacks_store`].
+    /// Whether the node has the cluster's keys and tokens. See [`Self::lacks_store`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub has_store: Option<bool>,
 }
@@ -243,7 +242,7 @@ pub struct ArchiveStatus {
     /// How long ago the archive last had every write, in milliseconds.
     pub lag_ms: u64,
     /// How long the node has not heard from the archiver, in milliseconds. `None` if no archiver
-    /// follows this store yet. Nodes up to 0.7.0 omit it.
+    /// follows this store yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub silent_ms: Option<u64>,
 }
@@ -329,9 +328,7 @@ impl Status {
     /// say nothing about the cluster's data.
     #[must_use]
     pub fn lacks_store(&self) -> bool {
-        // The first entry only lists the members, unless it is a restored backup.
-        let has_applied_nothing = self.applied_index <= 1 && self.revision <= 1 && self.keys == 0;
-        self.has_store.map_or(has_applied_nothing, |has_store| !has_store)
+        self.has_store == Some(false)
     }
 
     /// Whether the node has no store and has received no entry either, so that no data is lost with
@@ -385,6 +382,6 @@ pub struct PeerStatus {
     pub connected: bool,
     /// Milliseconds since the leader last heard from the follower.
     pub last_contact_ms: u64,
-    /// Whether the follower stores the leader's entries in time. Older leaders do not report this.
+    /// Whether the follower stores the leader's entries in time.
     pub keeps_up: Option<bool>,
 }
