@@ -32,8 +32,6 @@ pub enum Cause {
     Dropped,
     /// The attempt has timed out, so a longer timeout might help.
     Late,
-    /// The peer's version does not have this lane.
-    NoSuchLane,
     /// Anything else.
     Other,
 }
@@ -53,9 +51,6 @@ impl Cause {
             tungstenite::Error::Protocol(
                 ProtocolError::HandshakeIncomplete | ProtocolError::ResetWithoutClosingHandshake,
             ) => Self::Dropped,
-            tungstenite::Error::Http(answer) if answer.status() == StatusCode::NOT_FOUND => {
-                Self::NoSuchLane
-            }
             _ => Self::Other,
         }
     }

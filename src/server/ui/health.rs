@@ -21,7 +21,7 @@ const LONG_ELECTION_MS: u64 = 5_000;
 
 /// Adds the verdict, the alarms and each node's signs to the state that the page gets.
 pub(super) fn add_health(scene: &mut Value, states: &Nodes, node_status: &NodeStatus) {
-    let reports = reports(states, node_status);
+    let reports = reports(states);
     let reports: Vec<&Status> = reports.iter().collect();
     let sight = VisibleCluster { states, health: assess(&reports), own: node_status.node() };
     let crown = sight.leader().map(|leader| NodeId(leader.node));
@@ -34,13 +34,9 @@ pub(super) fn add_health(scene: &mut Value, states: &Nodes, node_status: &NodeSt
     }
 }
 
-fn reports(states: &Nodes, node_status: &NodeStatus) -> Vec<Status> {
+fn reports(states: &Nodes) -> Vec<Status> {
     let current = states.values().filter_map(NodeState::current);
     let mut reports: Vec<Status> = current.map(|report| report.status.clone()).collect();
-    // Older versions do not report the members.
-    for report in reports.iter_mut().filter(|report| report.members.is_empty()) {
-        report.members = node_status.members();
-    }
     for report in &mut reports {
         mark_unheard(report, states);
     }

@@ -3,7 +3,6 @@
 
 use futures_util::future::join_all;
 use quorate_actors::monitoring::client_stats::{Holder, Question, Scope, Top};
-use quorate_actors::peer_actor::dial_errors::Cause;
 use quorate_actors::peer_actor::link::connect;
 use quorate_actors::shared::events::timeline::Record;
 use quorate_protocol::types::NodeId;
@@ -15,8 +14,6 @@ use tokio::time::timeout;
 use super::Collector;
 use super::collector::{TIMEOUT, ask};
 use super::report::{Report, ReportRequest};
-
-const OLDER: &str = "runs an older version";
 
 /// The answer to `GET /v1/top`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -113,7 +110,8 @@ impl Collector {
         let reports = join_all(ids.iter().map(|id| self.ask_node(*id, request.clone()))).await;
         let (mut nodes, mut parts) = (Vec::new(), Vec::new());
         for (id, report) in ids.into_iter().zip(reports) {
-            let found = report.and_then(|report| part(report).ok_or_else(|| OLDER.to_owned()));
+            let found = report
+                .and_then(|it| part(it).ok_or_else(|| "sent an incomplete report".to_owned()));
             nodes.push(NodeRow { node: id.0, missing: found.as_ref().err().cloned() });
             parts.extend(found.map(|found| (id.0, found)));
         }
@@ -125,13 +123,7 @@ impl Collector {
         let _turn = self.0.surveys.acquire().await;
         let ask = |id| self.ask_node(id, ReportRequest::default());
         let reports = join_all(self.all_nodes().into_iter().map(ask)).await;
-        let answers = reports.into_iter().flatten().map(|report| report.status);
-        let mut statuses: Vec<Status> = answers.filter(|status| status.node != 0).collect();
-        // Older versions do not report the members.
-        for status in statuses.iter_mut().filter(|status| status.members.is_empty()) {
-            status.members = self.0.dialler.node_status.members();
-        }
-        statuses
+        reports.into_iter().flatten().map(|report| report.status).collect()
     }
 
     /// The members, and this node even if it is still joining or was removed.
@@ -158,10 +150,9 @@ impl Collector {
         let _turn = self.take_turn().await?;
         let close = Some((address.to_owned(), scope));
         let report = self.ask_node(node, ReportRequest { close, ..ReportRequest::default() }).await;
-        let (code, why) = match report.map(|report| report.has_closed) {
-            Ok(Some(true)) => return Ok(()),
-            Ok(Some(false)) => (ErrorCode::NotFound, format!("has no connection from {address}")),
-            Ok(None) => (ErrorCode::Unsupported, OLDER.to_owned()),
+        let (code, why) = match report.map(|report| report.has_closed == Some(true)) {
+            Ok(true) => return Ok(()),
+            Ok(false) => (ErrorCode::NotFound, format!("has no connection from {address}")),
             Err(why) => {
                 (ErrorCode::UnknownOutcome, format!("{why}: the connection may still be open"))
             }
@@ -188,12 +179,8 @@ impl Collector {
             let address =
                 dialler.node_status.membership().1.member(id).map(|member| member.peer.clone());
             let mut dial = dialler.report(id, address.ok_or("was removed")?);
-            match connect(&mut dial, TIMEOUT).await {
-                Ok(mut socket) => ask(&mut socket, request).await.map_err(|it| it.why),
-                // Version 0.1 has no lane for reports.
-                Err(error) if error.cause == Cause::NoSuchLane => Ok(Report::default()),
-                Err(error) => Err(error.why),
-            }
+            let mut socket = connect(&mut dial, TIMEOUT).await.map_err(|it| it.why)?;
+            ask(&mut socket, request).await.map_err(|it| it.why)
         };
         match timeout(TIMEOUT, asking).await {
             Ok(report) => report.map_err(|why| format!("does not answer ({why})")),

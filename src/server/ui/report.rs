@@ -27,11 +27,11 @@ pub(super) const EVENTS: usize = 64;
 pub(super) struct ReportRequest {
     /// The number of the last event that the requester has.
     pub since: u64,
-    /// Asks for the node's clients. Nodes up to version 0.4 ignore this and the next field.
+    /// Asks for the node's clients.
     pub top: Option<Question>,
     /// Closes the connection from this address, if it is in this scope.
     pub close: Option<(String, Scope)>,
-    /// Asks for the node's timeline from this time on. Version 0.4 ignores this and the next field.
+    /// Asks for the node's timeline from this time on.
     pub timeline_ms: Option<u64>,
     /// Asks who holds this lease, or with 0 any lease.
     pub holders: Option<(u64, Scope)>,

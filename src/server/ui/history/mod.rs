@@ -2,8 +2,8 @@
 //!
 //! `timeline` puts all events on one clock, and `failover` finds each change of leader and its
 //! cause. From them, `entries` builds the list of headlines, `roles` each node's roles over time,
-//! and `replay` a replay. Events can be missing, because a node forgets them when it exits and older
-//! versions record fewer. What the remaining events do not show is left unsaid.
+//! and `replay` a replay. Events can be missing, because a node forgets them when it exits.
+//! What the remaining events do not show is left unsaid.
 
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -181,9 +181,9 @@ fn a_headline_names_the_cause_that_the_events_show() {
 
 #[test]
 fn a_headline_claims_no_cause_or_length_that_nobody_recorded() {
-    let mut of_older_version = failover_with([vec![], vec![]]);
-    of_older_version[1].iter_mut().for_each(|event| event.since = None);
-    assert_eq!(replay_of(of_older_version)["headline"], "n2 replaced n1 as the leader.");
+    let mut without_lengths = failover_with([vec![], vec![]]);
+    without_lengths[1].iter_mut().for_each(|event| event.since = None);
+    assert_eq!(replay_of(without_lengths)["headline"], "n2 replaced n1 as the leader.");
     let absent = vec![at_ms(1, EventKind::Follows, 2, 1), at_ms(900, EventKind::Follows, 9, 2)];
     let replay = replay_of([vec![], vec![], absent]);
     assert_eq!(replay["headline"], "n2 became the leader.");

@@ -8,14 +8,14 @@
 export const TICK = 250;
 /** After this many ticks without a message, the state is out of date. */
 const STALE = 4;
-/** The same for older nodes, which may send only once a second. */
-const STALE_IF_OLD = 8;
+/** How many ticks a node may take for its first message. */
+const FIRST_MESSAGE = 8;
 /** After this many ticks without a message, the socket is closed. */
 const DEAD = 24;
 /** The ticks between attempts to connect. */
 const RETRY = 3;
 /** The most events that are kept. */
-export const EVENTS = 1000;
+const EVENTS = 1000;
 
 /**
  * Merges changes into the known state. Null deletes a field.
@@ -60,7 +60,7 @@ async function findObstacle(host) {
 export class Channel {
   /** @type {Partial<Scene>} */
   state = {};
-  /** Oldest first. @type {Scene["events"]} */
+  /** Oldest first. @type {import("./main.js").EventRow[]} */
   events = [];
   /** Why the node has refused the page, if it has. @type {Failure | undefined} */
   refusal;
@@ -91,12 +91,12 @@ export class Channel {
   }
 
   get isFresh() {
-    return this.isConnected && this.#quiet < (this.state.alarms ? STALE : STALE_IF_OLD);
+    return this.isConnected && this.#quiet < STALE;
   }
 
   /** Whether it is too early to say what the node knows. */
   get isPending() {
-    if (!this.isConnected) return !this.#hasFailed && this.#quiet < STALE_IF_OLD;
+    if (!this.isConnected) return !this.#hasFailed && this.#quiet < FIRST_MESSAGE;
     const { members = [], nodes = {}, here } = this.state;
     return this.isFresh && members.some(({ id }) => id !== here && !nodes[id]);
   }

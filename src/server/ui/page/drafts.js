@@ -4,7 +4,7 @@
  * @typedef {object} Draft
  * @property {string} name the name typed for a new key
  * @property {string} text
- * @property {string} [form] the form that `text` is in; drafts of older pages are in "text"
+ * @property {string} form the form that `text` is in
  * @property {{modRevision: number, value: string} | null} seen the key when editing began, with
  *   its value percent-encoded
  */

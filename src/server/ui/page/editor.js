@@ -76,7 +76,7 @@ export class Editor {
     this.#seenInDraft = draft ? draft.seen : entry && forDraft(entry);
     this.#seen = draft ? draft.seen && { ...draft.seen, value: decoded(draft.seen.value) } : entry;
     // A hex dump cannot be edited.
-    this.#form = (draft ? (draft.form ?? "text") : keys.place.form).replace("hex", "text");
+    this.#form = (draft ?? keys.place).form.replace("hex", "text");
     this.#original = new EditableText((this.#seen && asText(this.#seen.value)) ?? "", this.#form);
     this.#wasJson = isJson(this.#original.stored);
     this.folder = asText(keys.place.folder) ?? "";

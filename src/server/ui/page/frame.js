@@ -5,7 +5,7 @@ import { duration, effectOf } from "./events.js";
 import { drawRing, messagesOf } from "./ring.js";
 
 /**
- * Files saved by earlier versions lack the optional fields.
+ * Stored data needs the optional fields to stay optional: a saved replay may lack them.
  * @typedef {{at: number, nodes: number[], what: string, other: number, term: number, text: string,
  *   logs?: Record<string, number>, voters?: number | null}} Step
  * @typedef {{began_ms: number, old: number, new: number, term: number, nodes: number[],

@@ -14,9 +14,7 @@ const names = (ids) => ids.map((id) => `n${id}`).join(", ");
 /** @param {Scene} scene @param {Nodes} nodes @returns {Health} */
 export function healthOf(scene, nodes) {
   if (nodes.needsToken) return { line: ["not shown", "warn", "this cluster asks for a token"] };
-  if (!nodes.current?.isFresh) return withoutNode(scene, nodes);
-  if (!scene.health)
-    return { line: ["unknown", "warn", `n${scene.here} runs an older version`], isStuck: true };
+  if (!nodes.current?.isFresh || !scene.health) return withoutNode(scene, nodes);
   const [word, kind, sentence] = scene.health;
   if (scene.missing && word !== "two clusters")
     return inMinority({ line: scene.health, stalled: scene.stalled }, scene, nodes);

@@ -1,4 +1,4 @@
-// When a key's changes were made, and by whom. Older nodes do not know, and then nothing is shown.
+// When a key's changes were made, and by whom.
 
 import { sleep } from "./client/waiting.js";
 import { element, morph } from "./draw.js";
@@ -36,8 +36,8 @@ export class Stamps {
   async load(newest, limit) {
     const before = newest === LAST ? "" : `&before=${newest + 1}`;
     const path = `/v1/history?key=${encoded(this.key)}&limit=${limit}${before}`;
-    const loading = this.nodes.jsonIfKnown(path).then(
-      (answer) => this.#keep(answer?.changes ?? [], newest),
+    const loading = this.nodes.json(path).then(
+      (answer) => this.#keep(answer.changes, newest),
       () => {}, // The values are of use without their times.
     );
     await Promise.race([loading, sleep(TIMEOUT_MS)]);

@@ -43,7 +43,7 @@ export class Usage {
     this.#isPending = true;
     const path = `/v1/usage?prefix=${encoded(place.folder)}&limit=${FOLDERS}`;
     // The list is of use without sizes, and it reports a node's trouble itself.
-    const answer = await store.nodes.jsonIfKnown(path).catch(() => void (asked.revision = NaN));
+    const answer = await store.nodes.json(path).catch(() => void (asked.revision = NaN));
     const now = performance.now();
     this.#dueAt = now + Math.max(MIN_PAUSE_MS, PAUSE_FACTOR * (answer ? now - began : 0));
     this.#isPending = false;

@@ -28,7 +28,7 @@ const UNITS = [
 ];
 
 export class Locks {
-  /** Draws the last answer. Older nodes do not report locks. */
+  /** Draws the last answer. */
   draw = () => element("section");
   #dueAt = 0;
 
@@ -45,8 +45,8 @@ export class Locks {
     const began = performance.now();
     this.#dueAt = Infinity;
     try {
-      const answer = await this.nodes.jsonIfKnown("/v1/locks");
-      this.draw = () => (answer ? drawLocks(answer) : element("section"));
+      const answer = await this.nodes.json("/v1/locks");
+      this.draw = () => drawLocks(answer);
     } catch (error) {
       this.draw = () => notLoaded("the locks", error);
     }

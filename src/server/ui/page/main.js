@@ -1,6 +1,6 @@
 // The entry point: keeps the cluster's state up to date, and draws the view that the URL names.
 
-import { EVENTS, merge } from "./channel.js";
+import { merge } from "./channel.js";
 import { Clients } from "./clients.js";
 import { drawCluster } from "./cluster.js";
 import { curve, element, morph } from "./draw.js";
@@ -40,7 +40,7 @@ import { askForToken, isLimited, knownRights, loadRights, offerToken } from "./t
  *   nodes: Record<string, Member>, health?: [word: string, kind: string, sentence: string],
  *   alarms?: string[], stalled?: number, missing?: number[],
  *   playground?: import("./remote.js").Playground, faults?: import("./faults.js").Faults,
- *   proof?: string, holds?: boolean, events: EventRow[], newest: EventRow[],
+ *   proof?: string, holds?: boolean, newest: EventRow[],
  *   rates: {writes: number}, story?: import("./recent-history.js").RecentHistory}} Scene
  */
 
@@ -51,7 +51,6 @@ const scene = {
   timeout: 500,
   members: [],
   nodes: {},
-  events: [],
   newest: [],
   rates: { writes: 0 },
 };
@@ -83,7 +82,7 @@ const timeline = new Timeline(nodes);
 function forgetNode() {
   const { newest, rates } = scene;
   for (const name of Object.keys(scene)) Reflect.deleteProperty(scene, name);
-  Object.assign(scene, { members: [], nodes: {}, events: [], newest, rates });
+  Object.assign(scene, { members: [], nodes: {}, newest, rates });
 }
 
 /** When the first update from the current node arrived. */
@@ -100,7 +99,6 @@ function onUpdate({ events = [], ...changes }, isFirst) {
   if (isFirst) loadRights(nodes).then(onRights);
   merge(scene, changes);
   if (changes.story) remember(scene.story);
-  scene.events = [...events.toReversed(), ...scene.events].slice(0, EVENTS);
   if (isFirst) since = performance.now();
   // The first updates carry old events, which must not be shown as new.
   if (performance.now() - since > MOMENT && events.length > 0) {

@@ -163,12 +163,6 @@ export class Nodes {
   async json(...request) {
     return bodyOf(await this.ask(...request));
   }
-
-  /** Like `json`, but undefined if the node is too old to know the path. @param {string} path */
-  async jsonIfKnown(path) {
-    const answer = await this.ask(path);
-    return answer.status === 404 ? undefined : bodyOf(answer);
-  }
 }
 
 /** @param {Response} answer */

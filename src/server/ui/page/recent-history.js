@@ -17,12 +17,9 @@ import { remembered } from "./memory.js";
 /** The most events after the last failover that the Cluster view lists. */
 const RECENT = 3;
 
-/** Newest first. A node of an older version sends only single events. @param {Scene} scene */
-function rowsOf({ story, events }) {
-  /** @type {Row[]} */
-  const rows = story
-    ? Object.entries(remembered().entries).map(([key, entry]) => ({ key, ...entry }))
-    : events.map(([at, , , , text]) => ({ key: "", at, text }));
+/** Newest first. @returns {Row[]} */
+function historyRows() {
+  const rows = Object.entries(remembered().entries).map(([key, entry]) => ({ key, ...entry }));
   return rows.sort((a, b) => b.at - a.at);
 }
 
@@ -81,7 +78,7 @@ const drawList = (rows) => element("ol", { class: "events" }, ...rows.map(drawRo
 /** The history's part of the Cluster view. @param {Scene} scene */
 export function drawRecentHistory(scene) {
   keepUnfolded();
-  const rows = rowsOf(scene);
+  const rows = historyRows();
   const last = rows.find((row) => row.term);
   const recent = (last ? rows.slice(0, rows.indexOf(last)) : rows).slice(0, RECENT);
   const when = last && scene.story ? `${ago(scene.story.now - last.at)}, at ${clock(last.at)}` : "";
@@ -99,7 +96,7 @@ export function drawRecentHistory(scene) {
 /** The Events view. @param {Scene} scene @param {Element} timeline */
 export function drawEvents(scene, timeline) {
   keepUnfolded();
-  const rows = rowsOf(scene);
+  const rows = historyRows();
   return element(
     "div",
     { class: "story" },

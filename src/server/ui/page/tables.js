@@ -214,7 +214,7 @@ export function drawHeld({ sessions, leases, watches }) {
 /** Formats a median and a 99th percentile. @param {[number, number] | null | undefined} times */
 const times = (times) => (times ? `${times[0] / 1000} ms\np99 ${times[1] / 1000} ms` : "–");
 
-/** How much of the quota the data takes. Older nodes report neither. @param {Member} node */
+/** How much of the quota the data takes. @param {Member} node */
 const quota = ({ size = 0, quota: kib }) =>
   kib ? `${Math.floor((100 * size) / kib)} % of\n${counted(Math.floor(kib / 1024))} MiB` : "–";
 

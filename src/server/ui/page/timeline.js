@@ -16,7 +16,7 @@ const ROWS = 200;
 const date = (ms) => new Date(ms).toLocaleString("sv");
 
 export class Timeline {
-  /** Draws the last answer. Older nodes do not report a timeline. */
+  /** Draws the last answer. */
   draw = () => element("div");
   #dueAt = 0;
 
@@ -29,8 +29,8 @@ export class Timeline {
     if (performance.now() < this.#dueAt) return;
     this.#dueAt = Infinity;
     try {
-      const answer = await this.nodes.jsonIfKnown("/v1/events");
-      this.draw = () => (answer ? drawTimeline(answer) : element("div"));
+      const answer = await this.nodes.json("/v1/events");
+      this.draw = () => drawTimeline(answer);
     } catch (error) {
       this.draw = () => notLoaded("the timeline", error);
     }
