@@ -3,7 +3,7 @@
 import { counted, countOf, element } from "./draw.js";
 import { fileName, save } from "./files.js";
 import { readableParts } from "./listing.js";
-import { asText, bytewise, keyName } from "./values.js";
+import { asText, keyName } from "./values.js";
 
 /** @param {import("./keys.js").Keys} keys @param {Uint8Array} folder */
 export async function exportFolder({ store, changes, prefixes }, folder) {
@@ -38,5 +38,5 @@ const lineOf = ({ key, value }) => `{${field("key", key)},${field("value", value
 function field(name, bytes) {
   const text = asText(bytes);
   if (text !== undefined) return `"${name}":${JSON.stringify(text)}`;
-  return `"${name}_base64":"${btoa(bytewise(bytes))}"`;
+  return `"${name}_base64":"${bytes.toBase64()}"`;
 }

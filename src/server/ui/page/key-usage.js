@@ -2,7 +2,6 @@
 
 import { countOf } from "./draw.js";
 import { encoded } from "./key-address.js";
-import { fromBase64 } from "./values.js";
 
 /** @typedef {{prefix_base64: string, keys: number, bytes: number, history_bytes: number}} Size */
 
@@ -56,7 +55,8 @@ export class Usage {
 /** @param {Size} size */
 function described({ prefix_base64: prefix, keys, bytes, history_bytes: history }) {
   const count = countOf(keys, "key");
-  return [encoded(fromBase64(prefix)), `${count} · ${amount(bytes)} · history ${amount(history)}`];
+  const folder = encoded(Uint8Array.fromBase64(prefix));
+  return [folder, `${count} · ${amount(bytes)} · history ${amount(history)}`];
 }
 
 /** @param {number} bytes */

@@ -4,7 +4,7 @@ import { sleep } from "./client/waiting.js";
 import { counted, element } from "./draw.js";
 import { notLoaded } from "./key-parts.js";
 import { part } from "./tables.js";
-import { fromBase64, keyName, valueText } from "./values.js";
+import { keyName, valueText } from "./values.js";
 
 /**
  * @typedef {{value_base64: string, lease: string, by: string | null, for_ms: number | null,
@@ -26,6 +26,9 @@ const UNITS = [
   ["h", 3_600_000],
   ["min", 60_000],
 ];
+
+/** @param {string} base64 */
+const nameIn = (base64) => keyName(Uint8Array.fromBase64(base64));
 
 export class Locks {
   /** Draws the last answer. */
@@ -67,7 +70,7 @@ function row({ kind, name_base64: name, holder, waiters, waiting }) {
   const named = waiters.slice(0, WAITERS).map(drawWaiter);
   const more = waiting > named.length ? `and ${counted(waiting - named.length)} more` : "";
   return [
-    keyName(fromBase64(name)),
+    nameIn(name),
     kind === "etcd" ? "etcd's API" : kind,
     who(holder) ?? "–",
     duration(holder) ?? "unknown",
@@ -84,9 +87,9 @@ function drawWaiter(waiter) {
 
 /** What a contender calls itself, and its token or user. @param {Contender} contender */
 function who({ value_base64: value, by }) {
-  if (!by) return value ? keyName(fromBase64(value)) : undefined;
+  if (!by) return value ? nameIn(value) : undefined;
   const user = valueText(by);
-  return element("span", {}, ...(value ? [keyName(fromBase64(value)), " (", ...user, ")"] : user));
+  return element("span", {}, ...(value ? [nameIn(value), " (", ...user, ")"] : user));
 }
 
 /** @param {Contender} contender */

@@ -14,9 +14,6 @@ export function asText(bytes) {
   }
 }
 
-/** @param {string} text */
-export const fromBase64 = (text) => Uint8Array.from(atob(text), (byte) => byte.charCodeAt(0));
-
 const HEX = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, "0"));
 
 /** @param {Uint8Array} bytes @param {string} [before] a prefix for each byte */
