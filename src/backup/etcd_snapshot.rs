@@ -1,6 +1,6 @@
 //! Reads etcd's snapshots for `restore`, `backup` and `migrate`.
 
-use std::fs::File;
+use std::fs::{File, TryLockError};
 use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
@@ -12,7 +12,6 @@ use quorate_protocol::types::{ClusterId, StoreId};
 use quorate_state::kv::Outline;
 use quorate_state::kv::backup::Head;
 use quorate_state::kv::copy::Version;
-use rustix::fs::{FlockOperation, flock};
 
 use crate::error::{Cause, Error};
 use crate::input::damaged;
@@ -58,8 +57,7 @@ impl Input {
         };
         let bytes = file.metadata().map_err(failed)?.len();
         // A running etcd holds this lock (`bbolt:bolt_unix.go`), and changes the file while it is read.
-        if flock(&file, FlockOperation::NonBlockingLockShared) == Err(rustix::io::Errno::WOULDBLOCK)
-        {
+        if matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)) {
             let text = format!(
                 "{} belongs to a running etcd: stop it, or use `etcdctl snapshot save` or `quorate \
                  migrate`",

@@ -5,7 +5,6 @@ use std::io::{self, BufReader, ErrorKind, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{FlockOperation, flock};
 use tempfile::{Builder, NamedTempFile};
 
 use super::{Listed, Storage, Upload};
@@ -92,7 +91,7 @@ impl Storage for Directory {
         target.parent().map_or(Ok(()), create_dir)?;
         let file = Builder::new().prefix(PARTIAL).tempfile_in(&self.root)?;
         // The lock shows that the writer is still running. Without locks, `tidy` removes nothing.
-        let _ = flock(file.as_file(), FlockOperation::NonBlockingLockExclusive);
+        let _ = file.as_file().try_lock();
         Ok(Box::new(Partial { file, target }))
     }
 
@@ -108,7 +107,7 @@ impl Storage for Directory {
         for name in names_in(&self.root)?.iter().filter(|name| name.starts_with(PARTIAL)) {
             let path = self.root.join(name);
             let file = unless_missing(File::options().write(true).open(&path))?;
-            if file.is_some_and(|it| flock(it, FlockOperation::NonBlockingLockExclusive).is_ok()) {
+            if file.is_some_and(|it| it.try_lock().is_ok()) {
                 unless_missing(fs::remove_file(path))?;
             }
         }
