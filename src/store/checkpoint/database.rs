@@ -18,8 +18,6 @@ pub(super) struct Database {
     pub(super) evictor: Evictor,
     pub(super) db: Db,
     pub(super) current: Current,
-    /// Whether the checkpoint has the single-tree layout of an earlier version.
-    pub(super) in_one_tree: bool,
     /// Whether another run may be added. Otherwise the next checkpoint replaces the database.
     pub(super) takes_runs: bool,
     /// The bytes of the whole state, and of the changes since.
@@ -46,7 +44,6 @@ impl Database {
         let current =
             current.ok_or_else(|| damaged(path, "its main record is unreadable".to_owned()))?;
         let names = db.db.tree_names();
-        let in_one_tree = names.iter().any(|name| name == current.one_tree().as_bytes());
         // An interrupted checkpoint leaves trees that the next run would need.
         let is_leftover = |name: &sled::IVec| {
             name.starts_with(b"state-")
@@ -54,7 +51,7 @@ impl Database {
         };
         let takes_runs = current.generation > 0 && !names.iter().any(is_leftover);
         let evictor = Evictor::open(&db.db).map_err(opened)?;
-        Ok(Self { evictor, db, current, in_one_tree, takes_runs, whole: 0, changed: 0 })
+        Ok(Self { evictor, db, current, takes_runs, whole: 0, changed: 0 })
     }
 
     pub(super) fn is_damaged(&self) -> bool {
@@ -100,11 +97,6 @@ impl Current {
 
     pub(super) fn counts(self, run: Run) -> bool {
         run.generation == self.generation && run.number <= self.runs
-    }
-
-    /// The tree's name in the single-tree layout of an earlier version.
-    pub(super) fn one_tree(self) -> String {
-        format!("state-{}", self.generation)
     }
 
     fn encode(self) -> Vec<u8> {

@@ -102,10 +102,6 @@ impl Database {
             opened.map_err(|error| self.unreadable(Unreadable::Sled(error)))
         };
         let runs = (0..=self.current.runs).map(|number| self.current.run(number));
-        if self.in_one_tree {
-            let tree = open(self.current.one_tree().as_bytes())?;
-            return Ok(runs.map(|run| Reader::of_one_tree(run, &tree)).collect());
-        }
         let mut parts = BTreeMap::<u64, BTreeMap<u32, sled::Tree>>::new();
         for name in self.db.db.tree_names() {
             if let Some(part) = Part::of_tree(&name).filter(|part| self.current.counts(part.run)) {

@@ -13,9 +13,6 @@
 //! be written three times, and held in memory three times for a while. Pieces grow from part to
 //! part to keep the number of trees low, because sled rewrites its list of trees whenever one is
 //! added or removed.
-//!
-//! An earlier version stored all runs of a generation in one tree, `state-GENERATION`. That layout
-//! can still be read, and the next checkpoint then starts a new generation.
 
 use std::time::{Duration, Instant};
 
@@ -300,12 +297,6 @@ impl Reader {
             bytes: 0,
             unexpected,
         }
-    }
-
-    /// A reader for a run in the single-tree layout.
-    pub(super) fn of_one_tree(run: Run, tree: &sled::Tree) -> Self {
-        let part = Some(tree.scan_prefix(run.number.to_be_bytes()));
-        Self { part, ..Self::new(run, vec![], Evictor::default()) }
     }
 
     /// The bytes that were read.

@@ -230,7 +230,7 @@ fn the_number_of_runs_is_bounded() {
 }
 
 #[test]
-fn a_generation_in_one_tree_is_read_and_the_next_is_in_parts() {
+fn pieces_in_a_tree_that_is_not_a_part_are_refused() {
     let dir = TempDir::new().unwrap();
     let (mut store, _) = open(dir.path()).unwrap();
     let mut state = StateMachine::new();
@@ -239,7 +239,6 @@ fn a_generation_in_one_tree_is_read_and_the_next_is_in_parts() {
     put(&mut state, 1, 10);
     save(&mut store, &mut state);
     drop(store);
-    // Convert to the old single-tree layout, which uses the same keys for the pieces.
     in_sled(dir.path(), |db| {
         let one = db.open_tree("state-1").unwrap();
         for name in db.tree_names().iter().filter(|name| name.starts_with(b"state-1.")) {
@@ -248,19 +247,7 @@ fn a_generation_in_one_tree_is_read_and_the_next_is_in_parts() {
                 .for_each(|piece| drop(one.insert(piece.clone().unwrap().0, piece.unwrap().1)));
             db.drop_tree(name).unwrap();
         }
-        // A leftover of an interrupted run.
-        one.insert([0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0], "left over").unwrap();
     });
-    let (mut store, found) = open(dir.path()).unwrap();
-    same(found.as_ref(), &state);
-    let mut state = found.unwrap();
-    put(&mut state, 2, 10);
-    save(&mut store, &mut state);
-    drop(store);
-    in_sled(dir.path(), |db| {
-        let names = db.tree_names();
-        assert!(names.iter().any(|name| name == b"state-2.0.0"), "{names:?}");
-        assert!(!names.iter().any(|name| name.starts_with(b"state-1")), "{names:?}");
-    });
-    same(open(dir.path()).unwrap().1.as_ref(), &state);
+    let refused = open(dir.path()).map(drop).unwrap_err().to_string();
+    assert!(refused.contains("cut short"), "{refused}");
 }
