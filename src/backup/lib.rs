@@ -21,6 +21,7 @@ pub mod etcd_directory;
 pub mod etcd_snapshot;
 mod input;
 pub mod keys;
+pub mod old_formats;
 mod progress_callbacks;
 pub mod rotation;
 pub mod spool;

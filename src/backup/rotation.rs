@@ -21,6 +21,7 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use crate::error::Error;
 use crate::input::BackupInput;
+use crate::old_formats::are_different_stores;
 use crate::progress_callbacks::Observer;
 use crate::verified_source::read_head;
 
@@ -127,10 +128,8 @@ impl Origin {
     }
 
     /// Two clusters with the same name and addresses have one id, and differ only in their stores.
-    /// A node up to 0.7.0 does not record the store.
     fn is_same(self, other: Self) -> bool {
-        let are_known = self.store.is_known() && other.store.is_known();
-        self.cluster == other.cluster && (self.store == other.store || !are_known)
+        self.cluster == other.cluster && !are_different_stores(self.store, other.store)
     }
 }
 

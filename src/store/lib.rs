@@ -22,6 +22,7 @@ pub mod layout;
 pub mod locks;
 pub mod log_engines;
 pub mod log_scrub;
+mod old_formats;
 pub mod open_file_check;
 pub mod ownership;
 pub mod permissions;

@@ -7,7 +7,7 @@
 //!
 //! The directories are filled in place. Building one elsewhere and renaming it would need a
 //! writable parent, and fails for a mount point such as a container volume (rename(2): EBUSY,
-//! EXDEV). Version 0.1.0 worked that way, and may have left a `DIR.restoring` next to `DIR`.
+//! EXDEV). A `DIR.restoring` next to `DIR` also counts as a marker.
 //!
 //! A node refuses to start on an incomplete directory ([`interrupted`]). Running the same restore
 //! again starts over.
@@ -24,6 +24,7 @@ use quorate_core::start::InterruptedRestore;
 use super::dir_error::{DataDirError, failed};
 use super::layout::{self, Property};
 use super::locks::{Lock, is_new, take};
+use super::old_formats::restoring_beside;
 
 /// The marker file of a directory that is being restored.
 const MARKER: &str = "restoring";
@@ -115,7 +116,7 @@ pub fn interrupted(dir: &Path) -> io::Result<Option<InterruptedRestore>> {
 }
 
 fn is_unfinished(dir: &Path) -> io::Result<bool> {
-    Ok(has_unfinished_marker(dir)? || is_new(dir) && beside(dir).exists())
+    Ok(has_unfinished_marker(dir)? || is_new(dir) && restoring_beside(dir).exists())
 }
 
 /// Whether a directory has the marker of an unfinished restore.
@@ -131,7 +132,7 @@ fn has_unfinished_marker(dir: &Path) -> io::Result<bool> {
 /// Whether a restore has left a marker in a directory, or a `DIR.restoring` next to it.
 #[must_use]
 pub fn is_marked(dir: &Path) -> bool {
-    dir.join(MARKER).exists() || beside(dir).exists()
+    dir.join(MARKER).exists() || restoring_beside(dir).exists()
 }
 
 /// Whether a backup may be restored into a directory: it must be missing, empty, or contain only an
@@ -167,20 +168,11 @@ pub(super) fn settle(dir: &Path) -> io::Result<()> {
 
 /// Describes the files that an operator must remove to discard an interrupted restore.
 fn leftover(dir: &Path) -> String {
-    let beside = beside(dir);
+    let beside = restoring_beside(dir);
     if beside.exists() && !dir.join(MARKER).exists() {
         return beside.display().to_string();
     }
     format!("everything in {}", dir.display())
-}
-
-/// The temporary directory that version 0.1.0 restored into.
-fn beside(dir: &Path) -> PathBuf {
-    // Drop any trailing slash.
-    let dir: PathBuf = dir.components().collect();
-    let mut name = dir.into_os_string();
-    name.push(".restoring");
-    PathBuf::from(name)
 }
 
 fn is_allowed_if_empty(name: &OsStr) -> bool {
@@ -202,7 +194,7 @@ fn clear(dir: &Path) -> io::Result<()> {
         }
     }
     // A failure is harmless: this leftover is ignored once the directory is filled.
-    let _ = std::fs::remove_dir_all(beside(dir));
+    let _ = std::fs::remove_dir_all(restoring_beside(dir));
     Ok(())
 }
 
@@ -291,7 +283,7 @@ mod tests {
         std::fs::write(dir.join("notes.txt"), "mine").unwrap();
         for leftover in [false, true] {
             if leftover {
-                std::fs::create_dir(beside(&dir)).unwrap();
+                std::fs::create_dir(restoring_beside(&dir)).unwrap();
             }
             let refused = Restoring::begin(&[&dir]);
             assert_matches!(refused, Err(DataDirError::NotEmpty { .. }));

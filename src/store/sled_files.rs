@@ -83,8 +83,7 @@ pub(super) fn adopt(home: &Path, conf: &[u8]) -> io::Result<()> {
     for entry in std::fs::read_dir(home)? {
         let entry = entry?;
         let name = entry.file_name();
-        // Version 0.6.0 lists damaged segments in `damage-seen`.
-        if name.to_string_lossy().starts_with("snap.") || name == "damage-seen" {
+        if name.to_string_lossy().starts_with("snap.") || name == crate::old_formats::DAMAGE_SEEN {
             std::fs::remove_file(entry.path())?;
         }
     }

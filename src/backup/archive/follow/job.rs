@@ -18,6 +18,7 @@ use super::timeline::Start;
 use super::{Archiver, Host};
 use crate::encryption::Recipients;
 use crate::error::Error;
+use crate::old_formats::longest_step;
 
 pub(super) struct Job {
     pub(super) storage: Guarded,
@@ -117,10 +118,8 @@ impl Job {
         self.host.now().saturating_sub(then)
     }
 
-    /// Version 0.5.0 wrote a log at six times `--within` while the cluster was idle.
     pub(super) fn ages(&self, progress: &Progress) -> Ages {
-        let longest_step = (self.within * 7).max(Duration::from_secs(70));
-        Ages { of_last: self.since(progress.written), longest_step }
+        Ages { of_last: self.since(progress.written), longest_step: longest_step(self.within) }
     }
 
     pub(super) fn failed(&self, error: &io::Error) -> Error {

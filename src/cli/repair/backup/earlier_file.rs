@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use quorate_backup::old_formats::are_different_stores;
 use quorate_backup::verified_source::read_head;
 use quorate_backup::{BackupInput, Error};
 use quorate_state::kv::backup::Head;
@@ -75,10 +76,8 @@ fn may_be_last_copy(old: &Head, new: &Head) -> bool {
     old.keys > 0 && (is_other_store(old, new) || is_ahead)
 }
 
-/// A backup of a version up to 0.7.0 names only its cluster, and not its store.
 fn is_other_store(old: &Head, new: &Head) -> bool {
-    let are_known = old.store.is_known() && new.store.is_known();
-    old.cluster_id != new.cluster_id || (are_known && old.store != new.store)
+    old.cluster_id != new.cluster_id || are_different_stores(old.store, new.store)
 }
 
 /// Gives the file a second name. It keeps its first, in case the new backup cannot be finished.
