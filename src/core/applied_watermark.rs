@@ -36,7 +36,7 @@ pub struct Applied {
 pub enum DurableIn {
     /// In a snapshot from a leader.
     Snapshot,
-    /// Versions before 0.6.0 do not record it.
+    /// Stored data needs this: a slot may end after its checksum.
     Unknown,
     /// In the node's log.
     Log,

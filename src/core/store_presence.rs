@@ -84,8 +84,8 @@ pub enum StoreBegins {
 impl StoreBegins {
     /// For a starting node. `recorded` is the last entry that it has recorded as applied.
     ///
-    /// Until it has a store, a node [records](Self::may_record) no entry after the first. A directory
-    /// without a record was written by an old version or by a tool, so its log decides.
+    /// Until it has a store, a node [records](Self::may_record) no entry after the first. In a directory
+    /// without a record, the log decides. Tools write such directories, and stored data may have none.
     #[must_use]
     pub fn at_start(recorded: Option<Position>, state: &StateMachine, boot: &Boot) -> Self {
         let is_restored =
@@ -160,7 +160,7 @@ mod tests {
         assert!(!has_store(Some(at(0, 0)), &used()), "it was stopped while it caught up");
         assert!(!has_store(Some(at(1, 1)), &used()));
         assert!(has_store(Some(at(2, 2)), &used()));
-        assert!(has_store(None, &used()), "the directory of an old version");
+        assert!(has_store(None, &used()), "a directory without a record");
     }
 
     #[test]

@@ -76,7 +76,7 @@ pub(crate) async fn write(store: &impl Store, op: WriteOp) -> Result<OpResult, E
 }
 
 /// The error for an id that was used for another request. It is also used for a result that does
-/// not fit its request: a session cannot detect a reused id if an older version stored the reply.
+/// not fit its request: a session cannot detect a reused id if its stored reply has no request hash.
 #[must_use]
 pub fn mismatch() -> Error {
     let message = "this Idempotency-Key was used for another request, and nothing was done: use each \

@@ -72,7 +72,7 @@ pub fn lock_if_unused(node: &Node) -> Option<DataDir> {
 }
 
 /// Checks in the log that the node never took part in a cluster. The first-start file does not
-/// prove that, because an older version may have run here since it was written.
+/// prove that, because a stored directory may still have that file after it has served.
 pub(crate) fn is_unused(data: &DataDir) -> bool {
     if !data.initialized() {
         return true;

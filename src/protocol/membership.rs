@@ -47,14 +47,14 @@ pub struct Member {
     /// removed and added again gets a new index, and may have a new disk.
     #[serde(default)]
     pub added: Index,
-    /// The name in etcd's API; empty if it has none. Versions before 0.6.0 drop it, so it is not
-    /// part of the state hash, and no outcome of a command may depend on it.
+    /// The name in etcd's API; empty if it has none. One replica's stored membership may lack it, so
+    /// it must stay out of the state hash, and no outcome of a command may depend on it.
     #[serde(default)]
     pub name: String,
 }
 
-/// A member with a name is encoded as a map: older versions skip an unknown key, but refuse a longer
-/// array.
+/// A member with a name is encoded as a map, and one without as an array of five fields. The state
+/// hash needs that array as it is, and stored data has both forms.
 impl Serialize for Member {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
         let Self { id, peer, client, role, added, name } = self;
@@ -234,7 +234,7 @@ impl Membership {
         Self { members, outgoing: vec![], removed: vec![] }
     }
 
-    /// This membership as versions before 0.6.0 see it.
+    /// This membership as the state hash covers it.
     #[must_use]
     pub fn without_names(&self) -> Self {
         let mut plain = self.clone();

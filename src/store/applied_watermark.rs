@@ -2,7 +2,8 @@
 //!
 //! Two slots are written in turn, so a write that a power failure tears leaves one intact. Their
 //! checksum covers the directory's incarnation, so a file that was copied from elsewhere counts as
-//! missing. Versions before 0.6.0 read and write only the first three words of a slot.
+//! missing. Stored data needs the fourth word of a slot to be optional: it may be absent, or left from
+//! an earlier record.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read};
@@ -146,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_of_an_older_version_is_kept_and_has_no_source() {
+    fn a_record_of_three_words_is_kept_and_has_no_source() {
         let dir = tempfile::tempdir().unwrap();
         let watermark = WatermarkFile::open(dir.path(), 7).unwrap();
         for source in [DurableIn::Snapshot, DurableIn::Log] {

@@ -2,7 +2,7 @@
 //!
 //! Root is not refused, because containers often run as root on another user's volume. Instead it
 //! [creates its files as that user](act_as_owner), so nothing is left to repair after a crash.
-//! [`foreign_files`] finds what other programs, or older versions, have left.
+//! [`foreign_files`] finds what other programs have left.
 
 use std::fs::Metadata;
 use std::io;

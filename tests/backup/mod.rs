@@ -226,7 +226,7 @@ async fn a_restore_that_was_interrupted_does_not_start_as_an_empty_cluster() {
     assert_eq!(new.quorate(&["restore", name]).code, Some(0));
     let first = cluster_id(&dir);
     assert!(!unfinished.exists());
-    // Imitate version 0.1.0, which restored into a temporary directory next to the target.
+    // An interrupted restore may also have left a temporary directory next to the target.
     std::fs::rename(&dir, &unfinished).unwrap();
     std::fs::remove_dir_all(unfinished.join("log")).unwrap();
     let Finished { code, err, .. } = new.quorate(&["node", "--id", "1"]);
@@ -448,7 +448,7 @@ async fn a_killed_restore_is_either_complete_or_lets_no_node_start() {
     }
 }
 
-/// Version 0.1.0 renamed the restored directories one at a time.
+/// Stored data needs this: only some of the directories `DIR.restoring` may have got their names.
 #[tokio::test]
 async fn a_partial_restore_is_completed_by_running_it_again() {
     let (_source, name) = saved(20).await;

@@ -24,7 +24,7 @@ fn backup_of(keys: usize, value_bytes: usize) -> Vec<u8> {
         let payload = Payload::Command(command.encode());
         state.apply(&Entry { term: Term(1), index: state.applied().next(), payload });
     }
-    Writer::new(state, "test", ClusterId(1), "0.2.0").collect::<Vec<_>>().concat()
+    Writer::new(state, "test", ClusterId(1), "0.8.0").collect::<Vec<_>>().concat()
 }
 
 /// Starts a server that answers one request with `backup`, and returns its address.

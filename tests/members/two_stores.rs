@@ -120,7 +120,7 @@ async fn a_new_member_of_a_second_store_does_not_overwrite_the_only_copy_of_the_
 }
 
 #[tokio::test]
-async fn a_node_records_its_store_and_finds_it_again_if_an_older_version_drops_the_record() {
+async fn a_node_records_its_store_and_finds_it_again_if_the_record_is_missing() {
     let mut site = Site::with_data(&[1]).await;
     let line = format!("store = {}\n", site.status(1)["store"]);
     let file = site.path(1, "/identity.toml");

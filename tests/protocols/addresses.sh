@@ -129,7 +129,7 @@ etcds_wildcard() {
 upgrade() {
     ports='2379 2380 2381'
     flags 0.0.0.0 both
-    # What version 0.7.0 made of these flags.
+    # A saved configuration in which the wildcard leaves out IPv6.
     start "$quorate" etcd --listen-client-urls 'http://0.0.0.0:2379,http://[::1]:2379' \
         --listen-peer-urls 'http://0.0.0.0:2380,http://[::1]:2380' --initial-advertise-peer-urls http://both:2380 \
         --listen-metrics-urls 'http://0.0.0.0:2381,http://[::1]:2381' --advertise-client-urls http://both:2379

@@ -9,7 +9,7 @@ const STEP: &str = "document.querySelector('.steps .now span')?.textContent";
 const MOST_CROWNS: &str = "Math.max(...[...document.querySelectorAll('.steps li')].map((step) => \
      { step.click(); return document.querySelectorAll('.crown').length; }))";
 
-/// A replay of a paused leader, in the format of version 0.2.0.
+/// A saved replay of a paused leader, without any optional field.
 const SAVED: &str = r#"{"began_ms": 1797900000000, "old": 1, "new": 2, "term": 3,
   "nodes": [1, 2, 3], "steps": [
   {"at": 0, "nodes": [2], "what": "asks", "other": 0, "term": 3, "text": "n2 asks."},

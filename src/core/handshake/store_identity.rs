@@ -38,7 +38,7 @@ enum Logged {
 
 impl StoreNumber {
     /// For a starting node. The checkpoint's number, `applied`, overrides the recorded one, because
-    /// an older version may have replaced the state without updating the record.
+    /// a stored directory may have a record that was not updated when its state was replaced.
     #[must_use]
     pub fn at_start(recorded: StoreId, applied: StoreId, boot: &Boot) -> Self {
         if applied.is_known() {
@@ -56,7 +56,7 @@ impl StoreNumber {
     }
 
     /// Whether that number is certainly another store's. A snapshot that has it must be refused,
-    /// because versions up to 0.6.0 do not name their store when they connect.
+    /// because a peer may not have known its store yet when it connected.
     #[must_use]
     pub fn is_other(&self, theirs: StoreId) -> bool {
         self.number.is_known() && theirs.is_known() && self.number != theirs

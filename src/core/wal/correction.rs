@@ -18,7 +18,8 @@ const LONGEST_SEARCHED: usize = 128 << 10;
 /// How many bits a record's length takes, at its start.
 const LENGTH_BITS: usize = 32;
 
-/// What to do about a long record that has no locator, because a version up to 0.7.0 wrote it.
+/// What to do about a long record that has no locator. Stored data needs this: a log may have no
+/// locators at all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Effort {
     /// Give up, because writes are waiting.

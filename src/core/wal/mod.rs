@@ -24,7 +24,7 @@
 //! * `synced` is the offset up to which the segment was durable when the record was written. It
 //!   distinguishes a torn tail from damage. A hole *below* a later record's `synced` is lost data;
 //!   a hole above all of them was never durable.
-//! * A *mark* changes nothing, and older versions ignore its payload. One is written, but not synced,
+//! * A *mark* changes nothing, and a stored one may have no payload. One is written, but not synced,
 //!   if no other record follows a sync soon. So even the last batch usually has a later record that
 //!   shows it was durable. That mark repeats the last entry's position, the term and the vote.
 //!   Another mark follows each record of over 4 KiB, and helps to find a flipped bit in it.

@@ -26,10 +26,10 @@ pub struct Own {
     /// Each lease's time to live in milliseconds, which etcd has in seconds.
     pub(super) leases: Vec<(u64, u64)>,
     pub(super) keys_hash: u64,
-    /// The members. Versions before 0.6.0 did not record them.
+    /// The members. Stored data needs the default: a file may lack this field and the next.
     #[serde(default)]
     pub(super) members: Option<Membership>,
-    /// Whether the file was written with etcd's logins on. Versions before 0.6.0 do not say.
+    /// Whether the file was written with etcd's logins on.
     #[serde(default)]
     pub(super) asked_for_login: Option<bool>,
 }

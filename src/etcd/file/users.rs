@@ -126,7 +126,7 @@ pub(super) fn after_etcd(own: &Own, mut found: Users) -> Access {
             user.password.clone_from(&same.password);
         }
     }
-    // Older versions turned etcd's logins off if root could not use them.
+    // Stored data needs this: a file that does not say has etcd's logins off if root could not use them.
     let was_on = own.asked_for_login.unwrap_or(written.is_enabled && has_root_for_etcd(written));
     // If nobody has used or changed the setting, it only stands in for the node's own.
     let is_in_use = found.is_enabled && found.changes != written.changes;

@@ -29,13 +29,12 @@ pub struct Access {
     mode: Mode,
     /// Tokens by number. A token's number is the index of the log entry that created it.
     tokens: BTreeMap<TokenId, StoredToken>,
-    /// Not stored until it is used, so that version 0.2.0 can read the table and computes the same
-    /// hash.
+    /// Not stored until it is used. The state hash needs this, because it covers the encoded table.
     #[serde(default, skip_serializing_if = "Users::is_unused")]
     users: Users,
     #[serde(skip)]
     lookup: Arc<Lookup>,
-    /// This table's part of the state hash. It is 0 for an unused table, to match version 0.1.0.
+    /// This table's part of the state hash. Stored hashes need it to be 0 for an unused table.
     #[serde(skip)]
     digest: u64,
     /// What the table counts towards the quota.

@@ -90,7 +90,7 @@ pub(super) fn session(numbers: [u64; 5]) -> u64 {
     row([kind::SESSION, id, ttl_ms, window, deadline_ms, forgotten])
 }
 
-/// The token's part of a session's hash. It is 0 without a token, to match version 0.1.0.
+/// The token's part of a session's hash. Stored hashes need it to be 0 without a token.
 pub(super) fn owner(session: SessionId, token: Option<TokenId>) -> u64 {
     token.map_or(0, |token| row([kind::OWNER, session.get(), token.get()]))
 }
@@ -101,18 +101,18 @@ pub(super) fn lease(numbers: [u64; 3]) -> u64 {
     row([kind::LEASE, number, ttl_ms, deadline_ms])
 }
 
-/// The hash of a store's number. For a store without a number it is 0, to match version 0.1.0,
+/// The hash of a store's number. Stored hashes need it to be 0 for a store without a number,
 /// unless the state awaits its revision.
 pub(super) fn store(number: StoreId, awaits_revision: bool) -> u64 {
     if number.is_known() || awaits_revision { row([kind::STORE, number.0]) } else { 0 }
 }
 
-/// The hash of a copy's state. Without a copy it is 0, to match older versions.
+/// The hash of a copy's state. Stored hashes need it to be 0 without a copy.
 pub(super) fn copy(copy: Option<CopyState>) -> u64 {
     copy.map_or(0, |copy| row([kind::COPY, xxh3_64(&encode(&copy))]))
 }
 
-/// The hash of the limit on replies and of the quotas. Without them it is 0, to match older versions.
+/// The hash of the limit on replies and of the quotas. Stored hashes need it to be 0 without them.
 pub(super) fn limits(reply_bytes: u64, quotas: u64) -> u64 {
     if reply_bytes == 0 && quotas == 0 { 0 } else { row([kind::LIMITS, reply_bytes, quotas]) }
 }
@@ -149,7 +149,7 @@ pub(super) fn state(words: [u64; 6]) -> u64 {
     row([kind::STATE, items, index, term, members, revision, clock_ms])
 }
 
-/// The hash of a membership; 0 for none. It leaves out the names, to match older versions.
+/// The hash of a membership; 0 for none. Stored hashes need it to leave out the names.
 pub(super) fn membership(membership: Option<&Membership>) -> u64 {
     let encoded = membership.map(|membership| {
         rmp_serde::to_vec(&membership.without_names()).expect("writes into memory cannot fail")

@@ -1,8 +1,8 @@
 //! Counts the bytes that each token's small overwrites have added since the store last took new data.
 //!
 //! On a full store these bytes come from the reserve. Every replica counts them, so a new leader knows
-//! how much is left. Older versions drop the counts, so no entry's outcome depends on them, and they
-//! are not hashed.
+//! how much is left. One replica's stored state may lack the counts, so they must stay unhashed, and no
+//! entry's outcome may depend on them.
 
 use quorate_protocol::types::TokenId;
 

@@ -60,7 +60,7 @@ impl Quota {
 pub(super) struct Quotas {
     map: OrdMap<Bytes, Quota>,
     nearly_full: u64,
-    /// Their part of the state hash. It is 0 without a quota, to match older versions.
+    /// Their part of the state hash. Stored hashes need it to be 0 without a quota.
     digest: u64,
 }
 

@@ -236,7 +236,7 @@ impl DataDir {
     }
 
     /// When the node began to found a cluster in this directory. `None` if it has joined or was
-    /// restored, or if 0.6.0 or an older version has written the identity.
+    /// restored, or if the stored identity lacks this field.
     #[must_use]
     pub fn founded(&self) -> Option<SystemTime> {
         UNIX_EPOCH.checked_add(Duration::from_secs(self.identity.founded?))

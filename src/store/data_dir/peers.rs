@@ -15,7 +15,8 @@ use super::{DataDir, DataDirError};
 const CHECKSUM: &str = "# checksum ";
 
 impl DataDir {
-    /// The store's number, if it is recorded. Versions up to 0.6.0 drop it when they rewrite the file.
+    /// The store's number, if it is recorded. Stored data needs this to be optional: an identity may
+    /// lack the number although the state has one.
     #[must_use]
     pub fn store(&self) -> StoreId {
         self.identity.store.map_or(StoreId::UNKNOWN, StoreId)
@@ -68,7 +69,7 @@ pub(super) fn read_peers(path: &Path) -> Result<BTreeMap<String, u64>, DataDirEr
 }
 
 /// With one wrong digit, a node would tell a healthy member that it has lost its disk. The checksum
-/// is a comment, which versions before 0.6.0 neither read nor write.
+/// is a comment. Stored data needs it to be optional: a file may have none.
 fn with_checksum(lines: &str) -> String {
     let checksum = xxhash_rust::xxh3::xxh3_64(lines.as_bytes());
     lines.replacen('\n', &format!(" {CHECKSUM}{checksum:016x}\n"), 1)

@@ -1,6 +1,6 @@
 //! The files of large values, in `state/values/`. Checkpoints and the history refer to a value by
 //! file, offset and length, and store its checksum. So a file contains nothing but values, and
-//! a [`locator`] after each long one. Versions up to 0.7.0 never read those bytes, and do not write them.
+//! a [`locator`] after each long one. Stored data needs those to be optional: a file may have none.
 //!
 //! Files are only appended to, and a restarted node appends only to new files. A file is removed
 //! once no value in it is used. If the remaining files waste too much space, a checkpoint moves the

@@ -81,7 +81,7 @@ fn shape(settings: &Settings) -> Value {
     })
 }
 
-/// Lists the settings that differ. Settings missing from an older version's output count as equal.
+/// Lists the settings that differ. Settings that a saved result lacks count as equal.
 fn differences(old: &Value, new: &Value) -> Vec<String> {
     let differs = |(place, name): &(&str, &str)| {
         let old = old.pointer(place)?;
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_missing_from_older_output_are_ignored() {
+    fn settings_missing_from_a_saved_result_are_ignored() {
         let mut old = of("put");
         old["settings"] = Value::Null;
         assert_eq!(differences(&old, &of("put --keys 7")), [""; 0]);

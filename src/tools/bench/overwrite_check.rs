@@ -81,10 +81,7 @@ mod tests {
     #[test]
     fn values_of_every_size_are_recognised_also_after_appends() {
         let mark = value(MARK_BYTES, SEED);
-        assert_eq!(
-            mark, *b"\x3d\x91\xae\x2a\x00\x1a\x2c\x0e",
-            "released versions wrote these bytes"
-        );
+        assert_eq!(mark, *b"\x3d\x91\xae\x2a\x00\x1a\x2c\x0e", "stored values have these bytes");
         for first in 1..20 {
             for second in 0..20 {
                 assert!(is_marked(&[value(first, SEED), value(second, SEED)].concat(), &mark));

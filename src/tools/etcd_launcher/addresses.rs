@@ -149,7 +149,8 @@ impl Wildcards<'_> {
             // The flag itself says which addresses of IPv6 are meant.
             return &[ALL_IPV4];
         }
-        // Up to 0.7.0, the wildcard left out IPv6, so the member's firewall may leave it out too.
+        // Stored data needs this: a saved configuration may have the wildcard for IPv4 alone, and the
+        // member's firewall may then leave out IPv6 too.
         let had = |host| self.last.contains(&url.at(host).address());
         if had(ALL_IPV4) && !had(ALL) && !advertised.is_some_and(|it| has_only_ipv6(&it.address()))
         {

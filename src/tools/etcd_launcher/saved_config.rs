@@ -1,7 +1,7 @@
 //! The `config.toml` that a node with etcd's flags keeps in its data directory, for other commands.
 //!
 //! Its list of members follows the cluster's, because `restore` founds a cluster from it. Comments
-//! at its top say where that list comes from. They are not keys, so older versions read the file.
+//! at its top say where that list comes from. They are not keys, which a node would refuse.
 
 use std::cell::Cell;
 use std::convert::Infallible;
@@ -36,7 +36,8 @@ pub(crate) enum Origin {
     Listed,
     /// A running node saved it when its log ended at `index`. `members` is from [`describe`].
     Followed { cluster: ClusterId, index: Index, members: String },
-    /// It is a default, or left from an earlier start. Version 0.5.0 made only such lists.
+    /// It is a default, or left from an earlier start. Stored data needs this too: a saved
+    /// file may have no comment that names the list's origin.
     Unconfirmed,
 }
 

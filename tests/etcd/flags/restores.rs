@@ -175,7 +175,7 @@ fn files_without_the_other_members_are_refused_and_the_printed_command_replaces_
     kill(&mut hosts);
     let mut advice = String::new();
     for host in &hosts {
-        // As version 0.5.0 saved it, and without the rest of the directory.
+        // Without the list's origin and the peers, and without the rest of the directory.
         let saved = host.saved();
         let is_new = |line: &str| ["# The", "# --", "peers"].iter().any(|it| line.starts_with(it));
         let lines: Vec<_> = saved.lines().filter(|line| !is_new(line)).collect();

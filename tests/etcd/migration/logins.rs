@@ -90,10 +90,10 @@ fn tokens_survive_etcds_restore_and_the_advice_lets_root_into_etcd() {
     etcd.gateway().ok("/auth/authenticate", &json!({"name": "root", "password": "short"}));
 }
 
-/// Version 0.5.0 wrote these with etcd's logins off: after `auth enable`, and after `auth init`.
+/// These stored files have etcd's logins off. They were saved after `auth enable` and `auth init`.
 #[test]
 #[ignore = "needs etcd and etcdctl"]
-fn the_snapshots_of_version_0_5_stay_closed_through_etcds_restore() {
+fn stored_snapshots_with_logins_off_stay_closed_through_etcds_restore() {
     let restore = |packed: &[u8]| {
         let mut file = tempfile::NamedTempFile::new().unwrap();
         std::io::copy(&mut flate2::read::GzDecoder::new(packed), &mut file).unwrap();

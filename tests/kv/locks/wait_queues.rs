@@ -64,7 +64,7 @@ async fn no_write_leaves_a_key_of_a_line_without_a_lease() {
 async fn stored_places_without_a_lease_last_only_as_long_as_their_owner() {
     let mut cluster = Setup::new(quorate(), 1).prepare();
     let backup = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/kv/locks/without-leases.backup");
-    // An older version saved this backup. Of its places that are not attached to a lease, only the
+    // This stored backup has places that are not attached to a lease. Of these, only the
     // one for the lock `owned` names a lease that still exists.
     output(&cluster, &["restore", backup, "--id", "1"]);
     cluster.start_node(1);

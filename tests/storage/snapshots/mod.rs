@@ -343,7 +343,7 @@ async fn an_interrupted_start_does_not_lose_the_clusters_state() {
     assert!(!cluster.data_dir(1).join("state.damaged-1").exists());
 }
 
-/// An earlier version could mistake intact checkpoints for damaged ones on all nodes.
+/// A defect could make all nodes mistake intact checkpoints for damaged ones.
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_checkpoint_that_was_moved_aside_can_be_put_back_if_no_other_node_has_the_state() {

@@ -23,7 +23,7 @@ pub(super) const BEGINS: &str = "begins";
 #[derive(Debug, PartialEq, Eq)]
 enum Milestone {
     Started,
-    /// Version 0.5.0 records no stop.
+    /// Stored data needs this: a run of one version recorded no stop, and must not count as a crash.
     StartedWithoutStops,
     Stopping,
 }
@@ -84,9 +84,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_records_of_released_versions_are_understood() {
+    fn the_stored_records_are_understood() {
         let read = |text| Milestone::of(NodeId(2), text);
-        assert_eq!(read("n2 has started, with version 0.7.0."), Some(Milestone::Started));
+        assert_eq!(read("n2 has started, with version 0.8.0."), Some(Milestone::Started));
         assert_eq!(
             read("n2 has started, with version 0.5.0."),
             Some(Milestone::StartedWithoutStops)

@@ -44,7 +44,7 @@ fn only_a_last_run_that_should_have_recorded_a_stop_counts_as_a_crash() {
         let earlier = Earlier { records: texts.iter().map(record).collect(), seen_ms: 900 };
         Timeline::after(node, earlier).since(900).len()
     };
-    let (start, stop) = (started(node, "0.6.0"), stopping(node));
+    let (start, stop) = (started(node, "0.8.0"), stopping(node));
     assert_eq!(crashes(&[]), 0);
     assert_eq!(crashes(&[&start, &start, &stop]), 0);
     assert_eq!(crashes(&[&start, &stop, &start]), 1);

@@ -76,7 +76,7 @@ namespace: {{ .Release.Namespace }}
 {{- else if $prefix }}
   {{- printf "%s%s" $prefix $namespace | trunc 64 }}
 {{- else if include "quorate.isInstalled" . }}
-  {{- /* Up to 0.4.0, all installations had this name. */ -}}
+  {{- /* Stored data needs this: an installation without a recorded name has this one on its volumes. */ -}}
   quorate
 {{- else if $secret }}
   {{- printf "%s-%s" (trunc 55 $namespace) (trunc 8 $secret.metadata.uid) }}

@@ -1,4 +1,4 @@
-{{- /* Keeps the nodes on different machines. `--reuse-values` from 0.6.0 has no antiAffinity. */}}
+{{- /* Keeps the nodes on different machines. The values that `--reuse-values` finds may lack antiAffinity. */}}
 {{- define "quorate.placement" -}}
 {{- $mode := default "required" .Values.antiAffinity }}
 {{- $nodes := dict "labelSelector" (dict "matchLabels" (dict "app.kubernetes.io/name" (include "quorate.name" .))) }}

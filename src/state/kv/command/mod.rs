@@ -42,7 +42,8 @@ pub enum Command {
         /// The command is refused if this many sessions already exist.
         max_sessions: u64,
         /// The session's id, [drawn] at random by the proposer. The command is refused if the id is
-        /// in use. If it is 0 or absent, as in version 0.1.0, the entry's index becomes the id.
+        /// in use. Replay needs this: in a stored entry it may be 0 or absent, and the entry's index
+        /// then becomes the id.
         #[serde(default, skip_serializing_if = "is_zero")]
         number: u64,
     },

@@ -312,7 +312,8 @@ pub enum Step {
     #[serde(rename = "a")]
     WholeScan(Scan),
     /// If this step's branch runs and nothing else fails, the transaction fails with `compacted`,
-    /// and with this number as the revision. The step has no result.
+    /// and with this number as the revision. The step has no result. Replay needs it: stored
+    /// entries have this step.
     #[serde(rename = "x")]
     Abort(u64),
     /// A placeholder for a read at this revision, which the node makes outside the log. If the
@@ -321,7 +322,7 @@ pub enum Step {
     #[serde(rename = "r")]
     Require(u64),
     /// Lets the later steps remove any number of keys, and attach any number of keys to a lease.
-    /// The step has no result.
+    /// The step has no result. Replay needs the limits to stay for entries without this step.
     #[serde(rename = "l")]
     LiftLimits,
 }

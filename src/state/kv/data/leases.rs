@@ -82,10 +82,10 @@ pub(super) struct LeaseState {
     /// The lease's time in the expiry queue, or [`NOT_QUEUED`].
     queued_ms: u64,
     keys: u64,
-    /// See [`Leases::end_when_empty`]. It is not hashed, so that 0.3.0 can verify a backup.
+    /// See [`Leases::end_when_empty`]. Stored hashes leave it out, so it must stay unhashed.
     ends_when_empty: bool,
-    /// The token that granted it. Older versions drop it, so no entry's outcome depends on it, and
-    /// it is not hashed.
+    /// The token that granted it. One replica's stored lease may lack it, so it must stay unhashed,
+    /// and no entry's outcome may depend on it.
     owner: Option<TokenId>,
     /// The period of the lease's last change; see [`Changes`].
     period: u64,
@@ -200,7 +200,7 @@ impl Leases {
     }
 
     /// Gives every lease its full time to live again. A restore needs this, because it resets the
-    /// clock. Also clears `ends_when_empty`, because version 0.3.0 may run the restored store.
+    /// clock. Also clears `ends_when_empty`, as 0.8.0 does: all nodes must restore the same state.
     pub(in crate::kv) fn restart_all(&mut self) {
         let numbers: Vec<LeaseId> = self.map.keys().copied().collect();
         self.queue.clear();

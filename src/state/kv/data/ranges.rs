@@ -16,7 +16,7 @@ use crate::kv::key_map::small_bytes::SmallBytes;
 pub(in crate::kv) const COUNTED: usize = 10_000;
 
 /// The most keys that one range delete, or one whole transaction, may remove. Nodes apply nothing
-/// else in the meantime. It must never change.
+/// else in the meantime. Replay needs it never to change: it decides the outcome of stored entries.
 pub(in crate::kv) const REMOVED: usize = 10_000;
 
 /// The size limits of one page of results.

@@ -30,7 +30,7 @@ use crate::kv::key_map::small_bytes::SmallBytes;
 use crate::kv::key_map::{KeyMap, PREFETCH_MIN_KEYS};
 
 /// Replaces [`REMOVED`] in a transaction with [`Transaction::upfront`], because etcd's clients do
-/// not delete in parts. It must never change.
+/// not delete in parts. Replay needs it never to change: it decides the outcome of stored entries.
 const REMOVED_FOR_ETCD: usize = 250_000;
 
 /// The most entries that a range returns within a transaction. It must never change.
@@ -386,8 +386,8 @@ pub(super) fn check_visits(map: &KeyMap<Item>, transaction: &Transaction) -> Res
     })
 }
 
-/// Collects the ranges that have no limit of their own. Version 0.2.0 never wrote such ranges to
-/// the log.
+/// Collects the ranges that have no limit of their own. Replay needs the other ranges to be left
+/// out: stored entries have read them without this bound.
 fn collect_ranges<'a>(transaction: &'a Transaction, ranges: &mut Vec<&'a KeyRange>) {
     ranges.extend(transaction.upfront.iter().flatten().map(|compare| &compare.keys));
     for step in transaction.success.iter().chain(&transaction.failure) {

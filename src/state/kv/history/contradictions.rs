@@ -1,8 +1,9 @@
 //! Finds a loaded history that contradicts itself or the keys.
 //!
-//! Versions up to 0.7.0 stored a change without checking all of it, and its record has no hash. But
-//! each item that a put has written is found exactly once more: in the change that replaced it, or among
-//! the keys. So the hashes of these *links* cancel out, and the revisions never fall.
+//! Stored data needs this: a checkpoint or a backup may hold a change that was damaged before it was
+//! written, and its record has no hash. But each item that a put has written is found exactly once
+//! more: in the change that replaced it, or among the keys. So the hashes of these *links* cancel
+//! out, and the revisions never fall.
 //!
 //! If that does not hold, nothing shows which change is wrong, and all of them are *doubted*. They stay,
 //! with their weights, and are evicted as on the other replicas. The node only refuses to read them, as

@@ -90,8 +90,8 @@ impl Chunk {
 }
 
 impl History {
-    /// How a checkpoint stores large values. Only with a retention are they in files, so that older
-    /// versions can read all other checkpoints.
+    /// How a checkpoint stores large values. Only with a retention are they in files. Stored data
+    /// needs both forms: in a checkpoint without a retention, the records contain the values.
     pub(in crate::kv) fn checkpoint_form(&self) -> Form {
         if self.retention().is_some() { Form::Placed } else { Form::Whole }
     }

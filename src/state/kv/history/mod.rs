@@ -31,8 +31,8 @@
 //!
 //! After a [`Command::KeepHistory`](super::Command::KeepHistory) the history is **shared**: it is
 //! the same on every node, it is part of checkpoints and snapshots, and the log alone decides what
-//! is evicted. Until then, for example while a node still runs version 0.1.0, each node keeps a
-//! **local** history of the entries that it has applied since it started.
+//! is evicted. Until then each node keeps a **local** history of the entries that it has applied
+//! since it started. Replay needs this: a stored log may have any number of writes before that command.
 //!
 //! # Damage
 //!

@@ -158,7 +158,8 @@ pub(super) struct Header {
     pub(super) sessions: u64,
     pub(super) replies: u64,
     pub(super) hash: u64,
-    /// Fields that version 0.1.0 cannot read. They are omitted if all have their default.
+    /// Stored data needs this to be optional: a header may end before it. It is omitted if all its
+    /// fields have their default.
     #[serde(default, skip_serializing_if = "HeaderExtension::is_nothing")]
     pub(super) later: HeaderExtension,
     /// The [overwrites](super::overwrite_budget) of each token.
@@ -179,7 +180,8 @@ impl Header {
     }
 }
 
-/// Header fields added after version 0.1.0. Add new fields at the end.
+/// The optional fields of a header. Stored data needs their order and their defaults: the array may
+/// end before any field that has one. Add new fields at the end.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct HeaderExtension {
     pub(super) store: StoreId,
@@ -187,14 +189,14 @@ pub(super) struct HeaderExtension {
     pub(super) history: HistoryHead,
     #[serde(default)]
     pub(super) access: Access,
-    /// True only between a restore and its first leader. Version 0.3.0 cannot read this field, so a
-    /// false value is stored only if a later field is stored.
+    /// True only between a restore and its first leader. A false value is stored only if a later
+    /// field is stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) awaits_revision: Option<bool>,
     /// `Some(None)` is a placeholder, stored only so that the next field can follow.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) copy: Option<Option<CopyState>>,
-    /// Version 0.4.0 cannot read a state that has this.
+    /// Absent if the log enforces no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) limits: Option<LimitsRecord>,
 }
@@ -233,8 +235,8 @@ pub(super) struct HistoryHead {
     pub(super) complete_after: u64,
     #[serde(rename = "begun_behind")]
     pub(super) begun_after: u64,
-    /// Version 0.3.0 cannot read this field. `Some(None)` is a placeholder if a later field is
-    /// stored.
+    /// Stored data needs this to be optional: the array may end before it. `Some(None)` is a
+    /// placeholder if a later field is stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) retained: Option<Option<RetainedHead>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -256,8 +258,8 @@ pub(super) struct LeaseRecord {
 }
 
 impl LeaseRecord {
-    /// Encodes the record, as a map if it uses the newer fields. Older versions refuse a longer
-    /// array, but skip unknown fields of a map.
+    /// Encodes the record, as a map if it uses the optional fields. Stored data needs both forms to
+    /// be read: an array of the first two fields, and a map.
     pub(super) fn encode(&self) -> Bytes {
         if !self.ends_when_empty && self.owner == 0 {
             return encode(self);

@@ -1,9 +1,9 @@
 //! Distinguishes the repeat of a write from a different write that uses the same id.
 //!
 //! A session keeps a hash of each write beside its reply. A repeat with a different hash is
-//! refused. Some replicas have no hashes: those that run an older version, and those that got the
-//! reply from such a replica. They still stay equal to the others, because neither a repeat nor its
-//! refusal changes the data. For the same reason the hashes are not part of the state hash.
+//! refused. Stored data needs the hash to be optional: one replica's checkpoint may have replies without
+//! it. That replica stays equal to the others, because neither a repeat nor its refusal changes the
+//! data. For the same reason the hashes must stay out of the state hash.
 
 use quorate_protocol::types::SessionId;
 use quorate_protocol::wire::client::{ErrorCode, Failure};

@@ -50,8 +50,8 @@ pub struct Head {
     /// The cluster's continuous backups. A restored cluster raises an alarm unless they go on.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub archives: Vec<KnownArchive>,
-    /// The store that the backup was taken from, although its state may be nameless. Versions up to
-    /// 0.7.0 do not record it.
+    /// The store that the backup was taken from, although its state may be nameless. Stored data
+    /// needs the default: a backup's head may lack this field.
     #[serde(default)]
     pub store: StoreId,
 }

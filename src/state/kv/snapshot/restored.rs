@@ -40,8 +40,8 @@ pub fn first_revision(backup: u64, now_us: u64) -> u64 {
     backup + jump.min(longest_jump(backup) / 2)
 }
 
-/// The largest jump that keeps this revision exact in every client. If an earlier version already
-/// raised the revision too high for that, it only has to fit in etcd's signed numbers.
+/// The largest jump that keeps this revision exact in every client. Stored data may have a revision
+/// that is already too high for that. Then it only has to fit in etcd's signed numbers.
 #[must_use]
 pub fn longest_jump(revision: u64) -> u64 {
     let end = if revision < INEXACT { INEXACT } else { 1 << 63 };

@@ -252,7 +252,8 @@ impl StateMachine {
 
     /// Gives the history the clock and the store's size, which decide what it keeps.
     fn settle_history(&mut self) {
-        // Version 0.4.0 does not count the tokens and users, and must keep the same history.
+        // Replay needs the tokens and users left out: with another size, a replica would evict other
+        // changes than the stored histories and the other replicas.
         let size = Account { access: 0, ..self.totals().account() }.total();
         self.changes.history.settle(self.sessions.clock_ms(), size);
     }

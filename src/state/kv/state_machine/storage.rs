@@ -70,7 +70,7 @@ impl StateMachine {
     }
 
     /// The values to write to files before [`Self::checkpoint_records`] are encoded. A state without
-    /// a retention has none, so that older versions can read its checkpoints.
+    /// a retention has none, because its records contain all values.
     #[must_use]
     pub fn checkpoint_values(&self) -> LargeValues {
         self.writer().checkpoint_values()
@@ -134,7 +134,6 @@ impl StateMachine {
     }
 
     /// Removes the store's number and history, so that a new store can start from this state.
-    /// Version 0.1.0 can read the result if it has no leases and no tokens.
     #[must_use]
     pub fn nameless(mut self) -> Self {
         self.data.set_copy(None);

@@ -277,9 +277,9 @@ fn a_token_is_found_by_its_name() {
     assert_eq!(found, [Some(ann), Some(bob), None]);
 }
 
-/// Nodes refuse these writes before they propose them. Older nodes did not, and their logs remain.
+/// Nodes refuse these writes before they propose them. Replay needs them: stored logs have some.
 #[test]
-fn entries_that_older_nodes_admitted_keep_their_effect() {
+fn stored_entries_that_a_node_would_refuse_keep_their_effect() {
     let mut replica = Replica::default();
     let grant = Grant { role: Role::Admin, prefixes: vec![bytes("a/")] };
     let team = Token { name: "team".to_owned(), grant, ends_at: 10 };

@@ -267,7 +267,7 @@ fn a_history_that_cannot_be_decoded_is_refused_by_a_read_back_and_by_a_replica()
     }
 }
 
-/// A copy of a state whose history has a flipped bit in the name of a new key, as 0.7.0 stored it.
+/// A copy of a state whose history has a flipped bit in the name of a new key, stored unchecked.
 fn with_misnamed_change(replica: &mut Replica) -> Replica {
     replica.write(put("0/unique", "new")).unwrap();
     let mut records: Vec<Record> = replica.state.checkpoint_records().collect();

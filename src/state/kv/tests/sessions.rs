@@ -316,7 +316,7 @@ fn a_session_has_the_number_that_was_drawn_for_it() {
 }
 
 #[test]
-fn a_session_of_version_0_1_0_is_read_and_written_as_ever() {
+fn a_session_without_a_number_keeps_its_stored_form() {
     let golden = b"\x01\x81\xa1o\x93\xcd\x03\xe8\x04\x09";
     let open = Command::OpenSession { ttl_ms: 1_000, window: 4, max_sessions: 9, number: 0 };
     assert_eq!(open.encode(), &golden[..]);

@@ -72,7 +72,7 @@ proptest! {
     fn a_restore_from_an_outline_has_the_records_of_one_from_the_whole_state(log in any_log()) {
         let mut replica = Replica::default();
         log.iter().for_each(|command| drop(replica.apply(command)));
-        let file = Writer::new(replica.state, "test", ClusterId(1), "0.2.0").collect::<Vec<_>>().concat();
+        let file = Writer::new(replica.state, "test", ClusterId(1), "0.8.0").collect::<Vec<_>>().concat();
         let reader = || {
             let mut rest = &file[..];
             let read = move |buffer: &mut [u8]| {

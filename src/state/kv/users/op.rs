@@ -112,8 +112,8 @@ pub struct Password {
     pub salt: [u8; 16],
     /// The hash of the login token.
     pub token_hash: TokenHash,
-    /// The password's hash as etcd checks it. Version 0.4.0 drops it at the user's first login, and
-    /// versions before 0.6.0 make none for a new password.
+    /// The password's hash as etcd checks it. Stored data needs this to be optional: a stored
+    /// password may have only the other hash.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bcrypt: Option<String>,
 }

@@ -52,7 +52,7 @@ fn a_checkpoint_with_values_in_sled_moves_them_to_files_and_loads_the_same() {
     apply(&mut state, &Command::KeepHistory { bytes: MIB });
     (0..300).for_each(|key| put(&mut state, key % 200, 5_000));
     save(&mut store, &mut state);
-    assert!(!dir.path().join("values").exists(), "version 0.3.0 can still read it");
+    assert!(!dir.path().join("values").exists(), "only a state with a retention has files");
     apply(&mut state, &Command::Retain(Retention { memory_bytes: MIB, ..Retention::default() }));
     save(&mut store, &mut state);
     assert_eq!(store.values().bytes(), 300 * 5_000);
