@@ -206,8 +206,7 @@ impl ClientSessionActor {
             | (Greeting::Binds(session), HelloAnswer::Direct) => self.enter(session, ctx),
             (Greeting::Binds(session), HelloAnswer::Relayed { tunnel }) => {
                 self.client.bind(Some(Bound { connection: self.connection, tunnel }));
-                // The sign shows the client that it is relayed. An older follower also accepts a
-                // sessionless client, but does not relay.
+                // The sign shows the client that it is relayed.
                 self.output.send_sign();
                 self.enter(session, ctx);
             }

@@ -205,7 +205,7 @@ async fn await_answers(what: &str, time: Duration, actors: &[Recipient<CountWait
 }
 
 /// Whether the member's client address is known. etcd's `member add` names only a peer address.
-/// Until the node has joined, that is also recorded as its client address, because older programs
+/// Until the node has joined, that is also recorded as its client address, because programs
 /// expect a valid address there.
 #[must_use]
 pub fn is_announced(member: &MemberInfo) -> bool {

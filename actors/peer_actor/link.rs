@@ -253,7 +253,7 @@ async fn carry(
     }
 }
 
-/// Decodes what the accepting side sends. Anything else is ignored, as older versions do.
+/// Decodes what the accepting side sends. Anything else is ignored.
 fn fast_heartbeats(frame: &[u8]) -> Vec<raft::Message> {
     let mut messages = decode_messages(frame).unwrap_or_default();
     messages.retain(|message| matches!(message, raft::Message::FastHeartbeat { .. }));

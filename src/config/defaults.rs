@@ -7,8 +7,8 @@ use super::{Values, default_integer};
 /// Room for 10,000 puts of 256 bytes, which covers a one-second failover at 10,000 writes a second.
 const HISTORY_WITHOUT_ETCD: u64 = 4 << 20;
 
-/// The default of `limits.value_bytes` up to version 0.2.0. The default is never lowered below
-/// this, and files that leave room only for values of this size stay valid.
+/// The default of `limits.value_bytes` is never lowered below this. A file that leaves room only for
+/// values of this size is valid.
 const LEAST_VALUE_BYTES: u64 = 1 << 20;
 
 /// What a request needs in addition to its key and value.

@@ -130,7 +130,7 @@ fn the_default_history_is_large_only_for_etcds_clients() {
 }
 
 #[test]
-fn a_request_limit_with_room_for_the_released_value_default_stays_valid() {
+fn a_request_limit_with_room_for_the_least_value_default_is_valid() {
     let value_bytes = |limits: &str| {
         let (config, _) = parse(&format!("{GOOD}[limits]\n{limits}\n")).ok()?;
         let (printed, _) = parse(&print(&config, true)).unwrap();

@@ -93,7 +93,7 @@ pub enum Message {
         last: Index,
     },
     /// A copy of a heartbeat that overtakes the appends. It travels against the direction of the
-    /// follower's connection, where versions up to 0.2.0 ignore it.
+    /// follower's connection.
     #[serde(rename = "fh")]
     FastHeartbeat {
         /// The leader's term.
@@ -142,7 +142,7 @@ pub enum Message {
         /// The follower's term.
         term: Term,
     },
-    /// Lets a follower count a majority itself. Versions up to 0.2.0 cannot decode it.
+    /// Lets a follower count a majority itself.
     #[serde(rename = "sc")]
     Shortcut {
         /// The sender's term.
@@ -150,7 +150,7 @@ pub enum Message {
         /// What the sender reports or asks.
         step: Shortcut,
     },
-    /// Helps a leader choose its successor. Versions up to 0.2.0 cannot decode it.
+    /// Helps a leader choose its successor.
     #[serde(rename = "py")]
     Priority {
         /// The sender's term.

@@ -26,7 +26,7 @@ fn id(value: &Value) -> u64 {
 }
 
 #[tokio::test]
-async fn member_ids_differ_as_doubles_and_those_of_0_3_0_are_accepted() {
+async fn member_ids_differ_as_doubles_and_their_plain_form_is_accepted() {
     let cluster = steady::start("");
     let node = Gateway::at(cluster.endpoint(1));
     let members = node.ok("/cluster/member/list", &json!({}))["members"].take();

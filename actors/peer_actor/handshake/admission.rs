@@ -8,7 +8,7 @@ use quorate_protocol::types::{Member, StoreId};
 use super::refused;
 use crate::shared::node_status::NodeStatus;
 
-/// The header in which each side sends its store's number, or 0. Older versions ignore it.
+/// The header in which each side sends its store's number, or 0.
 pub const STORE_HEADER: &str = "x-quorate-store";
 
 /// Begins the payload of the ping by which a dialler sends a number that it has learned since.

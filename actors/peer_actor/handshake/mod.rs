@@ -23,7 +23,7 @@ pub use admission::{STORE_HEADER, admit, store_in, store_in_ping};
 pub use lost_disk::stop_if_fenced;
 pub use refusal::{Refusal, with_other_disk};
 
-/// The header in which a dialler sends [`Settings::restored_history`]. Older versions ignore it.
+/// The header in which a dialler sends [`Settings::restored_history`].
 pub const RESTORED_HEADER: &str = "x-quorate-restored-history";
 
 /// The header in which a dialler sends its [name](quorate_core::member_names).

@@ -13,7 +13,7 @@ use super::metadata_handle::{Metadata, Write};
 use crate::runtime::logging::Repeated;
 use crate::runtime::tasks;
 
-/// The header by which a dialling node says that it has no data. Older versions ignore it.
+/// The header by which a dialling node says that it has no data.
 pub const HEADER: &str = "x-quorate-first-start";
 /// Nodes that are started together find each other within this time, and log nothing about it.
 const QUIET: Duration = Duration::from_secs(1);

@@ -230,7 +230,7 @@ impl NodeStatus {
     }
 
     /// The store's number for entity tags and etcd's headers, which always need one. The cluster's
-    /// id is used until the store has a number, which it gets only once no member runs 0.1.0.
+    /// id is used until the store has a number, which its first leader gives it.
     pub fn store_or_stand_in(&self) -> StoreId {
         Some(self.store()).filter(|store| store.is_known()).unwrap_or(StoreId(self.cluster_id().0))
     }

@@ -43,7 +43,7 @@ make_quorates_images() {
 }
 
 install_the_released_chart() {
-    say "0.7.0's chart and image are installed"
+    say "the released chart and image are installed"
     use_namespace upgraded
     mkdir released
     git -C "$project" archive $released packaging | tar --extract --directory released

@@ -26,7 +26,7 @@ pub use store_identity::StoreNumber;
 pub struct Peer {
     /// Its disk.
     pub disk: Disk,
-    /// Its store's number. Versions up to 0.6.0 send none.
+    /// Its store's number, if it knows that.
     pub store: StoreId,
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Clusters founded with different member lists have different ids. One that was founded or restored
 //! a second time has the same id, but another store number. The disks that the nodes remember show
-//! which came first. They are also the only evidence among nodes of 0.6.0 that have applied nothing.
+//! which came first. They are also the only evidence among nodes that know no store's number.
 //!
 //! A blank node belongs to no store. Neither its report nor a failed handshake with it is evidence.
 

@@ -247,7 +247,7 @@ fn disk_nearly_full() -> Rejection {
 /// Adds the order's verdict to the other checks of a write.
 ///
 /// A write that is refused for lack of space blocks no later write, which may be the delete that
-/// makes room. But an older client resends the refused write, as does any client that missed the
+/// makes room. But a client may resend the refused write, for example if it has missed the
 /// refusal. So before a later write overtakes it, the leader proposes an entry that makes its id
 /// unusable. Without a session, [no client resends it](Failure::without_session).
 fn keep_order<H: Host>(

@@ -94,7 +94,7 @@ pub struct Bid {
     pub is_caught_up: bool,
     /// The voters that answered a probe within the last election timeout.
     pub reaches: Vec<NodeId>,
-    /// The follower's trouble. Older versions cannot decode a bid that has this field.
+    /// The follower's trouble.
     #[serde(default, skip_serializing_if = "Trouble::is_none")]
     pub trouble: Trouble,
 }

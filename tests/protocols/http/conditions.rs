@@ -96,7 +96,7 @@ async fn a_write_with_unknown_parameters_is_not_executed() {
     }
     assert_eq!((store.get("lock").0.as_str(), store.revision()), ("mine", before));
     assert_eq!(store.does("POST", "session", &[], "{}"), 200);
-    // As in 0.1.0, `lease=0` means no lease.
+    // `lease=0` means no lease.
     assert_eq!(store.does("PUT", "kv/lock?lease=0", &[], "mine"), 200);
     assert_eq!(
         store.does("GET", "kv/lock?revision=0&consistency=stale&min_revision=1", &[], ""),

@@ -40,7 +40,7 @@ impl Failure {
             && self.message.starts_with(OUT_OF_SPACE)
     }
 
-    /// Adapts this failure for a websocket without a session. Older clients resend a write after
+    /// Adapts this failure for a websocket without a session. A client may resend a write after
     /// `overloaded`, and without a session that write could be executed out of order.
     #[must_use]
     pub fn without_session(self) -> Self {

@@ -3,9 +3,9 @@
 //! No prefix covers just one of these: the counter `queue/mail` is a prefix of `queue/mail-payroll`,
 //! and `lock/mail/` is a prefix of the lock `mail/x`. A [`Grant`](crate::wire::client::Grant) has
 //! only prefixes, so a resource is written as one: `queue/mail/(only)`, filled with spaces to one
-//! byte more than any ordinary prefix may have. That form is safe with versions before 0.8.0:
+//! byte more than any ordinary prefix may have. That form is safe:
 //!
-//! * their nodes refuse to create it, so no old log contains it;
+//! * no stored log has an ordinary prefix of that length;
 //! * whoever takes it for an ordinary prefix sees a grant of keys that nobody uses.
 
 use bytes::Bytes;

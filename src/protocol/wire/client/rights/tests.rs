@@ -254,7 +254,7 @@ fn a_queue_is_granted_only_by_an_admin_that_has_all_of_it() {
 }
 
 #[test]
-fn a_resource_keeps_its_name_and_is_longer_than_any_prefix_of_an_old_version() {
+fn a_resource_keeps_its_name_and_is_longer_than_any_ordinary_prefix() {
     for name in ["a", "a ", "a/(only)", &"n".repeat(ResourceKind::NAME_BYTES)] {
         let stored = ResourceKind::Election.only(name).unwrap();
         assert_eq!(Resource::parse(&stored).unwrap().name(), name.as_bytes());
