@@ -37,11 +37,7 @@ impl Values {
         }
         let lost_before = state.read().history().lost_before();
         self.harmless_since.take_if(|at| lost_before.is_some() || at.elapsed() > HARMLESS_ALARM);
-        let stores_lost_value = state.read().history().stores_lost_value();
-        node_status.findings.update(|found| {
-            found.values = self.alarm(lost_before);
-            found.stores_lost_value = stores_lost_value;
-        });
+        node_status.findings.update(|found| found.values = self.alarm(lost_before));
     }
 
     fn alarm(&self, lost_before: Option<u64>) -> Option<String> {

@@ -30,9 +30,6 @@ pub struct Findings {
     pub damaged_segments: BTreeSet<String>,
     /// What is wrong with the files of large values.
     pub values: Option<String>,
-    /// Whether this node's snapshot would contain a lost value, which a follower of version 0.4.0
-    /// refuses. This can stay true after the alarm about values has ended.
-    pub stores_lost_value: bool,
     /// The node's memory limit, if that memory is nearly used up.
     pub low_memory_of: Option<u64>,
     /// Which tokens hold most of a resource.
@@ -69,8 +66,7 @@ impl Findings {
     #[must_use]
     pub fn trouble(&self, now: Moment, is_low_on_space: bool) -> Trouble {
         let has_bad_files =
-            [&self.restart, &self.values, &self.checkpoint].into_iter().any(Option::is_some)
-                || self.stores_lost_value;
+            [&self.restart, &self.values, &self.checkpoint].into_iter().any(Option::is_some);
         match (is_low_on_space, has_bad_files || self.was_slow_within(SLOW_TROUBLE, now)) {
             (true, _) => Trouble::Severe,
             (false, true) => Trouble::Minor,

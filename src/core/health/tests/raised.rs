@@ -123,7 +123,6 @@ fn bad_files_and_a_disk_that_was_slow_in_the_last_minute_are_minor_trouble() {
     for findings in [
         found(|it| it.restart = Some(String::new())),
         found(|it| it.values = Some(String::new())),
-        found(|it| it.stores_lost_value = true),
         slow_disk(),
     ] {
         assert_eq!(findings.trouble(Moment(59_999_999), false), Trouble::Minor);
