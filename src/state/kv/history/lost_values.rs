@@ -17,16 +17,6 @@ impl History {
         Some(lost).max(self.doubted_until).filter(|revision| *revision > self.oldest())
     }
 
-    /// Whether checkpoints and snapshots contain a lost value, which version 0.4.0 refuses. They
-    /// hold whole chunks, so this can stay true after [`lost_before`](Self::lost_before) is `None`
-    /// again.
-    #[must_use]
-    pub fn stores_lost_value(&self) -> bool {
-        let first = self.chunks.get(self.evicted).and_then(|chunk| chunk.changes.first());
-        let lost = self.findings.lost.load(Ordering::Relaxed);
-        self.is_shared && first.is_some_and(|change| change.revision <= lost)
-    }
-
     /// Shortens the readable history after a value of `revision` could not be read. Returns the
     /// revision of the newest change whose replaced value is lost, or 0.
     pub(crate) fn note_loss(&self, revision: u64) -> u64 {

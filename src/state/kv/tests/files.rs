@@ -65,7 +65,6 @@ fn a_checkpoint_writes_each_value_once_and_a_snapshots_values_go_straight_to_fil
         [ErrorCode::Overloaded, ErrorCode::Compacted].map(Some)
     );
     assert_eq!([&state, &received].map(|it| it.history().lost_before()), [None, Some(3)]);
-    assert_eq!([&state, &received].map(|it| it.history().stores_lost_value()), [false, true]);
 }
 
 #[test]

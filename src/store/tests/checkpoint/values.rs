@@ -243,15 +243,14 @@ fn a_new_file_does_not_take_the_number_of_a_missing_one() {
 }
 
 #[test]
-fn a_lost_value_is_stored_until_its_chunk_is_evicted() {
+fn a_compaction_ends_the_loss_of_a_value_also_before_its_chunk_is_evicted() {
     let dir = without_its_only_file();
     let mut state = open(dir.path()).unwrap().1.unwrap();
-    for (puts, is_stored) in [(0, true), (1, true), (256, false)] {
+    for puts in [0, 1, 256] {
         (0..puts).for_each(|_| put_alike(&mut state, 1, 1));
         let revision = state.revision();
         write(&mut state, 0, 0, WriteOp::Compact { revision });
-        assert_eq!(state.history().lost_before(), None);
-        assert_eq!(state.history().stores_lost_value(), is_stored, "after {puts} puts");
+        assert_eq!(state.history().lost_before(), None, "after {puts} puts");
     }
 }
 
