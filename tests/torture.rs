@@ -68,8 +68,7 @@ catch_up_bytes = 1_048_576
 ";
 
 /// Generated plans run with four client threads and stored plans with one, unless
-/// `QUORATE_TORTURE_THREADS` gives a number. With 0 the setting is left out, as older builds
-/// require.
+/// `QUORATE_TORTURE_THREADS` gives a number. With 0 the setting is left out.
 fn settings(threads: u64) -> String {
     let asked = std::env::var("QUORATE_TORTURE_THREADS").ok().map(|asked| asked.parse().unwrap());
     match asked.unwrap_or(threads) {

@@ -202,8 +202,7 @@ pub enum Relay {
     Unreachable(NodeId),
     /// Whenever the follower can.
     Always,
-    /// Never: the client only wants signs of life. This is sent as `signs`, which nodes up to 0.4.0
-    /// ignore.
+    /// Never: the client only wants signs of life. This is sent as `signs`.
     Never,
 }
 
