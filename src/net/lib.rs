@@ -5,7 +5,8 @@
 //! failed, which takes two minutes if packets are dropped (tcp(7), `tcp_syn_retries`). [`connect`]
 //! therefore tries them concurrently.
 //!
-//! [`tls`] encrypts connections and authenticates the other end.
+//! [`tls`] encrypts connections and authenticates the other end. [`text`] reads its files, and every
+//! other text file.
 
 use std::io;
 use std::net::SocketAddr;
@@ -20,6 +21,7 @@ pub mod https;
 pub mod retry;
 pub mod secrets;
 mod stream;
+pub mod text;
 pub mod tls;
 
 pub use address::{EndpointUrl, address_of, endpoint_of, without_path};
