@@ -4,14 +4,13 @@
 //! warning (RFC 7517 §5). No error quotes the file, which may hold a secret by mistake.
 
 use std::fs::File;
-use std::io::Read;
 use std::path::Path;
 use std::sync::Arc;
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use quorate_net::secrets;
 use quorate_net::tls::pem;
+use quorate_net::{secrets, text};
 use serde_json::Value;
 use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo, X509Certificate};
 
@@ -23,6 +22,8 @@ const LONGEST_BYTES: u64 = 1 << 20;
 /// This bounds the work for a JWT, which may have to be tried with every key.
 const MOST_KEYS: usize = 100;
 const PRIVATE: &str = "holds a private or shared key: give the nodes only public keys";
+const OTHER_FORMAT: &str = "is neither a JWK set, nor PEM with a public key or a certificate. \
+    Convert DER with `openssl pkey -pubin -inform DER -in FILE`";
 
 /// One key of the file, or why it cannot be used.
 type Entry = Result<PublicKey, &'static str>;
@@ -50,22 +51,18 @@ impl KeyFile {
         if path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
             return Err(format!("{name} is not a regular file"));
         }
-        let mut bytes = Vec::new();
-        File::open(path)
-            .and_then(|file| file.take(LONGEST_BYTES).read_to_end(&mut bytes))
-            .map_err(|error| format!("{name}: {error}"))?;
-        if bytes.len() as u64 == LONGEST_BYTES {
-            return Err(format!("{name} is too long for a file of keys"));
-        }
+        let bytes = File::open(path).and_then(|file| text::read_unchecked(file, LONGEST_BYTES));
+        let bytes = bytes.map_err(|error| format!("{name}: {error}"))?;
         Self::parse(&bytes, rsa).map_err(|cause| format!("{name} {cause}"))
     }
 
     fn parse(bytes: &[u8], rsa: Algorithm) -> Result<Self, String> {
-        // Without its zero bytes and its byte order mark, UTF-16 of ASCII letters is ASCII.
-        let text = String::from_utf8_lossy(bytes).replace('\0', "");
-        let text = text.trim_start_matches(['\u{feff}', '\u{fffd}']).trim();
-        let is_json = text.starts_with(['{', '[']);
-        let entries = if is_json { of_json(text, rsa)? } else { of_pem(text, rsa)? };
+        let entries = match bytes.trim_ascii() {
+            [] => return Err("is empty".to_owned()),
+            [b'{' | b'[', ..] => of_json(bytes, rsa)?,
+            // The remarks between sections may have any encoding. Inside one, only base64 passes.
+            _ => of_pem(&String::from_utf8_lossy(bytes), rsa)?,
+        };
         if entries.len() > MOST_KEYS {
             return Err(format!("has more than {MOST_KEYS} keys"));
         }
@@ -94,11 +91,11 @@ impl KeyFile {
     }
 }
 
-fn of_pem(text: &str, rsa: Algorithm) -> Result<Vec<Entry>, &'static str> {
+fn of_pem(text: &str, rsa: Algorithm) -> Result<Vec<Entry>, String> {
     if text.contains("PRIVATE KEY") {
-        return Err(PRIVATE);
+        return Err(PRIVATE.to_owned());
     }
-    let key = |(label, der): (String, Vec<u8>)| match label.as_str() {
+    let key = |label: &str, der: Vec<u8>| match label {
         "CERTIFICATE" | "X509 CERTIFICATE" => {
             let (_, certificate) = X509Certificate::from_der(&der).map_err(|_| DAMAGED)?;
             PublicKey::of_info(certificate.public_key(), rsa)
@@ -110,31 +107,17 @@ fn of_pem(text: &str, rsa: Algorithm) -> Result<Vec<Entry>, &'static str> {
         "RSA PUBLIC KEY" => PublicKey::new(Family::Rsa, der, rsa, None),
         _ => Err("it is neither a public key nor a certificate"),
     };
-    let entries: Vec<Entry> = pem::decode(text)?.into_iter().map(key).collect();
-    if entries.is_empty() { Err(other_format(text)) } else { Ok(entries) }
-}
-
-fn other_format(text: &str) -> &'static str {
-    match text {
-        "" => "is empty",
-        _ if text.starts_with("LS0tLS1") || text.starts_with("eyJrZXlz") => {
-            "is encoded in base64 once more: decode it with `base64 -d`"
-        }
-        _ if text.starts_with("eyJ") => "holds a JWT: it needs the keys of the JWT's issuer",
-        _ if text.starts_with("ssh-") || text.starts_with("ecdsa-") => {
-            "holds an OpenSSH key: convert it with `ssh-keygen -e -m PKCS8 -f FILE`"
-        }
-        _ if text.starts_with('0') && text.contains(['\u{2}', '\u{6}']) => {
-            "is DER: convert it to PEM with `openssl pkey -pubin -inform DER -in FILE`"
-        }
-        _ => "is neither a JWK set, nor PEM with a public key or a certificate",
+    let sections = pem::sections(text)?;
+    if sections.is_empty() {
+        return Err(OTHER_FORMAT.to_owned());
     }
+    sections.iter().map(|section| Ok(key(section.label, section.der()?))).collect()
 }
 
-fn of_json(text: &str, rsa: Algorithm) -> Result<Vec<Entry>, String> {
+fn of_json(text: &[u8], rsa: Algorithm) -> Result<Vec<Entry>, String> {
     // The errors of the syntax name a place, and quote nothing.
     let json: Value =
-        serde_json::from_str(text).map_err(|error| format!("is not valid JSON: {error}"))?;
+        serde_json::from_slice(text).map_err(|error| format!("is not valid JSON: {error}"))?;
     let keys = match json.get("keys").unwrap_or(&json) {
         Value::Array(keys) => &keys[..],
         key if key.get("kty").is_some() => std::slice::from_ref(key),

@@ -1,14 +1,15 @@
 //! What a keyring demands beyond a trusted CA: versions, cipher suites, names, and no revocation.
 
 use std::collections::BTreeSet;
-use std::io::Read;
+use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
+use rustls::pki_types::CertificateDer;
 
 use super::certificate::{common_name, names_host, serial};
+use super::pem::{self, Section};
+use crate::text;
 
 const LIST_BYTES: u64 = 64 << 20;
 
@@ -83,20 +84,12 @@ impl Rules {
 /// cannot read the version 1 lists that OpenSSL writes.
 pub(super) fn read_revoked(file: &Path) -> Result<Revoked, String> {
     let name = file.display();
-    let mut bytes = Vec::new();
-    let read = std::fs::File::open(file).and_then(|it| it.take(LIST_BYTES).read_to_end(&mut bytes));
-    read.map_err(|error| format!("{name}: {error}"))?;
+    let bytes = File::open(file).and_then(|file| text::read_unchecked(file, LIST_BYTES));
+    let bytes = bytes.map_err(|error| format!("{name}: {error}"))?;
     let unreadable = || format!("{name} is not a revocation list in PEM or DER");
-    let text = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&bytes);
-    let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(text).collect();
-    let mut lists = lists.map_err(|_| unreadable())?;
-    // A list whose first line is damaged would be skipped, and its certificates admitted.
-    let ends = text.windows(8).filter(|it| it == b"X509 CRL").count();
-    if ends != 2 * lists.len() {
-        return Err(unreadable());
-    }
+    let mut lists = lists_in_pem(&bytes).map_err(|why| format!("{}: it {why}", unreadable()))?;
     if lists.is_empty() {
-        lists.push(bytes.into());
+        lists.push(bytes);
     }
     let mut revoked = Revoked::new();
     for list in &lists {
@@ -104,4 +97,16 @@ pub(super) fn read_revoked(file: &Path) -> Result<Revoked, String> {
         revoked.extend(list.iter_revoked_certificates().map(|it| it.serial().to_bytes_be()));
     }
     Ok(revoked)
+}
+
+fn lists_in_pem(bytes: &[u8]) -> Result<Vec<Vec<u8>>, String> {
+    let text = String::from_utf8_lossy(bytes);
+    let sections = pem::sections(&text)?;
+    let lists = sections.iter().filter(|section| section.label == "X509 CRL");
+    let lists: Vec<_> = lists.map(Section::der).collect::<Result<_, _>>()?;
+    // A list that is skipped, even as a comment, would admit its certificates.
+    if text.matches("X509 CRL").count() != 2 * lists.len() {
+        return Err("has a list whose BEGIN line is damaged".to_owned());
+    }
+    Ok(lists)
 }

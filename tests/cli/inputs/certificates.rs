@@ -22,13 +22,41 @@ fn every_section_counts_however_the_file_was_saved() {
     for (text, content) in [(two_cas, Content::Certificates), (key, Content::Key)] {
         let expected = read(&text, content).unwrap();
         assert_eq!(expected, text);
-        for line_end in ["\r\n", "\r", "\\n", "\\r\\n", " ", "", "\n    "] {
-            let saved = format!("\u{feff}\"{}\"", text.replace('\n', line_end));
-            assert_eq!(read(&saved, content).unwrap(), expected, "{line_end:?}");
+        for line_end in ["\r\n", "\r", " \n\n"] {
+            let saved = format!("\u{feff}{}", text.replace('\n', line_end));
             let utf16: Vec<u8> = saved.encode_utf16().flat_map(u16::to_le_bytes).collect();
-            assert_eq!(read(utf16, content).unwrap(), expected, "{line_end:?}");
+            for bytes in [saved.into_bytes(), utf16] {
+                let words = read(bytes, content).unwrap();
+                assert!(words.split_whitespace().eq(text.split_whitespace()), "{line_end:?}");
+            }
         }
+        assert_eq!(read([b"Name: Zo\xeb\n", text.as_bytes()].concat(), content).unwrap(), text);
     }
+}
+
+#[test]
+fn a_section_that_has_lost_its_form_is_refused_by_its_line_and_not_quoted() {
+    let good = generate().cert.pem();
+    let key = generate().signing_key.serialize_pem();
+    let place = format!("line {}:", good.lines().count() + 1);
+    for changed in [
+        key.replace('\n', "\\n"),
+        key.replace('\n', " "),
+        format!("KEY=\"{key}\""),
+        format!("  {key}"),
+        format!("\u{feff}{key}"),
+        key.replace("-----", "—–"),
+    ] {
+        let said = read(format!("{good}{changed}"), Content::Key).unwrap_err();
+        assert!(said.contains(&place) && !said.contains(&key[30..50]), "{said}");
+    }
+}
+
+#[test]
+fn the_certificates_of_a_file_never_include_its_key() {
+    let made = generate();
+    let both = made.signing_key.serialize_pem() + &made.cert.pem();
+    assert_eq!(read(both, Content::Certificates).unwrap(), made.cert.pem());
 }
 
 #[test]
@@ -45,19 +73,23 @@ fn a_file_that_cannot_be_used_is_refused_by_its_cause() {
     let key = made.signing_key.serialize_pem();
     for (text, cause) in [
         (String::new(), "is empty"),
-        (key.clone(), "swapped"),
-        (format!("{}{good}", &good[..200]), "cut short"),
+        (key.clone(), "a section PRIVATE KEY"),
+        (format!("{}\n{good}", &good[..200]), "cut short"),
+        (format!("{}{good}", &good[..200]), "a line of its own"),
         (format!("{good}{}", &good[200..]), "cut short"),
-        (good.replace("-----", "—–") + &good, "dashes"),
-        (good.replace(good.lines().nth(2).unwrap(), ""), "lines are missing"),
-        (good.replace("CERTIFICATE", "CERTIFICATE REQUEST"), "request"),
+        (good.replace("-----", "—–") + &good, "five hyphens"),
+        (good.replace(good.lines().nth(2).unwrap(), ""), "lacks some lines"),
+        (good.replace("CERTIFICATE", "CERTIFICATE REQUEST"), "REQUEST"),
         (good.replace("CERTIFICATE", "TRUSTED CERTIFICATE") + &good, "openssl x509"),
-        (made.signing_key.public_key_pem(), "public key"),
+        (made.signing_key.public_key_pem(), "PUBLIC KEY"),
     ] {
         let said = read(text, Content::Certificates).unwrap_err();
         assert!(said.contains(cause), "{cause}: {said}");
     }
-    assert!(read(made.cert.der(), Content::Certificates).unwrap_err().contains("is DER"));
+    for pem in ["", &good] {
+        let said = read([pem.as_bytes(), made.cert.der()].concat(), Content::Certificates);
+        assert!(said.unwrap_err().contains("openssl x509 -inform DER"));
+    }
     let encrypted = key.replace("PRIVATE", "ENCRYPTED PRIVATE");
     assert!(read(encrypted, Content::Key).unwrap_err().contains("encrypted"));
 }
