@@ -4,7 +4,11 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 
+use configparser::ini::Ini;
+use quorate_net::text;
 use ureq::Proxy;
+
+const FILE_BYTES: u64 = 16 << 20;
 
 /// The keys of a section. A key that is indented under `s3 =` is named `s3.KEY`.
 #[derive(Default)]
@@ -15,6 +19,28 @@ impl Section {
     pub(super) fn word(&self, key: &str) -> Option<&str> {
         let word = self.0.get(key)?.split_whitespace().next()?.trim_matches('"');
         Some(word).filter(|word| !word.is_empty())
+    }
+
+    /// Adds a key. As in AWS's own parser, the lines that are indented under it are part of `value`.
+    fn add(&mut self, key: &str, value: &str) {
+        let (own, indented) = value.split_once('\n').unwrap_or((value, ""));
+        let has_value = self.insert(key, own);
+        for (inner, value) in indented.lines().filter_map(|line| line.split_once(['=', ':'])) {
+            self.insert(
+                &if has_value { inner.to_owned() } else { format!("{key}.{inner}") },
+                value,
+            );
+        }
+    }
+
+    /// Returns whether the value is more than a comment.
+    fn insert(&mut self, key: &str, value: &str) -> bool {
+        let value = value.trim();
+        let has_value = !value.is_empty() && !value.starts_with(['#', ';']);
+        if has_value {
+            self.0.insert(key.trim().to_ascii_lowercase(), value.to_owned());
+        }
+        has_value
     }
 }
 
@@ -83,11 +109,10 @@ impl Settings<'_> {
         let named = self.environment.variable(&[variable]);
         let usual = format!("~/.aws/{name}");
         let path = self.environment.path(named.unwrap_or(&usual));
-        match std::fs::read(&path) {
-            Ok(bytes) => {
-                if let Some((line, why)) = self.parse(&String::from_utf8_lossy(&bytes)) {
-                    self.unread =
-                        Some(format!("line {line} of {} is not valid ({why})", path.display()));
+        match text::read_file(&path, FILE_BYTES) {
+            Ok(text) => {
+                if let Err(why) = self.parse(&text) {
+                    self.unread = Some(format!("{} is not valid ({why})", path.display()));
                 }
             }
             Err(error) => {
@@ -104,53 +129,35 @@ impl Settings<'_> {
         Ok(())
     }
 
-    /// Returns the number of the first line that is not valid, and the reason.
-    fn parse(&mut self, text: &str) -> Option<(usize, &'static str)> {
-        let mut section = None;
-        let mut parent: Option<(String, usize)> = None;
-        let mut first_invalid = None;
-        for (whole, number) in text.trim_start_matches('\u{feff}').lines().zip(1..) {
-            let line = whole.trim();
-            let indent = whole.len() - whole.trim_start().len();
-            if line.is_empty() || line.starts_with(['#', ';']) {
+    /// Adds the sections of a file. A line may hold a secret, so the error quotes none.
+    fn parse(&mut self, text: &str) -> Result<(), String> {
+        let mut syntax = Ini::new_cs().defaults();
+        syntax.multiline = true;
+        // The command in `credential_process` may have comment signs.
+        syntax.enable_inline_comments = false;
+        syntax.default_section = String::new();
+        let sections = BTreeMap::from_iter(Ini::new_from_defaults(syntax).read(text.to_owned())?);
+        let mut outcome = Ok(());
+        for (name, keys) in sections {
+            if name.is_empty() {
+                outcome = Err("its keys need a section such as [default] above them".to_owned());
                 continue;
             }
-            if let Some((name, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
-                let name = Vec::from_iter(name.split_whitespace()).join(" ").replace('"', "");
-                let name = name.strip_prefix("profile ").unwrap_or(&name).to_owned();
-                section = Some(self.sections.entry(name).or_default());
-                parent = None;
-            } else if let Some(((key, value), keys)) =
-                line.split_once(['=', ':']).zip(section.as_mut())
-            {
-                let key = key.trim().to_ascii_lowercase();
-                let value = value.trim();
-                parent = parent.filter(|(_, outer)| indent > *outer);
-                if value.is_empty() || value.starts_with(['#', ';']) {
-                    parent.get_or_insert((key, indent));
-                } else if let Some((parent, _)) = &parent {
-                    keys.0.insert(format!("{parent}.{key}"), value.to_owned());
-                } else {
-                    keys.0.insert(key, value.to_owned());
+            let name = Vec::from_iter(name.split_whitespace()).join(" ").replace('"', "");
+            let name = name.strip_prefix("profile ").unwrap_or(&name).to_owned();
+            let section = self.sections.entry(name).or_default();
+            for (key, value) in BTreeMap::from_iter(keys) {
+                let value = value.as_deref();
+                let indented = value.unwrap_or_default().lines().skip(1);
+                let mut lines = indented.chain(value.is_none().then_some(key.as_str()));
+                if let Some(wrong) = lines.find(|it| !it.is_empty() && !it.contains(['=', ':'])) {
+                    let above = text.lines().take_while(|line| line.trim() != wrong).count();
+                    outcome = Err(format!("line {} has no =", above + 1));
                 }
-            } else {
-                first_invalid.get_or_insert((number, flaw(line)));
+                section.add(&key, value.unwrap_or_default());
             }
         }
-        first_invalid
-    }
-}
-
-/// Why a line is not valid. It may hold a secret, so it is not quoted.
-fn flaw(line: &str) -> &'static str {
-    if line.contains(['\0', char::REPLACEMENT_CHARACTER]) {
-        "the file is not UTF-8"
-    } else if line.starts_with('[') {
-        "it has no closing ]"
-    } else if line.contains(['=', ':']) {
-        "it needs a section such as [default] above it"
-    } else {
-        "it has no ="
+        outcome
     }
 }
 

@@ -42,7 +42,7 @@ impl StsRole {
         match &self.proof {
             Proof::TokenFile(path) => {
                 // The kind `NotFound` would mean that a file of the archive is missing.
-                let token = std::fs::read_to_string(path).map_err(|error| {
+                let token = quorate_net::text::read_file(path, 1 << 20).map_err(|error| {
                     io::Error::other(format!("cannot read {}: {error}", path.display()))
                 })?;
                 let sent = encoded(token.trim());

@@ -103,7 +103,7 @@ fn missing_credentials_are_refused_with_the_setting_at_fault() {
         ("AWS_PROFILE=prd", "[prod]", "the profile prd is missing"),
         ("", "[prod]", "the profile default is missing"),
         ("", "aws_access_key_id = hidden", "a section such as [default]"),
-        ("", "[default", "no closing ]"),
+        ("", "[default", "no closing bracket"),
         ("", "[\0d\0", "not UTF-8"),
         ("", "[default]\naws_access_key_id hidden", "has no ="),
         ("", "[default]\naws_access_key_id = hidden", "has no aws_secret_access_key"),
