@@ -27,6 +27,15 @@ impl Error {
     pub fn file(path: &str, error: &io::Error) -> Self {
         Self::new(Cause::File, format!("cannot read or write {path}: {error}"))
     }
+
+    /// A text file cannot be read. If it is not text, that is the caller's mistake.
+    #[must_use]
+    pub fn text_file(path: &str, error: &io::Error) -> Self {
+        if error.kind() == io::ErrorKind::InvalidData {
+            return Self::usage(format!("{path}: {error}"));
+        }
+        Self::file(path, error)
+    }
 }
 
 /// The kinds of [`Error`].

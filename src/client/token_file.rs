@@ -1,14 +1,12 @@
 //! A token that is read from a file, and may be replaced while the program runs. A new token takes
 //! the place of the old one only once a node has accepted it.
 
-use std::fs::File;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_net::secrets;
 use quorate_net::tls::Security;
+use quorate_net::{secrets, text};
 use quorate_protocol::wire::client::{ErrorCode, Hello};
 use quorate_sync::Mutex;
 
@@ -138,9 +136,7 @@ fn read(path: &Path) -> Result<String, String> {
     if path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
         return Err(unusable("it is not a regular file"));
     }
-    let mut text = String::new();
-    File::open(path)
-        .and_then(|file| file.take(LONGEST_BYTES).read_to_string(&mut text))
-        .map_err(|error| unusable(&error.to_string()))?;
+    let text =
+        text::read_file(path, LONGEST_BYTES).map_err(|error| unusable(&error.to_string()))?;
     secrets::token_of_file(&text).map(str::to_owned).map_err(unusable)
 }

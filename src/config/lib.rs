@@ -29,7 +29,6 @@ mod hosts;
 mod jwt;
 pub mod keys;
 pub mod multi_machine;
-mod odd_spaces;
 mod print;
 mod raw_config;
 mod secrets;
@@ -307,11 +306,6 @@ impl Config {
         if let Some(problem) = source.unquotable() {
             return Err(ConfigErrors { file: name.to_owned(), problems: vec![problem] });
         }
-        // Each of these causes several misleading problems, so they are reported alone.
-        let problems = odd_spaces::problems(&source);
-        if !problems.is_empty() {
-            return Err(ConfigErrors { file: name.to_owned(), problems });
-        }
         let mut read = RawConfig::default();
         read.file(&source);
         read.environment(env);
@@ -407,14 +401,16 @@ impl Config {
     }
 }
 
+/// The most bytes of a configuration file.
+const FILE_BYTES: u64 = 16 << 20;
+
 /// Reads a configuration file.
 ///
 /// # Errors
-/// If the file cannot be read, or is not UTF-8.
+/// If the file cannot be read, or is not text.
 pub fn read_text(path: &Path) -> Result<String, ConfigErrors> {
     let name = path.display().to_string();
-    let bytes = std::fs::read(path).map_err(|error| unreadable(&name, &error))?;
-    String::from_utf8(bytes).map_err(|error| not_utf8(&name, &error))
+    quorate_net::text::read_file(path, FILE_BYTES).map_err(|error| unreadable(&name, &error))
 }
 
 /// The values that were set, and the defaults of the others.
@@ -461,19 +457,11 @@ fn default_integer(name: &str) -> u64 {
     }
 }
 
-/// The error for a file in another encoding. It points to the first line with invalid UTF-8.
-fn not_utf8(name: &str, error: &std::string::FromUtf8Error) -> ConfigErrors {
-    let before = error.as_bytes().get(..error.utf8_error().valid_up_to()).unwrap_or_default();
-    let line = 1 + before.iter().filter(|byte| **byte == b'\n').count();
-    let help = "save the file as UTF-8";
-    let problem = diagnostics::Problem::new(format!("{name}:{line}"), "is not UTF-8", Some(help));
-    ConfigErrors { file: name.to_owned(), problems: vec![problem] }
-}
-
 fn unreadable(name: &str, error: &std::io::Error) -> ConfigErrors {
     let what = format!("cannot be read: {error}");
     let help = "run where config.toml is, put it in /etc/quorate, or name another file with \
                 --config FILE. `quorate config init` writes a new one";
-    let problem = diagnostics::Problem::new(name.to_owned(), &what, Some(help));
+    let help = (error.kind() != std::io::ErrorKind::InvalidData).then_some(help);
+    let problem = diagnostics::Problem::new(name.to_owned(), &what, help);
     ConfigErrors { file: name.to_owned(), problems: vec![problem] }
 }

@@ -8,7 +8,7 @@ use quorate_net::secrets::is_base64;
 const SHORTEST_BYTES: usize = 32;
 pub(super) const HIDDEN: &str = "<not shown>";
 
-/// Reads `cluster.secret_file`.
+/// Reads `cluster.secret_file`. The secret may be any bytes, so it is not decoded as text.
 pub(super) fn read(path: &Path) -> Result<Vec<u8>, String> {
     let secret = std::fs::read(path).map_err(|error| format!("cannot be read: {error}"))?;
     let secret = secret.trim_ascii().to_vec();

@@ -53,7 +53,7 @@ pub fn find_token(text: &str) -> Option<Range<usize>> {
 /// # Errors
 /// If the text does not hold exactly one token.
 pub fn token_of_file(text: &str) -> Result<&str, &'static str> {
-    let text = text.trim_start_matches('\u{feff}').trim();
+    let text = text.trim();
     // The token may be in quotes, in NAME=TOKEN, or in the JSON that `token create --json` prints.
     if let Some(token) = find_token(text)
         && !text.starts_with("qt_")

@@ -24,6 +24,10 @@ impl Error {
     pub(crate) fn file(path: &str, error: &io::Error) -> Self {
         Self::new(Cause::File, format!("cannot read or write {path}: {error}"))
     }
+
+    pub(crate) fn text_file(path: &str, error: &io::Error) -> Self {
+        quorate_backup::Error::text_file(path, error).into()
+    }
 }
 
 /// The kinds of [`Error`].

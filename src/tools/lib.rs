@@ -17,6 +17,7 @@ pub mod files;
 mod frontend;
 pub mod grpc;
 pub mod http;
+pub mod json_stream;
 pub mod migrate;
 pub mod offline;
 pub mod playground;

@@ -57,13 +57,6 @@ pub fn shell_word(word: &str) -> String {
     }
 }
 
-/// Detects UTF-16 by its byte order mark, or by the zero in every second byte of ASCII text.
-pub fn is_utf16(head: &[u8]) -> bool {
-    let zeros = |first: usize| head.iter().skip(first).step_by(2).all(|byte| *byte == 0);
-    let marked = head.starts_with(b"\xff\xfe") || head.starts_with(b"\xfe\xff");
-    marked || (head.len() >= 4 && (zeros(0) || zeros(1)))
-}
-
 /// Parses a duration into milliseconds: `10s`, `1h30m`, `1d`, `250ms` or `250`.
 ///
 /// # Errors

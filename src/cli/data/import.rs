@@ -16,7 +16,7 @@ use crate::cli::args::{CellArgs, Common, ImportArgs, VerifyArgs};
 use crate::cli::data::read_ahead::{self, BufferedRecord};
 use crate::cli::shared::connect::{builder, copy_target};
 use crate::cli::shared::output::{Failed, exit, print_line};
-use crate::cli::shared::records::{Cells, Record, Records};
+use crate::cli::shared::records::{Cells, Found, Record, Records, without_at};
 
 /// A progress bar on stderr, or a spinner if the total is unknown. Only shown on a terminal.
 fn bar(total: Option<u64>, quiet: bool) -> ProgressBar {
@@ -93,14 +93,12 @@ fn open(file: &str, cells: CellArgs) -> Result<Records, Failed> {
 /// Validates a whole file before anything is written, so that a bad record does not leave a partial
 /// import. Pipes are skipped, because they can be read only once. Returns the file's revision in etcd.
 async fn validate_file(file: &str, cells: CellArgs, limits: Limits) -> Result<u64, Failed> {
-    if !std::fs::metadata(file).is_ok_and(|metadata| metadata.is_file()) {
+    if !std::fs::metadata(without_at(file)).is_ok_and(|metadata| metadata.is_file()) {
         return Ok(0);
     }
-    let mut records = open(file, cells)?.silent().within(limits);
+    let records = open(file, cells)?.silent().within(limits);
     // Read on another thread to keep the session alive.
-    let read = tokio::task::spawn_blocking(move || {
-        records.find_map(Result::err).map_or_else(|| Ok(records.etcd_revision()), Err)
-    });
+    let read = tokio::task::spawn_blocking(move || records.for_each(&mut |_| Ok(())));
     let read = read.await.unwrap_or_else(|error| Err(Failed::file("the records", &error.into())));
     read.map_err(|failed| {
         let message = format!("{}. Nothing was written", failed.message);
@@ -282,12 +280,11 @@ impl Findings {
 /// Exit code 1 if a key is missing or differs.
 pub async fn verify(common: &Common, args: &VerifyArgs) -> Result<(), Failed> {
     let mut expected: BTreeMap<Bytes, (Bytes, u64)> = BTreeMap::new();
-    let mut records = open(&args.file, args.cells)?;
-    for record in records.by_ref() {
-        let record = record?;
+    open(&args.file, args.cells)?.for_each(&mut |Found { record, .. }| {
         let slot = expected.entry(record.key).or_default();
         *slot = (record.value, slot.1 + 1);
-    }
+        Ok(())
+    })?;
     let client =
         builder(common)?.sessionless(true).window(args.outstanding.max(1) as u64).connect().await?;
     let total = expected.len() as u64;

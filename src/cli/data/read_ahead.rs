@@ -6,8 +6,8 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
-use crate::cli::shared::output::Failed;
-use crate::cli::shared::records::{Record, Records};
+use crate::cli::shared::output::{Failed, exit};
+use crate::cli::shared::records::{Found, Record, Records};
 
 /// The most bytes of records that are read but not yet acknowledged. A single larger record is
 /// allowed when the buffer is otherwise empty.
@@ -21,7 +21,7 @@ pub(super) struct BufferedRecord {
     pub(super) record: Record,
     /// The offset in the input just after this record.
     pub(super) read: u64,
-    /// See [`Records::etcd_revision`].
+    /// See [`Found::etcd_revision`].
     pub(super) etcd_revision: u64,
     _room: OwnedSemaphorePermit,
 }
@@ -33,26 +33,19 @@ pub(super) type RecordReceiver = mpsc::UnboundedReceiver<Result<BufferedRecord, 
 ///
 /// # Panics
 /// Outside of a runtime, or when no thread can be started.
-pub(super) fn read(mut records: Records) -> RecordReceiver {
+pub(super) fn read(records: Records) -> RecordReceiver {
     let (sender, incoming) = mpsc::unbounded_channel();
     let room = Arc::new(Semaphore::new(MOST_BYTES));
     let runtime = Handle::current();
     let reading = move || {
-        while let Some(record) = records.next() {
-            let held = record.map(|record| {
-                let bytes = record.key.len() + record.value.len() + OVERHEAD_BYTES;
-                let read = records.read;
-                BufferedRecord {
-                    record,
-                    read,
-                    etcd_revision: records.etcd_revision(),
-                    _room: take(&room, &runtime, bytes.min(MOST_BYTES)),
-                }
-            });
-            let wrong = held.is_err();
-            if sender.send(held).is_err() || wrong {
-                break;
-            }
+        let ended = records.for_each(&mut |Found { record, read, etcd_revision }| {
+            let bytes = record.key.len() + record.value.len() + OVERHEAD_BYTES;
+            let _room = take(&room, &runtime, bytes.min(MOST_BYTES));
+            let sent = sender.send(Ok(BufferedRecord { record, read, etcd_revision, _room }));
+            sent.map_err(|_| Failed::silent(exit::INTERNAL))
+        });
+        if let Err(failed) = ended {
+            let _ = sender.send(Err(failed));
         }
     };
     std::thread::Builder::new().name("records".into()).spawn(reading).expect("a thread can start");

@@ -5,11 +5,10 @@ use std::path::Path;
 
 use quorate_client::Security;
 use quorate_etcd::messages::AuthenticateRequest;
+use quorate_net::text;
 use quorate_net::tls::Pair;
-use quorate_tools::files::read_bounded;
 use quorate_tools::grpc::Login;
 use quorate_tools::migrate::Migration;
-use quorate_tools::text::is_utf16;
 use quorate_tools::{Cause, Error};
 use serde_json::json;
 
@@ -83,13 +82,11 @@ fn login(args: &MigrateArgs) -> Result<Login, Failed> {
     Ok(Login::Password(AuthenticateRequest { name: name.to_owned(), password }))
 }
 
-/// Drops what an editor adds: a byte order mark, and line ends after the password.
+/// Drops the line ends that an editor adds after the password.
 fn password_in(file: &Path) -> Result<String, Failed> {
     let name = file.to_string_lossy();
-    let read = std::fs::File::open(file).and_then(|file| read_bounded(file, 64 << 10));
-    let bytes = read.map_err(|error| Failed::file(&name, &error))?;
-    let text = str::from_utf8(&bytes).ok().filter(|_| !is_utf16(&bytes));
-    let password = text.map(|it| it.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']));
+    let text = text::read_file(file, 64 << 10).map_err(|error| Failed::text_file(&name, &error))?;
+    let password = Some(text.trim_end_matches(['\r', '\n']));
     let password = password.filter(|it| !it.is_empty() && !it.contains('\n')).map(str::to_owned);
-    password.ok_or_else(|| Failed::usage(format!("{name} must be one line of UTF-8: the password")))
+    password.ok_or_else(|| Failed::usage(format!("{name} must be one line: the password")))
 }

@@ -104,6 +104,12 @@ impl Failed {
         Self::new(exit::DISK, "file", format!("cannot read or write {path}: {error}"))
     }
 
+    /// A text file cannot be read. If it is not text, that is the caller's mistake.
+    #[must_use]
+    pub fn text_file(path: &str, error: &io::Error) -> Self {
+        quorate_backup::Error::text_file(path, error).into()
+    }
+
     /// A failure that only sets the exit code.
     #[must_use]
     pub fn silent(exit: i32) -> Self {

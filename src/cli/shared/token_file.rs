@@ -1,11 +1,9 @@
 //! Reads a token from its file, and writes a new one where only its owner can read it.
 
-use std::fs::File;
-use std::io::{Read, Write};
+use std::io::Write;
 use std::path::Path;
 
-use quorate_net::secrets;
-use quorate_tools::text::is_utf16;
+use quorate_net::{secrets, text};
 use quorate_tools::text::shell_word;
 use serde_json::json;
 
@@ -23,28 +21,16 @@ pub(crate) fn read(file: &Path) -> Result<String, Failed> {
     let unusable = |why: &str| {
         failed(format!("the token's file {name}: {why}. It must hold one token and nothing else"))
     };
-    let mut bytes = Vec::new();
-    let read = File::open(file).and_then(|file| file.take(LONGEST_BYTES).read_to_end(&mut bytes));
-    if let Err(error) = read {
-        return Err(
-            match secrets::kind_in(&name).or(name.starts_with("qt_").then_some("a token")) {
-                Some(kind) => failed(format!(
-                    "--token-file (or QUORATE_TOKEN_FILE) takes a file name, and that is {kind}: \
+    let text = text::read_file(file, LONGEST_BYTES).map_err(|error| {
+        match secrets::kind_in(&name).or(name.starts_with("qt_").then_some("a token")) {
+            Some(kind) => failed(format!(
+                "--token-file (or QUORATE_TOKEN_FILE) takes a file name, and that is {kind}: \
                      save that in a file, and pass the file's name"
-                )),
-                None => unusable(&error.to_string()),
-            },
-        );
-    }
-    token_in(&bytes).map(str::to_owned).map_err(unusable)
-}
-
-fn token_in(bytes: &[u8]) -> Result<&str, &'static str> {
-    if is_utf16(bytes) {
-        return Err("it is UTF-16: save it as UTF-8");
-    }
-    let text = std::str::from_utf8(bytes).map_err(|_| "it is not text")?;
-    secrets::token_of_file(text)
+            )),
+            None => unusable(&error.to_string()),
+        }
+    })?;
+    secrets::token_of_file(&text).map(str::to_owned).map_err(unusable)
 }
 
 /// The output for a new token. It is opened before the token is created, because a token that

@@ -44,7 +44,8 @@ impl Earlier {
     /// If the file is unreadable, is not benchmark output, or has different settings.
     pub fn read(path: &Path, settings: &Settings) -> Result<Self, Error> {
         let name = path.display().to_string();
-        let text = std::fs::read_to_string(path).map_err(|error| Error::file(&name, &error))?;
+        let text = quorate_net::text::read_file(path, 16 << 20)
+            .map_err(|error| Error::text_file(&name, &error))?;
         let value: Value = serde_json::from_str(&text).map_err(|error| {
             Error::usage(format!("{name} is not what `bench --json` prints: {error}"))
         })?;

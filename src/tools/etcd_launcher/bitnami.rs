@@ -1,15 +1,14 @@
 //! The variables that the scripts of Bitnami's image read before they start etcd.
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::path::Path;
 
 use quorate_actors::shared::settings::RootPassword;
+use quorate_net::text;
 
 use super::flag_set::{FlagSet, environment};
 use super::refused;
 use crate::Error;
-use crate::files::read_bounded;
 
 /// More than any password has.
 const FILE_BYTES: u64 = 4_096;
@@ -27,10 +26,8 @@ pub fn root_password() -> Result<Option<RootPassword>, Error> {
     let mut env = environment()?;
     if let Some(file) = env.get("ETCD_ROOT_PASSWORD_FILE") {
         // The message leaves out the path, which may be the password by mistake.
-        let wrong = |why: String| refused(format!("cannot read ETCD_ROOT_PASSWORD_FILE: {why}"));
-        let bytes = File::open(file).and_then(|file| read_bounded(file, FILE_BYTES));
-        let text = String::from_utf8(bytes.map_err(|error| wrong(error.to_string()))?.into());
-        let text = text.map_err(|_| wrong("it is not UTF-8".to_owned()))?;
+        let text = text::read_file(file, FILE_BYTES)
+            .map_err(|why| refused(format!("cannot read ETCD_ROOT_PASSWORD_FILE: {why}")))?;
         return Ok(Some(RootPassword(text.trim_end_matches(['\r', '\n']).to_owned())));
     }
     let is_required = match std::env::var_os("ALLOW_NONE_AUTHENTICATION") {

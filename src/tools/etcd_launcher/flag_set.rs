@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate_config::keys::nearest;
 
 use super::flag_support::{self, Value};
-use super::{bitnami, refused, stray_characters, yaml};
+use super::{bitnami, refused, yaml};
 use crate::Error;
 use crate::text::escape;
 
@@ -45,11 +45,9 @@ impl FlagSet {
                     "gateway" | "grpc-proxy" => {
                         format!("Quorate has no {word}: run etcd's {word} in front of it")
                     }
-                    _ => format!(
-                        "an argument is not a flag{}. To give a switch a value, use =, as in \
-                         --debug=false",
-                        stray_characters::clause(word, stray_characters::is_hard_to_see)
-                    ),
+                    _ => "an argument is not a flag, which begins with a hyphen (-). To give a \
+                          switch a value, use =, as in --debug=false"
+                        .to_owned(),
                 }));
             };
             let (name, value) =
@@ -78,13 +76,10 @@ impl FlagSet {
             Value::Text => value.contains(char::is_control).then_some("one line of text"),
         };
         if let Some(wanted) = wanted {
-            let cause = match kind {
-                Value::Text => stray_characters::clause(value, char::is_control),
-                Value::Switch | Value::Number | Value::Time => {
-                    stray_characters::clause(value, stray_characters::is_outside_words)
-                }
-            };
-            return Err(Error::usage(format!("--{name} takes {wanted}{cause}")));
+            // The value is not quoted, since it may be a secret.
+            return Err(Error::usage(format!(
+                "--{name} takes {wanted}. Look for a stray quote, space or carriage return"
+            )));
         }
         // Only these flags add to their earlier values.
         let earlier = self.text(flag).filter(|_| ["feature-gates", "check-clients"].contains(flag));

@@ -16,7 +16,6 @@ mod http_flags;
 mod login_flags;
 pub mod saved_config;
 mod settings;
-mod stray_characters;
 mod takeover;
 #[cfg(test)]
 mod tests;
@@ -99,12 +98,10 @@ impl<'a> Launcher<'a> {
             let text = "--check-takeover and --check-clients work only on the command line";
             return Err(Error::usage(text));
         }
-        let explain = |failed| stray_characters::explain(&flag_set, failed);
-        let mut notes = flag_support::check(&flag_set).map_err(explain)?;
-        let preparation = Preparation::find(frontend, &flag_set, purpose).map_err(explain)?;
-        let translation = Translation::of(&flag_set, preparation.bootstrap(), purpose, &mut notes)
-            .map_err(explain)?;
-        let (config, warnings) = parse(overrides, &translation).map_err(explain)?;
+        let mut notes = flag_support::check(&flag_set)?;
+        let preparation = Preparation::find(frontend, &flag_set, purpose)?;
+        let translation = Translation::of(&flag_set, preparation.bootstrap(), purpose, &mut notes)?;
+        let (config, warnings) = parse(overrides, &translation)?;
         Ok(Self { flag_set, config, warnings, notes, overrides, translation, preparation, clients })
     }
 

@@ -58,7 +58,7 @@ fn flags_and_variables_are_read_as_etcd_reads_them() {
 
 #[test]
 fn a_file_is_read_as_people_save_it() {
-    let text = "\u{feff}name: 1\r\nwal-dir:\r\nwatch-progress-notify-interval: 2000000000\r\n\
+    let text = "name: 1\r\nwal-dir:\r\nwatch-progress-notify-interval: 2000000000\r\n\
         listen-client-urls: http://localhost:1,\r\n  https://10.0.0.1:1\r\n\
         auto-compaction-retention: \"2\"\r\ncipher-suites: [TLS_A,\r\n  TLS_B]\r\n\
         client-transport-security: {cert-file: /c, key-file: /k, trusted-ca-file: /ca, client-cert-auth: yes}\r\n\

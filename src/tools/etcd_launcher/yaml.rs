@@ -3,28 +3,24 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use quorate_net::text;
 use yaml_rust2::parser::{Event, MarkedEventReceiver, Parser};
 use yaml_rust2::scanner::{Marker, ScanError};
 use yaml_rust2::{Yaml, YamlLoader};
 
 use super::flag_set::FlagSet;
 use super::flag_support::{self, Value};
-use super::{refused, stray_characters};
+use super::refused;
 use crate::Error;
-use crate::files::read_bounded;
-use crate::text::{escape, is_utf16};
+use crate::text::escape;
 
 const FILE_BYTES: u64 = 1 << 20;
 
 pub(super) fn read(path: &Path) -> Result<FlagSet, Error> {
     let name = path.display();
-    let bytes = std::fs::File::open(path).and_then(|file| read_bounded(file, FILE_BYTES));
-    let bytes = bytes.map_err(|error| refused(format!("cannot read {name}: {error}")))?;
-    let text = str::from_utf8(&bytes)
-        .ok()
-        .filter(|_| !is_utf16(&bytes) && bytes.len() as u64 <= FILE_BYTES);
-    let text = text.ok_or_else(|| refused(format!("{name} must be UTF-8, of at most 1 MiB")))?;
-    parse(text).map_err(|why| refused(format!("{name}: {why}")))
+    let text = text::read_file(path, FILE_BYTES);
+    let text = text.map_err(|error| refused(format!("cannot read {name}: {error}")))?;
+    parse(&text).map_err(|why| refused(format!("{name}: {why}")))
 }
 
 /// Appends a NUL and the position to each key, because the loader refuses a repeated key.
@@ -57,9 +53,8 @@ impl MarkedEventReceiver for UniqueKeys {
 
 pub(super) fn parse(text: &str) -> Result<FlagSet, String> {
     let mut keys = UniqueKeys::default();
-    let text = text.trim_start_matches('\u{feff}');
     let parsed = Parser::new_from_str(text).load(&mut keys, true);
-    parsed.map_err(|error| syntax_error(text, &error))?;
+    parsed.map_err(|error| syntax_error(&error))?;
     let documents = keys.loader.documents();
     if keys.has_keys && documents.is_empty() {
         return Err("every key must be a word".to_owned());
@@ -72,11 +67,8 @@ pub(super) fn parse(text: &str) -> Result<FlagSet, String> {
     Ok(flag_set)
 }
 
-fn syntax_error(text: &str, error: &ScanError) -> String {
-    let number = error.marker().line();
-    let line = text.lines().nth(number.saturating_sub(1)).unwrap_or_default();
-    let cause = stray_characters::clause(line, stray_characters::is_hard_to_see);
-    format!("line {number} is not YAML{cause} ({})", escape(error.info().as_bytes()))
+fn syntax_error(error: &ScanError) -> String {
+    format!("line {} is not YAML ({})", error.marker().line(), escape(error.info().as_bytes()))
 }
 
 fn add(flag_set: &mut FlagSet, section: &str, keys: &Yaml) -> Result<(), String> {

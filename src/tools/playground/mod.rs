@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_net::text;
 use quorate_raft::Random;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use crate::text::is_utf16;
 use crate::{Cause, Error};
 use cluster::{Cluster, random_port};
 use commands::{Action, Target, parse};
@@ -135,12 +135,7 @@ fn greet(playground: &Playground<'_>, first: u64, took: Duration) {
 /// Parses the whole script, so that mistakes are found before any node starts.
 fn read_script(path: &Path, warn: fn(&str)) -> Result<VecDeque<Action>, Error> {
     let name = path.display().to_string();
-    let text = std::fs::read(path).map_err(|error| Error::file(&name, &error))?;
-    let text = match String::from_utf8(text) {
-        Ok(text) if !is_utf16(text.as_bytes()) => text,
-        _ => return Err(Error::usage(format!("{name} is not UTF-8: save it as UTF-8"))),
-    };
-    let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
+    let text = text::read_file(path, 16 << 20).map_err(|error| Error::text_file(&name, &error))?;
     let mut actions = VecDeque::new();
     for (number, line) in text.lines().enumerate() {
         let action = parse(line, warn).map_err(|why| {

@@ -3,22 +3,22 @@
 use super::Shell;
 
 #[test]
-fn a_stray_character_in_etcds_settings_is_named() {
+fn a_setting_of_etcd_with_a_stray_character_is_named_and_not_quoted() {
     let shell = Shell::new();
     let etcd = "quorate etcd --print-config";
     for (name, value, cause) in [
-        ("DATA_DIR", "hidden\r", "ends with a carriage return"),
-        ("DEBUG", "\"false\"", "begins with a quote"),
-        ("DEBUG", "false ", "ends with a space"),
-        ("SNAPSHOT_COUNT", "10,000", "contains \",\""),
-        ("SNAPSHOT_COUNT", "1\u{200b}", "U+200B"),
+        ("DATA_DIR", "hidden\r", "carriage return"),
+        ("DEBUG", "\"false\"", "quote"),
+        ("DEBUG", "false ", "space"),
+        ("SNAPSHOT_COUNT", "10,000", "a whole number"),
+        ("SNAPSHOT_COUNT", "1\u{200b}", "a whole number"),
     ] {
         let said = shell.refused(&format!("ETCD_{name}='{value}' {etcd}"), cause);
         assert!(said.contains(name) && !said.contains("hidden"), "{said}");
     }
     let compaction = "--auto-compaction-retention 1h --auto-compaction-mode 'periodic '";
-    shell.refused(&format!("{etcd} {compaction}"), "-mode: it ends with a space");
-    shell.refused(&format!("{etcd} \u{2013}debug"), "U+2013");
+    shell.refused(&format!("{etcd} {compaction}"), "-mode takes periodic");
+    shell.refused(&format!("{etcd} \u{2013}debug"), "begins with a hyphen");
     for (text, cause) in [("a:\n\tb: c\n", "tab"), ("a: b\n\tc: d\n", "tab"), ("a: \"b", "quote")] {
         shell.write("etcd.yml", text);
         shell.refused(&format!("{etcd} --config-file etcd.yml"), cause);
@@ -30,21 +30,27 @@ fn swapped_columns_and_a_title_are_refused_before_any_write() {
     let shell = Shell::new();
     let advice = "tail -n +4 FILE | quorate import --header";
     for (table, cause) in [
-        ("value\tkey\n1\ta\n", "values would become keys"),
-        ("\"Value\"\t\"Name\"\r\n1\ta\r\n", "values would become keys"),
+        ("value\tkey\n1\ta\n", "\"value\" is column 1"),
+        ("id\tkey\tvalue\n1\ta\tb\n", "\"value\" is column 3"),
+        ("key,value\na,1\n", "CSV"),
+        ("Towns\ntown\tcode\n", "If the line is a title"),
+        ("\"Value\"\t\"Name\"\r\n1\ta\r\n", "\"value\" is column 1"),
         ("Settings\nof May\nkey\tvalue\na\t1\n", "If the line is a title"),
-        ("Settings\t\nof May\t\n\t\nkey\tvalue\na\t1\n", advice),
+        ("Settings\t\nof May\t\n\t\nkey\tvalue\na\t1\n", "If the line is a title"),
+        ("Settings\t2024\nof May\t\n\t\nkey\tvalue\na\t1\n", advice),
     ] {
         shell.write("FILE", table);
         shell.refused("quorate import --header FILE", cause);
     }
     for (table, cause) in [
-        ("value\tkey\n1\ta\n", "values would become keys"),
+        ("value\tkey\n1\ta\n", "\"value\" is column 1"),
+        ("\nName\tValue\nb\t1\n", "JOINED:2: this line names the columns: --header"),
         ("Settings\t\nof May\t\nkey\tvalue\nb\t1\n", "tail -n +3 FILE | quorate import --header"),
         ("b\t1\n\u{feff}c\t2\n", "JOINED:2: the line begins with a byte order mark"),
     ] {
         shell.write("JOINED", table);
         shell.refused("quorate import JOINED", cause);
+        shell.refused("quorate import @JOINED", "Nothing was written");
     }
     shell.ok(advice);
     assert_eq!(shell.ok("quorate range"), "a\t1\n");
@@ -55,13 +61,12 @@ fn a_doubtful_header_gets_a_warning() {
     let shell = Shell::new();
     for (options, table, warning) in [
         ("--header", "a\thidden\nb\t2\n", "from the column \"a\""),
-        ("--header", "Towns\ntown\tcode\n", "like a title"),
-        ("--header --plain", "id\tkey\tvalue\n1\ta\tb\n", "3 columns"),
+        ("--header --plain", "town\tcode\tsize\n1\ta\tb\n", "3 columns"),
         ("--header --quoted", "\"the\nkey\"\tvalue\na\t1\n", "the\\nkey"),
         ("--header", "key\tvalue\na\t1\nkey\tvalue\n", "FILE:3: \"key\" is treated"),
         ("--plain", "Settings\t\nkey\tvalue\n", "any title above"),
         ("", "Towns\t\nBern\t3000\n", "remove it if it is a title"),
-        ("", "\nkey\tvalue\n", "--header skips"),
+        ("", "\nWert\tSchlüssel\n", "--header skips"),
         ("--plain", "value\tkey\n", "ordinary record"),
         ("", "a \t1\n", "spaces around a key"),
     ] {
@@ -89,7 +94,7 @@ fn a_watch_warns_of_each_variable_that_its_command_does_not_get() {
     shell.write("long", "x".repeat(200_000));
     shell.write("nul", "a\0b");
     shell.write("table", "k\0\tv\n");
-    shell.ok("quorate put long @long; quorate put nul @nul; quorate import table");
+    shell.ok("quorate put long @long; quorate put nul @nul; quorate import --plain table");
     let watch = "quorate watch --from 1 --until-revision 4";
     for (key, cause) in [("long", "200000 bytes"), ("nul", "NUL")] {
         let said = shell.ok(&format!("{watch} {key} --exec 'cat > copy'; cmp copy {key}"));

@@ -44,12 +44,29 @@ fn empty_rows_are_skipped_and_consuls_flags_get_a_warning() {
 fn a_spreadsheet_is_imported_right_or_refused() {
     let shell = Shell::new();
     shell.write("table", "Name\tValue\r\nlist\t\"one, two\"\r\n");
-    shell.refused("quorate import table", "--quoted");
+    shell.refused("quorate import --header table", "--quoted");
     shell.ok("quorate import --quoted --header table; quorate verify --quoted --header table");
     assert_eq!(shell.ok("quorate range"), "list\tone, two\n");
-    assert!(shell.ok("quorate import --quoted table").contains("--header"));
+    shell.refused("quorate import --quoted table", "--header");
     shell.refused("echo 'a;1' | quorate import", "CSV");
     shell.refused("printf 'PK\\003\\004' | quorate import", "tab-separated");
+}
+
+#[test]
+fn a_text_file_may_be_utf16() {
+    let shell = Shell::new();
+    let write = |name, text: &str| {
+        let marked = format!("\u{feff}{text}");
+        shell.write(name, Vec::from_iter(marked.encode_utf16().flat_map(u16::to_le_bytes)));
+    };
+    write("config.toml", &shell.ok("cat config.toml"));
+    write("token", &shell.ok("quorate auth init 2>/dev/null"));
+    write("steps", "\r\nput a é\r\n");
+    write("table", "b\t鍵\r\n");
+    write("etcd.yml", "name: ann\r\n");
+    shell.ok("export QUORATE_TOKEN_FILE=token; quorate txn steps; quorate import table");
+    assert_eq!(shell.ok("quorate --token-file token range"), "a\té\nb\t鍵\n");
+    assert!(shell.ok("quorate etcd --print-config --config-file etcd.yml").contains("ann"));
 }
 
 #[test]

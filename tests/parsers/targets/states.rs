@@ -62,7 +62,7 @@ fn writes() -> Vec<WriteOp> {
         return_previous: true,
         lease,
     };
-    let nested = Op::Transaction(transaction(TXN_AS_JSON.as_bytes()).expect("it is valid"));
+    let nested = Op::Transaction(transaction(TXN_AS_JSON).expect("it is valid"));
     vec![
         WriteOp::GrantLease { lease: 7, ttl_ms: 9_000 },
         WriteOp::SetQuota { prefix: "a".into(), bytes: 9_000 },

@@ -18,7 +18,7 @@ pub(super) const IMPORT: Target = Target {
             "7\"Key\"\tValue\na\t\"say \"\"hi\"\"\n\t\"\r\n\"b\"\t2",
             r#"0{"header":{"revision":"3"},"kvs":[{"key":"YQ==","value":"MQ==","lease":7}],"more":true}
                {"count":1,"kvs":[{"key":"Yg==","mod_revision":4}]}"#,
-            r#"0{"key":"YQ==","create_revision":2,"mod_revision":3,"version":2,"lease":"7"}"#,
+            r#"0{"key":"YQ==","create_revision":2,"mod_revision":3,"version":2,"lease":"7587848875239219977"}"#,
             "0[\n{\"Key\": \"a\\\"\", \"Flags\": 1, \"Value\": \"MQ==\"},{\"key\":\"b\",\"flags\":0}]",
         ])
     },
@@ -36,7 +36,7 @@ pub(super) const TXN: Target = Target {
         samples_of([TXN_AS_JSON, paragraphs])
     },
     repair: None,
-    parse: |input| transaction(input).map(drop).map_err(|failed| failed.message),
+    parse: txn,
     fixed_kib: 64,
     bytes_per_byte: JSON_VALUE_FACTOR,
 };
@@ -49,6 +49,11 @@ pub(super) const TXN_AS_JSON: &str = r#"{"compare": [{"key": "a", "target": "ver
     {"transaction": {"success": [{"increment": {"key": "n", "by": -2}}, {"get": {"key": "b"}}]}}],
   "failure": [{"delete_range": {"start": "a", "end": "b"}}]}"#;
 
+fn txn(input: &[u8]) -> Verdict {
+    let text = quorate_net::text::read(input, u64::from(u32::MAX)).map_err(|it| it.to_string())?;
+    transaction(&text).map(drop).map_err(|failed| failed.message)
+}
+
 /// The first byte stands for the flags: two bits for the kind of cells, and one for `--header`.
 fn import(input: &[u8]) -> Verdict {
     let (flags, text) = input.split_first().ok_or("it is empty")?;
@@ -56,6 +61,6 @@ fn import(input: &[u8]) -> Verdict {
     let source = Box::new(Cursor::new(text.to_vec()));
     let records = Records::of("input", source, None, cells[usize::from(flags & 3)]);
     let records = records.map_err(|failed| failed.message)?;
-    let mut records = records.with_header(flags & 4 != 0).within(Limits::default()).silent();
-    records.try_for_each(|record| record.map(drop)).map_err(|failed| failed.message)
+    let records = records.with_header(flags & 4 != 0).within(Limits::default()).silent();
+    records.for_each(&mut |_| Ok(())).map(drop).map_err(|failed| failed.message)
 }

@@ -3,8 +3,8 @@
 mod json;
 pub mod parse;
 
+use quorate_net::text;
 use quorate_protocol::wire::client::Success;
-use quorate_tools::files::read_bounded;
 use serde_json::{Map, Value, json};
 
 use crate::cli::args::{Common, Format, TxnArgs};
@@ -22,15 +22,10 @@ const LONGEST_BYTES: u64 = 512 << 20;
 /// hold, even though the failure branch was executed.
 pub async fn txn(common: &Common, args: &TxnArgs) -> Result<(), Failed> {
     let text = match without_at(&args.file) {
-        "-" => read_bounded(std::io::stdin().lock(), LONGEST_BYTES)
-            .map_err(|error| Failed::file("standard input", &error))?,
-        file => std::fs::File::open(file)
-            .and_then(|file| read_bounded(file, LONGEST_BYTES))
-            .map_err(|error| Failed::file(file, &error))?,
+        "-" => text::read(std::io::stdin(), LONGEST_BYTES)
+            .map_err(|error| Failed::text_file("standard input", &error))?,
+        file => text::read_file(file, LONGEST_BYTES).map_err(|it| Failed::text_file(file, &it))?,
     };
-    if text.len() as u64 > LONGEST_BYTES {
-        return Err(Failed::usage(format!("the transaction has more than {LONGEST_BYTES} bytes")));
-    }
     // An empty transaction would succeed, which would hide that the input is missing.
     if text.trim_ascii().is_empty() {
         return Err(Failed::usage("there is no transaction: the input is empty"));

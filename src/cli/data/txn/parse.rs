@@ -7,7 +7,6 @@ use bytes::{Bytes, BytesMut};
 use quorate_client::{KeyRange, Relation, Target, Transaction, Txn};
 use quorate_protocol::wire::client::{Decoded, Limits, Op, Requests};
 use quorate_protocol::wire::pack;
-use quorate_tools::text::is_utf16;
 use serde_json::Value;
 
 use crate::cli::shared::output::{Failed, unescape};
@@ -17,15 +16,7 @@ use crate::cli::shared::suggestions::meant;
 ///
 /// # Errors
 /// If it is not a valid transaction. The message says where.
-pub fn transaction(text: &[u8]) -> Result<Transaction, Failed> {
-    if is_utf16(text) {
-        return Err(Failed::usage("the transaction is UTF-16: save it as UTF-8"));
-    }
-    let text = std::str::from_utf8(text).map_err(|_| {
-        Failed::usage("the transaction is not valid UTF-8: use key_base64 or value_base64 in JSON")
-    })?;
-    // Some editors add a byte order mark.
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+pub fn transaction(text: &str) -> Result<Transaction, Failed> {
     if text.trim_start().starts_with('{') { json(text) } else { paragraphs(text) }
 }
 
@@ -246,13 +237,13 @@ mod tests {
             incr n -2
 
             get --prefix p/"#;
-        assert_eq!(transaction(three.as_bytes()).unwrap(), expected());
+        assert_eq!(transaction(three).unwrap(), expected());
         let json = r#"{"compare": [
                 {"key": "a", "target": "mod_revision", "op": ">", "mod_revision": 4},
                 {"key_base64": "YiAiKHgpIg==", "target": "value", "op": "=", "value": "1"}],
             "success": [{"put": {"key": "a", "value": "new\n"}}, {"increment": {"key": "n", "by": -2}}],
             "failure": [{"range": {"prefix": "p/"}}]}"#;
-        assert_eq!(transaction(json.as_bytes()).unwrap(), expected());
+        assert_eq!(transaction(json).unwrap(), expected());
     }
 
     #[test]
@@ -262,13 +253,7 @@ mod tests {
         let otherwise = otherwise.lines().next().unwrap();
         let three = format!("{conditions}\n\n{done}\n\n{otherwise}");
         let json = json.split("\n\n").next().unwrap();
-        assert_eq!(transaction(three.as_bytes()).unwrap(), transaction(json.as_bytes()).unwrap());
-    }
-
-    #[test]
-    fn what_windows_calls_unicode_is_named() {
-        let text: Vec<u8> = "\nput a 1\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
-        assert!(transaction(&text).unwrap_err().message.contains("save it as UTF-8"));
+        assert_eq!(transaction(&three).unwrap(), transaction(json).unwrap());
     }
 
     #[test]
@@ -281,12 +266,12 @@ mod tests {
             .put("s", "x \"y\"")
             .put("t", "it's")
             .into();
-        assert_eq!(transaction(text.as_bytes()).unwrap(), expected);
+        assert_eq!(transaction(text).unwrap(), expected);
     }
 
     #[test]
     fn what_is_wrong_is_said_with_its_place() {
-        let wrong = |text: &str| transaction(text.as_bytes()).unwrap_err().message;
+        let wrong = |text: &str| transaction(text).unwrap_err().message;
         assert!(wrong("{\"sucess\": []}").contains("\"sucess\""));
         assert!(wrong("{\"success\": [{\"put\": {\"key\": \"a\"}}]}").contains("success[0]: put"));
         assert!(wrong("{\"success\": 1.5}").contains("1.5"));

@@ -5,8 +5,7 @@ use std::path::Path;
 use quorate_backup::Error;
 use quorate_backup::encryption::{Identities, Recipients};
 use quorate_backup::keys::Recipient;
-use quorate_tools::files::read_bounded;
-use quorate_tools::text::is_utf16;
+use quorate_net::text;
 
 const KEY_FILE_BYTES: u64 = 1 << 20;
 const PRIVATE: &str = "AGE-SECRET-KEY-";
@@ -34,13 +33,8 @@ fn keys_in<T: std::str::FromStr>(path: &Path, kind: &str) -> Result<Vec<T>, Erro
         return Err(Error::usage(format!("a private key was given in place of a file of {kind}")));
     }
     let name = if path.exists() { name.into_owned() } else { without_keys(&name) };
-    let read = std::fs::File::open(path).and_then(|file| read_bounded(file, KEY_FILE_BYTES));
-    let bytes = read.map_err(|error| Error::file(&name, &error))?;
-    if is_utf16(&bytes) {
-        return Err(Error::usage(format!("{name} is in UTF-16: save it as UTF-8")));
-    }
-    let text = String::from_utf8_lossy(&bytes);
-    let lines = text.trim_start_matches('\u{feff}').split(['\n', '\r']).map(str::trim);
+    let text = text::read_file(path, KEY_FILE_BYTES).map_err(|it| Error::text_file(&name, &it))?;
+    let lines = text.split(['\n', '\r']).map(str::trim);
     let lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
     let keys: Option<Vec<T>> = lines.map(|line| line.parse().ok()).collect();
     keys.filter(|keys| !keys.is_empty())

@@ -1,8 +1,8 @@
 //! Distinguishes etcd's records, whose keys and values are base64, from Quorate's, which are text.
 //!
 //! Both have the same field names. For a key without a lease, etcd omits `lease` and Quorate writes
-//! null. For a key with a lease, the origin is inferred from the lease's number, the order of the
-//! fields and the earlier records.
+//! null. For a key with a lease, the origin is inferred from the lease's number, and else from
+//! the earlier records.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -19,18 +19,25 @@ pub(super) struct JsonOrigin {
     pub(super) in_etcd_answer: bool,
     /// Whether the last unambiguous record came from etcd.
     last_was_etcd: Option<bool>,
+    /// Whether a record was taken as Quorate's, although nothing showed that.
+    has_assumed_ours: bool,
 }
 
 impl JsonOrigin {
-    /// Whether etcd wrote this object, which was parsed from `text`.
-    pub(super) fn is_etcd(&mut self, object: &Map<String, Value>, text: &str) -> bool {
-        if let Some(certain) = self.certainly_etcd(object) {
-            self.last_was_etcd = Some(certain);
-            return certain;
+    /// Whether etcd wrote this object.
+    pub(super) fn is_etcd(&mut self, object: &Map<String, Value>) -> Result<bool, &'static str> {
+        self.last_was_etcd = self.certainly_etcd(object).or(self.last_was_etcd);
+        match self.last_was_etcd {
+            Some(true) if self.has_assumed_ours => {
+                Err("this record is etcd's, but the first ones were taken as Quorate's, and not \
+                 decoded: import the whole output of `etcdctl get -w json`")
+            }
+            Some(is_etcd) => Ok(is_etcd),
+            None => {
+                self.has_assumed_ours = true;
+                Ok(false)
+            }
         }
-        let order = ["\"key\"", "\"create_revision\"", "\"version\"", "\"lease\""];
-        let has_etcd_order = order.map(|name| text.find(name)).is_sorted();
-        has_etcd_order || self.last_was_etcd.unwrap_or(false)
     }
 
     fn certainly_etcd(&self, object: &Map<String, Value>) -> Option<bool> {

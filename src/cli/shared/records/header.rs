@@ -1,17 +1,18 @@
-//! Checks the line that names a table's columns, so that no title, header or swapped column is
-//! silently taken as data, and no record is silently skipped.
+//! Checks the top of a table, so that no title, header or swapped column is silently taken as data,
+//! and no record is silently skipped.
 //!
-//! Any word can be a key, so only a clear mistake is an error. A doubt is a warning.
+//! A row of nothing but words may name the columns, in any language, so it gets a warning. It does
+//! name them if one of the words is `key` or `value`, and then it is never taken as a record.
 
 use quorate_tools::text::escape;
 
 use super::Record;
 use super::tsv::Cells;
 
-const KEY_NAMES: [&str; 7] = ["key", "keys", "name", "id", "path", "setting", "parameter"];
-const VALUE_NAMES: [&str; 6] = ["value", "values", "content", "wert", "valeur", "valor"];
 /// The most rows that a title is expected to have.
 const TITLE_ROWS: u64 = 5;
+/// The most cells of a row to look at. A value may have millions of tabs.
+const MOST_COLUMNS: usize = 100;
 
 /// An error, or perhaps a warning.
 pub(super) type HeaderCheck = Result<Option<String>, String>;
@@ -19,96 +20,125 @@ pub(super) type HeaderCheck = Result<Option<String>, String>;
 /// What the rows so far show about a table's header.
 #[derive(Default)]
 pub(super) struct Header {
-    /// Whether the skipped line had unknown names, and so may have been a title.
-    may_be_title: bool,
-    /// The rows checked so far, including a skipped one.
+    /// The rows so far, including a skipped one.
     rows: u64,
-    /// How many of them have no value. A spreadsheet ends a title in a tab.
-    rows_without_value: u64,
+    /// Whether `--header` has skipped a row with unknown names, which may have been a title.
+    may_have_skipped_title: bool,
+    /// Whether a row has had a value. A spreadsheet ends a title in a tab.
+    has_seen_value: bool,
 }
 
 impl Header {
-    /// Checks the line that `--header` skips.
-    pub(super) fn skip(&mut self, line: &[u8]) -> HeaderCheck {
-        self.rows += 1;
-        let cells: Vec<&[u8]> = line.trim_ascii_end().split(|byte| *byte == b'\t').collect();
-        // The other cells are never shown: if the line is a record, its value may be a secret.
-        let first = escape(bare(cells.first().copied().unwrap_or_default()));
-        let doubt = match cells[..] {
-            [key, value] if are_names(key, value) => return Ok(None),
-            [value, key, ..] if are_names(key, value) => return Err(swapped(value)),
-            [_, _] => format!("the keys are taken from the column \"{first}\""),
-            [_] => "it has one cell, like a title. The next line is taken as a record".to_owned(),
-            _ => format!("it has {} columns, not two. The keys are in \"{first}\"", cells.len()),
-        };
-        self.may_be_title = true;
-        Ok(Some(format!("--header skips this line: {doubt}")))
+    /// Whether the rows so far may turn out to be a title.
+    pub(super) fn may_follow(&self) -> bool {
+        (1..=TITLE_ROWS).contains(&self.rows)
+            && (self.may_have_skipped_title || !self.has_seen_value)
     }
 
-    /// Checks a record that begins on this line.
+    /// Checks the row that `--header` skips.
+    pub(super) fn skip(&mut self, row: &[u8]) -> HeaderCheck {
+        let names = names(row);
+        self.rows += 1;
+        self.has_seen_value = true;
+        if names.len() < 2 {
+            return Err(
+                "--header needs two names with a tab between them. If the line is a title, \
+                        remove it. Save a CSV file as tab-separated text"
+                    .to_owned(),
+            );
+        }
+        check_order(&names)?;
+        if names == ["key", "value"] {
+            return Ok(None);
+        }
+        self.may_have_skipped_title = !is_header(&names);
+        // The other cells are never shown: if the line is a record, its value may be a secret.
+        let first = escape(bare(row.split(|byte| *byte == b'\t').next().unwrap_or_default()));
+        Ok(Some(format!(
+            "--header skips this line, which has {} columns. The keys are taken from the column \
+             \"{first}\"",
+            names.len()
+        )))
+    }
+
+    /// Checks a record that begins in this line.
     pub(super) fn check(&mut self, record: &Record, line: u64, cells: Cells) -> HeaderCheck {
         let Record { key, value } = record;
+        let is_first = self.rows == 0;
+        let is_at_top = is_first || self.may_follow();
         self.rows += 1;
-        if self.rows == 1 && cells != Cells::Plain && are_names(value, key) {
-            return Err(format!("{}. If the line is a record, use --plain", swapped(key)));
+        if !is_at_top {
+            let is_repeated =
+                key.eq_ignore_ascii_case(b"key") && value.eq_ignore_ascii_case(b"value");
+            return Ok(
+                is_repeated.then(|| taken_as_record(key, "remove it if it names the columns"))
+            );
         }
-        let is_header = are_names(key, value) || are_names(value, key);
-        if is_header && self.may_be_title && self.rows <= TITLE_ROWS + 1 {
+        let has_value = !value.trim_ascii().is_empty();
+        self.has_seen_value |= has_value;
+        let names = names(&[&key[..], value].join(&b'\t'));
+        if cells == Cells::Plain && !is_header(&names) {
+            return Ok(None);
+        }
+        if cells != Cells::Plain && is_header(&names) {
             return Err(format!(
-                "this line names the columns, so --header has skipped a title. Leave the title \
-                 out: tail -n +{line} FILE | quorate import --header"
+                "{}. If all lines are records, use --plain",
+                refusal(&names, line, is_first)
             ));
         }
-        let titles = self.rows_without_value;
-        let follows_title = (1..=TITLE_ROWS).contains(&titles) && titles + 1 == self.rows;
-        if is_header && follows_title && cells != Cells::Plain {
-            return Err(format!(
-                "this line names the columns, so what is above it is a title. Leave the title \
-                 out: tail -n +{line} FILE | quorate import --header. If all lines are records, \
-                 use --plain"
-            ));
-        }
-        let has_no_value = value.trim_ascii().is_empty();
-        self.rows_without_value += u64::from(has_no_value);
-        let advice = match self.rows {
-            1 if has_a_name(key, value) => "--header skips the line",
-            1 if has_no_value && cells != Cells::Plain => {
-                "it has no value, so remove it if it is a title"
+        let advice = match is_first {
+            true if !has_value => "it has no value, so remove it if it is a title",
+            true if are_words(&names) => "--header skips the line, if it names the columns",
+            false if is_header(&names) => {
+                "if it names the columns, remove it and any title above it"
             }
-            _ if is_header => "if it names the columns, remove the line and any title above it",
-            _ => return Ok(None),
+            true | false => return Ok(None),
         };
-        Ok(Some(format!("\"{}\" is treated as an ordinary record: {advice}", escape(key))))
-    }
-
-    /// Adds advice to the error of a line that may be a title.
-    pub(super) fn explain(&self, line: &[u8], error: &str) -> String {
-        let is_at_top = self.rows == u64::from(self.may_be_title);
-        if is_at_top && !line.contains(&b'\t') {
-            return format!("{error}. If the line is a title, remove it");
-        }
-        error.to_owned()
+        Ok(Some(taken_as_record(key, advice)))
     }
 }
 
-fn swapped(first: &[u8]) -> String {
-    format!(
-        "the first column is \"{}\", so values would become keys: put the column of the keys first",
-        escape(bare(first))
-    )
+/// Why a header that `--header` has not skipped is refused.
+fn refusal(names: &[String], line: u64, is_first: bool) -> String {
+    match check_order(names) {
+        Err(why) => why,
+        Ok(()) if is_first => "this line names the columns: --header skips it".to_owned(),
+        Ok(()) => format!(
+            "this line names the columns, so what is above it is a title. Leave the title out: \
+             tail -n +{line} FILE | quorate import --header"
+        ),
+    }
 }
 
-fn are_names(key: &[u8], value: &[u8]) -> bool {
-    is_one_of(key, &KEY_NAMES) && is_one_of(value, &VALUE_NAMES)
+fn taken_as_record(key: &[u8], advice: &str) -> String {
+    format!("\"{}\" is treated as an ordinary record: {advice}", escape(key))
 }
 
-fn has_a_name(key: &[u8], value: &[u8]) -> bool {
-    is_one_of(key, &KEY_NAMES) || [key, value].iter().any(|cell| is_one_of(cell, &VALUE_NAMES))
+fn check_order(names: &[String]) -> Result<(), String> {
+    match names.iter().position(|name| name == "value") {
+        None | Some(1) => Ok(()),
+        Some(at) => Err(format!(
+            "\"value\" is column {}, but the keys must be in the first column, and the values in \
+             the second",
+            at + 1
+        )),
+    }
 }
 
-fn is_one_of(cell: &[u8], names: &[&str]) -> bool {
-    let cell = bare(cell);
-    names.iter().any(|name| cell.eq_ignore_ascii_case(name.as_bytes()))
+fn is_header(names: &[String]) -> bool {
+    are_words(names) && names.iter().any(|name| name == "key" || name == "value")
+}
+
+/// A column may lack a name, as that of the row numbers often does.
+fn are_words(names: &[String]) -> bool {
+    let is_word = |name: &String| name.chars().all(|it| it.is_alphabetic() || " _".contains(it));
+    names.len() >= 2 && names.iter().all(is_word)
+}
+
+/// The first cells of a row, in lower case.
+fn names(row: &[u8]) -> Vec<String> {
+    let cells = row.trim_ascii_end().split(|byte| *byte == b'\t').take(MOST_COLUMNS);
+    cells.map(|cell| String::from_utf8_lossy(bare(cell)).to_lowercase()).collect()
 }
 
 /// A cell without the spaces and quotes around it.

@@ -33,7 +33,7 @@ const NOT_UTF8: &str =
 const NO_RECORD: &str = "an object without \"key\" and \"value\". To import each of its fields as \
     a key: jq -c 'to_entries[]' FILE | quorate import";
 
-type Object = Map<String, Value>;
+pub(super) type Object = Map<String, Value>;
 
 /// An attribute that a key had in its original store, and that an import cannot keep.
 pub(super) enum Lost {
@@ -42,14 +42,17 @@ pub(super) enum Lost {
     Flags,
 }
 
-/// Parses a record.
-pub(super) fn record(text: &[u8], origin: &mut JsonOrigin) -> Result<(Record, Lost), String> {
-    let text = std::str::from_utf8(text).map_err(|_| NOT_UTF8)?;
-    let value: Value = serde_json::from_str(text).map_err(|error| syntax_error(text, &error))?;
-    let object = value.as_object().ok_or("a record is a JSON object")?;
+/// Parses a line that has one object.
+pub(super) fn object(line: &[u8]) -> Result<Object, String> {
+    let text = std::str::from_utf8(line).map_err(|_| NOT_UTF8)?;
+    serde_json::from_str(text).map_err(|error| syntax_error(text, &error))
+}
+
+/// Takes the key and the value from an object.
+pub(super) fn record(object: &Object, origin: &mut JsonOrigin) -> Result<(Record, Lost), String> {
     let is_set = |name| object.get(name).is_some_and(|it| !it.is_null() && it != 0 && it != "0");
     let lost = if is_set("lease") { Lost::Lease } else { Lost::Nothing };
-    if origin.is_etcd(object, text) {
+    if origin.is_etcd(object)? {
         let key = decoded(object, "key")?;
         let value = decoded(object, "value")?;
         return Ok((Record { key, value }, lost));

@@ -1,30 +1,29 @@
 //! Parses the input of `import` and `verify`: JSON objects with `key` and `value` (or `key_base64`
 //! and `value_base64`) as written by `export`, `KEY<tab>VALUE` lines, and etcd or Consul exports.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
+use std::ops::ControlFlow;
 use std::path::Path;
 
 use bytes::Bytes;
 use quorate_client::Limits;
+use quorate_net::text::{self, Source};
 use quorate_protocol::wire::client::is_wait_queue_key;
+use quorate_tools::json_stream::{self, LONGEST_BYTES, Responses};
 
 use crate::cli::shared::output::{Failed, exit};
 use crate::cli::shared::stderr::say;
 
 mod detect_etcd_json;
-pub(crate) mod detect_format;
+mod detect_format;
 mod header;
 mod json;
-mod json_stream;
 mod repeated_keys;
 mod tsv;
 
 pub use tsv::Cells;
-
-/// The longest line to accept. A value has at most 64 MiB, and escaping can turn one byte into six.
-const LONGEST_BYTES: u64 = 512 << 20;
 
 const CR_ALONE: &str = "the lines end with CR alone: run tr '\\r' '\\n' < FILE | quorate import";
 
@@ -37,16 +36,31 @@ pub struct Record {
     pub value: Bytes,
 }
 
-type RecordInput = Box<dyn BufRead + Send>;
+/// A record, and what is known about the input up to it.
+pub struct Found {
+    /// The record.
+    pub record: Record,
+    /// How many bytes have been read.
+    pub read: u64,
+    /// The highest revision of etcd that the input has named so far; 0 for none.
+    pub etcd_revision: u64,
+}
+
+/// Takes each record. An error ends the reading.
+type Each<'a> = &'a mut dyn FnMut(Found) -> Result<(), Failed>;
 
 /// The records of a file, or of standard input.
 pub struct Records {
     name: String,
-    form: Text,
+    source: Source<'static>,
+    form: Form,
     cells: Cells,
+    csv: csv_core::Reader,
     limits: Option<Limits>,
     /// The line on which the latest record began.
     line: u64,
+    /// Lines read so far.
+    lines: u64,
     /// Suppresses warnings, so that reading a file twice does not print them twice.
     quiet: bool,
     /// The warnings already printed.
@@ -65,25 +79,19 @@ pub struct Records {
     /// Whether every record so far looks like base64; `None` before the first one.
     all_encoded: Option<bool>,
     /// Bytes read so far.
-    pub read: u64,
+    read: u64,
     /// The size of the input in bytes, if known.
     pub total: Option<u64>,
-}
-
-/// The input, split into lines or into JSON objects.
-enum Text {
-    Lines(RecordInput),
-    Objects(JsonStream),
 }
 
 impl Records {
     /// Opens a file, or `-` for standard input.
     ///
     /// # Errors
-    /// If the file cannot be opened, or has an unsupported format such as gzip or UTF-16.
+    /// If the file cannot be opened, or has an unsupported format such as gzip.
     pub fn open(file: &str, cells: Cells) -> Result<Self, Failed> {
         let file = without_at(file);
-        let (source, total): (RecordInput, _) = if file == "-" {
+        let (source, total): (Source<'_>, _) = if file == "-" {
             (Box::new(BufReader::new(io::stdin())), None)
         } else {
             let opened = File::open(file).map_err(|error| Failed::file(file, &error))?;
@@ -100,26 +108,24 @@ impl Records {
     /// If it cannot be read, or has an unsupported format.
     pub fn of(
         name: &str,
-        mut source: RecordInput,
+        source: Source<'static>,
         total: Option<u64>,
         cells: Cells,
     ) -> Result<Self, Failed> {
-        let head = detect_format::head(&mut source).map_err(|error| Failed::file(name, &error))?;
-        let (form, mark) = detect_format::detect_form(&head)
+        let unreadable = |error| Failed::text_file(name, &error);
+        let mut source = text::decoded(source).map_err(unreadable)?;
+        let head = detect_format::head(&mut source).map_err(unreadable)?;
+        let form = detect_format::detect_form(&head, cells)
             .map_err(|what| Failed::new(exit::USAGE, "bad_record", format!("{name} {what}")))?;
-        let text = io::Cursor::new(head.get(mark..).unwrap_or_default().to_vec()).chain(source);
-        let form = match form {
-            Form::Lines => Text::Lines(Box::new(text)),
-            Form::Objects => Text::Objects(JsonStream::new(Box::new(text))),
-        };
-        let read = mark as u64;
-        let name = name.to_owned();
         Ok(Self {
-            name,
+            name: name.to_owned(),
+            source: Box::new(io::Cursor::new(head).chain(source)),
             form,
             cells,
+            csv: tsv::csv_parser(),
             limits: None,
             line: 0,
+            lines: 0,
             quiet: false,
             remarks: BTreeSet::new(),
             origin: JsonOrigin::default(),
@@ -130,7 +136,7 @@ impl Records {
             had_lease: false,
             only_keys: None,
             all_encoded: None,
-            read,
+            read: 0,
             total,
         })
     }
@@ -159,10 +165,66 @@ impl Records {
         Self { limits: Some(limits), ..self }
     }
 
-    /// The highest revision of etcd that the input has named so far; 0 for none.
-    #[must_use]
-    pub fn etcd_revision(&self) -> u64 {
-        if let Text::Objects(objects) = &self.form { objects.revision() } else { 0 }
+    /// Passes each record to `each`. Returns the highest revision of etcd that the input names, or 0.
+    ///
+    /// # Errors
+    /// At the first record that is invalid, or that `each` fails for.
+    pub fn for_each(mut self, each: Each<'_>) -> Result<u64, Failed> {
+        let responses = match self.form {
+            Form::Lines => self.read_lines(each).map(|()| Responses::default()),
+            Form::Objects => self.read_objects(each),
+        }?;
+        self.remark_on_whole_input(responses);
+        Ok(responses.revision)
+    }
+
+    fn read_lines(&mut self, each: Each<'_>) -> Result<(), Failed> {
+        // A pipe cannot be checked beforehand, so what may be a title waits for the rows after it.
+        let mut held = VecDeque::new();
+        while let Some(line) = self.next_line()? {
+            self.line = self.lines;
+            self.had_lease = false;
+            if is_blank(&line) {
+                continue;
+            }
+            let is_header = std::mem::take(&mut self.skip_header);
+            let is_row = !is_object(&line);
+            if is_header && is_row {
+                self.read_header(line)?;
+                continue;
+            }
+            let record = if is_row { self.parse_row(line) } else { self.parse_object(&line) };
+            let Some(record) = self.unless_skipped(record?) else { continue };
+            let found = Found { record, read: self.read, etcd_revision: 0 };
+            if is_row && self.header.may_follow() {
+                held.push_back(found);
+                continue;
+            }
+            while let Some(earlier) = held.pop_front() {
+                each(earlier)?;
+            }
+            each(found)?;
+        }
+        held.into_iter().try_for_each(each)
+    }
+
+    fn read_objects(&mut self, each: Each<'_>) -> Result<Responses, Failed> {
+        let source = std::mem::replace(&mut self.source, Box::new(io::empty()));
+        let mut outcome = Ok(());
+        let responses = json_stream::read(source, &mut |object| {
+            self.line = object.line;
+            self.origin.in_etcd_answer = object.in_response;
+            outcome = self.object(&object.fields).and_then(|record| {
+                let Some(record) = self.unless_skipped(record) else { return Ok(()) };
+                each(Found { record, read: object.read_bytes, etcd_revision: object.etcd_revision })
+            });
+            if outcome.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        });
+        outcome?;
+        responses.map_err(|invalid| {
+            self.line = invalid.line;
+            self.wrong(&invalid.why)
+        })
     }
 
     fn wrong(&self, what: &str) -> Failed {
@@ -191,8 +253,13 @@ impl Records {
         }
     }
 
-    fn object(&mut self, text: &[u8]) -> Result<Record, Failed> {
-        let read = json::record(text, &mut self.origin);
+    fn parse_object(&mut self, line: &[u8]) -> Result<Record, Failed> {
+        let object = json::object(line).map_err(|what| self.wrong(&what))?;
+        self.object(&object)
+    }
+
+    fn object(&mut self, object: &json::Object) -> Result<Record, Failed> {
+        let read = json::record(object, &mut self.origin);
         if matches!(read, Ok((_, Lost::Flags))) {
             self.remark("this key has Consul flags. Such flags are not imported: Quorate has no field for them");
         }
@@ -208,16 +275,16 @@ impl Records {
 
     /// Reads the next line without its newline. Returns `None` at the end of the input.
     fn next_line(&mut self) -> Result<Option<Vec<u8>>, Failed> {
-        let Text::Lines(lines) = &mut self.form else { return Ok(None) };
         let mut line = Vec::new();
-        let read = lines.by_ref().take(LONGEST_BYTES).read_until(b'\n', &mut line);
-        let read = read.map_err(|error| Failed::file(&self.name, &error))?;
+        let read = self.source.by_ref().take(LONGEST_BYTES).read_until(b'\n', &mut line);
+        let read = read.map_err(|error| Failed::text_file(&self.name, &error))?;
         if read == 0 {
             return Ok(None);
         }
         self.read += read as u64;
-        self.line += 1;
+        self.lines += 1;
         if line.len() as u64 == LONGEST_BYTES && line.last() != Some(&b'\n') {
+            self.line = self.lines;
             return Err(self.wrong("the line is longer than any record can be"));
         }
         if line.last() == Some(&b'\n') {
@@ -228,13 +295,11 @@ impl Records {
 
     /// Reads the rest of the table's row that begins with this line.
     fn row(&mut self, mut line: Vec<u8>) -> Result<Vec<u8>, Failed> {
-        let first = self.line;
         let mut is_open = self.cells == Cells::Quoted && tsv::is_open(&line);
         while is_open {
             // A quoted cell may have several lines.
             let Some(more) = self.next_line()?.filter(|_| (line.len() as u64) < LONGEST_BYTES)
             else {
-                self.line = first;
                 return Err(self.wrong("a quoted cell has no closing quote"));
             };
             is_open = !tsv::is_open(&more);
@@ -262,22 +327,18 @@ impl Records {
         let row = self.row(line)?;
         if row.contains(&b'\n') {
             // A stray quote must not make records a part of the header.
-            tsv::record(&row, self.cells).map_err(|what| self.wrong(&what))?;
+            tsv::record(&row, self.cells, &mut self.csv).map_err(|what| self.wrong(&what))?;
         }
         let check = self.header.skip(&row);
         self.report(check)
     }
 
     /// Parses the record that begins with this line.
-    fn parse(&mut self, line: Vec<u8>) -> Result<Record, Failed> {
-        if is_object(&line) {
-            return self.object(line.trim_ascii_start());
-        }
-        let first = self.line;
+    fn parse_row(&mut self, line: Vec<u8>) -> Result<Record, Failed> {
         let row = self.row(line)?;
-        let record = tsv::record(&row, self.cells);
-        let record = record.map_err(|what| self.wrong(&self.header.explain(&row, &what)))?;
-        let check = self.header.check(&record, first, self.cells);
+        let record = tsv::record(&row, self.cells, &mut self.csv);
+        let record = record.map_err(|what| self.wrong(&what))?;
+        let check = self.header.check(&record, self.line, self.cells);
         self.report(check)?;
         if self.cells == Cells::Undecided && !self.quiet {
             tsv::doubts(&record).into_iter().for_each(|doubt| self.remark(doubt));
@@ -315,22 +376,16 @@ fn limit_violation(record: &Record, limits: &Limits) -> Option<String> {
         .or_else(|| longer("value", &record.value, limits.value_bytes))
 }
 
-impl Iterator for Records {
-    type Item = Result<Record, Failed>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        while let Some(next) = self.next_record() {
-            match next.as_ref().ok().and_then(|record| self.reason_to_skip(record)) {
-                Some(reason) => self.remark(reason),
-                None => return Some(next.inspect(|record| self.remark_on_repeated(record))),
-            }
-        }
-        self.remark_on_whole_input();
-        None
-    }
-}
-
 impl Records {
+    fn unless_skipped(&mut self, record: Record) -> Option<Record> {
+        if let Some(reason) = self.reason_to_skip(&record) {
+            self.remark(reason);
+            return None;
+        }
+        self.remark_on_repeated(&record);
+        Some(record)
+    }
+
     fn reason_to_skip(&self, record: &Record) -> Option<&'static str> {
         if self.skip_leased && self.had_lease {
             return Some("keys that had a lease are left out");
@@ -350,7 +405,7 @@ impl Records {
     }
 
     /// Warns about input that is valid, but probably not what the user meant to export.
-    fn remark_on_whole_input(&mut self) {
+    fn remark_on_whole_input(&mut self, responses: Responses) {
         if self.all_encoded == Some(true) {
             self.remark(
                 "all keys and values look like base64, and are taken as text. To decode them, name \
@@ -361,36 +416,8 @@ impl Records {
         if self.only_keys == Some(true) {
             self.remark("all values are empty: was the file exported with --keys-only?");
         }
-        if matches!(&self.form, Text::Objects(objects) if objects.is_partial()) {
+        if responses.is_partial {
             self.remark("etcd has more keys than this file: export them without --limit");
-        }
-    }
-
-    fn next_record(&mut self) -> Option<Result<Record, Failed>> {
-        self.had_lease = false;
-        if let Text::Objects(objects) = &mut self.form {
-            let found = objects.next();
-            self.origin.in_etcd_answer = objects.in_answer();
-            self.line = objects.line();
-            self.read = objects.read();
-            return match found {
-                Ok(Some(text)) => Some(self.object(&text)),
-                Ok(None) => None,
-                Err(what) => Some(Err(self.wrong(&what))),
-            };
-        }
-        loop {
-            match self.next_line() {
-                Ok(None) => return None,
-                Err(failed) => return Some(Err(failed)),
-                Ok(Some(line)) if is_blank(&line) => {}
-                Ok(Some(line)) if std::mem::take(&mut self.skip_header) && !is_object(&line) => {
-                    if let Err(failed) = self.read_header(line) {
-                        return Some(Err(failed));
-                    }
-                }
-                Ok(Some(line)) => return Some(self.parse(line)),
-            }
         }
     }
 }
@@ -402,5 +429,4 @@ use detect_etcd_json::JsonOrigin;
 use detect_format::Form;
 use header::{Header, HeaderCheck};
 use json::Lost;
-use json_stream::JsonStream;
 use repeated_keys::RepeatedKeys;

@@ -5,11 +5,12 @@ fn read_as(text: &[u8], cells: Cells) -> Result<Vec<(String, String)>, String> {
     let records = Records::of("F", source, None, cells).map_err(|failed| failed.message)?;
     let limits = Limits { key_bytes: 8, value_bytes: 20, ..Limits::default() };
     let word = |bytes: Bytes| String::from_utf8(bytes.to_vec()).unwrap();
-    let read = records.silent().within(limits).map(|record| {
-        let Record { key, value } = record.map_err(|failed| failed.message)?;
-        Ok((word(key), word(value)))
+    let mut read = Vec::new();
+    let ended = records.silent().within(limits).for_each(&mut |Found { record, .. }| {
+        read.push((word(record.key), word(record.value)));
+        Ok(())
     });
-    read.collect()
+    ended.map(|_| read).map_err(|failed| failed.message)
 }
 
 fn read(text: &str) -> Result<Vec<(String, String)>, String> {
@@ -32,6 +33,11 @@ fn a_mark_line_ends_and_white_space_are_no_part_of_the_data() {
         "{\n  \"key\": \"a\",\n  \"value\": \"1\"\n}\n{\n  \"key\": \"b\",\n  \"value\": \"2\"\n}\n",
     ] {
         assert_eq!(read(text), pairs(&[("a", "1"), ("b", "2")]), "{text}");
+        let marked = format!("\u{feff}{}", text.trim_start_matches('\u{feff}'));
+        for order in [u16::to_le_bytes, u16::to_be_bytes] {
+            let utf16: Vec<u8> = marked.encode_utf16().flat_map(order).collect();
+            assert_eq!(read_as(&utf16, Cells::Undecided), read(text), "{text}");
+        }
     }
     assert_eq!(read("[]"), pairs(&[]));
     assert_eq!(read(""), pairs(&[]));
@@ -72,6 +78,36 @@ fn cells_are_read_as_they_were_written_or_refused() {
     assert_eq!(read_as(b"a\\tb\tC:\\\\\\n", Cells::Escaped), pairs(&[("a\tb", "C:\\\n")]));
     assert!(read_as(b"a\t\"b", Cells::Quoted).unwrap_err().contains("has no closing quote"));
     assert!(read_as(b"a\tb\tc", Cells::Quoted).unwrap_err().contains("3 cells"));
+    let empty_cells = read_as(b"a\t\nb\t\"\"\n\"\"\"\"\t1", Cells::Quoted);
+    assert_eq!(empty_cells, pairs(&[("a", ""), ("b", ""), ("\"", "1")]));
+}
+
+#[test]
+fn a_stray_quote_is_refused_with_its_line_and_never_joins_rows() {
+    for rest in [
+        "b\t\"one\nc\t2\n",
+        "b\t\"one\nc\t\"two\"\n",
+        "b\t\"one\nc\t\"two\n",
+        "b\t5\" disk\nc\t3\" disk\n",
+        "b\t\"one\"two\n",
+        "b\t\"one\" \"two\"\n",
+    ] {
+        let said = read_as(format!("a\t1\n{rest}").as_bytes(), Cells::Quoted).unwrap_err();
+        assert!(said.starts_with("F:2: ") && said.contains("quote"), "{rest}: {said}");
+    }
+}
+
+#[test]
+fn no_row_of_a_title_is_passed_on_before_the_header_is_refused() {
+    for (table, has_header) in
+        [("Towns\t\nof May\t\nname\tvalue\n", false), ("Towns\t2024\nby\tAda\nkey\tvalue\n", true)]
+    {
+        let records = Records::of("F", Box::new(table.as_bytes()), None, Cells::Undecided).unwrap();
+        let ended = records.with_header(has_header).silent().for_each(&mut |_| panic!("{table}"));
+        assert!(ended.unwrap_err().message.contains("tail -n +3"));
+    }
+    assert_eq!(read("a\t\nb\t\n"), pairs(&[("a", ""), ("b", "")]));
+    assert_eq!(read("a\t1\nkey\tvalue\n"), pairs(&[("a", "1"), ("key", "value")]));
 }
 
 #[test]
@@ -79,8 +115,9 @@ fn what_holds_no_text_is_named_with_what_helps() {
     let said = |bytes: &[u8]| read_as(bytes, Cells::Undecided).unwrap_err();
     assert!(said(b"\x1f\x8b\x08\x00abc\tdef\n").contains("zcat"));
     let utf16: Vec<u8> = "a\t1\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
-    assert!(said(&utf16).contains("iconv"));
-    assert!(said(&[b"\xff\xfe", &utf16[..]].concat()).contains("iconv"));
+    assert!(said(&utf16).contains("as UTF-8"));
+    assert!(said(&[b"\xff\xfe", &utf16[..], b"b"].concat()).contains("UTF-16 is damaged"));
+    assert_eq!(read_as(b"\0\t\0", Cells::Plain), pairs(&[("\0", "\0")]));
     assert!(said(b"{\"key\":\"a\",\"value\":\"Zo\xeb\"}\n").contains("WINDOWS-1252"));
 }
 
@@ -109,7 +146,11 @@ fn a_wrong_record_is_named_by_its_line() {
     let long = format!("[\n{{\"key\":\"a\",\"value\":\"{}\"}}]", "x".repeat(21));
     assert!(said(&long).starts_with("F:2: the value has 21 bytes"));
     assert!(said("[{\"key\":\"a\",\"value\":\"1\"}").contains("cut short"));
-    assert!(said("[{\"key\":\"a\",\"value\":\"1\"}, 7]").contains("\"7\""));
+    assert_eq!(
+        said("[{\"key\":\"a\",\"value\":\"1\"},\n\"hidden\"]"),
+        "F:2: a record must be a JSON object"
+    );
+    assert!(said(r#"{"header":{},"responses":[]}"#).contains("an object without"));
     assert!(
         said("{\"key\":\"a\",\"value\":\"1\"\n{\"key\":\"b\",\"value\":\"2\"}\n")
             .starts_with("F:1")
@@ -132,5 +173,8 @@ fn own_lines_with_a_lease_are_text_and_those_of_etcd_are_base64() {
         assert_eq!(read(&sorted("jobs", 7).replace('7', lease)), pairs(&[("jobs", "MQ==")]));
     }
     let chosen_lease = r#"{"key":"YQ==","create_revision":2,"mod_revision":2,"version":1,"value":"MQ==","lease":7}"#;
-    assert_eq!(read(chosen_lease), pairs(&[("a", "1")]));
+    let lasting = chosen_lease.replace(r#","lease":7"#, "");
+    assert_eq!(read(&format!(r#"{{"kvs":[{chosen_lease}]}}"#)), pairs(&[("a", "1")]));
+    assert_eq!(read(&format!("{lasting}\n{chosen_lease}")), pairs(&[("a", "1"), ("a", "1")]));
+    assert!(read(&format!("{chosen_lease}\n{lasting}")).unwrap_err().contains("whole output"));
 }

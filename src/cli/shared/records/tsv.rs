@@ -1,6 +1,7 @@
 //! Parses `KEY<tab>VALUE` lines with plain, escaped or quoted cells.
 
 use bytes::Bytes;
+use csv_core::{ReadFieldResult, Reader, ReaderBuilder, Terminator};
 
 use super::{CR_ALONE, Record};
 use crate::cli::shared::output::unescape;
@@ -19,23 +20,25 @@ pub enum Cells {
     Quoted,
 }
 
-/// Parses a line as a record.
-pub(super) fn record(line: &[u8], cells: Cells) -> Result<Record, String> {
-    if !line.contains(&b'\t') && line.iter().any(|byte| b",;".contains(byte)) {
-        let text = "no tab, so it looks like CSV: save it as tab-separated text, and import that \
-                    with --quoted";
-        return Err(text.to_owned());
-    }
+const NO_TAB: &str = "neither a JSON object nor KEY<tab>VALUE. If the line is a title, remove it. \
+    Save a CSV file as tab-separated text, and import that with --quoted. etcdctl needs `-w json`";
+
+/// The parser of quoted cells, which takes too long to build for each row.
+pub(super) fn csv_parser() -> Reader {
+    ReaderBuilder::new().delimiter(b'\t').terminator(Terminator::Any(b'\n')).build()
+}
+
+/// Parses a row as a record.
+pub(super) fn record(line: &[u8], cells: Cells, csv: &mut Reader) -> Result<Record, String> {
+    let tab = line.iter().position(|byte| *byte == b'\t').ok_or(NO_TAB)?;
     if cells != Cells::Plain && line.starts_with("\u{feff}".as_bytes()) {
         let text = "the line begins with a byte order mark, which would become a part of its key. \
                     If files were joined, import them one by one";
         return Err(text.to_owned());
     }
     if cells == Cells::Quoted {
-        return quoted(line);
+        return quoted(line, csv);
     }
-    let tab = line.iter().position(|byte| *byte == b'\t');
-    let tab = tab.ok_or("neither a JSON object nor KEY<tab>VALUE (etcdctl needs `-w json`)")?;
     let (key, value) = line.split_at(tab);
     let value = value.get(1..).unwrap_or_default();
     if cells == Cells::Undecided && (is_quoted(key, true) || is_quoted(value, false)) {
@@ -99,17 +102,24 @@ fn is_quoted(cell: &[u8], also_without_need: bool) -> bool {
 /// Whether a quoted cell continues on the next line. Quotes inside a cell are doubled, so an odd
 /// count means that one is still open.
 pub(super) fn is_open(line: &[u8]) -> bool {
-    let quotes = line.iter().filter(|byte| **byte == b'"').count();
-    !quotes.is_multiple_of(2)
+    !quotes(line).is_multiple_of(2)
 }
 
-fn quoted(line: &[u8]) -> Result<Record, String> {
+fn quoted(row: &[u8], csv: &mut Reader) -> Result<Record, String> {
+    csv.reset();
+    let mut buffer = vec![0; row.len() + 1];
     let mut cells = Vec::new();
-    let mut rest = Some(line);
-    while let Some(text) = rest {
-        let (cell, after) = cell(text)?;
-        cells.push(Bytes::from(cell));
-        rest = after;
+    let mut rest = row;
+    let mut has_more = true;
+    while has_more {
+        let (result, read, written) = csv.read_field(rest, &mut buffer);
+        has_more = result == ReadFieldResult::Field { record_end: false };
+        let cell = &buffer[..written];
+        if !is_written_as(cell, &rest[..read - usize::from(has_more)]) {
+            return Err("a quote is not closed, or is in the middle of a cell".to_owned());
+        }
+        cells.push(Bytes::copy_from_slice(cell));
+        rest = &rest[read..];
     }
     match <[Bytes; 2]>::try_from(cells) {
         Ok([key, value]) => Ok(Record { key, value }),
@@ -117,29 +127,15 @@ fn quoted(line: &[u8]) -> Result<Record, String> {
     }
 }
 
-/// Splits off the first cell. Also returns the text after its tab, if there is one.
-fn cell(text: &[u8]) -> Result<(Vec<u8>, Option<&[u8]>), String> {
-    let Some(mut rest) = text.strip_prefix(b"\"") else {
-        let mut parts = text.splitn(2, |byte| *byte == b'\t');
-        let cell = parts.next().unwrap_or_default().to_vec();
-        return Ok((cell, parts.next()));
-    };
-    let mut cell = Vec::new();
-    loop {
-        let end = rest
-            .iter()
-            .position(|byte| *byte == b'"')
-            .ok_or("a quoted cell has no closing quote")?;
-        let (part, after) = rest.split_at(end);
-        cell.extend_from_slice(part);
-        match after.get(1..).unwrap_or_default() {
-            [b'"', more @ ..] => {
-                cell.push(b'"');
-                rest = more;
-            }
-            [b'\t', more @ ..] => return Ok((cell, Some(more))),
-            [] => return Ok((cell, None)),
-            _ => return Err("text after a quoted cell".to_owned()),
-        }
+/// Whether `text` is the cell itself, or the cell in quotes with its own quotes doubled. The parser
+/// refuses nothing, and would silently join the rows between two stray quotes.
+fn is_written_as(cell: &[u8], text: &[u8]) -> bool {
+    match text {
+        [b'"', inner @ .., b'"'] => inner.len() == cell.len() + quotes(cell),
+        _ => text == cell,
     }
+}
+
+fn quotes(text: &[u8]) -> usize {
+    text.iter().filter(|byte| **byte == b'"').count()
 }
