@@ -44,7 +44,7 @@ def parse_options(description: str) -> Options:
         dest="old",
         default=str(TARGET / "released" / f"quorate-{OLD_COMMIT}"),
         metavar="OLD_BINARY",
-        help="the version to upgrade from (default: 0.7.0, in target/released)",
+        help="the version to upgrade from (default: 0.8.0, in target/released)",
     )
     parser.add_argument(
         "--once", nargs="*", metavar="EVENT", help="run these events once, or all, and then end"
