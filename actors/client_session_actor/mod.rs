@@ -436,6 +436,7 @@ impl Handler<Answered> for ClientSessionActor {
     fn handle(&mut self, Answered(outcomes): Answered, ctx: &mut Self::Context) {
         self.prepare_for_answers();
         for (id, outcome) in outcomes {
+            self.client.note_work(&outcome);
             self.unanswered.remove();
             match self.phase {
                 Phase::Greeting(greeting) if id == 0 => {

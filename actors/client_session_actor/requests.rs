@@ -242,7 +242,7 @@ impl ClientSessionActor {
         let reply = self.reply(id, ctx);
         let client = Rc::clone(&self.client);
         tasks::spawn(async move {
-            reply.send(Outcome { index: Index(0), result: call(&client).await });
+            reply.send(Outcome::at(Index(0), call(&client).await));
         });
     }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::messages::reply::{Connection, Reply};
-use crate::shared::budget::LONG_WRITE_KEYS;
+use crate::shared::budget::LONG_WRITE_BYTES;
 
 /// The most range reads that a connection may have in flight, since each can be large.
 const RANGES: usize = 8;
@@ -15,8 +15,10 @@ pub(super) struct Unanswered {
     count: u64,
     /// The ids of the range reads.
     ranges: BTreeSet<u64>,
-    /// The long writes by their ids, with the keys that each visits.
+    /// The long writes by their ids, with the bytes that each is charged.
     long_writes: BTreeMap<u64, usize>,
+    /// Their sum.
+    charged_bytes: usize,
     /// The return address that the requests share.
     replies_to: Option<Arc<Connection>>,
 }
@@ -34,7 +36,7 @@ impl Unanswered {
     pub(super) fn is_at_limit(&self, window: u64) -> bool {
         self.count >= window
             || self.ranges.len() >= RANGES
-            || self.long_writes.values().sum::<usize>() >= 2 * LONG_WRITE_KEYS
+            || self.charged_bytes >= 2 * LONG_WRITE_BYTES
     }
 
     /// Counts a request, and returns the handle for its answer. `connect` is called only once.
@@ -57,16 +59,17 @@ impl Unanswered {
         self.ranges.insert(id);
     }
 
-    /// Notes how many keys a write visits; 0 if it is not a long one.
-    pub(super) fn note_write(&mut self, id: u64, keys: usize) {
-        if keys > 0 {
-            *self.long_writes.entry(id).or_default() += keys;
+    /// Notes how much work a write is charged; 0 if it is not a long one.
+    pub(super) fn note_write(&mut self, id: u64, bytes: usize) {
+        if bytes > 0 {
+            *self.long_writes.entry(id).or_default() += bytes;
+            self.charged_bytes += bytes;
         }
     }
 
     /// Forgets the notes about a request, because its answer is on its way to the client.
     pub(super) fn forget(&mut self, id: u64) {
         self.ranges.remove(&id);
-        self.long_writes.remove(&id);
+        self.charged_bytes -= self.long_writes.remove(&id).unwrap_or(0);
     }
 }

@@ -37,7 +37,9 @@ impl Client {
         }
         self.reserve(self.expected_of_write(&op)).await?;
         let _turn = self.take_work(&op).await?;
-        let result = self.send(|batch, reply| _ = batch.write(op, id, reply)).await.result;
+        let outcome = self.send(|batch, reply| _ = batch.write(op, id, reply)).await;
+        self.note_work(&outcome);
+        let result = outcome.result;
         self.permits.is_committed.update(|is_committed| is_committed || result.is_ok());
         self.end_step();
         result

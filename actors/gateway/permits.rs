@@ -10,7 +10,8 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 
 use super::Client;
-use crate::shared::budget::{Budget, Charge, LONG_WRITE_KEYS, Owner, Purpose, Turn};
+use crate::messages::reply::Outcome;
+use crate::shared::budget::{Budget, Charge, LONG_WRITE_BYTES, Owner, Purpose, RecentWork, Turn};
 
 /// How long a request by HTTP waits for a turn. Other clients have deadlines of their own.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -145,20 +146,28 @@ impl Client {
         Ok(())
     }
 
-    /// How many keys a write would visit in the state machine; 0 if it is brief.
+    /// How much work a write is charged, in bytes touched; 0 if it is brief.
     pub(crate) fn work_of(&self, op: &WriteOp) -> usize {
-        if !op.has_ranges() {
-            return 0;
+        let estimate = || self.gateway.state.read().work_of(op, LONG_WRITE_BYTES as u64);
+        let estimate = if op.may_take_long() { estimate() } else { 0 };
+        match self.meter() {
+            Some(meter) => meter.account().work.charge(estimate),
+            None => RecentWork::default().charge(estimate),
         }
-        let keys = self.gateway.state.read().work_of(op, LONG_WRITE_KEYS as u64);
-        usize::try_from(keys).unwrap_or(LONG_WRITE_KEYS)
+    }
+
+    /// Charges the work of an answered request to the connection's next writes.
+    pub(crate) fn note_work(&self, outcome: &Outcome) {
+        if let Some(meter) = self.meter() {
+            meter.account().work.note(outcome.work);
+        }
     }
 
     /// Waits until the client may send a write, if it is a long one.
     pub(super) async fn take_work(&self, op: &WriteOp) -> Result<Option<Turn>, Failure> {
         match self.work_of(op) {
             0 => Ok(None),
-            keys => Box::pin(self.take(&self.gateway.budgets.long_writes, keys)).await.map(Some),
+            bytes => Box::pin(self.take(&self.gateway.budgets.long_writes, bytes)).await.map(Some),
         }
     }
 

@@ -46,7 +46,7 @@ impl Client {
         let write = Command::Write { session: session.get(), id, acked, value_bytes, op };
         let state = self.gateway.state.read();
         match state.kept_reply(self.token(), &write) {
-            Some(result) => Outcome { index: state.applied(), result },
+            Some(result) => Outcome::at(state.applied(), result),
             None => Outcome::failed(refusal),
         }
     }

@@ -137,7 +137,7 @@ impl Reply {
 
     /// Sends an empty success at once.
     pub fn succeed(self) {
-        self.send(Outcome { index: Index(0), result: Ok(Success::Empty) });
+        self.send(Outcome::at(Index(0), Ok(Success::Empty)));
     }
 
     /// Sends a failure at once.

@@ -6,7 +6,7 @@ use quorate_core::health::member_rows;
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{Entry, Index, Payload};
 use quorate_protocol::wire::client::{ErrorCode, Failure, OpResult, Success};
-use quorate_state::kv::{Replaced, StateMachine};
+use quorate_state::kv::{Executed, Replaced, StateMachine};
 
 use super::StateMachineActor;
 use crate::messages::reply::{Answers, Outcome, Reply};
@@ -33,7 +33,7 @@ impl StateMachineActor {
         // The results of a state that is known to be wrong answer nobody.
         let has_forwarded = forwarded.are_expected(self.parts.clock.now())
             && self.parts.shared.require_trust().is_ok();
-        let mut done = |entry: &Entry, result: Option<OpResult>| {
+        let mut done = |entry: &Entry, Executed { result, work }| {
             trace("applied", entry);
             if let Some((index, reply)) = waiting.next_if(|(index, _)| *index <= entry.index) {
                 assert!(index == entry.index, "a waiter of index {index} was left behind");
@@ -41,7 +41,7 @@ impl StateMachineActor {
                 if let Err(failure) = &result {
                     self.report_refusal(failure);
                 }
-                answers.add(reply, Outcome { index, result });
+                answers.add(reply, Outcome { index, result, work });
             } else if has_forwarded && let Some(result) = result {
                 forwarded.applied(entry, &result, answers);
             }
@@ -53,11 +53,10 @@ impl StateMachineActor {
         };
         self.spill(replaced);
         let ((), copy) = self.aside(|state| {
-            for mut part in parts(rest) {
-                while !part.is_empty() {
-                    part = &part[state.apply_some(part, &mut done)..];
-                    self.spill(state.take_replaced());
-                }
+            for part in parts(rest) {
+                let room = self.parts.space.room_to_spill();
+                let written = state.apply_all(part, &mut self.spill.borrow_mut(), room, &mut done);
+                self.count_spilled(written);
                 self.record_hash(state);
             }
         });
@@ -67,14 +66,18 @@ impl StateMachineActor {
     /// Moves replaced values to a file, as far as the disk has room.
     pub(super) fn spill(&self, replaced: Replaced) {
         let room = self.parts.space.room_to_spill();
-        self.count_spilled(self.spill.borrow_mut().add(replaced, room));
+        let spill = &mut self.spill.borrow_mut();
+        self.count_spilled(spill.add(replaced, room));
+        if self.state.read().has_too_many_old_values(spill) {
+            self.change(|state| state.bound_old_values(spill));
+        }
     }
 
     pub(super) fn count_spilled(&self, written: Result<usize, StoreError>) {
         match written {
             Ok(0) => {}
             Ok(written) => self.parts.space.spend(written as u64),
-            // The values stay in memory, so nothing is lost.
+            // The values stay in memory, as far as that has room.
             Err(StoreError::Io { full: true, .. }) => self.parts.space.spend(u64::MAX),
             Err(error) => disk_failed(&error),
         }
@@ -85,7 +88,7 @@ impl StateMachineActor {
         &self,
         state: &mut StateMachine,
         entries: &[Entry],
-        mut done: impl FnMut(&Entry, Option<OpResult>),
+        mut done: impl FnMut(&Entry, Executed),
     ) -> usize {
         let slice = Slice::start();
         let mut all = 0;

@@ -69,7 +69,7 @@ impl Forwarded {
     /// Adds the entry's result to the answers, if it is expected.
     pub(super) fn applied(&mut self, entry: &Entry, result: &OpResult, answers: &mut Answers) {
         self.expected.applied(entry, result, |(from, tag)| {
-            let outcome = Outcome { index: entry.index, result: result.clone() };
+            let outcome = Outcome::at(entry.index, result.clone());
             answers.add(Reply::session(&from, tag), outcome);
         });
     }

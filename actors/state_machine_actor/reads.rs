@@ -43,7 +43,7 @@ impl Reader {
                     Ok(mut found) if !found.values.is_empty() => {
                         let reply = reply.pass_values(&mut found);
                         if found.values.is_empty() {
-                            return answers.add(reply, Outcome { index, result: Ok(found.result) });
+                            return answers.add(reply, Outcome::at(index, Ok(found.result)));
                         }
                         tasks::spawn(answer_from_disk(
                             Arc::clone(&self.state),
@@ -54,7 +54,7 @@ impl Reader {
                         ));
                     }
                     found => {
-                        answers.add(reply, Outcome { index, result: found.map(|it| it.result) });
+                        answers.add(reply, Outcome::at(index, found.map(|it| it.result)));
                     }
                 }
             }
@@ -63,7 +63,7 @@ impl Reader {
             }
             Question::Status { reply } => {
                 let result = Ok(Success::Status(Box::new(self.reporter.status())));
-                answers.add(reply, Outcome { index, result });
+                answers.add(reply, Outcome::at(index, result));
             }
         }
     }
@@ -101,7 +101,7 @@ impl Reader {
                 }
                 Question::NextId { .. } => unreachable!("it is not a probe"),
             };
-            answers.add(reply, Outcome { index, result: Ok(found) });
+            answers.add(reply, Outcome::at(index, Ok(found)));
         }
     }
 
@@ -152,7 +152,7 @@ pub(crate) fn answer_from_summary(
             }
             let index = summary.applied;
             let found = Success::Get { revision: summary.revision, index: index.0, entry: None };
-            answers.add(reply, Outcome { index, result: Ok(found) });
+            answers.add(reply, Outcome::at(index, Ok(found)));
             None
         }
         question => Some((index, question)),
@@ -174,5 +174,5 @@ async fn answer_from_disk(
     if let Err(failure) = &result {
         shared_state.note_failure(failure);
     }
-    reply.send(Outcome { index, result });
+    reply.send(Outcome::at(index, result));
 }

@@ -49,14 +49,8 @@ impl Rebuild {
     /// # Errors
     /// If the disk fails.
     pub fn apply(&mut self, entries: &[Entry], room: u64) -> Result<u64, String> {
-        let mut written = 0;
-        for entry in entries {
-            self.state.apply(entry);
-            self.state.trim_history();
-            let added = self.spill.add(self.state.take_replaced(), room.saturating_sub(written));
-            written += added.map_err(|error| error.to_string())? as u64;
-        }
-        Ok(written)
+        let written = self.state.apply_all(entries, &mut self.spill, room, |_, _| ());
+        written.map(|bytes| bytes as u64).map_err(|error| error.to_string())
     }
 
     /// The rebuilt state.

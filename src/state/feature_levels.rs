@@ -30,11 +30,12 @@ pub fn of_command(command: &Command) -> u64 {
         | Command::CloseSession { session: _ }
         | Command::Clock { advance_ms: _, renewed: _ }
         | Command::NameStore { number: _, revision: _ }
-        | Command::KeepHistory { bytes: _ }
+        | Command::KeepHistory { bytes: _, stores_prefixes: false }
         | Command::Resolve { session: _, id: _ }
         | Command::Retain(_)
         | Command::Time { unix_ms: _ }
         | Command::LimitReplies { bytes: _ } => V0_8,
+        Command::KeepHistory { bytes: _, stores_prefixes: true } => V0_9,
         Command::By { token: _, command } => of_command(command),
         Command::Write { session: _, id: _, acked: _, value_bytes: _, op } => of_write(op),
     }

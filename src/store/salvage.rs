@@ -11,7 +11,7 @@ use quorate_core::file_consistency::{LogDamage, StartupCheck};
 use quorate_core::wal::{self, Keep, Salvaged};
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{Entry, Index, Payload, Position};
-use quorate_state::kv::{Command, Flaw, StateMachine, WriteOp};
+use quorate_state::kv::{Command, Flaw, Replay, StateMachine, WriteOp};
 
 use crate::checkpoint::{CheckpointError, Loaded};
 use crate::sled_db::catching;
@@ -139,9 +139,9 @@ fn rebuild(
         let from = state.position();
         let mut done = 0;
         let replayed = catching(|| {
+            let mut replay = Replay::default();
             for entry in entries.after(from).take(usable) {
-                state.apply(entry);
-                state.trim_history();
+                replay.apply(&mut state, entry);
                 done += 1;
             }
         });

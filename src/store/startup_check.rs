@@ -7,7 +7,7 @@ use quorate_core::applied_watermark::Applied;
 use quorate_core::file_consistency::{self, Evidence, StartupCheck};
 use quorate_core::wal::{Keep, Options, Salvaged};
 use quorate_protocol::store::StoreError;
-use quorate_state::kv::StateMachine;
+use quorate_state::kv::{Replay, StateMachine};
 
 use crate::checkpoint::{CheckpointError, Loaded};
 use crate::data_dir::DataDir;
@@ -130,11 +130,11 @@ impl<'a> StartupExaminer<'a> {
             return;
         }
         let entries: Salvaged = log.found().entries.iter().cloned().collect();
+        let mut replay = Replay::default();
         for entry in
             entries.after(state.position()).take_while(|it| it.index <= applied.entry.index)
         {
-            state.apply(entry);
-            state.trim_history();
+            replay.apply(state, entry);
         }
     }
 }

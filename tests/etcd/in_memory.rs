@@ -31,7 +31,7 @@ impl InMemory {
     pub(crate) fn with_history(bytes: u64) -> Self {
         let state = RefCell::new(StateMachine::new());
         let store = Self { state, written: Cell::new(None), after_reads: None };
-        store.apply(&Command::KeepHistory { bytes });
+        store.apply(&Command::KeepHistory { bytes, stores_prefixes: true });
         store
     }
 

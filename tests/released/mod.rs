@@ -22,7 +22,7 @@ mod etcd_load;
 mod level_4;
 mod status;
 mod tokens;
-mod upgrades;
+pub(crate) mod upgrades;
 mod version_0_2_0;
 mod version_0_3_0;
 mod version_0_4_0;

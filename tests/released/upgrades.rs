@@ -18,7 +18,7 @@ const RELEASED_COMMIT: &str = "220aca84";
 const RELEASED_LEVEL: u64 = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Version {
+pub(crate) enum Version {
     Released,
     Today,
 }
@@ -26,7 +26,7 @@ pub(super) enum Version {
 use Version::{Released, Today};
 
 impl Version {
-    pub(super) fn binary(self) -> PathBuf {
+    pub(crate) fn binary(self) -> PathBuf {
         if self == Today {
             return quorate().into();
         }

@@ -47,7 +47,8 @@ impl Values {
                 format!("is rewriting a damaged file of values ({cause}): check its disk")
             });
         };
-        let cause = if cause.is_empty() { "found at startup or in a snapshot" } else { cause };
+        let unknown = "found at startup or in a snapshot, or dropped because the disk was full";
+        let cause = if cause.is_empty() { unknown } else { cause };
         Some(format!(
             "has damaged old values ({cause}). It has all keys, but its history begins at revision \
              {first}: check the disk. The alarm ends when the cluster's history has moved past that \

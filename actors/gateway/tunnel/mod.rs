@@ -86,7 +86,7 @@ impl TunnelActor {
         self.admit(now);
         let mut answers = Answers::default();
         for Finished { waiter: (reply, _), index, result } in self.tunnels.drain() {
-            answers.add(reply, Outcome { index, result });
+            answers.add(reply, Outcome::at(index, result));
         }
         answers.send();
         let is_busy = self.tunnels.waiting() > 0 || !self.applicants.is_empty();
@@ -171,7 +171,7 @@ impl Handler<Answered> for TunnelActor {
     type Result = ();
     fn handle(&mut self, Answered(outcomes): Answered, ctx: &mut Self::Context) {
         let now = self.wake(ctx);
-        for (tag, Outcome { index, result }) in outcomes {
+        for (tag, Outcome { index, result, .. }) in outcomes {
             match tag {
                 APPLIED => {
                     self.local.recall_missed(&self.connection, self.tunnels.applied(now, index));

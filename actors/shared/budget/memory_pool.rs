@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 
 use super::answer_room::Lines;
+use super::recent_work::RecentWork;
 use super::shared_values::Holders;
 
 /// The memory of an idle connection. `tests/limits/client_memory/costs.rs` compares these costs
@@ -177,13 +178,14 @@ pub struct Account {
     sums: Sums,
     pub(super) lines: Lines,
     pub(super) values: Holders,
+    pub(crate) work: RecentWork,
 }
 
 impl Account {
     /// An empty account.
     pub fn of(pool: &Arc<Pool>) -> Arc<Self> {
-        let (sums, lines, values) = Default::default();
-        Arc::new(Self { pool: Arc::clone(pool), sums, lines, values })
+        let (sums, lines, values, work) = Default::default();
+        Arc::new(Self { pool: Arc::clone(pool), sums, lines, values, work })
     }
 
     /// The pool that it is a part of.

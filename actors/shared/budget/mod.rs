@@ -11,6 +11,7 @@ mod fair_semaphore;
 mod memory_pool;
 mod memory_table;
 mod nonblocking;
+mod recent_work;
 mod shared_values;
 #[cfg(test)]
 mod tests;
@@ -27,6 +28,7 @@ pub(crate) use memory_table::InUse;
 pub use memory_table::MemoryTable;
 pub use nonblocking::Share;
 use nonblocking::Shares;
+pub(crate) use recent_work::RecentWork;
 pub use shared_values::{SharedCharge, SharedValue};
 
 use crate::shared::settings::Queues;
@@ -42,9 +44,9 @@ const ANONYMOUS_CALLS: usize = 64;
 const RENEWALS: usize = 4_096;
 /// The most large ranges that are read at a time, and the most transactions that hold some.
 const LARGE_READS: usize = 8;
-/// The most visited keys that one write is charged for. A connection may have two writes of this
-/// size in progress.
-pub(crate) const LONG_WRITE_KEYS: usize = 1 << 16;
+/// The most work that one write is charged for, in bytes touched. A connection may have two writes of
+/// this size in progress.
+pub(crate) const LONG_WRITE_BYTES: usize = 16 << 20;
 /// Requests up to this size need no turn; the limit on calls bounds their total size.
 pub const SMALL_REQUEST_BYTES: usize = 64 << 10;
 /// Values up to this size are loaded from their files without a turn.
@@ -67,7 +69,7 @@ pub struct Budgets {
     pub(crate) lists: Budget,
     /// The threads that read large ranges.
     pub(crate) readers: Budget,
-    /// The keys that long writes visit in the state machine, until they are answered.
+    /// The bytes that long writes touch in the state machine, until they are answered.
     pub(crate) long_writes: Budget,
     /// The bytes of long values that were loaded from files, until they are sent.
     pub(crate) loads: Budget,
@@ -99,7 +101,7 @@ impl Budgets {
                 "runtime.memory_bytes",
             ),
             readers: of(LARGE_READS, "limits.http_requests"),
-            long_writes: of(4 * LONG_WRITE_KEYS, "limits.http_requests"),
+            long_writes: of(4 * LONG_WRITE_BYTES, "limits.http_requests"),
             loads: of(queues.list_bytes, "runtime.memory_bytes"),
             shared_events: Shares::of(bytes),
         }

@@ -3,7 +3,7 @@
 use quorate_core::log_feed::{Excerpt, StateStamp};
 use quorate_protocol::types::{Entry, Index, Payload};
 use quorate_state::kv::backup::{Head, KnownArchive};
-use quorate_state::kv::{Command, StateMachine, TICK_MS};
+use quorate_state::kv::{self, Command, StateMachine, TICK_MS};
 
 use super::catalog::{Catalog, Span};
 use super::file_names::File;
@@ -163,6 +163,7 @@ fn checked(replay: Replay, goal: Goal, span: &Span) -> Result<StateMachine, Erro
 /// A state to which the archive's log is being applied.
 pub(super) struct Replay {
     state: StateMachine,
+    replay: kv::Replay,
     revision_before: u64,
     window: Option<Window>,
     /// Whether a change in the window has a time that does not fit there.
@@ -171,7 +172,13 @@ pub(super) struct Replay {
 
 impl Replay {
     pub(super) fn new(state: StateMachine) -> Self {
-        Self { revision_before: state.revision(), state, window: None, has_wrong_time: false }
+        Self {
+            revision_before: state.revision(),
+            state,
+            replay: kv::Replay::default(),
+            window: None,
+            has_wrong_time: false,
+        }
     }
 
     pub(super) fn applied(&self) -> Index {
@@ -218,8 +225,8 @@ impl Replay {
                 return Ok(false);
             }
         }
-        // Only a node needs these, for its checkpoints and its files of values.
-        drop((self.state.take_changes(), self.state.take_replaced()));
+        // Only a node needs these, for its checkpoints.
+        drop(self.state.take_changes());
         Ok(true)
     }
 
@@ -257,8 +264,7 @@ impl Replay {
         let is_at_goal =
             matches!(goal, Goal::Revision(revision) if revision == self.revision_before);
         let before = is_at_goal.then(|| self.state.point_in_time());
-        self.state.apply(entry);
-        self.state.trim_history();
+        self.replay.apply(&mut self.state, entry);
         self.has_wrong_time |= is_wrong && self.state.revision() > self.revision_before;
         if !matches!(goal, Goal::Revision(revision) if self.state.revision() > revision) {
             return Ok(true);

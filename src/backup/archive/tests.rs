@@ -46,7 +46,7 @@ impl Sample {
         let states = vec![(StateMachine::new(), 0)];
         let mut sample = Self { dir, reader, chance: Random::new(seed), entries: vec![], states };
         sample.add(&Command::NameStore { number: STORE, revision: 0 }, 0);
-        sample.add(&Command::KeepHistory { bytes: 2_000 }, 0);
+        sample.add(&Command::KeepHistory { bytes: 2_000, stores_prefixes: true }, 0);
         for index in 3..=ENTRIES {
             let time_ms = index / 3 * 1_000;
             let command = match index % 3 {

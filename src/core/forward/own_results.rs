@@ -172,7 +172,7 @@ fn may_return_entries(op: &WriteOp) -> bool {
 #[must_use]
 pub fn recall_missed(shared: &Shared, state: &StateMachine, command: &Bytes) -> Outcome {
     match state.first_reply(command).filter(|_| shared.require_trust().is_ok()) {
-        Some(result @ Ok(_)) => Outcome { index: state.applied(), result },
+        Some(result @ Ok(_)) => Outcome::at(state.applied(), result),
         Some(Err(_)) | None => Outcome::failed(missed()),
     }
 }

@@ -79,17 +79,25 @@ pub struct Outcome {
     pub index: Index,
     /// The result.
     pub result: OpResult,
+    /// How many bytes the state machine has touched for a write; 0 if that is not known.
+    pub work: u64,
 }
 
 impl Outcome {
+    /// An outcome whose work is not known.
+    #[must_use]
+    pub fn at(index: Index, result: OpResult) -> Self {
+        Self { index, result, work: 0 }
+    }
+
     /// The outcome of a request that has no place in the log.
     #[must_use]
     pub fn failed(failure: Failure) -> Self {
-        Self { index: Index(0), result: Err(failure) }
+        Self::at(Index(0), Err(failure))
     }
 
     pub(super) fn done() -> Self {
-        Self { index: Index(0), result: Ok(Success::Empty) }
+        Self::at(Index(0), Ok(Success::Empty))
     }
 }
 

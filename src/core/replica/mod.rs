@@ -372,7 +372,7 @@ impl<H: Host> Replica<H> {
     /// Refuses the requests for this checkpoint, since they might wait for ever.
     fn checkpoint_postponed(&mut self, position: Position) {
         let failure = refusals::no_room_for_checkpoint(self.raft.node.status().id);
-        let outcome = || Outcome { index: Index(0), result: Err(failure.clone()) };
+        let outcome = || Outcome::at(Index(0), Err(failure.clone()));
         let refused = self.await_checkpoint.extract_if(.., |(index, _)| *index <= position.index);
         self.out.answers.extend(refused.map(|(_, reply)| (reply, outcome())));
         self.report(raft::Input::CaptureFailed);
@@ -390,7 +390,7 @@ impl<H: Host> Replica<H> {
             self.await_checkpoint.push((status.applied, reply));
             return self.raft.step(raft::Input::Checkpoint);
         };
-        self.out.answers.push((reply, Outcome { index: Index(0), result }));
+        self.out.answers.push((reply, Outcome::at(Index(0), result)));
     }
 
     /// On the leader, advances the cluster's clock while something depends on it. A node that does

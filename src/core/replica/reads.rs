@@ -107,7 +107,7 @@ pub fn recall<R>(
     let mut unanswered = Vec::new();
     for repeat in repeats {
         match state.recall(&repeat.command, repeat.place.is_some()) {
-            Some(result) => answer(repeat.reply, Outcome { index: state.applied(), result }),
+            Some(result) => answer(repeat.reply, Outcome::at(state.applied(), result)),
             None => unanswered.push(repeat),
         }
     }
@@ -118,7 +118,7 @@ pub fn recall<R>(
 #[must_use]
 pub fn look_up(state: &StateMachine, commands: &[Bytes]) -> Vec<Lookup> {
     let look_up = |command| match state.first_reply(command) {
-        Some(result) => Lookup::Retry(Outcome { index: state.applied(), result }),
+        Some(result) => Lookup::Retry(Outcome::at(state.applied(), result)),
         None => Lookup::New(state.claim(command)),
     };
     commands.iter().map(look_up).collect()

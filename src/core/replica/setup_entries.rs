@@ -8,7 +8,7 @@ use super::raft_with_requests::RaftWithRequests;
 use super::{AppliedSummary, Config, Host, Observation};
 use crate::capacity;
 use quorate_protocol::types::{Moment, StoreId};
-use quorate_state::feature_levels::of_command;
+use quorate_state::feature_levels::{V0_9, of_command};
 use quorate_state::kv::{ClockProposer, Command, Summary, due_time, first_revision};
 
 /// How long a proposed limit may take to be applied before it is proposed again.
@@ -31,7 +31,7 @@ impl SetupEntries {
         Self { config, last_time_ms: None, retention_proposed: None, reply_limit_proposed: None }
     }
 
-    /// Proposes the store's number and history size, if it lacks them.
+    /// Proposes the store's number and the rules of its history, if it lacks them.
     pub(super) fn found_store<H: Host>(
         &self,
         raft: &mut RaftWithRequests<H>,
@@ -40,8 +40,10 @@ impl SetupEntries {
         let applied = raft.shared.applied_summary();
         let lacks_number = !applied.store.is_known();
         let bytes = self.config.history_bytes;
-        let keep = Command::KeepHistory { bytes };
-        let lacks_history = applied.history.bound != Some(bytes);
+        let stores_prefixes = applied.history.stores_prefixes || raft.shared.members_reach(V0_9);
+        let keep = Command::KeepHistory { bytes, stores_prefixes };
+        let lacks_history = applied.history.bound != Some(bytes)
+            || applied.history.stores_prefixes != stores_prefixes;
         // The published role changes only at the next drain, and commands may come before that.
         if !(lacks_number || lacks_history)
             || !proposer.founds_store(raft.now, raft.node.leads(), true)

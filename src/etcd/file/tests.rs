@@ -27,7 +27,13 @@ fn below(random: &mut Random, bound: usize) -> usize {
 
 fn random_state(random: &mut Random) -> StateMachine {
     let mut state = StateMachine::new();
-    apply(&mut state, &Command::KeepHistory { bytes: [0, 30_000, 1 << 30][below(random, 3)] });
+    apply(
+        &mut state,
+        &Command::KeepHistory {
+            bytes: [0, 30_000, 1 << 30][below(random, 3)],
+            stores_prefixes: true,
+        },
+    );
     for _ in 0..random.below(300) {
         let key = Bytes::from(format!("key{}", random.below(60)));
         let lease = random.below(4);

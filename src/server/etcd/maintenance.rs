@@ -140,7 +140,7 @@ mod tests {
         let write = |op| Command::Write { session: 0, id: 0, acked: 0, value_bytes: 100, op };
         let increment = write(WriteOp::Increment { key: "a".into(), by: 1 });
         let mut state = StateMachine::new();
-        apply(&mut state, &Command::KeepHistory { bytes: 1 << 20 });
+        apply(&mut state, &Command::KeepHistory { bytes: 1 << 20, stores_prefixes: true });
         apply(&mut state, &increment);
         let then = hash_at(&state, 0).unwrap();
         assert_eq!((then.hash_revision, then.compact_revision), (2, -1));

@@ -53,7 +53,7 @@ pub fn run(seed: u64) -> Result<(), String> {
         late: BTreeMap::new(),
     };
     let bytes = run.chance.pick(&[2_000, 20_000, 1 << 20]);
-    _ = run.replicas.apply(&Command::KeepHistory { bytes })?;
+    _ = run.replicas.apply(&Command::KeepHistory { bytes, stores_prefixes: true })?;
     (0..run.chance.below(40)).for_each(|_| run.source.act(&mut run.chance));
     for now in 0..MOST_ROUNDS {
         run.round(now).map_err(|what| format!("round {now}: {what}"))?;

@@ -164,7 +164,7 @@ impl Oracle {
                 Ok(Success::Empty)
             }
             Command::NameStore { .. } | Command::Time { .. } => Ok(Success::Empty),
-            Command::KeepHistory { bytes } => {
+            Command::KeepHistory { bytes, .. } => {
                 self.keep_history(bytes);
                 Ok(Success::Empty)
             }

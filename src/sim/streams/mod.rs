@@ -94,7 +94,7 @@ impl<'a> Node<'a> {
             memory_bytes: chance.pick(&[2_000, 10_000]),
             quota_bytes: 1 << 20,
         };
-        apply(&mut state, &Command::KeepHistory { bytes });
+        apply(&mut state, &Command::KeepHistory { bytes, stores_prefixes: true });
         apply(&mut state, &Command::Retain(retention));
         let total_bytes = chance.pick(&[0, 30_000]);
         let bounds =

@@ -76,7 +76,7 @@ fn a_seed_gives_the_same_run_on_every_machine() {
     });
     assert_eq!(
         format!("{:016x} {hash:016x}", run.watch.trace),
-        "4b7a3171e6cd4923 74ee206520abeb08"
+        "e8d9c0be31a83dd6 4ea856e5f887d056"
     );
 }
 

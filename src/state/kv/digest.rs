@@ -122,8 +122,8 @@ pub(super) fn history(head: &HistoryHead, bytes: u64) -> u64 {
     let HistoryHead { bound, first, chunks, complete_after, begun_after, .. } = *head;
     let plain = row([kind::HISTORY, bound, first, chunks, complete_after, begun_after, bytes]);
     let rule = head.retained.iter().flatten().map(|retained| xxh3_64(&encode(&retained.rule)));
-    let timeline = head.timeline.iter().map(|timeline| xxh3_64(&encode(timeline)));
-    rule.chain(timeline).fold(plain, u64::wrapping_add)
+    let timeline = head.timeline.iter().flatten().map(|timeline| xxh3_64(&encode(timeline)));
+    rule.chain(timeline).fold(plain ^ u64::from(head.stores_prefixes), u64::wrapping_add)
 }
 
 /// Combines the hash of the `earlier` changes with one more change. `numbers` holds that change's

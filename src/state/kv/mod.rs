@@ -38,6 +38,7 @@
 //! | `copy/` | the commands that copy another store with its revisions |
 //! | `access.rs`, `users/` | the table of tokens; etcd's users and roles |
 //! | `clock_proposer.rs` | decides when the leader advances the cluster clock |
+//! | `work.rs` | counts the bytes that applying touches |
 //! | `read_budget.rs`, `key_map/` | bounds the work of a read; a map that is cheap to clone |
 //!
 //! # What it promises
@@ -107,6 +108,7 @@ mod totals;
 pub mod users;
 mod value;
 mod verifier;
+mod work;
 
 pub use access::{Access, StoredToken};
 pub use clock_proposer::{ClockProposer, DEFAULT_CLOCK_INTERVAL, Timed, session_lifetime_ms};
@@ -144,6 +146,7 @@ pub use snapshot::salvage::{Flaw, Salvager};
 pub use snapshot::writer::Chunk;
 pub use space_accounting::{Account, Claim, Growth, SMALL_GROWTH_BYTES, in_words, reserve_bytes};
 pub use state_machine::StateMachine;
+pub use state_machine::batches::{Executed, Replay};
 pub use totals::Summary;
 pub use value::files::{Damage, LargeValues, Usage, ValueFile, ValueLocation, ValueStore, Writer};
 pub use value::in_memory_store::MemoryFiles;
@@ -151,6 +154,7 @@ pub use value::preload::Loan;
 pub use value::spill::{Replaced, Spill};
 pub use value::{Lost, Value};
 pub use verifier::Mismatch;
+pub use work::KEY_WORK;
 
 #[cfg(test)]
 mod tests;

@@ -267,6 +267,12 @@ impl SledCheckpoints {
         let placed = if has_places(state) { self.values.used_bytes() } else { 0 };
         all.saturating_sub(placed).max(self.database.whole.min(all))
     }
+
+    /// Like [`unwritten_bytes`](Self::unwritten_bytes), in linear time. That one is too low after
+    /// appends, while the files still hold the values' earlier versions.
+    fn room_for_all(&self, state: &StateMachine) -> u64 {
+        self.unwritten_bytes(state).max(state.checkpoint_values().unwritten_bytes())
+    }
 }
 
 impl CheckpointStore for SledCheckpoints {
@@ -278,7 +284,7 @@ impl CheckpointStore for SledCheckpoints {
         let unnamed = self.values.begin_checkpoint();
         let moves_values = moves_values || unnamed.moves_values();
         // Only a full checkpoint frees the records of deleted keys.
-        let shrinks = self.values.is_disk_low() && self.unwritten_bytes(&state) <= self.spare_bytes;
+        let shrinks = self.values.is_disk_low() && self.room_for_all(&state) <= self.spare_bytes;
         let is_full = moves_values || shrinks;
         let saved = match changes.filter(|it| !is_full && self.fits_as_changes(&state, it)) {
             Some(changes) => self.save_changes(state, changes),
@@ -307,15 +313,14 @@ impl CheckpointStore for SledCheckpoints {
     /// Estimates the size of the whole state or of the changed records, plus one sled segment.
     fn room(&self, state: &StateMachine, changes: Option<&Changes>) -> u64 {
         let all = state.summary();
-        let written = match changes {
-            Some(changes) if self.fits_as_changes(state, changes) => {
-                let usual = all.state_bytes / (all.keys + all.sessions).max(1);
-                let records = changes.noted().saturating_mul(usual).min(all.state_bytes);
-                records + changes.history_bytes(state) + changes.unwritten_value_bytes(state)
-            }
-            Some(_) | None => u64::MAX,
+        let Some(changes) = changes.filter(|changes| self.fits_as_changes(state, changes)) else {
+            return self.room_for_all(state) + SEGMENT_BYTES as u64;
         };
-        written.min(self.unwritten_bytes(state)) + SEGMENT_BYTES as u64
+        let usual = all.state_bytes / (all.keys + all.sessions).max(1);
+        let records = changes.noted().saturating_mul(usual).min(all.state_bytes);
+        let values = changes.unwritten_value_bytes(state);
+        let written = records + changes.history_bytes(state) + values;
+        written.min(self.unwritten_bytes(state).max(values)) + SEGMENT_BYTES as u64
     }
 
     fn bytes(&self) -> u64 {

@@ -88,7 +88,7 @@ impl Node {
         let (store, _) = SledCheckpoints::open(dir.path(), SLED_CACHE).unwrap();
         let (spill, state) = (Spill::new(store.values(), 0), StateMachine::new());
         let mut node = Self { shape, limits, dir, store, spill, state, writes: 0, logged: 0 };
-        node.apply(&Command::KeepHistory { bytes: 64 << 20 });
+        node.apply(&Command::KeepHistory { bytes: 64 << 20, stores_prefixes: true });
         node.apply(&Command::Retain(limits));
         node.apply(&Command::LimitReplies { bytes: quota_bytes / 8 });
         for number in 1..=shape.sessions {

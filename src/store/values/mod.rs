@@ -138,11 +138,11 @@ impl ValueFiles {
         Ok(Head { stored, file })
     }
 
-    fn append_to(&self, head: &Head, values: &[Arc<[u8]>]) -> io::Result<Vec<ValueLocation>> {
+    fn append_to(&self, head: &Head, values: &[&[u8]]) -> io::Result<Vec<ValueLocation>> {
         let start = head.stored.length();
         let locators: Vec<Vec<u8>> = values.iter().map(|value| locator_of(value)).collect();
         let pairs = || values.iter().zip(&locators);
-        let parts: Vec<&[u8]> = pairs().flat_map(|(value, locator)| [&**value, locator]).collect();
+        let parts: Vec<&[u8]> = pairs().flat_map(|(value, locator)| [*value, locator]).collect();
         write_all(&mut &*head.file, &parts)?;
         // Otherwise one large sync would delay the log's syncs, and the unwritten pages would count
         // towards a cgroup's memory limit.
@@ -167,11 +167,7 @@ impl Drop for Head {
 }
 
 impl ValueStore for ValueFiles {
-    fn append(
-        &self,
-        writer: Writer,
-        values: &[Arc<[u8]>],
-    ) -> Result<Vec<ValueLocation>, StoreError> {
+    fn append(&self, writer: Writer, values: &[&[u8]]) -> Result<Vec<ValueLocation>, StoreError> {
         let failed = |error| io_error("write", &self.folder.path, &error);
         let slot = &self.heads[writer as usize];
         // After a failure the file's length is unknown, so the file is not appended to again.
@@ -290,7 +286,7 @@ mod tests {
         let state = tempfile::tempdir().unwrap();
         let files = ValueFiles::open(state.path()).unwrap();
         for unsynced in (1..=MOST_UNSYNCED).chain([0]) {
-            files.append(Writer::State, &[Arc::from(*b"value")]).unwrap();
+            files.append(Writer::State, &[b"value"]).unwrap();
             files.all().iter().for_each(|file| file.usage().retire());
             assert_eq!(files.unsynced.lock().len(), unsynced);
         }

@@ -41,7 +41,7 @@ fn commands() -> Vec<Command> {
     };
     let mut commands = vec![
         Command::NameStore { number: STORE, revision: 0 },
-        Command::KeepHistory { bytes },
+        Command::KeepHistory { bytes, stores_prefixes: false },
         Command::Retain(retention),
         Command::Time { unix_ms: 1_000 },
         Command::OpenSession { ttl_ms: 9_000, window: 99, max_sessions: 9, number: SESSION },

@@ -97,7 +97,10 @@ fn an_operators_alarm_holds_for_etcds_api_only() {
 
 #[test]
 fn a_leader_takes_neither_its_own_kinds_of_command_nor_unknown_ones_from_another_node() {
-    for command in [Command::KeepHistory { bytes: 1 }.encode(), Bytes::from_static(b"\xc1")] {
+    for command in [
+        Command::KeepHistory { bytes: 1, stores_prefixes: true }.encode(),
+        Bytes::from_static(b"\xc1"),
+    ] {
         assert_eq!(check_forwarded(&command).unwrap_err().code, ErrorCode::Unsupported);
     }
 }

@@ -144,7 +144,7 @@ impl Solo {
                 for entry in &apply.entries {
                     let result = self.state.apply(entry);
                     let waiter = waiting.next_if(|(index, _)| *index == entry.index);
-                    let answer = |((index, to), result)| (to, Outcome { index, result });
+                    let answer = |((index, to), result)| (to, Outcome::at(index, result));
                     self.answers.extend(waiter.zip(result).map(answer));
                 }
                 self.shared.set_applied_summary(AppliedSummary::of(

@@ -67,7 +67,7 @@ fn a_read_waits_for_its_index_and_for_a_lost_state() {
 #[test]
 fn new_limits_are_proposed_once_and_at_most_every_second() {
     let old = [
-        Command::KeepHistory { bytes: 1 << 30 },
+        Command::KeepHistory { bytes: 1 << 30, stores_prefixes: true },
         Command::Retain(Default::default()),
         Command::LimitReplies { bytes: 1 },
     ];

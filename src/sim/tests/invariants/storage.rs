@@ -91,7 +91,7 @@ impl Feed {
             memory_bytes,
             ..Retention::default()
         };
-        feed.run(&Command::KeepHistory { bytes: 320 }).unwrap();
+        feed.run(&Command::KeepHistory { bytes: 320, stores_prefixes: true }).unwrap();
         feed.run(&Command::Retain(limits)).unwrap();
         feed.keep(1).unwrap();
         (0..5).for_each(|_| feed.run(&put_of("a")).unwrap());

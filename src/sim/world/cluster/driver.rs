@@ -377,7 +377,7 @@ impl Cluster {
             if let Some((index, reply)) = waiter {
                 assert!(index == entry.index, "a waiter of index {index} was skipped");
                 let none = || Err(Failure::new(ErrorCode::Internal, "no command"));
-                answers.push((reply, Outcome { index, result: result.unwrap_or_else(none) }));
+                answers.push((reply, Outcome::at(index, result.unwrap_or_else(none))));
             }
         }
         if self.ends_at(id, Point::Applied) {

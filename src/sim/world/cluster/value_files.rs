@@ -1,7 +1,6 @@
 //! A node's files of large values. Retired files disappear once a full checkpoint has replaced the
 //! checkpoint that referred to them.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use quorate_protocol::store::StoreError;
@@ -52,11 +51,7 @@ impl Files {
 }
 
 impl ValueStore for Files {
-    fn append(
-        &self,
-        writer: Writer,
-        values: &[Arc<[u8]>],
-    ) -> Result<Vec<ValueLocation>, StoreError> {
+    fn append(&self, writer: Writer, values: &[&[u8]]) -> Result<Vec<ValueLocation>, StoreError> {
         self.count.fetch_add(1, Relaxed);
         self.spilled.fetch_add((writer == Writer::State).into(), Relaxed);
         self.received.fetch_add((writer == Writer::Snapshot).into(), Relaxed);

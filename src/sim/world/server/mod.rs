@@ -205,7 +205,7 @@ impl Server<'_> {
             return self.cluster.observer.tell(self.cluster.now, &Fact::Served { node, index });
         }
         if let Some(mailbox) = self.cluster.mailbox(node) {
-            return mailbox.reads.push((question.id, Outcome { index, result }));
+            return mailbox.reads.push((question.id, Outcome::at(index, result)));
         }
         if !self.cluster.machine(node).leads() {
             self.cluster.observer.sometimes(Sometimes::FollowerRead);
@@ -231,7 +231,7 @@ impl Server<'_> {
 
     pub(crate) fn answer_write(&mut self, node: NodeId, reply: &Reply, outcome: Outcome) {
         self.cluster.note_reply(node, reply, &outcome);
-        let Outcome { index, result } = outcome;
+        let Outcome { index, result, .. } = outcome;
         let is_unknown = result.as_ref().is_err_and(|it| it.code == ErrorCode::UnknownOutcome);
         match *reply {
             Reply::Client { conn: (conn, _), id, .. } => {
@@ -242,7 +242,7 @@ impl Server<'_> {
             Reply::Forwarded(sender) => {
                 let Some(process) = &mut self.cluster.machine_mut(node).process else { return };
                 let term = process.replica.node().status().term;
-                let answer = (sender, term, Outcome { index, result });
+                let answer = (sender, term, Outcome::at(index, result));
                 process.mailbox.as_mut().expect("it has a gateway").answers.push(answer);
             }
             Reply::Checkpoint(applied) if result.is_ok() => {

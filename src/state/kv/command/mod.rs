@@ -82,6 +82,9 @@ pub enum Command {
     KeepHistory {
         /// The approximate size limit in bytes; 0 keeps no history.
         bytes: u64,
+        /// Whether the history stores and weighs an append without the bytes of the old value.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        stores_prefixes: bool,
     },
     /// Sets how much more history every node keeps, and lets large values move to files.
     #[serde(rename = "r")]

@@ -15,34 +15,35 @@ use crate::kv::item::Item;
 use crate::kv::key_map::KeyMap;
 use crate::kv::value::encoding::Form;
 use crate::kv::verifier::Mismatch;
+use crate::kv::work::Work;
 
 /// Checks keys, and keeps the first mismatch in `damage`.
 pub(in crate::kv) struct HashChecks<'a> {
     map: &'a KeyMap<Item>,
     damage: &'a OnceLock<Mismatch>,
+    work: &'a Work,
 }
 
 impl<'a> HashChecks<'a> {
-    pub(in crate::kv) fn new(map: &'a KeyMap<Item>, damage: &'a OnceLock<Mismatch>) -> Self {
-        Self { map, damage }
+    pub(in crate::kv) fn new(
+        map: &'a KeyMap<Item>,
+        damage: &'a OnceLock<Mismatch>,
+        work: &'a Work,
+    ) -> Self {
+        Self { map, damage, work }
     }
 
     /// Fails once damage was found. The client retries, and the rebuilt state gives the true result.
     pub(in crate::kv) fn require_intact(&self) -> Result<(), Failure> {
-        let text = "the node has found its memory damaged: retry with the same session and id";
-        match self.damage.get() {
-            None => Ok(()),
-            Some(_) => Err(Failure::new(ErrorCode::UnknownOutcome, text)),
-        }
+        self.damage.get().map_or(Ok(()), |_| Err(found_damage()))
     }
 
-    /// Checks the key of a write, if it has one.
+    /// Checks the key of a write, if it has one. An append checks the bytes that it hashes by itself.
     pub(in crate::kv) fn check_write(&self, op: &WriteOp) -> Result<(), Failure> {
         let reads_value = matches!(
             op,
-            WriteOp::Append { .. }
-                | WriteOp::Increment { .. }
-                | WriteOp::Update { value: None, .. }
+            WriteOp::Increment { .. }
+                | WriteOp::Update { value: None, return_previous: true, .. }
                 | WriteOp::CompareAndSwap { expect: Expect::Value(_), .. }
         );
         if let Some(key) = op.key() {
@@ -61,8 +62,9 @@ impl<'a> HashChecks<'a> {
         found
     }
 
-    /// Checks the first keys of a range, and those that decide where it begins and ends.
-    pub(in crate::kv) fn check_range(&self, keys: &KeyRange, most: usize, reads_values: bool) {
+    /// Checks the first keys of a range, and those that decide where it begins and ends. It leaves out
+    /// the bytes of large values.
+    pub(in crate::kv) fn check_range(&self, keys: &KeyRange, most: usize) {
         let end = keys.end();
         self.check_around(keys.start());
         if let Some(end) = &end {
@@ -70,7 +72,8 @@ impl<'a> HashChecks<'a> {
         }
         let slots = self.map.slots_between(keys.start(), end.as_deref()).take(most);
         let items = slots.filter_map(|slot| self.map.at(slot));
-        items.for_each(|(key, item)| self.check(key, item, reads_values));
+        let checked = items.map(|(key, item)| self.check(key, item, false));
+        self.work.visit(checked.fold(0, |count, ()| count + 1));
     }
 
     /// Checks a key that a lease lists. The list has its own copy of the name.
@@ -97,9 +100,18 @@ impl<'a> HashChecks<'a> {
         self.map.around(key).for_each(|(key, item)| self.check(key, item, false));
     }
 
-    fn check(&self, key: &[u8], item: &Item, reads_value: bool) {
+    pub(in crate::kv) fn check(&self, key: &[u8], item: &Item, reads_value: bool) {
+        if reads_value && item.value.as_large().is_some() {
+            self.work.touch(item.value.len());
+        }
         if let Err(cause) = item.verify(key, reads_value.then_some(Form::Whole)) {
             _ = self.damage.set(cause);
         }
     }
+}
+
+/// The failure of every write once damage was found.
+pub(in crate::kv) fn found_damage() -> Failure {
+    let text = "the node has found its memory damaged: retry with the same session and id";
+    Failure::new(ErrorCode::UnknownOutcome, text)
 }

@@ -15,6 +15,7 @@ use super::command::write::WriteOp;
 use super::copy::{CopyState, Stage, Version, takes_no_writes};
 use super::digest::Tally;
 use super::dirty_records::Changes;
+use super::history::Rewrite;
 use super::item::{FIRST_REVISION, Item};
 use super::key_map::small_bytes::SmallBytes;
 use super::key_map::{KeyMap, Slot};
@@ -25,12 +26,13 @@ use super::value::Value;
 use super::value::encoding::Form;
 use super::value::files::LargeValues;
 use super::verifier::Mismatch;
+use super::work::Work;
 use hash_checks::HashChecks;
 use leases::Leases;
 use ranges::{Ranges, is_before};
 use sums::Sums;
 
-mod hash_checks;
+pub(super) mod hash_checks;
 pub(super) mod leases;
 pub(super) mod ranges;
 pub(super) mod reply_size;
@@ -53,6 +55,7 @@ pub(super) struct Data {
     copy: Option<CopyState>,
     /// The first mismatch between memory and its hashes that a write has found.
     damage: OnceLock<Mismatch>,
+    work: Work,
 }
 
 impl Default for Data {
@@ -60,7 +63,15 @@ impl Default for Data {
         let map = KeyMap::default();
         let leases = Leases::default();
         let damage = OnceLock::new();
-        Self { map, leases, revision: FIRST_REVISION, sums: Sums::default(), copy: None, damage }
+        Self {
+            map,
+            leases,
+            revision: FIRST_REVISION,
+            sums: Sums::default(),
+            copy: None,
+            damage,
+            work: Work::default(),
+        }
     }
 }
 
@@ -112,7 +123,11 @@ impl Data {
     }
 
     pub(super) fn checks(&self) -> HashChecks<'_> {
-        HashChecks::new(&self.map, &self.damage)
+        HashChecks::new(&self.map, &self.damage, &self.work)
+    }
+
+    pub(super) fn work(&self) -> &Work {
+        &self.work
     }
 
     pub(super) fn damage(&self) -> Option<Mismatch> {
@@ -272,6 +287,7 @@ impl Data {
         &mut self,
         key: &[u8],
         lease: Attachment,
+        rewrite: Rewrite,
         changes: &mut Changes,
         decide: impl FnOnce(Option<&Item>) -> Result<Value, E>,
     ) -> Result<WriteOutcome, E> {
@@ -286,7 +302,7 @@ impl Data {
             let create_revision = next.create_revision;
             let version = next.version;
             let previous = std::mem::replace(item, next);
-            changes.history.written(key, item, Some(previous));
+            changes.history.rewritten(key, item, Some(previous), rewrite);
             WriteOutcome { create_revision, version, lease: new_lease }
         } else {
             let new_lease = lease.after(None);
@@ -300,6 +316,19 @@ impl Data {
         };
         self.revision = revision;
         Ok(written)
+    }
+
+    /// Makes the tentative appends to a key real. Its bytes and hashes stay the same.
+    pub(super) fn commit_appends(&mut self, key: &[u8]) {
+        let Some((_, _, item)) = self.map.get_mut(key) else { return };
+        match item.value.committed() {
+            Some(Ok(appended)) => {
+                self.work.touch(appended.touched);
+                item.value = appended.value;
+            }
+            Some(Err(cause)) => self.note_damage(cause),
+            None => {}
+        }
     }
 
     /// Removes `key`, and raises the revision if it was there.
@@ -330,6 +359,7 @@ impl Data {
         if keys.iter().any(|key| self.checks().check_leased(key, lease).is_err()) {
             return Some(0);
         }
+        self.work.visit(keys.len() as u64);
         let revision = self.revision;
         for key in &keys {
             self.revision = revision;
@@ -399,7 +429,7 @@ impl Data {
         used: usize,
     ) -> Result<u64, Failure> {
         let most = limit.saturating_sub(used);
-        self.checks().check_range(keys, most, false);
+        self.checks().check_range(keys, most);
         self.require_intact()?;
         let end = keys.end();
         let found = self.map.slots_between(keys.start(), end.as_deref());
@@ -422,6 +452,7 @@ impl Data {
         }
         let keys = self.map.from(Bound::Included(prefix), |item| item.hash);
         let keys = keys.take_while(|(key, _)| key.starts_with(prefix));
+        let keys = keys.inspect(|_| self.work.visit(1));
         let size = || keys.map(|(key, item)| key_bytes(key, item.value.len())).sum();
         self.sums.quotas.set(prefix, bytes, size)
     }

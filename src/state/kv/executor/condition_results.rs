@@ -1,6 +1,6 @@
 //! Judges the conditions of transactions.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use quorate_protocol::types::LeaseId;
 use quorate_protocol::wire::client::{Compare, Relation, Target};
@@ -8,24 +8,30 @@ use quorate_protocol::wire::client::{Compare, Relation, Target};
 use crate::kv::command::write::{RangeCompare, Step, Transaction, WriteOp};
 use crate::kv::data::Data;
 use crate::kv::item::Item;
+use crate::kv::key_map::small_bytes::SmallBytes;
 
-/// The outcomes of nested transactions that were judged in advance, in the order in which they run.
+/// Judges the conditions of one entry.
 #[derive(Default)]
-pub(super) struct ConditionResults(VecDeque<bool>);
+pub(super) struct ConditionResults {
+    /// The outcomes of nested transactions that were judged in advance, in the order in which they run.
+    judged: VecDeque<bool>,
+    /// The keys whose large values were checked against their hashes. Once is enough for an entry.
+    checked: BTreeSet<SmallBytes>,
+}
 
 impl ConditionResults {
     /// Whether a transaction takes its success branch. Call this once for each transaction, when it
     /// begins.
     pub(super) fn judge(&mut self, transaction: &Transaction, data: &Data) -> bool {
-        if self.0.is_empty() && transaction.upfront.is_some() {
+        if self.judged.is_empty() && transaction.upfront.is_some() {
             self.judge_path(transaction, data);
         }
-        self.0.pop_front().unwrap_or_else(|| meets_all(data, transaction))
+        self.judged.pop_front().unwrap_or_else(|| self.meets_all(data, transaction))
     }
 
     fn judge_path(&mut self, transaction: &Transaction, data: &Data) {
-        let succeeded = meets_all(data, transaction);
-        self.0.push_back(succeeded);
+        let succeeded = self.meets_all(data, transaction);
+        self.judged.push_back(succeeded);
         let steps = if succeeded { &transaction.success } else { &transaction.failure };
         for step in steps {
             if let Step::Write(WriteOp::Transaction(inner)) = step {
@@ -33,35 +39,60 @@ impl ConditionResults {
             }
         }
     }
-}
 
-fn meets_all(data: &Data, transaction: &Transaction) -> bool {
-    transaction.compare.iter().all(|compare| key_meets(data, compare))
-        && transaction.upfront.iter().flatten().all(|compare| range_meets(data, compare))
-}
+    fn meets_all(&mut self, data: &Data, transaction: &Transaction) -> bool {
+        transaction.compare.iter().all(|compare| self.key_meets(data, compare))
+            && transaction.upfront.iter().flatten().all(|compare| self.range_meets(data, compare))
+    }
 
-fn key_meets(data: &Data, Compare { key, relation, target }: &Compare) -> bool {
-    holds(data.checks().checked(key, matches!(target, Target::Value(_))), *relation, target)
-}
+    fn key_meets(&mut self, data: &Data, Compare { key, relation, target }: &Compare) -> bool {
+        let found = data.checks().checked(key, false).map(|item| (&key[..], item));
+        self.holds(data, found, *relation, target)
+    }
 
-fn range_meets(data: &Data, RangeCompare { keys, relation, target }: &RangeCompare) -> bool {
-    data.checks().check_range(keys, usize::MAX, matches!(target, Target::Value(_)));
-    let end = keys.end();
-    let mut items =
-        data.ranges().between(keys.start(), end.as_deref(), false).map(|(_, item)| item);
-    let meets = |item| holds(item, *relation, target);
-    meets(items.next()) && items.map(Some).all(meets)
-}
+    fn range_meets(&mut self, data: &Data, compare: &RangeCompare) -> bool {
+        let RangeCompare { keys, relation, target } = compare;
+        data.checks().check_range(keys, usize::MAX);
+        let end = keys.end();
+        let items = data.ranges().between(keys.start(), end.as_deref(), false);
+        let mut items = items.map(|(key, item)| (&key[..], item));
+        let mut meets = |found| self.holds(data, found, *relation, target);
+        meets(items.next()) && items.map(Some).all(meets)
+    }
 
-fn holds(found: Option<&Item>, relation: Relation, target: &Target) -> bool {
-    let number = |of: fn(&Item) -> u64, given: &u64| relation.holds(&found.map_or(0, of), given);
-    match target {
-        Target::Value(given) => {
-            found.is_some_and(|item| item.value.with(|value| relation.holds(value, &given[..])))
+    fn holds(
+        &mut self,
+        data: &Data,
+        found: Option<(&[u8], &Item)>,
+        relation: Relation,
+        target: &Target,
+    ) -> bool {
+        let number = |of: fn(&Item) -> u64, given: &u64| {
+            relation.holds(&found.map_or(0, |(_, item)| of(item)), given)
+        };
+        match target {
+            Target::Value(given) => found.is_some_and(|(key, item)| {
+                if !reads_bytes(item, relation, given) {
+                    return relation.holds(&item.value.len(), &given.len());
+                }
+                if item.value.as_large().is_some() && self.checked.insert(SmallBytes::copied(key)) {
+                    data.checks().check(key, item, true);
+                }
+                data.work().touch(item.value.len().min(given.len()));
+                item.value.with(|value| relation.holds(value, &given[..]))
+            }),
+            Target::Version(given) => number(|item| item.version, given),
+            Target::CreateRevision(given) => number(|item| item.create_revision, given),
+            Target::ModRevision(given) => number(|item| item.mod_revision, given),
+            Target::Lease(given) => number(|item| LeaseId::or_zero(item.lease), given),
         }
-        Target::Version(given) => number(|item| item.version, given),
-        Target::CreateRevision(given) => number(|item| item.create_revision, given),
-        Target::ModRevision(given) => number(|item| item.mod_revision, given),
-        Target::Lease(given) => number(|item| LeaseId::or_zero(item.lease), given),
+    }
+}
+
+/// Whether a comparison depends on the value's bytes. Values of different lengths are never equal.
+pub(super) fn reads_bytes(item: &Item, relation: Relation, given: &[u8]) -> bool {
+    match relation {
+        Relation::Equal | Relation::NotEqual => item.value.len() == given.len(),
+        Relation::Less | Relation::Greater => true,
     }
 }

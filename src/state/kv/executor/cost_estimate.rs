@@ -3,22 +3,22 @@
 //! result, so replicas and versions need not agree on them.
 
 use quorate_protocol::types::LeaseId;
-use quorate_protocol::wire::client::KeyRange;
+use quorate_protocol::wire::client::{Expect, KeyRange, Target};
 
+use super::condition_results::reads_bytes;
 use crate::kv::command::Command;
-use crate::kv::command::write::{Step, WriteOp};
+use crate::kv::command::write::{RangeCompare, Step, Transaction, WriteOp};
 use crate::kv::copy::{CopyOp, CopyStep};
 use crate::kv::data::leases::Leases;
 use crate::kv::item::Item;
 use crate::kv::key_map::KeyMap;
 use crate::kv::read_budget::Allowance;
+use crate::kv::work::{BRIEF_WORK, KEY_WORK};
 
-/// A command counts as long if it may visit this many keys, which takes about a millisecond.
-const BRIEF_KEYS: u64 = 1_024;
 /// The memory of an entry in a result, without its key and without a value that it shares.
 const LISTED_BYTES: u64 = 160;
 
-/// Counts the keys that a command may visit.
+/// Estimates the [work](crate::kv::work) of a command.
 /// [`StateMachine`](crate::kv::StateMachine) documents the methods that it forwards.
 pub(in crate::kv) struct CostEstimate<'a> {
     map: &'a KeyMap<Item>,
@@ -33,7 +33,7 @@ impl<'a> CostEstimate<'a> {
     pub(in crate::kv) fn work_of(&self, op: &WriteOp, most: u64) -> u64 {
         let allowance = Allowance::of(most);
         self.visit(op, &allowance);
-        Some(most - allowance.left()).filter(|keys| *keys >= BRIEF_KEYS).unwrap_or(0)
+        most - allowance.left()
     }
 
     pub(in crate::kv) fn listed_bytes_of(&self, op: &WriteOp, most: u64) -> u64 {
@@ -54,7 +54,7 @@ impl<'a> CostEstimate<'a> {
                 self.leases.may_end_by(clock_ms.saturating_add(*advance_ms))
             }
             Command::Write { op, .. } => {
-                let allowance = Allowance::of(BRIEF_KEYS);
+                let allowance = Allowance::of(BRIEF_WORK);
                 self.visit(op, &allowance);
                 allowance.is_spent()
             }
@@ -70,31 +70,60 @@ impl<'a> CostEstimate<'a> {
     }
 
     fn visit(&self, op: &WriteOp, allowance: &Allowance) {
-        allowance.spend(1);
+        allowance.spend(KEY_WORK);
         if let WriteOp::DeleteRange { keys, .. } = op {
             self.visit_range(keys, allowance);
         } else if let WriteOp::SetQuota { prefix, .. } = op {
             self.visit_range(&KeyRange::Prefix(prefix.clone()), allowance);
         } else if let WriteOp::RevokeLease { lease } = op {
-            allowance.spend(LeaseId::new(*lease).map_or(0, |lease| self.leases.key_count(lease)));
+            let keys = LeaseId::new(*lease).map_or(0, |lease| self.leases.key_count(lease));
+            allowance.spend(keys * KEY_WORK);
         } else if let WriteOp::Copy(op) = op {
             let is_brief =
                 matches!(**op, CopyOp::Step(_, CopyStep::Changes { .. } | CopyStep::Seen { .. }));
-            allowance.spend(if is_brief { op.versions().len() as u64 } else { BRIEF_KEYS });
+            allowance.spend(if is_brief {
+                op.versions().len() as u64 * KEY_WORK
+            } else {
+                BRIEF_WORK
+            });
         } else if let WriteOp::Transaction(transaction) = op {
-            for compare in transaction.upfront.iter().flatten() {
-                self.visit_range(&compare.keys, allowance);
-            }
+            self.visit_conditions(transaction, allowance);
             for step in transaction.success.iter().chain(&transaction.failure) {
                 match step {
-                    Step::Write(op) => self.visit(op, allowance),
+                    Step::Write(op) => {
+                        let item =
+                            op.key().filter(|_| op.reads_value()).and_then(|key| self.map.get(key));
+                        allowance.spend(item.map_or(0, |item| item.value.len() as u64));
+                        self.visit(op, allowance);
+                    }
                     Step::Scan(scan) | Step::WholeScan(scan) => {
                         self.visit_range(&scan.keys, allowance);
                     }
                     Step::Get(_) | Step::Abort(_) | Step::Require(_) | Step::LiftLimits => {
-                        allowance.spend(1);
+                        allowance.spend(KEY_WORK);
                     }
                 }
+            }
+        }
+    }
+
+    fn visit_conditions(&self, transaction: &Transaction, allowance: &Allowance) {
+        let compare = |item: Option<&Item>, relation, target: &Target| {
+            if let (Some(item), Target::Value(given)) = (item, target)
+                && reads_bytes(item, relation, given)
+            {
+                allowance.spend(item.value.len() as u64);
+            }
+        };
+        for it in transaction.compare.iter().filter(|it| is_value(&it.target)) {
+            compare(self.map.get(&it.key), it.relation, &it.target);
+        }
+        for RangeCompare { keys, relation, target } in transaction.upfront.iter().flatten() {
+            self.visit_range(keys, allowance);
+            if is_value(target) {
+                let end = keys.end();
+                let slots = allowance.limit(self.map.slots_between(keys.start(), end.as_deref()));
+                slots.for_each(|slot| compare(self.map.at(slot).map(|it| it.1), *relation, target));
             }
         }
     }
@@ -125,13 +154,39 @@ impl<'a> CostEstimate<'a> {
 
     fn visit_range(&self, keys: &KeyRange, allowance: &Allowance) {
         if is_one_key(keys) {
-            return allowance.spend(1);
+            return allowance.spend(KEY_WORK);
         }
-        allowance.limit(self.map.slots_between(keys.start(), keys.end().as_deref())).for_each(drop);
+        let end = keys.end();
+        let slots = allowance.limit(self.map.slots_between(keys.start(), end.as_deref()));
+        // The limit itself spends one for each key.
+        slots.for_each(|_| allowance.spend(KEY_WORK - 1));
     }
 }
 
 impl WriteOp {
+    /// Whether a client's write may touch more than one value of the store. This needs no state.
+    #[must_use]
+    pub fn may_take_long(&self) -> bool {
+        let Self::Transaction(transaction) = self else { return self.has_ranges() };
+        let compared = transaction.compare.iter().map(|compare| &compare.target);
+        let in_ranges = transaction.upfront.iter().flatten().map(|compare| &compare.target);
+        let is_long =
+            |step: &Step| matches!(step, Step::Write(op) if op.reads_value() || op.may_take_long());
+        compared.chain(in_ranges).any(is_value)
+            || transaction.success.iter().chain(&transaction.failure).any(is_long)
+            || self.has_ranges()
+    }
+
+    /// Whether it may hash or copy the value of its key.
+    fn reads_value(&self) -> bool {
+        matches!(
+            self,
+            Self::Append { .. }
+                | Self::Increment { .. }
+                | Self::CompareAndSwap { expect: Expect::Value(_), .. }
+        )
+    }
+
     /// Whether a client's write may visit keys that it does not name. This needs no state.
     #[must_use]
     pub fn has_ranges(&self) -> bool {
@@ -146,6 +201,10 @@ impl WriteOp {
         transaction.upfront.iter().flatten().any(|compare| !is_one_key(&compare.keys))
             || transaction.success.iter().chain(&transaction.failure).any(has_ranges)
     }
+}
+
+fn is_value(target: &Target) -> bool {
+    matches!(target, Target::Value(_))
 }
 
 fn is_one_key(keys: &KeyRange) -> bool {

@@ -29,6 +29,7 @@ use authorizer::{Authorizer, invalid_token};
 use copier::Copier;
 use write_executor::WriteExecutor;
 
+mod append_log;
 pub(super) mod authorizer;
 mod condition_results;
 mod copier;
@@ -108,7 +109,8 @@ impl<'a> Executor<'a> {
                 self.advance(advance_ms, &renewed);
                 Ok(Success::Empty)
             }
-            Command::KeepHistory { bytes } => {
+            Command::KeepHistory { bytes, stores_prefixes } => {
+                self.changes.history.stores_prefixes = stores_prefixes;
                 self.changes.history.share(bytes, self.data.revision());
                 Ok(Success::Empty)
             }

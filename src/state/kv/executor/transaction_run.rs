@@ -17,6 +17,7 @@ use bytes::Bytes;
 use quorate_protocol::types::Index;
 use quorate_protocol::wire::client::{ErrorCode, Failure, KeyRange, OpResult, Success};
 
+use super::append_log::AppendLog;
 use super::condition_results::ConditionResults;
 use super::write_executor::WriteExecutor;
 use crate::kv::command::write::{COMPACTED_REVISION, FUTURE_REVISION, Step, Transaction, WriteOp};
@@ -25,6 +26,7 @@ use crate::kv::data::ranges::{COUNTED, Page, REMOVED, Scanned};
 use crate::kv::data::reply_size::{answer_bytes, answer_too_large, success_bytes};
 use crate::kv::data::sums::Sums;
 use crate::kv::dirty_records::Changes;
+use crate::kv::history::Rewrite;
 use crate::kv::item::Item;
 use crate::kv::key_map::small_bytes::SmallBytes;
 use crate::kv::key_map::{KeyMap, PREFETCH_MIN_KEYS};
@@ -82,6 +84,7 @@ pub(super) struct TransactionRun<'a> {
     limits: Limits,
     /// The key and its old item for each write, in order.
     undo_log: Vec<(SmallBytes, Option<Item>)>,
+    append_log: AppendLog,
     /// Whether no step follows the current one.
     is_last_step: bool,
     /// The range to remove after the transaction has succeeded. It is set only if nothing else was
@@ -112,6 +115,7 @@ impl<'a> TransactionRun<'a> {
             removed: changes.removed_keys(),
             limits: Limits::Native,
             undo_log: Vec::new(),
+            append_log: AppendLog::default(),
             is_last_step: true,
             removal: None,
             condition_results: ConditionResults::default(),
@@ -170,6 +174,7 @@ impl<'a> TransactionRun<'a> {
     fn commit(mut self, mut success: Success) -> Success {
         self.data.set_revision(self.revision + u64::from(self.has_written));
         if self.has_written {
+            self.append_log.commit(self.data, &mut success);
             self.record_events();
         }
         if let Some(keys) = &self.removal {
@@ -247,6 +252,9 @@ impl<'a> TransactionRun<'a> {
                 return Ok(None);
             }
         };
+        if let Success::Range { count, .. } = result {
+            self.data.work().visit(count);
+        }
         let bytes = success_bytes(&result);
         let left = self.room.checked_sub(bytes).ok_or_else(|| answer_too_large(bytes, self.room));
         self.room = left?;
@@ -289,11 +297,20 @@ impl<'a> TransactionRun<'a> {
 
     fn write_one(&mut self, op: WriteOp) -> OpResult {
         self.has_appended |= matches!(op, WriteOp::Append { .. });
+        let is_append = matches!(op, WriteOp::Append { .. } | WriteOp::Update { value: None, .. });
+        let mut large = None;
         if let Some(key) = op.key() {
-            self.undo_log.push(self.undo_of(key));
+            let undo = self.undo_of(key);
+            let is_large = undo.1.as_ref().is_some_and(|item| item.value.as_large().is_some());
+            large = is_large.then(|| key.clone());
+            self.undo_log.push(undo);
         }
         let result = WriteExecutor::new(self.data, self.changes, self.index, self.value_bytes)
+            .tentative()
             .execute_unchecked(op);
+        if let Some(key) = large.filter(|_| self.data.revision() > self.revision) {
+            self.append_log.note(key, if is_append { Rewrite::Extends } else { Rewrite::Replaces });
+        }
         self.end_step();
         result
     }
@@ -324,7 +341,8 @@ impl<'a> TransactionRun<'a> {
             }
             match (self.data.map().get_with_key(&key), before) {
                 (Some((key, now)), before) if now.mod_revision == self.data.revision() => {
-                    self.changes.history.written(key, now, before);
+                    let rewrite = self.append_log.rewrite_of(key, before.as_ref(), now);
+                    self.changes.history.rewritten(key, now, before, rewrite);
                 }
                 (None, Some(before)) => {
                     self.changes.history.removed(&key, self.data.revision(), &before, None);

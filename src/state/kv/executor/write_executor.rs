@@ -8,11 +8,13 @@ use quorate_protocol::wire::client::{ErrorCode, Expect, Failure, KeyValue, OpRes
 
 use super::transaction_run::TransactionRun;
 use crate::kv::command::write::WriteOp;
+use crate::kv::data::hash_checks::found_damage;
 use crate::kv::data::leases::{named_lease, no_lease};
 use crate::kv::data::ranges::REMOVED;
 use crate::kv::data::reply_size::answer_bytes;
 use crate::kv::data::{Attachment, Data};
 use crate::kv::dirty_records::Changes;
+use crate::kv::history::Rewrite;
 use crate::kv::item::Item;
 use crate::kv::value::Value;
 
@@ -22,6 +24,8 @@ pub(super) struct WriteExecutor<'a> {
     changes: &'a mut Changes,
     index: Index,
     value_bytes: u64,
+    /// Whether the write may still be rolled back.
+    is_tentative: bool,
 }
 
 impl<'a> WriteExecutor<'a> {
@@ -31,7 +35,12 @@ impl<'a> WriteExecutor<'a> {
         index: Index,
         value_bytes: u64,
     ) -> Self {
-        Self { data, changes, index, value_bytes }
+        Self { data, changes, index, value_bytes, is_tentative: false }
+    }
+
+    /// For a step of a transaction, which commits its appends later.
+    pub(super) fn tentative(self) -> Self {
+        Self { is_tentative: true, ..self }
     }
 
     /// Checks and executes a write that is not part of a transaction.
@@ -63,9 +72,11 @@ impl<'a> WriteExecutor<'a> {
             WriteOp::Update { key, value, lease, return_previous } => {
                 self.data.leases().check_exists(lease.and_then(LeaseId::new))?;
                 let item = self.data.existing(&key)?;
-                let value = value.unwrap_or_else(|| item.value.read_or_exit());
                 let lease = lease.map_or(item.lease, LeaseId::new);
-                Ok(self.put(&key, &value, lease, return_previous))
+                match value {
+                    Some(value) => Ok(self.put(&key, &value, lease, return_previous)),
+                    None => self.keep_value(&key, lease, return_previous),
+                }
             }
             WriteOp::Append { key, value } => self.append(&key, &value),
             WriteOp::Delete { key, return_previous } => Ok(self.delete(&key, return_previous)),
@@ -128,28 +139,61 @@ impl<'a> WriteExecutor<'a> {
         return_previous: bool,
     ) -> Success {
         let mut previous = None;
-        let Ok(_) = self.data.write(key, Attachment::Set(lease), self.changes, |item| {
-            if return_previous {
-                previous = Some(item.map(|item| item.entry(copied(key))));
-            }
-            Ok::<_, Infallible>(Value::copied(value))
-        });
+        let Ok(_) =
+            self.data.write(key, Attachment::Set(lease), Rewrite::Replaces, self.changes, |item| {
+                if return_previous {
+                    previous = Some(item.map(|item| item.entry(copied(key))));
+                }
+                Ok::<_, Infallible>(Value::copied(value))
+            });
         Success::Put { revision: self.data.revision(), index: self.index.0, previous }
     }
 
-    fn append(&mut self, key: &[u8], tail: &[u8]) -> OpResult {
-        let limit = self.value_bytes;
+    fn keep_value(
+        &mut self,
+        key: &[u8],
+        lease: Option<LeaseId>,
+        return_previous: bool,
+    ) -> OpResult {
+        let previous =
+            return_previous.then(|| self.data.map().get(key).map(|it| it.entry(copied(key))));
+        self.extend(key, &Bytes::new(), Attachment::Set(lease), u64::MAX)?;
+        Ok(Success::Put { revision: self.data.revision(), index: self.index.0, previous })
+    }
+
+    fn append(&mut self, key: &[u8], tail: &Bytes) -> OpResult {
+        let length = self.extend(key, tail, Attachment::Keep, self.value_bytes)?;
+        Ok(Success::Append { revision: self.data.revision(), index: self.index.0, length })
+    }
+
+    /// Adds `tail` to the value of `key`, and returns the new length, which may be at most `limit`.
+    fn extend(
+        &mut self,
+        key: &[u8],
+        tail: &Bytes,
+        lease: Attachment,
+        limit: u64,
+    ) -> Result<u64, Failure> {
         let mut length = 0;
-        self.data.write(key, Attachment::Keep, self.changes, |item| {
-            let head = item.map(|item| &item.value);
-            length = head.map_or(0, Value::len) as u64 + tail.len() as u64;
+        let mut touched = Ok(0);
+        let written = self.data.write(key, lease, Rewrite::Extends, self.changes, |item| {
+            length = item.map_or(0, |item| item.value.len()) as u64 + tail.len() as u64;
             if length > limit {
                 return Err(too_large(length, limit));
             }
-            let joined = head.map(|head| head.with(|head| Value::joined(head, tail)));
-            Ok(joined.unwrap_or_else(|| Value::copied(tail)))
-        })?;
-        Ok(Success::Append { revision: self.data.revision(), index: self.index.0, length })
+            let Some(head) = item else { return Ok(Value::copied(tail)) };
+            let appended = match self.is_tentative {
+                true => head.value.tentatively_appended(tail),
+                false => head.value.appended(tail),
+            };
+            touched = appended.as_ref().map(|it| it.touched).map_err(|cause| *cause);
+            appended.map(|it| it.value).map_err(|_| found_damage())
+        });
+        match touched {
+            Ok(bytes) => self.data.work().touch(bytes),
+            Err(cause) => self.data.note_damage(cause),
+        }
+        written.map(|_| length)
     }
 
     fn delete(&mut self, key: &Bytes, return_previous: bool) -> Success {
@@ -161,7 +205,7 @@ impl<'a> WriteExecutor<'a> {
 
     fn increment(&mut self, key: &[u8], by: i64) -> OpResult {
         let mut number = 0;
-        self.data.write(key, Attachment::Keep, self.changes, |item| {
+        self.data.write(key, Attachment::Keep, Rewrite::Replaces, self.changes, |item| {
             let found = item.map_or(Some(0), |item| item.value.with(parse_number));
             let found = found.ok_or_else(not_a_number)?;
             number = found.checked_add(by).ok_or_else(|| overflow(found, by))?;
@@ -195,7 +239,9 @@ impl<'a> WriteExecutor<'a> {
         // The session caches the reply, which should not hold a second copy of the value.
         let value = stored.read_or_exit();
         let Ok(written) =
-            self.data.write(&key, Attachment::Keep, self.changes, |_| Ok::<_, Infallible>(stored));
+            self.data.write(&key, Attachment::Keep, Rewrite::Replaces, self.changes, |_| {
+                Ok::<_, Infallible>(stored)
+            });
         KeyValue {
             key,
             value,

@@ -41,8 +41,19 @@ impl Chunk {
 
 impl KeyChange {
     fn flip_bit(&mut self, flip: &mut BitFlip) {
-        let Self { revision, kind, second, stamp, ended, key, before, now, is_doubted, checksum } =
-            self;
+        let Self {
+            revision,
+            kind,
+            second,
+            stamp,
+            ended,
+            key,
+            before,
+            now,
+            is_append,
+            is_doubted,
+            checksum,
+        } = self;
         flip.number(revision);
         flip.lease(ended);
         for number in [second, checksum] {
@@ -60,7 +71,8 @@ impl KeyChange {
             *key = SmallBytes::copied(&name);
         }
         if let Some(item) = before {
-            flip.item(item, true);
+            flip.item(item, !*is_append);
+            *is_append ^= item.value.as_large().is_some() && flip.pass(8).is_some();
         }
         if let Some(item) = now {
             flip.item(item, false);

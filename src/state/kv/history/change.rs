@@ -8,6 +8,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::retention::Weight;
 use crate::kv::item::Item;
 use crate::kv::key_map::small_bytes::SmallBytes;
+use crate::kv::value::encoding::Form;
 use crate::kv::value::{Lost, Value};
 
 /// The estimated size of a change, apart from its key and the replaced value. Replicas must agree on
@@ -33,6 +34,9 @@ pub struct KeyChange {
     pub(super) before: Option<Item>,
     /// The item after the change. `None` for a delete, or if the history was closed.
     pub(super) now: Option<Box<Item>>,
+    /// Whether `before` has a large value that the new one begins with, so that it is stored and
+    /// weighed without its bytes.
+    pub(super) is_append: bool,
     /// Whether it was loaded from a history with [contradictions](super::contradictions).
     pub(super) is_doubted: bool,
     /// Covers the other fields, and the hash of `before`. `now` is filled in later, and has its own hash.
@@ -56,6 +60,7 @@ impl KeyChange {
             key,
             before,
             now: None,
+            is_append: false,
             is_doubted: false,
             checksum: 0,
         }
@@ -66,7 +71,8 @@ impl KeyChange {
     fn sum(&self) -> u32 {
         let stamp = self.stamp.map_or(0, |stamp| 1 << 8 | u64::from(stamp));
         let flags = u64::from(self.kind == EventKind::Delete) << 1 | u64::from(self.is_doubted);
-        let small = u64::from(self.second) << 32 | stamp << 2 | flags;
+        let small =
+            u64::from(self.second) << 32 | u64::from(self.is_append) << 16 | stamp << 2 | flags;
         let before = self.before().map_or(0, |item| item.hash);
         let all =
             xxh3_64(&self.key) ^ self.revision ^ LeaseId::or_zero(self.ended) ^ small ^ before;
@@ -129,6 +135,21 @@ impl KeyChange {
     /// The item that the change wrote, if the history is open from its revision on.
     pub(in crate::kv) fn after(&self) -> Option<&Item> {
         self.now.as_deref()
+    }
+
+    /// The replaced value, unless it is stored as a prefix of the next.
+    pub(super) fn own_value(&self) -> Option<&Value> {
+        self.before().filter(|_| !self.is_append).map(|item| &item.value)
+    }
+
+    /// The replaced value, if it is stored as a prefix of the next.
+    pub(super) fn prefix(&self) -> Option<&Value> {
+        self.before().filter(|_| self.is_append).map(|item| &item.value)
+    }
+
+    /// How a record of this form holds the replaced value.
+    pub(super) fn form(&self, of_record: Form) -> Form {
+        if self.is_append { Form::Prefix } else { of_record }
     }
 
     /// Whether the replaced value is known to be lost.
@@ -211,8 +232,9 @@ impl KeyChange {
         let own = self.key.len() as u64 + CHANGE_BYTES;
         let before = self.before.as_ref().map(|before| &before.value);
         let indexed = if self.kind == EventKind::Delete { INDEXED_BYTES } else { 0 };
+        let stored = if self.is_append { Value::cold_bytes } else { Value::len };
         Weight {
-            bytes: own + before.map_or(0, Value::len) as u64,
+            bytes: own + before.map_or(0, stored) as u64,
             memory: own + indexed + before.map_or(0, Value::cold_bytes) as u64,
         }
     }

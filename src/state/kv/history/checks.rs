@@ -34,6 +34,7 @@ impl KeyChange {
     /// Checks the change and its items; see [`Item::verify`]. The bytes of a large new value are left
     /// out: they belong to the key, or to its next change.
     fn verify(&self, form: Option<Form>) -> Result<(), Mismatch> {
+        let form = form.map(|form| self.form(form));
         let is_intact = self.is_intact()
             && self.before().is_none_or(|item| item.verify(&self.key, form).is_ok())
             && self.after().is_none_or(|item| item.verify(&self.key, None).is_ok());

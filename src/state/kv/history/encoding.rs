@@ -1,5 +1,6 @@
 //! The stored form of a shared history: a head and numbered chunks, in checkpoints and snapshots.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -15,6 +16,7 @@ use super::{Chunk, History, KeyChange};
 use crate::kv::Mismatch;
 use crate::kv::digest;
 use crate::kv::item::Item;
+use crate::kv::key_map::KeyMap;
 use crate::kv::key_map::small_bytes::SmallBytes;
 use crate::kv::record::{self, HistoryHead, KeyRecord, RawBytes, RecordError};
 use crate::kv::value::Value;
@@ -58,7 +60,7 @@ impl StoredChunk {
         let mut stamps = self.chunk.stamps.iter().enumerate().peekable();
         let changes = self.chunk.changes.iter().map(|change| {
             let KeyChange { revision, kind, second, stamp, ended, key, before, .. } = change;
-            let before = before.as_ref().map(|item| item.to_stored(form, true));
+            let before = before.as_ref().map(|item| item.to_stored(change.form(form), true));
             let second = if *second > self.since { (*second).into() } else { 0 };
             let second = (second != 0 || stamp.is_some()).then_some(second);
             let new = stamps.next_if(|(place, _)| Some(*place) == stamp.map(usize::from));
@@ -73,8 +75,14 @@ impl StoredChunk {
         record::encode_with_room(&changes.collect::<Vec<_>>(), usize::try_from(bytes).unwrap_or(0))
     }
 
+    /// The replaced values whose bytes or places are stored.
     pub(in crate::kv) fn values(&self) -> impl Iterator<Item = &Value> {
         self.chunk.values()
+    }
+
+    /// The other replaced values.
+    pub(in crate::kv) fn prefixes(&self) -> impl Iterator<Item = &Value> {
+        self.chunk.changes.iter().filter_map(KeyChange::prefix)
     }
 
     /// Checks the changes, and their items as [`Item::verify`] does.
@@ -85,7 +93,7 @@ impl StoredChunk {
 
 impl Chunk {
     fn values(&self) -> impl Iterator<Item = &Value> {
-        self.changes.iter().filter_map(KeyChange::before).map(|item| &item.value)
+        self.changes.iter().filter_map(KeyChange::own_value)
     }
 }
 
@@ -114,6 +122,8 @@ impl History {
             compacted: self.compacted,
             forgotten: self.forgotten.clone(),
         });
+        let timeline = self.timeline.as_deref().cloned();
+        let timeline = (timeline.is_some() || self.stores_prefixes).then_some(timeline);
         HistoryHead {
             is_shared: true,
             bound: self.bound,
@@ -121,8 +131,9 @@ impl History {
             chunks: end - first,
             complete_after: self.complete_after,
             begun_after: self.begun_after,
-            retained: (retained.is_some() || self.timeline.is_some()).then_some(retained),
-            timeline: self.timeline.as_deref().cloned(),
+            retained: (retained.is_some() || timeline.is_some()).then_some(retained),
+            timeline,
+            stores_prefixes: self.stores_prefixes,
         }
     }
 
@@ -152,9 +163,37 @@ impl History {
         Some(StoredChunk { chunk, since: self.rule.map_or(u32::MAX, |rule| rule.since) })
     }
 
-    /// The replaced values of the retained changes.
+    /// See [`StoredChunk::values`].
     pub(in crate::kv) fn values(&self) -> impl Iterator<Item = &Value> {
         self.chunks.range(self.evicted..).flat_map(|chunk| chunk.values())
+    }
+
+    /// See [`StoredChunk::prefixes`].
+    pub(in crate::kv) fn prefixes(&self) -> impl Iterator<Item = &Value> {
+        let changes = self.chunks.range(self.evicted..).flat_map(|chunk| &chunk.changes);
+        changes.filter_map(KeyChange::prefix)
+    }
+
+    /// Ends a load: each prefix gets the bytes of the version at the end of its key's run of appends.
+    pub(in crate::kv) fn link_prefixes(&self, keys: &KeyMap<Item>) {
+        let mut runs = BTreeMap::<&[u8], Vec<&Value>>::new();
+        let mut are_all_linked = true;
+        let mut link = |next: Option<&Item>, run: &[&Value]| {
+            are_all_linked &= next.is_some_and(|item| item.value.adopt_prefixes(run));
+        };
+        for change in self.chunks.iter().flat_map(|chunk| &chunk.changes) {
+            if let Some(prefix) = change.prefix() {
+                runs.entry(change.key()).or_default().push(prefix);
+            } else if let Some(run) = runs.remove(change.key()) {
+                link(change.before(), &run);
+            }
+        }
+        for (key, run) in runs {
+            link(keys.get(key), &run);
+        }
+        if !are_all_linked {
+            self.review_losses();
+        }
     }
 
     /// The estimated size of the records of the chunks from `number` on, in a checkpoint.
@@ -179,7 +218,8 @@ impl History {
             here_after: complete_after,
             begun_after,
             second: second_of(clock_ms),
-            timeline: head.timeline.clone().map(Arc::new),
+            timeline: head.timeline.clone().flatten().map(Arc::new),
+            stores_prefixes: head.stores_prefixes,
             rule: retained.map(|retained| retained.rule),
             compacted: retained.and_then(|retained| retained.compacted),
             forgotten: retained.map_or_else(unknown, |retained| retained.forgotten.clone()),
@@ -206,7 +246,7 @@ impl History {
             if self.is_of_large_removal(&change) {
                 self.large_weight += change.weight();
             }
-            if change.is_lost() {
+            if change.own_value().is_some_and(Value::is_lost) {
                 self.findings.lost.fetch_max(change.revision, Ordering::Relaxed);
             }
             chunk.push(change, self.chunks.len(), &mut self.index, self.bound);
@@ -227,12 +267,13 @@ pub(in crate::kv) fn decode(
     let mut stamps = Vec::new();
     for ChangeRecord(revision, is_gone, ended, key, before, second, stamp, new) in records {
         stamps.extend(new.map(|(unix_ms, by)| Stamp { unix_ms, by: by.into() }));
+        let is_append = before.as_ref().is_some_and(|before| before.value.is_prefix());
         let before =
             before.map(|before| Item::of_stored(key, &before, loader, true)).transpose()?;
         let kind = if is_gone { EventKind::Delete } else { EventKind::Put };
         let second = u32::try_from(second.unwrap_or(0)).unwrap_or(u32::MAX);
         let change = KeyChange::new(revision, kind, SmallBytes::copied(key), before);
-        changes.push(KeyChange { second, stamp, ended: LeaseId::new(ended), ..change });
+        changes.push(KeyChange { second, stamp, is_append, ended: LeaseId::new(ended), ..change });
     }
     Ok((changes, stamps))
 }

@@ -4,9 +4,11 @@
 //! move [`History::oldest`]. The changes stay, with their weights, and are evicted as on all other
 //! replicas. The node only refuses local reads of them, as if the history had been compacted.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::{History, KeyChange};
+use crate::kv::value::Value;
 
 impl History {
     /// The oldest revision that this node can read, if lost values or doubted changes make that later
@@ -38,12 +40,39 @@ impl History {
     /// Returns the revision of the newest change with a lost value, or 0.
     #[must_use]
     pub fn verify_from(&self, revision: u64) -> u64 {
+        // A prefix is lost only with its next version, so that one decides.
         let lost = self
             .from(revision)
-            .filter(|change| change.before().is_some_and(|before| before.value.verify().is_err()));
+            .filter(|change| change.own_value().is_some_and(|value| value.verify().is_err()));
         let newest = lost.last().map_or(0, KeyChange::revision);
         self.findings.lost.fetch_max(newest, Ordering::Relaxed);
         newest
+    }
+
+    /// Frees the memory of the replaced values that are in no file, and loses them. Copies of the state
+    /// keep theirs, so a checkpoint or a snapshot that is under way lacks nothing.
+    pub(in crate::kv) fn give_up_unwritten(&mut self) {
+        let is_unwritten =
+            |change: &&KeyChange| change.own_value().is_some_and(Value::is_only_in_memory);
+        let mut changes = self.chunks.iter().flat_map(|chunk| &chunk.changes);
+        let Some(newest) = changes.rfind(is_unwritten).map(KeyChange::revision) else { return };
+        let holds_buffer = |change: &KeyChange| {
+            change.revision <= newest
+                && change.values(true).into_iter().flatten().any(Value::holds_buffer)
+        };
+        for chunk in self.chunks.iter_mut().filter(|chunk| chunk.changes.iter().any(holds_buffer)) {
+            for change in Arc::make_mut(chunk).changes.iter_mut().filter(|it| holds_buffer(it)) {
+                change.before.iter_mut().for_each(|it| it.value.give_up_buffer(!change.is_append));
+                change.now.iter_mut().for_each(|it| it.value.give_up_buffer(false));
+            }
+        }
+        self.findings.lost.fetch_max(newest, Ordering::Relaxed);
+    }
+
+    /// The old and new values of all changes in memory.
+    pub(in crate::kv) fn all_values(&self) -> impl Iterator<Item = &Value> {
+        let changes = self.chunks.iter().flat_map(|chunk| &chunk.changes);
+        changes.flat_map(|change| change.values(true)).flatten()
     }
 
     fn newest_lost(&self) -> u64 {

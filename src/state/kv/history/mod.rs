@@ -16,6 +16,9 @@
 //! exist the history is **open**: changes also hold their new item, in memory only. That makes a
 //! write about a tenth more expensive.
 //!
+//! The value that an append replaces is a prefix of the next one. Such a change holds only the old
+//! length and hash, in memory and in records, and weighs no more than that.
+//!
 //! # How long changes are kept
 //!
 //! Changes are grouped in chunks, and the oldest chunk is **evicted** when the history exceeds its
@@ -112,6 +115,14 @@ impl Chunk {
     }
 }
 
+/// What a write does to the bytes of its key's value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Rewrite {
+    Replaces,
+    /// It keeps them, and may add more.
+    Extends,
+}
+
 /// How many times keys were changed. It is neither stored nor hashed.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ChangeCounts {
@@ -144,6 +155,9 @@ pub struct History {
     pub(super) counts: ChangeCounts,
     /// Whether the history is the same on every node.
     is_shared: bool,
+    /// Whether new changes may be [appends](KeyChange::is_append). Stored data needs the other case:
+    /// earlier entries were weighed by whole values, and what is evicted decides results.
+    pub(super) stores_prefixes: bool,
     chunks: VecDeque<Arc<Chunk>>,
     /// How many chunks at the front are evicted. They stay until their events are published.
     evicted: usize,
@@ -308,15 +322,30 @@ impl History {
 
     /// Records a write to `key`.
     pub(super) fn written(&mut self, key: &SmallBytes, now: &Item, before: Option<Item>) {
+        self.rewritten(key, now, before, Rewrite::Replaces);
+    }
+
+    /// Records a write to `key` that may have kept the old value's bytes.
+    pub(super) fn rewritten(
+        &mut self,
+        key: &SmallBytes,
+        now: &Item,
+        before: Option<Item>,
+        rewrite: Rewrite,
+    ) {
         self.counts.written += 1;
         let revision = now.mod_revision;
         before.iter().for_each(|before| self.note_replaced(before));
         if self.bound == 0 {
             return self.passed(revision);
         }
+        let is_append = self.stores_prefixes
+            && rewrite == Rewrite::Extends
+            && before.as_ref().is_some_and(|before| before.value.as_large().is_some());
         let now = self.is_open.then(|| Box::new(now.clone()));
         self.add(KeyChange {
             now,
+            is_append,
             ..KeyChange::new(revision, EventKind::Put, key.clone(), before)
         });
     }
@@ -434,6 +463,11 @@ impl History {
     #[must_use]
     pub fn needs_trim(&self) -> bool {
         self.evicted > 0 || self.here_after != self.complete_after
+    }
+
+    /// Whether watches may still need the evicted chunks.
+    pub(super) fn is_open(&self) -> bool {
+        self.is_open
     }
 
     /// Drops evicted chunks. Call this after their events were published. After a large compaction,

@@ -101,6 +101,8 @@ pub struct Reach {
     pub bound: Option<u64>,
     /// See [`History::retention`].
     pub retention: Option<Retention>,
+    /// See [`Command::KeepHistory`](crate::kv::Command::KeepHistory).
+    pub stores_prefixes: bool,
 }
 
 pub(in crate::kv) fn second_of(clock_ms: u64) -> u32 {
@@ -128,6 +130,7 @@ impl History {
             is_cut: self.oldest() > self.compacted.unwrap_or(0).max(self.begun_after + 1),
             bound: self.shared_bound(),
             retention: self.retention(),
+            stores_prefixes: self.stores_prefixes,
         }
     }
 

@@ -240,7 +240,10 @@ pub(super) struct HistoryHead {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) retained: Option<Option<RetainedHead>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) timeline: Option<Timeline>,
+    pub(super) timeline: Option<Option<Timeline>>,
+    /// See [`Command::KeepHistory`](super::Command::KeepHistory).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) stores_prefixes: bool,
 }
 
 /// The stored form of a lease.

@@ -269,6 +269,7 @@ impl Builder {
             self.history.insert_lost();
             there = wanted;
         }
+        self.history.link_prefixes(self.data.map());
         self.history.review(self.data.revision(), self.links);
         there
     }

@@ -21,7 +21,6 @@ use crate::kv::key_map::small_bytes::SmallBytes;
 use crate::kv::record::{self, Record};
 use crate::kv::sessions::replies::Reply;
 use crate::kv::state_machine::StateMachine;
-use crate::kv::value::Value;
 use crate::kv::value::encoding::Form;
 use crate::kv::value::files::LargeValues;
 
@@ -140,10 +139,11 @@ impl Changes {
         slots.sort_unstable();
         slots.dedup();
         let current = slots.into_iter().filter_map(|slot| map.at(slot));
-        let current = current.map(|(_, item)| item.value.unwritten_bytes());
-        let chunks = self.changed_parts(history).into_iter().filter_map(|part| history.chunk(part));
-        let replaced = chunks.map(|chunk| chunk.values().map(Value::unwritten_bytes).sum::<u64>());
-        current.chain(replaced).sum()
+        let parts = self.changed_parts(history).into_iter();
+        let chunks: Vec<_> = parts.filter_map(|part| history.chunk(part)).collect();
+        let replaced = chunks.iter().flat_map(StoredChunk::values);
+        LargeValues::from_iter(replaced.chain(current.map(|(_, item)| &item.value)))
+            .unwritten_bytes()
     }
 
     /// The numbers of the history chunks that were added or dropped. Includes the checkpoint's last
@@ -214,10 +214,13 @@ impl Changed {
     /// [`StateMachine::checkpoint_values`].
     #[must_use]
     pub fn values(&self) -> LargeValues {
+        if self.form != Form::Placed {
+            return LargeValues::default();
+        }
         let current = self.keys.iter().map(|(_, item)| &item.value);
-        let chunks = self.parts.iter().filter_map(|(_, chunk)| chunk.as_ref());
-        let all = current.chain(chunks.flat_map(StoredChunk::values));
-        all.filter(|_| self.form == Form::Placed).collect()
+        let chunks = || self.parts.iter().filter_map(|(_, chunk)| chunk.as_ref());
+        LargeValues::from_iter(current.chain(chunks().flat_map(StoredChunk::values)))
+            .with_prefixes(chunks().flat_map(StoredChunk::prefixes))
     }
 
     /// Checks the keys and the history against their hashes, once the [values](Self::values) are

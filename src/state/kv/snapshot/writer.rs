@@ -68,7 +68,8 @@ impl<'a> SnapshotWriter<'a> {
         }
         // Write the history's values in eviction order, so that whole files become unused over time.
         let current = self.data.map().iter().map(|(_, item)| &item.value);
-        self.history.values().chain(current).collect()
+        LargeValues::from_iter(self.history.values().chain(current))
+            .with_prefixes(self.history.prefixes())
     }
 
     pub(in crate::kv) fn records(self, after: &'a Bytes) -> impl Iterator<Item = Record> + 'a {

@@ -1,8 +1,8 @@
 //! The state machine: applies the log's entries, in order.
 //!
 //! [`StateMachine`] owns the state, and lends each of its parts only the fields that it needs. This
-//! file has the path of an entry, up to the [`Executor`]. `queries.rs` and `storage.rs` have the other
-//! public methods.
+//! file has the path of an entry, up to the [`Executor`]. `batches.rs` has the loop that applies many, and
+//! `queries.rs` and `storage.rs` have the other public methods.
 
 use std::sync::Arc;
 
@@ -13,13 +13,13 @@ use super::access::Access;
 use super::applied::Applied;
 use super::command::{Command, CommandError};
 use super::data::Data;
+use super::data::reply_size::success_bytes;
 use super::dirty_records::Changes;
 use super::executor::Executor;
 use super::executor::cost_estimate::CostEstimate;
 use super::executor::dry_run::DryRun;
 use super::history::History;
 use super::identity::Identity;
-use super::key_map::PREFETCH_MIN_KEYS_FOR_WRITES;
 use super::overwrite_budget::Overwrites;
 use super::read::StateReader;
 use super::read::inventory::Inventory;
@@ -31,17 +31,9 @@ use super::value::spill::Replaced;
 use super::verifier::Verifier;
 use crate::feature_levels::of_command;
 
+pub(super) mod batches;
 mod queries;
 mod storage;
-
-/// How many entries are decoded and prefetched together. It is small enough that their keys stay in
-/// the processor's first-level cache until they are applied.
-pub(super) const AHEAD: usize = 64;
-
-/// How many bytes of values one call may replace before they must be
-/// [taken](StateMachine::take_replaced). A short append replaces a whole value, so small entries
-/// can replace many bytes.
-const REPLACED_BYTES: usize = 4 << 20;
 
 /// The state that results from applying the log. A clone is a point-in-time copy, and costs one
 /// reference count per thousand keys. Only the original remembers what changed since the last
@@ -164,6 +156,10 @@ impl StateMachine {
 
         let result = self.executor().execute(index, command);
 
+        let returned = result.as_ref().map_or(0, success_bytes);
+        if returned > 0 {
+            self.data.work().touch(usize::try_from(returned).unwrap_or(usize::MAX));
+        }
         let after = self.totals().extent();
         self.overwrites.note(token, appends, before, after);
         self.settle_history();
@@ -175,67 +171,6 @@ impl StateMachine {
         result
     }
 
-    /// Applies a batch of entries. This is faster than applying them one by one, because their keys
-    /// are prefetched together. Calls `done` with each result before applying the next entry.
-    ///
-    /// # Panics
-    /// See [`apply`](Self::apply).
-    pub fn apply_all(&mut self, entries: &[Entry], done: impl FnMut(&Entry, Option<OpResult>)) {
-        self.apply_until(entries, |_, _| false, done);
-    }
-
-    /// Like [`apply_all`](Self::apply_all), but stops once many values wait to be
-    /// [taken](Self::take_replaced). Returns how many entries it has applied.
-    pub fn apply_some(
-        &mut self,
-        entries: &[Entry],
-        done: impl FnMut(&Entry, Option<OpResult>),
-    ) -> usize {
-        self.apply_until(entries, |state, _| state.has_replaced_much(), done)
-    }
-
-    /// Like [`apply_some`](Self::apply_some), but also stops before an entry that may take long, or
-    /// when `has_time` returns false. An entry that writes a single key skips both checks.
-    pub fn apply_brief(
-        &mut self,
-        entries: &[Entry],
-        has_time: impl Fn() -> bool,
-        done: impl FnMut(&Entry, Option<OpResult>),
-    ) -> usize {
-        let stops = |state: &Self, command: &Command| {
-            let is_long = || {
-                !has_time() || state.cost_estimate().takes_long(command, state.sessions.clock_ms())
-            };
-            state.has_replaced_much() || (command.key().is_none() && is_long())
-        };
-        self.apply_until(entries, stops, done)
-    }
-
-    fn apply_until(
-        &mut self,
-        entries: &[Entry],
-        stops: impl Fn(&Self, &Command) -> bool,
-        mut done: impl FnMut(&Entry, Option<OpResult>),
-    ) -> usize {
-        let mut applied = 0;
-        let mut commands = Vec::with_capacity(AHEAD.min(entries.len()));
-        for entries in entries.chunks(AHEAD) {
-            commands.extend(entries.iter().map(decode));
-            if self.data.map().len() >= PREFETCH_MIN_KEYS_FOR_WRITES {
-                let decoded = commands.iter().filter_map(|command| command.as_ref()?.as_ref().ok());
-                self.data.fetch(decoded.filter_map(Command::key));
-            }
-            for (entry, command) in entries.iter().zip(commands.drain(..)) {
-                if matches!(&command, Some(Ok(command)) if stops(self, command)) {
-                    return applied;
-                }
-                done(entry, self.apply_decoded(entry, command));
-                applied += 1;
-            }
-        }
-        applied
-    }
-
     /// The large values that were replaced since the last call, for a [`Spill`](super::Spill).
     pub fn take_replaced(&mut self) -> Replaced {
         std::mem::take(&mut self.changes.history.replaced)
@@ -244,10 +179,6 @@ impl StateMachine {
     /// Counts the changes of keys since the last call.
     pub fn take_change_counts(&mut self) -> super::ChangeCounts {
         std::mem::take(&mut self.changes.history.counts)
-    }
-
-    fn has_replaced_much(&self) -> bool {
-        self.changes.history.replaced.bytes() > REPLACED_BYTES
     }
 
     /// Gives the history the clock and the store's size, which decide what it keeps.

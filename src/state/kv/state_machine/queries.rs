@@ -10,6 +10,7 @@ use quorate_protocol::wire::client::{Failure, Get, Lease, OpResult, Range};
 
 use super::StateMachine;
 use crate::fair_shares::{Shareholder, Shares};
+use crate::feature_levels::V0_9;
 use crate::kv::access::Access;
 use crate::kv::clock_proposer::Timed;
 use crate::kv::command::write::WriteOp;
@@ -137,11 +138,11 @@ impl StateMachine {
         self.sessions.next_id(session)
     }
 
-    /// The highest level among the commands applied since the state was loaded. It is local to
-    /// this node, and neither stored nor hashed.
+    /// The highest level among the commands applied since the state was loaded, or the level that its
+    /// records need. It is local to this node, and neither stored nor hashed.
     #[must_use]
     pub fn used_level(&self) -> u64 {
-        self.used_level
+        self.used_level.max(if self.history().stores_prefixes { V0_9 } else { 0 })
     }
 
     /// How many keys have expired since the state was loaded. It is neither stored nor hashed.
@@ -383,7 +384,7 @@ impl StateMachine {
         self.dry_run().growth(command)
     }
 
-    /// How many keys `op` may visit if it is executed now, up to `most`. A brief write counts as 0.
+    /// How many bytes `op` may touch if it is executed now, up to `most`.
     #[must_use]
     pub fn work_of(&self, op: &WriteOp, most: u64) -> u64 {
         self.cost_estimate().work_of(op, most)

@@ -207,6 +207,14 @@ impl StateMachine {
         self.data.memory_mut().0
     }
 
+    /// The memory of the buffers of all large values, current and old, in linear time.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn buffer_bytes(&self) -> u64 {
+        let current = self.data.map().iter().map(|(_, item)| &item.value);
+        LargeValues::from_iter(current.chain(self.history().all_values())).buffer_bytes()
+    }
+
     /// Flips a bit of a key's value. Returns whether the key has a value that is not empty.
     #[doc(hidden)]
     pub fn flip_bit(&mut self, key: &[u8], bit: usize) -> bool {

@@ -285,7 +285,7 @@ fn stored_entries_that_a_node_would_refuse_keep_their_effect() {
     let team = Token { name: "team".to_owned(), grant, ends_at: 10 };
     replica.access(AccessOp::Create { token: team, hash: [1; 32] }).unwrap();
     let team = replica.state.applied().0;
-    replica.apply(&Command::KeepHistory { bytes: 1 << 20 }).unwrap();
+    replica.apply(&Command::KeepHistory { bytes: 1 << 20, stores_prefixes: true }).unwrap();
     replica.write(put("b", "1")).unwrap();
     let compact = WriteOp::Compact { revision: replica.state.revision() };
     for op in [access(token("lasting", Role::Admin, "a/")), compact] {

@@ -7,9 +7,9 @@ use proptest::prelude::*;
 
 use super::hash::any_command;
 use super::*;
-use crate::kv::Change;
 use crate::kv::key_map::PREFETCH_MIN_KEYS;
-use crate::kv::state_machine::AHEAD;
+use crate::kv::state_machine::batches::AHEAD;
+use crate::kv::{Change, Spill};
 
 /// A state with sessions 1 to 4, and enough keys to enable prefetching.
 static LARGE: LazyLock<StateMachine> = LazyLock::new(|| {
@@ -71,7 +71,8 @@ proptest! {
         }
         let entries = entries(&together, &log);
         let mut results = vec![];
-        together.apply_all(&entries, |entry, result| results.push((entry.index, result)));
+        let spill = &mut Spill::without_files();
+        together.apply_all(&entries, spill, 0, |entry, it| results.push((entry.index, it.result))).unwrap();
         let each = entries.iter().map(|entry| (entry.index, one_by_one.apply(entry)));
         prop_assert_eq!(results, each.collect::<Vec<_>>());
         prop_assert_eq!(together.hash(), one_by_one.hash());
@@ -90,7 +91,9 @@ fn entries_before_an_unreadable_command_are_applied_and_answered() {
     let next = state.applied().next().next();
     batch.push(at(next.0, Payload::Command(Bytes::from_static(&[9, 9, 9]))));
     let mut results = vec![];
-    let batch = || state.apply_all(&batch, |entry, result| results.push((entry.index, result)));
+    let spill = &mut Spill::without_files();
+    let batch =
+        || state.apply_all(&batch, spill, 0, |entry, it| results.push((entry.index, it.result)));
     let panic = catch_unwind(AssertUnwindSafe(batch)).unwrap_err();
     let text = panic.downcast_ref::<String>().unwrap();
     assert!(text.contains(&format!("committed entry {next} cannot be applied")), "{text}");

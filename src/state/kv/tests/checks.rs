@@ -70,9 +70,8 @@ fn each_write_that_reads_a_large_value_checks_its_bytes() {
     let large = "x".repeat(1_000);
     let (relation, target) = (Relation::Equal, Target::Value(bytes(&large)));
     let writes = [
-        append("key", "more"),
         swap("key", Expect::Value(bytes(&large)), Some("new")),
-        WriteOp::Update { key: bytes("key"), value: None, lease: None, return_previous: false },
+        WriteOp::Update { key: bytes("key"), value: None, lease: None, return_previous: true },
         when(vec![Compare { key: bytes("key"), relation, target: target.clone() }], vec![]),
         when(vec![], vec![RangeCompare { keys: KeyRange::prefix(bytes("k")), relation, target }]),
     ];

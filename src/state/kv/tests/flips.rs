@@ -19,7 +19,7 @@ fn busy(members: u64) -> Replica {
     let mut replica = Replica::default();
     let members = (1..=members).map(|id| Member::voter(NodeId(id), "peer", "client"));
     replica.state.apply(&at(1, Payload::Membership(Membership::of(members.collect()))));
-    replica.apply(&Command::KeepHistory { bytes: HISTORY_BYTES }).unwrap();
+    replica.apply(&Command::KeepHistory { bytes: HISTORY_BYTES, stores_prefixes: true }).unwrap();
     let session = replica.open(60_000, 4);
     replica.write(WriteOp::GrantLease { lease: 1, ttl_ms: 60_000 }).unwrap();
     replica.write(put("quiet", "is written once")).unwrap();
@@ -322,7 +322,7 @@ fn a_wrong_revision_at_the_end_of_a_stored_chunk_does_not_move_the_start_of_the_
     damaged.state.flip_bit_in_history(&(257..=257), 4 * 64 + 40);
     let mut damaged = damaged.reloaded();
     assert!(damaged.state.history().was_doubted());
-    let smaller = Command::KeepHistory { bytes: 20_000 };
+    let smaller = Command::KeepHistory { bytes: 20_000, stores_prefixes: true };
     assert_eq!(damaged.apply(&smaller), intact.apply(&smaller));
     assert_eq!([&damaged, &intact].map(|it| it.state.history().oldest()), [258; 2]);
 }

@@ -22,7 +22,7 @@ pub(super) fn any_command() -> impl Strategy<Value = Command> {
             .prop_map(|(advance_ms, renewed)| Command::Clock { advance_ms, renewed }),
         1 => (0..5_u64, 0..12_u64).prop_map(|(session, id)| Command::Resolve { session, id }),
         1 => prop::sample::select(vec![0, 2_000, 20_000])
-            .prop_map(|bytes| Command::KeepHistory { bytes }),
+            .prop_map(|bytes| Command::KeepHistory { bytes, stores_prefixes: true }),
     ]
 }
 

@@ -27,7 +27,7 @@ fn everything_at(revision: u64) -> Range {
 
 pub(super) fn keeping(bytes: u64) -> Replica {
     let mut replica = Replica::default();
-    replica.apply(&Command::KeepHistory { bytes }).unwrap();
+    replica.apply(&Command::KeepHistory { bytes, stores_prefixes: true }).unwrap();
     replica
 }
 
@@ -167,7 +167,7 @@ fn a_history_that_was_off_starts_empty() {
     (0..600).for_each(|_| drop(write(&mut node, "old")));
     node.save();
     for bytes in [0, 100_000] {
-        node.replica.apply(&Command::KeepHistory { bytes }).unwrap();
+        node.replica.apply(&Command::KeepHistory { bytes, stores_prefixes: true }).unwrap();
         assert_eq!(node.replica.state.history().shared_bound(), Some(bytes));
         write(&mut node, "between");
     }

@@ -2,6 +2,7 @@
 
 mod access;
 mod account;
+mod appends;
 mod batches;
 mod checks;
 mod clock_proposer;
@@ -236,7 +237,7 @@ impl Replica {
     /// A replica that keeps its history, after these writes.
     fn after(ops: impl IntoIterator<Item = WriteOp>) -> Self {
         let mut replica = Self::default();
-        replica.apply(&Command::KeepHistory { bytes: 1 << 30 }).unwrap();
+        replica.apply(&Command::KeepHistory { bytes: 1 << 30, stores_prefixes: true }).unwrap();
         replica.write_all(ops);
         replica
     }

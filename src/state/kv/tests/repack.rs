@@ -26,7 +26,7 @@ fn write(number: usize) -> WriteOp {
 
 fn with_history() -> Replica {
     let mut replica = Replica::default();
-    replica.apply(&Command::KeepHistory { bytes: 400_000 }).unwrap();
+    replica.apply(&Command::KeepHistory { bytes: 400_000, stores_prefixes: true }).unwrap();
     replica.write(WriteOp::GrantLease { lease: 1, ttl_ms: 1_000 }).unwrap();
     replica
 }

@@ -9,7 +9,7 @@ use quorate_protocol::wire::client::{
 use super::*;
 use crate::feature_levels::{V0_8, of_command};
 use crate::kv::copy::{CopyOp, CopyStep, Version};
-use crate::kv::{RangeCompare, ReadOp, Scan, Selection, Step, Transaction};
+use crate::kv::{KEY_WORK, RangeCompare, ReadOp, Scan, Selection, Step, Transaction};
 
 fn steps(success: Vec<Step>) -> WriteOp {
     WriteOp::Transaction(Box::new(Transaction { success, ..Transaction::default() }))
@@ -92,19 +92,20 @@ fn a_write_is_long_work_by_the_keys_that_it_visits() {
         replica.state.clone().apply_brief(&[entry], || has_time, |_, _| ()) == 1
     };
     let one = || KeyRange::between("k1", "k1\0");
-    for (op, work, has_ranges) in [
-        (put("a", ""), 0, false),
-        (clear("k9".into()), 0, true),
+    for (op, keys, has_ranges) in [
+        (put("a", ""), 1, false),
+        (clear("k9".into()), 112, true),
         (clear("k".into()), 1_251, true),
         (WriteOp::SetQuota { prefix: bytes("k"), bytes: 1 }, 1_251, true),
         (WriteOp::RevokeLease { lease: 7 }, 1_251, false),
         (steps(vec![scan("k".into())]), 1_251, true),
-        (steps(vec![scan(one()); 1_022]), 0, false),
+        (steps(vec![scan(one()); 1_022]), 1_023, false),
         (comparing(one(), 1_023), 1_024, false),
         (comparing("k".into(), 2), 2_000, true),
     ] {
-        assert_eq!((replica.state.work_of(&op, 2_000), op.has_ranges()), (work, has_ranges));
-        assert_eq!(is_brief(sessionless(op), true), work == 0);
+        assert_eq!(replica.state.work_of(&op, 2_000 * KEY_WORK), keys * KEY_WORK);
+        assert_eq!((op.has_ranges(), op.may_take_long()), (has_ranges, has_ranges));
+        assert_eq!(is_brief(sessionless(op), true), keys < 1_024);
     }
     assert_eq!(
         [put("a", ""), steps(vec![])].map(|op| is_brief(sessionless(op), false)),

@@ -134,21 +134,6 @@ fn replaced_values_leave_memory_although_a_copy_of_the_state_has_them() {
 }
 
 #[test]
-fn short_appends_to_a_long_value_stop_a_batch_until_the_old_values_are_taken() {
-    let mut replica = retaining(1 << 30, ROOMY);
-    write(&mut replica, "a", 60_000);
-    let append =
-        Command::Write { session: 0, id: 0, acked: 0, value_bytes: 1 << 20, op: append("a", "x") };
-    let first = replica.state.applied().next().0;
-    let log: Vec<Entry> =
-        (first..first + 500).map(|index| at(index, Payload::Command(append.encode()))).collect();
-    let applied = replica.state.apply_some(&log, |_, _| {});
-    assert!((60..80).contains(&applied), "{applied}");
-    drop(replica.state.take_replaced());
-    assert!(replica.state.apply_some(&log[applied..], |_, _| {}) > 0);
-}
-
-#[test]
 fn a_snapshot_cannot_name_a_file() {
     let files = Arc::new(MemoryFiles::default());
     let mut replica = retaining(50_000, ROOMY);

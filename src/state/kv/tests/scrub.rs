@@ -41,7 +41,7 @@ fn a_changed_value_is_found_wherever_its_key_is() {
 fn a_damaged_file_is_found_for_current_and_for_old_values() {
     let files = MemoryFiles::default();
     let mut replica = Replica::default();
-    replica.apply(&Command::KeepHistory { bytes: 1 << 20 }).unwrap();
+    replica.apply(&Command::KeepHistory { bytes: 1 << 20, stores_prefixes: true }).unwrap();
     for fill in ["a", "b"] {
         replica.write(put("key", &fill.repeat(300))).unwrap();
     }
@@ -62,7 +62,7 @@ fn a_damaged_file_is_found_for_current_and_for_old_values() {
 /// Keys with values of each form, and a history.
 fn filled() -> Replica {
     let mut replica = Replica::default();
-    replica.apply(&Command::KeepHistory { bytes: 1 << 20 }).unwrap();
+    replica.apply(&Command::KeepHistory { bytes: 1 << 20, stores_prefixes: true }).unwrap();
     for (key, bytes) in [("inline", 5), ("small", 100), ("large", 1_000)] {
         replica.write(put(key, &"x".repeat(bytes))).unwrap();
     }

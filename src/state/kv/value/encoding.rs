@@ -14,6 +14,8 @@ use crate::kv::record::RecordError;
 
 /// The file number that marks a lost value.
 const NO_FILE: u64 = u64::MAX;
+/// The file number that marks a [prefix](Form::Prefix).
+const NEXT_VERSION: u64 = u64::MAX - 1;
 
 /// How records hold large values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,6 +24,8 @@ pub(in crate::kv) enum Form {
     Whole,
     /// As references to files, for the values that are in a file that is not retired.
     Placed,
+    /// As the first bytes of the key's next version, for a value that an append has replaced.
+    Prefix,
 }
 
 /// A value to encode.
@@ -35,14 +39,18 @@ pub(in crate::kv) struct Encoded<'a> {
 impl Encoded<'_> {
     /// The file, the offset, the length and the hash.
     fn place(&self) -> Option<[u64; 4]> {
-        let large = self.value.as_large().filter(|_| self.form == Form::Placed)?;
-        let (file, offset) = large.copies().place.as_ref().filter(|it| it.lasts())?.position();
+        let large = self.value.as_large()?;
+        let (file, offset) = match self.form {
+            Form::Whole => return None,
+            Form::Placed => large.copies().place.as_ref().filter(|it| it.lasts())?.position(),
+            Form::Prefix => (NEXT_VERSION, 0),
+        };
         Some([file, offset, large.length as u64, large.hash])
     }
 
     /// About how many bytes the encoded value has.
     pub(in crate::kv) fn bytes(&self) -> usize {
-        if self.form == Form::Placed { self.value.cold_bytes() } else { self.value.len() }
+        if self.form == Form::Whole { self.value.len() } else { self.value.cold_bytes() }
     }
 }
 
@@ -66,6 +74,14 @@ impl Serialize for Encoded<'_> {
 pub(in crate::kv) enum Decoded<'a> {
     Bytes(&'a [u8]),
     ValueLocation([u64; 4]),
+}
+
+impl Decoded<'_> {
+    /// Whether it has [`Form::Prefix`]. Such a value is loaded as lost, until its next version
+    /// [adopts](Value::adopt_prefixes) it.
+    pub(in crate::kv) fn is_prefix(&self) -> bool {
+        matches!(self, Self::ValueLocation([NEXT_VERSION, ..]))
+    }
 }
 
 impl<'de: 'a, 'a> Deserialize<'de> for Decoded<'a> {
@@ -134,7 +150,7 @@ impl Loader {
         if let Self::Snapshot(arriving) = self
             && !value.is_lost()
         {
-            arriving.batch.0.push(Arc::clone(large));
+            arriving.batch.values.push(Arc::clone(large));
             arriving.batch_bytes += large.length;
             arriving.bytes += large.length as u64;
             if arriving.batch_bytes >= BATCH_BYTES {
@@ -150,6 +166,8 @@ impl Loader {
         let [file, offset, length, hash] = place;
         let refused = |why: &str| RecordError(why.to_owned());
         let place = match self {
+            _ if file == NEXT_VERSION && is_replaced => None,
+            _ if file == NEXT_VERSION => return Err(refused("the value of a key is a prefix")),
             Self::Checkpoint(store) => store.find(file, offset, length),
             _ if file != NO_FILE => {
                 return Err(refused("a record names a file instead of a value"));
@@ -172,7 +190,7 @@ impl Loader {
         };
         let written = batch.write(&**store, Writer::Snapshot, |_| Ok(()));
         written.map_err(|error| RecordError(error.to_string()))?;
-        batch.0.drain(..).for_each(|large| large.release(false));
+        batch.values.drain(..).for_each(|large| large.release(false));
         *batch_bytes = 0;
         Ok(())
     }

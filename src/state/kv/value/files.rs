@@ -2,6 +2,7 @@
 //! and writes, and counts what is still in use.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -9,7 +10,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use quorate_protocol::store::StoreError;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{Large, Lost, Value};
+use super::buffer::{Buffer, Held};
+use super::{Copies, Large, Lost, Value};
 use crate::kv::Mismatch;
 
 /// Values are written in batches of about this size.
@@ -22,11 +24,7 @@ pub trait ValueStore: Debug + Send + Sync {
     ///
     /// # Errors
     /// If the disk fails.
-    fn append(
-        &self,
-        writer: Writer,
-        values: &[Arc<[u8]>],
-    ) -> Result<Vec<ValueLocation>, StoreError>;
+    fn append(&self, writer: Writer, values: &[&[u8]]) -> Result<Vec<ValueLocation>, StoreError>;
 
     /// Finds a place that a checkpoint refers to. `None` if the file is missing or too short.
     fn find(&self, file: u64, offset: u64, length: u64) -> Option<ValueLocation>;
@@ -156,6 +154,13 @@ impl ValueLocation {
         Self { file, offset, length }
     }
 
+    /// The place of the value's first bytes. They count towards the [`Usage`] once more, as they would
+    /// take room of their own if they had to move.
+    pub(super) fn prefix(&self, length: usize) -> Self {
+        let length = u32::try_from(length).unwrap_or(u32::MAX).min(self.length);
+        Self::counted(Arc::clone(&self.file), self.offset, length)
+    }
+
     /// The file's number and the offset.
     pub(super) fn position(&self) -> (u64, u64) {
         (self.file.number(), self.offset.into())
@@ -222,15 +227,65 @@ impl Drop for ValueLocation {
 
 /// A list of large values that is independent of the state that they came from.
 #[derive(Debug, Default)]
-pub struct LargeValues(pub(super) Vec<Arc<Large>>);
+pub struct LargeValues {
+    pub(super) values: Vec<Arc<Large>>,
+    /// The prefixes that a checkpoint stores without a place.
+    prefixes: Vec<Arc<Large>>,
+}
 
 impl<'a> FromIterator<&'a Value> for LargeValues {
     fn from_iter<I: IntoIterator<Item = &'a Value>>(values: I) -> Self {
-        Self(values.into_iter().filter_map(Value::as_large).cloned().collect())
+        Self::of(values.into_iter().filter_map(Value::as_large).cloned().collect())
     }
 }
 
 impl LargeValues {
+    fn of(values: Vec<Arc<Large>>) -> Self {
+        Self { values, prefixes: Vec::new() }
+    }
+
+    /// Adds the values that a checkpoint stores as prefixes. An earlier checkpoint may have written
+    /// them, and this one frees those copies.
+    pub(in crate::kv) fn with_prefixes<'a>(
+        self,
+        prefixes: impl Iterator<Item = &'a Value>,
+    ) -> Self {
+        let has_place = |large: &&Arc<Large>| large.copies().place.is_some();
+        let prefixes = prefixes.filter_map(Value::as_large).filter(has_place).cloned().collect();
+        Self { prefixes, ..self }
+    }
+
+    /// Pairs each value with the longest listed version in its buffer, which is usually itself. Only that
+    /// one needs to be written.
+    fn with_longest(&self) -> Vec<(&Arc<Large>, &Arc<Large>)> {
+        let chains: Vec<_> = self.values.iter().map(|large| large.chain()).collect();
+        let names = || chains.iter().map(|chain| chain.as_ref().map(Arc::as_ptr));
+        let mut longest = BTreeMap::new();
+        for (large, name) in self.values.iter().zip(names()) {
+            let known = name.map(|name| longest.entry(name).or_insert(large));
+            known
+                .filter(|known| known.length <= large.length)
+                .into_iter()
+                .for_each(|it| *it = large);
+        }
+        let longest = names().map(|name| longest.get(&name?).copied());
+        self.values.iter().zip(longest).map(|(large, it)| (large, it.unwrap_or(large))).collect()
+    }
+
+    /// The size of the values' buffers, each counted once.
+    pub(in crate::kv) fn buffer_bytes(&self) -> u64 {
+        let held = self.values.iter().filter_map(|large| large.held());
+        let sizes = held.map(|held| (held.buffer.as_ptr(), held.buffer.capacity() as u64));
+        sizes.collect::<BTreeMap<_, _>>().into_values().sum()
+    }
+
+    /// How many bytes [`write`](Self::write) would append.
+    #[must_use]
+    pub fn unwritten_bytes(&self) -> u64 {
+        let own = self.with_longest().into_iter().filter(|(it, longest)| Arc::ptr_eq(it, longest));
+        own.map(|(large, _)| large.unwritten_bytes()).sum()
+    }
+
     /// Appends the values that are in no file or in a retired one, and calls `written` after each
     /// batch with its size. Lost values stay where they are. A checkpoint also leaves out damaged
     /// values, so that its [check](crate::kv::StateMachine::verify_for_checkpoint) finds them.
@@ -241,27 +296,17 @@ impl LargeValues {
         &self,
         store: &dyn ValueStore,
         writer: Writer,
-        mut written: impl FnMut(usize) -> Result<(), StoreError>,
+        written: impl FnMut(usize) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
-        let unwritten = self.0.iter().filter(|large| !large.has_lasting_place());
-        let unwritten = unwritten.filter(|large| writer != Writer::Checkpoint || large.is_intact());
-        let mut unwritten =
-            unwritten.filter_map(|large| Some((large, large.read().ok()?))).peekable();
-        while unwritten.peek().is_some() {
-            let mut size = 0;
-            let mut batch = Vec::new();
-            let mut bytes = Vec::new();
-            while let Some((large, read)) = unwritten.next_if(|_| size < BATCH_BYTES) {
-                size += large.length;
-                batch.push(large);
-                bytes.push(read);
-            }
-            for (large, place) in batch.into_iter().zip(store.append(writer, &bytes)?) {
-                // Another writer may have stored the value first, and a checkpoint may use that copy.
-                let mut copies = large.copies();
-                copies.place = copies.place.take().filter(ValueLocation::lasts).or(Some(place));
-            }
-            written(size)?;
+        let (own, shorter): (Vec<_>, Vec<_>) =
+            self.with_longest().into_iter().partition(|(it, longest)| Arc::ptr_eq(it, longest));
+        append_unwritten(own.into_iter().map(|(large, _)| large), store, writer, written)?;
+        for (large, longest) in shorter {
+            let place = longest.copies().place.as_ref().map(|it| it.prefix(large.length));
+            place.filter(ValueLocation::lasts).into_iter().for_each(|it| large.offer_place(it));
+        }
+        for prefix in self.prefixes.iter().filter(|large| large.is_prefix()) {
+            prefix.copies().place = None;
         }
         Ok(())
     }
@@ -272,9 +317,9 @@ impl LargeValues {
     /// # Errors
     /// If memory is damaged.
     pub fn verify_next(&mut self) -> Result<bool, Mismatch> {
-        let Some(large) = self.0.pop() else { return Ok(false) };
+        let Some(large) = self.values.pop() else { return Ok(false) };
         let copies = large.copies();
-        let bytes = copies.bytes.clone();
+        let bytes = copies.bytes.clone().map(|buffer| Held { buffer, length: large.length });
         let place = copies.place.clone().filter(ValueLocation::lasts);
         drop(copies);
         match (bytes, place) {
@@ -296,7 +341,7 @@ impl LargeValues {
     /// # Errors
     /// If its file is damaged or missing.
     pub fn read_next(&mut self) -> Result<bool, Lost> {
-        self.0.pop().map_or(Ok(false), |large| large.read().map(|_| true))
+        self.values.pop().map_or(Ok(false), |large| large.read().map(|_| true))
     }
 
     /// Loads the values that are only in files into memory. Values that were replaced stay in their
@@ -316,11 +361,11 @@ impl LargeValues {
             let place = large.copies().place.clone();
             let Some(bytes) = place.and_then(|it| it.corrected(large.hash)) else { return false };
             let mut copies = large.copies();
-            copies.bytes = Some(bytes.into());
+            copies.bytes = Some(Buffer::Exact(bytes.into()));
             copies.is_lost = false;
             true
         };
-        let lost: Vec<_> = self.0.iter().filter(|large| large.copies().is_lost).collect();
+        let lost: Vec<_> = self.values.iter().filter(|large| large.copies().is_lost).collect();
         let corrected = lost.iter().filter(|large| correct(large)).count();
         corrected > 0 && corrected == lost.len()
     }
@@ -330,7 +375,7 @@ impl LargeValues {
     pub fn by_place(mut self) -> Self {
         let position =
             |large: &Arc<Large>| large.copies().place.as_ref().map(ValueLocation::position);
-        self.0.sort_by_cached_key(|large| Reverse(position(large)));
+        self.values.sort_by_cached_key(|large| Reverse(position(large)));
         self
     }
 
@@ -338,11 +383,11 @@ impl LargeValues {
     #[must_use]
     pub fn split(self, bytes: usize) -> Vec<Self> {
         let mut size = 0;
-        let runs = self.0.split_inclusive(|large| {
+        let runs = self.values.split_inclusive(|large| {
             size = large.length + if size < bytes { size } else { 0 };
             size >= bytes
         });
-        runs.map(|run| Self(run.to_vec())).collect()
+        runs.map(|run| Self::of(run.to_vec())).collect()
     }
 
     /// Like [`load`](Self::load), but stops when `has_time` returns false. Returns whether values
@@ -351,9 +396,9 @@ impl LargeValues {
     /// # Errors
     /// See [`load`](Self::load).
     pub fn load_some(&mut self, has_time: impl Fn() -> bool) -> Result<bool, StoreError> {
-        while let Some(large) = self.0.pop() {
+        while let Some(large) = self.values.pop() {
             let copies = large.copies();
-            if copies.bytes.is_some() || copies.is_replaced {
+            if !copies.awaits_load() {
                 continue;
             }
             let place = copies.place.clone().ok_or_else(|| StoreError::Damaged {
@@ -364,14 +409,55 @@ impl LargeValues {
             drop(copies);
             let bytes = large.read_from(&place)?;
             let mut copies = large.copies();
-            if !copies.is_replaced {
-                copies.bytes = Some(bytes);
+            if copies.awaits_load() {
+                copies.bytes = Some(Buffer::Exact(bytes));
             }
             drop(copies);
             if !has_time() {
                 break;
             }
         }
-        Ok(!self.0.is_empty())
+        Ok(!self.values.is_empty())
     }
+}
+
+impl Copies {
+    /// Whether the value is current, and its bytes are not in memory.
+    fn awaits_load(&self) -> bool {
+        self.bytes.is_none() && !self.is_replaced && self.link.to_longer().is_none()
+    }
+}
+
+impl Large {
+    /// Another writer may have stored the value first, and a checkpoint may use that copy.
+    fn offer_place(&self, place: ValueLocation) {
+        let mut copies = self.copies();
+        copies.place = copies.place.take().filter(ValueLocation::lasts).or(Some(place));
+    }
+}
+
+/// The first part of [`LargeValues::write`].
+fn append_unwritten<'a>(
+    values: impl Iterator<Item = &'a Arc<Large>>,
+    store: &dyn ValueStore,
+    writer: Writer,
+    mut written: impl FnMut(usize) -> Result<(), StoreError>,
+) -> Result<(), StoreError> {
+    let unwritten = values.filter(|large| !large.has_lasting_place());
+    let unwritten = unwritten.filter(|large| writer != Writer::Checkpoint || large.is_intact());
+    let mut unwritten = unwritten.filter_map(|large| Some((large, large.read().ok()?))).peekable();
+    while unwritten.peek().is_some() {
+        let mut size = 0;
+        let mut batch = Vec::new();
+        while let Some((large, held)) = unwritten.next_if(|_| size < BATCH_BYTES) {
+            size += large.length;
+            batch.push((large, held));
+        }
+        let bytes: Vec<&[u8]> = batch.iter().map(|(_, held)| &**held).collect();
+        for ((large, _), place) in batch.iter().zip(store.append(writer, &bytes)?) {
+            large.offer_place(place);
+        }
+        written(size)?;
+    }
+    Ok(())
 }

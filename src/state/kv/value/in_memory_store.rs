@@ -46,7 +46,7 @@ impl MemoryFiles {
 }
 
 impl ValueStore for MemoryFiles {
-    fn append(&self, _: Writer, values: &[Arc<[u8]>]) -> Result<Vec<ValueLocation>, StoreError> {
+    fn append(&self, _: Writer, values: &[&[u8]]) -> Result<Vec<ValueLocation>, StoreError> {
         let mut files = self.files();
         let number = files.len() as u64;
         files.push(Arc::new(MemoryFile {

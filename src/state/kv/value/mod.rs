@@ -8,7 +8,7 @@
 //!
 //! So each old value costs only about a hundred bytes of memory in the history, in a snapshot that
 //! is being sent, or in a list that is being read. A value's location changes no result, so
-//! replicas need not agree on it.
+//! replicas need not agree on it. The versions that appends make share their bytes (`growth.rs`).
 //!
 //! A value that is only in a file may be [`Lost`]. No write reads a replaced value, so such a loss
 //! changes no result either. Readers of the history, or of a copy of the state, must use
@@ -23,15 +23,20 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::key_map::small_bytes::Inline;
 
+mod buffer;
 pub(super) mod encoding;
 pub(super) mod files;
+mod growth;
 pub(super) mod in_memory_store;
 pub(super) mod preload;
 mod repack;
 pub(super) mod spill;
+mod tentative;
 
+use buffer::{Buffer, Held};
 use encoding::Form;
 use files::ValueLocation;
+use growth::Link;
 use preload::Lent;
 
 /// Longer values are large. Replicas must agree on it, because the history's limits depend on it.
@@ -62,10 +67,13 @@ pub(super) struct Large {
     copies: Mutex<Copies>,
 }
 
-/// Where a large value is: in memory, in a file, or both. A value loaded as lost is in neither.
+/// Where a large value is: in memory, in a file, or both. A lost value is in neither, and a prefix may
+/// have only its link.
 #[derive(Debug, Default)]
 struct Copies {
-    bytes: Option<Arc<[u8]>>,
+    /// It begins with the value.
+    bytes: Option<Buffer>,
+    link: Link,
     place: Option<ValueLocation>,
     lent: Weak<Lent>,
     /// Whether the value has left the current state, so it must not be loaded permanently.
@@ -81,7 +89,7 @@ impl Value {
     }
 
     /// Copies `head` followed by `tail`.
-    pub(super) fn joined(head: &[u8], tail: &[u8]) -> Self {
+    fn joined(head: &[u8], tail: &[u8]) -> Self {
         Self::of(Inline::joined(head, tail))
     }
 
@@ -103,8 +111,8 @@ impl Value {
         place: Option<ValueLocation>,
     ) -> Self {
         let is_lost = bytes.is_none() && place.is_none();
-        let lent = Weak::new();
-        let copies = Mutex::new(Copies { bytes, place, lent, is_replaced: false, is_lost });
+        let bytes = bytes.map(Buffer::Exact);
+        let copies = Mutex::new(Copies { bytes, place, is_lost, ..Copies::default() });
         Self(Kind::Large(Arc::new(Large { length, hash, copies })))
     }
 
@@ -130,7 +138,7 @@ impl Value {
     pub fn read(&self) -> Result<Bytes, Lost> {
         match &self.0 {
             Kind::Small(bytes) => Ok(bytes.bytes()),
-            Kind::Large(large) => large.read().map(Bytes::from_owner),
+            Kind::Large(large) => large.read().map(Held::into_bytes),
         }
     }
 
@@ -152,36 +160,35 @@ impl Value {
     pub(super) fn read_or_exit(&self) -> Bytes {
         match &self.0 {
             Kind::Small(bytes) => bytes.bytes(),
-            Kind::Large(large) => Bytes::from_owner(large.read_or_exit()),
+            Kind::Large(large) => large.read_or_exit().into_bytes(),
         }
     }
 
-    /// Whether [`read`](Self::read) would wait for the disk now.
+    /// Whether [`read`](Self::read) would wait for the disk now, or copy the value.
     #[must_use]
     pub fn needs_file(&self) -> bool {
         self.as_large().is_some_and(|large| {
-            let copies = large.copies();
-            copies.bytes.is_none() && copies.place.is_some() && copies.lent.strong_count() == 0
+            let is_lent = large.copies().lent.strong_count() > 0;
+            let is_somewhere = || large.held().is_some() || large.place().is_some();
+            !is_lent && !self.is_in_memory() && is_somewhere()
         })
     }
 
-    /// The length of a large value that is in no file yet, and otherwise 0.
-    pub(in crate::kv) fn unwritten_bytes(&self) -> u64 {
-        self.as_large().map_or(0, |large| large.unwritten_bytes())
-    }
-
-    /// The bytes, if they are in memory without a loan.
+    /// The bytes, if they [are in memory](Self::is_in_memory).
     pub(super) fn in_memory(&self) -> Option<Bytes> {
         match &self.0 {
             Kind::Small(bytes) => Some(bytes.bytes()),
-            Kind::Large(large) => large.copies().bytes.clone().map(Bytes::from_owner),
+            Kind::Large(large) => {
+                large.held().filter(|held| !held.is_short()).map(Held::into_bytes)
+            }
         }
     }
 
-    /// Whether the value is in memory without a loan.
+    /// Whether the value can be shared without a loan. A short prefix of a long value cannot: a reader
+    /// gets a copy, which needs memory as a value from a file does.
     #[must_use]
     pub fn is_in_memory(&self) -> bool {
-        self.as_large().is_none_or(|large| large.copies().bytes.is_some())
+        self.as_large().is_none_or(|large| large.held().is_some_and(|held| !held.is_short()))
     }
 
     /// Calls `read` with the bytes, without the cost of sharing them.
@@ -199,8 +206,10 @@ impl Value {
 
     /// Whether the bytes that a record of this form takes from memory match the remembered hash.
     pub(super) fn is_intact(&self, form: Form) -> bool {
-        self.as_large().is_none_or(|large| {
-            form == Form::Placed && large.has_lasting_place() || large.is_intact()
+        self.as_large().is_none_or(|large| match form {
+            Form::Whole => large.is_intact(),
+            Form::Placed => large.has_lasting_place() || large.is_intact(),
+            Form::Prefix => true,
         })
     }
 
@@ -209,6 +218,27 @@ impl Value {
         let Some(large) = self.as_large() else { return Self::copied(bytes) };
         let place = large.copies().place.clone();
         Self::large(large.length, large.hash, Some(bytes.into()), place)
+    }
+
+    /// Whether the value has bytes of its own in memory, and no file has them.
+    pub(super) fn is_only_in_memory(&self) -> bool {
+        self.as_large()
+            .map(|it| it.copies())
+            .is_some_and(|it| it.bytes.is_some() && it.place.is_none())
+    }
+
+    /// Whether the value keeps a buffer alive, its own or that of a later version.
+    pub(super) fn holds_buffer(&self) -> bool {
+        self.as_large().is_some_and(|large| large.held().is_some())
+    }
+
+    /// Lets go of the buffer, which other handles of the value keep. It is lost unless a file has it
+    /// and a checkpoint may refer to that, which `is_stored` says.
+    pub(super) fn give_up_buffer(&mut self, is_stored: bool) {
+        if let Some(large) = self.as_large().filter(|_| self.holds_buffer()) {
+            let place = large.copies().place.clone().filter(|_| is_stored);
+            *self = Self::large(large.length, large.hash, None, place);
+        }
     }
 
     /// The bytes, if the value is small.
@@ -231,17 +261,26 @@ impl Large {
         self.copies.lock()
     }
 
-    fn read(&self) -> Result<Arc<[u8]>, Lost> {
-        let copies = self.copies();
-        if let Some(bytes) = &copies.bytes {
-            return Ok(Arc::clone(bytes));
+    fn held(&self) -> Option<Held> {
+        let buffer = self.at_longest(|copies| copies.bytes.clone());
+        buffer.map(|buffer| Held { buffer, length: self.length }).or_else(|| self.assembled())
+    }
+
+    /// Its own place, or else its part of the place of a later version.
+    fn place(&self) -> Option<ValueLocation> {
+        let own = self.copies().place.clone();
+        own.or_else(|| self.at_longest(|copies| Some(copies.place.as_ref()?.prefix(self.length))))
+    }
+
+    fn read(&self) -> Result<Held, Lost> {
+        let held = self.held();
+        if let Some(held) = held.as_ref().filter(|held| !held.is_short()) {
+            return Ok(held.clone());
         }
-        if let Some(lent) = copies.lent.upgrade() {
-            return lent.0.clone();
-        }
-        let place = copies.place.clone().ok_or(Lost)?;
-        drop(copies);
-        self.read_from(&place).map_err(|_| Lost)
+        let lent = self.copies().lent.upgrade();
+        lent.map(|lent| lent.0.clone()).or(held.map(Ok)).unwrap_or_else(|| {
+            self.read_from(&self.place().ok_or(Lost)?).map(Held::exact).map_err(|_| Lost)
+        })
     }
 
     fn read_from(&self, place: &ValueLocation) -> Result<Arc<[u8]>, StoreError> {
@@ -254,18 +293,16 @@ impl Large {
         })
     }
 
-    fn read_or_exit(&self) -> Arc<[u8]> {
+    fn read_or_exit(&self) -> Held {
         self.read().unwrap_or_else(|Lost| {
-            let place = self.copies().place.clone();
-            let place = place.expect("a value that is needed is missing from its file");
+            let place = self.place().expect("a value that is needed is missing from its file");
             // The failure may come from another reader's loan, so try the file again.
-            self.read_from(&place).unwrap_or_else(|_| place.fail())
+            Held::exact(self.read_from(&place).unwrap_or_else(|_| place.fail()))
         })
     }
 
     fn is_intact(&self) -> bool {
-        let bytes = self.copies().bytes.clone();
-        bytes.is_none_or(|bytes| xxh3_64(&bytes) == self.hash)
+        self.held().is_none_or(|held| xxh3_64(&held) == self.hash)
     }
 
     fn has_lasting_place(&self) -> bool {
@@ -273,7 +310,10 @@ impl Large {
     }
 
     fn unwritten_bytes(&self) -> u64 {
-        if self.has_lasting_place() { 0 } else { self.length as u64 }
+        let copies = self.copies();
+        let is_gone = copies.is_lost && copies.place.is_none();
+        let has_place = copies.place.as_ref().is_some_and(ValueLocation::lasts);
+        if has_place || is_gone { 0 } else { self.length as u64 }
     }
 
     /// Drops the bytes from memory. The value must have a place, unless it was loaded as lost.
@@ -283,6 +323,7 @@ impl Large {
         assert!(!is_only_copy, "a value leaves memory before it is in a file");
         copies.is_replaced |= is_replaced;
         copies.bytes = None;
+        copies.link.drop_saved();
     }
 }
 

@@ -4,13 +4,14 @@
 
 use std::sync::{Arc, Weak};
 
+use super::buffer::Held;
 use super::files::LargeValues;
 use super::{Large, Lost, Value};
 
 /// The result of reading a value. A failure is lent too, because otherwise the reader would try the
 /// file again.
 #[derive(Debug)]
-pub(super) struct Lent(pub(super) Result<Arc<[u8]>, Lost>);
+pub(super) struct Lent(pub(super) Result<Held, Lost>);
 
 /// While this exists, [`Value::read`] needs no file for its values.
 #[derive(Debug, Default)]
@@ -26,8 +27,8 @@ impl LargeValues {
 
     /// Reads the values. This waits for the disk.
     pub fn lend(self) -> Loan {
-        let lent = self.0.into_iter().map(|large| {
-            let read = Lent(large.read());
+        let lent = self.values.into_iter().map(|large| {
+            let read = Lent(large.read().map(Held::fitted));
             let mut copies = large.copies();
             let lent = copies.lent.upgrade().unwrap_or_else(|| Arc::new(read));
             copies.lent = Arc::downgrade(&lent);

@@ -2,6 +2,7 @@
 
 use quorate_sync::Mutex;
 
+use super::buffer::Buffer;
 use super::{Kind, Large, Value};
 use crate::kv::repack::mover::Mover;
 
@@ -32,9 +33,9 @@ impl Value {
 }
 
 impl Large {
-    /// Bytes that a reply holds stay, since moving would double them.
+    /// Bytes that a reply holds stay, since moving would double them. A growing buffer moves when it is full.
     fn repack_bytes(&self, mover: &mut Mover) {
-        if let Some(bytes) = &mut self.copies().bytes
+        if let Some(Buffer::Exact(bytes)) = &mut self.copies().bytes
             && mover.visit(bytes)
             && std::sync::Arc::strong_count(bytes) == 1
         {

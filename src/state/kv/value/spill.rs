@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 use quorate_protocol::store::StoreError;
 
 use super::files::{LargeValues, ValueStore, Writer};
+use super::in_memory_store::MemoryFiles;
 use super::{Large, Value};
 
 /// The large values that were replaced since they were last taken. Only the original state tracks
@@ -25,7 +26,8 @@ impl Clone for Replaced {
 
 impl Replaced {
     pub(in crate::kv) fn add(&mut self, value: &Value) {
-        value.as_large().into_iter().for_each(|large| self.push(large));
+        // A prefix has no bytes of its own.
+        value.as_large().into_iter().filter(|it| !it.is_prefix()).for_each(|it| self.push(it));
     }
 
     fn push(&mut self, large: &Arc<Large>) {
@@ -55,6 +57,27 @@ impl Spill {
     #[must_use]
     pub fn new(store: Arc<dyn ValueStore>, most_bytes: usize) -> Self {
         Self { store, recent: Replaced::default(), most_bytes }
+    }
+
+    /// For a replay that must not write. Give it no room.
+    pub(in crate::kv) fn without_files() -> Self {
+        Self::new(Arc::<MemoryFiles>::default(), 0)
+    }
+
+    /// The size of the replaced values that are still in memory.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.recent.bytes as u64
+    }
+
+    /// Whether values are in memory only because the disk has no room for them.
+    pub(in crate::kv) fn is_stuck(&self) -> bool {
+        self.recent.bytes > self.most_bytes
+    }
+
+    /// Call it once the history has given these values up.
+    pub(in crate::kv) fn clear(&mut self) {
+        self.recent = Replaced::default();
     }
 
     /// Takes the result of [`StateMachine::take_replaced`](crate::kv::StateMachine::take_replaced).
@@ -116,14 +139,18 @@ impl Spill {
             room = left;
             *bytes -= length;
             values.pop_front();
-            oldest.0.extend(large);
+            oldest.values.extend(large);
         }
         let mut written = 0;
-        oldest.write(&*self.store, Writer::State, |batch| {
+        let result = oldest.write(&*self.store, Writer::State, |batch| {
             written += batch;
             Ok(())
-        })?;
-        oldest.0.iter().for_each(|large| large.release(true));
+        });
+        if let Err(error) = result {
+            oldest.values.iter().for_each(|large| self.recent.push(large));
+            return Err(error);
+        }
+        oldest.values.iter().for_each(|large| large.release(true));
         Ok(written)
     }
 }

@@ -151,7 +151,8 @@ fn apply(state: &mut StateMachine, values: std::ops::Range<u64>) {
 #[test]
 fn a_slow_watch_goes_on_where_it_was_when_a_snapshot_comes() {
     let mut state = StateMachine::new();
-    let keep = Payload::Command(Command::KeepHistory { bytes: 1 << 20 }.encode());
+    let keep =
+        Payload::Command(Command::KeepHistory { bytes: 1 << 20, stores_prefixes: true }.encode());
     state.apply(&Entry { term: Term(1), index: quorate_protocol::types::Index(1), payload: keep });
     let mut ahead = state.point_in_time();
     let bounds = Bounds { lag_events: 1, ..Bounds::default() };

@@ -21,7 +21,7 @@ fn put(state: &mut StateMachine, key: &'static str, times: usize) {
 
 fn keeping(bytes: u64) -> StateMachine {
     let mut state = StateMachine::new();
-    apply(&mut state, &Command::KeepHistory { bytes });
+    apply(&mut state, &Command::KeepHistory { bytes, stores_prefixes: true });
     state
 }
 

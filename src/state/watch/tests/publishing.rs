@@ -14,7 +14,7 @@ impl Node {
     fn new(bounds: Bounds) -> Self {
         let mut state = StateMachine::new();
         let mut node = Self { publisher: Publisher::of(&mut state, bounds, 1 << 30), state };
-        node.apply(&Command::KeepHistory { bytes: 1 << 30 });
+        node.apply(&Command::KeepHistory { bytes: 1 << 30, stores_prefixes: true });
         node.apply(&Command::Retain(Retention { memory_bytes: u64::MAX, ..Retention::default() }));
         node
     }

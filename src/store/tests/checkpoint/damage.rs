@@ -30,7 +30,7 @@ fn a_flipped_bit_never_replaces_a_good_checkpoint() {
         let dir = TempDir::new().unwrap();
         let (mut store, _) = open(dir.path()).unwrap();
         let mut state = StateMachine::new();
-        apply(&mut state, &Command::KeepHistory { bytes: 1 << 20 });
+        apply(&mut state, &Command::KeepHistory { bytes: 1 << 20, stores_prefixes: true });
         let most = 1 << 30;
         let retention = Retention {
             recent_ms: most,

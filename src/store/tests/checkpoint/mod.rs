@@ -206,7 +206,7 @@ proptest! {
         let mut state = StateMachine::new();
         let mut saved = None::<StateMachine>;
         apply(&mut state, &Command::OpenSession { ttl_ms: 500, window: 3, max_sessions: 9, number: 0 });
-        apply(&mut state, &Command::KeepHistory { bytes: 20_000 });
+        apply(&mut state, &Command::KeepHistory { bytes: 20_000, stores_prefixes: true });
         for step in steps {
             match step {
                 Step::Put(key, bytes) => put(&mut state, key, bytes),

@@ -1,6 +1,7 @@
 //! Checkpoints whose large values are in files.
 
-use quorate_state::kv::{Retention, Spill, ValueStore, Writer};
+use quorate_protocol::wire::client::Get;
+use quorate_state::kv::{ReadOp, Retention, Spill, ValueStore, Writer};
 
 use super::*;
 use crate::checkpoint::Loaded;
@@ -11,7 +12,7 @@ const MIB: u64 = 1 << 20;
 /// A state whose history has about `history_bytes`.
 fn retaining(history_bytes: u64) -> StateMachine {
     let mut state = StateMachine::new();
-    apply(&mut state, &Command::KeepHistory { bytes: history_bytes });
+    apply(&mut state, &Command::KeepHistory { bytes: history_bytes, stores_prefixes: true });
     apply(
         &mut state,
         &Command::Retain(Retention { memory_bytes: u64::MAX, ..Retention::default() }),
@@ -49,7 +50,7 @@ fn a_checkpoint_with_values_in_sled_moves_them_to_files_and_loads_the_same() {
     let dir = TempDir::new().unwrap();
     let (mut store, _) = open(dir.path()).unwrap();
     let mut state = StateMachine::new();
-    apply(&mut state, &Command::KeepHistory { bytes: MIB });
+    apply(&mut state, &Command::KeepHistory { bytes: MIB, stores_prefixes: true });
     (0..300).for_each(|key| put(&mut state, key % 200, 5_000));
     save(&mut store, &mut state);
     assert!(!dir.path().join("values").exists(), "only a state with a retention has files");
@@ -91,6 +92,35 @@ fn files_stay_within_bounds_and_a_crash_at_any_time_finds_the_last_checkpoint() 
             assert!(state.records(&Bytes::new()).eq(saved));
         }
     }
+}
+
+#[test]
+fn appends_cost_one_copy_for_each_checkpoint_and_the_earlier_copies_are_freed() {
+    let dir = TempDir::new().unwrap();
+    let (mut store, _) = open(dir.path()).unwrap();
+    let mut state = retaining(8 * MIB);
+    put_alike(&mut state, 1, 1 << 20);
+    let first = state.revision();
+    for round in 1..=40 {
+        for _ in 0..50 {
+            let op = WriteOp::Append { key: "key/1".into(), value: vec![round; 10].into() };
+            apply(
+                &mut state,
+                &Command::Write { session: 0, id: 0, acked: 0, value_bytes: 2 * MIB, op },
+            );
+        }
+        let before = store.values().bytes();
+        let changes = state.take_changes();
+        assert!(store.room(&state, Some(&changes)) > MIB, "it must announce the copy");
+        store.save(state.point_in_time(), Some(changes)).unwrap();
+        assert!(store.values().bytes() < (before + MIB + 30_000).min(35 * MIB), "round {round}");
+    }
+    drop(store);
+    let found = open(dir.path()).unwrap().1.unwrap();
+    same(Some(&found), &state);
+    assert!(found.history().oldest() <= first && found.history().lost_before().is_none());
+    let get = ReadOp::Get(Get { key: "key/1".into(), revision: first + 777, ..Get::default() });
+    assert_eq!(found.read(&get).unwrap(), state.read(&get).unwrap());
 }
 
 const HARMS: [fn(&Path); 3] = [
@@ -236,7 +266,7 @@ fn without_its_only_file() -> TempDir {
 fn a_new_file_does_not_take_the_number_of_a_missing_one() {
     let dir = without_its_only_file();
     let (store, _) = open(dir.path()).unwrap();
-    store.values().append(Writer::State, &[vec![7_u8; 1_000].into()]).unwrap();
+    store.values().append(Writer::State, &[&[7; 1_000]]).unwrap();
     drop(store);
     let found = open(dir.path()).unwrap().1.unwrap();
     assert_eq!(found.history().lost_before(), Some(found.revision()));

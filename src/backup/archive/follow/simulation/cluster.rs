@@ -49,7 +49,7 @@ impl Cluster {
         self.stores.push(Store { name, ..Store::default() });
         let number = StoreId(self.first_number + self.stores.len() as u64);
         self.add(&Command::NameStore { number, revision: 0 });
-        self.add(&Command::KeepHistory { bytes: 500 });
+        self.add(&Command::KeepHistory { bytes: 500, stores_prefixes: true });
         self.write(0);
     }
 

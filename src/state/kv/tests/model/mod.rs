@@ -76,7 +76,7 @@ impl Model {
             Command::CloseSession { session } => drop(self.sessions.remove(&session)),
             Command::NameStore { .. } => {}
             Command::Retain(_) | Command::Time { .. } => {}
-            Command::KeepHistory { bytes } => self.keeps_history = bytes > 0,
+            Command::KeepHistory { bytes, .. } => self.keeps_history = bytes > 0,
             Command::Clock { advance_ms, renewed } => {
                 for lease in renewed {
                     self.leases.entry(lease).and_modify(|(_, deadline_ms)| *deadline_ms = None);
