@@ -28,6 +28,7 @@
 //! | Check the copy of another store | [`copy`] |
 //! | Check the takeover of etcd's directories | [`takeover`] |
 //! | Check streams on a short history | [`streams`] |
+//! | Check the cost of small writes to large values | [`appends`] |
 //! | Try every interleaving of a small cluster | [`search`] |
 //! | Run campaigns and record their results | `bin/sim/`, [`ledger`] |
 //!
@@ -55,6 +56,7 @@
 //! $ cargo run --bin sim -- --record
 //! ```
 
+pub mod appends;
 pub mod bank;
 pub mod call_generator;
 pub mod canary;

@@ -9,7 +9,7 @@ use crate::coverage::Coverage;
 use crate::invariants::Violation;
 use crate::plan::Plan;
 use crate::world::{self, Run};
-use crate::{copy, lifecycle, streams, takeover, users};
+use crate::{appends, copy, lifecycle, streams, takeover, users};
 
 /// A simulation beside the large one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
@@ -30,6 +30,8 @@ pub enum Small {
     Takeover,
     /// Streams of etcd's API watch a short history
     Streams,
+    /// Small writes change large values
+    Appends,
 }
 
 /// What one seed has shown. Two runs of a seed give equal outcomes.
@@ -44,7 +46,7 @@ pub struct Outcome {
 
 impl Small {
     /// All of them.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Quiet,
         Self::Gateways,
         Self::Lifecycle,
@@ -53,6 +55,7 @@ impl Small {
         Self::Copy,
         Self::Takeover,
         Self::Streams,
+        Self::Appends,
     ];
 
     /// How many of its seeds a campaign runs for each 1,000 seeds of the large simulation.
@@ -64,7 +67,7 @@ impl Small {
             Self::Gateways => 250,
             Self::Lifecycle => 1_500,
             Self::Advice => 3_000,
-            Self::Users => 500,
+            Self::Users | Self::Appends => 500,
             Self::Copy | Self::Streams => 750,
             Self::Takeover => 30_000,
         }
@@ -100,6 +103,7 @@ impl Small {
             Self::Copy => claim == copy::ID,
             Self::Takeover => is_in(&takeover::CLAIMS),
             Self::Streams => claim == streams::ID,
+            Self::Appends => claim == appends::ID,
         }
     }
 
@@ -129,6 +133,7 @@ impl Small {
                 Err((claim, what)) => broken(claim, Some(what)),
             },
             Self::Streams => broken(streams::ID, streams::run(seed, coverage).err()),
+            Self::Appends => broken(appends::ID, appends::run(seed).err()),
         };
     }
 }

@@ -98,6 +98,7 @@ pub(crate) fn claim(id: &str) -> String {
         "T2" => "a client gives a call up at its deadline, neither before nor after",
         quorate_sim::users::ID => quorate_sim::users::CLAIM,
         quorate_sim::copy::ID => quorate_sim::copy::CLAIM,
+        quorate_sim::appends::ID => quorate_sim::appends::CLAIM,
         quorate_sim::streams::ID => quorate_sim::streams::CLAIM,
         "H1" => "the order of the log explains every answer and respects real time",
         "H2" => "the operations on each key are linearizable",
