@@ -1,5 +1,6 @@
 //! Judges the conditions of transactions.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeSet, VecDeque};
 
 use quorate_protocol::types::LeaseId;
@@ -79,7 +80,7 @@ impl ConditionResults {
                     data.checks().check(key, item, true);
                 }
                 data.work().touch(item.value.len().min(given.len()));
-                item.value.with(|value| relation.holds(value, &given[..]))
+                relation.holds(&item.value.compare(given), &Ordering::Equal)
             }),
             Target::Version(given) => number(|item| item.version, given),
             Target::CreateRevision(given) => number(|item| item.create_revision, given),

@@ -196,6 +196,33 @@ fn an_entry_hashes_a_compared_value_once_and_only_if_its_bytes_decide() {
 }
 
 #[test]
+fn a_comparison_sees_the_appends_of_its_own_transaction() {
+    let head = "v".repeat(LONG);
+    let whole_value = head.clone() + "mn";
+    for given in ["", "w", &head, &(head.clone() + "m"), &whole_value, &(head.clone() + "mo")] {
+        for relation in [Relation::Less, Relation::Equal, Relation::Greater] {
+            let compare =
+                vec![Compare { key: bytes("long"), relation, target: Target::Value(bytes(given)) }];
+            let inner = whole(Transaction { compare, ..Transaction::default() });
+            let mut replica = with_long_value(true);
+            let entries =
+                next(&replica, [whole(steps([append("long", "m"), append("long", "n"), inner]))]);
+            let Some(Ok(Success::Transaction { results, .. })) = replica.state.apply(&entries[0])
+            else {
+                panic!()
+            };
+            let Success::Transaction { succeeded, .. } = results[2] else { panic!() };
+            assert_eq!(
+                succeeded,
+                relation.holds(&whole_value[..], given),
+                "{relation:?}, {}",
+                given.len()
+            );
+        }
+    }
+}
+
+#[test]
 fn readers_wait_for_only_a_few_single_writes_that_touch_much() {
     let mut replica = with_long_value(true);
     let entries = next(&replica, vec![increment("long", 1); 100]);
