@@ -10,6 +10,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::cli::args::{Common, HistoryArgs, SessionCommand};
+use crate::cli::data::versions::Versions;
 use crate::cli::data::watch;
 use crate::cli::shared::connect::http::{HttpNodes, percent};
 use crate::cli::shared::connect::{self, short_lived};
@@ -48,7 +49,7 @@ pub async fn history(common: &Common, args: &HistoryArgs) -> Result<(), Failed> 
         Err(Error::Compacted { revision, .. }) => (begun(revision).await?, revision),
         Err(error) => return Err(error.into()),
     };
-    let mut changes = Vec::new();
+    let mut versions = Versions::default();
     let mut seen_up_to = oldest - 1;
     while seen_up_to < now {
         let batch = match watching.next().await {
@@ -58,16 +59,17 @@ pub async fn history(common: &Common, args: &HistoryArgs) -> Result<(), Failed> 
                 watching = begun(revision).await?;
                 oldest = revision;
                 seen_up_to = revision - 1;
-                changes.clear();
+                versions = Versions::default();
                 continue;
             }
             batch => batch?,
         };
         seen_up_to = batch.revision;
         if seen_up_to <= now {
-            changes.extend(batch.events.into_iter().map(|event| (seen_up_to, event)));
+            batch.events.into_iter().for_each(|event| versions.push(seen_up_to, event));
         }
     }
+    let changes = versions.finish();
     if changes.is_empty() {
         if entry.is_none() {
             let hint = if key.ends_with(b"/") {

@@ -9,4 +9,5 @@ pub(crate) mod pattern_hints;
 pub mod range;
 pub(crate) mod read_ahead;
 pub mod txn;
+mod versions;
 pub mod watch;

@@ -395,7 +395,12 @@ pub fn print_list<T>(
     if common.output == Format::Jsonl {
         return all.try_for_each(print_line);
     }
-    print_line(json!({ name: all.collect::<Vec<_>>() }))
+    // One element at a time, because their text can be far longer than they are in memory.
+    print_part(&format!("{{{}:[", json!(name)))?;
+    for (place, one) in all.enumerate() {
+        print_part(&format!("{}{one}", if place == 0 { "" } else { "," }))?;
+    }
+    print_line("]}")
 }
 
 /// Ignores a broken pipe, as caused by `| head`. The remaining output is dropped, but the command's
