@@ -19,6 +19,8 @@ pub struct Change {
     now: Option<KeyValue>,
     /// The lease whose end deleted the key; 0 for none.
     ended: u64,
+    /// Whether the history stores the old value as a prefix of the new one.
+    is_append: bool,
     /// The cluster's clock when the write's entry began.
     pub(super) clock_ms: u64,
 }
@@ -48,6 +50,9 @@ impl Change {
 
     /// The approximate size of this change in the history.
     pub(super) fn bytes(&self) -> u64 {
+        if self.is_append {
+            return self.memory();
+        }
         let before = self.before.as_ref().map_or(0, |before| before.value.len());
         (self.key.len() + before + 160) as u64
     }
@@ -106,6 +111,7 @@ impl Oracle {
             return self.operate(op, value_bytes, index);
         }
         let only = op.key().cloned();
+        self.extended.clear();
         let before = self.part(only.as_ref());
         let result = self.operate_within_quotas(op, value_bytes, index);
         self.end_emptied(result.is_ok());
@@ -128,7 +134,14 @@ impl Oracle {
         ended: u64,
     ) {
         let revision = self.writes + 1;
-        self.changes.push(Change { revision, key, before, now, ended, clock_ms: 0 });
+        // Each step raises the version, so this shows whether all steps have kept the bytes.
+        let extensions = self.extended.iter().filter(|it| **it == key).count() as u64;
+        let is_append = self.stores_prefixes
+            && before.as_ref().zip(now.as_ref()).is_some_and(|(before, now)| {
+                before.create_revision == now.create_revision
+                    && before.version + extensions == now.version
+            });
+        self.changes.push(Change { revision, key, before, now, ended, is_append, clock_ms: 0 });
     }
 
     /// A copy of one key's entry, or of all data if no key is given.

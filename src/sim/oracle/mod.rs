@@ -69,6 +69,10 @@ pub struct Oracle {
     expired: Vec<(u64, u64)>,
     /// The leases whose last key the current write has overwritten, or deleted singly.
     emptied: Vec<u64>,
+    /// The key of each step of the current write that has kept its value's bytes.
+    extended: Vec<Bytes>,
+    /// Whether the history weighs an append without the old value.
+    stores_prefixes: bool,
     kept: Kept,
     retained: Retained,
     /// The existing tokens, by the index of the entry that created each.
@@ -164,7 +168,8 @@ impl Oracle {
                 Ok(Success::Empty)
             }
             Command::NameStore { .. } | Command::Time { .. } => Ok(Success::Empty),
-            Command::KeepHistory { bytes, .. } => {
+            Command::KeepHistory { bytes, stores_prefixes } => {
+                self.stores_prefixes = stores_prefixes;
                 self.keep_history(bytes);
                 Ok(Success::Empty)
             }
@@ -210,10 +215,12 @@ impl Oracle {
                 Ok(Success::Put { revision, index, previous })
             }
             WriteOp::Update { key, value, lease, return_previous } => {
+                self.extended.extend(value.is_none().then(|| key.clone()));
                 self.update(key, value, lease, return_previous, index)
             }
             WriteOp::Append { key, value } => {
                 self.has_appended = true;
+                self.extended.push(key.clone());
                 let mut whole =
                     self.data.get(&key).map(|old| old.value.to_vec()).unwrap_or_default();
                 whole.extend_from_slice(&value);
