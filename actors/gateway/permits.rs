@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::time::{Duration, Instant};
 
 use quorate_core::gateway::Way;
-use quorate_protocol::wire::client::Failure;
+use quorate_protocol::wire::client::{Failure, Success};
 use quorate_state::kv::WriteOp;
 use tokio::sync::Notify;
 use tokio::time::sleep;
@@ -156,10 +156,21 @@ impl Client {
         }
     }
 
-    /// Charges the work of an answered request to the connection's next writes.
-    pub(crate) fn note_work(&self, outcome: &Outcome) {
-        if let Some(meter) = self.meter() {
-            meter.account().work.note(outcome.work);
+    /// Charges the work of an answered write to the connection's next writes.
+    pub(crate) fn note_work(&self, Outcome { index, result }: &Outcome) {
+        // A read's index is that of an entry which somebody else may have written.
+        let is_read = matches!(
+            result,
+            Ok(Success::Get { .. }
+                | Success::Range { .. }
+                | Success::Lease(_)
+                | Success::Leases(_)
+                | Success::Tokens(_)
+                | Success::Watch { .. }
+                | Success::Status(_))
+        );
+        if !is_read && let Some(meter) = self.meter() {
+            meter.account().work.note(self.gateway.state.work.at(*index));
         }
     }
 

@@ -35,13 +35,14 @@ impl StateMachineActor {
             && self.parts.shared.require_trust().is_ok();
         let mut done = |entry: &Entry, Executed { result, work }| {
             trace("applied", entry);
+            self.state.work.record(entry.index, work);
             if let Some((index, reply)) = waiting.next_if(|(index, _)| *index <= entry.index) {
                 assert!(index == entry.index, "a waiter of index {index} was left behind");
                 let result = result.unwrap_or_else(|| without_command(&entry.payload));
                 if let Err(failure) = &result {
                     self.report_refusal(failure);
                 }
-                answers.add(reply, Outcome { index, result, work });
+                answers.add(reply, Outcome { index, result });
             } else if has_forwarded && let Some(result) = result {
                 forwarded.applied(entry, &result, answers);
             }

@@ -216,7 +216,7 @@ impl Handler<Answered> for ForwardActor {
     type Result = ();
     fn handle(&mut self, Answered(outcomes): Answered, ctx: &mut Self::Context) {
         let now = self.wake(ctx);
-        for (tag, Outcome { index, result, .. }) in outcomes {
+        for (tag, Outcome { index, result }) in outcomes {
             match tag {
                 APPLIED => self.forwarder.applied(index),
                 tag => self.forwarder.answered(now, Answer { tag, index, result }, None),

@@ -97,7 +97,7 @@ impl UnsentAnswers {
         let Batch { outcomes, charge: _charge } = batch;
         let account = &self.queue.account;
         let count = outcomes.len();
-        let mut answers = outcomes.into_iter().map(|(tag, Outcome { index, result, .. })| Answer {
+        let mut answers = outcomes.into_iter().map(|(tag, Outcome { index, result })| Answer {
             tag,
             index,
             result,

@@ -171,7 +171,7 @@ impl Handler<Answered> for TunnelActor {
     type Result = ();
     fn handle(&mut self, Answered(outcomes): Answered, ctx: &mut Self::Context) {
         let now = self.wake(ctx);
-        for (tag, Outcome { index, result, .. }) in outcomes {
+        for (tag, Outcome { index, result }) in outcomes {
             match tag {
                 APPLIED => {
                     self.local.recall_missed(&self.connection, self.tunnels.applied(now, index));

@@ -14,8 +14,10 @@ use quorate_sync::{Mutex, MutexGuard, Published, Rank, RwLock, RwLockReadGuard, 
 use crate::runtime::logging::Repeated;
 
 mod applied_access;
+mod applied_work;
 
 pub use applied_access::AppliedAccess;
+use applied_work::AppliedWork;
 
 /// The state, and what its readers share.
 #[derive(Debug)]
@@ -24,6 +26,8 @@ pub struct SharedState {
     pub access: AppliedAccess,
     /// How many watches each token has.
     pub(crate) watches: Published<Shares>,
+    /// What the latest entries have cost.
+    pub(crate) work: AppliedWork,
     state: RwLock<StateMachine>,
     counts: Mutex<Counts>,
     compacted: Repeated,
@@ -35,6 +39,7 @@ impl Default for SharedState {
         Self {
             access: AppliedAccess::default(),
             watches: Published::default(),
+            work: AppliedWork::default(),
             state,
             counts: Mutex::default(),
             compacted: Repeated::default(),

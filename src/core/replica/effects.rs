@@ -79,15 +79,13 @@ pub struct Outcome {
     pub index: Index,
     /// The result.
     pub result: OpResult,
-    /// How many bytes the state machine has touched for a write; 0 if that is not known.
-    pub work: u64,
 }
 
 impl Outcome {
-    /// An outcome whose work is not known.
+    /// The outcome of a request at this index.
     #[must_use]
     pub fn at(index: Index, result: OpResult) -> Self {
-        Self { index, result, work: 0 }
+        Self { index, result }
     }
 
     /// The outcome of a request that has no place in the log.

@@ -153,7 +153,7 @@ impl Gateway {
                 self.forwarder.answered(scene.now, answer, None);
             });
         }
-        for (tag, Outcome { index, result, .. }) in mailbox.reads.drain(..) {
+        for (tag, Outcome { index, result }) in mailbox.reads.drain(..) {
             if let Some(asked) = self.asked.remove(&tag).filter(|_| index > Index(0)) {
                 process.shared.note_confirmed(asked);
             }
@@ -242,7 +242,7 @@ impl Gateway {
                     format!("node {} gives up on {awaited:?} before applying it", self.id),
                 );
             }
-            let Outcome { index, result, .. } =
+            let Outcome { index, result } =
                 recall_missed(&process.shared, &process.state, &command);
             let end = if result.is_ok() {
                 Sometimes::MissedEntryRecalled

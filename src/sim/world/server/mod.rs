@@ -231,7 +231,7 @@ impl Server<'_> {
 
     pub(crate) fn answer_write(&mut self, node: NodeId, reply: &Reply, outcome: Outcome) {
         self.cluster.note_reply(node, reply, &outcome);
-        let Outcome { index, result, .. } = outcome;
+        let Outcome { index, result } = outcome;
         let is_unknown = result.as_ref().is_err_and(|it| it.code == ErrorCode::UnknownOutcome);
         match *reply {
             Reply::Client { conn: (conn, _), id, .. } => {

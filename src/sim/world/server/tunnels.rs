@@ -287,7 +287,7 @@ impl Server<'_> {
         let Some(process) = &mut self.cluster.machine_mut(node).process else { return };
         let mut is_recalled = false;
         for (tag, command) in process.relays.tunnels.applied(now, process.state.applied()) {
-            let Outcome { index, result, .. } =
+            let Outcome { index, result } =
                 recall_missed(&process.shared, &process.state, &command);
             is_recalled |= result.is_ok();
             process.relays.tunnels.answered(now, Answer { tag, index, result }, None);
