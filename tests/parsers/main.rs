@@ -80,7 +80,7 @@ fn feed_damaged_samples(target: &Target, announce: &Sender<String>) {
     let seed = setting("PROPTEST_RNG_SEED", 1);
     let mut random = Random::new(seed);
     // An archive is written to disk, and read four times.
-    let cases = setting("PROPTEST_CASES", 1_000) / if name == "archive" { 10 } else { 1 };
+    let cases = setting("PROPTEST_CASES", 1_000) / if name == "archive" { 3 } else { 1 };
     let mut accepted = 0;
     let mut has_passed_checksum = false;
     for (case, sample) in (0..cases).zip(samples.iter().cycle()) {

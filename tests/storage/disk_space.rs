@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use quorate_client::{Client, Error};
 use quorate_harness::ops::put_bytes;
 use quorate_harness::raw::{Socket, http};
@@ -446,6 +447,38 @@ async fn a_follower_low_on_space_keeps_replicating_and_refuses_writes_as_leader(
     small.empty();
     until_writes_are_taken(&client).await;
     cluster.settled().await;
+}
+
+#[tokio::test]
+#[ignore = "needs root, to mount"]
+async fn appends_to_long_values_need_little_memory_at_a_follower_whose_disk_has_no_room_for_them() {
+    let more = format!("min_free_bytes = {}\n", 16 * MIB);
+    let mut cluster = Setup::new(quorate(), 3).more(&more).count_heap().prepare();
+    let small = Small::mount(&cluster.data_dir(1), 96 * MIB);
+    for id in 1..=3 {
+        cluster.start_node(id);
+    }
+    lead_elsewhere(&cluster).await;
+    let client = cluster.client().await;
+    begin_to_keep_values_in_files(&cluster, &client).await;
+    let first = client.put("journal", vec![b'-'; 900_000]).await.unwrap().revision;
+    cluster.settled().await;
+    small.fill(2 * MIB);
+    let has_measured = async || cluster.status(1).await.filter(|it| it.free_bytes <= 2 * MIB);
+    wait_for("a measurement", TIMEOUT, has_measured).await;
+
+    let before = cluster.try_heap(1, true).map(|_| cluster.heap(1)).unwrap();
+    try_join_all((0..1_000).map(|_| client.append("journal", "+"))).await.unwrap();
+    cluster.settled().await;
+    cluster.assert_heap_grew_less(1, before, 20);
+    cluster.kill(1);
+    cluster.start_node(1);
+    cluster.settled().await;
+    assert!(cluster.heap(1).peak < 100 << 20, "{:?}", cluster.heap(1));
+    let revision = (first + 400).to_string();
+    let get = ["get", "journal", "--consistency", "stale", "--revision", &revision];
+    let old = cluster.quorate(&[&["--endpoints", cluster.endpoint(1)], &get[..]].concat());
+    assert!(old.success().trim_end() == "-".repeat(900_000) + &"+".repeat(400));
 }
 
 /// A follower with a completely full disk cannot store entries, so it exits and the others

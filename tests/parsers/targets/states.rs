@@ -41,12 +41,12 @@ fn commands() -> Vec<Command> {
     };
     let mut commands = vec![
         Command::NameStore { number: STORE, revision: 0 },
-        Command::KeepHistory { bytes, stores_prefixes: false },
+        Command::KeepHistory { bytes, stores_prefixes: true },
         Command::Retain(retention),
         Command::Time { unix_ms: 1_000 },
         Command::OpenSession { ttl_ms: 9_000, window: 99, max_sessions: 9, number: SESSION },
     ];
-    let write = |(op, id)| Command::Write { session: SESSION, id, acked: 0, value_bytes: 99, op };
+    let write = |(op, id)| Command::Write { session: SESSION, id, acked: 0, value_bytes: 999, op };
     commands.extend(writes().into_iter().zip(1..).map(write));
     // The sample of an archive has a base here, at this time.
     commands.insert(11, Command::Time { unix_ms: 12_000 });
@@ -75,5 +75,9 @@ fn writes() -> Vec<WriteOp> {
         WriteOp::from_op(&nested).expect("it is a write"),
         put("d", 0),
         WriteOp::Delete { key: "d".into(), return_previous: true },
+        // The history stores the versions before these appends as prefixes.
+        WriteOp::Append { key: "e".into(), value: vec![b'e'; 300].into() },
+        WriteOp::Append { key: "e".into(), value: "f".into() },
+        WriteOp::Append { key: "e".into(), value: "g".into() },
     ]
 }
