@@ -88,12 +88,16 @@ impl ClientSessionActor {
             .round_trip
             .get_or_insert(self.gateway.node_status.clock.now().since(self.kept_alive));
         self.hello.relay = hello.relay;
-        let caller = Caller::with_token(hello.token.as_deref());
+        let caller = Caller::with_token(hello.token.as_deref()).coming_from(self.client.origin());
+        let may_see_empty_node = caller.may_see_empty_node();
         let client = Client::new(&self.gateway, Way::Native, caller, self.client.from);
         self.client = Rc::new(client.metered(self.client.meter().cloned()));
         let session = Wanted::of(hello);
         // This is how the client gets to the status of a node that cannot check its token.
-        if session == Wanted::Sessionless && !self.gateway.node_status.shared.has_store() {
+        if may_see_empty_node
+            && session == Wanted::Sessionless
+            && !self.gateway.node_status.shared.has_store()
+        {
             return self.enter(session, ctx);
         }
         if self.client.is_known() {

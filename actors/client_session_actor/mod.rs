@@ -30,6 +30,7 @@ use quorate_protocol::wire::client::{Decoded, Failure, Malformed, Mode, OpResult
 use tokio::sync::mpsc;
 
 use crate::gateway::auth::caller::Caller;
+use crate::gateway::auth::origin::Origin;
 use crate::gateway::{Batch, Client, Gateway, Watches};
 use crate::messages::reply::{Connection, Reply};
 use crate::messages::{
@@ -119,14 +120,15 @@ impl ClientSessionActor {
     pub fn new(
         connection: u64,
         from: Option<SocketAddr>,
+        origin: Origin,
         gateway: Arc<Gateway>,
         gate: ReadGate,
         outgoing: mpsc::UnboundedSender<Outgoing>,
     ) -> Self {
         let meter = gateway.client_stats.meter(from);
         let host = from.map(|from| from.ip());
-        let client = Client::new(&gateway, Way::Native, Caller::with_token(None), host)
-            .metered(meter.clone());
+        let caller = Caller::with_token(None).coming_from(origin);
+        let client = Client::new(&gateway, Way::Native, caller, host).metered(meter.clone());
         let account = client.account();
         Self {
             connection,

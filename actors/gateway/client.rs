@@ -19,6 +19,7 @@ use super::Gateway;
 use super::metering::Metering;
 use super::permits::Permits;
 use crate::gateway::auth::caller::Caller;
+use crate::gateway::auth::origin::Origin;
 use crate::monitoring::audit::AuditedAction;
 
 /// How long a request waits for a leader that it does not need.
@@ -85,6 +86,16 @@ impl Client {
             permits: Permits::default(),
             metering: Metering::default(),
         }
+    }
+
+    /// Where the client comes from.
+    pub fn origin(&self) -> Origin {
+        self.known_caller().origin()
+    }
+
+    /// Whether clients need tokens, if this node knows that.
+    pub fn mode(&self) -> Option<Mode> {
+        self.gateway.state.access.get().map(|(access, _)| access.mode())
     }
 
     /// The protocol and route that the client uses.
@@ -168,7 +179,7 @@ impl Client {
         let Gateway { failed_logins, node_status, .. } = &*self.gateway;
         Box::pin(failed_logins.slow_down(self.from, node_status.clock.now())).await;
         let requires_token =
-            self.gateway.state.access.get().is_some_and(|(it, _)| it.mode() == Mode::Require);
+            self.origin() == Origin::Stranger || self.mode() == Some(Mode::Require);
         let is_hopeless = self.known_caller().is_anonymous() || self.known_caller().has_bad_jwt();
         if requires_token && is_hopeless {
             // Tokens may just have been turned off. But during an outage, the client must learn

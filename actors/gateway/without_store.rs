@@ -1,5 +1,5 @@
 //! What the gateway does on a node [without a store](quorate_core::store_presence). Such a node
-//! cannot check a token. It describes itself to anybody, and refuses all else.
+//! cannot check a token. It describes itself to all but strangers without a token, and refuses all else.
 
 use quorate_core::gateway::Way;
 use quorate_core::store_presence::StorePresence;

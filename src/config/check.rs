@@ -1,6 +1,8 @@
 //! Checks beyond type and range: addresses, paths, and values that contradict each other.
 
 use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
 use std::net::IpAddr;
 use std::ops::Range;
 use std::path::{Component, Path, PathBuf};
@@ -197,12 +199,18 @@ impl Check<'_> {
         }
     }
 
-    /// Reads and validates the secret in the file that `key` names.
-    pub(super) fn secret(&mut self, key: &'static str) -> Option<Vec<u8>> {
+    /// Reads and validates the secret in the file that `key` names. Any user may run commands with a
+    /// node's configuration, so the right to read the file matters only if the secret `is_needed`.
+    pub(super) fn secret(&mut self, key: &'static str, is_needed: bool) -> Option<Vec<u8>> {
         let Some(Value::Text(file)) = self.read.values.get(key).map(|set| &set.value) else {
             return None;
         };
-        match secrets::read(&self.folder.join(file)) {
+        let path = self.folder.join(file);
+        let is_denied = |error: io::Error| error.kind() == io::ErrorKind::PermissionDenied;
+        if !is_needed && File::open(&path).is_err_and(is_denied) {
+            return None;
+        }
+        match secrets::read(&path) {
             Ok(secret) => Some(secret),
             Err(why) => {
                 let what = if secrets::may_be_the_secret(file, self.folder) {
@@ -348,17 +356,12 @@ impl Check<'_> {
         Some(address.clone())
     }
 
-    /// Checks the protection of a wildcard address. The file does not show whether tokens are on.
+    /// Checks that a wildcard address is encrypted.
     fn exposed(&mut self, raw: &RawNode, field: &str, listens: &str) {
-        let values = super::Values(&self.read.values);
-        let tls = super::Tls::of(&values);
+        let tls = super::Tls::of(&super::Values(&self.read.values));
         if (if field == "client" { tls.client_mode() } else { tls.peer_mode() }) != "require" {
-            let help = "anyone who can reach this machine could read and write. Use a private address, or set insecure_listen = true";
+            let help = "every network of this machine would carry tokens and data as plain text. Use TLS or a private address, or set insecure_listen = true";
             self.field(raw, field, format!("{listens} without encryption"), help);
-        } else if field == "client" && !values.bool("tls.client_certificates") {
-            let what = format!("{listens}, so only tokens prevent unauthorized access");
-            let help = "run `quorate auth init`, unless tokens are on already";
-            self.warn(self.source.name.to_owned(), &what, help);
         }
     }
 

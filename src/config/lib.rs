@@ -78,6 +78,7 @@ section!(
     /// The `[cluster]` section.
     Cluster, "cluster" {
         name: text, join: list, peers: list, first_start: text, first_start_wait_ms: integer,
+        open: bool, first_token_file: text,
     }
 );
 section!(
@@ -315,8 +316,8 @@ impl Config {
         let mut check = Check { source: &source, folder, read: &read, problems: vec![] };
         check.keys();
         check.probe_address();
-        let secret = check.secret("cluster.secret_file");
-        let other_secret = check.secret("cluster.other_secret_file");
+        let secret = check.secret("cluster.secret_file", node.is_some());
+        let other_secret = check.secret("cluster.other_secret_file", node.is_some());
         let nodes = check.nodes();
         check.further_addresses(&nodes);
         check.certificate_rules();
@@ -368,6 +369,12 @@ impl Config {
     pub fn is_set(&self, key: &str) -> bool {
         debug_assert!(find(key).is_some(), "there is no key {key}");
         self.values.contains_key(key)
+    }
+
+    /// The value of a key that takes a text; empty if it has none.
+    #[must_use]
+    pub fn text(&self, key: &str) -> String {
+        Values(&self.values).text(key)
     }
 
     /// The name of the configuration file.

@@ -2,6 +2,8 @@
 
 use std::net::IpAddr;
 
+use quorate_protocol::types::NodeId;
+
 use super::raw_config::RawNode;
 
 const CLIENT_PORT: u16 = 7101;
@@ -37,29 +39,35 @@ pub(super) fn scope(raw: &RawNode, field: &str) -> Option<String> {
     Some(host_of(peer)).filter(|host| is_per_machine && !is_local(host))
 }
 
+/// The file with the nodes' secret, in a generated configuration.
+pub const SECRET_FILE: &str = "peer.secret";
+/// The file with the hash of the first token, in a generated configuration.
+pub const FIRST_TOKEN_FILE: &str = "admin.token.sha256";
+
 /// Generates a configuration with one node on each of `hosts`, which are in their normal form.
 #[must_use]
-pub fn for_machines(name: &str, hosts: &[String], tls: bool) -> String {
+pub fn for_machines(name: &str, hosts: &[String]) -> String {
     let name = toml::Value::from(name);
-    let clients: Vec<String> = hosts.iter().map(|host| address(host, CLIENT_PORT)).collect();
-    let join = toml::Value::from(clients);
-    let mode = if tls { "require" } else { "off" };
-    let mut text = format!(
-        "# Quorate: copy this file to /etc/quorate/config.toml on every machine.\n\
+    let head = format!(
+        "# Quorate: every machine has this file. After a change, run `quorate config push`.\n\
          # `quorate config print` lists all keys, and `quorate config explain KEY` describes one.\n\n\
-         [cluster]\nname = {name}\n\
-         # Enable the next line once the cluster runs, so that an empty node never starts a new one.\n\
-         # join = {join}\n\n\
-         [tls]\nmode = \"{mode}\"\n"
+         [cluster]\nname = {name}\nsecret_file = \"{SECRET_FILE}\"\n\
+         first_token_file = \"{FIRST_TOKEN_FILE}\"\n\
+         # An empty node joins the others. Only all nodes together start a new cluster.\n\
+         first_start = \"all\"\n\n\
+         [tls]\nmode = \"require\"\n"
     );
-    for (id, host) in (1..).zip(hosts) {
-        let client = address(host, CLIENT_PORT);
-        let peer = address(host, PEER_PORT);
-        text.push_str(&format!(
-            "\n[[node]]\nid = {id}\nclient = \"{client}\"\npeer = \"{peer}\"\ndata_dir = \"{DATA_DIR}\"\n"
-        ));
-    }
-    text
+    (1..).zip(hosts).fold(head, |text, (id, host)| text + &node_section(NodeId(id), host))
+}
+
+/// The `[[node]]` of a machine, after an empty line.
+#[must_use]
+pub fn node_section(id: NodeId, host: &str) -> String {
+    let client = address(host, CLIENT_PORT);
+    let peer = address(host, PEER_PORT);
+    format!(
+        "\n[[node]]\nid = {id}\nclient = \"{client}\"\npeer = \"{peer}\"\ndata_dir = \"{DATA_DIR}\"\n"
+    )
 }
 
 fn address(host: &str, port: u16) -> String {

@@ -160,8 +160,11 @@ impl Files {
             checked.map_err(|why| format!("data_dir or cluster.name was changed, and {why}"))?;
         }
         self.check_next_start(next, node)?;
-        if node != running || next.tls != self.config.tls || next.listen != self.config.listen {
-            exposure::check(next, node).map_err(|error| error.to_string())?;
+        let Config { cluster, tls, listen, secret, .. } = &self.config;
+        let has_changed = (&next.cluster, &next.tls, &next.listen, &next.secret)
+            != (cluster, tls, listen, secret);
+        if has_changed || node != running {
+            exposure::check(next, node, self.launcher).map_err(|error| error.to_string())?;
         }
         let own = [&running.client, &running.peer, &self.config.metrics.address];
         for address in [&node.client, &node.peer, &next.metrics.address] {

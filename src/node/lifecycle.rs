@@ -84,7 +84,7 @@ pub(crate) fn live(
 
 async fn prepare(resolved: &mut Resolved) -> Result<Prepared, Error> {
     let Resolved { config, node, listeners, layout, reread } = resolved;
-    exposure::check(config, node)?;
+    let exposure = exposure::check(config, node, Launcher::Config)?;
     this_machine::warn_of_unreachable(config, node);
     let keyrings = tls::keyrings(config, node)?;
     let verifier = jwt::load(config, node)?;
@@ -92,6 +92,8 @@ async fn prepare(resolved: &mut Resolved) -> Result<Prepared, Error> {
     let joins = cluster_to_join(config, node, &security).await?;
     let mut start =
         boot::prepare(config, node, Launcher::Config, joins, Share::Half, reread.take())?;
+    exposure::check_upgrade(config, node, &exposure, start.settings.directory_level).await?;
+    start.settings.web.exposure = exposure;
     start.settings.tls = keyrings;
     start.settings.jwt = verifier;
     let first_start = founding::prepare(config, node, &start)?;
@@ -127,7 +129,7 @@ async fn cluster_to_join(
     security: &Security,
 ) -> Result<Option<ClusterId>, Error> {
     let mut client = Client::builder().security(security.clone());
-    let token = config.file("join.token", node.id);
+    let token = config.file(exposure::JOIN_TOKEN, node.id);
     if token.exists() {
         client = client.token_file(token);
     }

@@ -124,6 +124,7 @@ fn web(config: &Config) -> Web {
         login_idle_ms: config.etcd.login_idle_ms,
         refuses_passwords: !config.etcd.passwords,
         root_password: None,
+        exposure: Default::default(),
         probe_addresses: [metrics, further("listen.probes", &config.listen.probes, true)].concat(),
         client_addresses: further("listen.clients", &config.listen.clients, false),
         http_addresses: further("listen.http", &config.listen.http, false),

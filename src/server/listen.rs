@@ -22,6 +22,7 @@ use actix_web::body::BoxBody;
 use actix_web::dev::{AppConfig, Extensions};
 use actix_web::http::StatusCode;
 use futures_util::{FutureExt, TryFutureExt};
+use quorate_actors::gateway::auth::origin::Origin;
 use quorate_actors::monitoring::client_stats::ClientStats;
 use quorate_actors::runtime::tasks::guarded;
 use quorate_actors::shared::settings::{PROBE_CONNECTIONS, Settings};
@@ -109,6 +110,7 @@ fn listen(
             detector: detector.clone(),
             connections: connections.clone(),
             client_stats: address.is_for_clients().then(|| web.gateway.client_stats.clone()),
+            is_open: parts.settings.web.exposure.is_open,
             http2: None,
             stops: stops.clone(),
         };
@@ -152,6 +154,8 @@ struct Entrance {
     connections: Connections,
     /// Present on the address for clients.
     client_stats: Option<ClientStats>,
+    /// Whether other machines are treated like this one.
+    is_open: bool,
     /// Present if the listener serves HTTP/2.
     http2: Option<(Rc<Api>, WebServer)>,
     stops: GracefulShutdownSignal,
@@ -174,6 +178,7 @@ impl Entrance {
             }
             None => Stream::Clear(tcp),
         };
+        data.insert(origin(&stream, self.is_open));
         let meter =
             self.client_stats.zip(from).map(|(client_stats, from)| client_stats.accept(from));
         let socket = Observed::new(stream, data, meter);
@@ -182,6 +187,17 @@ impl Entrance {
             None => Some(socket),
         };
         Ok(socket.map(|socket| (RewrittenHeads::new(socket), actix_http::Protocol::Http1, from)))
+    }
+}
+
+/// A client shows a certificate only if the node asks for one, and has then verified it.
+fn origin(stream: &Stream, is_open: bool) -> Origin {
+    if is_open || stream.certificate().is_some() {
+        return Origin::Trusted;
+    }
+    match (stream.tcp().peer_addr(), stream.tcp().local_addr()) {
+        (Ok(from), Ok(to)) => Origin::of_addresses(from.ip(), to.ip()),
+        _ => Origin::Stranger,
     }
 }
 

@@ -162,6 +162,7 @@ pub(super) async fn upgrade(
         tasks::start(ClientSessionActor::new(
             number,
             request.peer_addr(),
+            request.origin(),
             clients.gateway.clone(),
             gate.clone(),
             outgoing,

@@ -9,6 +9,7 @@ use actix_web::http::ConnectionType;
 use actix_web::http::header::ORIGIN;
 use actix_web::middleware::{Next, from_fn};
 use actix_web::{Error, HttpResponse, web};
+use quorate_actors::gateway::auth::first_tokens;
 use quorate_actors::lifecycle::Actors;
 use quorate_actors::runtime::sockets::websocket_limits::Arriving;
 use quorate_actors::runtime::supervisor;
@@ -50,7 +51,10 @@ impl Parts {
         let Actors { gateway, dialler, raft, snapshots, background, .. } = actors.clone();
         let settings = Arc::clone(&dialler.settings);
         let own = Arc::clone(&gateway);
-        background.call(|| drop(tasks::spawn(etcd::require_logins(own))));
+        background.call(|| {
+            tasks::spawn(first_tokens::require(Arc::clone(&own)));
+            tasks::spawn(etcd::require_logins(own));
+        });
         let reporter = Reporter { gateway: gateway.clone(), process: settings.process, background };
         let arriving = Arriving::new(settings.queues.arriving_bytes);
         Self {

@@ -12,6 +12,7 @@ use subtle::ConstantTimeEq;
 
 use super::jwt_login::Login;
 use super::login_token::Presented;
+use super::origin::Origin;
 use crate::gateway::auth::authenticator::Authenticator;
 use crate::runtime::clock::unix_ms;
 use crate::shared::jwt::Refusal;
@@ -20,10 +21,16 @@ use crate::shared::node_status::LOGINS_AWAITED;
 /// The name in messages and logs for a caller without a token.
 const ANYBODY: &str = "anybody";
 
+/// The refusal of a stranger, while no token would help it.
+const CLOSED: &str = "this cluster has no tokens, so a node serves only its own machine: run \
+    `quorate auth init` on a node's machine and give each program a token, or set \
+    cluster.open = true on the nodes to serve anybody";
+
 /// A client, with the token that it presented, if any.
 #[derive(Clone, Debug)]
 pub struct Caller {
     shown: Option<Proof>,
+    origin: Origin,
     /// The same token once more, if it looks like a JWT. It counts unless it is a stored token's secret.
     pub(in crate::gateway) jwt: Option<Box<Login>>,
     /// The token or user; `None` without a valid token.
@@ -125,10 +132,27 @@ impl Caller {
         Self::with(Some(Proof::UserName(name.to_owned())))
     }
 
+    /// Says where the caller comes from. Without this, it is a stranger.
+    #[must_use]
+    pub fn coming_from(self, origin: Origin) -> Self {
+        Self { origin, ..self }
+    }
+
+    pub(crate) fn origin(&self) -> Origin {
+        self.origin
+    }
+
+    /// Whether the caller learns the status of a node that has no store, and so cannot check tokens.
+    #[must_use]
+    pub fn may_see_empty_node(&self) -> bool {
+        self.origin == Origin::Trusted || !self.is_anonymous()
+    }
+
     fn with(shown: Option<Proof>) -> Self {
         let name = ANYBODY.to_owned();
         Self {
             shown,
+            origin: Origin::Stranger,
             jwt: None,
             token: None,
             name,
@@ -175,7 +199,8 @@ impl Caller {
             return Err(unknown("this node has not loaded the tokens yet"));
         };
         if awaits_logins && access.mode() != Mode::Require {
-            return Err(unknown(LOGINS_AWAITED));
+            // A client tries again after this code.
+            return Err(Failure::new(ErrorCode::NoLeader, LOGINS_AWAITED));
         }
         let shown = self.shown.as_ref().filter(|_| access.mode() != Mode::Off);
         let user = shown.and_then(|shown| shown.user(&access, authenticator.node_status.store()));
@@ -202,7 +227,8 @@ impl Caller {
             self.token = None;
             self.name = ANYBODY.to_owned();
             self.ends_at = 0;
-            self.rights = access.of_anybody().map(Rights::Grant);
+            let is_trusted = self.origin == Origin::Trusted;
+            self.rights = access.of_anybody().filter(|_| is_trusted).map(Rights::Grant);
         }
         if self.rights.is_none() {
             return Err(self.refusal(&access, authenticator));
@@ -229,6 +255,9 @@ impl Caller {
     }
 
     fn refusal(&self, access: &Access, authenticator: &Authenticator) -> Failure {
+        if access.mode() == Mode::Off {
+            return Failure::new(ErrorCode::Unauthenticated, CLOSED);
+        }
         if let Some(text) = self.jwt.as_ref().and_then(|jwt| jwt.refusal_text()) {
             return unknown(&text);
         }

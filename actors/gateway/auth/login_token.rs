@@ -42,6 +42,15 @@ impl Stamp {
     }
 }
 
+/// What the store keeps of a token that is given whole, or as `sha256:HEX`. `None` for other text.
+#[must_use]
+pub fn hash_in(text: &str) -> Option<[u8; 32]> {
+    match text.strip_prefix("sha256:") {
+        Some(hash) => base16ct::mixed::decode_vec(hash).ok()?.try_into().ok(),
+        None => bytes_of(text).map(|_| <Sha256 as sha2::Digest>::digest(text).into()),
+    }
+}
+
 fn bytes_of(secret: &str) -> Option<[u8; 32]> {
     base16ct::lower::decode_vec(secret.strip_prefix("qt_")?).ok()?.try_into().ok()
 }

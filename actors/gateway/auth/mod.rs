@@ -6,6 +6,8 @@ pub mod authenticator;
 pub mod caller;
 pub mod enable_logins;
 pub mod failed_logins;
+pub mod first_tokens;
 pub(crate) mod jwt_login;
 pub mod login_token;
 pub mod logins;
+pub mod origin;

@@ -32,7 +32,7 @@ use quorate_sync::Current;
 use crate::runtime::clock::Clock;
 use crate::runtime::sockets::tls::Tls;
 use crate::shared::events::timeline;
-use crate::shared::settings::Settings;
+use crate::shared::settings::{Exposure, Settings};
 
 pub mod cluster_conflicts;
 pub mod duplicate_members;
@@ -113,6 +113,7 @@ struct Identity {
     cluster_id: ClusterId,
     version: String,
     directory_level: u64,
+    exposure: Exposure,
     memory: MemoryGauge,
 }
 
@@ -144,12 +145,16 @@ impl NodeStatus {
             metadata,
             latencies: Arc::default(),
             keeps_up_until: AtomicU64::new(0),
-            awaits_logins: AtomicBool::new(settings.web.root_password.is_some()),
+            awaits_logins: AtomicBool::new(
+                settings.web.root_password.is_some()
+                    || settings.web.exposure.first_tokens.is_some(),
+            ),
             identity: Identity {
                 cluster: settings.cluster.clone(),
                 cluster_id: settings.cluster_id,
                 version: settings.version.clone(),
                 directory_level: settings.directory_level,
+                exposure: settings.web.exposure.clone(),
                 memory: MemoryGauge::new(settings.room),
             },
         }

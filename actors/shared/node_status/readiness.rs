@@ -11,7 +11,7 @@ use crate::runtime::supervisor;
 pub const STATE_HANGS: &str = "the node does not apply entries";
 
 /// Why a node serves nobody while it [awaits logins](NodeStatus::awaits_logins).
-pub const LOGINS_AWAITED: &str = "logins are required, and are not enabled yet";
+pub const LOGINS_AWAITED: &str = "tokens or logins are required, and are not turned on yet";
 
 /// Something that holds for a healthy node. No check waits for anything.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

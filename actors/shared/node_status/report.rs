@@ -93,8 +93,12 @@ impl NodeStatus {
         other_stores.retain(|_| applied.store.is_known());
         let never_met = self.metadata.never_met(&self.raft());
         let archives = self.findings.get().archives.rows(unix_ms());
+        let exposure = &self.identity.exposure;
+        let serves_anybody = has_store && !applied.requires_tokens && !self.awaits_logins();
         client::Status {
             archives,
+            is_open_to_clients: exposure.is_open && exposure.has_public_clients && serves_anybody,
+            is_open_to_peers: exposure.has_public_peers,
             has_store: Some(has_store),
             data_level: Some(self.directory_level().max(applied.used_level)),
             cluster: self.cluster().to_owned(),

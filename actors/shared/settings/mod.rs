@@ -16,10 +16,12 @@ use crate::runtime::sockets::tls::Tls;
 use crate::shared::budget::MemoryTable;
 use crate::shared::jwt::Verifier;
 
+mod exposure;
 #[cfg(test)]
 pub(crate) mod fixture;
 mod peer_secrets;
 
+pub use exposure::{Exposure, FirstTokens};
 pub use peer_secrets::Secrets;
 
 /// A node's settings.
@@ -266,6 +268,8 @@ pub struct Web {
     pub refuses_passwords: bool,
     /// If present, the node serves nobody until logins are enabled.
     pub root_password: Option<RootPassword>,
+    /// Who gets in without credentials.
+    pub exposure: Exposure,
     /// The addresses for probes and metrics alone.
     pub probe_addresses: Vec<FurtherAddress>,
     /// Additional addresses on which clients are served.

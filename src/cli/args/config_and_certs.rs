@@ -9,8 +9,25 @@ use crate::cli::args::value_parsers::node_id;
 /// The subcommands of `config`.
 #[derive(Debug, Subcommand)]
 pub enum ConfigCommand {
-    /// Write a configuration file: for three nodes on this machine, or for the machines in --nodes
+    /// Write a configuration for three nodes on this machine, or a secure cluster for --nodes
     Init(InitArgs),
+    /// Add a machine to the configuration, and make its certificates and its folder
+    Add {
+        /// The machine's name or IP address
+        host: String,
+    },
+    /// Copy the configuration, certificates and secrets into the machines' folders
+    Sync {
+        /// The machines [default: all]
+        #[arg(value_name = "HOST")]
+        hosts: Vec<String>,
+    },
+    /// Refresh the machines' folders, and copy each to /etc/quorate on its machine by ssh
+    Push {
+        /// The machines [default: all]
+        #[arg(value_name = "HOST")]
+        hosts: Vec<String>,
+    },
     /// Report every problem in the configuration
     Check,
     /// Print every key with its value
@@ -35,8 +52,8 @@ pub struct InitArgs {
     /// The cluster's name, which cannot be changed later
     #[arg(long, requires = "nodes", default_value = "quorate")]
     pub name: String,
-    /// Require TLS on all connections
-    #[arg(long, requires = "nodes")]
+    /// Has no effect: such a cluster always uses TLS
+    #[arg(long, requires = "nodes", hide = true)]
     pub tls: bool,
 }
 

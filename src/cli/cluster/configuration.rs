@@ -1,21 +1,23 @@
 //! `config`: writes, checks, prints and explains the configuration.
 
-use std::collections::BTreeMap;
 use std::io::{ErrorKind, Write};
 use std::path::Path;
 
 use quorate_net::secrets::redact;
+use quorate_node::exposure;
+use quorate_node::founding::is_from_flags;
 use quorate_node::jwt::check_keys;
+use quorate_node::start::Launcher;
 use quorate_node::tls::check_certificates;
 use quorate_tools::files::LOCAL_CONFIG;
 use serde_json::json;
 
-use crate::cli::args::{Common, ConfigCommand, InitArgs};
+use super::{machine_folders, new_machines};
+use crate::cli::args::{Common, ConfigCommand};
 use crate::cli::shared::config_file::{BUILT_IN_DATA, load_for};
 use crate::cli::shared::output::{Failed, exit, print_line};
 use crate::cli::shared::stderr::say;
-use crate::config::multi_machine::{for_machines, is_local, normal_host};
-use crate::config::{Config, host_fault, shipped};
+use crate::config::shipped;
 
 /// Runs `quorate config`.
 ///
@@ -23,7 +25,11 @@ use crate::config::{Config, host_fault, shipped};
 /// If the configuration is invalid, or `init` finds an existing file.
 pub fn config(common: &Common, command: &ConfigCommand) -> Result<(), Failed> {
     match command {
-        ConfigCommand::Init(args) => init(common, args),
+        ConfigCommand::Init(args) if args.nodes.is_empty() => init(common),
+        ConfigCommand::Init(args) => new_machines::init(common, args),
+        ConfigCommand::Add { host } => new_machines::add(common, host),
+        ConfigCommand::Sync { hosts } => machine_folders::sync(common, hosts),
+        ConfigCommand::Push { hosts } => machine_folders::push(common, hosts),
         ConfigCommand::Explain { key } => match crate::config::explain(key) {
             Some(text) if common.json() => {
                 print_line(json!({"key": key, "explanation": text.trim_end()}))
@@ -41,6 +47,9 @@ pub fn config(common: &Common, command: &ConfigCommand) -> Result<(), Failed> {
             let (config, warnings) = load_for(common, None)?;
             let mut warnings: Vec<_> = warnings.iter().map(ToString::to_string).collect();
             warnings.extend(quorate_node::settings::memory_warning(&config));
+            let is_of_etcd = is_from_flags(common.config_file());
+            let launcher = if is_of_etcd { Launcher::Etcd } else { Launcher::Config };
+            warnings.extend(exposure::check_listed(&config, launcher)?);
             let keys = check_keys(&config)?;
             if common.json() {
                 let warnings: Vec<_> = warnings.iter().map(|it| redact(it)).collect();
@@ -76,14 +85,10 @@ pub fn config(common: &Common, command: &ConfigCommand) -> Result<(), Failed> {
 
 /// Writes a configuration, without overwriting an existing file. If nodes have already
 /// run here on the built-in configuration, the new file points to their data.
-fn init(common: &Common, args: &InitArgs) -> Result<(), Failed> {
+fn init(common: &Common) -> Result<(), Failed> {
     let file = common.config.as_deref().unwrap_or(Path::new(LOCAL_CONFIG));
     let beside = file.parent().unwrap_or(Path::new("")).join(BUILT_IN_DATA);
-    let text = if args.nodes.is_empty() {
-        shipped(if beside.is_dir() { BUILT_IN_DATA } else { "data" })
-    } else {
-        machines_file(common, args)?
-    };
+    let text = shipped(if beside.is_dir() { BUILT_IN_DATA } else { "data" });
     let name = file.display().to_string();
     let made = std::fs::OpenOptions::new().write(true).create_new(true).open(file);
     let mut made = made.map_err(|error| match error.kind() {
@@ -98,48 +103,8 @@ fn init(common: &Common, args: &InitArgs) -> Result<(), Failed> {
     if common.json() {
         return print_line(json!({"files": [name]}));
     }
-    let next = if args.nodes.is_empty() {
-        "it describes three nodes on this machine. Begin with `quorate cluster`"
-    } else if args.tls {
-        "use the same file on every machine. Next: quorate certs init"
-    } else {
-        "copy it to /etc/quorate on every machine, and run `quorate node` there. TLS is off"
-    };
+    let next = "it describes three nodes on this machine. Begin with `quorate cluster`";
     print_line(format_args!("{name} is written: {next}"))
-}
-
-/// Generates the file for `--nodes`, and checks it as a node would.
-fn machines_file(common: &Common, args: &InitArgs) -> Result<String, Failed> {
-    if !common.set.is_empty() {
-        return Err(Failed::usage("`config init` does not store --set: edit the file afterwards"));
-    }
-    let text = for_machines(&args.name, &hosts(&args.nodes)?, args.tls);
-    let checked = Config::parse("the new file", &text, Path::new(""), &BTreeMap::new(), &[], None);
-    let (_, warnings) = checked.map_err(|errors| Failed::usage(errors.to_string()))?;
-    for warning in warnings {
-        crate::cli::shared::output::warn(common.json(), warning.to_string().trim());
-    }
-    Ok(text)
-}
-
-/// Validates the values of `--nodes`.
-fn hosts(words: &[String]) -> Result<Vec<String>, Failed> {
-    let mut hosts = Vec::new();
-    for word in words {
-        let host = normal_host(word.trim());
-        let is_unreachable = words.len() > 1 && is_local(&host);
-        let fault = host_fault(&host)
-            .or(host.parse::<u64>().is_ok().then_some("is a number"))
-            .or(hosts.contains(&host).then_some("appears twice"))
-            .or(is_unreachable.then_some("cannot be reached from another machine"));
-        if let Some(fault) = fault {
-            return Err(Failed::usage(format!(
-                "--nodes: \"{word}\" {fault}: write one name or IP address for each machine, as in db1,db2,db3"
-            )));
-        }
-        hosts.push(host);
-    }
-    Ok(hosts)
 }
 
 fn warn(warnings: &[impl ToString]) {

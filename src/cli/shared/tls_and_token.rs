@@ -7,12 +7,16 @@ use std::sync::{Arc, OnceLock};
 
 use quorate_client::{Builder, Security, TokenFile};
 use quorate_net::tls::{self, Files, Keyring, Pair, Role};
+use quorate_node::exposure::JOIN_TOKEN;
 use quorate_protocol::types::NodeId;
 
 use crate::cli::args::{AuthCommand, Command, Common, Trust};
 use crate::cli::shared::config_file::found_config;
 use crate::cli::shared::output::{Failed, exit};
 use crate::config::Config;
+
+/// The file beside the configuration whose token commands use, unless they are given another.
+pub(crate) const ADMIN_TOKEN: &str = "admin.token";
 
 static SECURITY: OnceLock<Security> = OnceLock::new();
 /// An address was given as `https://` or `wss://`.
@@ -135,14 +139,24 @@ pub(crate) fn prepare_node(config: &Config, trust: &Trust) -> Result<(), Failed>
 /// Loads `join.token` from the configuration's directory, unless a token was given. A service can
 /// then join a cluster without a change to its command line.
 pub(crate) fn prepare_join(config: &Config, node: NodeId) -> Result<(), Failed> {
-    prepare_default_token(&config.file("join.token", node))
+    prepare_default_token(&config.file(JOIN_TOKEN, node))
 }
 
-/// Loads `backup.token` in the same way, so that a backup job needs no shell to look for it.
-pub(crate) fn prepare_backup(common: &Common) -> Result<(), Failed> {
-    let is_its_cluster = common.endpoints.is_empty() && common.config_file().is_file();
-    let file = is_its_cluster.then(|| common.config_file().with_file_name("backup.token"));
-    file.map_or(Ok(()), |file| prepare_default_token(&file))
+/// Loads the token beside the configuration, unless one was given. A backup job prefers a token of
+/// its own, and so needs no shell to look for it. No such token goes to another cluster's address.
+pub(crate) fn prepare_token_beside(common: &Common, is_backup: bool) -> Result<(), Failed> {
+    let names = is_backup.then_some("backup.token").into_iter().chain([ADMIN_TOKEN]);
+    let mut files = names.map(|name| common.config_file().with_file_name(name));
+    let Some(file) = files.find(|file| file.exists()) else { return Ok(()) };
+    let is_for_its_nodes = |config: Config| common.endpoints.iter().all(|it| lists(&config, it));
+    if common.trust.token_file.is_none() && found_config(common).is_some_and(is_for_its_nodes) {
+        load_token(&file)?;
+    }
+    Ok(())
+}
+
+fn lists(config: &Config, address: &str) -> bool {
+    config.nodes.iter().any(|node| node.client_advertise == address.trim())
 }
 
 fn prepare_default_token(file: &Path) -> Result<(), Failed> {
@@ -156,10 +170,7 @@ fn prepare_default_token(file: &Path) -> Result<(), Failed> {
 /// may point to a different cluster.
 fn configured(common: &Common) -> Option<Config> {
     let config = found_config(common).filter(|config| config.tls.client_mode() != "off")?;
-    let is_ours = |address: &String| {
-        address.contains("://")
-            || config.nodes.iter().any(|node| node.client_advertise == address.trim())
-    };
+    let is_ours = |address: &String| address.contains("://") || lists(&config, address);
     let ours = common.config.is_some() || common.endpoints.iter().all(is_ours);
     ours.then_some(config)
 }

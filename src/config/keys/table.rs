@@ -25,12 +25,22 @@ pub const KEYS: &[Key] = &[
     key(
         "cluster.secret_file",
         Kind::Text { optional: true },
-        "A file, readable only by its owner, with a secret of at least 32 bytes that all nodes share. Nodes use it to authenticate each other. Without it, anyone who can reach a peer address can claim to be a node.",
+        "A file, readable only by its owner, with a secret of at least 32 bytes that all nodes share. Nodes use it to authenticate each other. A node whose peer address other machines can reach needs this, TLS or cluster.open.",
     ),
     key(
         "cluster.other_secret_file",
         Kind::Text { optional: true },
         "A second secret that this node accepts from other nodes, while the secret is being changed. Nodes read both files again every second.",
+    ),
+    key(
+        "cluster.open",
+        Kind::Bool(false),
+        "Whether other machines get in without credentials: as clients while the cluster requires no tokens, and as nodes if it has neither TLS nor a secret. Anyone who can reach such a cluster can read and write everything.",
+    ),
+    key(
+        "cluster.first_token_file",
+        Kind::File(""),
+        "A file with the first admin token, or with its hash as sha256:HEX. The node then serves nobody until tokens are required. If they are not at its start, it creates this token unless the store has an admin, creates the token in join.token beside this configuration, and requires tokens.",
     ),
     key(
         "cluster.join",
@@ -326,7 +336,7 @@ pub const KEYS: &[Key] = &[
     key(
         "tls.client_certificates",
         Kind::Bool(false),
-        "Whether clients must present a certificate signed by a CA in tls.ca. Create one with `quorate certs client NAME`. Without this or tokens, anyone who can reach a client address can read and write.",
+        "Whether clients must present a certificate signed by a CA in tls.ca. Create one with `quorate certs client NAME`.",
     ),
     key(
         "tls.certificate_logins",

@@ -17,7 +17,7 @@ use crate::handshake::StoreNumber;
 use crate::member_names::Names;
 use crate::store_presence::{StoreBegins, StorePresence};
 use quorate_protocol::types::{Index, Moment, NodeId, StoreId};
-use quorate_protocol::wire::client::{Failure, Leader};
+use quorate_protocol::wire::client::{Failure, Leader, Mode};
 use quorate_raft::{Refusal, RoleKind, Status, Trust};
 use quorate_state::kv::copy::CopyState;
 use quorate_state::kv::{Reach, ReadOp, Retention, StateMachine, Summary};
@@ -40,6 +40,8 @@ pub struct AppliedSummary {
     pub awaits_revision: bool,
     /// See [`StateMachine::used_level`].
     pub used_level: u64,
+    /// Whether every client needs a token or a login.
+    pub requires_tokens: bool,
     /// Whether the state has reached the node's applied watermark. [`Shared`] clears it unless the
     /// state is also the store, and is trusted.
     pub is_above_watermark: bool,
@@ -57,6 +59,7 @@ impl AppliedSummary {
             answerable: state.answerable(),
             awaits_revision: state.awaits_revision(),
             used_level: state.used_level(),
+            requires_tokens: state.access().mode() == Mode::Require,
             is_above_watermark: watermark.is_reached_by(state.position()),
         }
     }

@@ -14,6 +14,7 @@ use actix_rt::net::TcpStream;
 use actix_web::dev::{Extensions, ServiceRequest};
 use actix_web::http::header::USER_AGENT;
 use actix_web::{HttpMessage, HttpRequest};
+use quorate_actors::gateway::auth::origin::Origin;
 use quorate_actors::runtime::sockets::{keepalive, kernel_buffers};
 use quorate_actors::shared::budget::SPARE;
 use quorate_actors::shared::settings::Queues;
@@ -68,6 +69,11 @@ pub(crate) trait OnConnection: HttpMessage {
     /// because actix keeps no values for HTTP/2 connections.
     fn of_connection<T: Clone + 'static>(&self) -> Option<T> {
         self.of_http1().cloned().or_else(|| self.extensions().get().cloned())
+    }
+
+    /// Where the connection comes from.
+    fn origin(&self) -> Origin {
+        self.of_connection().unwrap_or_default()
     }
 
     /// The error message if the connection is over the limit.

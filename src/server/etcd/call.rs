@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use quorate_actors::gateway::{Client, Gateway};
 use quorate_etcd::{Code, Error};
-use quorate_protocol::wire::client::{ErrorCode, Failure, OpResult};
+use quorate_protocol::wire::client::{ErrorCode, Failure, Mode, OpResult};
 use quorate_state::kv::WriteOp;
 
 use super::outgoing::LeftOut;
@@ -32,7 +32,8 @@ impl Call {
     pub(super) fn new(api: &Rc<Api>, credentials: &Credentials) -> Self {
         let Credentials { socket, way, from, .. } = *credentials;
         let socket = socket.unwrap_or_else(|| api.gateway.new_number());
-        let client = Client::on_socket(&api.gateway, socket, way, credentials.caller(), from);
+        let caller = credentials.caller().coming_from(credentials.origin);
+        let client = Client::on_socket(&api.gateway, socket, way, caller, from);
         Self {
             api: Rc::clone(api),
             client: Rc::new(client.metered(credentials.meter.clone())),
@@ -62,10 +63,15 @@ impl Call {
     /// Translates a failure. etcd's error for a refused token depends on which credentials the
     /// client sent.
     pub(super) fn error(&self, failure: Failure) -> Error {
-        if failure.code == ErrorCode::Unauthenticated {
-            self.refusal.clone()
-        } else {
-            failure.into()
+        if failure.code != ErrorCode::Unauthenticated {
+            return failure.into();
+        }
+        // After etcd's errors a client would log in again, which cannot help without tokens.
+        match self.client.mode() {
+            Some(Mode::Off) => {
+                Error::new(Code::PermissionDenied, format!("quorate: {}", failure.message))
+            }
+            _ => self.refusal.clone(),
         }
     }
 

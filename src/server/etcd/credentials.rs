@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use quorate_actors::gateway::auth::caller::Caller;
+use quorate_actors::gateway::auth::origin::Origin;
 use quorate_actors::monitoring::client_stats::Meter;
 use quorate_core::gateway::Way;
 use quorate_etcd::Error;
@@ -26,6 +27,8 @@ pub(super) struct Credentials {
     pub(super) certificate_name: Option<CommonName>,
     /// The client's address.
     pub(super) from: Option<IpAddr>,
+    /// Where the connection comes from.
+    pub(super) origin: Origin,
     /// Whether the connection uses TLS.
     pub(super) is_encrypted: bool,
     /// The session and request id of `Idempotency-Key`.

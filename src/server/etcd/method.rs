@@ -5,6 +5,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use quorate_actors::gateway::answer::ChargedAnswer;
+use quorate_actors::gateway::auth::origin::Origin;
 use quorate_actors::monitoring::metrics::Timer;
 use quorate_actors::runtime::logging::or_unknown;
 use quorate_actors::runtime::supervisor;
@@ -43,8 +44,10 @@ pub(super) struct Method {
     pub(super) handler: Handler,
     /// The operation under which the metrics count the call.
     operation: &'static str,
-    /// Whether the call needs no token.
+    /// Whether the call needs no token, unless a stranger makes it.
     pub(super) is_open: bool,
+    /// Whether a stranger needs none either.
+    is_public: bool,
     /// Whether the call is about the node itself, so that a node without a store answers it too.
     describes_node: bool,
     /// Whether the transport must notice a lost client: the call may wait without end, or must not
@@ -62,6 +65,7 @@ impl Method {
             handler,
             operation: "other",
             is_open: false,
+            is_public: false,
             describes_node: false,
             waits: false,
             refuses_inside: false,
@@ -88,6 +92,10 @@ impl Method {
 
     pub(super) const fn open(self) -> Self {
         Self { is_open: true, ..self }
+    }
+
+    pub(super) const fn public(self) -> Self {
+        Self { is_public: true, ..self.open() }
     }
 
     pub(super) const fn describing_node(self) -> Self {
@@ -157,7 +165,7 @@ impl Method {
         }
         let call = Call::new(api, &credentials);
         call.client.count_at_least(self.operation);
-        if self.is_open {
+        if self.needs_no_check(api, &credentials) {
             return Ok(call);
         }
         match call.client.authenticate().await {
@@ -174,6 +182,17 @@ impl Method {
                 Err(it) => Err(Error::new(Code::Unavailable, format!("quorate: {}", it.message))),
             },
         }
+    }
+
+    fn needs_no_check(&self, api: &Api, credentials: &Credentials) -> bool {
+        let is_of_empty_node = || {
+            self.describes_node
+                && !api.gateway.node_status.shared.has_store()
+                && credentials.caller().may_see_empty_node()
+        };
+        self.is_public
+            || self.is_open && credentials.origin == Origin::Trusted
+            || is_of_empty_node()
     }
 
     /// Whether to refuse a lock or a watch at once, because this node cannot serve it. Other calls

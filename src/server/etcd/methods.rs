@@ -94,8 +94,11 @@ pub(super) static METHODS: &[Method] = &[
     unary!("/maintenance/status", "/etcdserverpb.Maintenance/Status", maintenance::status)
         .counted("status")
         .describing_node(),
-    unary!("", "/grpc.health.v1.Health/Check", health::check).describing_node(),
-    Method::stream("", "/grpc.health.v1.Health/Watch", health::watch).describing_node().waiting(),
+    unary!("", "/grpc.health.v1.Health/Check", health::check).describing_node().public(),
+    Method::stream("", "/grpc.health.v1.Health/Watch", health::watch)
+        .describing_node()
+        .public()
+        .waiting(),
     unary!("/maintenance/alarm", "/etcdserverpb.Maintenance/Alarm", alarms::alarm),
     unary!("/maintenance/hash", "/etcdserverpb.Maintenance/Hash", maintenance::hash),
     unary!("/maintenance/hashkv", "/etcdserverpb.Maintenance/HashKV", maintenance::hash_kv),
@@ -120,7 +123,7 @@ pub(super) static METHODS: &[Method] = &[
     unary!("/auth/authenticate", "/etcdserverpb.Auth/Authenticate", auth::authenticate)
         .counted("hello")
         .waiting()
-        .open(),
+        .public(),
     unary!("/auth/status", "/etcdserverpb.Auth/AuthStatus", auth::status).counted("status").open(),
     unary!("/auth/user/list", "/etcdserverpb.Auth/UserList", auth::users).counted("tokens"),
     unary!("/auth/user/get", "/etcdserverpb.Auth/UserGet", auth::user).counted("tokens"),

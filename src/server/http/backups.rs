@@ -16,7 +16,7 @@ use serde_json::json;
 use super::body::{no_body, nothing};
 use super::params::{Params, bad_request};
 use super::send_in_pieces::charged;
-use super::{READ, Web, at, respond};
+use super::{Head, READ, Web, at, respond};
 
 /// The most characters that a node keeps of each text in a report of `quorate backup follow`.
 const TEXT_CHARS: usize = 300;
@@ -41,7 +41,7 @@ async fn backup(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
         let params = Params::of(request.head(), &["consistency", "base_of"])?;
         let (consistency, base_of) = (params.consistency()?, params.number("base_of")?);
         no_body(body.into_inner()).await?;
-        let client = web.client(request.head()).await?;
+        let client = web.client(&Head::of(&request)).await?;
         let (state, slot) = client.backup(consistency == Consistency::Stale).await?;
         let node_status = &web.gateway.node_status;
         let revision = state.revision();
@@ -84,7 +84,7 @@ async fn log(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> H
         let params = Params::of(request.head(), &["store", "after"])?;
         let (store, after) = (StoreId(needed(&params, "store")?), Index(needed(&params, "after")?));
         no_body(body.into_inner()).await?;
-        let client = web.client(request.head()).await?;
+        let client = web.client(&Head::of(&request)).await?;
         let excerpt = client.log(store, after).await?.encode();
         Ok(HttpResponse::Ok().insert_header((CONTENT_TYPE, BYTES)).body(charged(&client, excerpt)))
     };
@@ -113,7 +113,7 @@ async fn report(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
             trouble: text("trouble"),
         };
         let store = StoreId(needed(&params, "store")?);
-        web.client(request.head()).await?.note_archive(store, report).await?;
+        web.client(&Head::of(&request)).await?.note_archive(store, report).await?;
         let members = web.gateway.node_status.membership().1.members;
         Ok(HttpResponse::Ok().json(members.iter().map(|it| &it.client).collect::<Vec<_>>()))
     };
@@ -123,7 +123,7 @@ async fn report(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
 async fn forget(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
     let answer = async {
         nothing(&request, body).await?;
-        web.client(request.head()).await?.forget_archives().await?;
+        web.client(&Head::of(&request)).await?.forget_archives().await?;
         Ok(HttpResponse::Ok().json(json!({})))
     };
     respond(&request, answer.await)

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::body::no_body;
 use super::params::{Params, bad_request};
 use super::send_in_pieces::report;
-use super::{READ, Web, at, respond};
+use super::{Head, READ, Web, at, respond};
 
 /// The longest description of a rollback, in bytes.
 const TEXT_BYTES: usize = 400;
@@ -27,7 +27,7 @@ async fn events(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
     let answer = async {
         let since_ms = Params::of(request.head(), &["since_ms"])?.number("since_ms")?;
         no_body(body.into_inner()).await?;
-        let client = web.client(request.head()).await?;
+        let client = web.client(&Head::of(&request)).await?;
         let scope = client.scope().await?;
         // The other nodes may take a while to answer.
         client.release_slot();
@@ -48,7 +48,7 @@ async fn rollback(request: HttpRequest, web: web::Data<Web>, body: web::Payload)
             ))
         })?;
         no_body(body.into_inner()).await?;
-        web.client(request.head()).await?.audit_rollback(prefix, &text).await?;
+        web.client(&Head::of(&request)).await?.audit_rollback(prefix, &text).await?;
         Ok(HttpResponse::Ok().json(json!({})))
     };
     respond(&request, answer.await)
@@ -58,7 +58,7 @@ async fn holders(request: HttpRequest, web: web::Data<Web>, body: web::Payload) 
     let answer = async {
         let lease = Params::of(request.head(), &["lease"])?.number("lease")?.unwrap_or(0);
         no_body(body.into_inner()).await?;
-        let scope = web.client(request.head()).await?.scope().await?;
+        let scope = web.client(&Head::of(&request)).await?.scope().await?;
         let holders = web.collector.holders(lease, scope).await?.into_iter().map(|holder| {
             let mut row = json!(holder);
             // The lease is sent as a string, because JavaScript would round the number.
@@ -74,7 +74,7 @@ async fn holders(request: HttpRequest, web: web::Data<Web>, body: web::Payload) 
 async fn time(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
     let answer = async {
         super::body::nothing(&request, body).await?;
-        web.client(request.head()).await?.may(&Op::Status).await?;
+        web.client(&Head::of(&request)).await?.may(&Op::Status).await?;
         let node_status = &web.gateway.node_status;
         node_status.leader().ok_or_else(|| node_status.not_leader())?;
         Ok(HttpResponse::Ok().json(node_status.cluster_time()))

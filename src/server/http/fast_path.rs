@@ -13,7 +13,7 @@ use quorate_actors::shared::settings::Settings;
 
 use super::middleware::add_common_headers;
 use super::responses::failed;
-use super::{Answer, Web, keys, writes};
+use super::{Answer, Head, Web, keys, writes};
 use crate::accept::OnConnection;
 use crate::browsers::origin::{self, client_addresses};
 
@@ -61,12 +61,12 @@ impl FastPath {
         &self,
         operation: &'static str,
         mut request: Request,
-        handler: impl AsyncFnOnce(&RequestHead, &Web, Payload) -> Answer + 'static,
+        handler: impl AsyncFnOnce(&Head<'_>, &Web, Payload) -> Answer + 'static,
     ) -> Responding {
         let web = Rc::clone(&self.web);
         Box::pin(async move {
             let body = request.take_payload();
-            let head = request.head();
+            let head = &Head { head: request.head(), origin: request.origin() };
             // `measure` would keep two copies of the large future if it took it by value.
             let answer = std::pin::pin!(handler(head, &web, body));
             let answer = web.gateway.metrics.measure(operation, answer).await;

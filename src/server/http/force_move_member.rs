@@ -10,7 +10,7 @@ use serde_json::json;
 use super::body::no_body;
 use super::etags::unconditional;
 use super::params::{Params, bad_request};
-use super::{Web, at, respond};
+use super::{Head, Web, at, respond};
 
 /// The longest `host:port`, as in the client protocol.
 pub(crate) const ADDRESS_BYTES: usize = 255;
@@ -21,7 +21,7 @@ pub(super) fn route() -> Resource {
 
 async fn force(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
     let answer = async {
-        let client = web.client(request.head()).await?;
+        let client = web.client(&Head::of(&request)).await?;
         no_body(body.into_inner()).await?;
         unconditional(request.headers())?;
         let params = Params::of(request.head(), &["id", "peer", "client"])?;

@@ -1,6 +1,6 @@
 //! Increments over HTTP. With `ttl_ms`, a counter expires that long after it was created.
 
-use actix_http::{Payload, RequestHead};
+use actix_http::Payload;
 use actix_web::HttpResponse;
 use quorate_protocol::wire::client::{
     Compare, Increment, Op, Put, Relation, Success, Target, Transaction,
@@ -11,9 +11,9 @@ use super::body::no_body;
 use super::conditional_writes::Guarded;
 use super::params::Params;
 use super::writes::{EMPTY, IF_MOD_REVISION, refused};
-use super::{Answer, Web};
+use super::{Answer, Head, Web};
 
-pub(super) async fn increment_key(request: &RequestHead, web: &Web, body: Payload) -> Answer {
+pub(super) async fn increment_key(request: &Head<'_>, web: &Web, body: Payload) -> Answer {
     let client = web.client(request).await?;
     no_body(body).await?;
     let params = Params::of(request, &["op", "by", "ttl_ms", IF_MOD_REVISION])?;

@@ -1,6 +1,6 @@
 //! Reads over HTTP: a key, and pages of keys.
 
-use actix_http::{Payload, RequestHead};
+use actix_http::Payload;
 use actix_web::http::header::{CONTENT_TYPE, ETAG};
 use actix_web::{HttpRequest, HttpResponse, web};
 use quorate_actors::gateway::answer::{Body, Form};
@@ -14,7 +14,7 @@ use super::etags::entry_tag;
 use super::pages;
 use super::params::{Params, bad_request};
 use super::send_in_pieces::in_pieces;
-use super::{Answer, Web, respond};
+use super::{Answer, Head, Web, respond};
 use crate::browsers::is_unmarked_navigation;
 
 const MOST_LISTED: usize = 10_000;
@@ -28,11 +28,12 @@ pub(super) async fn get(
     web: web::Data<Web>,
     body: web::Payload,
 ) -> HttpResponse {
-    let answer = get_key(request.head(), &web, body.into_inner());
+    let head = Head::of(&request);
+    let answer = get_key(&head, &web, body.into_inner());
     respond(&request, web.gateway.metrics.measure("get", answer).await)
 }
 
-pub(super) async fn get_key(request: &RequestHead, web: &Web, body: Payload) -> Answer {
+pub(super) async fn get_key(request: &Head<'_>, web: &Web, body: Payload) -> Answer {
     let client = web.client(request).await?;
     no_body(body).await?;
     let key = web.key(request, ": /v1/kv without a trailing slash lists keys")?;
@@ -91,11 +92,12 @@ pub(super) async fn list(
     web: web::Data<Web>,
     body: web::Payload,
 ) -> HttpResponse {
-    let answer = list_keys(request.head(), &web, body.into_inner());
+    let head = Head::of(&request);
+    let answer = list_keys(&head, &web, body.into_inner());
     respond(&request, web.gateway.metrics.measure("range", answer).await)
 }
 
-async fn list_keys(request: &RequestHead, web: &Web, body: Payload) -> Answer {
+async fn list_keys(request: &Head<'_>, web: &Web, body: Payload) -> Answer {
     let client = web.client(request).await?;
     no_body(body).await?;
     let known = [&["prefix", "after", "limit", "revision"][..], &FRESHNESS].concat();

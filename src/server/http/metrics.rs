@@ -14,7 +14,7 @@ use quorate_actors::shared::budget::Kind;
 use quorate_protocol::wire::client::{ErrorCode, Failure, Op, Status};
 
 use super::body::nothing;
-use super::{Web, metrics_formats, respond};
+use super::{Head, Web, metrics_formats, respond};
 use crate::accept::Connections;
 use crate::etcd::Api;
 
@@ -33,9 +33,9 @@ pub(super) async fn serve(
         if !web.gateway.settings.metrics {
             return Err(Failure::new(ErrorCode::NotFound, "metrics.enabled is false"));
         }
-        let without_store = web.gateway.status_without_store();
+        let without_store = web.status_without_store(&Head::of(&request));
         if !is_open && without_store.is_none() {
-            web.scraper(request.head()).await?.may(&Op::Status).await?;
+            web.scraper(&Head::of(&request)).await?.may(&Op::Status).await?;
         }
         let status = without_store.unwrap_or_else(|| web.gateway.figures());
         let format = metrics_formats::negotiated(&request);

@@ -42,6 +42,7 @@ pub(crate) mod ui;
 mod usage_queries;
 mod writes;
 
+use authentication::Head;
 pub(crate) use authentication::meter;
 use body::nothing;
 pub(crate) use fast_path::FastPath;
@@ -135,9 +136,9 @@ impl Web {
 async fn status(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
     let answer = async {
         nothing(&request, body).await?;
-        let status = match web.gateway.status_without_store() {
+        let status = match web.status_without_store(&Head::of(&request)) {
             Some(status) => status,
-            None => web.client(request.head()).await?.status().await?,
+            None => web.client(&Head::of(&request)).await?.status().await?,
         };
         Ok(HttpResponse::Ok().json(status))
     };

@@ -13,7 +13,7 @@ use super::etags::unconditional;
 use super::idempotency::write_id;
 use super::params::{Params, acked, bad_request, idempotency};
 use super::usage_queries::{marked, serve, with_bytes};
-use super::{Web, at, respond};
+use super::{Head, Web, at, respond};
 
 pub(super) fn route() -> Resource {
     let quotas = at("/v1/quotas", "GET, HEAD, PUT, DELETE, OPTIONS");
@@ -37,7 +37,7 @@ fn list(state: &StateMachine, asker: &Asker, _: &Params) -> Result<Value, Failur
 
 async fn change(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
     let answer = async {
-        let client = web.client(request.head()).await?;
+        let client = web.client(&Head::of(&request)).await?;
         no_body(body.into_inner()).await?;
         unconditional(request.headers())?;
         let removes = request.method() == Method::DELETE;

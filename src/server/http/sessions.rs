@@ -8,7 +8,7 @@ use serde_json::json;
 use super::body::nothing;
 use super::etags::unconditional;
 use super::params::bad_request;
-use super::{Web, respond};
+use super::{Head, Web, respond};
 
 pub(super) async fn open(
     request: HttpRequest,
@@ -18,7 +18,7 @@ pub(super) async fn open(
     let answer = async {
         nothing(&request, body).await?;
         unconditional(request.headers())?;
-        let client = web.client(request.head()).await?;
+        let client = web.client(&Head::of(&request)).await?;
         let session = client.open_session().await.map_err(with_advice)?.get();
         let session_ttl_ms = web.gateway.limits.session_ttl_ms;
         Ok(HttpResponse::Ok().json(json!({"session": session, "session_ttl_ms": session_ttl_ms})))
@@ -35,7 +35,7 @@ pub(super) async fn close(
     let answer = async {
         nothing(&request, body).await?;
         unconditional(request.headers())?;
-        let client = web.client(request.head()).await?;
+        let client = web.client(&Head::of(&request)).await?;
         let session = request.match_info().query("id").parse().ok().and_then(SessionId::new);
         let session =
             session.ok_or_else(|| bad_request("the path must end with a session's number"))?;

@@ -11,7 +11,7 @@ use serde_json::json;
 use super::body::no_body;
 use super::params::{Params, bad_request};
 use super::send_in_pieces;
-use super::{Answer, READ, Web, at, respond};
+use super::{Answer, Head, READ, Web, at, respond};
 
 /// The routes. They answer above the connection limit, which is when an operator needs them.
 pub(crate) fn routes() -> [Resource; 2] {
@@ -26,7 +26,7 @@ async fn report(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer 
     let sort = Params::of(request.head(), &["sort"])?.text("sort");
     let order = sort.map_or(Ok(Order::Share), |name| order(&name))?;
     no_body(body.into_inner()).await?;
-    let client = web.client(request.head()).await?;
+    let client = web.client(&Head::of(request)).await?;
     client.count_at_least("top");
     let scope = client.scope().await?;
     Ok(send_in_pieces::report(&client, &web.collector.top(Question { scope, order }).await?))
@@ -50,7 +50,7 @@ async fn close_connection(request: &HttpRequest, web: &Web, body: web::Payload) 
         bad_request("name an open connection as `top` lists it, such as n2/10.0.0.7:41234")
     })?;
     no_body(body.into_inner()).await?;
-    let client = web.client(request.head()).await?;
+    let client = web.client(&Head::of(request)).await?;
     let name = format!("n{node}/{address}");
     let what = format!("top --close {name}");
     let scope = client.scope_for_closing(&what).await?;

@@ -15,7 +15,7 @@ use serde_json::{Map, Value, json};
 use super::body::no_body;
 use super::params::{Params, bad_request, text_or_base64};
 use super::send_in_pieces::report;
-use super::{READ, Web, at, respond};
+use super::{Head, READ, Web, at, respond};
 
 /// The most rows in an answer.
 const MOST_ROWS: u64 = 10_000;
@@ -47,7 +47,7 @@ pub(super) async fn serve(
     survey: Survey,
 ) -> HttpResponse {
     let answer = async {
-        let client = web.client(request.head()).await?;
+        let client = web.client(&Head::of(&request)).await?;
         let params = Params::of(request.head(), known)?;
         no_body(body.into_inner()).await?;
         let keys = KeyRange::prefix(params.bytes("prefix").unwrap_or_default());

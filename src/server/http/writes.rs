@@ -22,7 +22,7 @@ use super::idempotency::write_id;
 use super::increments::increment_key;
 use super::own_lease::{give_up, grant, lease_for};
 use super::params::{Params, acked, bad_request, idempotency};
-use super::{Answer, Web, respond};
+use super::{Answer, Head, Web, respond};
 
 /// The query parameter that makes a write conditional.
 pub(super) const IF_MOD_REVISION: &str = "if_mod_revision";
@@ -41,11 +41,12 @@ pub(super) async fn put(
     web: web::Data<Web>,
     body: web::Payload,
 ) -> HttpResponse {
-    let answer = put_key(request.head(), &web, body.into_inner());
+    let head = Head::of(&request);
+    let answer = put_key(&head, &web, body.into_inner());
     respond(&request, web.gateway.metrics.measure("put", answer).await)
 }
 
-pub(super) async fn put_key(request: &RequestHead, web: &Web, body: Payload) -> Answer {
+pub(super) async fn put_key(request: &Head<'_>, web: &Web, body: Payload) -> Answer {
     let client = web.client(request).await?;
     let value = web.body(&client, body).await?;
     let params = Params::of(request, &[IF_MOD_REVISION, "lease", "ttl_ms"])?;
@@ -85,7 +86,8 @@ pub(super) async fn post(
     web: web::Data<Web>,
     body: web::Payload,
 ) -> HttpResponse {
-    let answer = post_key(request.head(), &web, body.into_inner());
+    let head = Head::of(&request);
+    let answer = post_key(&head, &web, body.into_inner());
     respond(&request, web.gateway.metrics.measure(post_name(request.head()), answer).await)
 }
 
@@ -98,7 +100,7 @@ fn is_increment(request: &RequestHead) -> bool {
     Params::has(request, "op", "increment")
 }
 
-pub(super) async fn post_key(request: &RequestHead, web: &Web, body: Payload) -> Answer {
+pub(super) async fn post_key(request: &Head<'_>, web: &Web, body: Payload) -> Answer {
     if is_increment(request) {
         return Box::pin(increment_key(request, web, body)).await;
     }
@@ -125,11 +127,12 @@ pub(super) async fn delete(
     web: web::Data<Web>,
     body: web::Payload,
 ) -> HttpResponse {
-    let answer = delete_key(request.head(), &web, body.into_inner());
+    let head = Head::of(&request);
+    let answer = delete_key(&head, &web, body.into_inner());
     respond(&request, web.gateway.metrics.measure("delete", answer).await)
 }
 
-pub(super) async fn delete_key(request: &RequestHead, web: &Web, body: Payload) -> Answer {
+pub(super) async fn delete_key(request: &Head<'_>, web: &Web, body: Payload) -> Answer {
     let client = web.client(request).await?;
     no_body(body).await?;
     let params = Params::of(request, &[IF_MOD_REVISION])?;

@@ -33,6 +33,10 @@ pub(crate) async fn of_etcd(request: HttpRequest, acceptor: web::Data<Acceptor>)
 
 async fn admit(request: &HttpRequest, acceptor: &Acceptor) -> bool {
     let Acceptor { settings, node_status, .. } = acceptor;
+    // These requests prove no secret.
+    if settings.secrets.own().is_some() {
+        return false;
+    }
     // As in a handshake, a certificate that names any member's host will do.
     let known = Some(&settings.peer_advertise);
     if acceptor.judge_source(request.conn_data(), request.peer_addr(), known).await.is_err() {
@@ -40,7 +44,7 @@ async fn admit(request: &HttpRequest, acceptor: &Acceptor) -> bool {
     }
     let has = |name: &str| request.headers().contains_key(name);
     let has_data = MEMBERS_HEADERS.into_iter().any(has) && !has(first_start::HEADER);
-    if has_data && settings.secrets.own().is_none() {
+    if has_data {
         stop_if_fenced(settings, node_status, None).await;
     }
     true

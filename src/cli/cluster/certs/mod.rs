@@ -61,6 +61,22 @@ pub fn certs(common: &Common, command: &CertsCommand) -> Result<(), Failed> {
     done.and(printed)
 }
 
+/// Creates the CA of a new cluster.
+pub(super) fn create_ca(config: &Config) -> Result<(), Failed> {
+    init(config, Validity { days: None, renew: false }, &mut CreatedFiles::default())
+}
+
+/// Signs a node's certificates with the cluster's CA, in place of any that an earlier node had.
+pub(super) fn certify(config: &Config, new: &Node) -> Result<(), Failed> {
+    let ca = signer(config, &Signing { signer: None, signer_key: None, request: false })?;
+    let usual = HostOptions::new(&[], &[], &[])?;
+    let earlier =
+        usual.kept(&config.file(&config.tls.client_cert, new.id), &usual.for_clients(new));
+    let hosts = HostOptions::new(&[], &earlier, &[new])?;
+    let validity = Validity { days: None, renew: true };
+    node(config, ca.as_ref(), new, &hosts, validity, &mut CreatedFiles::default())
+}
+
 /// The files that were written, and what to do next.
 #[derive(Default)]
 struct CreatedFiles {
@@ -256,14 +272,15 @@ fn write(files: &[NewFile], renew: bool, created: &mut CreatedFiles) -> Result<(
         return Err(Failed::new(exit::NO, "exists", text));
     }
     for (file, text, mode) in files {
-        let written = write_one(file, text, *mode, renew);
+        let written = write_one(file, text.as_bytes(), *mode, renew);
         written.map_err(|error| Failed::file(&file.to_string_lossy(), &error))?;
         created.files.push(file.display().to_string());
     }
     Ok(())
 }
 
-fn write_one(file: &Path, text: &str, mode: u32, renew: bool) -> std::io::Result<()> {
+/// Writes a file atomically. Without `renew`, fails if it exists.
+pub(super) fn write_one(file: &Path, bytes: &[u8], mode: u32, renew: bool) -> std::io::Result<()> {
     let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty());
     let folder = folder.unwrap_or(Path::new("."));
     std::fs::create_dir_all(folder)?;
@@ -271,7 +288,7 @@ fn write_one(file: &Path, text: &str, mode: u32, renew: bool) -> std::io::Result
     builder.prefix(".quorate-").suffix(".partial").permissions(Permissions::from_mode(mode));
     let mut new = builder.tempfile_in(folder)?;
     keep_access(new.as_file(), file)?;
-    new.write_all(text.as_bytes())?;
+    new.write_all(bytes)?;
     new.as_file().sync_all()?;
     let kept = if renew { new.persist(file) } else { new.persist_noclobber(file) };
     kept.map(drop).map_err(|error| error.error)

@@ -103,22 +103,26 @@ pub(super) fn serve(common: &Common, args: &NodeArgs, launch: Launch) -> Result<
     {
         log::warn!("disk: {text}");
     }
-    exposure::check(&config, node)?;
+    let launcher = if etcd.is_some() { Launcher::Etcd } else { Launcher::Config };
+    let exposure = exposure::check(&config, node, launcher)?;
     crate::config::this_machine::warn_of_unreachable(&config, node);
     let tls = tls::keyrings(&config, node)?;
     let verifier = jwt::load(&config, node)?;
     let root_password = if etcd.is_some() { bitnami::root_password()? } else { None };
-    let (launcher, joins, reread) = match &etcd {
-        Some(etcd) => (Launcher::Etcd, etcds_cluster_to_join(&config, node, etcd)?, None),
+    let (joins, reread) = match &etcd {
+        Some(etcd) => (etcds_cluster_to_join(&config, node, etcd)?, None),
         None => {
             tls_and_token::prepare_node(&config, &common.trust)?;
             let joins = cluster_to_join(common, &config, node, &args.join)?;
-            (Launcher::Config, joins, reload::reread(common, id))
+            (joins, reload::reread(common, id))
         }
     };
     raise_open_files_limit();
     allocator::begin();
     let mut start = boot::prepare(&config, node, launcher, joins, Share::All, reread)?;
+    let upgrade = exposure::check_upgrade(&config, node, &exposure, start.settings.directory_level);
+    connect::run(async { Ok(upgrade.await?) })?;
+    start.settings.web.exposure = exposure;
     etcd.iter().try_for_each(FromFlags::save)?;
     allocator::fit(start.settings.room.table.total);
     reloads.serve(common.clone(), config.clone(), id, log, tls.clone()).map_err(no_signals)?;

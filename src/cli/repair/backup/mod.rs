@@ -46,7 +46,6 @@ use crate::cli::shared::tls_and_token;
 pub fn backup(common: &Common, command: &BackupCommand) -> Result<(), Failed> {
     match command {
         BackupCommand::Save { file, keep, format, stale, encrypt } => {
-            tls_and_token::prepare_backup(common)?;
             let recipients = encryption_keys::recipients(&encrypt.encrypt_to)?;
             let save = |file: &Path| match format {
                 BackupFormat::Quorate => save(common, file, *stale, &recipients),
@@ -64,9 +63,7 @@ pub fn backup(common: &Common, command: &BackupCommand) -> Result<(), Failed> {
             }
             rotate(common, &rotation, shows_head, save)
         }
-        BackupCommand::Follow(args) => {
-            tls_and_token::prepare_backup(common).and_then(|()| follow::follow(common, args))
-        }
+        BackupCommand::Follow(args) => follow::follow(common, args),
         BackupCommand::Forget => archive::forget(common),
         BackupCommand::Verify { file, identity } => {
             inspect(common, &source(file, identity, None, None), true)

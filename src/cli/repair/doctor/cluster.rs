@@ -77,7 +77,7 @@ pub async fn cluster(common: &Common) -> Result<(), Failed> {
         scrapes.drop_past_trouble(&survey).await.iter().try_for_each(|line| findings.note(line))?;
     }
     check_jwt_keys(common, &mut findings)?;
-    let warnings = [scrapes.warnings(), warnings].concat();
+    let warnings = [open_addresses(&survey), scrapes.warnings(), warnings].concat();
     warnings.iter().try_for_each(|line| findings.note(format_args!("warning: {line}")))?;
     let code = match survey.health.verdict {
         Verdict::Healthy | Verdict::Degraded | Verdict::Unknown | Verdict::Split => exit::NO,
@@ -87,6 +87,26 @@ pub async fn cluster(common: &Common) -> Result<(), Failed> {
     let mut details = as_json(&survey);
     details["warnings"] = warnings.into();
     findings.finish(details, fine, code)
+}
+
+/// Names the nodes that let other machines in without credentials.
+fn open_addresses(survey: &NodeSurvey) -> Vec<String> {
+    let warning = |is_open: fn(&Status) -> bool, harm: &str| {
+        let open = survey.reports().filter(|it| is_open(it));
+        let open: Vec<_> = open.map(|it| format!("n{}", it.node)).collect();
+        (!open.is_empty()).then(|| format!("the cluster is open at {}: {harm}", open.join(", ")))
+    };
+    let clients = warning(
+        |it| it.is_open_to_clients,
+        "any machine that reaches a client address can read and write. Require tokens \
+         (docs/operate/tokens.md)",
+    );
+    let peers = warning(
+        |it| it.is_open_to_peers,
+        "any machine that reaches a peer address can act as a member. Use TLS or a secret \
+         (docs/operate/security.md)",
+    );
+    clients.into_iter().chain(peers).collect()
 }
 
 /// A running node reports its own file, but one that this file keeps from starting cannot.

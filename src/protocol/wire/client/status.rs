@@ -228,6 +228,12 @@ pub struct Status {
     /// Whether the node has the cluster's keys and tokens. See [`Self::lacks_store`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub has_store: Option<bool>,
+    /// Whether other machines may use the keys without credentials.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_open_to_clients: bool,
+    /// Whether other machines may act as members without credentials.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_open_to_peers: bool,
 }
 
 /// How far `quorate backup follow` has got.

@@ -81,6 +81,7 @@ async fn open(api: Rc<Api>, web: Web, socket: Observed) {
         credentials: Credentials {
             certificate_name: data.get().and_then(|it: &PeerCertificate| common_name(&it.0)),
             from: from.map(|address| address.ip()),
+            origin: data.get().copied().unwrap_or_default(),
             is_encrypted: socket.stream.is_encrypted(),
             way: Way::EtcdGrpc,
             socket: Some(api.gateway.new_number()),

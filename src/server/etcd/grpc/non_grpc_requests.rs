@@ -18,6 +18,7 @@ use futures_util::{FutureExt, stream};
 use h2::RecvStream;
 use http::header::{CONTENT_LENGTH, DATE, EXPECT};
 use http::{Request, Response, StatusCode};
+use quorate_actors::gateway::auth::origin::Origin;
 use quorate_etcd::Error;
 use tokio::sync::watch;
 
@@ -89,6 +90,7 @@ impl Web {
         if let Some(authority) = parts.uri.authority() {
             head.headers.insert(HOST, authority.as_str().parse().ok()?);
         }
+        self.attach::<Origin>(&request);
         self.attach::<Scheme>(&request);
         self.attach::<PeerCertificate>(&request);
         self.attach::<Surplus>(&request);

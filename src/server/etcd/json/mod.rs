@@ -52,6 +52,7 @@ fn credentials_of(
         certificate_name: certificate.and_then(|certificate| common_name(&certificate.0)),
         requires_leader: head.headers.get(HAS_LEADER).is_some_and(|value| value == "true"),
         from: head.peer_addr.map(|address| address.ip()),
+        origin: request.origin(),
         is_encrypted: matches!(request.of_connection(), Some(Scheme("https"))),
         idempotency: key,
         acked,

@@ -14,7 +14,7 @@ use serde_json::json;
 use tokio::time::{sleep, timeout};
 
 use super::crowded;
-use crate::http::{Web, respond};
+use crate::http::{Head, Web, respond};
 use crate::ui::PageUpdates;
 
 /// How often an update is sent, even an empty one. Otherwise the page would switch to another node.
@@ -80,7 +80,7 @@ async fn show_until(
     };
     let greeting: Greeting = serde_json::from_str(&first)
         .map_err(|error| Failure::new(ErrorCode::BadRequest, error.to_string()))?;
-    let client = web.client_with_token(request.head(), greeting.token.as_deref()).await?;
+    let client = web.client_with_token(&Head::of(request), greeting.token.as_deref()).await?;
     client.may(&Op::Status).await?;
     let Some(mut feed) = PageUpdates::open(&web.collector) else {
         drop(session.text(refusal(&crowded(), &web.gateway.node_status.members())).await);

@@ -15,7 +15,7 @@ use super::crowded;
 use crate::http::body::{no_body, nothing};
 use crate::http::params::Params;
 use crate::http::send_in_pieces::report;
-use crate::http::{Answer, Web, respond};
+use crate::http::{Answer, Head, Web, respond};
 use crate::ui::PageUpdates;
 
 /// How often to check whether all events have arrived.
@@ -36,7 +36,7 @@ pub(super) async fn replay(
 async fn replay_of(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
     let term = Params::of(request.head(), &["term"])?.number("term")?;
     no_body(body.into_inner()).await?;
-    let client = web.client(request.head()).await?;
+    let client = web.client(&Head::of(request)).await?;
     client.may(&Op::Status).await?;
     let mut feed = PageUpdates::open(&web.collector).ok_or_else(crowded)?;
     let node_status = &web.gateway.node_status;
@@ -71,7 +71,7 @@ pub(super) async fn held(
 
 async fn held_by(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
     nothing(request, body).await?;
-    let client = web.client(request.head()).await?;
+    let client = web.client(&Head::of(request)).await?;
     let held = web.gateway.holdings().await?;
     // Leases and watches can reveal any key, so this needs the right to read all keys.
     client.may(&Op::Lease(LeaseOp::List(0))).await?;
@@ -139,7 +139,7 @@ pub(super) async fn operate(
 }
 
 async fn run_action(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
-    let client = web.client(request.head()).await?;
+    let client = web.client(&Head::of(request)).await?;
     let action = web.body(&client, body.into_inner()).await?;
     let action: Action = serde_json::from_slice(&action)
         .map_err(|error| Failure::new(ErrorCode::BadRequest, error.to_string()))?;
@@ -159,7 +159,7 @@ pub(super) async fn act(
 }
 
 async fn forward_command(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
-    let client = web.client(request.head()).await?;
+    let client = web.client(&Head::of(request)).await?;
     let words = web.body(&client, body.into_inner()).await?;
     client.may(&Op::Admin(Admin::TransferLeadership { to: NodeId(0) })).await?;
     let none = || Failure::new(ErrorCode::NotFound, "this node is not part of a playground");
@@ -180,7 +180,7 @@ pub(super) async fn rights(
 
 async fn rights_of(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
     nothing(request, body).await?;
-    let client = web.client(request.head()).await?;
+    let client = web.client(&Head::of(request)).await?;
     client.may(&Op::Status).await?;
     let caller = client.caller()?;
     let grant = caller.grant();

@@ -66,7 +66,11 @@ impl Findings {
             }
             Err(error) => findings.add(Err(error.into())),
         }
-        findings.add(exposure::check(config, node).map_err(Error::from));
+        findings.add(
+            exposure::check(config, node, quorate_node::start::Launcher::Etcd)
+                .map(drop)
+                .map_err(Error::from),
+        );
         findings.add(bitnami::root_password().map(drop));
         findings.add(check_addresses(config, purpose));
         findings

@@ -1,0 +1,66 @@
+//! Turns tokens on in a store that requires none, for a node with `cluster.first_token_file`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_protocol::wire::client::rights::told;
+use quorate_protocol::wire::client::{AccessOp, Grant, Mode, Role, Token, TokenHash};
+use quorate_state::kv::{Access, WriteOp};
+use tokio::time::sleep;
+
+use super::enable_logins::{change, current_access, until_required};
+use crate::gateway::Gateway;
+use crate::shared::settings::{Exposure, FirstTokens};
+
+/// Requires tokens if the node has first tokens. Otherwise warns if it shuts its clients out.
+pub async fn require(gateway: Arc<Gateway>) {
+    match &gateway.settings.web.exposure {
+        Exposure { first_tokens: Some(first), .. } => {
+            until_required(&gateway, async |access| step(&gateway, access, first).await).await;
+        }
+        Exposure { is_open: false, has_public_clients: true, .. } => warn_if_closed(&gateway).await,
+        Exposure { .. } => {}
+    }
+}
+
+async fn step(gateway: &Gateway, access: &Access, first: &FirstTokens) -> Result<(), String> {
+    let op = next_change(access, first);
+    let what = told(&op);
+    change(gateway, access, WriteOp::Access(Box::new(op))).await?;
+    log::info!("audit: cluster.first_token_file: {what}: done");
+    Ok(())
+}
+
+/// A store that has an admin does not get the first one back, because that may have been revoked.
+fn next_change(access: &Access, first: &FirstTokens) -> AccessOp {
+    let create = |name: &str, grant, hash| AccessOp::Create {
+        token: Token { name: name.to_owned(), grant, ends_at: 0 },
+        hash,
+    };
+    let is_admin = |token: &Token| token.ends_at == 0 && token.grant == Grant::all();
+    if !access.tokens().any(|(_, known)| is_admin(&known.token)) {
+        return create("admin", Grant::all(), first.admin);
+    }
+    let is_new = |hash: &TokenHash| {
+        access.tokens().all(|(_, known)| known.hash != *hash && known.token.name != "join")
+    };
+    match first.join.filter(is_new) {
+        Some(hash) => create("join", Grant::of(Role::Reader), hash),
+        None => AccessOp::Set(Mode::Require),
+    }
+}
+
+async fn warn_if_closed(gateway: &Gateway) {
+    let mode = loop {
+        match current_access(gateway).await {
+            Some(access) => break access.mode(),
+            None => sleep(Duration::from_secs(1)).await,
+        }
+    };
+    if mode == Mode::Off {
+        log::warn!(
+            "node: this cluster has no tokens, so the node refuses clients on other machines: run \
+             `quorate auth init` on this machine, or set cluster.open = true to serve anybody"
+        );
+    }
+}
