@@ -79,6 +79,12 @@ impl Access {
         Self { users, ..self.clone() }.with_digest()
     }
 
+    /// This table with other tokens, and another mode for them.
+    #[must_use]
+    pub fn with_tokens(&self, mode: Mode, tokens: BTreeMap<TokenId, StoredToken>) -> Self {
+        Self { mode, tokens, ..self.clone() }.with_digest()
+    }
+
     /// This table for a store whose log begins anew. The old numbers are log indexes, so a new
     /// token or user could get one of them, and replace its owner or lend it its rights.
     #[must_use]

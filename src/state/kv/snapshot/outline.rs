@@ -76,6 +76,12 @@ impl Outline {
         Self { state: self.state.without_tokens(), ..self }
     }
 
+    /// Replaces the tokens and users.
+    #[must_use]
+    pub fn with_access(self, access: Access) -> Self {
+        Self { state: self.state.with_access(access), ..self }
+    }
+
     /// See [`StateMachine::awaits_revision`].
     #[must_use]
     pub fn awaits_revision(&self) -> bool {

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use quorate_protocol::types::{Index, Membership};
 
 use super::StateMachine;
+use crate::kv::access::Access;
 use crate::kv::applied::Applied;
 use crate::kv::bit_flip::BitFlip;
 use crate::kv::data::leases::Leases;
@@ -144,7 +145,11 @@ impl StateMachine {
     /// Removes all tokens and turns access control off.
     #[must_use]
     pub fn without_tokens(self) -> Self {
-        Self { access: Arc::default(), ..self }
+        self.with_access(Access::default())
+    }
+
+    pub(in crate::kv) fn with_access(self, access: Access) -> Self {
+        Self { access: Arc::new(access), ..self }
     }
 
     /// Turns this state into the initial state of a restored cluster with the given members. Drops
