@@ -63,11 +63,21 @@ fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>>
 /// Whether a certificate may be used for this side of a connection, by Go's rule: it has no extended
 /// key usage, that one, or `anyExtendedKeyUsage`.
 pub(super) fn allows(certificate: &CertificateDer<'_>, usage: Usage) -> bool {
+    has_usage(certificate, usage, true)
+}
+
+/// The same by OpenSSL's rule, for which `anyExtendedKeyUsage` is not enough.
+pub(super) fn allows_by_name(certificate: &CertificateDer<'_>, usage: Usage) -> bool {
+    has_usage(certificate, usage, false)
+}
+
+fn has_usage(certificate: &CertificateDer<'_>, usage: Usage, any_counts: bool) -> bool {
     let Ok((_, parsed)) = X509Certificate::from_der(certificate) else { return false };
     let Ok(extension) = parsed.extended_key_usage() else { return false };
     extension.map(|it| it.value).is_none_or(|it| match usage {
-        Usage::Server => it.any || it.server_auth,
-        Usage::Client => it.any || it.client_auth,
+        _ if it.any && any_counts => true,
+        Usage::Server => it.server_auth,
+        Usage::Client => it.client_auth,
     })
 }
 
@@ -95,14 +105,20 @@ pub fn hosts(certificate: &CertificateDer<'_>) -> Vec<String> {
     let Ok(Some(names)) = parsed.subject_alternative_name() else { return vec![] };
     let host = |name: &GeneralName<'_>| match *name {
         GeneralName::DNSName(name) => Some(name.to_owned()),
-        GeneralName::IPAddress(bytes) => {
-            let short = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
-            let address = short.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
-            address.ok().map(|it| it.to_string())
-        }
+        GeneralName::IPAddress(bytes) => ip(bytes).map(|it| it.to_string()),
         _ => None,
     };
     names.value.general_names.iter().filter_map(host).collect()
+}
+
+pub(super) fn ip(bytes: &[u8]) -> Option<IpAddr> {
+    let short = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+    short.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
+}
+
+/// Makes a text from a stranger's certificate fit for one line of a log.
+pub(super) fn printable(text: &str) -> String {
+    text[..text.floor_char_boundary(200)].replace(char::is_control, " ")
 }
 
 /// The URI that identifies a member in its certificate.

@@ -4,9 +4,7 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::{CertificateError, Error};
 
 use super::certificate::{day, has_usable_key};
-use super::handshake_errors::{
-    CRITICAL, NEW_CA, NOT_A_CA, USAGES, of_webpki, other_signature, unfit_issuer,
-};
+use super::handshake_errors::{in_words, inside, refusal};
 use super::provider::other_key;
 use super::verifier::{self, Verifier};
 
@@ -81,17 +79,18 @@ pub(super) fn anchors_of<'a>(
     cas
 }
 
+/// What is wrong with the other side's certificate, if a handshake has failed for that reason. It
+/// gives no advice that holds only for nodes.
+#[must_use]
+pub fn fault_in(error: &std::io::Error) -> Option<Fault> {
+    inside(error).filter(|it| matches!(it, Error::InvalidCertificate(_))).cloned().map(fault)
+}
+
 fn fault(error: Error) -> Fault {
     use CertificateError as E;
-    let reissue =
-        |fault, remedy: &str| Fault::Other(format!("{fault}: sign it again with {remedy}"));
     let Error::InvalidCertificate(why) = error else {
         return Fault::Other(format!("would be refused ({error})"));
     };
-    if let Some(issuer) = unfit_issuer(&why) {
-        let text = format!("is signed by {issuer}: {NEW_CA}");
-        return if issuer.is_time { Fault::CaTime(text) } else { Fault::Other(text) };
-    }
     match &why {
         // A recreated CA has the same name as the old one.
         E::UnknownIssuer | E::BadSignature => Fault::UnknownIssuer,
@@ -102,23 +101,7 @@ fn fault(error: Error) -> Fault {
             "has a certificate that is not valid until {}: is this machine's clock right?",
             day(not_before.as_secs())
         )),
-        E::InvalidPurpose | E::InvalidPurposeContext { .. } => {
-            reissue("is not meant for this use", USAGES)
-        }
-        E::UnsupportedSignatureAlgorithmContext { .. }
-        | E::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
-            reissue("is signed with an algorithm that is not supported", &other_signature())
-        }
-        _ => match of_webpki(&why) {
-            Some(webpki::Error::CaUsedAsEndEntity) => {
-                reissue("is the certificate of a CA", NOT_A_CA)
-            }
-            Some(webpki::Error::UnsupportedCertVersion) => {
-                reissue("is X.509 version 1", "any extension, such as a subjectAltName")
-            }
-            Some(webpki::Error::UnsupportedCriticalExtension) => reissue(CRITICAL[0], CRITICAL[1]),
-            Some(other) => Fault::Other(format!("would be refused ({other})")),
-            None => Fault::Other(format!("would be refused ({why})")),
-        },
+        _ if refusal(&why).is_some_and(|it| it.is_ca_time) => Fault::CaTime(in_words(&why)),
+        _ => Fault::Other(in_words(&why)),
     }
 }

@@ -14,9 +14,14 @@ use crate::{Stream, connect, without_path};
 
 pub mod certificate;
 pub mod chain;
+mod extensions;
 mod handshake_errors;
 mod issuer;
 mod keyring;
+mod name_constraints;
+mod path;
+#[cfg(test)]
+mod path_tests;
 pub mod pem;
 mod provider;
 mod rules;

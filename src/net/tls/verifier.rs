@@ -3,35 +3,37 @@
 //!
 //! A certificate passes if it leads to a trusted CA or, as in Go, if it is itself in the trusted
 //! file. In both cases its dates and its purpose are checked, and its owner must prove the key.
-//! Not every certificate in that file is a CA: see `issuer.rs`.
+//! Not every certificate in that file is a CA, and a CA may have limits: see `path.rs`.
 
+use std::cell::OnceCell;
 use std::sync::Arc;
 use std::time::Duration;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{
-    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
-};
+use rustls::client::verify_server_name;
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, TrustAnchor, UnixTime};
+use rustls::server::ParsedCertificate;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore,
     SignatureScheme,
 };
+use webpki::{EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeIdIter, VerifiedPath};
 
-use super::certificate::{allows, validity};
+use super::certificate::{allows, allows_by_name, validity};
 use super::chain::Usage;
 use super::issuer::Issuer;
+use super::path::{self, Path, Refusal};
 use super::provider::provider;
 
 #[derive(Clone, Debug)]
 pub(super) struct Verifier {
     trusted: Arc<[CertificateDer<'static>]>,
-    anchors: Arc<[(TrustAnchor<'static>, Issuer)]>,
+    anchors: Arc<[TrustAnchor<'static>]>,
+    /// The limits of each anchor.
+    issuers: Arc<[Issuer]>,
     subjects: Arc<[DistinguishedName]>,
-    provider: Arc<CryptoProvider>,
     algorithms: WebPkiSupportedAlgorithms,
     checks_host: bool,
 }
@@ -39,17 +41,19 @@ pub(super) struct Verifier {
 impl Verifier {
     /// Trusts those of the certificates that can be read. Returns `None` if there are none.
     pub(super) fn new(trusted: &[CertificateDer<'_>]) -> Option<Self> {
-        let provider = provider();
-        let anchor =
-            |it| Some((webpki::anchor_from_trusted_cert(it).ok()?.to_owned(), Issuer::of(it)));
-        let anchors: Arc<[_]> = trusted.iter().filter_map(anchor).collect();
-        let all: RootCertStore = anchors.iter().map(|(anchor, _)| anchor.clone()).collect();
+        let anchor = |it| {
+            let anchor = webpki::anchor_from_trusted_cert(it).ok()?.to_owned();
+            // `Path` applies the name constraints, because it knows more forms than webpki.
+            Some((TrustAnchor { name_constraints: None, ..anchor }, Issuer::of(it)))
+        };
+        let (roots, issuers): (Vec<_>, Vec<_>) = trusted.iter().filter_map(anchor).unzip();
+        let all = RootCertStore { roots };
         (!all.is_empty()).then(|| Self {
             trusted: trusted.iter().map(|it| it.clone().into_owned()).collect(),
-            anchors,
             subjects: all.subjects().into(),
-            algorithms: provider.signature_verification_algorithms,
-            provider,
+            anchors: all.roots.into(),
+            issuers: issuers.into(),
+            algorithms: provider().signature_verification_algorithms,
             checks_host: true,
         })
     }
@@ -68,58 +72,92 @@ impl Verifier {
         usage: Usage,
         now: UnixTime,
     ) -> Result<(), Error> {
-        let parsed = ParsedCertificate::try_from(leaf)?;
+        let parsed = EndEntityCert::try_from(leaf).map_err(of_webpki)?;
+        verify_alone(leaf, usage, now)?;
         if self.trusted.iter().any(|it| it[..] == leaf[..]) {
-            return verify_alone(leaf, usage, now);
+            return Ok(Path::new(std::slice::from_ref(leaf), None)?.judge(usage, now.as_secs())?);
         }
-        let leads_to = |roots: RootCertStore, intermediates: &[CertificateDer<'_>]| match usage {
-            Usage::Client => self.verify_client(leaf, intermediates, roots, now),
-            Usage::Server => verify_server_cert_signed_by_trust_anchor(
-                &parsed,
-                &roots,
-                intermediates,
-                now,
-                self.algorithms.all,
-            ),
+        if !allows_by_name(leaf, usage) {
+            return Err(CertificateError::InvalidPurpose.into());
+        }
+        let refusal = OnceCell::new();
+        // After an error, webpki tries the other paths.
+        let judge = |path: &VerifiedPath<'_>| {
+            self.judge(path, usage, now).map_err(|why| {
+                refusal.get_or_init(|| why);
+                webpki::Error::UnknownIssuer
+            })
         };
-        let unfit = |issuer: &Issuer| issuer.unfit(usage, now.as_secs());
-        let roots = |are_fit: bool| -> RootCertStore {
-            let chosen = self.anchors.iter().filter(|(_, it)| unfit(it).is_none() == are_fit);
-            chosen.map(|(anchor, _)| anchor.clone()).collect()
-        };
-        // webpki checks the rest of an intermediate, but not its key usage.
-        let (fit, others): (Vec<_>, Vec<_>) =
-            intermediates.iter().cloned().partition(|it| unfit(&Issuer::of(it)).is_none());
-        let Err(error) = leads_to(roots(true), &fit) else { return Ok(()) };
-
-        // The certificate is refused. The rest only looks for the issuer to blame.
-        let blamed = if leads_to(roots(false), &fit).is_ok() {
-            let signed = |anchor: &TrustAnchor<'static>| {
-                leads_to(RootCertStore { roots: vec![anchor.clone()] }, &fit).is_ok()
-            };
-            self.anchors.iter().find_map(|(anchor, it)| unfit(it).filter(|_| signed(anchor)))
-        } else if let Some(first) = others.first() {
-            leads_to(roots(true), intermediates)?;
-            unfit(&Issuer::of(first))
-        } else {
-            None
-        };
-        Err(blamed.map_or(error, |it| CertificateError::Other(OtherError(Arc::new(it))).into()))
+        let (all, anchors) = (self.algorithms.all, &self.anchors);
+        let found =
+            parsed.verify_for_usage(all, anchors, intermediates, now, AnyUsage, None, Some(&judge));
+        let Err(error) = found else { return Ok(()) };
+        let chain = path::lineage(leaf, intermediates);
+        let refusal = refusal.into_inner().or_else(|| blame(&error, &chain, usage, now));
+        Err(match (refusal, error) {
+            (Some(refusal), _) => refusal.into(),
+            // The certificate with that fault is not one of its issuers.
+            (None, webpki::Error::UnsupportedCriticalExtension) => {
+                CertificateError::UnknownIssuer.into()
+            }
+            (None, error) => of_webpki(error),
+        })
     }
 
-    fn verify_client(
-        &self,
-        leaf: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        roots: RootCertStore,
-        now: UnixTime,
-    ) -> Result<(), Error> {
-        let provider = Arc::clone(&self.provider);
-        let builder = WebPkiClientVerifier::builder_with_provider(roots.into(), provider);
-        // It fails only without roots.
-        let verifier = builder.build().map_err(|_| CertificateError::UnknownIssuer)?;
-        verifier.verify_client_cert(leaf, intermediates, now).map(drop)
+    fn judge(&self, path: &VerifiedPath<'_>, usage: Usage, now: UnixTime) -> Result<(), Refusal> {
+        // Two trusted certificates may have the same name and key, but other limits.
+        let mut all = self.anchors.iter().zip(self.issuers.iter());
+        let found = all.find(|(anchor, _)| std::ptr::eq(*anchor, path.anchor()));
+        let (_, trusted) = found.expect("webpki returns one of the anchors that it was given");
+        let mut chain = vec![path.end_entity().der()];
+        chain.extend(path.intermediate_certificates().map(webpki::Cert::der));
+        Path::new(&chain, Some(trusted))?.judge(usage, now.as_secs())
     }
+}
+
+/// Skips the extended key usage, which is checked where the certificate at fault can be named.
+struct AnyUsage;
+
+impl ExtendedKeyUsageValidator for AnyUsage {
+    fn validate(&self, _: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
+        Ok(())
+    }
+}
+
+/// Names the intermediate that has caused an error, which webpki does not do.
+fn blame(
+    error: &webpki::Error,
+    chain: &[CertificateDer<'_>],
+    usage: Usage,
+    now: UnixTime,
+) -> Option<Refusal> {
+    use webpki::Error as E;
+    let path = Path::new(chain, None).ok()?;
+    let unfit = || path.judge_issuers(usage, now.as_secs()).err();
+    match error {
+        E::CertExpired { .. }
+        | E::CertNotValidYet { .. }
+        | E::InvalidCertValidity
+        | E::EndEntityUsedAsCa
+        | E::PathLenConstraintViolated => unfit(),
+        E::NameConstraintViolation | E::MalformedDnsIdentifier => {
+            unfit().or_else(|| path.explain_names())
+        }
+        E::UnsupportedCriticalExtension => unfit().or_else(|| {
+            let refused = chain.iter().find(|it| EndEntityCert::try_from(*it).is_err())?;
+            Some(path::needs_trust(&Issuer::of(refused), "critical certificatePolicies"))
+        }),
+        _ => None,
+    }
+}
+
+/// rustls chooses its alert by the kind of error.
+fn of_webpki(error: webpki::Error) -> Error {
+    Error::InvalidCertificate(match error {
+        webpki::Error::UnknownIssuer => CertificateError::UnknownIssuer,
+        webpki::Error::InvalidSignatureForPublicKey => CertificateError::BadSignature,
+        other => CertificateError::Other(OtherError(Arc::new(other))),
+    })
 }
 
 /// Checks what does not depend on the issuer: the dates and the purpose.

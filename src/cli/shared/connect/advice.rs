@@ -27,7 +27,8 @@ pub fn explained(common: &Common, failed: Failed) -> Failed {
 }
 
 fn for_unreachable(common: &Common, failed: &Failed) -> Option<String> {
-    let is_silent = failed.is_unanswered;
+    // A node with which TLS has failed is running.
+    let is_silent = failed.is_unanswered && !quorate_net::tls::names_failure(&failed.message);
     if failed.code == "no_leader" && !is_silent {
         return suggest_doctor(&failed.message);
     }
