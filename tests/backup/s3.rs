@@ -24,6 +24,7 @@ fn start_minio(cluster: &Cluster, address: &str) -> Running {
         .env("HOME", cluster.dir.path());
     minio.envs([("MINIO_ROOT_USER", KEY), ("MINIO_ROOT_PASSWORD", SECRET)]);
     minio.envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off"), ("MINIO_CI_CD", "on")]);
+    minio.env("MINIO_KMS_SECRET_KEY", format!("backups:{}=", "A".repeat(43)));
     let minio = Running::start(minio.stdout(Stdio::null()).stderr(Stdio::null()));
     wait_until("MinIO", || is_ready(address));
     minio
@@ -217,4 +218,45 @@ async fn a_follower_writes_nothing_while_its_bucket_has_another_archives_label()
     label(&["-XPUT", "-d", &own]);
     archive.await_put(&cluster, "two").await;
     archive.assert_equal_keys(&cluster, "");
+}
+
+#[tokio::test]
+#[ignore = "needs MinIO"]
+async fn the_server_encrypts_small_and_large_files_as_the_settings_ask() {
+    let cluster = Cluster::start(quorate(), 1, "");
+    let client = cluster.client().await;
+    // Enough data that the base is uploaded in two parts.
+    for number in 0..9 {
+        client.put(format!("large/{number}"), vec![b'a' + number; 1_000_000]).await.unwrap();
+    }
+    let address = free_addresses(1).remove(0);
+    let _minio = start_minio(&cluster, &address);
+    let curl = |options: &[&str], path: &str| {
+        let mut curl = Command::new("curl");
+        curl.args(["-fsS", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3"]);
+        curl.args(["-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]);
+        curl.args(["-u", &format!("{KEY}:{SECRET}")]);
+        curl.args(options).arg(format!("http://{address}/bucket/{path}"));
+        run(curl).success()
+    };
+    for (path, variable, value, header) in [
+        ("s3", "AWS_SERVER_SIDE_ENCRYPTION", "AES256", "encryption: aes256"),
+        ("kms", "AWS_SSE_KMS_KEY_ID", "backups", "key-id: arn:aws:kms:backups"),
+    ] {
+        let place = format!("s3://bucket/{path}");
+        let mut archive = Archive { place, ..archive_at(&cluster, &address, SECRET) };
+        archive.env.push((variable, value.to_owned()));
+        let follower = archive.follow(&cluster, "");
+        archive.await_put(&cluster, path).await;
+        drop(follower);
+        run(archive.command(&cluster, "backup verify DEST")).success();
+        let list = curl(&[], &format!("?prefix={path}"));
+        let keys =
+            Vec::from_iter(list.split("<Key>").skip(1).filter_map(|it| it.split('<').next()));
+        assert!(keys.len() >= 2, "{list}");
+        for key in keys {
+            let head = curl(&["--head"], key).to_ascii_lowercase();
+            assert!(head.contains(header), "{key}: {head}");
+        }
+    }
 }

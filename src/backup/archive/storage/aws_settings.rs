@@ -6,7 +6,6 @@ use std::path::PathBuf;
 
 use configparser::ini::Ini;
 use quorate_net::text;
-use ureq::Proxy;
 
 const FILE_BYTES: u64 = 16 << 20;
 
@@ -48,7 +47,6 @@ impl Section {
 pub(super) struct Environment {
     pub(super) variables: BTreeMap<String, String>,
     pub(super) home: Option<PathBuf>,
-    pub(super) proxy: Option<Proxy>,
 }
 
 impl Environment {
@@ -56,7 +54,7 @@ impl Environment {
         let text = |text: std::ffi::OsString| text.to_string_lossy().trim().to_owned();
         let variables = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
         let variables = variables.filter(|(_, value)| !value.is_empty()).collect();
-        Self { variables, home: std::env::home_dir(), proxy: Proxy::try_from_env() }
+        Self { variables, home: std::env::home_dir() }
     }
 
     /// The first of these variables that is set.

@@ -6,12 +6,11 @@ use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
 use roxmltree::Node;
-use rusty_s3::Method;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::super::file_names::File;
 use super::aws_settings::Environment;
-use super::s3::{Call, S3Server};
+use super::s3::{Call, Method, S3Server};
 use super::s3_response::{children, text_of, xml};
 use super::upload::UploadParts;
 use super::{Listed, Storage, Upload};

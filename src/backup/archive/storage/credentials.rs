@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use jiff::{SignedDuration, Timestamp};
 use quorate_sync::Mutex;
-use rusty_s3::Credentials;
 
 use super::aws_settings::{Section, Settings, invalid};
 use super::sts::{Proof, StsRole};
@@ -19,6 +18,15 @@ const LONGEST_CHAIN: usize = 8;
 const PROCESS_TIMEOUT: Duration = Duration::from_secs(30);
 const PROCESS_BYTES: u64 = 1 << 20;
 const POLL: Duration = Duration::from_millis(10);
+
+/// An access key. It has no `Debug`, so that it is never printed.
+#[derive(Clone, PartialEq)]
+pub(super) struct Credentials {
+    pub(super) key: String,
+    pub(super) secret: String,
+    /// Only temporary credentials have one.
+    pub(super) token: Option<String>,
+}
 
 /// Where credentials come from.
 #[derive(Clone, PartialEq)]
@@ -172,11 +180,8 @@ impl Cache {
 
 /// Takes a key, its secret and perhaps a token.
 pub(super) fn credentials_of(parts: [Option<&str>; 3]) -> Option<Credentials> {
-    let [key, secret, token] = parts.map(|part| part.filter(|it| !it.is_empty()));
-    Some(match token {
-        Some(token) => Credentials::new_with_token(key?, secret?, token),
-        None => Credentials::new(key?, secret?),
-    })
+    let [key, secret, token] = parts.map(|part| part.filter(|it| !it.is_empty()).map(String::from));
+    Some(Credentials { key: key?, secret: secret?, token })
 }
 
 /// The program's output holds secrets, so it is never shown.

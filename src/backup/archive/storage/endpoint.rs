@@ -4,10 +4,11 @@
 use std::io;
 use std::net::IpAddr;
 
-use rusty_s3::{Bucket, UrlStyle};
+use percent_encoding::percent_decode_str;
 use ureq::http::Uri;
 
 use super::aws_settings::{Section, Settings, invalid};
+use super::signature::encoded_path;
 
 /// Settings that have "endpoint" in their name, but hold no address.
 const SWITCHES: [&str; 8] = [
@@ -21,7 +22,8 @@ const SWITCHES: [&str; 8] = [
     "use_fips_endpoint",
 ];
 
-pub(super) fn bucket(settings: &Settings<'_>, name: &str) -> io::Result<Bucket> {
+/// The bucket's URL, with a final `/`.
+pub(super) fn bucket(settings: &Settings<'_>, name: &str) -> io::Result<Uri> {
     let own = configured(settings, "s3")?;
     let host = own.as_ref().and_then(Uri::host);
     let can_be_virtual = match host {
@@ -37,10 +39,14 @@ pub(super) fn bucket(settings: &Settings<'_>, name: &str) -> io::Result<Bucket> 
         Some("path") => false,
         Some(_) => return Err(invalid("addressing_style must be auto, path or virtual")),
     };
-    let style = if is_virtual && can_be_virtual { UrlStyle::VirtualHost } else { UrlStyle::Path };
-    let url = own.map_or_else(|| amazon(settings, "s3"), Ok)?.to_string();
-    let url = url.parse().map_err(|_| not_an_address())?;
-    Bucket::new(url, style, name.to_owned(), region(settings)?).map_err(|_| not_an_address())
+    let server = own.map_or_else(|| amazon(settings, "s3"), Ok)?;
+    let scheme = server.scheme_str().unwrap_or_default();
+    let host = server.authority().map_or("", |it| it.as_str());
+    let path = encoded_path(&percent_decode_str(server.path()).decode_utf8_lossy());
+    address(&match is_virtual && can_be_virtual {
+        true => format!("{scheme}://{name}.{host}{path}"),
+        false => format!("{scheme}://{host}{path}{name}"),
+    })
 }
 
 pub(super) fn sts(settings: &Settings<'_>) -> io::Result<Uri> {
@@ -140,8 +146,13 @@ fn is_on(settings: &Settings<'_>, key: &str) -> io::Result<bool> {
 
 fn address(url: &str) -> io::Result<Uri> {
     let uri = format!("{}/", url.trim_end_matches('/')).parse::<Uri>().ok();
-    uri.filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")) && !url.contains('@'))
-        .ok_or_else(not_an_address)
+    let is_plain = |uri: &Uri| {
+        let has_no_port = uri.authority().is_some_and(|it| it.as_str() == it.host());
+        matches!(uri.scheme_str(), Some("http" | "https"))
+            && (has_no_port || uri.port_u16().is_some())
+            && !url.contains(['@', '?', '#'])
+    };
+    uri.filter(is_plain).ok_or_else(not_an_address)
 }
 
 fn not_an_address() -> io::Error {

@@ -6,11 +6,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_net::tls::chain::{self, Fault};
 use quorate_net::tls::{Files, Keyring, Role, Rules};
-use ureq::Agent;
-use ureq::http::Request;
+use ureq::http::{Request, Uri};
+use ureq::{Agent, ProxyProtocol};
 
 use super::aws_settings::{Settings, invalid};
+use super::proxy::Proxy;
 use super::s3_response::Answer;
 
 /// More than the threads that read an archive at once.
@@ -22,40 +24,62 @@ const SLOW_BYTES_PER_SECOND: u64 = 32_000;
 /// The most bytes that must leave a full socket before the kernel wakes the writer.
 const WAKING_BYTES: u64 = 2 << 20;
 
-/// It follows no redirect, so data goes only to the configured server.
-pub(super) fn agent(settings: &Settings<'_>, has_tls: bool) -> io::Result<Agent> {
-    let config = Agent::config_builder()
-        .http_status_as_error(false)
-        .max_redirects(0)
-        .max_idle_connections(KEPT_CONNECTIONS)
-        .max_idle_connections_per_host(KEPT_CONNECTIONS)
-        .proxy(settings.environment.proxy.clone());
-    let keyring = has_tls.then(|| trust(settings)).transpose()?;
-    Ok(quorate_net::https::agent(config.build(), keyring))
+/// The way to one server. It follows no redirect, so data goes only to the configured server.
+pub(super) struct Connection {
+    agent: Agent,
+    pub(super) proxy: Option<Proxy>,
 }
 
-/// `time_limit` is how long the server may be silent in the first attempt.
-pub(super) fn exchange(
-    agent: &Agent,
-    request: Request<&[u8]>,
-    time_limit: Duration,
-    attempt: u32,
-) -> io::Result<Answer> {
-    let host = request.uri().host().unwrap_or_default().to_owned();
-    let failed = |error| io::Error::other(format!("{host}: {error}"));
-    let bytes = request.body().len() as u64;
-    let limit = |unseen: u64| {
-        Some((time_limit + Duration::from_secs(unseen / SLOW_BYTES_PER_SECOND)) * attempt)
-    };
-    let request = agent
-        .configure_request(request)
-        .timeout_resolve(limit(0))
-        .timeout_connect(limit(0))
-        .timeout_per_write(limit(bytes.min(WAKING_BYTES)))
-        .timeout_per_read(limit(bytes));
-    let (head, mut body) = agent.run(request.build()).map_err(failed)?.into_parts();
-    let body = body.with_config().limit(ANSWER_BYTES).read_to_vec().map_err(failed)?;
-    Ok(Answer::from_parts(head, body))
+impl Connection {
+    pub(super) fn to(settings: &Settings<'_>, url: &Uri) -> io::Result<Self> {
+        let proxy = Proxy::for_url(settings.environment, url)?;
+        let config = Agent::config_builder()
+            .http_status_as_error(false)
+            .max_redirects(0)
+            .max_idle_connections(KEPT_CONNECTIONS)
+            .max_idle_connections_per_host(KEPT_CONNECTIONS)
+            .proxy(proxy.as_ref().map(|it| it.server.clone()));
+        let has_tls = url.scheme_str() == Some("https")
+            || proxy.as_ref().is_some_and(|it| it.server.protocol() == ProxyProtocol::Https);
+        let keyring = has_tls.then(|| trust(settings)).transpose()?;
+        Ok(Self { agent: quorate_net::https::agent(config.build(), keyring), proxy })
+    }
+
+    /// `time_limit` is how long the server may be silent in the first attempt.
+    pub(super) fn exchange(
+        &self,
+        request: Request<&[u8]>,
+        time_limit: Duration,
+        attempt: u32,
+    ) -> io::Result<Answer> {
+        let host = request.uri().host().unwrap_or_default().to_owned();
+        let failed = |error| self.failure(&host, &error);
+        let bytes = request.body().len() as u64;
+        let limit = |unseen: u64| {
+            Some((time_limit + Duration::from_secs(unseen / SLOW_BYTES_PER_SECOND)) * attempt)
+        };
+        let request = self
+            .agent
+            .configure_request(request)
+            .timeout_resolve(limit(0))
+            .timeout_connect(limit(0))
+            .timeout_per_write(limit(bytes.min(WAKING_BYTES)))
+            .timeout_per_read(limit(bytes));
+        let (head, mut body) = self.agent.run(request.build()).map_err(failed)?.into_parts();
+        let body = body.with_config().limit(ANSWER_BYTES).read_to_vec().map_err(failed)?;
+        Ok(Answer::from_parts(head, body))
+    }
+
+    fn failure(&self, host: &str, error: &ureq::Error) -> io::Error {
+        let fault = if let ureq::Error::Io(error) = error { chain::fault_in(error) } else { None };
+        let why = match fault {
+            Some(it @ Fault::UnknownIssuer) => format!("its certificate {it}: set AWS_CA_BUNDLE"),
+            Some(fault) => format!("its certificate {fault}"),
+            None => error.to_string(),
+        };
+        let through = self.proxy.as_ref().map(|it| format!(", through {it}")).unwrap_or_default();
+        io::Error::other(format!("{host}{through}: {why}"))
+    }
 }
 
 fn trust(settings: &Settings<'_>) -> io::Result<Arc<Keyring>> {

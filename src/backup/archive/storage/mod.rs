@@ -7,8 +7,11 @@ mod directory;
 mod endpoint;
 mod http_connection;
 mod missing_credentials;
+mod proxy;
 mod s3;
 mod s3_response;
+mod server_encryption;
+mod signature;
 mod sts;
 #[cfg(test)]
 mod tests;

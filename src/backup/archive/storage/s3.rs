@@ -1,5 +1,5 @@
 //! Signs S3's requests, sends them, and tries them again. The rules are those of Amazon's "S3 API
-//! Reference". A request's URL holds credentials, so it is never shown.
+//! Reference".
 
 use std::io::{self, ErrorKind};
 use std::time::Duration;
@@ -8,14 +8,16 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
 use md5::{Digest, Md5};
-use rusty_s3::{Credentials, Method, signing};
-use ureq::Agent;
-use ureq::http::Request;
+use quorate_sync::Mutex;
+use ureq::http::{Request, Uri};
 
 use super::aws_settings::{Environment, invalid};
-use super::credentials::{Cache, CredentialSource};
+use super::credentials::{Cache, CredentialSource, Credentials};
+use super::endpoint;
+use super::http_connection::Connection;
 use super::s3_response::{self, Answer};
-use super::{endpoint, http_connection};
+use super::server_encryption::{self, ServerEncryption};
+use super::signature::{self, encoded, encoded_path};
 
 const ATTEMPTS: u32 = 10;
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
@@ -23,18 +25,41 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// Reads may share a slow link, on which each gets its turn only rarely.
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long a signature is valid. This also allows for a clock that is behind the server's.
-const SIGNED_SECONDS: u64 = 3_600;
 
 /// A bucket's server.
 pub(super) struct S3Server {
     pub(super) environment: Environment,
     credentials: Cache,
-    agent: Agent,
-    bucket: rusty_s3::Bucket,
+    connection: Connection,
+    /// The bucket's URL, with a final `/`.
+    url: Uri,
+    region: String,
+    /// The encryption that the settings ask for.
+    encryption: Option<ServerEncryption>,
+    /// The bucket's default encryption, once the bucket has demanded that requests name it.
+    demanded: Mutex<Option<ServerEncryption>>,
 }
 
-/// A request. Its query and headers must be sorted by name.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Method {
+    Get,
+    Put,
+    Post,
+    Delete,
+}
+
+impl Method {
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::Get => "GET",
+            Self::Put => "PUT",
+            Self::Post => "POST",
+            Self::Delete => "DELETE",
+        }
+    }
+}
+
+/// A request. Its query must be sorted by name.
 #[derive(Clone, Copy)]
 pub(super) struct Call<'a> {
     pub(super) method: Method,
@@ -43,6 +68,8 @@ pub(super) struct Call<'a> {
     pub(super) query: &'a [(&'a str, &'a str)],
     pub(super) headers: &'a [(&'a str, &'a str)],
     pub(super) body: &'a [u8],
+    /// Whether it begins a new object. S3 refuses the headers for encryption in any other request.
+    pub(super) begins_object: bool,
     /// How long the server may be silent in the first attempt.
     pub(super) time_limit: Duration,
 }
@@ -50,7 +77,7 @@ pub(super) struct Call<'a> {
 impl<'a> Call<'a> {
     pub(super) fn new(method: Method, key: &'a str, query: &'a [(&'a str, &'a str)]) -> Self {
         let time_limit = if method == Method::Get { READ_TIMEOUT } else { TIMEOUT };
-        Self { method, key, query, headers: &[], body: &[], time_limit }
+        Self { method, key, query, headers: &[], body: &[], begins_object: false, time_limit }
     }
 }
 
@@ -58,9 +85,16 @@ impl S3Server {
     pub(super) fn of(bucket: &str, environment: Environment) -> io::Result<Self> {
         let settings = environment.settings()?;
         CredentialSource::of(&settings)?;
-        let bucket = endpoint::bucket(&settings, bucket)?;
-        let agent = http_connection::agent(&settings, bucket.base_url().scheme() == "https")?;
-        Ok(Self { environment, credentials: Cache::new(), agent, bucket })
+        let url = endpoint::bucket(&settings, bucket)?;
+        Ok(Self {
+            credentials: Cache::new(),
+            connection: Connection::to(&settings, &url)?,
+            url,
+            region: endpoint::region(&settings)?,
+            encryption: ServerEncryption::configured(&settings)?,
+            demanded: Mutex::new(None),
+            environment,
+        })
     }
 
     /// Makes a call whose answer has no content.
@@ -75,9 +109,42 @@ impl S3Server {
         call: Call<'_>,
         mut read: impl FnMut(Answer) -> io::Result<T>,
     ) -> io::Result<T> {
+        if !call.begins_object {
+            return self.retry(call, None, &mut read);
+        }
+        if self.encryption.is_some() {
+            return self.retry(call, self.encryption.as_ref(), &mut read);
+        }
+        let tried = self.demanded.lock().clone();
+        let error = match self.retry(call, tried.as_ref(), &mut read) {
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => error,
+            answer => return answer,
+        };
+        // A guess could be weaker than the bucket's default, so only that default is tried.
+        let usual = self.default_encryption().ok().filter(|it| Some(it) != tried.as_ref());
+        let usual = usual.ok_or(error)?;
+        let answer = self.retry(call, Some(&usual), &mut read)?;
+        *self.demanded.lock() = Some(usual);
+        Ok(answer)
+    }
+
+    fn default_encryption(&self) -> io::Result<ServerEncryption> {
+        let get = Call::new(Method::Get, "", &[("encryption", "")]);
+        ServerEncryption::of_bucket(&self.retry(get, None, &mut Ok)?)
+    }
+
+    fn retry<T>(
+        &self,
+        call: Call<'_>,
+        encryption: Option<&ServerEncryption>,
+        read: &mut impl FnMut(Answer) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let mut headers = call.headers.to_vec();
+        headers.extend(encryption.into_iter().flat_map(ServerEncryption::headers));
+        let call = Call { headers: &headers, ..call };
         let mut attempt = 1;
         loop {
-            match self.attempt(call, attempt).and_then(&mut read) {
+            match self.attempt(call, attempt).and_then(&mut *read) {
                 Err(error) if error.kind() == ErrorKind::Other && attempt < ATTEMPTS => {
                     log::debug!("S3: {error}");
                     let pause = LONGEST_PAUSE.min(Duration::from_millis(25 << attempt));
@@ -96,16 +163,22 @@ impl S3Server {
         // Read the files each time, because another program may renew the credentials there.
         let credentials = self.credentials.get(&self.environment.settings()?, Timestamp::now())?;
         let request = self.signed(call, &credentials)?;
-        let error = match http_connection::exchange(&self.agent, request, call.time_limit, attempt)
-        {
+        let refusal = |answer| s3_response::refusal("S3", self.connection.proxy.as_ref(), &answer);
+        let error = match self.connection.exchange(request, call.time_limit, attempt) {
             Ok(answer) if s3_response::is_success(call.method, &answer) => return Ok(answer),
             Ok(answer) if s3_response::blames_credentials(&answer) => {
                 self.credentials.forget(&credentials);
-                let error = s3_response::refusal("S3", &answer);
+                let error = refusal(answer);
                 // New credentials get at least one attempt.
                 if attempt == 1 { io::Error::other(error) } else { error }
             }
-            Ok(answer) => s3_response::refusal("S3", &answer),
+            Ok(answer) if call.begins_object && s3_response::is_denied(&answer) => {
+                let error = refusal(answer);
+                let text = error.to_string();
+                let text = format!("{}. {}", text.trim_end_matches('.'), server_encryption::ADVICE);
+                io::Error::new(error.kind(), text)
+            }
+            Ok(answer) => refusal(answer),
             Err(error) => error,
         };
         Err(s3_response::scrubbed(&error, &s3_response::secrets(&credentials)))
@@ -116,24 +189,19 @@ impl S3Server {
         call: Call<'a>,
         credentials: &Credentials,
     ) -> io::Result<Request<&'a [u8]>> {
-        // The signature leaves out the body, so the server checks it by this sum.
+        // A bucket with Object Lock demands this sum.
         let sum = (call.method == Method::Put).then(|| STANDARD.encode(Md5::digest(call.body)));
         let sum = sum.iter().map(|sum| ("content-md5", sum.as_str()));
         let headers = sum.chain(call.headers.iter().copied());
-        let url = signing::sign(
-            &Timestamp::now(),
-            call.method,
-            self.bucket.object_url(call.key),
-            credentials.key(),
-            credentials.secret(),
-            credentials.token(),
-            self.bucket.region(),
-            SIGNED_SECONDS,
-            call.query.iter().copied(),
-            headers.clone(),
-        );
-        let request = Request::builder().method(call.method.to_str()).uri(url.as_str());
+        let mut url = format!("{}{}", self.url, encoded_path(call.key));
+        for (place, (name, value)) in call.query.iter().enumerate() {
+            url += &format!("{}{name}={}", if place == 0 { '?' } else { '&' }, encoded(value));
+        }
+        let request = Request::builder().method(call.method.as_str()).uri(url);
         let request = headers.fold(request, |request, (name, value)| request.header(name, value));
-        request.body(call.body).map_err(|_| invalid("the request's URL is too long"))
+        let mut request =
+            request.body(call.body).map_err(|_| invalid("the request's URL is too long"))?;
+        signature::sign(&mut request, credentials, &self.region, "s3")?;
+        Ok(request)
     }
 }

@@ -3,14 +3,17 @@
 use std::io::{self, ErrorKind};
 
 use roxmltree::{Document, Node};
-use rusty_s3::{Credentials, Method};
+
+use super::credentials::Credentials;
+use super::proxy::Proxy;
+use super::s3::Method;
 
 pub(super) type Answer = ureq::http::Response<Vec<u8>>;
 
 /// The codes for credentials that have expired.
 const EXPIRED: [&str; 3] = ["ExpiredToken", "ExpiredTokenException", "TokenRefreshRequired"];
 /// Other codes of errors that may pass, whatever their status.
-const PASSING: [&str; 9] = [
+const PASSING: [&str; 10] = [
     "BadDigest",
     "IDPCommunicationError",
     "IncompleteBody",
@@ -20,6 +23,7 @@ const PASSING: [&str; 9] = [
     "RequestTimeout",
     "SlowDown",
     "Throttling",
+    "XAmzContentSHA256Mismatch",
 ];
 
 /// A write can fail after its status was sent. Then the body has the error.
@@ -38,22 +42,25 @@ pub(super) fn blames_credentials(answer: &Answer) -> bool {
     EXPIRED.contains(&&*code) || code == "InvalidAccessKeyId" || code.starts_with("InvalidToken")
 }
 
+/// Whether the server knows the credentials, but a policy forbids the request.
+pub(super) fn is_denied(answer: &Answer) -> bool {
+    error_in(answer).0 == "AccessDenied"
+}
+
 fn error_in(answer: &Answer) -> (String, String) {
     xml(answer.body(), "Error", |it| (text_of(it, "Code"), text_of(it, "Message")))
         .unwrap_or_default()
 }
 
-pub(super) fn refusal(service: &str, answer: &Answer) -> io::Error {
+pub(super) fn refusal(service: &str, proxy: Option<&Proxy>, answer: &Answer) -> io::Error {
     let status = answer.status().as_u16();
     let (code, message) = error_in(answer);
     let kind = match (status, code.as_str()) {
         (_, code) if EXPIRED.contains(&code) || PASSING.contains(&code) => ErrorKind::Other,
-        // A wrong clock gives "Request has expired" or "Request is not valid yet".
-        (403, "AccessDenied") if message.starts_with("Request ") => ErrorKind::Other,
         (501, _) | (_, "NotImplemented") => ErrorKind::Unsupported,
         (412, _) | (_, "PreconditionFailed") if service == "S3" => ErrorKind::AlreadyExists,
         (..300 | 302 | 307 | 408 | 409 | 429 | 500.., _) => ErrorKind::Other,
-        (401 | 403, _) => ErrorKind::PermissionDenied,
+        (401 | 403 | 407, _) => ErrorKind::PermissionDenied,
         (404, "NoSuchKey" | "NoSuchUpload") => ErrorKind::NotFound,
         _ => ErrorKind::InvalidInput,
     };
@@ -61,17 +68,29 @@ pub(super) fn refusal(service: &str, answer: &Answer) -> io::Error {
     let region = region.filter(|_| matches!(status, 301 | 307 | 400));
     let hint =
         region.map(|region| format!(" The bucket needs AWS_REGION={region}")).unwrap_or_default();
-    io::Error::new(kind, format!("{service} answers {status} {code}: {message}{hint}"))
+    let text = match proxy {
+        None => format!("{service} answers {status} {code}: {message}{hint}"),
+        Some(proxy) if status == 407 => {
+            format!("{proxy} answers 407: put the right user and password in its URL")
+        }
+        Some(proxy) if code.is_empty() => {
+            format!("{proxy}, or {service} behind it, answers {status}{hint}")
+        }
+        Some(proxy) => {
+            format!("{service}, through {proxy}, answers {status} {code}: {message}{hint}")
+        }
+    };
+    io::Error::new(kind, text)
 }
 
 pub(super) fn secrets(credentials: &Credentials) -> [&str; 3] {
-    [credentials.token().unwrap_or_default(), credentials.secret(), credentials.key()]
+    [credentials.token.as_deref().unwrap_or_default(), &credentials.secret, &credentials.key]
 }
 
 /// A server or a proxy may repeat the request in its answer.
 pub(super) fn scrubbed(error: &io::Error, secrets: &[&str]) -> io::Error {
     let text = error.to_string();
-    let text = text.split("X-Amz-").next().unwrap_or_default().replace(char::is_control, " ");
+    let text = text.split("Signature=").next().unwrap_or_default().replace(char::is_control, " ");
     let secrets = secrets.iter().filter(|secret| !secret.is_empty());
     io::Error::new(error.kind(), secrets.fold(text, |text, secret| text.replace(secret, "***")))
 }

@@ -4,18 +4,14 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use hmac::{Hmac, KeyInit, Mac};
-use jiff::Timestamp;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use quorate_protocol::hex::hex;
-use rusty_s3::Credentials;
-use sha2::{Digest, Sha256};
 use ureq::http::{Request, Uri};
 
 use super::aws_settings::{Settings, invalid};
-use super::credentials::{CredentialSource, Grant, credentials_of};
+use super::credentials::{CredentialSource, Credentials, Grant, credentials_of};
+use super::endpoint;
+use super::http_connection::Connection;
 use super::s3_response::{self, text_of};
-use super::{endpoint, http_connection};
+use super::signature::{self, encoded};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -35,8 +31,6 @@ pub(super) enum Proof {
     Signature(CredentialSource),
 }
 
-type Headers = Vec<(&'static str, String)>;
-
 impl StsRole {
     pub(super) fn assume(&self, settings: &Settings<'_>) -> io::Result<Grant> {
         match &self.proof {
@@ -47,15 +41,13 @@ impl StsRole {
                 })?;
                 let sent = encoded(token.trim());
                 let form = self.form("AssumeRoleWithWebIdentity") + "&WebIdentityToken=" + &sent;
-                let grant = self.post(settings, &form, Vec::new());
+                let grant = self.post(settings, &form, None);
                 grant.map_err(|error| s3_response::scrubbed(&error, &[token.trim(), &sent]))
             }
             Proof::Signature(source) => {
                 let signer = source.fetch(settings)?.credentials;
                 let form = self.form("AssumeRole");
-                let region = endpoint::region(settings)?;
-                let headers = signed(&self.server, &form, &signer, &region, Timestamp::now());
-                let grant = self.post(settings, &form, headers);
+                let grant = self.post(settings, &form, Some(&signer));
                 grant.map_err(|error| s3_response::scrubbed(&error, &s3_response::secrets(&signer)))
             }
         }
@@ -66,15 +58,23 @@ impl StsRole {
         format!("Action={action}&Version=2011-06-15{}", String::from_iter(fields))
     }
 
-    fn post(&self, settings: &Settings<'_>, form: &str, mut headers: Headers) -> io::Result<Grant> {
-        headers.push(("content-type", "application/x-www-form-urlencoded".to_owned()));
-        let request = Request::post(&self.server);
-        let request = headers.iter().fold(request, |it, (name, value)| it.header(*name, value));
-        let request = request.body(form.as_bytes()).map_err(|it| invalid(format!("STS: {it}")))?;
-        let agent = http_connection::agent(settings, self.server.scheme_str() == Some("https"))?;
-        let answer = http_connection::exchange(&agent, request, TIMEOUT, 1)?;
+    fn post(
+        &self,
+        settings: &Settings<'_>,
+        form: &str,
+        signer: Option<&Credentials>,
+    ) -> io::Result<Grant> {
+        let request = Request::post(&self.server)
+            .header("content-type", "application/x-www-form-urlencoded")
+            .body(form.as_bytes());
+        let mut request = request.map_err(|it| invalid(format!("STS: {it}")))?;
+        if let Some(signer) = signer {
+            signature::sign(&mut request, signer, &endpoint::region(settings)?, "sts")?;
+        }
+        let connection = Connection::to(settings, &self.server)?;
+        let answer = connection.exchange(request, TIMEOUT, 1)?;
         if !answer.status().is_success() {
-            return Err(s3_response::refusal("STS", &answer));
+            return Err(s3_response::refusal("STS", connection.proxy.as_ref(), &answer));
         }
         let grant = s3_response::xml(answer.body(), "Credentials", |it| {
             let parts =
@@ -84,30 +84,4 @@ impl StsRole {
         });
         grant.ok().flatten().ok_or_else(|| io::Error::other("STS sent no credentials"))
     }
-}
-
-fn encoded(text: &str) -> String {
-    utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
-}
-
-/// The headers of Signature Version 4 for a POST. `rusty_s3` signs only for the service `s3`.
-fn signed(server: &Uri, form: &str, signer: &Credentials, region: &str, now: Timestamp) -> Headers {
-    let hash = |text: &str| hex(&Sha256::digest(text));
-    let mac = |key: Vec<u8>, text: &str| {
-        let mac = Hmac::<Sha256>::new_from_slice(&key).expect("HMAC takes a key of any length");
-        mac.chain_update(text).finalize().into_bytes().to_vec()
-    };
-    let time = now.strftime("%Y%m%dT%H%M%SZ").to_string();
-    let host = server.authority().map(ToString::to_string).unwrap_or_default();
-    let mut headers = vec![("host", host), ("x-amz-date", time.clone())];
-    headers.extend(signer.token().map(|token| ("x-amz-security-token", token.to_owned())));
-    let names = Vec::from_iter(headers.iter().map(|(name, _)| *name)).join(";");
-    let lines = String::from_iter(headers.iter().map(|(name, value)| format!("{name}:{value}\n")));
-    let request = format!("POST\n{}\n\n{lines}\n{names}\n{}", server.path(), hash(form));
-    let scope = format!("{}/{region}/sts/aws4_request", now.strftime("%Y%m%d"));
-    let key = scope.split('/').fold(format!("AWS4{}", signer.secret()).into_bytes(), mac);
-    let sum = hex(&mac(key, &format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{}", hash(&request))));
-    let fields = format!("Credential={}/{scope}, SignedHeaders={names}", signer.key());
-    headers.push(("authorization", format!("AWS4-HMAC-SHA256 {fields}, Signature={sum}")));
-    headers
 }

@@ -14,10 +14,8 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::Duration;
 
-use rusty_s3::Method;
-
 use super::bucket::{Bucket, PART_BYTES};
-use super::s3::{Call, S3Server};
+use super::s3::{Call, Method, S3Server};
 use super::s3_response::{Answer, text_of, xml};
 use super::{Storage, Upload};
 
@@ -175,7 +173,11 @@ impl Upload for UploadParts<'_> {
     fn finish(mut self: Box<Self>) -> io::Result<()> {
         let key = self.bucket.key(&self.name);
         if self.count == 0 {
-            let put = Call { body: &self.buffer, ..Call::new(Method::Put, &key, &[]) };
+            let put = Call {
+                body: &self.buffer,
+                begins_object: true,
+                ..Call::new(Method::Put, &key, &[])
+            };
             return match self.create(put, |_| Ok(())) {
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
                 done => done,
@@ -235,7 +237,8 @@ impl Backlog {
 }
 
 fn initiate(server: &S3Server, key: &str) -> io::Result<String> {
-    server.ask(Call::new(Method::Post, key, &[("uploads", "")]), |answer| {
+    let post = Call { begins_object: true, ..Call::new(Method::Post, key, &[("uploads", "")]) };
+    server.ask(post, |answer| {
         let id = xml(answer.body(), "InitiateMultipartUpload", |it| text_of(it, "UploadId"))?;
         if id.is_empty() { Err(io::Error::other("S3 sent no UploadId")) } else { Ok(id) }
     })

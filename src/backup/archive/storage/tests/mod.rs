@@ -1,7 +1,9 @@
 //! Tests of S3 against a scripted server on loopback. Amazon's addresses are only computed.
 
+mod proxies;
 mod requests;
 mod settings;
+mod signatures;
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -24,7 +26,7 @@ fn home(variables: &str, config: &str) -> (TempDir, Environment) {
     std::fs::write(dir.path().join(".aws/config"), placed(config)).unwrap();
     let variables = variables.split(' ').filter_map(|it| it.split_once('='));
     let variables = variables.map(|(name, value)| (name.to_owned(), placed(value))).collect();
-    let environment = Environment { variables, home: Some(dir.path().to_owned()), proxy: None };
+    let environment = Environment { variables, home: Some(dir.path().to_owned()) };
     (dir, environment)
 }
 
@@ -35,6 +37,7 @@ struct Seen {
     body: String,
 }
 
+/// A server that refuses every request without a right signature, unless it has a web identity.
 struct Mock {
     url: String,
     seen: Arc<Mutex<Vec<Seen>>>,
@@ -48,7 +51,11 @@ impl Mock {
         let all = Arc::clone(&seen);
         let answer = Arc::new(move |request: &Seen| {
             all.lock().push(request.clone());
-            answer(request)
+            let has_identity = request.body.contains("WebIdentityToken=");
+            match has_identity || signatures::is_signed(request) == Some(true) {
+                true => answer(request),
+                false => (403, error("SignatureDoesNotMatch")),
+            }
         });
         std::thread::spawn(move || {
             for (connection, stream) in listener.incoming().flatten().enumerate() {

@@ -8,13 +8,13 @@ use std::time::Duration;
 use super::super::bucket::Bucket;
 use super::super::upload::UploadParts;
 use super::super::{Storage, Upload, read_whole, write_whole};
-use super::{EMPTY_LIST, KEYS, Mock, Seen, error};
+use super::{EMPTY_LIST, KEYS, Mock, Seen, error, home};
 
 const TEXT: &str = "abcdefghijklmnopqr";
 
 /// Answers an upload as rclone's server does.
 fn accept(request: &Seen) -> (u16, String) {
-    let body = if request.head.contains("&uploads") {
+    let body = if request.head.contains("?uploads") {
         "<InitiateMultipartUpload><UploadId>u</UploadId></InitiateMultipartUpload>"
     } else if request.head.starts_with("POST") {
         "<CompleteMultipartUploadResult/>"
@@ -131,4 +131,63 @@ fn parallel_reads_keep_their_connections() {
         });
     }
     assert_eq!(BTreeSet::from_iter(mock.seen("").iter().map(|it| it.connection)).len(), 32);
+}
+
+/// A bucket that denies new objects without the key `alias/backups`. Like Amazon, it refuses the
+/// headers in any other request. `default` is its answer about its default encryption.
+fn demanding_kms(default: (u16, &'static str)) -> Mock {
+    Mock::start(move |request| {
+        let has = |text| request.head.contains(text);
+        let begins_object = has("?uploads") || (has("PUT ") && !has("partNumber"));
+        match begins_object {
+            _ if has("?encryption") => (default.0, default.1.to_owned()),
+            true if !has("encryption: aws:kms\r") || !has("kms-key-id: alias/backups\r") => {
+                (403, error("AccessDenied"))
+            }
+            false if has("x-amz-server-side-encryption") => (400, error("InvalidArgument")),
+            _ => accept(request),
+        }
+    })
+}
+
+fn write_whole_and_in_parts(bucket: &Bucket) {
+    write_whole(bucket, "small", b"x").unwrap();
+    let mut parts = small_parts(bucket);
+    parts.write_all(TEXT.as_bytes()).unwrap();
+    parts.finish().unwrap();
+}
+
+#[test]
+fn new_objects_ask_for_the_configured_encryption() {
+    let mock = demanding_kms((403, ""));
+    let profile = "[default]\nserver_side_encryption = aws:kms\nsse_kms_key_id = alias/backups";
+    for (variable, config) in [("AWS_SSE_KMS_KEY_ID=alias/backups", ""), ("", profile)] {
+        let (_home, bucket) = mock.bucket(&format!("{KEYS} TMPDIR=$HOME {variable}"), config);
+        write_whole_and_in_parts(&bucket);
+    }
+}
+
+#[test]
+fn a_bucket_that_demands_its_default_encryption_needs_no_setting() {
+    let mock = demanding_kms((
+        200,
+        "<Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>aws:kms</SSEAlgorithm>\
+         <KMSMasterKeyID>alias/backups</KMSMasterKeyID></ApplyServerSideEncryptionByDefault></Rule>",
+    ));
+    write_whole_and_in_parts(&mock.bucket(&format!("{KEYS} TMPDIR=$HOME"), "").1);
+    assert_eq!(mock.seen("?encryption").len(), 1);
+}
+
+#[test]
+fn an_unknown_encryption_is_not_guessed_and_its_setting_is_named() {
+    let mock = demanding_kms((403, ""));
+    let said = write_whole(&mock.bucket(KEYS, "").1, "file", b"x").unwrap_err().to_string();
+    assert!(said.contains("AccessDenied") && said.contains("AWS_SERVER_SIDE_ENCRYPTION"), "{said}");
+    assert_eq!(mock.seen("PUT ").len(), 1);
+    for wrong in ["kms", "AES256 AWS_SSE_KMS_KEY_ID=a"] {
+        let variables =
+            format!("{KEYS} AWS_ENDPOINT_URL={} AWS_SERVER_SIDE_ENCRYPTION={wrong}", mock.url);
+        let said = Bucket::at("bucket", home(&variables, "").1).err().unwrap().to_string();
+        assert!(said.contains("AWS_SERVER_SIDE_ENCRYPTION"), "{said}");
+    }
 }

@@ -14,7 +14,7 @@ const SERVICES: &str = "endpoint_url = http://all.test\nservices = mine\n[servic
 
 fn address(variables: &str, profile: &str) -> io::Result<String> {
     let (_home, environment) = home(variables, &format!("[default]\n{profile}"));
-    Ok(endpoint::bucket(&environment.settings()?, "b")?.base_url().to_string())
+    Ok(endpoint::bucket(&environment.settings()?, "b")?.to_string())
 }
 
 fn at(minute: i64) -> Timestamp {
@@ -65,6 +65,7 @@ fn a_setting_that_is_not_understood_gives_no_address() {
         ("AWS_CONFIG_FILE=$HOME/typo", "", "cannot read"),
         ("AWS_S3_ENDPOINT=http://s3.test", "", "AWS_S3_ENDPOINT"),
         ("AWS_ENDPOINT_URL=s3.test:9000", "", "not an address"),
+        ("AWS_ENDPOINT_URL=http://s3.test:90000", "", "not an address"),
         ("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS=true", SERVICES, "remove either"),
         ("", "endpoint-url = http://s3.test", "endpoint-url"),
         ("", "endpoint_url s3.test", "line 2"),
@@ -134,7 +135,7 @@ fn a_web_identity_is_renewed_early_and_outlives_a_failure_of_sts() {
     let cache = Cache::new();
     let key = |minute, token| {
         std::fs::write(dir.path().join("token"), token).unwrap();
-        cache.get(&environment.settings().unwrap(), at(minute)).map(|it| it.key().to_owned())
+        cache.get(&environment.settings().unwrap(), at(minute)).map(|it| it.key)
     };
     assert_eq!(key(0, "one\n").unwrap(), "first");
     assert_eq!(key(29, "two").unwrap(), "first");
