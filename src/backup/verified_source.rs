@@ -7,7 +7,7 @@ use std::path::Path;
 use quorate_client::download::{self, NotCopied, exact_reader};
 use quorate_protocol::types::Membership;
 use quorate_state::kv::backup::{Head, Reader};
-use quorate_state::kv::{Outline, Record, StateMachine};
+use quorate_state::kv::{Access, Outline, Record, StateMachine};
 
 use crate::archive;
 use crate::error::Error;
@@ -62,6 +62,27 @@ impl<'a> Verified<'a> {
         };
         let (head, outline) = copied.map_err(|error| not_read(path, error))?;
         Ok((Self { head, observer, path, contents }, outline))
+    }
+
+    /// Like [`Self::read`], and also returns the tokens and users that a restore may bring back. An
+    /// archive knows which of them were revoked after the requested moment.
+    ///
+    /// # Errors
+    /// See [`Self::read`].
+    pub fn read_to_restore(
+        observer: &'a dyn Observer,
+        source: &BackupInput<'a>,
+        data_dir: &Path,
+        history_bytes: u64,
+    ) -> Result<(Self, Outline, Access), Error> {
+        if archive::is_archive(source.path) {
+            let (head, state, access) = archive::replay::read_with_revocations(observer, source)?;
+            let (backup, outline) = Self::of_state(observer, source.path, head, state)?;
+            return Ok((backup, outline, access));
+        }
+        let (backup, outline) = Self::read(observer, source, data_dir, history_bytes)?;
+        let access = outline.access().clone();
+        Ok((backup, outline, access))
     }
 
     /// Verifies one of etcd's files. Without `file`, the bytes of `from` are copied to `dir`.

@@ -1,5 +1,6 @@
 //! Backups of running clusters, recovery from a surviving node, and restores into new clusters.
 
+mod access;
 mod archive;
 mod empty_nodes;
 mod encrypted;

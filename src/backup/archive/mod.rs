@@ -30,6 +30,7 @@ mod pruning;
 mod reader;
 pub(crate) mod replay;
 mod restore_point;
+mod revocations;
 mod storage;
 #[cfg(test)]
 mod tests;

@@ -3,13 +3,14 @@
 use quorate_core::log_feed::{Excerpt, StateStamp};
 use quorate_protocol::types::{Entry, Index, Payload};
 use quorate_state::kv::backup::{Head, KnownArchive};
-use quorate_state::kv::{self, Command, StateMachine, TICK_MS};
+use quorate_state::kv::{self, Access, Command, StateMachine, TICK_MS};
 
 use super::catalog::{Catalog, Span};
-use super::file_names::File;
+use super::file_names::{File, Kind, TimelineId};
 use super::manifest::Manifest;
 use super::reader::{Reader, Unread, in_parallel};
 use super::restore_point::{Choice, Goal};
+use super::revocations::Period;
 use super::time_lookup::{Window, disagreement};
 use crate::error::{Cause, Error};
 use crate::input::BackupInput;
@@ -24,9 +25,32 @@ pub(crate) fn read(
     source: &BackupInput<'_>,
 ) -> Result<(Head, StateMachine), Error> {
     let (reader, catalog) = Reader::open(source.path, (source.identities)()?)?;
+    read_from(observer, source, &reader, catalog)
+}
+
+/// Like [`read`], and also returns that state's tokens and users with all later revocations.
+pub(crate) fn read_with_revocations(
+    observer: &dyn Observer,
+    source: &BackupInput<'_>,
+) -> Result<(Head, StateMachine, Access), Error> {
+    let (reader, catalog) = Reader::open(source.path, (source.identities)()?)?;
+    let goal = source.to.as_ref().map_or(Goal::Newest, |(goal, _)| *goal);
+    // This comes first, so that only one state is in memory at a time.
+    let later = Later::read(&reader, &catalog, (goal, source.line), |text| observer.warn(text))?;
+    let (head, state) = read_from(observer, source, &reader, catalog)?;
+    let access = later.applied_to(&state);
+    Ok((head, state, access))
+}
+
+fn read_from(
+    observer: &dyn Observer,
+    source: &BackupInput<'_>,
+    reader: &Reader,
+    catalog: Catalog,
+) -> Result<(Head, StateMachine), Error> {
     let (goal, words) = source.to.clone().unwrap_or((Goal::Newest, "its newest moment".to_owned()));
     let (base, state, span) =
-        state_at(&reader, catalog, (goal, source.line), |text| observer.warn(text)).map_err(
+        state_at(reader, catalog, (goal, source.line), |text| observer.warn(text)).map_err(
             |failed| match failed.cause {
                 Cause::NotCovered | Cause::Damaged | Cause::SeveralLines => {
                     let place = reader.storage.place();
@@ -48,7 +72,7 @@ pub(crate) fn read(
     ));
     let state = state.nameless();
     let head = Head::of(&state, &base.cluster, base.cluster_id, &base.version);
-    Ok((Head { archives: with_own(base.archives, &reader), ..head }, state))
+    Ok((Head { archives: with_own(base.archives, reader), ..head }, state))
 }
 
 /// Adds the archive itself to those that a base lists: its first base may be older than its first
@@ -74,30 +98,8 @@ pub(super) fn state_at(
     loop {
         let choice =
             catalog.choose(timeline, goal).map_err(|failed| locked.take().unwrap_or(failed))?;
-        let discarded = catalog.damaged.len();
-        let skip = |unread| {
-            let file = match unread {
-                Unread::Failed(failed) => return Err(failed),
-                Unread::Locked(file, failed) => {
-                    locked.get_or_insert(failed);
-                    file
-                }
-                Unread::Damaged(file, what) => {
-                    warn(&format!("{} is damaged: {what}", file.name()));
-                    file
-                }
-            };
-            catalog.discard(file);
-            Ok(())
-        };
-        let Some((head, replay)) = replay(reader, &choice, goal, skip)? else {
-            // Each attempt must discard a file, or the next one would fail in the same way.
-            if catalog.damaged.len() == discarded {
-                warn(&format!("{} is damaged: no log continues it", choice.base.name()));
-                catalog.discard(choice.base);
-            }
-            continue;
-        };
+        let attempt = attempt(reader, &mut catalog, (&choice, goal), &mut locked, &warn)?;
+        let Some((head, replay)) = attempt else { continue };
         let state = checked(replay, goal, &choice.span)?;
         if matches!(goal, Goal::Time(_)) && state.history().time_ms().is_none() {
             warn(
@@ -107,6 +109,130 @@ pub(super) fn state_at(
         }
         return Ok((head, state, choice.span));
     }
+}
+
+/// Replays a choice, or discards at least one of its files from the catalog. `locked` gets the error
+/// for the first file that needs another key.
+fn attempt(
+    reader: &Reader,
+    catalog: &mut Catalog,
+    (choice, goal): (&Choice, Goal),
+    locked: &mut Option<Error>,
+    warn: impl Fn(&str),
+) -> Result<Option<(Head, Replay)>, Error> {
+    let discarded = catalog.damaged.len();
+    let skip = |unread| {
+        let file = match unread {
+            Unread::Failed(failed) => return Err(failed),
+            Unread::Locked(file, failed) => {
+                locked.get_or_insert(failed);
+                file
+            }
+            Unread::Damaged(file, what) => {
+                warn(&format!("{} is damaged: {what}", file.name()));
+                file
+            }
+        };
+        catalog.discard(file);
+        Ok(())
+    };
+    let replayed = replay(reader, choice, goal, skip)?;
+    // Each attempt must discard a file, or the next one would fail in the same way.
+    if replayed.is_none() && catalog.damaged.len() == discarded {
+        warn(&format!("{} is damaged: no log continues it", choice.base.name()));
+        catalog.discard(choice.base);
+    }
+    Ok(replayed)
+}
+
+/// What an archive knows of the tokens and users after a moment.
+#[derive(Default)]
+pub(super) struct Later {
+    /// The last entry of the moment's own timeline that can be replayed, and the table after it.
+    own_end: Option<(Index, Access)>,
+    /// The first and the last table of each newer timeline.
+    newer: Vec<[Access; 2]>,
+}
+
+impl Later {
+    /// Finds nothing for a goal that the archive does not cover: [`state_at`] explains that.
+    pub(super) fn read(
+        reader: &Reader,
+        catalog: &Catalog,
+        (goal, timeline): (Goal, Option<&str>),
+        warn: impl Fn(&str),
+    ) -> Result<Self, Error> {
+        let mut later = Self::default();
+        let own = catalog.timeline_for(goal, timeline).ok();
+        let Some(own) = own.filter(|own| catalog.choose(*own, goal).is_ok()) else {
+            return Ok(later);
+        };
+        if !matches!(goal, Goal::Newest) {
+            later.own_end = last_access(reader, catalog.clone(), own, &warn)?;
+        }
+        for newer in catalog.timelines().into_iter().filter(|it| it.number > own.number) {
+            if let Some((_, end)) = last_access(reader, catalog.clone(), newer, &warn)? {
+                later.newer.extend(first_access(reader, catalog, newer)?.map(|start| [start, end]));
+            }
+        }
+        Ok(later)
+    }
+
+    /// The table of the moment's `state`, with the later revocations.
+    pub(super) fn applied_to(&self, state: &StateMachine) -> Access {
+        let own_end = self.own_end.as_ref().filter(|(index, _)| *index > state.applied());
+        let own = own_end.map(|(_, end)| Period { start: state.access(), end });
+        let newer = self.newer.iter().map(|[start, end]| Period { start, end });
+        let periods = own.into_iter().chain(newer);
+        periods.fold(Access::clone(state.access()), |access, period| period.applied_to(&access))
+    }
+}
+
+/// The tokens and users in a timeline's oldest base that can be read.
+fn first_access(
+    reader: &Reader,
+    catalog: &Catalog,
+    timeline: TimelineId,
+) -> Result<Option<Access>, Error> {
+    for base in catalog.of(timeline, Kind::Base) {
+        match reader.base(*base) {
+            Ok((_, state)) => return Ok(Some(Access::clone(state.access()))),
+            Err(Unread::Failed(failed)) => return Err(failed),
+            Err(Unread::Damaged(..) | Unread::Locked(..)) => {}
+        }
+    }
+    Ok(None)
+}
+
+/// The tokens and users after a timeline's last entry that can be replayed. A damaged end only
+/// causes a warning, because an earlier moment is then all that can be restored.
+fn last_access(
+    reader: &Reader,
+    mut catalog: Catalog,
+    timeline: TimelineId,
+    warn: impl Fn(&str),
+) -> Result<Option<(Index, Access)>, Error> {
+    let mut locked = None;
+    let (found, unread) = loop {
+        let Some(span) = catalog.spans(timeline).pop() else { break (None, Some(String::new())) };
+        let base = *span.bases.last().expect("a span begins with a base");
+        let choice = Choice { span, base, window: None };
+        let attempt = attempt(reader, &mut catalog, (&choice, Goal::Newest), &mut locked, |_| {})?;
+        if let Some((_, Replay { state, .. })) = attempt {
+            let after = format!(" after revision {}", state.revision());
+            let unread = (!catalog.ends_with(&choice.span)).then_some(after);
+            break (Some((state.applied(), Access::clone(state.access()))), unread);
+        }
+    };
+    if let Some(after) = unread {
+        let why = if locked.is_some() { "need another key" } else { "are damaged or missing" };
+        warn(&format!(
+            "files of line {} {why}, so its revocations{after} are unknown: check the tokens and \
+             users that come back",
+            timeline.number
+        ));
+    }
+    Ok(found)
 }
 
 /// Returns `None` if it needs a file that it has had to `skip`.

@@ -1,5 +1,6 @@
 //! Archives of random histories, written by two archivers, damaged and pruned.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use bytes::Bytes;
 use quorate_core::log_feed::{Excerpt, FORMAT, Head, StateStamp};
 use quorate_protocol::random::Random;
 use quorate_protocol::types::{ClusterId, Entry, Index, Payload, StoreId, Term};
+use quorate_protocol::wire::client::{AccessOp, Grant, Token};
 use quorate_state::kv::backup::Writer;
 use quorate_state::kv::{Command, StateMachine, WriteOp};
 use tempfile::TempDir;
@@ -17,7 +19,7 @@ use super::inspect::faults;
 use super::manifest::Manifest;
 use super::pruning::Ages;
 use super::reader::Reader;
-use super::replay::state_at;
+use super::replay::{Later, state_at};
 use super::restore_point::Goal;
 use super::storage::{self, write_whole};
 use super::verify::verify;
@@ -295,4 +297,37 @@ fn a_wrong_time_in_the_log_harms_only_the_times_near_it() {
         sample.restore(Goal::Time(25_000), StateStamp::default()).unwrap_err().contains("clocks")
     );
     assert_eq!(sample.restore(Goal::Time(50_000), sample.mark(ENTRIES + 4)), Ok(()));
+}
+
+#[test]
+fn a_damaged_end_keeps_the_revocations_before_it_and_causes_a_warning() {
+    let mut sample = Sample::new(1, 0);
+    let write = |op| Command::Write { session: 0, id: 0, acked: 0, value_bytes: 99, op };
+    let access = |op| write(WriteOp::Access(Box::new(op)));
+    for (name, secret) in [("a", 1), ("b", 2)] {
+        let token = Token { name: name.to_owned(), grant: Grant::all(), ends_at: 0 };
+        sample.add(&access(AccessOp::Create { token, hash: [secret; 32] }), 30_000);
+    }
+    let goal = Goal::Revision(sample.mark(ENTRIES).revision);
+    let put = WriteOp::Put { key: "k".into(), value: "v".into(), return_previous: false, lease: 0 };
+    sample.add(&write(put), 30_000);
+    for name in ["a", "b"] {
+        sample.add(&access(AccessOp::Revoke(name.to_owned())), 30_000);
+    }
+    for (after, last) in [(2, ENTRIES + 4), (ENTRIES + 4, ENTRIES + 5)] {
+        sample.write(Kind::Log, after, last, &sample.excerpt(after, last).encode());
+    }
+    let restored = |sample: &Sample| {
+        let (catalog, warned) = (sample.catalog(), RefCell::new(String::new()));
+        let warn = |text: &str| warned.borrow_mut().push_str(text);
+        let later = Later::read(&sample.reader, &catalog, (goal, None), warn).unwrap();
+        let (_, state, _) = state_at(&sample.reader, catalog, (goal, None), |_| {}).unwrap();
+        assert_eq!(state.access().tokens().count(), 2);
+        (later.applied_to(&state).tokens().count(), warned.take())
+    };
+    assert_eq!(restored(&sample), (0, String::new()));
+    let last = sample.catalog().files.into_iter().max_by_key(|file| file.last).unwrap();
+    sample.damage(last);
+    let (tokens, warned) = restored(&sample);
+    assert!(tokens == 1 && warned.contains("are unknown"), "{tokens}: {warned}");
 }

@@ -150,7 +150,8 @@ pub struct RestoreArgs {
     /// except for etcd's files]
     #[arg(long, group = "revision")]
     pub after_loss: bool,
-    /// Drop the backup's tokens and turn authentication off. By default both are restored
+    /// Drop the backup's tokens and users. No token is then required, unless the configuration has
+    /// `cluster.first_token_file`
     #[arg(long)]
     pub without_tokens: bool,
 }

@@ -7,14 +7,18 @@ use quorate_node::settings::membership;
 use quorate_protocol::types::NodeId;
 use quorate_state::kv::{Jump, first_revision};
 use quorate_tools::etcd_launcher::saved_config::describe;
-use quorate_tools::migrate::LOGINS_APPLY;
 use quorate_tools::restore::{self, Options, Restored};
+use serde_json::json;
 
 use crate::cli::args::{Common, RestoreArgs};
 use crate::cli::repair::backup;
 use crate::cli::shared::config_file::{BUILT_IN_DATA, is_there, load, load_built_in};
 use crate::cli::shared::output::{Failed, exit, print_line, warn};
 use crate::config::{Config, Node};
+
+/// The warning after a restore that has brought etcd's users, and no token.
+const LOGINS_APPLY: &str = "etcd's logins apply here too, so `quorate status` and /metrics need a \
+    token. On a running node's machine, run `quorate auth recover --out admin.token`";
 
 /// Runs `quorate restore`.
 ///
@@ -34,16 +38,42 @@ pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
         without_tokens: args.without_tokens,
     };
     let restored = restore::restore(common, &config, nodes.clone(), &options)?;
-    print(common, &config, &nodes, restored)
+    if common.json() {
+        print_json(&config, &nodes, &restored)?;
+    } else {
+        print_text(&config, &nodes, &restored)?;
+    }
+    if restored.state.access().users().is_enabled && restored.access.tokens.is_empty() {
+        warn(common.json(), LOGINS_APPLY);
+    }
+    if restored.jump == Jump::ToClock {
+        common.note("APISIX and other Lua clients round such revisions: they need --revision-jump");
+        warn_of_wrong_clock(common, restored.state.summary().revision);
+    }
+    if common.json() {
+        return Ok(());
+    }
+    print_line("start the nodes: they are a new cluster, and the old one's sessions are gone")
 }
 
-fn print(
-    common: &Common,
-    config: &Config,
-    nodes: &[&Node],
-    restored: Restored,
-) -> Result<(), Failed> {
-    let Restored { cluster, state, has_history, jump } = restored;
+fn print_json(config: &Config, nodes: &[&Node], restored: &Restored) -> Result<(), Failed> {
+    let Restored { cluster, state, has_history, jump, access } = restored;
+    let node = |it: &&Node| json!({"id": it.id.0, "data_dir": it.data_dir.to_string_lossy()});
+    let members: Vec<_> = membership(config).members.iter().map(|it| it.id.0).collect();
+    print_line(json!({
+        "cluster_id": format!("{:016x}", cluster.0),
+        "members": members,
+        "nodes": nodes.iter().map(node).collect::<Vec<_>>(),
+        "keys": state.summary().keys,
+        "revision": state.summary().revision,
+        "revision_rises_to_clock": *jump == Jump::ToClock,
+        "oldest_revision": has_history.then(|| state.oldest_revision()),
+        "access": access,
+    }))
+}
+
+fn print_text(config: &Config, nodes: &[&Node], restored: &Restored) -> Result<(), Failed> {
+    let Restored { cluster, state, has_history, jump, access } = restored;
     let keys = state.summary().keys;
     let revision = state.summary().revision;
     for node in nodes {
@@ -52,18 +82,14 @@ fn print(
     }
     let members = describe(&membership(config).members);
     print_line(format_args!("the members of the new cluster {:016x}: {members}", cluster.0))?;
-    if has_history {
+    access.lines().into_iter().try_for_each(print_line)?;
+    if *has_history {
         print_line(format_args!("the history begins at revision {}", state.oldest_revision()))?;
     }
-    if state.access().users().is_enabled {
-        warn(common.json(), LOGINS_APPLY);
-    }
-    if jump == Jump::ToClock {
+    if *jump == Jump::ToClock {
         print_line("the first new leader raises the revision to the Unix time in microseconds")?;
-        common.note("APISIX and other Lua clients round such revisions: they need --revision-jump");
-        warn_of_wrong_clock(common, revision);
     }
-    print_line("start the nodes: they are a new cluster, and the old one's sessions are gone")
+    Ok(())
 }
 
 /// The configuration of the new cluster.

@@ -22,6 +22,9 @@ use crate::offline::unusable;
 use crate::text::escape;
 use crate::{Error, Frontend};
 
+pub use self::access_report::{AccessReport, Admitted};
+
+mod access_report;
 mod check_members;
 pub(crate) mod write_data_dir;
 
@@ -53,6 +56,8 @@ pub struct Restored {
     pub has_history: bool,
     /// How its revision rises.
     pub jump: Jump,
+    /// Who may use it.
+    pub access: AccessReport,
 }
 
 /// Fills the directories of these nodes.
@@ -74,7 +79,8 @@ pub fn restore(
     let asked = if options.planned_move { Some(0) } else { options.revision_jump };
     let history_bytes = if asked == Some(0) { config.storage.history_bytes } else { 0 };
 
-    let (backup, state) = Verified::read(frontend, &options.source, first_dir, history_bytes)?;
+    let (backup, state, access) =
+        Verified::read_to_restore(frontend, &options.source, first_dir, history_bytes)?;
     check_members(frontend, options, config, &backup, &state)?;
     let jump = jump(asked, state.summary().revision)?;
     if let Some(snapshot) = backup.of_etcd() {
@@ -84,7 +90,10 @@ pub fn restore(
         Jump::By(0) => state.continued(membership(config)),
         Jump::By(_) | Jump::ToClock => state.restored(membership(config), jump),
     };
-    let state = if options.without_tokens { state.without_tokens() } else { state };
+    let at_moment = state.access().clone();
+    let state =
+        if options.without_tokens { state.without_tokens() } else { state.with_access(access) };
+    let access = AccessReport::new(config, &at_moment, state.access());
 
     let history = (backup.has_history() && jump == Jump::By(0)).then_some(history_bytes);
     let cluster = new_cluster_id(&config.cluster.name, &backup.head, &state, history);
@@ -107,7 +116,7 @@ pub fn restore(
     if !nodes.is_empty() {
         fill_all(config, &nodes, cluster, backup, &state)?;
     }
-    Ok(Restored { cluster, state, has_history: history.is_some(), jump })
+    Ok(Restored { cluster, state, has_history: history.is_some(), jump, access })
 }
 
 /// sled's threads serve all directories, so one process can write as one user only.
@@ -165,11 +174,6 @@ fn check_etcds(
              Nothing was written",
             state.summary().revision
         )));
-    }
-    if !options.without_tokens && state.access().tokens().next().is_some() {
-        let text = "etcd got this data from Quorate, whose tokens of that time are restored too: \
-                    check them with `quorate token list`";
-        frontend.warn(text);
     }
     if options.planned_move && !snapshot.file.has_checksum {
         let text = "a member's db lacks the last writes if the member was killed or lagged: check that \

@@ -24,6 +24,7 @@ use super::{Context, LINGER, not_changed};
 use crate::Error;
 use crate::offline::{offline, unusable};
 use crate::recover::{missing, require_state};
+use crate::restore::AccessReport;
 
 /// Records in a locked directory whether this start has the flag.
 pub(in crate::etcd_launcher) fn remember(dir: &Path, has_flag: bool) -> io::Result<()> {
@@ -63,6 +64,7 @@ pub(super) fn force(context: &Context<'_>) -> Result<(), Error> {
     let head = Head { archives: quorate_node::last_heard::known_archives(dir), ..head };
     let (backup, state) = Verified::of_state(context.frontend, dir, head, state)?;
     let state = state.restored(context.alone(id), Jump::ToClock);
+    let access = AccessReport::new(context.config, state.access(), state.access());
     let replacing = Replacing::of(data);
     NewStore { name, id, backup, state, history_bytes: None, salt: draw(), former: Some(former) }
         .write(context, &replacing)?;
@@ -72,6 +74,8 @@ pub(super) fn force(context: &Context<'_>) -> Result<(), Error> {
          had not received. The old files are kept in {}",
         kept.map_err(|error| unusable(&error))?.display()
     );
+    // The missing writes may include revocations.
+    access.lines().iter().for_each(|line| log::warn!("node: {line}"));
     Ok(())
 }
 
