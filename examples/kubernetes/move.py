@@ -59,7 +59,7 @@ class Move:
         """Freezes etcd, opens Quorate, and restarts the API servers on it."""
         before = self._state()
         self._machine.allow_exit("migrate")
-        say(self._machine.run(*self._migrate(), "--finish", "--freeze").strip())
+        say(self._machine.run(*self._migrate(), "--finish").strip())
         # The API servers could not be given both stores in advance: gRPC would have used both.
         self._control_plane.kill_api_servers()
         self._old_etcd.kill()

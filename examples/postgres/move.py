@@ -115,7 +115,7 @@ def run_steps(directory: Path, cleanup: ExitStack) -> None:
     paused = time.monotonic()
     # Otherwise the primary's Patroni would stop PostgreSQL when it exits or loses its store.
     primary.patronictl("pause", "--wait")
-    lock = switch([*migrate, "--finish", "--freeze"], directory, etcd, store)
+    lock = switch([*migrate, "--finish"], directory, etcd, store)
     restart_patroni(database, store)
     check_lock_kept(lock, store.nodes[0].port)
     primary.patronictl("resume", "--wait")

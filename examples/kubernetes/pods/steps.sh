@@ -117,7 +117,7 @@ migrate_to_other_hosts() {
     eventually grep 'following etcd' migrate.log
     configure_etcd "{external: {endpoints: [\"https://192.0.2.\(11, 12, 13):7101\"], caFile: \"$pki/quorate/ca.pem\",
         certFile: \"$pki/quorate/client-kube.pem\", keyFile: \"$pki/quorate/client-kube.key\"}}"
-    migrate --finish --freeze &>finish.log
+    migrate --finish &>finish.log
     local began=$SECONDS
     mv "$manifests/etcd.yaml" .
     run_kubeadm init phase control-plane apiserver --config cluster.yaml

@@ -25,12 +25,15 @@ pub struct MigrateArgs {
     /// A file with that user's password, which keeps it out of the list of processes
     #[arg(long, value_name = "FILE", requires = "from_user")]
     pub from_password_file: Option<PathBuf>,
-    /// Compare the copy with etcd, and open it for writes. etcd's writers must have stopped, unless
-    /// --freeze is given
+    /// Freeze etcd, compare the copy with it, and open the copy for writes. etcd then refuses all
+    /// writes and keeps its leases, until `etcdctl alarm disarm`
     #[arg(long)]
     pub finish: bool,
-    /// With --finish, make etcd refuse all writes and keep its leases, by raising its CORRUPT alarm.
-    /// `etcdctl alarm disarm` undoes it
+    /// With --finish, leave etcd writable. Its writers must have stopped, because later writes are
+    /// not copied
     #[arg(long, requires = "finish")]
+    pub no_freeze: bool,
+    /// The default of --finish
+    #[arg(long, requires = "finish", conflicts_with = "no_freeze", hide = true)]
     pub freeze: bool,
 }

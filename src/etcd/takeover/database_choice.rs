@@ -87,7 +87,7 @@ fn conflict(best: &Report, reports: &[&Report]) -> Option<String> {
         return Some(text.to_owned());
     }
     if account.is_corrupt {
-        let text = "etcd has the alarm CORRUPT: its members differ, or `quorate migrate --freeze` \
+        let text = "etcd has the alarm CORRUPT: its members differ, or `quorate migrate --finish` \
                     has moved its data elsewhere. If this data is right, start etcd and run \
                     `etcdctl alarm disarm`";
         return Some(text.to_owned());

@@ -3,6 +3,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{BufMut, Bytes};
@@ -12,6 +13,7 @@ use quorate_backup::Observer;
 use quorate_client::Security;
 use quorate_etcd::Code;
 use quorate_etcd::messages::{AuthenticateRequest, AuthenticateResponse};
+use quorate_net::tls::{Files, Keyring, Role};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
@@ -99,6 +101,33 @@ impl GrpcClient {
             turn: Cell::new(0),
             connection: RefCell::new(None),
         }
+    }
+
+    /// Clients without a login or a certificate, for each endpoint and each way to connect to it.
+    pub(crate) fn strangers(&self) -> Result<Vec<Self>, Error> {
+        let mut ways = vec![Security::Clear];
+        if let Security::Tls { keyring, .. } = &self.security {
+            let files = Files { ca: keyring.files().ca.clone(), own: None };
+            let keyring = Keyring::open(files, Role::Client).map_err(Error::usage)?;
+            ways.push(Security::Tls { keyring: Arc::new(keyring), or_clear: false });
+        }
+        let stranger = |address: &str, security: &Security| Self {
+            security: security.clone(),
+            login: Login::Anonymous,
+            ..self.at(address)
+        };
+        let at_all = |way| self.endpoints.iter().map(move |address| stranger(address, way));
+        Ok(ways.iter().flat_map(at_all).collect())
+    }
+
+    /// Whether this client has a certificate of its own.
+    pub(crate) fn has_certificate(&self) -> bool {
+        matches!(&self.security, Security::Tls { keyring, .. } if keyring.files().own.is_some())
+    }
+
+    /// Whether the current connection sends a token.
+    pub(crate) fn has_token(&self) -> bool {
+        self.connection.borrow().as_ref().is_some_and(|it| it.token.is_some())
     }
 
     pub(crate) fn endpoints(&self) -> &[String] {

@@ -13,11 +13,10 @@ use super::compare_members::Members;
 use super::freeze::and;
 use super::{Halt, Migration, unreadable};
 use crate::etcd_limits::check_users;
-use crate::migrate::LOGINS_APPLY;
 use crate::runtime::Work;
 use crate::{Cause, Error};
 
-/// Without `--freeze`, etcd's revision must stay the same for this long before the comparison
+/// With `--no-freeze`, etcd's revision must stay the same for this long before the comparison
 /// starts.
 const QUIET: Duration = Duration::from_secs(2);
 /// How long either side may be unreachable. etcd may be frozen meanwhile.
@@ -97,11 +96,7 @@ impl Migration<'_> {
         // Called only for its error: etcd may have found damage meanwhile.
         self.source.is_frozen().await?;
         let switch = self.switch(&mut compared, still);
-        let copy = if freezes { self.frozen(switch).await } else { switch.await }?;
-        if users.is_enabled {
-            self.frontend.warn(LOGINS_APPLY);
-        }
-        Ok(copy)
+        if freezes { self.frozen(switch).await } else { switch.await }
     }
 
     async fn stands_still(&self) -> Result<u64, Error> {
@@ -215,7 +210,7 @@ fn require_still(before: u64, now: u64) -> Result<(), Error> {
     }
     let text = format!(
         "etcd is still receiving writes: its revision went from {before} to {now}. Stop its \
-         writers, or add --freeze, which also keeps its leases from expiring"
+         writers, or leave out --no-freeze: a freeze also keeps its leases from expiring"
     );
     Err(Error::new(Cause::SourceWritten, text))
 }

@@ -8,6 +8,7 @@ use quorate_etcd::messages::CopyReport;
 use quorate_state::kv::copy::{Begin, CopyOp, CopyStep, Version};
 
 use super::batches::{Batches, room, size_of};
+use super::protection::lacks_tokens;
 use super::{Halt, Migration, unreadable};
 use crate::etcd_limits::{check_fits, check_lengths};
 use crate::{Cause, Error};
@@ -24,10 +25,9 @@ impl Migration<'_> {
             &outline,
             [limits.key_bytes, limits.value_bytes, limits.quota_bytes],
         )?;
+        // etcd may have turned its logins on since this command began.
         if snapshot.file.served_users().is_enabled && limits.is_open {
-            let text = "etcd asks for a login, but anybody can read this copy until --finish \
-                copies etcd's users. To prevent that: quorate auth init";
-            self.frontend.warn(text);
+            return Err(lacks_tokens(&limits).into());
         }
         let newest = outline.summary().revision;
         let file = snapshot.into_file();

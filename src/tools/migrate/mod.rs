@@ -26,6 +26,7 @@ mod finish;
 mod follow;
 mod freeze;
 mod initial_copy;
+mod protection;
 mod source;
 mod target;
 mod watch_source;
@@ -60,12 +61,6 @@ impl Halt {
         Error::new(Cause::Refused, text)
     }
 }
-
-/// The warning after a migration or restore that has brought etcd's users.
-pub const LOGINS_APPLY: &str = "etcd's logins apply here too, so `quorate status` and \
-    /metrics need a token. On a running node's machine: run `quorate auth recover --out \
-    admin.token`, then `quorate --token-file admin.token token create metrics --role reader --out \
-    metrics.token`";
 
 /// Receives the name of a stage that was reached, the revision, and a sentence about it. An error
 /// stops the migration.
@@ -109,18 +104,20 @@ impl<'a> Migration<'a> {
     /// connection to the target, which watches for that.
     ///
     /// # Errors
-    /// If either side refuses, or the data does not fit.
+    /// If either side refuses, the data does not fit, or the target is more open than etcd.
     pub fn copy(&self, monitor: Target) -> Work<'_, ()> {
         Box::pin(self.copy_until_finished(monitor))
     }
 
     async fn copy_until_finished(&self, monitor: Target) -> Result<(), Error> {
         self.source.revision().await?;
-        let (_, copy) = self.report().await?;
+        let (report, copy) = self.report().await?;
         self.source.voters().await?;
         self.source.is_frozen().await?;
         if let Some(copy) = copy.filter(|copy| copy.stage == Stage::Done) {
             self.require_no_later_write(&copy).await?;
+        } else {
+            self.require_protection(&report).await?;
         }
         let copy = tokio::select! {
             advanced = self.advance(None) => advanced?.1,

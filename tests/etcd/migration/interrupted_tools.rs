@@ -140,7 +140,7 @@ fn copy(etcd: &Etcd, cluster: &Cluster) -> String {
     let _following =
         Running::start(command.stdout(std::fs::File::create(&log).unwrap()).stderr(Stdio::null()));
     wait_until("a copy", || std::fs::read_to_string(&log).unwrap().contains("following etcd"));
-    format!("{line} --finish --freeze")
+    format!("{line} --finish")
 }
 
 #[tokio::test]

@@ -1,14 +1,14 @@
-//! No way through a snapshot opens a store that was closed.
+//! No snapshot and no copy opens a store that was closed.
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
-use quorate_harness::{Cluster, Finished, Running, run, run_with_input, split, wait_until};
+use quorate_harness::{Cluster, Finished, Running, Setup, run, run_with_input, split, wait_until};
 use serde_json::json;
 
 use super::etcd::Etcd;
 use super::{add_users, everything, log_in, put, restored};
-use crate::etcd::{Gateway, start};
+use crate::etcd::{Gateway, quorate, start};
 
 fn may_read(store: &Gateway) -> bool {
     store.post("/kv/range", &everything(0)).0 == 200
@@ -129,23 +129,103 @@ fn new_users_neither_replace_a_restored_token_nor_lend_it_their_rights() {
     assert_eq!(reader.post("/kv/deleterange", &json!({"key": "aw=="})).0, 403);
 }
 
+/// The words between the backticks of an advice.
+fn quoted(advice: &str) -> Vec<&str> {
+    advice.split('`').skip(1).step_by(2).collect()
+}
+
+fn follow(copy: &Cluster, line: &str) -> Running {
+    let log = copy.dir.path().join("migrate.log");
+    let mut command = copy.command(&split(line));
+    command.current_dir(copy.dir.path()).stdout(std::fs::File::create(&log).unwrap());
+    let following = Running::start(&mut command);
+    wait_until("a copy", || std::fs::read_to_string(&log).unwrap().contains("following etcd"));
+    following
+}
+
 #[test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
-fn the_advice_of_migrate_closes_the_copy_of_a_store_with_logins() {
+fn migrate_copies_a_store_with_logins_only_once_its_advice_has_closed_the_target() {
     let (source, copy) = (start(1, ""), start(1, ""));
+    let node = Gateway::at(copy.endpoint(1));
+    put(&Gateway::at(source.endpoint(1)), "secret", "", 0);
     add_users(&Gateway::at(source.endpoint(1)));
-    let [password, log] = ["password", "migrate.log"].map(|name| copy.dir.path().join(name));
-    std::fs::write(&password, "root's word").unwrap();
-    let line = format!("migrate --from {} --from-user root", source.endpoint(1));
-    let mut command = copy.command(&split(&line));
-    command.arg("--from-password-file").arg(password).stdout(Stdio::null());
-    let _following = Running::start(command.stderr(std::fs::File::create(&log).unwrap()));
-    let advice = || {
-        let said = std::fs::read_to_string(&log).unwrap();
-        Some(said.split_once("To prevent that: quorate ")?.1.split_once('\n')?.0.to_owned())
+    std::fs::write(copy.dir.path().join("password"), "root's word").unwrap();
+    let in_dir = |line: &str| run(copy.command(&split(line)).current_dir(copy.dir.path()));
+    let from = source.endpoint(1);
+    let line = format!("migrate --from {from} --from-user root --from-password-file password");
+    let refused = in_dir(&line);
+    assert!(refused.code == Some(1) && refused.err.contains("asks for a login"), "{refused:?}");
+    assert!(node.ok("/kv/range", &everything(0))["kvs"].is_null());
+
+    let [close, flag] = quoted(&refused.err)[..] else { panic!("{refused:?}") };
+    in_dir(close.strip_prefix("quorate ").unwrap()).success();
+    let _following = follow(&copy, &format!("{line} {flag}"));
+    assert!(!may_read(&node));
+    in_dir(&format!("{line} {flag} --finish --no-freeze")).success();
+    assert!(!may_read(&node) && may_read(&log_in(&node, "root")));
+}
+
+#[test]
+fn migrate_copies_into_a_cluster_that_requires_tokens_from_its_first_start() {
+    let source = start(1, "");
+    put(&Gateway::at(source.endpoint(1)), "k/1", "", 0);
+    add_users(&Gateway::at(source.endpoint(1)));
+    let mut copy = Setup::new(quorate(), 1).prepare();
+    let config = std::fs::read_to_string(&copy.config).unwrap();
+    let closed = config.replace("[cluster]\n", "[cluster]\nfirst_token_file = 'admin.token'\n");
+    std::fs::write(&copy.config, closed).unwrap();
+    let token = start(1, "").quorate(&["auth", "init"]).success();
+    std::fs::write(copy.dir.path().join("admin.token"), token).unwrap();
+    std::fs::write(copy.dir.path().join("password"), "root's word").unwrap();
+    copy.start_all();
+    wait_until("the first token", || copy.quorate(&["token", "list"]).code == Some(0));
+    let from = source.endpoint(1);
+    let line = format!("migrate --from {from} --from-user root --from-password-file password");
+    let _following = follow(&copy, &line);
+    let node = Gateway::at(copy.endpoint(1));
+    assert!(!may_read(&node));
+    let mut finish = copy.command(&split(&format!("{line} --finish --no-freeze")));
+    run(finish.current_dir(copy.dir.path())).success();
+    assert!(!may_read(&node));
+    put(&log_in(&node, "ann"), "k/2", "", 0);
+}
+
+#[test]
+fn migrate_does_not_resume_an_open_copy_of_a_store_that_has_turned_logins_on() {
+    let (source, copy) = (start(1, ""), start(1, ""));
+    let line = format!("migrate --from {}", source.endpoint(1));
+    put(&Gateway::at(source.endpoint(1)), "public", "", 0);
+    drop(follow(&copy, &line));
+    add_users(&Gateway::at(source.endpoint(1)));
+    let refused = copy.quorate(&[&split(&line)[..], &["--from-user", "root:root's word"]].concat());
+    assert!(refused.err.contains("asks for a login"), "{refused:?}");
+}
+
+#[test]
+fn migrate_copies_a_store_with_client_certificates_only_into_a_closed_target() {
+    let with_tls = |settings: &str| {
+        let mut cluster = Setup::new(quorate(), 1).more(&format!("[tls]\n{settings}")).prepare();
+        for line in ["certs init", "certs node 1", "certs client mover"] {
+            cluster.quorate(&split(line)).success();
+        }
+        cluster.start_all();
+        wait_until("a leader", || cluster.quorate(&["status"]).code == Some(0));
+        cluster
     };
-    wait_until("advice", || advice().is_some());
-    copy.quorate(&split(&advice().unwrap())).success();
-    let (_, refusal) = Gateway::at(copy.endpoint(1)).post("/kv/range", &everything(0));
-    assert!(refusal.to_string().contains("user name is empty"), "{refusal}");
+    let closed = "mode = \"require\"\nclient_certificates = true\n";
+    let source = with_tls(closed);
+    source.quorate(&["put", "secret", "1"]).success();
+    let (from, certs) = (source.endpoint(1), source.dir.path().join("certs"));
+    let certs = certs.display();
+    let line = format!(
+        "migrate --from {from} --from-ca {certs}/ca.pem --from-cert {certs}/client-mover.pem"
+    );
+    for open in [start(1, ""), with_tls("mode = \"require\"\n")] {
+        let refused = open.quorate(&split(&line));
+        assert!(refused.err.contains("asks for a client certificate"), "{refused:?}");
+        assert_eq!(open.quorate(&["export"]).success(), "");
+    }
+    let copy = with_tls(closed);
+    let _following = follow(&copy, &line);
+    assert_eq!(copy.quorate(&["get", "secret"]).trimmed().success(), "1");
 }

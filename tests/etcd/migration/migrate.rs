@@ -56,7 +56,7 @@ fn a_copy_refuses_writes_and_opens_only_once_its_source_stands_still() {
     let compacted = fill(&original);
     let cluster = steady::start("");
     let node = Gateway::at(cluster.endpoint(2));
-    assert!(finish(&cluster, from, &[]).err.contains("does not have all keys yet"));
+    assert!(finish(&cluster, from, &["--no-freeze"]).err.contains("does not have all keys yet"));
     let mut following = follow(&cluster, from, &[]);
     wait_for_revision(&node, put(&original, "later", "1", 8));
 
@@ -71,7 +71,7 @@ fn a_copy_refuses_writes_and_opens_only_once_its_source_stands_still() {
     let is_done = AtomicBool::new(false);
     let refused = std::thread::scope(|scope| {
         scope.spawn(|| write_until(&is_done, &[from.to_owned()]));
-        let refused = finish(&cluster, from, &[]);
+        let refused = finish(&cluster, from, &["--no-freeze"]);
         is_done.store(true, Ordering::Relaxed);
         refused
     });
@@ -82,12 +82,14 @@ fn a_copy_refuses_writes_and_opens_only_once_its_source_stands_still() {
     );
     assert!(cluster.quorate(&["put", "a", "1"]).err.contains(refusal));
 
-    finish(&cluster, from, &[]).success();
+    finish(&cluster, from, &["--no-freeze"]).success();
     assert!(following.wait().unwrap().success());
     assert_same(&contents(&original, compacted), &contents(&node, compacted));
     assert_eq!(put(&node, "a", "1", 7), revision(&original) + 1);
     put(&original, "too late", "1", 0);
-    assert!(finish(&cluster, from, &[]).err.contains("accepted writes after the switch"));
+    assert!(
+        finish(&cluster, from, &["--no-freeze"]).err.contains("accepted writes after the switch")
+    );
 }
 
 #[test]
@@ -119,9 +121,9 @@ fn an_expiring_token_imports_no_users() {
     let create = ["token", "create", "on-call", "--role", "admin", "--ttl", "1h"];
     cluster.quorate(&[&create[..], &["--token-file", &root, "--out", &on_call]].concat()).success();
 
-    let refused = finish(&cluster, from, &["--token-file", &on_call]);
+    let refused = finish(&cluster, from, &["--no-freeze", "--token-file", &on_call]);
     assert!(refused.err.contains("expires") && refused.err.contains("not opened"), "{refused:?}");
-    finish(&cluster, from, &["--token-file", &root]).success();
+    finish(&cluster, from, &["--no-freeze", "--token-file", &root]).success();
 }
 
 #[tokio::test]
@@ -147,7 +149,7 @@ async fn a_copy_that_differs_from_its_source_is_not_opened() {
     let step = CopyStep::Changes { after: until - 1, until, changes: vec![wrong] };
     let op = rmp_serde::to_vec(&CopyOp::Step(copy.attempt, step)).unwrap().into();
     node.start(COPY_STEP, &CopyRequest { op }).only::<()>().await.unwrap();
-    let refused = finish(&cluster, &from, &[]).err;
+    let refused = finish(&cluster, &from, &["--no-freeze"]).err;
     assert!(
         refused.contains("in the key \"account\"") && refused.contains("not opened"),
         "{refused}"
@@ -188,7 +190,7 @@ async fn a_move_outlives_kills_failovers_and_a_compaction_and_keeps_a_lock() {
             cluster.start_node(leader);
             Gateway::at(&addresses[member]).wait_until_healthy();
         }
-        let finished = finish(&cluster, &from, &["--freeze"]);
+        let finished = finish(&cluster, &from, &[]);
         is_done.store(true, Ordering::Relaxed);
         finished.success();
     });
@@ -213,9 +215,17 @@ fn a_move_brings_the_users_and_removals_that_exceed_a_request() {
     assert!(refused.code == Some(77) && refused.err.contains("--from-user"), "{}", refused.err);
     let password = cluster.dir.path().join("password");
     std::fs::write(&password, "\u{feff}root's word\r\n").unwrap();
-    let login = ["--from-user", "root", "--from-password-file", password.to_str().unwrap()];
+    let token = cluster.dir.path().join("admin.token");
+    let [password, token] = [&password, &token].map(|file| file.to_str().unwrap());
+    let login = ["--from-user", "root", "--from-password-file", password];
+    let refused = cluster.quorate(&[&["migrate", "--from", from], &login[..]].concat());
+    assert!(refused.err.contains("etcd asks for a login"), "{}", refused.text());
+    cluster.quorate(&["auth", "init", "--out", token]).success();
+    let admin = node.with("Authorization", std::fs::read_to_string(token).unwrap().trim());
+    let login = [&login[..], &["--token-file", token]].concat();
     let _following = follow(&cluster, from, &login);
-    wait_for_revision(&node, put(&root, "first", "", 0));
+    wait_for_revision(&admin, put(&root, "first", "", 0));
+    assert_ne!(node.post("/kv/range", &json!({"key": b64("first")})).0, 200);
 
     root.ok("/lease/grant", &json!({"ID": 7, "TTL": 600}));
     for batch in 0..30 {
@@ -225,11 +235,15 @@ fn a_move_brings_the_users_and_removals_that_exceed_a_request() {
     }
     root.ok("/lease/revoke", &json!({"ID": 7}));
     root.ok("/kv/deleterange", &json!({"key": b64("k/"), "range_end": b64("k0")}));
-    let done = finish(&cluster, from, &login);
-    assert!(done.code == Some(0) && done.err.contains("auth recover"), "{}", done.text());
+    finish(&cluster, from, &login).success();
     assert_ne!(node.post("/kv/range", &json!({"key": b64("first")})).0, 200);
     assert_same(&contents(&root, 2), &contents(&log_in(&node, "root"), 2));
     put(&log_in(&node, "ann"), "k/new", "", 0);
+
+    assert!(root.post("/kv/put", &json!({"key": b64("a")})).1.to_string().contains("corrupt"));
+    let thaw = ["--endpoints", from, "--user", "root:root's word", "alarm", "disarm"];
+    quorate_harness::run(Command::new("etcdctl").args(thaw)).success();
+    put(&log_in(&etcd.gateway(), "root"), "a", "", 0);
 }
 
 #[test]
@@ -246,7 +260,7 @@ fn a_delete_that_etcd_has_dropped_with_its_compaction_reaches_the_copy() {
     let key = json!({"key": b64("a")});
     etcd.gateway().ok("/kv/deleterange", &key);
     etcd.gateway().ok("/kv/compaction", &json!({"revision": last + 1, "physical": true}));
-    finish(&cluster, from, &["--freeze"]).success();
+    finish(&cluster, from, &[]).success();
     assert!(node.ok("/kv/range", &key)["kvs"].is_null() && revision(&node) == last + 1);
 }
 
@@ -278,13 +292,13 @@ fn a_copy_of_a_damaged_member_is_not_opened_and_a_missing_member_is_named() {
     etcd.start_member(0);
     etcd.gateway().wait_until_healthy();
     let cluster = copied(&etcd.addresses[0], last);
-    let refused = finish(&cluster, &etcd.addresses[0], &["--freeze"]);
+    let refused = finish(&cluster, &etcd.addresses[0], &[]);
     assert!(refused.err.contains("members differ in the hash"), "{}", refused.text());
     assert!(!refused.out.contains("freezing") && !is_frozen(&etcd));
 
     let alarm = |action| json!({"action": action, "memberID": 7, "alarm": "CORRUPT"});
     etcd.gateway().ok("/maintenance/alarm", &alarm("ACTIVATE"));
-    let refused = finish(&cluster, &etcd.addresses[1], &["--freeze"]).err;
+    let refused = finish(&cluster, &etcd.addresses[1], &[]).err;
     assert!(refused.contains("has not raised it"), "{refused}");
     etcd.gateway().ok("/maintenance/alarm", &alarm("DEACTIVATE"));
 
@@ -292,7 +306,7 @@ fn a_copy_of_a_damaged_member_is_not_opened_and_a_missing_member_is_named() {
     let good = Gateway::at(&etcd.addresses[1]);
     good.wait_until_healthy();
     let cluster = copied(&etcd.addresses[1], revision(&good));
-    let done = finish(&cluster, &etcd.addresses[1], &["--freeze"]);
+    let done = finish(&cluster, &etcd.addresses[1], &[]);
     assert!(done.code == Some(0) && done.err.contains("member m0"), "{}", done.text());
 }
 
@@ -306,7 +320,7 @@ fn a_second_try_after_a_switch_that_was_called_off_freezes_nothing() {
     etcd.gateway().ok("/kv/deleterange", &json!({"key": b64(&long)}));
     let cluster = copied(from, put(&etcd.gateway(), "a", "1", 0));
     for _ in 0..2 {
-        finish(&cluster, from, &["--freeze"]).success();
+        finish(&cluster, from, &[]).success();
         assert!(is_frozen(&etcd));
     }
     quorate_harness::run(Command::new("etcdctl").args(["--endpoints", from, "alarm", "disarm"]))
