@@ -130,7 +130,7 @@ impl ClientSessionActor {
             Op::Get(get) => ReadOp::Get(get),
             Op::Range(range) => {
                 self.unanswered.note_range(id);
-                ReadOp::Range(Box::new(range), self.gateway.settings.queues.range_page)
+                ReadOp::Range(Box::new(range), self.gateway.settings.queues.range_page, None)
             }
             Op::Tokens => ReadOp::Tokens,
             Op::Lease(LeaseOp::Info(lease)) => ReadOp::Lease(lease, true),

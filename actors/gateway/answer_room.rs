@@ -38,7 +38,7 @@ impl Client {
             ReadOp::Get(_) | ReadOp::Select(_) | ReadOp::LeaseTime(_) | ReadOp::Lease(_, false) => {
                 0
             }
-            ReadOp::Range(range, page) => expected_of_page(range, *page),
+            ReadOp::Range(range, page, _) => expected_of_page(range, *page),
             ReadOp::Lease(lease, true) => {
                 let bytes = self.gateway.state.read().listed_bytes_of_lease(*lease);
                 usize::try_from(bytes).unwrap_or(0)

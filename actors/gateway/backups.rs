@@ -8,6 +8,7 @@ use quorate_core::log_feed::{Excerpt, FORMAT, Found, Head, StateStamp};
 use quorate_core::replica::refusals::leaving;
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{Index, StoreId};
+use quorate_protocol::wire::client::rights::Need;
 use quorate_protocol::wire::client::{Admin, ErrorCode, Failure, Op};
 use quorate_state::kv::StateMachine;
 use tokio::sync::OwnedSemaphorePermit;
@@ -21,7 +22,7 @@ use crate::runtime::clock::unix_ms;
 const EXCERPT_BYTES: usize = 2 << 20;
 
 fn may_back_up(caller: &Caller) -> Result<(), Failure> {
-    caller.may(&Op::Admin(Admin::Snapshot))
+    caller.rights()?.check(caller.name(), Need::for_backup)
 }
 
 fn not_now(why: &str) -> Failure {
@@ -125,7 +126,8 @@ impl Client {
     /// Forgets all archives. An archive whose `backup follow` still runs reappears with its next
     /// report.
     pub async fn forget_archives(&self) -> Result<(), Failure> {
-        let allowed = self.permit(may_back_up).await;
+        // This silences their alarms, so a token for backups may not do it.
+        let allowed = self.may(&Op::Admin(Admin::Snapshot)).await;
         self.audit("backup forget", allowed.as_ref().copied());
         allowed.map(|()| {
             self.gateway.node_status.findings.update(|found| found.archives = Archives::default());

@@ -25,6 +25,10 @@ impl Client {
     pub async fn write(&self, op: WriteOp, id: WriteId) -> OpResult {
         self.settle_token().await?;
         self.refresh(|caller| caller.may_write(&op)).await?;
+        if id.session.is_some() && self.caller().is_ok_and(|it| it.may_write(&op).is_err()) {
+            // A node that has applied a grant to this token may have executed an earlier attempt.
+            self.catch_up().await?;
+        }
         if let Some(session) = id.session
             && self.may_lack_space_or_level()
             && self

@@ -93,6 +93,8 @@ impl Client {
             Err(failure) => reply.fail(failure),
         });
         ready.await.result?;
+        let listing = self.caller()?.rights()?.listing(&selection.range.keys);
+        let selection = &Selection { listing, ..selection.clone() };
         let shared = &self.gateway.state;
         let result = match self.select_small(selection).filter(|it| self.may_hold(it)) {
             Some(result) => result,
@@ -100,7 +102,9 @@ impl Client {
         };
         self.end_step();
         let selected = result.inspect_err(|failure| shared.note_failure(failure))?;
-        shared.counts().remember(&selection.range, &selected.result, REMEMBERED_FROM);
+        if listing.is_none() {
+            shared.counts().remember(&selection.range, &selected.result, REMEMBERED_FROM);
+        }
         Ok(selected)
     }
 

@@ -119,8 +119,12 @@ impl<'a> Batch<'a> {
     }
 
     /// Adds a read. Its result must pass [`Client::shown`].
-    pub(crate) fn read(&mut self, op: ReadOp, has_session: bool, reply: Reply) {
-        match self.admit_read(&op, has_session) {
+    pub(crate) fn read(&mut self, mut op: ReadOp, has_session: bool, reply: Reply) {
+        let route = self.admit_read(&op, has_session);
+        if let Ok(rights) = self.client.known_caller().rights() {
+            op.confine(rights);
+        }
+        match route {
             Ok(route) => self.route_read(op, route, reply),
             Err(failure) => reply.fail(failure),
         }

@@ -1,12 +1,12 @@
-//! Access control: creating, listing and revoking tokens.
+//! Access control: creating, changing, listing and revoking tokens.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorate_protocol::hex::hex;
 use quorate_protocol::wire::client::{AccessOp, ErrorCode, Op};
 use sha2::{Digest, Sha256};
 
-use crate::{Client, Error, Grant, Mode, Token, Tokens, results};
+use crate::{Bytes, Client, Error, Grant, Mode, Role, Token, Tokens, results};
 
 /// The prefix of every token, so that a token can be recognized if it leaks.
 const PREFIX: &str = "qt_";
@@ -25,10 +25,48 @@ impl Client {
         ends_at: Option<SystemTime>,
     ) -> Result<String, Error> {
         let (secret, hash) = new_token()?;
-        let ends_at = ends_at.and_then(|end| end.duration_since(UNIX_EPOCH).ok());
-        let ends_at = ends_at.map_or(0, |since| since.as_secs().max(1));
-        let token = Token { name: name.into(), grant, ends_at };
+        let token = Token { name: name.into(), grant, ends_at: ends_at.map_or(0, unix_seconds) };
         self.call(Op::Access(AccessOp::Create { token, hash }), None).await?;
+        Ok(secret)
+    }
+
+    /// Adds to a token's rights: a higher `role`, and entries for its [`Grant::prefixes`]. Open
+    /// connections get them too.
+    ///
+    /// # Errors
+    /// See [`Client::call`]. `not_found` if no token has this name. `bad_request` if the token would
+    /// lose a right. `permission_denied` if it would have more rights than the client's own, or
+    /// expires later.
+    pub async fn grant_to_token(
+        &self,
+        name: impl Into<String>,
+        role: Option<Role>,
+        prefixes: Vec<Bytes>,
+    ) -> Result<(), Error> {
+        let op = AccessOp::Grant { name: name.into(), role, prefixes };
+        self.call(Op::Access(op), None).await.map(drop)
+    }
+
+    /// Gives a token a new secret, and returns that. The token keeps its name, rights, sessions and
+    /// leases, and its expiry unless `ends_at` is given. Earlier secrets end after `overlap`.
+    ///
+    /// # Errors
+    /// See [`Client::call`]. `not_found` if no token has this name. `permission_denied` if the token
+    /// has more rights than the client's own, or would expire later.
+    pub async fn rotate_token(
+        &self,
+        name: impl Into<String>,
+        overlap: Duration,
+        ends_at: Option<SystemTime>,
+    ) -> Result<String, Error> {
+        let (secret, hash) = new_token()?;
+        // Round up, so that no secret ends early.
+        let old_end = unix_seconds(SystemTime::now()).saturating_add(overlap.as_secs());
+        let old_end = old_end.saturating_add(1 + u64::from(overlap.subsec_nanos() > 0));
+        let old_ends_at = if overlap.is_zero() { 0 } else { old_end };
+        let ends_at = ends_at.map_or(0, unix_seconds);
+        let op = AccessOp::Rotate { name: name.into(), hash, old_ends_at, ends_at };
+        self.call(Op::Access(op), None).await?;
         Ok(secret)
     }
 
@@ -56,6 +94,11 @@ impl Client {
     pub async fn set_access(&self, mode: Mode) -> Result<(), Error> {
         self.call(Op::Access(AccessOp::Set(mode)), None).await.map(drop)
     }
+}
+
+/// At least 1, because 0 stands for no time.
+fn unix_seconds(time: SystemTime) -> u64 {
+    time.duration_since(UNIX_EPOCH).map_or(1, |since| since.as_secs().max(1))
 }
 
 /// Generates a token's secret of 256 random bits, and its hash. This may change in any version.

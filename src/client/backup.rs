@@ -61,7 +61,7 @@ impl Client {
     ///
     /// # Errors
     /// If the file cannot be written, or no node provides a backup. With tokens, it needs the role
-    /// `operator` and the right to read all keys.
+    /// `backup`, or an operator of all keys.
     pub async fn save_backup(&self, file: impl AsRef<Path>) -> Result<Backup, BackupError> {
         let others = self.members_with_this_store().await?;
         self.save(file.as_ref(), Consistency::Linearizable, others).await

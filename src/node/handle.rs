@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_client::{Builder, Client, NodeId, Status};
+use quorate_client::{Builder, Client, Grant, Mode, NodeId, Status};
 use tempfile::TempDir;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -166,6 +166,21 @@ impl Node {
     #[must_use]
     pub fn client_builder(&self) -> Builder {
         self.started.client.clone()
+    }
+
+    /// Makes an open cluster require tokens, as a test needs it. Returns the secret of the new token
+    /// `admin`, for [`Builder::token`] on a [`client_builder`](Self::client_builder).
+    ///
+    /// # Errors
+    /// See [`Client::create_token`].
+    ///
+    /// # Panics
+    /// In a tokio runtime without time and I/O.
+    pub async fn require_tokens(&self) -> Result<String, quorate_client::Error> {
+        let secret = self.client().await?.create_token("admin", Grant::all(), None).await?;
+        // A client without a token would not get the reply.
+        self.client_builder().token(secret.clone()).start()?.set_access(Mode::Require).await?;
+        Ok(secret)
     }
 
     /// The `host:port` at which programs on this machine reach the node, with Quorate's clients,

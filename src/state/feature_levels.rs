@@ -4,7 +4,7 @@
 //! compiler asks for the level of a new one. The answer is [`V0_9`]. A new field that is encoded
 //! only when it is set needs that level only then.
 
-use quorate_protocol::wire::client::{AccessOp, Compare, Expect, KeyRange, Relation, Target};
+use quorate_protocol::wire::client::{AccessOp, Compare, Expect, KeyRange, Relation, Role, Target};
 
 use crate::kv::users::{RoleChange, UserChange, UserOp};
 use crate::kv::{Command, Scan, Step, Transaction, WriteOp};
@@ -62,9 +62,19 @@ pub fn of_write(op: &WriteOp) -> u64 {
         WriteOp::DeleteRange { keys, return_previous: _ } => of_range(keys),
         WriteOp::Transaction(transaction) => of_transaction(transaction),
         WriteOp::Users(op) => of_users(op),
-        WriteOp::Access(access) => match &**access {
-            AccessOp::Create { token: _, hash: _ } | AccessOp::Revoke(_) | AccessOp::Set(_) => V0_8,
-        },
+        WriteOp::Access(op) => of_access(op),
+    }
+}
+
+fn of_access(op: &AccessOp) -> u64 {
+    match op {
+        AccessOp::Create { token, hash: _ } => {
+            let old = [Role::Reader, Role::Writer, Role::Operator, Role::Admin];
+            if old.contains(&token.grant.role) { V0_8 } else { V0_9 }
+        }
+        AccessOp::Revoke(_) | AccessOp::Set(_) => V0_8,
+        AccessOp::Grant { name: _, role: _, prefixes: _ }
+        | AccessOp::Rotate { name: _, hash: _, old_ends_at: _, ends_at: _ } => V0_9,
     }
 }
 

@@ -100,7 +100,8 @@ async fn a_lock_names_its_holder_and_breaking_it_is_recorded_for_those_that_may_
     let cluster = Cluster::start(quorate(), 1, "");
     run(&cluster, "auth init --out DIR/root").success();
     let root = |line: &str| format!("--token-file DIR/root {line}");
-    run(&cluster, &root("token create job --role writer --prefix /jobs --out DIR/job")).success();
+    run(&cluster, &root("token create job --role writer --partial-prefix /jobs --out DIR/job"))
+        .success();
     let followed = cluster.dir.path().join("followed");
     let line = root("events --follow --json").replace("DIR", cluster.dir.path().to_str().unwrap());
     let mut command = cluster.command(&split(&line));

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use quorate_core::gateway;
 use quorate_protocol::types::{StoreId, TokenId};
 use quorate_protocol::wire::client::rights::{Rights, needs};
-use quorate_protocol::wire::client::{ErrorCode, Failure, Grant, Lease, Mode, Op};
+use quorate_protocol::wire::client::{ErrorCode, Failure, Grant, Lease, Mode, Op, TokenHash};
 use quorate_state::kv::users::ROOT;
 use quorate_state::kv::{Access, ReadOp, WriteOp};
 use subtle::ConstantTimeEq;
@@ -39,6 +39,8 @@ pub struct Caller {
     /// The caller's rights; `None` until it is authenticated.
     rights: Option<Rights>,
     ends_at: u64,
+    /// When the presented secret ends, if a rotation has replaced it.
+    secret_ends_at: Option<u64>,
     /// [`Authenticator::access_changes`] at the last successful check.
     seen: Option<u64>,
     narrowings: u64,
@@ -82,12 +84,18 @@ impl Proof {
         access.users().is_enabled.then_some(Identity { number: user.id()?, name, ends_at: 0 })
     }
 
+    fn end_of_old_secret(&self, access: &Access) -> Option<u64> {
+        let (Self::Token(token) | Self::Login(token)) = self else { return None };
+        access.end_of_old_secret(&token.hash)
+    }
+
     fn token<'a>(&self, access: &'a Access) -> Option<Identity<'a>> {
         // Compare with every token in constant time, so that the timing reveals nothing.
         let (number, token) = access.tokens().fold(None, |found, (number, known)| {
             let is_it = match self {
                 Self::Token(token) | Self::Login(token) => {
-                    bool::from(known.hash[..].ct_eq(&token.hash[..]))
+                    let is_it = |hash: &TokenHash| bool::from(hash[..].ct_eq(&token.hash[..]));
+                    known.hashes().fold(false, |found, hash| found | is_it(hash))
                 }
                 Self::Certificate(name) => known.token.name == *name,
                 Self::UserName(_) => false,
@@ -158,6 +166,7 @@ impl Caller {
             name,
             rights: None,
             ends_at: 0,
+            secret_ends_at: None,
             seen: None,
             narrowings: 0,
             has_expired: None,
@@ -210,6 +219,10 @@ impl Caller {
                 .get_or_insert_with(|| !authenticator.logins.admit(token.stamp(), unix_ms()))
         {
             return Err(unknown("the login has expired"));
+        }
+        self.secret_ends_at = shown.and_then(|shown| shown.end_of_old_secret(&access));
+        if self.secret_ends_at.is_some_and(|end| now() >= end) {
+            return Err(unknown("the token was rotated, and this old secret has ended"));
         }
         let found = match user.or_else(|| shown?.token(&access)) {
             None => self.named_by_jwt(&access, authenticator)?,
@@ -275,7 +288,7 @@ impl Caller {
     /// When the caller's token or JWT expires, in seconds since 1970.
     fn end(&self) -> Option<u64> {
         let of_jwt = self.jwt.as_ref().and_then(|jwt| jwt.ends_at());
-        self.token_ends_at().into_iter().chain(of_jwt).min()
+        self.token_ends_at().into_iter().chain(self.secret_ends_at).chain(of_jwt).min()
     }
 
     /// How long the last check holds, if it has succeeded and the token or JWT expires.
@@ -287,7 +300,7 @@ impl Caller {
     /// Whether the caller's JWT is refused for a cause that newer tokens or users cannot remove.
     pub(crate) fn has_bad_jwt(&self) -> bool {
         let refusal = self.jwt.as_ref().and_then(|jwt| jwt.refusal());
-        refusal.is_some_and(|it| !matches!(it, Refusal::UnknownName | Refusal::UserOutsideEtcd))
+        refusal.is_some_and(|it| !it.is_about_name())
     }
 
     /// Checks that the caller may perform `op`.

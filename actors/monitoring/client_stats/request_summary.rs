@@ -74,7 +74,7 @@ impl Activity {
     pub(crate) fn of_read(op: &ReadOp) -> Self {
         match op {
             ReadOp::Get(get) => Self::on("get", (get.key.clone(), Reach::Key)),
-            ReadOp::Range(range, _) => Self::of_range(&range.keys),
+            ReadOp::Range(range, ..) => Self::of_range(&range.keys),
             ReadOp::Select(selection) => Self::of_range(&selection.range.keys),
             ReadOp::Lease(..) | ReadOp::LeaseTime(_) => Self::named("lease_info"),
             ReadOp::Leases(_) => Self::named("leases"),

@@ -137,7 +137,10 @@ pub use quota::QuotaCommand;
 pub(crate) use range::TXN_FORMS;
 pub use range::{DuArgs, ListArgs, RangeArgs, TxnArgs};
 pub use rollback::{RollbackArgs, Then};
-pub use tokens::{AuthCommand, CreateArgs, RecoverTokenArgs, TokenCommand};
+pub use tokens::{
+    AuthCommand, CreateArgs, RecoverTokenArgs, TokenCommand, TokenGrantArgs, TokenKeys,
+    TokenRotateArgs,
+};
 pub use top::TopArgs;
 
 /// The command to run.
@@ -295,7 +298,7 @@ pub enum Command {
         #[command(subcommand)]
         command: AuthCommand,
     },
-    /// Create, revoke or list access tokens
+    /// Create, change, revoke or list access tokens
     Token {
         /// The subcommand
         #[command(subcommand)]

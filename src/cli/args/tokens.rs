@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 use quorate_protocol::wire::client::{Mode, Role};
-use quorate_tools::text::milliseconds;
+use quorate_tools::text::{milliseconds, waiting};
 
 use super::Escapes;
 
@@ -58,6 +58,10 @@ pub struct RecoverTokenArgs {
 pub enum TokenCommand {
     /// Create a token and print it. It cannot be shown again
     Create(CreateArgs),
+    /// Add rights to a token, also on its open connections
+    Grant(TokenGrantArgs),
+    /// Give a token a new secret and print it. The token keeps its name and rights
+    Rotate(TokenRotateArgs),
     /// Revoke a token on all nodes
     Revoke {
         /// The token's name
@@ -72,28 +76,70 @@ pub enum TokenCommand {
 pub struct CreateArgs {
     /// The token's name in lists and logs
     pub name: String,
-    /// What the token permits. A writer can also read, an operator of all keys also manages members
-    /// and backups, and an admin also creates and revokes tokens within its own rights
+    /// What the token permits. A monitor sees the status and the metrics, and no key. A backup token
+    /// reads all keys and takes backups. A writer can also read, an operator of all keys also
+    /// manages members and backups, and an admin also manages tokens within its own rights
     #[arg(long, value_parser = role())]
     pub role: Role,
-    /// Restrict the token to keys with this prefix; may be repeated
-    #[arg(long, value_name = "P")]
-    pub prefix: Vec<String>,
-    /// Restrict the token to this queue and its dead queue NAME/dead; may be repeated
-    #[arg(long, value_name = "NAME")]
-    pub queue: Vec<String>,
-    /// Restrict the token to this lock; may be repeated
-    #[arg(long, value_name = "NAME")]
-    pub lock: Vec<String>,
-    /// Restrict the token to this election; may be repeated
-    #[arg(long, value_name = "NAME")]
-    pub election: Vec<String>,
+    /// The token's keys; all if none are named
+    #[command(flatten)]
+    pub keys: TokenKeys,
     /// How long the token is valid, such as 8h or 90d [default: until it is revoked]
     #[arg(long, value_name = "TIME", value_parser = milliseconds)]
     pub ttl: Option<u64>,
     /// Write the token to this new file, which only its owner can read
     #[arg(long, value_name = "FILE")]
     pub out: Option<PathBuf>,
+}
+
+/// The arguments of `token grant`.
+#[derive(Debug, Args)]
+pub struct TokenGrantArgs {
+    /// The token's name
+    pub name: String,
+    /// Raise the token's role to this one, for all its keys
+    #[arg(long, value_parser = role())]
+    pub role: Option<Role>,
+    /// The keys to add
+    #[command(flatten)]
+    pub keys: TokenKeys,
+}
+
+/// The arguments of `token rotate`.
+#[derive(Debug, Args)]
+pub struct TokenRotateArgs {
+    /// The token's name
+    pub name: String,
+    /// How long the old secret still works. Give 0 if it has leaked
+    #[arg(long, value_name = "TIME", value_parser = waiting, default_value = "1h")]
+    pub overlap: u64,
+    /// How long the token is valid from now on, such as 90d [default: as long as before]
+    #[arg(long, value_name = "TIME", value_parser = milliseconds)]
+    pub ttl: Option<u64>,
+    /// Write the secret to this new file, which only its owner can read
+    #[arg(long, value_name = "FILE")]
+    pub out: Option<PathBuf>,
+}
+
+/// The flags that name a token's keys.
+#[derive(Debug, Args)]
+pub struct TokenKeys {
+    /// Allow the keys with this prefix, which must end in a separator such as /; may be repeated. A
+    /// token without a prefix, queue, lock or election has all keys
+    #[arg(long, value_name = "P")]
+    pub prefix: Vec<String>,
+    /// Like --prefix, but it may end within a name: team1 also covers team10/
+    #[arg(long, value_name = "P")]
+    pub partial_prefix: Vec<String>,
+    /// Allow this queue and its dead queue NAME/dead; may be repeated
+    #[arg(long, value_name = "NAME")]
+    pub queue: Vec<String>,
+    /// Allow this lock; may be repeated
+    #[arg(long, value_name = "NAME")]
+    pub lock: Vec<String>,
+    /// Allow this election; may be repeated
+    #[arg(long, value_name = "NAME")]
+    pub election: Vec<String>,
     /// Whether to decode escape sequences
     #[command(flatten)]
     pub escapes: Escapes,

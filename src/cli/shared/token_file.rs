@@ -65,8 +65,11 @@ impl TokenDestination {
         };
         self.file.write_all(line.as_bytes()).and_then(|()| self.file.finish()).map_err(|error| {
             let failed = Failed::file(&self.name, &error);
-            let message =
-                format!("{}. Run `quorate token revoke {}`", failed.message, shell_word(name));
+            let message = format!(
+                "{}. For a new secret, run `quorate token rotate {}`",
+                failed.message,
+                shell_word(name)
+            );
             Failed { message, ..failed }
         })
     }

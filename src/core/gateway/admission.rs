@@ -253,7 +253,7 @@ fn adds_data(op: &WriteOp) -> bool {
         | WriteOp::Compact { .. } => false,
         WriteOp::CompareAndSwap { value, .. } => value.is_some(),
         WriteOp::Transaction(transaction) => transaction.writes().any(adds_data),
-        WriteOp::Access(op) => matches!(**op, AccessOp::Create { .. }),
+        WriteOp::Access(op) => matches!(**op, AccessOp::Create { .. } | AccessOp::Grant { .. }),
         WriteOp::Users(op) => op.adds(),
         WriteOp::Copy(op) => op.versions().iter().any(|version| !version.is_removal()),
     }

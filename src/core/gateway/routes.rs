@@ -176,7 +176,8 @@ impl Way {
 }
 
 /// Whether a node must catch up before it refuses this caller for lack of a right. That is so for a
-/// user, who may just have been granted a role through another node. A token's rights never change.
+/// user, who may just have been granted a role through another node. A token's refusal must
+/// not need a leader, so a token gets its new rights on each node when that has applied them.
 #[must_use]
 pub fn may_gain_rights(rights: &Rights) -> bool {
     matches!(rights, Rights::Roles(_))

@@ -116,7 +116,7 @@ async fn list_keys(request: &Head<'_>, web: &Web, body: Payload) -> Answer {
         range.keys = range.keys.after(&after);
     };
     let page = Page { entries, ..web.gateway.settings.queues.range_page };
-    let found = client.read(ReadOp::Range(Box::new(range), page)).await?;
+    let found = client.read(ReadOp::Range(Box::new(range), page, None)).await?;
     let Success::Range { revision, index, entries, more, .. } = found else {
         return Err(unexpected());
     };

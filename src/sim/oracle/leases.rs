@@ -12,6 +12,8 @@ pub(super) struct Lease {
     /// Unknown until the clock has advanced.
     deadline_ms: Option<u64>,
     ends_when_empty: bool,
+    /// The token that it is reserved for while it is empty; 0 for none.
+    pub(super) owner: u64,
 }
 
 impl Oracle {
@@ -19,7 +21,8 @@ impl Oracle {
         if self.leases.contains_key(&lease) {
             return refused(ErrorCode::BadRequest);
         }
-        self.leases.insert(lease, Lease { ttl_ms, ..Lease::default() });
+        let owner = if self.stores_prefixes { self.caller } else { 0 };
+        self.leases.insert(lease, Lease { ttl_ms, owner, ..Lease::default() });
         Ok(Success::Lease(Told { lease, ttl_ms, ..Told::default() }))
     }
 

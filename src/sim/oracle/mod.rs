@@ -78,6 +78,8 @@ pub struct Oracle {
     /// The existing tokens, by the index of the entry that created each.
     tokens: BTreeMap<u64, Token>,
     hashes: BTreeMap<u64, TokenHash>,
+    /// Each token's replaced secrets with their ends, the newest first.
+    old_secrets: BTreeMap<u64, Vec<(TokenHash, u64)>>,
     /// The token of the command that is being executed; 0 for none.
     caller: u64,
     quotas: BTreeMap<Bytes, Quota>,

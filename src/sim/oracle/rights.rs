@@ -62,11 +62,14 @@ pub(super) fn compares_foreign_range(grant: &Grant, op: &WriteOp) -> bool {
 /// Whether `by` may create or revoke a token with `grant`. An admin may do so only within its own
 /// keys.
 pub(super) fn administers(by: &Grant, grant: &Grant) -> bool {
-    let is_within = match grant.prefixes.as_slice() {
+    by.role == Role::Admin && owns_all_of(by, grant)
+}
+
+fn owns_all_of(by: &Grant, grant: &Grant) -> bool {
+    match grant.prefixes.as_slice() {
         [] => by.prefixes.is_empty(),
         prefixes => prefixes.iter().all(|prefix| owns(by, prefix)),
-    };
-    by.role == Role::Admin && is_within
+    }
 }
 
 impl Oracle {
@@ -77,7 +80,14 @@ impl Oracle {
         of_lease.filter(|entry| !owns(grant, &entry.key)).cloned().collect()
     }
 
-    /// Whether a write, in any branch, revokes or adds to a lease that has another owner's keys.
+    /// Whether a lease is empty, and reserved for a token with keys that the grant does not cover.
+    fn is_reserved_against(&self, grant: &Grant, lease: u64) -> bool {
+        let owner = self.leases.get(&lease).and_then(|it| self.tokens.get(&it.owner));
+        owner.is_some_and(|owner| !owns_all_of(grant, &owner.grant))
+            && self.data.values().all(|entry| entry.lease != lease)
+    }
+
+    /// Whether a write, in any branch, revokes or adds to another owner's lease.
     pub(super) fn uses_foreign_lease(&self, grant: &Grant, op: &WriteOp) -> bool {
         match op {
             WriteOp::Put { lease, .. }
@@ -85,6 +95,7 @@ impl Oracle {
             | WriteOp::RevokeLease { lease }
             | WriteOp::EndLeaseWhenEmpty { lease } => {
                 *lease != 0 && !self.foreign_entries(grant, *lease).is_empty()
+                    || self.is_reserved_against(grant, *lease)
             }
             WriteOp::Transaction(all) => {
                 all.success.iter().chain(&all.failure).any(

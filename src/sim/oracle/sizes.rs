@@ -43,7 +43,7 @@ impl Oracle {
         let leases = self.leases.len() as u64 * LEASE_BYTES;
         let sessions = self.sessions.len() as u64 * SESSION_BYTES;
         let replies = self.sessions.values().map(Session::reply_bytes).sum();
-        let tokens = self.tokens.iter().map(|(number, it)| (number, (it, self.hashes[number])));
+        let tokens = self.tokens.iter().map(|(number, it)| (number, self.stored(*number, it)));
         let tokens: BTreeMap<_, _> = tokens.collect();
         // The table begins with the letter of its mode.
         let access = if tokens.is_empty() { 0 } else { access_bytes(&("o", tokens)) };
@@ -141,7 +141,7 @@ pub(crate) fn needs_space(command: &Bytes) -> bool {
         | WriteOp::Increment { .. }
         | WriteOp::GrantLease { .. } => true,
         WriteOp::CompareAndSwap { value, .. } => value.is_some(),
-        WriteOp::Access(op) => matches!(**op, AccessOp::Create { .. }),
+        WriteOp::Access(op) => matches!(**op, AccessOp::Create { .. } | AccessOp::Grant { .. }),
         WriteOp::Delete { .. }
         | WriteOp::DeleteRange { .. }
         | WriteOp::RevokeLease { .. }

@@ -1,8 +1,12 @@
 //! The oracle's model of tokens. A revoked token cannot write, and a session belongs to the token
 //! that opened it.
 
-use quorate_protocol::wire::client::{AccessOp, ErrorCode, Grant, OpResult, Success};
-use quorate_state::kv::Command;
+use bytes::Bytes;
+use quorate_protocol::wire::client::{
+    AccessOp, ErrorCode, Grant, OpResult, Role, Success, Token, TokenHash,
+};
+use quorate_state::kv::{Command, WriteOp};
+use serde::Serialize;
 
 use super::rights::{administers, compares_foreign_range};
 use super::{Execution, Oracle, refused};
@@ -18,7 +22,27 @@ fn session_of(command: &Command) -> Option<u64> {
     }
 }
 
+/// Whether a write changes a token, although the grant is not an admin's.
+fn usurps(grant: &Grant, op: &WriteOp) -> bool {
+    let WriteOp::Access(op) = op else { return false };
+    matches!(**op, AccessOp::Grant { .. } | AccessOp::Rotate { .. }) && grant.role != Role::Admin
+}
+
+/// A token as it counts towards the quota.
+#[derive(Serialize)]
+pub(super) struct Stored<'a> {
+    token: &'a Token,
+    hash: TokenHash,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    old_secrets: Vec<(TokenHash, u64)>,
+}
+
 impl Oracle {
+    pub(super) fn stored<'a>(&self, number: u64, token: &'a Token) -> Stored<'a> {
+        let old_secrets = self.old_secrets.get(&number).cloned().unwrap_or_default();
+        Stored { token, hash: self.hashes[&number], old_secrets }
+    }
+
     pub(super) fn command_by(
         &mut self,
         execution: &mut Execution,
@@ -43,7 +67,9 @@ impl Oracle {
             return refused(ErrorCode::PermissionDenied);
         }
         if let Command::Write { session, id, op, .. } = &command
-            && (self.uses_foreign_lease(grant, op) || compares_foreign_range(grant, op))
+            && (self.uses_foreign_lease(grant, op)
+                || compares_foreign_range(grant, op)
+                || usurps(grant, op))
         {
             execution.session = *session;
             execution.id = *id;
@@ -87,8 +113,64 @@ impl Oracle {
                 }
                 self.tokens.retain(|_, known| known.name != name);
             }
+            AccessOp::Grant { name, role, prefixes } => {
+                if let Err(code) = self.widen(&by, &name, role, prefixes) {
+                    return refused(code);
+                }
+            }
+            AccessOp::Rotate { name, hash, old_ends_at, ends_at } => {
+                match self.changeable(&by, &name, ends_at) {
+                    Ok((number, token)) => self.rotate(number, &token, hash, old_ends_at),
+                    Err(code) => return refused(code),
+                }
+            }
             AccessOp::Set(_) => return refused(ErrorCode::Internal),
         }
         Ok(Success::Put { revision: self.writes + 1, index, previous: None })
+    }
+
+    /// The token `name` with a new end, or its own for 0, if the caller may hand that out.
+    fn changeable(&self, by: &Grant, name: &str, ends_at: u64) -> Result<(u64, Token), ErrorCode> {
+        let found = self.tokens.iter().find(|(_, known)| known.name == name);
+        let (number, token) = found.ok_or(ErrorCode::NotFound)?;
+        let ends_at = if ends_at == 0 { token.ends_at } else { ends_at };
+        let own_end = self.tokens.get(&self.caller).map_or(0, |own| own.ends_at);
+        if !administers(by, &token.grant) || own_end != 0 && !(1..=own_end).contains(&ends_at) {
+            return Err(ErrorCode::PermissionDenied);
+        }
+        Ok((*number, Token { ends_at, ..token.clone() }))
+    }
+
+    fn widen(
+        &mut self,
+        by: &Grant,
+        name: &str,
+        role: Option<Role>,
+        mut prefixes: Vec<Bytes>,
+    ) -> Result<(), ErrorCode> {
+        let (number, mut token) = self.changeable(by, name, 0)?;
+        let grant = &mut token.grant;
+        let role = role.unwrap_or(grant.role);
+        if role < grant.role || grant.prefixes.is_empty() && !prefixes.is_empty() {
+            return Err(ErrorCode::BadRequest);
+        }
+        prefixes.retain(|prefix| !grant.prefixes.contains(prefix));
+        grant.prefixes.extend(prefixes);
+        grant.role = role;
+        if !administers(by, grant) {
+            return Err(ErrorCode::PermissionDenied);
+        }
+        self.tokens.insert(number, token);
+        Ok(())
+    }
+
+    /// No client of the simulator uses a secret twice.
+    fn rotate(&mut self, number: u64, token: &Token, hash: TokenHash, old_ends_at: u64) {
+        let former_end = self.tokens.insert(number, token.clone()).map(|former| former.ends_at);
+        let former_end = former_end.filter(|end| *end != 0).unwrap_or(u64::MAX);
+        let replaced = self.hashes.insert(number, hash).map(|hash| (hash, former_end));
+        let all = replaced.into_iter().chain(self.old_secrets.remove(&number).unwrap_or_default());
+        let kept = all.take(4).map(|(hash, end)| (hash, end.min(old_ends_at)));
+        self.old_secrets.insert(number, kept.filter(|(_, end)| *end != 0).collect());
     }
 }

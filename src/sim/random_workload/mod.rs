@@ -46,6 +46,8 @@ pub struct RandomWorkload {
     chance: Chance,
     client: u64,
     values: u64,
+    /// How many administrative operations were generated.
+    administered: u64,
     /// The newest revision that the client has seen.
     revision: u64,
     /// The prefixes that the client mostly uses.
@@ -59,7 +61,7 @@ impl RandomWorkload {
         let chance = Chance::stream(seed, "explorer", client, 0);
         let grant = grant_of(client);
         let home = AREAS.into_iter().filter(|area| grant.has_key(area.as_bytes())).collect();
-        Self { chance, client, values: 0, revision: 1, home }
+        Self { chance, client, values: 0, administered: 0, revision: 1, home }
     }
 
     /// Draws whether the client's next call comes from this workload.
@@ -108,9 +110,22 @@ impl RandomWorkload {
         let number = self.chance.between(100, 102);
         let name = format!("spare{number}");
         let kind = self.chance.below(6);
+        self.administered += 1;
+        let turn = self.client + self.administered;
         match kind {
             0 => Op::Lease(LeaseOp::List(0)),
             1 => Op::Compact { revision: self.old_revision().div_ceil(2) },
+            2 if turn.is_multiple_of(3) => {
+                let added = grant_of(turn / 3);
+                let role = (number != 100).then_some(added.role);
+                Op::Access(AccessOp::Grant { name, role, prefixes: added.prefixes })
+            }
+            2 if turn % 3 == 1 => Op::Access(AccessOp::Rotate {
+                name,
+                hash: hash((self.client << 32) + self.administered),
+                old_ends_at: turn / 3 % 3 * ENDS_AT,
+                ends_at: if turn.is_multiple_of(2) { 0 } else { ENDS_AT + number - 100 },
+            }),
             2 => Op::Access(AccessOp::Revoke(name)),
             _ => {
                 let grant = grant_of(self.chance.below(6));

@@ -47,7 +47,7 @@ fn a_hundred_seeds_reach_each_limit_with_a_restart_a_snapshot_and_a_new_leader()
 
 /// Operations that ordinary workloads do not generate. They come from sessions, operators,
 /// token admins, watchers and clients that resolve a write.
-const OTHERS: [&str; 18] = [
+const OTHERS: [&str; 20] = [
     "hello",
     "ping",
     "bye",
@@ -65,6 +65,8 @@ const OTHERS: [&str; 18] = [
     "tokens",
     "token_create",
     "token_revoke",
+    "token_grant",
+    "token_rotate",
     "access",
 ];
 

@@ -20,6 +20,10 @@ use super::users::{Refusal, User, UserOp, Users};
 /// The maximum number of tokens. Replicas must agree on it, so it must never change.
 const MOST: usize = 1_000;
 
+/// How many of a token's replaced secrets are kept, so that a rotation can be repeated without
+/// locking anybody out. Replicas must agree on it, so it must never change.
+const OLD_SECRETS: usize = 4;
+
 /// The table and its look-ups take about this many times as much memory as its stored form.
 const MEMORY_BY_STORED: u64 = 8;
 
@@ -58,6 +62,33 @@ pub struct StoredToken {
     pub token: Token,
     /// The hash of the token's secret, used to recognize it.
     pub hash: TokenHash,
+    /// The hashes of replaced secrets, the newest first, each with its end in seconds since 1970.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    old_secrets: Vec<(TokenHash, u64)>,
+}
+
+impl StoredToken {
+    /// A token that was never rotated.
+    #[must_use]
+    pub fn new(token: Token, hash: TokenHash) -> Self {
+        Self { token, hash, old_secrets: Vec::new() }
+    }
+
+    /// The hashes of the secret and of replaced ones. Those may have
+    /// [ended](Access::end_of_old_secret).
+    pub fn hashes(&self) -> impl Iterator<Item = &TokenHash> {
+        [&self.hash].into_iter().chain(self.old_secrets.iter().map(|(hash, _)| hash))
+    }
+
+    /// Replaces the secret. No earlier one lasts beyond `old_ends_at`, or longer than it would have.
+    fn replace_secret(&mut self, hash: TokenHash, old_ends_at: u64) {
+        let replaced = std::mem::replace(&mut self.hash, hash);
+        self.old_secrets.insert(0, (replaced, end_or_never(self.token.ends_at)));
+        self.old_secrets.truncate(if old_ends_at == 0 { 0 } else { OLD_SECRETS });
+        for (_, end) in &mut self.old_secrets {
+            *end = old_ends_at.min(*end);
+        }
+    }
 }
 
 impl Access {
@@ -108,6 +139,13 @@ impl Access {
     /// The tokens, with their numbers.
     pub fn tokens(&self) -> impl Iterator<Item = (TokenId, &StoredToken)> {
         self.tokens.iter().map(|(number, known)| (*number, known))
+    }
+
+    /// When the replaced secret with this hash ends, in seconds since 1970. `None` for any other hash.
+    #[must_use]
+    pub fn end_of_old_secret(&self, hash: &TokenHash) -> Option<u64> {
+        let mut all = self.tokens.values().flat_map(|known| &known.old_secrets);
+        all.find(|(old, _)| old == hash).map(|(_, end)| *end)
     }
 
     /// Returns the mode and the tokens without their hashes: the reply to `tokens`.
@@ -173,7 +211,7 @@ impl Access {
         let mut others = self.lookup.rights.iter().filter(|(other, _)| **other != number);
         others.any(|(_, rights)| match rights {
             Rights::Grant(grant) => {
-                grant.role == Role::Writer || !grant.is_for_all_keys() && grant.role != Role::Reader
+                grant.role == Role::Writer || !grant.is_for_all_keys() && grant.role > Role::Writer
             }
             Rights::Roles(_) => true,
         })
@@ -246,6 +284,20 @@ impl Access {
             AccessOp::Create { token, hash } => self.create(index, by, token, hash)?,
             AccessOp::Revoke(name) => self.revoke(by, &name)?,
             AccessOp::Set(mode) => self.set(by, mode)?,
+            AccessOp::Grant { name, role, prefixes } => {
+                let known = self.managed_mut(by, &name)?;
+                let wider = known.token.grant.widened(role, &prefixes).map_err(bad)?;
+                may(by, &wider)?;
+                known.token.grant = wider;
+            }
+            AccessOp::Rotate { name, hash, old_ends_at, ends_at } => {
+                self.check_rotation(by, &name, &hash, ends_at)?;
+                let known = self.managed_mut(by, &name)?;
+                known.replace_secret(hash, old_ends_at);
+                if ends_at != 0 {
+                    known.token.ends_at = ends_at;
+                }
+            }
         }
         *self = std::mem::take(self).with_digest();
         Ok(())
@@ -259,9 +311,11 @@ impl Access {
         hash: TokenHash,
     ) -> Result<(), Failure> {
         may(by, &token.grant)?;
-        let known = StoredToken { token, hash };
+        let known = StoredToken::new(token, hash);
         let name = &known.token.name;
-        let same = self.tokens.values().find(|it| it.token.name == *name || it.hash == hash);
+        let is_same =
+            |it: &&StoredToken| it.token.name == *name || it.hashes().any(|it| *it == hash);
+        let same = self.tokens.values().find(is_same);
         if let Some(same) = same {
             let text = format!("a token \"{}\" already exists: revoke it first", same.token.name);
             return Err(bad(text));
@@ -274,20 +328,73 @@ impl Access {
     }
 
     fn revoke(&mut self, by: &Grant, name: &str) -> Result<(), Failure> {
-        let Some((number, known)) = self.tokens().find(|(_, known)| known.token.name == name)
-        else {
+        let number = self.managed(by, name)?;
+        self.require_other_admin(number, name)?;
+        self.tokens.remove(&number);
+        Ok(())
+    }
+
+    fn check_rotation(
+        &self,
+        by: &Grant,
+        name: &str,
+        hash: &TokenHash,
+        ends_at: u64,
+    ) -> Result<(), Failure> {
+        let number = self.managed(by, name)?;
+        if self.tokens.values().flat_map(StoredToken::hashes).any(|known| known == hash) {
+            return Err(bad("that secret is in use: make a new one".to_owned()));
+        }
+        if ends_at == 0 { Ok(()) } else { self.require_other_admin(number, name) }
+    }
+
+    /// Refuses a change by which the token `by` would give rights or a secret that outlast it. For a
+    /// new token, see [`WriteOp::gives_access_beyond`](super::WriteOp::gives_access_beyond).
+    pub(super) fn check_lifetime(&self, by: Option<TokenId>, op: &AccessOp) -> Result<(), Failure> {
+        let (name, new_end) = match op {
+            AccessOp::Grant { name, .. } => (name, 0),
+            AccessOp::Rotate { name, ends_at, .. } => (name, *ends_at),
+            AccessOp::Create { .. } | AccessOp::Revoke(_) | AccessOp::Set(_) => return Ok(()),
+        };
+        let own = by.and_then(|by| self.tokens.get(&by));
+        let Some((own, (_, changed))) = own.zip(self.named(name)) else { return Ok(()) };
+        let end = if new_end == 0 { changed.token.ends_at } else { new_end };
+        if end_or_never(end) <= end_or_never(own.token.ends_at) {
+            return Ok(());
+        }
+        let text = format!(
+            "token {:?} expires, so it may not give access that lasts longer than its own",
+            own.token.name
+        );
+        Err(Failure::new(ErrorCode::PermissionDenied, text))
+    }
+
+    fn named(&self, name: &str) -> Option<(TokenId, &StoredToken)> {
+        self.tokens().find(|(_, known)| known.token.name == name)
+    }
+
+    /// The number of the token with this name, if `by` may change it.
+    fn managed(&self, by: &Grant, name: &str) -> Result<TokenId, Failure> {
+        let Some((number, known)) = self.named(name) else {
             let text = format!("there is no token \"{name}\"");
             return Err(Failure::new(ErrorCode::NotFound, text));
         };
-        may(by, &known.token.grant)?;
-        if self.mode != Mode::Off && !self.has_admin(Some(number)) {
-            let text = format!(
-                "\"{name}\" is the last token that can manage all others: create another admin for all keys first"
-            );
-            return Err(bad(text));
+        may(by, &known.token.grant).map(|()| number)
+    }
+
+    fn managed_mut(&mut self, by: &Grant, name: &str) -> Result<&mut StoredToken, Failure> {
+        let number = self.managed(by, name)?;
+        Ok(self.tokens.get_mut(&number).expect("the token was just found"))
+    }
+
+    /// Refuses to end a token that the cluster cannot do without.
+    fn require_other_admin(&self, number: TokenId, name: &str) -> Result<(), Failure> {
+        if self.mode == Mode::Off || self.has_admin(Some(number)) {
+            return Ok(());
         }
-        self.tokens.remove(&number);
-        Ok(())
+        Err(bad(format!(
+            "\"{name}\" is the last token that can manage all others: create another admin for all keys first"
+        )))
     }
 
     fn set(&mut self, by: &Grant, mode: Mode) -> Result<(), Failure> {
@@ -318,7 +425,12 @@ pub(super) fn memory_of(change: &impl Serialize) -> u64 {
     encode(change).len() as u64 * MEMORY_BY_STORED
 }
 
-/// Checks that `by` may create or revoke `grant`: it must be an admin with at least those rights.
+/// A token's `ends_at` as a number that can be compared.
+fn end_or_never(ends_at: u64) -> u64 {
+    if ends_at == 0 { u64::MAX } else { ends_at }
+}
+
+/// Checks that `by` may create, change or revoke `grant`: it must be an admin with at least those rights.
 fn may(by: &Grant, grant: &Grant) -> Result<(), Failure> {
     if by.role == Role::Admin && by.includes(grant) {
         return Ok(());

@@ -8,7 +8,7 @@
 //! represented by its length and its own hash. All rows of one kind have the same length, so the
 //! encoding is unambiguous. The hash detects faults, not deliberate tampering.
 
-use quorate_protocol::types::{Membership, SessionId, StoreId, TokenId};
+use quorate_protocol::types::{LeaseId, Membership, SessionId, StoreId, TokenId};
 use quorate_protocol::wire::client::{Failure, KeyValue, OpResult, Success};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -28,6 +28,7 @@ mod kind {
     pub(super) const COPY: u64 = 9;
     pub(super) const CHANGE: u64 = 10;
     pub(super) const LIMITS: u64 = 11;
+    pub(super) const LEASE_OWNER: u64 = 12;
     pub(super) const EMPTY: u64 = 16;
     pub(super) const PUT: u64 = 17;
     pub(super) const APPEND: u64 = 18;
@@ -99,6 +100,11 @@ pub(super) fn owner(session: SessionId, token: Option<TokenId>) -> u64 {
 pub(super) fn lease(numbers: [u64; 3]) -> u64 {
     let [number, ttl_ms, deadline_ms] = numbers;
     row([kind::LEASE, number, ttl_ms, deadline_ms])
+}
+
+/// The token's part of a reserved lease's hash. Stored hashes need it to be 0 without a token.
+pub(super) fn lease_owner(lease: LeaseId, token: Option<TokenId>) -> u64 {
+    token.map_or(0, |token| row([kind::LEASE_OWNER, lease.get(), token.get()]))
 }
 
 /// The hash of a store's number. Stored hashes need it to be 0 for a store without a number,

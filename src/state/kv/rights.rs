@@ -1,7 +1,7 @@
 //! The rights that reads and writes need, whichever protocol they come from.
 
 use bytes::Bytes;
-use quorate_protocol::wire::client::rights::Need;
+use quorate_protocol::wire::client::rights::{Need, Rights};
 use quorate_protocol::wire::client::{AccessOp, KeyRange, Mode, Role};
 
 use super::copy::{CopyOp, CopyStep};
@@ -14,7 +14,7 @@ impl ReadOp {
     pub fn needs(&self) -> Vec<Need> {
         let need = match self {
             Self::Get(get) => Need::ReadKey(get.key.clone()),
-            Self::Range(range, _) => Need::Read(range.keys.clone()),
+            Self::Range(range, ..) => Need::Read(range.keys.clone()),
             Self::Select(selection) => Need::Read(selection.range.keys.clone()),
             // The reply must also pass `Grant::restrict`.
             Self::Lease(..) | Self::LeaseTime(_) => Need::Role(Role::Reader),
@@ -22,6 +22,19 @@ impl ReadOp {
             Self::Tokens => Need::Role(Role::Admin),
         };
         vec![need]
+    }
+
+    /// Leaves out of a range the keys that a caller with these rights may list, but not see.
+    pub fn confine(&mut self, rights: &Rights) {
+        match self {
+            Self::Range(range, _, listing) => *listing = rights.listing(&range.keys),
+            Self::Select(selection) => selection.listing = rights.listing(&selection.range.keys),
+            Self::Get(_)
+            | Self::Lease(..)
+            | Self::LeaseTime(_)
+            | Self::Leases(_)
+            | Self::Tokens => {}
+        }
     }
 }
 
@@ -41,7 +54,8 @@ impl WriteOp {
             return match &**op {
                 AccessOp::Create { token, .. } => token.ends_at == 0 || token.ends_at > end,
                 AccessOp::Set(mode) => *mode != Mode::Require,
-                AccessOp::Revoke(_) => false,
+                // The last two depend on the token's stored end, so the state machine checks them.
+                AccessOp::Revoke(_) | AccessOp::Grant { .. } | AccessOp::Rotate { .. } => false,
             };
         }
         // Users, their passwords and their roles never expire.

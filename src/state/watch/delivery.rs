@@ -224,16 +224,18 @@ impl Watches {
         // Changes that no watch wants may not be opened.
         let are_intact = LazyCell::new(|| history.check_events(changes, behind.is_some()));
         for group in groups {
-            // The watches of a group have the same keys, so only their filters can differ.
-            let mut last: Option<(Vec<EventKind>, Option<Selected>)> = None;
+            // The watches of a group have the same keys, so only their filters and listings can differ.
+            let mut last: Option<(Vec<EventKind>, _, Option<Selected>)> = None;
             for name in group {
                 let Some(watch) = self.watches.get(&name) else { continue };
                 if watch.next > revision || behind.is_some_and(|from| watch.next < from) {
                     continue;
                 }
-                last.take_if(|(filters, _)| *filters != watch.filters);
-                let select = || (watch.filters.clone(), encoder.select(watch));
-                let &mut (_, Some(selected)) = last.get_or_insert_with(select) else { continue };
+                last.take_if(|(filters, listing, _)| {
+                    *filters != watch.filters || *listing != watch.listing
+                });
+                let select = || (watch.filters.clone(), watch.listing, encoder.select(watch));
+                let &mut (.., Some(selected)) = last.get_or_insert_with(select) else { continue };
                 if self.is_full(name.0) {
                     self.pass_over(name, revision, out);
                 } else if !*are_intact {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_protocol::wire::client::Watched;
+use quorate_protocol::wire::client::{KeyRange, Watched};
 
 use super::interval_tree::{End, Range, Ranges};
 use super::{Group, WatchId};
@@ -40,6 +40,14 @@ impl Keys {
         match self {
             Keys::One(key) => (key.clone(), End::Before([key, &[0][..]].concat().into())),
             Keys::Range(range) => range.clone(),
+        }
+    }
+
+    /// Like [`Self::range`], in the protocol's form.
+    pub(super) fn key_range(&self) -> KeyRange {
+        match self.range() {
+            (start, End::Before(end)) => KeyRange::between(start, end),
+            (start, End::Open) => KeyRange::between(start, Bytes::new()),
         }
     }
 

@@ -34,12 +34,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_protocol::types::{Moment, StoreId};
+use quorate_protocol::wire::client::rights::Listing;
 use quorate_protocol::wire::client::{
     Begin, ErrorCode, EventKind, Failure, OpResult, Success, WatchOp,
 };
 
 use crate::fair_shares::{self, Shareholder, Shares};
-use crate::kv::{History, KeyChange};
+use crate::kv::{Access, History, KeyChange};
 use index::{Index, Keys};
 use notifications::LargeEvents;
 use progress::{Demand, LEAST_PROGRESS};
@@ -110,6 +111,8 @@ struct Watch {
     keys: Keys,
     /// The kinds of event to send. Empty means all kinds.
     filters: Vec<EventKind>,
+    /// If set, only the keys that it shows are sent.
+    listing: Option<Listing>,
     previous: Previous,
     /// The interval between progress reports, and the time of the next one.
     progress: Option<(Duration, Moment)>,
@@ -119,8 +122,9 @@ struct Watch {
 }
 
 impl Watch {
-    fn wants(&self, kind: EventKind) -> bool {
-        self.filters.is_empty() || self.filters.contains(&kind)
+    fn wants(&self, change: &KeyChange) -> bool {
+        (self.filters.is_empty() || self.filters.contains(&change.kind()))
+            && self.listing.is_none_or(|listing| listing.shows(change.key()))
     }
 }
 
@@ -292,7 +296,8 @@ impl Watches {
         let filters = watch.filters.clone();
         let previous = Previous::of(begin);
         let delivery = Delivery::Full;
-        self.watches.insert(name, Watch { keys, filters, previous, progress, next, delivery });
+        let watch = Watch { keys, filters, listing: None, previous, progress, next, delivery };
+        self.watches.insert(name, watch);
         let connection = self.connections.entry(name.0).or_default();
         connection.watches += 1;
         self.count += 1;
@@ -300,6 +305,16 @@ impl Watches {
         connection.full.insert(name.1);
         self.resume(name);
         Ok(Success::Watch { watch: name.1, revision: self.applied })
+    }
+
+    /// Hides from a new watch the keys that its connection's token may list, but not see.
+    fn confine(&mut self, name: WatchId, access: &Access) {
+        let token = self.connections.get(&name.0).and_then(|connection| connection.holder.token());
+        if let Some(rights) = token.and_then(|token| access.rights(token))
+            && let Some(watch) = self.watches.get_mut(&name)
+        {
+            watch.listing = rights.listing(&watch.keys.key_range());
+        }
     }
 
     fn refusal(&self, name: WatchId, next: u64, history: &History) -> Option<Failure> {

@@ -135,7 +135,7 @@ impl<'a> EventEncoder<'a> {
         let covered =
             from.take_while(|at| change(at).is_some_and(|it| watch.keys.contain(it.key())));
         let mut places: Vec<usize> =
-            covered.filter(|at| change(at).is_some_and(|it| watch.wants(it.kind()))).collect();
+            covered.filter(|at| change(at).is_some_and(|it| watch.wants(it))).collect();
         if places.is_empty() {
             return None;
         }

@@ -166,6 +166,7 @@ impl Publisher {
         }
         let mut out = Notices::default();
         self.watches.request(connection, id, &op, now, state.history(), &mut out);
+        self.watches.confine((connection, id), state.access());
         out
     }
 
@@ -178,12 +179,17 @@ impl Publisher {
         now: Moment,
         state: &mut StateMachine,
     ) -> Notices {
-        if let StreamOp::Begin(_, watch) = &mut op {
+        let mut begun = None;
+        if let StreamOp::Begin(id, watch) = &mut op {
+            begun = Some((connection, *id));
             watch.from_revision = self.first_revision(state, watch, true);
             self.open_history(watch.from_revision, state);
         }
         let mut out = Notices::default();
         self.watches.stream_request(connection, op, now, state.history(), &mut out);
+        if let Some(name) = begun {
+            self.watches.confine(name, state.access());
+        }
         out
     }
 

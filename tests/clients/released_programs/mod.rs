@@ -419,7 +419,7 @@ async fn tokens_and_unknown_outcomes() {
     let Tokens { mode, mut tokens } = root.tokens().await.unwrap();
     let (Mode::Off | Mode::Accept | Mode::Require) = mode;
     let Token { name, grant: Grant { role, prefixes }, ends_at } = tokens.remove(0);
-    let (Role::Reader | Role::Writer | Role::Operator | Role::Admin) = role;
+    assert!(matches!(role, Role::Reader | Role::Writer | Role::Operator | Role::Admin));
     assert!(mode == Mode::Require && name == "root" && prefixes.is_empty() && ends_at == 0);
     let builder = Client::builder().endpoints(cluster.endpoints()).ca("missing.pem");
     assert!(builder.certificate("missing.pem", "missing.key").start().is_err());

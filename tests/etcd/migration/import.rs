@@ -42,7 +42,7 @@ fn a_token_for_some_keys_still_imports_and_hears_that_the_revision_stays() {
     let token = cluster.dir.path().join("token");
     std::fs::write(&token, cluster.quorate(&["auth", "init"]).success()).unwrap();
     let with = ["--token-file", token.to_str().unwrap()];
-    let create = ["token", "create", "app", "--role", "writer", "--prefix", "a"];
+    let create = ["token", "create", "app", "--role", "writer", "--partial-prefix", "a"];
     std::fs::write(&token, cluster.quorate(&[&create[..], &with].concat()).success()).unwrap();
     let import = cluster.command(&["import", with[0], with[1]]);
     let finished = run_with_input(import, export(900).as_bytes());

@@ -134,6 +134,7 @@ const TABLE: &[(Values, Call, &[Protocol])] = &[
 /// The operations whose answers do not grow with what clients store.
 const SHORT_OPERATIONS: &str = "hello ping bye append increment compact status members unwatch
     lease_grant lease_keep_alive lease_revoke lease_end_when_empty token_create token_revoke access
+    token_grant token_rotate
     add_member promote_member remove_member move_member transfer_leadership snapshot";
 
 /// The same for etcd's calls, by service and method. Locks and campaigns return one key.

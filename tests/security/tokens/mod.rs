@@ -1,5 +1,6 @@
 //! Access control on a running cluster: on the command line, over websockets and over HTTP.
 
+mod jobs;
 mod scopes;
 mod shares;
 
@@ -374,7 +375,7 @@ async fn roles_are_what_their_documentation_says() {
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_watch_with_a_token_goes_on_when_each_node_was_restarted() {
     let mut guarded = Guarded::start(3, "").await;
-    let secret = guarded.create(&["sees", "--role", "reader", "--prefix", "a"]);
+    let secret = guarded.create(&["sees", "--role", "reader", "--partial-prefix", "a"]);
     let client = guarded.client(&secret).await;
     let mut watching = client.watch(Watch::of(Watched::Prefix("a".into()))).await.unwrap();
     for id in guarded.cluster.ids() {

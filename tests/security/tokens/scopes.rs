@@ -9,7 +9,7 @@ use super::*;
 
 impl Guarded {
     /// Runs a command with the token in the file `NAME.token`, or without one if `name` is empty.
-    fn run_as(&self, name: &str, line: &str) -> Finished {
+    pub(super) fn run_as(&self, name: &str, line: &str) -> Finished {
         let mut command = command(&self.cluster, &split(line));
         if !name.is_empty() {
             command.env("QUORATE_TOKEN_FILE", format!("{name}.token"));
@@ -18,7 +18,7 @@ impl Guarded {
     }
 
     /// Creates a token, and its file for [`Self::run_as`].
-    fn issue(&self, name: &str, flags: &str) -> String {
+    pub(super) fn issue(&self, name: &str, flags: &str) -> String {
         self.run_as("root", &format!("token create {name} {flags} --out {name}.token")).success();
         let file = self.cluster.dir.path().join(format!("{name}.token"));
         std::fs::read_to_string(file).unwrap().trim().to_owned()
@@ -162,7 +162,7 @@ async fn a_token_for_one_queue_lock_or_election_gets_no_neighbour() {
         assert_eq!(done, [exit == 0; 4], "{name}");
     }
     let hinted = guarded.run_as("root", "token create wide --role writer --prefix queue/mail");
-    assert!(hinted.err.contains("alone: --queue mail"), "{hinted:?}");
+    assert!(hinted.code == Some(2) && hinted.err.contains("alone: --queue mail"), "{hinted:?}");
     assert_eq!(guarded.run_as("root", "token create none --role writer --queue=").code, Some(2));
 }
 

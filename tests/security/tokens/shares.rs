@@ -22,8 +22,8 @@ struct Tenants {
 impl Tenants {
     async fn start(size: u64, more: &str) -> Self {
         let guarded = Guarded::start(size, &format!("{more}\n{LASTING}")).await;
-        let [leaky, calm] =
-            ["leaky", "calm"].map(|it| guarded.create(&[it, "--role", "writer", "--prefix", it]));
+        let [leaky, calm] = ["leaky", "calm"]
+            .map(|it| guarded.create(&[it, "--role", "writer", "--partial-prefix", it]));
         Self { guarded, leaky, calm }
     }
 

@@ -7,7 +7,10 @@ use quorate_net::tls::certificate::day;
 use quorate_tools::text::{escape, shell_word};
 use serde_json::{Value, json};
 
-use crate::cli::args::{AuthCommand, Common, CreateArgs, Escapes, TokenCommand};
+use crate::cli::args::{
+    AuthCommand, Common, CreateArgs, Escapes, TokenCommand, TokenGrantArgs, TokenKeys,
+    TokenRotateArgs,
+};
 use crate::cli::shared::connect::{builder, key, short_lived};
 use crate::cli::shared::output::{Failed, exit, hint, insert_bytes, print_line, print_list, warn};
 use crate::cli::shared::stderr::say;
@@ -78,10 +81,16 @@ pub async fn token(common: &Common, command: &TokenCommand) -> Result<(), Failed
     let client = short_lived::with_session(common).await?;
     match command {
         TokenCommand::Create(args) => create(common, &client, args).await,
-        TokenCommand::Revoke { name } if quorate_net::secrets::kind_in(name).is_some() => {
+        TokenCommand::Revoke { name }
+        | TokenCommand::Grant(TokenGrantArgs { name, .. })
+        | TokenCommand::Rotate(TokenRotateArgs { name, .. })
+            if quorate_net::secrets::kind_in(name).is_some() =>
+        {
             let text = "give the token's name, not a secret: `quorate token list` shows the names";
             Err(Failed::new(exit::NO, "not_found", text))
         }
+        TokenCommand::Grant(args) => grant(common, &client, args).await,
+        TokenCommand::Rotate(args) => rotate(common, &client, args).await,
         TokenCommand::Revoke { name } => Ok(client.revoke_token(name).await?),
         TokenCommand::List => {
             let tokens = client.tokens().await?.tokens;
@@ -91,38 +100,65 @@ pub async fn token(common: &Common, command: &TokenCommand) -> Result<(), Failed
 }
 
 async fn create(common: &Common, client: &Client, args: &CreateArgs) -> Result<(), Failed> {
-    let prefixes = [prefixes(&args.prefix, &args.escapes)?, resources(args)?].concat();
-    if prefixes.len() > Token::PREFIXES {
-        let most = Token::PREFIXES;
-        return Err(Failed::usage(format!(
-            "a token has at most {most} prefixes, queues, locks and elections"
-        )));
+    let grant = Grant { role: args.role, prefixes: entries(common, &args.keys)? };
+    grant.validate().map_err(Failed::usage)?;
+    let ends_at = end_of(args.ttl)?;
+    let out = TokenDestination::open(common, args.out.as_deref())?;
+    let secret = client.create_token(&args.name, grant, ends_at).await?;
+    out.write(&args.name, &secret)
+}
+
+async fn grant(common: &Common, client: &Client, args: &TokenGrantArgs) -> Result<(), Failed> {
+    let prefixes = entries(common, &args.keys)?;
+    if args.role.is_none() && prefixes.is_empty() {
+        let text = "name what to add: --prefix, --queue, --lock, --election or --role";
+        return Err(Failed::usage(text));
     }
-    for prefix in &args.prefix {
+    Ok(client.grant_to_token(&args.name, args.role, prefixes).await?)
+}
+
+async fn rotate(common: &Common, client: &Client, args: &TokenRotateArgs) -> Result<(), Failed> {
+    let (overlap, ends_at) = (Duration::from_millis(args.overlap), end_of(args.ttl)?);
+    let out = TokenDestination::open(common, args.out.as_deref())?;
+    let secret = client.rotate_token(&args.name, overlap, ends_at).await?;
+    out.write(&args.name, &secret)?;
+    let text = "the old secret ends after --overlap, by default in an hour: give the new one to \
+                all programs before that";
+    hint(common, (!overlap.is_zero()).then(|| text.to_owned()));
+    Ok(())
+}
+
+/// The time at which a `--ttl` from now is over.
+fn end_of(ttl_ms: Option<u64>) -> Result<Option<SystemTime>, Failed> {
+    let end = |ttl| {
+        let end = SystemTime::now().checked_add(Duration::from_millis(ttl));
+        end.ok_or_else(|| Failed::usage("--ttl is longer than the clock can represent"))
+    };
+    ttl_ms.map(end).transpose()
+}
+
+/// The entries of a grant for all flags that name keys.
+fn entries(common: &Common, args: &TokenKeys) -> Result<Vec<Bytes>, Failed> {
+    let whole = prefixes(&args.prefix, &args.escapes)?;
+    let is_partial =
+        |prefix: &[u8]| String::from_utf8_lossy(prefix).ends_with(char::is_alphanumeric);
+    if let Some((word, _)) = args.prefix.iter().zip(&whole).find(|(_, it)| is_partial(it)) {
+        return Err(Failed::usage(neighbours(word)));
+    }
+    for prefix in args.prefix.iter().chain(&args.partial_prefix) {
         if let Some(doubt) = doubt(prefix) {
             let text = format!(
                 "--prefix {prefix}: {doubt}, so the token covers only keys that begin with \
                  exactly these characters"
             );
             warn(common.json(), &text);
-        } else {
-            hint(common, neighbours(prefix));
         }
     }
-    let grant = Grant { role: args.role, prefixes };
-    let end = args.ttl.map(|ttl| SystemTime::now().checked_add(Duration::from_millis(ttl)));
-    let ends_at = match end {
-        Some(None) => return Err(Failed::usage("--ttl is longer than the clock can represent")),
-        Some(end) => end,
-        None => None,
-    };
-    let out = TokenDestination::open(common, args.out.as_deref())?;
-    let secret = client.create_token(&args.name, grant, ends_at).await?;
-    out.write(&args.name, &secret)
+    Ok([whole, prefixes(&args.partial_prefix, &args.escapes)?, resources(args)?].concat())
 }
 
 /// The entries of a grant for `--queue`, `--lock` and `--election`.
-fn resources(args: &CreateArgs) -> Result<Vec<Bytes>, Failed> {
+fn resources(args: &TokenKeys) -> Result<Vec<Bytes>, Failed> {
     let kinds = [
         (ResourceKind::Queue, &args.queue),
         (ResourceKind::Lock, &args.lock),
@@ -139,11 +175,8 @@ fn resources(args: &CreateArgs) -> Result<Vec<Bytes>, Failed> {
     named.map(entry).collect()
 }
 
-/// Says what else a prefix covers, if it ends within a name.
-fn neighbours(prefix: &str) -> Option<String> {
-    if !prefix.ends_with(char::is_alphanumeric) {
-        return None;
-    }
+/// Says what else a prefix would cover that ends within a name, and what to write instead.
+fn neighbours(prefix: &str) -> String {
     let instead = match prefix.split_once('/') {
         Some((kind @ ("queue" | "lock" | "election"), name)) => {
             format!("For that {kind} alone: --{kind} {}", shell_word(name))
@@ -152,10 +185,11 @@ fn neighbours(prefix: &str) -> Option<String> {
             format!("For the keys below it alone: --prefix {}", shell_word(&format!("{prefix}/")))
         }
     };
-    let prefix = escape(prefix.as_bytes());
-    Some(format!(
-        "--prefix {prefix} ends within a name, so it also covers {prefix}-other. {instead}"
-    ))
+    let (word, prefix) = (shell_word(prefix), escape(prefix.as_bytes()));
+    format!(
+        "--prefix {prefix} ends within a name, so it would also cover {prefix}-other. {instead}. \
+         For all keys that begin like this: --partial-prefix {word}"
+    )
 }
 
 /// Describes a character in a prefix that is taken literally but is probably a mistake.
@@ -202,7 +236,8 @@ fn in_words(token: &Token) -> String {
         None => escape(prefix),
     };
     let keys: Vec<String> = prefixes.iter().map(entry).collect();
-    let keys = if keys.is_empty() { "all keys".to_owned() } else { keys.join(" ") };
+    let whole = if token.grant.is_for_all_keys() { "all keys" } else { "no keys" };
+    let keys = if keys.is_empty() { whole.to_owned() } else { keys.join(" ") };
     let end = if *ends_at == 0 { String::new() } else { format!("  until {}", day(*ends_at)) };
     format!("{}  {}  {keys}{end}", escape(name.as_bytes()), role.as_str())
 }

@@ -4,18 +4,25 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::KeyRange;
-use super::rights::Resource;
+use super::rights::{Listing, Resource};
 
 /// The SHA-256 of a token. The cluster never stores the token itself.
 pub type TokenHash = [u8; 32];
 
-/// A token's role. Each role includes the rights of those listed before it. This type is part of
-/// the log format.
+/// A token's role. Each role includes the rights of those listed before it, except that a writer
+/// takes no backups. This type is part of the log format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
 pub enum Role {
+    /// Sees the status, the members, the metrics and the alarms, and no key.
+    #[serde(rename = "m")]
+    Monitor,
     /// Reads and watches keys.
     #[serde(rename = "r")]
     Reader,
+    /// Reads all keys, and takes backups.
+    #[serde(rename = "b")]
+    Backup,
     /// Also writes keys.
     #[serde(rename = "w")]
     Writer,
@@ -32,9 +39,9 @@ pub enum Role {
 pub struct Grant {
     /// The role, which decides the allowed operations.
     pub role: Role,
-    /// The token may use only keys with one of these prefixes. An empty list means all keys. An
-    /// entry from [`ResourceKind::only`](super::rights::ResourceKind::only) stands for one queue,
-    /// lock or election.
+    /// The token may use only keys with one of these prefixes. An empty list means all keys, if the
+    /// role reads keys. An entry from [`ResourceKind::only`](super::rights::ResourceKind::only)
+    /// stands for one queue, lock or election.
     pub prefixes: Vec<Bytes>,
 }
 
@@ -82,6 +89,28 @@ pub enum AccessOp {
     /// `access`: sets the access mode.
     #[serde(rename = "m")]
     Set(Mode),
+    /// `token_grant`: adds to a token's rights.
+    #[serde(rename = "g")]
+    Grant {
+        /// The token's name.
+        name: String,
+        /// Its new role, which must include the old one; `None` keeps that.
+        role: Option<Role>,
+        /// The entries to add to [`Grant::prefixes`].
+        prefixes: Vec<Bytes>,
+    },
+    /// `token_rotate`: gives a token a new secret.
+    #[serde(rename = "n")]
+    Rotate {
+        /// The token's name.
+        name: String,
+        /// The hash of the new secret.
+        hash: TokenHash,
+        /// When all earlier secrets end at the latest, in seconds since 1970; 0 for at once.
+        old_ends_at: u64,
+        /// The token's new [`Token::ends_at`]; 0 keeps the old one.
+        ends_at: u64,
+    },
 }
 
 /// The reply to `tokens`.
@@ -111,13 +140,28 @@ impl Token {
 
 impl Role {
     /// All variants.
-    pub const ALL: [Self; 4] = [Self::Reader, Self::Writer, Self::Operator, Self::Admin];
+    pub const ALL: [Self; 6] =
+        [Self::Monitor, Self::Reader, Self::Backup, Self::Writer, Self::Operator, Self::Admin];
+
+    /// Whether this role allows everything that `other` allows.
+    #[must_use]
+    pub fn includes(self, other: Self) -> bool {
+        self >= other && (self, other) != (Self::Writer, Self::Backup)
+    }
+
+    /// Whether a token with this role can be limited to some keys.
+    #[must_use]
+    pub fn takes_prefixes(self) -> bool {
+        !matches!(self, Self::Monitor | Self::Backup)
+    }
 
     /// The name used on the wire.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
+            Self::Monitor => "monitor",
             Self::Reader => "reader",
+            Self::Backup => "backup",
             Self::Writer => "writer",
             Self::Operator => "operator",
             Self::Admin => "admin",
@@ -168,7 +212,7 @@ impl Grant {
     /// Whether the grant covers all keys.
     #[must_use]
     pub fn is_for_all_keys(&self) -> bool {
-        self.prefixes.is_empty()
+        self.prefixes.is_empty() && self.role != Role::Monitor
     }
 
     /// Whether the grant covers a whole range. The range must be within a single prefix.
@@ -192,16 +236,71 @@ impl Grant {
         self.prefixes.iter().filter_map(|prefix| Resource::parse(prefix))
     }
 
+    /// What the holder sees of a range that it may read only because it lists a queue, lock or
+    /// election. `None` for any other range.
+    #[must_use]
+    pub fn listing(&self, keys: &KeyRange) -> Option<Listing> {
+        let resource = self.resources().find(|resource| resource.is_listed_by(keys))?;
+        (!self.has(keys)).then(|| resource.listing())
+    }
+
     /// Whether this grant allows everything that `other` allows.
     #[must_use]
     pub fn includes(&self, other: &Self) -> bool {
+        self.role.includes(other.role) && self.has_keys_of(other)
+    }
+
+    /// Whether this grant covers all that `other` covers, whatever their roles. A monitor counts as
+    /// covering the whole cluster, so that no admin of some keys manages it.
+    #[must_use]
+    pub fn has_keys_of(&self, other: &Self) -> bool {
         let is_within = |prefix: &Bytes| {
             let start = Resource::parse(prefix).map_or(&prefix[..], |it| it.common_prefix());
             self.prefixes.iter().any(|own| own == prefix || start.starts_with(own))
         };
-        let all = self.is_for_all_keys();
-        self.role >= other.role
-            && (all || !other.is_for_all_keys() && other.prefixes.iter().all(is_within))
+        self.prefixes.is_empty()
+            || !other.prefixes.is_empty() && other.prefixes.iter().all(is_within)
+    }
+
+    /// Checks that a token can have this grant.
+    ///
+    /// # Errors
+    /// The reason, in words.
+    pub fn validate(&self) -> Result<(), String> {
+        if !self.role.takes_prefixes() && !self.prefixes.is_empty() {
+            let role = self.role.as_str();
+            return Err(format!("the role {role} takes no prefix, queue, lock or election"));
+        }
+        if self.prefixes.len() > Token::PREFIXES {
+            let most = Token::PREFIXES;
+            return Err(format!(
+                "a token has at most {most} prefixes, queues, locks and elections"
+            ));
+        }
+        Ok(())
+    }
+
+    /// This grant with a higher role and more prefixes; see [`AccessOp::Grant`].
+    ///
+    /// # Errors
+    /// The reason, if the result would lack a right that this grant has, or is not valid.
+    pub fn widened(&self, role: Option<Role>, prefixes: &[Bytes]) -> Result<Self, String> {
+        let mut wider = Self { role: role.unwrap_or(self.role), prefixes: self.prefixes.clone() };
+        if !wider.role.includes(self.role) {
+            let (old, new) = (self.role.as_str(), wider.role.as_str());
+            return Err(format!(
+                "rights can only be added, and the role {new} lacks some of {old}"
+            ));
+        }
+        if self.is_for_all_keys() && !prefixes.is_empty() {
+            return Err("rights can only be added, and the token covers all keys".to_owned());
+        }
+        for prefix in prefixes {
+            if !wider.prefixes.contains(prefix) {
+                wider.prefixes.push(prefix.clone());
+            }
+        }
+        wider.validate().map(|()| wider)
     }
 }
 

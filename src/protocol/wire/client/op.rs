@@ -90,6 +90,8 @@ names! {
     Op::Tokens => "tokens",
     Op::Access(AccessOp::Create { .. }) => "token_create",
     Op::Access(AccessOp::Revoke(_)) => "token_revoke",
+    Op::Access(AccessOp::Grant { .. }) => "token_grant",
+    Op::Access(AccessOp::Rotate { .. }) => "token_rotate",
     Op::Access(AccessOp::Set(_)) => "access",
     Op::Watch(WatchOp::Begin(_)) => "watch",
     Op::Watch(WatchOp::End(_)) => "unwatch",

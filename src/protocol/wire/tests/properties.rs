@@ -104,7 +104,8 @@ fn token() -> impl Strategy<Value = Token> {
     let role = prop::sample::select(Role::ALL.to_vec());
     let prefixes = prop::collection::vec(prop::collection::vec(any::<u8>(), 1..9), 0..4);
     ("[a-zé]{1,9}", role, prefixes, any::<u64>()).prop_map(|(name, role, prefixes, ends_at)| {
-        let prefixes = prefixes.into_iter().map(Bytes::from).collect();
+        let prefixes = prefixes.into_iter().filter(|_| role.takes_prefixes());
+        let prefixes = prefixes.map(Bytes::from).collect();
         Token { name, grant: Grant { role, prefixes }, ends_at }
     })
 }
@@ -113,6 +114,17 @@ fn access() -> impl Strategy<Value = AccessOp> {
     prop_oneof![
         (token(), any::<[u8; 32]>()).prop_map(|(token, hash)| AccessOp::Create { token, hash }),
         "[a-zé]{1,9}".prop_map(AccessOp::Revoke),
+        (token(), any::<bool>()).prop_map(|(Token { name, grant, .. }, has_role)| {
+            AccessOp::Grant { name, role: has_role.then_some(grant.role), prefixes: grant.prefixes }
+        }),
+        ("[a-zé]{1,9}", any::<[u8; 32]>(), 0..3_u64, 0..3_u64).prop_map(
+            |(name, hash, old_ends_at, ends_at)| AccessOp::Rotate {
+                name,
+                hash,
+                old_ends_at,
+                ends_at
+            }
+        ),
         prop::sample::select(Mode::ALL.to_vec()).prop_map(AccessOp::Set),
     ]
 }

@@ -16,7 +16,7 @@ let rights;
 const part = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
 
 export const knownRights = () => rights;
-export const mayWrite = () => rights?.role !== "reader";
+export const mayWrite = () => !["monitor", "reader", "backup"].includes(rights?.role ?? "");
 /** Whatever affects the whole cluster needs rights to all keys. */
 export const mayOperate = () => ["operator", "admin"].includes(rights?.role ?? "") && !isLimited();
 /** Whether the token covers only some keys. */

@@ -98,7 +98,7 @@ impl Server<'_> {
                 self.query(node, session, ConnectionRead { conn, id, op: ReadOp::Get(get) });
             }
             Op::Range(range) => {
-                let op = ReadOp::Range(Box::new(range), PAGE);
+                let op = ReadOp::Range(Box::new(range), PAGE, None);
                 self.query(node, session, ConnectionRead { conn, id, op });
             }
             Op::Lease(LeaseOp::KeepAlive(lease)) => self.renew_if_own(node, conn, id, lease),

@@ -83,6 +83,7 @@ pub enum Command {
         /// The approximate size limit in bytes; 0 keeps no history.
         bytes: u64,
         /// Whether the history stores and weighs an append without the bytes of the old value.
+        /// It also turns on the other rules of level 6; see `Executor::confine`.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         stores_prefixes: bool,
     },

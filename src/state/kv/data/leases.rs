@@ -70,6 +70,8 @@ pub(in crate::kv) struct Leases {
     grants: u64,
     /// The token of the current write, which owns the leases that it grants.
     pub(in crate::kv) caller: Option<TokenId>,
+    /// Whether the current write reserves them; see [`Leases::reserved_for`].
+    pub(in crate::kv) reserves: bool,
     /// How many leases each token has.
     pub(in crate::kv) shares: Shares,
 }
@@ -84,9 +86,11 @@ pub(super) struct LeaseState {
     keys: u64,
     /// See [`Leases::end_when_empty`]. Stored hashes leave it out, so it must stay unhashed.
     ends_when_empty: bool,
-    /// The token that granted it. One replica's stored lease may lack it, so it must stay unhashed,
-    /// and no entry's outcome may depend on it.
+    /// The token that granted it. Unless the lease is reserved, one replica's stored lease may lack
+    /// it. It must then stay unhashed, and no entry's outcome may depend on it.
     owner: Option<TokenId>,
+    /// See [`Leases::reserved_for`].
+    is_reserved: bool,
     /// The period of the lease's last change; see [`Changes`].
     period: u64,
     /// The sequence number of its grant; 0 if it was loaded. Not stored, and only used for sorting.
@@ -96,7 +100,8 @@ pub(super) struct LeaseState {
 impl LeaseState {
     fn tally(&self, number: LeaseId) -> Tally {
         let hash = digest::lease([number.get(), self.ttl_ms, self.deadline_ms]);
-        Tally { hash, bytes: LEASE_BYTES }
+        let owner = digest::lease_owner(number, self.owner.filter(|_| self.is_reserved));
+        Tally { hash: hash.wrapping_add(owner), bytes: LEASE_BYTES }
     }
 
     /// Sets the deadline, and updates the tally of all leases, whose hash covers it.
@@ -107,9 +112,9 @@ impl LeaseState {
     }
 
     fn encode(&self) -> Bytes {
-        let Self { ttl_ms, deadline_ms, ends_when_empty, owner, .. } = *self;
-        LeaseRecord { ttl_ms, deadline_ms, ends_when_empty, owner: TokenId::or_zero(owner) }
-            .encode()
+        let Self { ttl_ms, deadline_ms, ends_when_empty, owner, is_reserved, .. } = *self;
+        let owner = TokenId::or_zero(owner);
+        LeaseRecord { ttl_ms, deadline_ms, ends_when_empty, owner, is_reserved }.encode()
     }
 }
 
@@ -144,7 +149,7 @@ impl Leases {
 
     /// Loads a lease from its stored record. Its keys must already be loaded.
     pub(in crate::kv) fn insert(&mut self, number: LeaseId, record: &LeaseRecord) {
-        let LeaseRecord { ttl_ms, deadline_ms, ends_when_empty, owner } = *record;
+        let LeaseRecord { ttl_ms, deadline_ms, ends_when_empty, owner, is_reserved } = *record;
         let owner = TokenId::new(owner);
         let keys = self.keys_of(number).count() as u64;
         let lease = LeaseState {
@@ -154,6 +159,7 @@ impl Leases {
             keys,
             ends_when_empty,
             owner,
+            is_reserved,
             period: 0,
             serial: 0,
         };
@@ -191,6 +197,7 @@ impl Leases {
             keys: self.keys_of(number).count() as u64,
             ends_when_empty: false,
             owner: self.caller,
+            is_reserved: self.reserves,
             period,
         };
         self.tally.add(lease.tally(number));
@@ -234,6 +241,11 @@ impl Leases {
 
     pub(in crate::kv) fn owner(&self, number: LeaseId) -> Option<TokenId> {
         self.map.get(&number)?.owner
+    }
+
+    /// The token that granted a lease, if the lease is reserved and has no keys that protect it.
+    pub(in crate::kv) fn reserved_for(&self, number: LeaseId) -> Option<TokenId> {
+        self.map.get(&number).filter(|lease| lease.is_reserved && lease.keys == 0)?.owner
     }
 
     /// Restarts the time to live of these leases at the next clock advance. Leases that no longer

@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 
 use bytes::Bytes;
 use quorate_protocol::types::{Index, LeaseId};
-use quorate_protocol::wire::client::{ErrorCode, Failure, KeyRange, OpResult, Success};
+use quorate_protocol::wire::client::{ErrorCode, Failure, Grant, KeyRange, OpResult, Success};
 
 use super::command::write::WriteOp;
 use super::copy::{CopyState, Stage, Version, takes_no_writes};
@@ -56,6 +56,8 @@ pub(super) struct Data {
     /// The first mismatch between memory and its hashes that a write has found.
     damage: OnceLock<Mismatch>,
     work: Work,
+    /// The grant of the current transaction, if it names a queue, lock or election.
+    pub(super) confined_to: Option<Grant>,
 }
 
 impl Default for Data {
@@ -71,6 +73,7 @@ impl Default for Data {
             copy: None,
             damage,
             work: Work::default(),
+            confined_to: None,
         }
     }
 }
@@ -120,6 +123,11 @@ impl Data {
 
     pub(super) fn ranges(&self) -> Ranges<'_> {
         Ranges::new(&self.map)
+    }
+
+    /// What the current transaction sees of `keys`.
+    pub(super) fn ranges_for(&self, keys: &KeyRange) -> Ranges<'_> {
+        self.ranges().only(self.confined_to.as_ref().and_then(|grant| grant.listing(keys)))
     }
 
     pub(super) fn checks(&self) -> HashChecks<'_> {

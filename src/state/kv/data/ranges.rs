@@ -3,6 +3,7 @@
 use std::ops::Bound;
 
 use bytes::Bytes;
+use quorate_protocol::wire::client::rights::Listing;
 use quorate_protocol::wire::client::{ErrorCode, Failure, KeyRange, KeyValue};
 
 use super::reply_size::{ENTRY_BYTES, answer_too_large, entry_bytes};
@@ -110,11 +111,17 @@ impl PageBuilder {
 #[derive(Clone, Copy)]
 pub(in crate::kv) struct Ranges<'a> {
     map: &'a KeyMap<Item>,
+    listing: Option<Listing>,
 }
 
 impl<'a> Ranges<'a> {
     pub(in crate::kv) fn new(map: &'a KeyMap<Item>) -> Self {
-        Self { map }
+        Self { map, listing: None }
+    }
+
+    /// These ranges, with only the keys that a listing shows.
+    pub(in crate::kv) fn only(self, listing: Option<Listing>) -> Self {
+        Self { listing, ..self }
     }
 
     /// Reads a page of a range, and counts up to `counted` keys beyond it.
@@ -133,8 +140,10 @@ impl<'a> Ranges<'a> {
         let start = &scan.keys.start()[..];
         let end = scan.keys.end();
         let end = end.as_deref();
-        let count =
-            |most: usize| self.map.slots_between(start, end).take(most).fold(0, |sum, _| sum + 1);
+        let count = |most: usize| match self.listing {
+            None => self.map.slots_between(start, end).take(most).fold(0, |sum, _| sum + 1),
+            Some(_) => self.between(start, end, false).take(most).count() as u64,
+        };
         if scan.count_only {
             return Scanned { count: count(counted), ..Scanned::default() };
         }
@@ -170,11 +179,14 @@ impl<'a> Ranges<'a> {
         end: Option<&'a [u8]>,
         reverse: bool,
     ) -> Box<dyn Iterator<Item = (&'a SmallBytes, &'a Item)> + 'a> {
-        if reverse {
-            return Box::new(self.map.backwards(start, end));
-        }
-        let found = self.map.from(Bound::Included(start), |item| item.hash);
-        Box::new(found.take_while(move |(key, _)| is_before(key, end)))
+        let all: Box<dyn Iterator<Item = (&'a SmallBytes, &'a Item)> + 'a> = if reverse {
+            Box::new(self.map.backwards(start, end))
+        } else {
+            let found = self.map.from(Bound::Included(start), |item| item.hash);
+            Box::new(found.take_while(move |(key, _)| is_before(key, end)))
+        };
+        let Some(listing) = self.listing else { return all };
+        Box::new(all.filter(move |(key, _)| listing.shows(key)))
     }
 
     /// Collects the entries of a range. Fails if they exceed `room` bytes.

@@ -51,13 +51,13 @@ impl<'a> Authorizer<'a> {
         if is_checked_when_applied(op) || !self.access.is_token(token) {
             rights.check(&format!("#{token}"), || op.needs())?;
         }
-        if rights.is_for_all_keys() { Ok(()) } else { self.owns_leases(rights, op) }
+        if rights.is_for_all_keys() { Ok(()) } else { self.owns_leases(token, rights, op) }
     }
 
     /// Checks that `rights` cover all keys of the leases that `op` uses. Otherwise a client could
     /// delete another client's keys by revoking their lease, or keep the owner from revoking it by
     /// attaching a key.
-    fn owns_leases(&self, rights: &Rights, op: &WriteOp) -> Result<(), Failure> {
+    fn owns_leases(&self, token: TokenId, rights: &Rights, op: &WriteOp) -> Result<(), Failure> {
         match op {
             WriteOp::Put { lease, .. }
             | WriteOp::Update { lease: Some(lease), .. }
@@ -71,13 +71,13 @@ impl<'a> Authorizer<'a> {
                     }
                 };
                 if is_own {
-                    return Ok(());
+                    return self.may_take(token, rights, lease);
                 }
                 let text = format!("lease {lease} has keys that your token does not cover");
                 Err(Failure::new(ErrorCode::PermissionDenied, text))
             }
             WriteOp::Transaction(transaction) => {
-                transaction.writes().try_for_each(|op| self.owns_leases(rights, op))
+                transaction.writes().try_for_each(|op| self.owns_leases(token, rights, op))
             }
             WriteOp::Update { lease: None, .. }
             | WriteOp::Append { .. }
@@ -92,6 +92,25 @@ impl<'a> Authorizer<'a> {
             | WriteOp::SetQuota { .. }
             | WriteOp::Compact { .. } => Ok(()),
         }
+    }
+
+    /// Checks the right to a lease without keys. It counts as having all keys of the token that
+    /// granted it, so a token that replaces that one can go on with it.
+    fn may_take(&self, token: TokenId, rights: &Rights, lease: LeaseId) -> Result<(), Failure> {
+        let owner = self.leases.reserved_for(lease).filter(|owner| *owner != token);
+        let Some(owner) = owner else { return Ok(()) };
+        let is_allowed = match (rights, self.access.rights(owner)) {
+            (_, None) => true,
+            (Rights::Grant(own), Some(Rights::Grant(other))) => own.has_keys_of(other),
+            (Rights::Grant(_), Some(Rights::Roles(_))) => false,
+            // etcd's users share their empty leases, as in etcd.
+            (Rights::Roles(_), Some(_)) => !self.access.is_token(owner),
+        };
+        if is_allowed {
+            return Ok(());
+        }
+        let text = format!("lease {lease} belongs to another token: grant one of your own");
+        Err(Failure::new(ErrorCode::PermissionDenied, text))
     }
 
     /// Checks that a client without a token may run the command.
@@ -151,6 +170,7 @@ fn is_checked_when_applied(op: &WriteOp) -> bool {
         WriteOp::Access(access) => match &**access {
             AccessOp::Create { token, .. } => token.grant.resources().next().is_some(),
             AccessOp::Revoke(_) | AccessOp::Set(_) => false,
+            AccessOp::Grant { .. } | AccessOp::Rotate { .. } => true,
         },
         WriteOp::Transaction(transaction) => {
             let mut steps = transaction.success.iter().chain(&transaction.failure);

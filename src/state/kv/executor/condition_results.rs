@@ -55,7 +55,7 @@ impl ConditionResults {
         let RangeCompare { keys, relation, target } = compare;
         data.checks().check_range(keys, usize::MAX);
         let end = keys.end();
-        let items = data.ranges().between(keys.start(), end.as_deref(), false);
+        let items = data.ranges_for(keys).between(keys.start(), end.as_deref(), false);
         let mut items = items.map(|(key, item)| (&key[..], item));
         let mut meets = |found| self.holds(data, found, *relation, target);
         meets(items.next()) && items.map(Some).all(meets)

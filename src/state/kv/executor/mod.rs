@@ -14,6 +14,7 @@
 use std::sync::Arc;
 
 use quorate_protocol::types::{Index, LeaseId, SessionId, StoreId, TokenId};
+use quorate_protocol::wire::client::rights::Rights;
 use quorate_protocol::wire::client::{ErrorCode, Failure, OpResult, Resolved, Success};
 
 use super::access::Access;
@@ -152,9 +153,11 @@ impl<'a> Executor<'a> {
         op: WriteOp,
     ) -> OpResult {
         let grant = op.changes_access().then(|| self.authorizer().grant_of(token));
+        self.confine(token, &op);
         let Self { data, sessions, access, changes, .. } = self;
         let execute = |changes: &mut Changes| match (op, &grant) {
             (WriteOp::Access(op), Some(grant)) => {
+                access.check_lifetime(token, &op)?;
                 Arc::make_mut(access).change(index.0, grant, *op)?;
                 Ok(result_without_keys(data, index))
             }
@@ -176,6 +179,22 @@ impl<'a> Executor<'a> {
         // Without a session, retries cannot be detected.
         let Some((session, request)) = request else { return execute(changes) };
         sessions.once(session, request, changes, execute)
+    }
+
+    /// Sets the rules that 0.8.0 lacks for a write: a new lease is reserved for its token, and a
+    /// transaction sees no nested queue, lock or election.
+    ///
+    /// They hold from the entry that sets `stores_prefixes`, which a leader proposes once all members
+    /// have [`V0_9`](crate::feature_levels::V0_9). So earlier entries keep their results.
+    fn confine(&mut self, token: Option<TokenId>, op: &WriteOp) {
+        let token = token.filter(|_| self.changes.history.stores_prefixes);
+        // A copy's leases belong to the clients of its source.
+        self.data.leases_mut().reserves = token.is_some() && !matches!(op, WriteOp::Copy(_));
+        let reader = token.filter(|_| matches!(op, WriteOp::Transaction(_)));
+        self.data.confined_to = match reader.and_then(|token| self.access.rights(token)) {
+            Some(Rights::Grant(grant)) if grant.resources().next().is_some() => Some(grant.clone()),
+            Some(_) | None => None,
+        };
     }
 
     /// Advances the cluster clock, and expires sessions and leases. The `renewed` leases count

@@ -231,12 +231,12 @@ impl<'a> TransactionRun<'a> {
                 let bytes = usize::try_from(self.room).unwrap_or(usize::MAX);
                 let page = Page { entries: ENTRIES, bytes };
                 let Scanned { entries, count, more } =
-                    self.data.ranges().scan(&scan, page, COUNTED);
+                    self.data.ranges_for(&scan.keys).scan(&scan, page, COUNTED);
                 Success::Range { revision, index, entries, count, more }
             }
             Step::WholeScan(scan) => {
                 let Scanned { entries, count, more } =
-                    self.data.ranges().whole_scan(&scan, self.room)?;
+                    self.data.ranges_for(&scan.keys).whole_scan(&scan, self.room)?;
                 Success::Range { revision, index, entries, count, more }
             }
             Step::Abort(number) => {

@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
+use quorate_protocol::wire::client::rights::Listing;
 use quorate_protocol::wire::client::{KeyValue, Range};
 
 use super::count_cache::KnownCount;
@@ -28,6 +29,8 @@ pub struct Selection {
     pub mod_revisions: RangeInclusive<u64>,
     /// Only entries that were created at one of these revisions are returned.
     pub create_revisions: RangeInclusive<u64>,
+    /// If set, only the keys that it shows are returned, or counted.
+    pub listing: Option<Listing>,
 }
 
 /// A range, and the large values that its entries lack.
@@ -54,7 +57,13 @@ impl Selection {
     #[must_use]
     pub fn of(range: Range) -> Self {
         let all = 0..=u64::MAX;
-        Self { range, order: Order::Key, mod_revisions: all.clone(), create_revisions: all }
+        Self {
+            range,
+            order: Order::Key,
+            mod_revisions: all.clone(),
+            create_revisions: all,
+            listing: None,
+        }
     }
 
     /// Returns `None` if reading the entries, or counting, takes more than `steps` steps.

@@ -1,6 +1,7 @@
 //! Reads from the applied state. The caller must make sure that the state is fresh enough.
 
 use quorate_protocol::types::{Index, LeaseId};
+use quorate_protocol::wire::client::rights::Listing;
 use quorate_protocol::wire::client::{ErrorCode, Failure, Get, OpResult, Range, Success};
 
 use super::access::Access;
@@ -51,7 +52,7 @@ impl<'a> StateReader<'a> {
         let clock_ms = self.clock_ms;
         let result = match op {
             ReadOp::Get(get) => return self.find_key(get),
-            ReadOp::Range(range, page) => return self.find_page(range, *page),
+            ReadOp::Range(range, page, listing) => return self.find_page(range, *page, *listing),
             ReadOp::Select(selection) => return self.select(selection, None),
             ReadOp::Tokens => Success::Tokens(self.access.told()),
             ReadOp::Lease(lease, with_keys) => Success::Lease(self.data.leases().info(
@@ -74,16 +75,23 @@ impl<'a> StateReader<'a> {
     }
 
     pub(super) fn range(&self, range: &Range, page: Page) -> OpResult {
-        self.find_page(range, page)?.whole().map_err(|Lost| self.unreadable(range.revision))
+        self.find_page(range, page, None)?.whole().map_err(|Lost| self.unreadable(range.revision))
     }
 
-    fn find_page(&self, range: &Range, page: Page) -> Result<Found, Failure> {
+    fn find_page(
+        &self,
+        range: &Range,
+        page: Page,
+        listing: Option<Listing>,
+    ) -> Result<Found, Failure> {
         let counted = if range.count_only { usize::MAX } else { COUNTED };
         let mut made = Entries::default();
         let read = |item: &_, key| made.next(item, key);
         let Scanned { entries, count, more } = match self.past(range.revision)? {
-            None => self.data.ranges().scan_with(&Scan::from(range), page, counted, read),
-            Some(past) => past.scan(&Scan::from(range), page, counted, read),
+            None => {
+                self.data.ranges().only(listing).scan_with(&Scan::from(range), page, counted, read)
+            }
+            Some(past) => past.only(listing).scan(&Scan::from(range), page, counted, read),
         };
         self.require_intact_history(range.revision)?;
         let revision = self.data.revision();
@@ -110,6 +118,9 @@ impl<'a> StateReader<'a> {
             Ok(past) => past.unwrap_or_else(|| Past::new(self.data, self.history, revision)),
             Err(failure) => return Some(Err(failure)),
         };
+        let past = past.only(selection.listing);
+        // A known count includes the keys that a listing hides.
+        let known = known.filter(|_| selection.listing.is_none());
         let Ok((Scanned { entries, count, more }, values)) = selection.read(&past, known, steps)?
         else {
             return Some(Err(self.unreadable(selection.range.revision)));

@@ -5,6 +5,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 use quorate_protocol::wire::client::KeyValue;
+use quorate_protocol::wire::client::rights::Listing;
 
 use crate::kv::command::write::Scan;
 use crate::kv::data::Data;
@@ -19,6 +20,7 @@ pub(in crate::kv) struct Past<'a> {
     data: &'a Data,
     pub(in crate::kv) history: &'a History,
     pub(in crate::kv) revision: u64,
+    listing: Option<Listing>,
 }
 
 /// A key and its item.
@@ -31,7 +33,12 @@ type Boxed<'a, T> = Box<dyn Iterator<Item = T> + 'a>;
 
 impl<'a> Past<'a> {
     pub(in crate::kv) fn new(data: &'a Data, history: &'a History, revision: u64) -> Self {
-        Self { data, history, revision }
+        Self { data, history, revision, listing: None }
+    }
+
+    /// This view, whose ranges have only the keys that a listing shows.
+    pub(in crate::kv) fn only(self, listing: Option<Listing>) -> Self {
+        Self { listing, ..self }
     }
 
     /// The item that `key` had at this revision.
@@ -83,7 +90,7 @@ impl<'a> Past<'a> {
         end: Option<&[u8]>,
         allowance: &Allowance,
     ) -> u64 {
-        if self.is_current() {
+        if self.is_current() && self.listing.is_none() {
             return allowance.limit(self.data.map().slots_between(start, end)).count() as u64;
         }
         self.existing(start, end, allowance).count() as u64
@@ -126,11 +133,14 @@ impl<'a> Past<'a> {
             Box::new(found.take_while(move |(key, _)| end.is_none_or(|end| key[..] < *end)))
         };
         let current = allowance.limit(current).map(|(key, item)| (&key[..], Some(item)));
-        if self.is_current() {
-            return Box::new(current);
-        }
-        let removals = self.history.removals(start, end, reverse);
-        Box::new(merged(current, allowance.limit(removals), self.revision, reverse))
+        let all: Boxed<'a, _> = if self.is_current() {
+            Box::new(current)
+        } else {
+            let removals = self.history.removals(start, end, reverse);
+            Box::new(merged(current, allowance.limit(removals), self.revision, reverse))
+        };
+        let Some(listing) = self.listing else { return all };
+        Box::new(all.filter(move |(key, _)| listing.shows(key)))
     }
 
     fn is_current(&self) -> bool {

@@ -1,6 +1,7 @@
 //! What a client can read.
 
 use bytes::Bytes;
+use quorate_protocol::wire::client::rights::Listing;
 use quorate_protocol::wire::client::{Consistency, Get, Range};
 
 use super::etcd_range::Selection;
@@ -11,8 +12,9 @@ use crate::kv::data::ranges::Page;
 pub enum ReadOp {
     /// Reads one key.
     Get(Get),
-    /// Reads one page of a range. It is boxed to keep this enum small.
-    Range(Box<Range>, Page),
+    /// Reads one page of a range, or of the keys in it that a listing shows. The range is boxed to
+    /// keep this enum small.
+    Range(Box<Range>, Page, Option<Listing>),
     /// Reads a complete range, and counts its keys exactly.
     Select(Box<Selection>),
     /// Reads one lease. The flag adds its keys and its remaining time.
@@ -52,7 +54,7 @@ impl ReadOp {
     pub fn consistency(&self) -> Consistency {
         match self {
             Self::Get(get) => get.consistency,
-            Self::Range(range, _) => range.consistency,
+            Self::Range(range, ..) => range.consistency,
             Self::Select(selection) => selection.range.consistency,
             Self::Lease(..) | Self::LeaseTime(_) | Self::Leases(_) | Self::Tokens => {
                 Consistency::default()
@@ -65,7 +67,7 @@ impl ReadOp {
     pub fn revision(&self) -> u64 {
         match self {
             Self::Get(get) => get.revision,
-            Self::Range(range, _) => range.revision,
+            Self::Range(range, ..) => range.revision,
             Self::Select(selection) => selection.range.revision,
             Self::Lease(..) | Self::LeaseTime(_) | Self::Leases(_) | Self::Tokens => 0,
         }
@@ -76,7 +78,7 @@ impl ReadOp {
     pub fn min_revision(&self) -> u64 {
         match self {
             Self::Get(get) => get.min_revision,
-            Self::Range(range, _) => range.min_revision,
+            Self::Range(range, ..) => range.min_revision,
             Self::Select(selection) => selection.range.min_revision,
             Self::Lease(..) | Self::LeaseTime(_) | Self::Leases(_) | Self::Tokens => 0,
         }
@@ -87,7 +89,7 @@ impl ReadOp {
     pub fn max_age_ms(&self) -> Option<u64> {
         match self {
             Self::Get(get) => get.max_age_ms,
-            Self::Range(range, _) => range.max_age_ms,
+            Self::Range(range, ..) => range.max_age_ms,
             Self::Select(selection) => selection.range.max_age_ms,
             Self::Lease(..) | Self::LeaseTime(_) | Self::Leases(_) | Self::Tokens => None,
         }

@@ -258,6 +258,9 @@ pub(super) struct LeaseRecord {
     /// The token that granted it; 0 for none.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(super) owner: u64,
+    /// Whether the lease is reserved for that token while it has no keys.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_reserved: bool,
 }
 
 impl LeaseRecord {

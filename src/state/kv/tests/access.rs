@@ -1,11 +1,15 @@
 //! Tests of token revocation, and of who owns sessions and leases.
 
 use quorate_protocol::types::{Membership, SessionId, TokenId};
-use quorate_protocol::wire::client::{AccessOp, Grant, Mode, Resolved, Role, Token};
+use quorate_protocol::wire::client::rights::{ResourceKind, Rights};
+use quorate_protocol::wire::client::{
+    AccessOp, Grant, KeyRange, Mode, Range, Relation, Resolved, Role, Target, Token,
+};
 
 use super::*;
+use crate::feature_levels::{V0_8, V0_9, of_write};
 use crate::kv::users::{Keys, Permission, Refusal, RoleChange, UserOp};
-use crate::kv::{Step, Transaction};
+use crate::kv::{RangeCompare, ReadOp, Scan, Selection, Step, Transaction};
 
 fn token(name: &str, role: Role, prefix: &str) -> AccessOp {
     let prefixes = if prefix.is_empty() { vec![] } else { vec![bytes(prefix)] };
@@ -295,7 +299,6 @@ fn stored_entries_that_a_node_would_refuse_keep_their_effect() {
 
 #[test]
 fn a_token_for_one_lock_cannot_revoke_a_nested_lock() {
-    use quorate_protocol::wire::client::rights::ResourceKind;
     let mut replica = Replica::default();
     let grant = Grant { role: Role::Writer, prefixes: vec![ResourceKind::Lock.only("a").unwrap()] };
     let token = Token { name: "a".to_owned(), grant, ends_at: 0 };
@@ -308,4 +311,168 @@ fn a_token_for_one_lock_cannot_revoke_a_nested_lock() {
         let revoked = replica.by(token, write(0, 0, WriteOp::RevokeLease { lease }));
         assert_eq!(revoked.is_ok(), is_own, "{revoked:?}");
     }
+}
+
+impl Replica {
+    fn reach_level_6(&mut self) {
+        self.apply(&Command::KeepHistory { bytes: 1 << 20, stores_prefixes: true }).unwrap();
+    }
+
+    /// Creates a token whose hash is its name's first letter, and returns its number.
+    fn create_with(&mut self, name: &str, role: Role, prefix: Bytes, ends_at: u64) -> u64 {
+        let token =
+            Token { name: name.into(), grant: Grant { role, prefixes: vec![prefix] }, ends_at };
+        self.access(AccessOp::Create { token, hash: [name.as_bytes()[0]; 32] }).unwrap();
+        self.state.applied().0
+    }
+}
+
+fn widen(name: &str, prefix: &str) -> AccessOp {
+    AccessOp::Grant { name: name.into(), role: None, prefixes: vec![bytes(prefix)] }
+}
+
+fn rotate(name: &str, secret: u8, old_ends_at: u64, ends_at: u64) -> AccessOp {
+    AccessOp::Rotate { name: name.into(), hash: [secret; 32], old_ends_at, ends_at }
+}
+
+#[test]
+fn new_roles_and_changes_of_tokens_wait_for_the_upgrade() {
+    let roles = [Role::Operator, Role::Monitor, Role::Backup].map(|role| token("a", role, ""));
+    assert_eq!(roles.map(|op| of_write(&access(op))), [V0_8, V0_9, V0_9]);
+    assert_eq!([widen("a", "a"), rotate("a", 1, 0, 0)].map(|op| of_write(&access(op))), [V0_9; 2]);
+}
+
+#[test]
+fn an_empty_lease_is_only_for_tokens_with_the_keys_of_its_owner() {
+    let mut replica = Replica::default();
+    let [ann, twin, bob] = [("ann", "a"), ("twin", "a"), ("bob", "b")]
+        .map(|(name, prefix)| replica.create(name, Role::Writer, prefix));
+    let grant = |lease| sessionless(WriteOp::GrantLease { lease, ttl_ms: 9_000 });
+    replica.by(ann, grant(1)).unwrap();
+    replica.reach_level_6();
+    replica.by(bob, sessionless(lend("b1", 1))).expect("an old lease has the old rule");
+    replica.by(ann, grant(2)).unwrap();
+    replica.by(ann, grant(3)).unwrap();
+    let mut replica = replica.reloaded();
+    assert_eq!(replica.state.hash(), replica.state.recompute_hash());
+    let ends = [WriteOp::RevokeLease { lease: 2 }, WriteOp::EndLeaseWhenEmpty { lease: 2 }];
+    for op in ends.into_iter().chain([lend("b2", 2)]) {
+        assert_eq!(code(&replica.by(bob, sessionless(op))), Some(ErrorCode::PermissionDenied));
+    }
+    replica.by(twin, sessionless(lend("a2", 2))).unwrap();
+    replica.access(revoke("ann")).unwrap();
+    replica.by(bob, sessionless(lend("b3", 3))).expect("its owner is gone");
+}
+
+/// A store with one item each in the queues `mail` and `mail/2`, and a token for `mail`.
+fn nested_queues() -> (Replica, u64, Range) {
+    let mut replica = Replica::default();
+    let only = ResourceKind::Queue.only("mail").unwrap();
+    let mailer = replica.create_with("mailer", Role::Writer, only, 0);
+    replica.write(put("queue/mail/0000000000000000001", "own")).unwrap();
+    replica.write(put("queue/mail/2/0000000000000000001", "foreign")).unwrap();
+    (replica, mailer, Range::of(KeyRange::between("queue/mail/0", "queue/mail/:")))
+}
+
+fn listed(result: &Success) -> (usize, u64, bool) {
+    let Success::Range { entries, count, more, .. } = result else { panic!("{result:?}") };
+    (entries.len(), *count, *more)
+}
+
+#[test]
+fn no_read_of_a_queue_shows_or_counts_a_nested_queue() {
+    let (mut replica, mailer, range) = nested_queues();
+    replica.reach_level_6();
+    replica.write(put("queue/mail/3", "1")).unwrap();
+    let revision = replica.state.revision();
+    replica.write(delete("queue/mail/3")).unwrap();
+    let rights: &Rights = replica.state.access().rights(TokenId::new(mailer).unwrap()).unwrap();
+    for (revision, reverse, count_only) in [0, revision]
+        .into_iter()
+        .flat_map(|at| [(at, false, false), (at, true, false), (at, false, true)])
+    {
+        let range = Range { revision, reverse, count_only, ..range.clone() };
+        let select = ReadOp::Select(Box::new(Selection::of(range.clone())));
+        for mut op in [ReadOp::Range(Box::new(range), at_most(1), None), select] {
+            op.confine(rights);
+            let found = listed(&replica.state.read(&op).unwrap());
+            assert_eq!(found, (usize::from(!count_only), 1, false), "{op:?}");
+        }
+    }
+}
+
+#[test]
+fn a_transaction_sees_no_nested_queue_from_level_6_on() {
+    let (mut replica, mailer, range) = nested_queues();
+    let steps = vec![Step::Scan(Scan::from(&range)), Step::WholeScan(Scan::from(&range))];
+    let target = Target::Value(bytes("own"));
+    let upfront = Some(vec![RangeCompare { keys: range.keys, relation: Relation::Equal, target }]);
+    let transaction =
+        Transaction { compare: vec![], success: steps.clone(), failure: steps, upfront };
+    for count in [2, 1] {
+        let op = WriteOp::Transaction(Box::new(transaction.clone()));
+        let result = replica.by(mailer, sessionless(op)).unwrap();
+        let Success::Transaction { succeeded, results, .. } = result else { panic!("{result:?}") };
+        assert_eq!(succeeded, count == 1);
+        assert_eq!(
+            results.iter().map(listed).collect::<Vec<_>>(),
+            [(count, count as u64, false); 2]
+        );
+        replica.reach_level_6();
+    }
+}
+
+#[test]
+fn no_admin_grants_or_rotates_beyond_its_keys_or_its_end() {
+    let mut replica = Replica::default();
+    let team = replica.create_with("team", Role::Admin, bytes("a/"), 100);
+    for (name, prefix, ends_at) in
+        [("short", "a/1", 50), ("lasting", "a/2", 0), ("other", "b/", 50)]
+    {
+        replica.create_with(name, Role::Writer, bytes(prefix), ends_at);
+    }
+    let denied = Some(ErrorCode::PermissionDenied);
+    for (op, wanted) in [
+        (widen("short", "a/3"), None),
+        (widen("short", "b/"), denied),
+        (widen("team", "b/"), denied),
+        (widen("other", "a/3"), denied),
+        (widen("lasting", "a/3"), denied),
+        (widen("nobody", "a/3"), Some(ErrorCode::NotFound)),
+        (rotate("short", 1, 0, 100), None),
+        (rotate("short", 1, 0, 0), Some(ErrorCode::BadRequest)),
+        (rotate("short", 2, 0, 101), denied),
+        (rotate("other", 2, 0, 0), denied),
+        (rotate("lasting", 2, 0, 0), denied),
+        (rotate("team", 2, 0, 101), denied),
+        (rotate("team", 2, 0, 0), None),
+    ] {
+        assert_eq!(code(&replica.by(team, sessionless(access(op.clone())))), wanted, "{op:?}");
+    }
+}
+
+#[test]
+fn an_old_secret_never_lasts_longer_than_any_rotation_allows() {
+    let mut replica = Replica::default();
+    replica.create_with("app", Role::Writer, bytes("a/"), 50);
+    for (op, wanted) in [
+        (rotate("app", 1, 70, 200), [Some(50), None, None]),
+        (rotate("app", 2, 90, 0), [Some(50), Some(90), None]),
+        (rotate("app", 3, 60, 0), [Some(50), Some(60), Some(60)]),
+        (rotate("app", 4, 0, 0), [None; 3]),
+    ] {
+        replica.access(op).unwrap();
+        let loaded = replica.reloaded().state;
+        assert_eq!([b'a', 1, 2].map(|it| loaded.access().end_of_old_secret(&[it; 32])), wanted);
+    }
+}
+
+#[test]
+fn a_rotation_cannot_make_the_last_admin_expire() {
+    let mut replica = Replica::default();
+    let root = replica.create("root", Role::Admin, "");
+    replica.access(AccessOp::Set(Mode::Require)).unwrap();
+    let mut change = |op| code(&replica.by(root, sessionless(access(op))));
+    assert_eq!(change(rotate("root", 1, 0, 9)), Some(ErrorCode::BadRequest));
+    assert_eq!(change(rotate("root", 1, 0, 0)), None);
 }

@@ -151,7 +151,7 @@ fn each_kind_of_read_has_its_options() {
     };
     for (op, key) in [
         (ReadOp::Get(get), Some(bytes("a"))),
-        (ReadOp::Range(Box::new(range.clone()), at_most(1)), None),
+        (ReadOp::Range(Box::new(range.clone()), at_most(1), None), None),
         (ReadOp::Select(Box::new(Selection::of(range))), None),
     ] {
         assert_eq!((op.key(), op.consistency()), (key.as_ref(), consistency));

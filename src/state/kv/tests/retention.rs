@@ -242,7 +242,7 @@ fn a_read_of_a_lost_value_is_compacted_and_later_revisions_are_not() {
     let by_value = Selection { order: Order::Value, ..Selection::of(at(4)) };
     for read in [
         ReadOp::Get(Get { key: bytes("a"), revision: 4, ..Get::default() }),
-        ReadOp::Range(Box::new(at(4)), at_most(9)),
+        ReadOp::Range(Box::new(at(4)), at_most(9), None),
         ReadOp::Select(Box::new(Selection::of(at(4)))),
         ReadOp::Select(Box::new(by_value)),
     ] {

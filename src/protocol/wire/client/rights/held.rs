@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::ranges::{RoleKeys, cover};
-use super::{Need, denied, shown};
+use super::{Listing, Need, refusal};
 use crate::wire::client::{Failure, Grant, KeyRange, Lease, Role};
 
 /// What a caller may do.
@@ -33,7 +33,7 @@ impl Rights {
             Need::WriteKey(key) => writable.any(|keys| keys.has(key)),
             Need::Read(keys) => cover(&readable, keys),
             Need::Write(keys) => cover(&writable, keys),
-            Need::Role(role) => *role <= Role::Writer,
+            Need::Role(role) => Role::Writer.includes(*role),
         }
     }
 
@@ -43,6 +43,15 @@ impl Rights {
         match self {
             Self::Grant(grant) => grant.has_key(key),
             Self::Roles(roles) => roles.iter().any(|role| role.readable.has(key)),
+        }
+    }
+
+    /// See [`Grant::listing`].
+    #[must_use]
+    pub fn listing(&self, keys: &KeyRange) -> Option<Listing> {
+        match self {
+            Self::Grant(grant) => grant.listing(keys),
+            Self::Roles(_) => None,
         }
     }
 
@@ -56,7 +65,7 @@ impl Rights {
         }
         match needs().into_iter().find(|need| !self.meets(need)) {
             None => Ok(()),
-            Some(need) => Err(denied(&format!("user {}", shown(name.as_bytes())), &need)),
+            Some(need) => Err(refusal::of_user(name, &need)),
         }
     }
 

@@ -9,17 +9,18 @@ use std::borrow::Cow;
 use bytes::Bytes;
 
 use super::{
-    AccessOp, Append, CompareAndSwap, Delete, DeleteRange, ErrorCode, Failure, Grant, Increment,
-    KeyRange, Lease, LeaseOp, Op, Put, Role, WatchOp, Watched,
+    AccessOp, Append, CompareAndSwap, Delete, DeleteRange, Failure, Grant, Increment, KeyRange,
+    Lease, LeaseOp, Op, Put, Role, WatchOp, Watched,
 };
 
 mod held;
 mod ranges;
+mod refusal;
 mod resource;
 
 pub use held::Rights;
 pub use ranges::{KeySet, RoleKeys};
-pub use resource::{Resource, ResourceKind};
+pub use resource::{Listing, Resource, ResourceKind};
 
 /// How many bytes of a key appear in error messages and logs.
 const SHOWN_BYTES: usize = 64;
@@ -44,6 +45,21 @@ impl Need {
     #[must_use]
     pub fn for_cluster(role: Role) -> Vec<Self> {
         vec![Self::Role(role), Self::Write(KeyRange::all())]
+    }
+
+    /// The rights for a backup, which has all keys and the hashes of all secrets.
+    #[must_use]
+    pub fn for_backup() -> Vec<Self> {
+        vec![Self::Role(Role::Backup), Self::Read(KeyRange::all())]
+    }
+
+    /// The lowest role that can meet this need.
+    fn role(&self) -> Role {
+        match self {
+            Self::Read(_) | Self::ReadKey(_) => Role::Reader,
+            Self::Write(_) | Self::WriteKey(_) => Role::Writer,
+            Self::Role(role) => *role,
+        }
     }
 }
 
@@ -98,7 +114,9 @@ impl AccessOp {
     #[must_use]
     pub fn needs(&self) -> Vec<Need> {
         match self {
-            Self::Create { .. } | Self::Revoke(_) => vec![Need::Role(Role::Admin)],
+            Self::Create { .. } | Self::Revoke(_) | Self::Grant { .. } | Self::Rotate { .. } => {
+                vec![Need::Role(Role::Admin)]
+            }
             Self::Set(_) => Need::for_cluster(Role::Admin),
         }
     }
@@ -117,31 +135,19 @@ fn of_watch(keys: &Watched) -> Need {
     }
 }
 
-fn denied(caller: &str, need: &Need) -> Failure {
-    let what = match need {
-        Need::ReadKey(key) => format!("read {}", shown(key)),
-        Need::WriteKey(key) => format!("write {}", shown(key)),
-        Need::Read(keys) => format!("read {}", shown_range(keys)),
-        Need::Write(keys) if *keys == KeyRange::all() => {
-            "do this: it affects all keys, so it needs the right to write all keys".to_owned()
-        }
-        Need::Write(keys) => format!("write {}", shown_range(keys)),
-        Need::Role(role) => format!("do this: it needs the role {}", role.as_str()),
-    };
-    Failure::new(ErrorCode::PermissionDenied, format!("{caller} may not {what}"))
-}
-
 impl Grant {
     /// Whether this grant satisfies `need`.
     #[must_use]
     pub fn meets(&self, need: &Need) -> bool {
-        match need {
-            Need::ReadKey(key) => self.has_key(key),
-            Need::WriteKey(key) => self.role >= Role::Writer && self.has_key(key),
-            Need::Read(keys) => self.has(keys) || self.resources().any(|it| it.is_listed_by(keys)),
-            Need::Write(keys) => self.role >= Role::Writer && self.has(keys),
-            Need::Role(role) => self.role >= *role,
-        }
+        self.role.includes(need.role())
+            && match need {
+                Need::ReadKey(key) | Need::WriteKey(key) => self.has_key(key),
+                Need::Read(keys) => {
+                    self.has(keys) || self.resources().any(|it| it.is_listed_by(keys))
+                }
+                Need::Write(keys) => self.has(keys),
+                Need::Role(_) => true,
+            }
     }
 
     /// Checks that this grant allows `op`. `name` is the token's name, for the error message.
@@ -158,7 +164,7 @@ impl Grant {
         }
         match needs().into_iter().find(|need| !self.meets(need)) {
             None => Ok(()),
-            Some(need) => Err(denied(&self.named(name), &need)),
+            Some(need) => Err(refusal::of_token(self, name, &need)),
         }
     }
 
@@ -174,14 +180,21 @@ impl Grant {
     /// Describes a token for messages, for example `token "app" (writer of "app/")`.
     #[must_use]
     pub fn named(&self, name: &str) -> String {
-        let in_words = |prefix: &Bytes| match Resource::parse(prefix) {
-            Some(resource) => format!("{} {}", resource.kind().as_str(), shown(resource.name())),
-            None => shown(prefix),
-        };
-        let prefixes: Vec<String> = self.prefixes.iter().map(in_words).collect();
-        let of = if prefixes.is_empty() { "all keys".to_owned() } else { prefixes.join(", ") };
-        format!("token {name:?} ({} of {of})", self.role.as_str())
+        let role = self.role.as_str();
+        match self.prefixes.as_slice() {
+            [] if !self.is_for_all_keys() => format!("token {name:?} ({role})"),
+            [] => format!("token {name:?} ({role} of all keys)"),
+            prefixes => format!("token {name:?} ({role} of {})", shown_prefixes(prefixes)),
+        }
     }
+}
+
+fn shown_prefixes(prefixes: &[Bytes]) -> String {
+    let in_words = |prefix: &Bytes| match Resource::parse(prefix) {
+        Some(resource) => format!("{} {}", resource.kind().as_str(), shown(resource.name())),
+        None => shown(prefix),
+    };
+    prefixes.iter().map(in_words).collect::<Vec<_>>().join(", ")
 }
 
 /// Summarizes a token operation for the audit log, without the token's hash.
@@ -193,6 +206,13 @@ pub fn told(op: &AccessOp) -> String {
         }
         AccessOp::Revoke(name) => format!("token_revoke {name:?}"),
         AccessOp::Set(mode) => format!("access {}", mode.as_str()),
+        AccessOp::Grant { name, role, prefixes } => {
+            let role = role.map(|role| format!("role {}", role.as_str()));
+            let keys = (!prefixes.is_empty()).then(|| shown_prefixes(prefixes));
+            let added: Vec<String> = role.into_iter().chain(keys).collect();
+            format!("token_grant {name:?} ({})", added.join(", "))
+        }
+        AccessOp::Rotate { name, .. } => format!("token_rotate {name:?}"),
     }
 }
 

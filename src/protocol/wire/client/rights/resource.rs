@@ -38,7 +38,7 @@ impl ResourceKind {
     /// The longest name that a grant can have, in bytes.
     pub const NAME_BYTES: usize = 200;
 
-    const ALL: [Self; 3] = [Self::Queue, Self::Lock, Self::Election];
+    pub(super) const ALL: [Self; 3] = [Self::Queue, Self::Lock, Self::Election];
 
     /// The word with which the keys of this kind begin.
     #[must_use]
@@ -114,7 +114,7 @@ impl<'a> Resource<'a> {
     pub(crate) fn has_key(&self, key: &[u8]) -> bool {
         let Some(rest) = key.strip_prefix(self.common_prefix()) else { return false };
         match self.kind {
-            ResourceKind::Queue => is_of_queue(rest.strip_prefix(DEAD).unwrap_or(rest)),
+            ResourceKind::Queue => is_of_queue(rest),
             ResourceKind::Lock | ResourceKind::Election => {
                 let is_digit = |byte: &u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
                 (1..=PLACE_DIGITS).contains(&rest.len()) && rest.iter().all(is_digit)
@@ -129,7 +129,7 @@ impl<'a> Resource<'a> {
     }
 
     /// Whether a range is the one that clients read and watch to use this resource, or a later page
-    /// of it, in either direction. Keys of resources with nested names may sort into that range.
+    /// of it, in either direction. See [`Listing`] for what that range shows.
     pub(crate) fn is_listed_by(&self, keys: &KeyRange) -> bool {
         let bounds = |first: &[u8], last: &[u8]| {
             KeyRange::between([self.folder, first].concat(), [self.folder, last].concat())
@@ -144,10 +144,39 @@ impl<'a> Resource<'a> {
             }
         }
     }
+
+    pub(crate) fn listing(&self) -> Listing {
+        Listing { kind: self.kind, prefix_bytes: self.common_prefix().len() }
+    }
 }
 
-/// Whether what follows `queue/NAME` makes the key that queue's counter, item or claim.
+/// Picks one resource's keys out of the range that lists it. The keys of resources with nested
+/// names, such as the queue `mail/2` beside `mail`, sort into that range too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Listing {
+    kind: ResourceKind,
+    /// The length of the prefix that all keys of the range share.
+    prefix_bytes: usize,
+}
+
+impl Listing {
+    /// Whether a key of the range is shown. Replicas must agree on the answer, so it must never
+    /// change.
+    #[must_use]
+    pub fn shows(self, key: &[u8]) -> bool {
+        let rest = key.get(self.prefix_bytes..).unwrap_or_default();
+        match self.kind {
+            ResourceKind::Queue => is_of_queue(rest),
+            // A hidden contender would share the lock, and etcd's clients accept any form of place.
+            ResourceKind::Lock | ResourceKind::Election => !rest.contains(&b'/'),
+        }
+    }
+}
+
+/// Whether what follows `queue/NAME` makes the key a counter, item or claim of that queue or of its
+/// dead queue.
 fn is_of_queue(rest: &[u8]) -> bool {
+    let rest = rest.strip_prefix(DEAD).unwrap_or(rest);
     match rest.strip_suffix(b"/taker").unwrap_or(rest) {
         [b'/', item @ ..] => item.len() == ITEM_DIGITS && item.iter().all(u8::is_ascii_digit),
         _ => rest.is_empty(),

@@ -5,8 +5,8 @@ use bytes::Bytes;
 use super::*;
 use crate::types::NodeId;
 use crate::wire::client::{
-    Admin, Append, Begin, Compare, CompareAndSwap, Delete, DeleteRange, Expect, Get, Hello,
-    Increment, Mode, Put, Range, Relation, Target, Token, Transaction, Watch,
+    Admin, Append, Begin, Compare, CompareAndSwap, Delete, DeleteRange, ErrorCode, Expect, Get,
+    Hello, Increment, Mode, Put, Range, Relation, Target, Token, Transaction, Watch,
 };
 
 /// An operation and the rights that it should need.
@@ -46,6 +46,7 @@ fn rows(at: &str) -> Vec<Row> {
     };
     let watch = |keys| Op::Watch(WatchOp::Begin(Begin::from(Watch::of(keys))));
     let token = Token { name: "t".into(), grant: Grant::of(Reader), ends_at: 0 };
+    let rotate = AccessOp::Rotate { name: "t".into(), hash: [0; 32], old_ends_at: 0, ends_at: 0 };
     let keyed = [
         (Op::Get(Get { key: key(), ..Get::default() }), Reader),
         (Op::Range(Range::of(range())), Reader),
@@ -77,6 +78,8 @@ fn rows(at: &str) -> Vec<Row> {
         (Op::Tokens, Admins),
         (Op::Access(AccessOp::Create { token, hash: [0; 32] }), Admins),
         (Op::Access(AccessOp::Revoke("t".into())), Admins),
+        (Op::Access(AccessOp::Grant { name: "t".into(), role: None, prefixes: vec![] }), Admins),
+        (Op::Access(rotate), Admins),
     ];
     let others = others.into_iter().map(|(op, role)| row(op, role, Keys::None));
     free.chain(keyed).chain(others).chain(rows_for_the_cluster()).collect()
@@ -261,4 +264,87 @@ fn a_resource_keeps_its_name_and_is_longer_than_any_ordinary_prefix() {
         assert_eq!(Resource::parse(&stored[..Token::PREFIX_BYTES]), None);
     }
     assert_eq!(ResourceKind::Lock.only(""), None);
+}
+
+#[test]
+fn only_a_backup_token_or_an_operator_of_all_keys_takes_backups() {
+    let backs_up = |rights: Rights| rights.check("t", Need::for_backup).is_ok();
+    for role in Role::ALL {
+        let wanted = matches!(role, Role::Backup | Role::Operator | Role::Admin);
+        assert_eq!(backs_up(Rights::Grant(Grant::of(role))), wanted, "{role:?}");
+        assert!(!backs_up(Rights::Grant(grant(role, "app/"))), "{role:?}");
+    }
+    let all = || KeySet::new([KeyRange::all()].into_iter());
+    let role = RoleKeys { readable: all(), writable: all() };
+    assert!(!backs_up(Rights::Roles([role.into()].into())));
+}
+
+#[test]
+fn a_monitor_has_no_key_and_belongs_to_no_team() {
+    let monitor = Grant::of(Role::Monitor);
+    assert!(!monitor.has_key(b"a") && !monitor.has(&KeyRange::prefix("a")));
+    assert!(Grant::all().includes(&monitor) && !grant(Role::Admin, "a/").includes(&monitor));
+    assert!(grant(Role::Monitor, "a/").validate().is_err());
+}
+
+#[test]
+fn a_listing_shows_no_key_of_a_nested_name() {
+    let (queue, lock) = (only(ResourceKind::Queue, "mail"), only(ResourceKind::Lock, "mail"));
+    let items = KeyRange::between("queue/mail/0", "queue/mail/:");
+    let of_queue = queue.listing(&items).unwrap();
+    let of_lock = lock.listing(&KeyRange::prefix("lock/mail/")).unwrap();
+    for (listing, key, is_shown) in [
+        (of_queue, "queue/mail/0000000000000000007", true),
+        (of_queue, "queue/mail/0000000000000000007/taker", true),
+        (of_queue, "queue/mail/2", false),
+        (of_queue, "queue/mail/2/0000000000000000007", false),
+        (of_lock, "lock/mail/00000000000000ab", true),
+        (of_lock, "lock/mail/-ab", true),
+        (of_lock, "lock/mail/x/00000000000000ab", false),
+    ] {
+        assert_eq!(listing.shows(key.as_bytes()), is_shown, "{key}");
+    }
+    assert_eq!(queue.widened(None, &["queue/".into()]).unwrap().listing(&items), None);
+}
+
+#[test]
+fn a_refusal_names_the_flags_that_give_the_right() {
+    let write = |key: &'static str| Need::WriteKey(key.into());
+    for (need, action, flags) in [
+        (write("lock/a/b/0c"), r#"use the lock "a/b""#, "--role writer --lock a/b"),
+        (write("queue/mail"), r#"use the queue "mail""#, "--role writer --queue mail"),
+        (
+            write("queue/mail/dead/0000000000000000007/taker"),
+            r#"use the queue "mail""#,
+            "--role writer --queue mail",
+        ),
+        (
+            Need::Read(KeyRange::between("queue/mail/2/0", "queue/mail/2/:")),
+            r#"read the queue "mail/2""#,
+            "--queue mail/2",
+        ),
+        (Need::Read("election/boss/".into()), r#"read the election "boss""#, "--election boss"),
+        (Need::Read("lock/$(a)/".into()), r#"read the lock "$(a)""#, "--lock NAME"),
+        (Need::ReadKey("b/c".into()), r#"read "b/c""#, "--prefix b/"),
+        (Need::ReadKey("b".into()), r#"read "b""#, "--partial-prefix b"),
+        (Need::Read(KeyRange::between("b/", "c")), r#"read "b/" to "c""#, "--prefix PREFIX"),
+        (write("app/a"), r#"write "app/a""#, "--role writer"),
+        (Need::Role(Role::Admin), "do this", "--role admin"),
+    ] {
+        let said = grant(Role::Reader, "app/").check("t", || vec![need]).unwrap_err().message;
+        assert!(said.contains(&format!("may not {action}: it needs `{flags}`")), "{said}");
+    }
+}
+
+#[test]
+fn a_grant_is_widened_and_never_narrowed() {
+    let app = grant(Role::Reader, "a/");
+    let wider = app.widened(Some(Role::Writer), &["b/".into(), "a/".into()]).unwrap();
+    assert_eq!(wider, Grant { role: Role::Writer, prefixes: vec!["a/".into(), "b/".into()] });
+    assert!(wider.widened(Some(Role::Reader), &[]).is_err());
+    assert!(app.widened(Some(Role::Backup), &[]).is_err());
+    assert!(Grant::of(Role::Writer).widened(None, &["a/".into()]).is_err());
+    assert!(Grant::of(Role::Backup).widened(Some(Role::Writer), &[]).is_err());
+    let many: Vec<Bytes> = (0..Token::PREFIXES).map(|it| format!("{it}/").into()).collect();
+    assert!(app.widened(None, &many[1..]).is_ok() && app.widened(None, &many).is_err());
 }

@@ -16,6 +16,7 @@ impl<'a> Arguments<'a, '_> {
         let hash = self.hash(hash)?;
         let role = self.word("role", role, Role::ALL, Role::as_str)?;
         let grant = Grant { role, prefixes: self.prefixes(prefixes)? };
+        grant.validate().map_err(|why| bad(format!("{}: {why}", self.op)))?;
         let token = Token { name, grant, ends_at: uint(self.op, "ends_at", ends_at)? };
         Ok(Op::Access(AccessOp::Create { token, hash }))
     }
@@ -23,6 +24,25 @@ impl<'a> Arguments<'a, '_> {
     pub(super) fn token_revoke(&mut self) -> Result<Op, Failure> {
         let [name] = self.pick(["name"])?;
         Ok(Op::Access(AccessOp::Revoke(self.token_name(name)?)))
+    }
+
+    pub(super) fn token_grant(&mut self) -> Result<Op, Failure> {
+        let [name, role, prefixes] = self.pick(["name", "role", "prefixes"])?;
+        let name = self.token_name(name)?;
+        let role = given(role).map(|_| self.word("role", role, Role::ALL, Role::as_str));
+        let role = role.transpose()?;
+        Ok(Op::Access(AccessOp::Grant { name, role, prefixes: self.prefixes(prefixes)? }))
+    }
+
+    pub(super) fn token_rotate(&mut self) -> Result<Op, Failure> {
+        let [name, hash, old_ends_at, ends_at] =
+            self.pick(["name", "hash", "old_ends_at", "ends_at"])?;
+        Ok(Op::Access(AccessOp::Rotate {
+            name: self.token_name(name)?,
+            hash: self.hash(hash)?,
+            old_ends_at: uint(self.op, "old_ends_at", old_ends_at)?,
+            ends_at: uint(self.op, "ends_at", ends_at)?,
+        }))
     }
 
     pub(super) fn access(&mut self) -> Result<Op, Failure> {

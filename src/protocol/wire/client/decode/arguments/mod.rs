@@ -75,6 +75,8 @@ impl<'a> Arguments<'a, '_> {
             "tokens" => self.nothing(Op::Tokens),
             "token_create" => self.token_create(),
             "token_revoke" => self.token_revoke(),
+            "token_grant" => self.token_grant(),
+            "token_rotate" => self.token_rotate(),
             "access" => self.access(),
             "watch" => self.watch(),
             "unwatch" => {
