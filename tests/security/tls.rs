@@ -213,6 +213,7 @@ async fn an_untrusted_party_is_refused_with_the_reason() {
             scope.spawn(move || {
                 let (code, text) = ask(more);
                 assert!(!matches!(code, Some(0 | 1)) && text.contains(wanted), "{code:?} {text}");
+                assert!(!text.contains("Check that the nodes run"), "{text}");
             });
         }
     });

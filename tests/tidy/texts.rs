@@ -15,12 +15,11 @@ use quorate_state::kv::{Quota, is_reused_id, users};
 use quorate_tools::grpc::Fault;
 use quorate_tools::http::refusal::{self as http, RefusalKind};
 
-/// The files that may look into a message. Besides those readers, they read the texts of libraries
-/// and of S3, or only choose the words that are printed.
+/// The files that may look into a message. Besides those readers, they read the texts of libraries,
+/// or only choose the words that are printed.
 const READERS: &[&str] = &[
     "actors/peer_actor/dial_errors.rs",
     "actors/peer_actor/handshake/refusal.rs",
-    "src/backup/archive/storage/s3_response.rs",
     "src/backup/input.rs",
     "src/etcd/errors.rs",
     "src/etcd/json/mod.rs",

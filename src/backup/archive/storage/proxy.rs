@@ -38,7 +38,7 @@ impl Proxy {
         }
         let server = ureq::Proxy::new(address).ok().filter(is_usable).ok_or_else(|| {
             invalid(format!(
-                "{variable} is not an HTTP proxy such as http://USER:PASSWORD@HOST:3128, and SOCKS \
+                "{variable} is not an HTTP proxy such as http://proxy.example:3128, and SOCKS \
                  is not supported: name such a proxy in {}, or add {host} to no_proxy",
                 names[0]
             ))
