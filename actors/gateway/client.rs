@@ -123,12 +123,17 @@ impl Client {
     pub async fn authenticate(&self) -> Result<(), Failure> {
         let is_new = self.verify_jwt().await;
         let checked = self.check_token().await;
+        self.record_jwt(is_new);
+        checked
+    }
+
+    /// Counts and logs the last check of the caller's JWT, if it has failed or the JWT `is_new`.
+    pub fn record_jwt(&self, is_new: bool) {
         if let (Some(jwt), Some(verifier)) =
             (&self.known_caller().jwt, &self.gateway.authenticator.jwt)
         {
             jwt.record(verifier, is_new, self.from);
         }
-        checked
     }
 
     /// Has the caller's JWT verified on another thread, if it has one that this node does not know.

@@ -34,7 +34,7 @@ impl Check<'_> {
 
     /// Records a problem with a key, at the place where the key was set.
     pub(super) fn key(&mut self, name: &str, what: String, help: String) {
-        let set = self.read.values.get(name);
+        let set = self.read.get(name);
         let problem = match set.and_then(|set| set.span.clone()) {
             Some(span) => self.source.with_help(&span, what, help),
             None => {

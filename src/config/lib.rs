@@ -126,7 +126,7 @@ section!(
     }
 );
 section!(
-    /// The `[jwt]` section.
+    /// One issuer of JWTs: the `[jwt]` section, or a `[jwt.NAME]`.
     Jwt, "jwt" {
         keys: text, issuer: text, audience: text, claim: text, names: list, rsa_algorithm: text,
         format: text,
@@ -203,8 +203,8 @@ pub struct Config {
     pub session: Session,
     /// `[tls]`.
     pub tls: Tls,
-    /// `[jwt]`.
-    pub jwt: Jwt,
+    /// The issuers of JWTs, by the names of their sections: `jwt`, and each `jwt.NAME`.
+    pub jwt: BTreeMap<String, Jwt>,
     /// `[listen]`.
     pub listen: Listen,
     /// `[http]`.
@@ -224,6 +224,7 @@ pub struct Config {
     file: String,
     folder: PathBuf,
     values: BTreeMap<&'static str, Setting>,
+    issuers: jwt::NamedIssuers,
 }
 
 /// Leaves out the secret.
@@ -328,7 +329,7 @@ impl Config {
             problems.sort_by_key(|problem| (problem.warning, problem.offset));
             return Err(ConfigErrors { file: name.to_owned(), problems });
         }
-        let mut config = Self::of(nodes, read.values, secret, name);
+        let mut config = Self::of(nodes, read.values, read.issuers, secret, name);
         config.other_secret = other_secret;
         config.folder = folder.to_owned();
         Ok((config, problems.into_iter().map(Warning).collect()))
@@ -337,6 +338,7 @@ impl Config {
     fn of(
         nodes: Vec<Node>,
         set: BTreeMap<&'static str, Setting>,
+        issuers: jwt::NamedIssuers,
         secret: Option<Vec<u8>>,
         file: &str,
     ) -> Self {
@@ -349,7 +351,7 @@ impl Config {
             limits: Limits::of(&values),
             session: Session::of(&values),
             tls: Tls::of(&values),
-            jwt: Jwt::of(&values),
+            jwt: jwt::in_use(&set, &issuers),
             listen: Listen::of(&values),
             http: Http::of(&values),
             etcd: Etcd::of(&values),
@@ -361,6 +363,7 @@ impl Config {
             file: file.to_owned(),
             folder: PathBuf::new(),
             values: set,
+            issuers,
         }
     }
 

@@ -25,13 +25,19 @@ pub fn explain(name: &str) -> Option<String> {
 #[must_use]
 pub fn print(config: &Config, origin: bool) -> String {
     let mut out = String::new();
-    for key in KEYS {
-        let set = config.values.get(key.name);
+    let common = KEYS.iter().map(|key| (key.name.to_owned(), key, config.values.get(key.name)));
+    let of_issuers = config.issuers.iter().flat_map(|(section, values)| {
+        KEYS.iter().filter_map(move |key| {
+            let name = format!("{section}.{}", key.name.strip_prefix("jwt.")?);
+            Some((name, key, values.get(key.name)))
+        })
+    });
+    for (name, key, set) in common.chain(of_issuers) {
         let value = set.map(|set| text(&set.value)).or_else(|| key.kind.default_text());
         let Some(value) = value else { continue };
         let from = set.map_or("default", |set| set.origin.as_str());
         let from = if origin { format!("    # {from}") } else { String::new() };
-        out.push_str(&format!("{} = {value}{from}\n", key.name));
+        out.push_str(&format!("{name} = {value}{from}\n"));
     }
     config.nodes.iter().for_each(|node| out.push_str(&table(node)));
     out
@@ -112,6 +118,7 @@ fn described(key: &Key, name: &str) -> String {
         ("raft.heartbeat_ms" | "raft.election_timeout_ms", Some(default)) => {
             out.push_str(&format!("{name} = {default}\n"));
         }
+        ("jwt.names", _) => out.push_str("# names = [\"system:serviceaccount:*=k8s:*\"]\n"),
         (_, Some(default)) => out.push_str(&format!("# {name} = {default}\n")),
         ("metrics.address", _) => out.push_str("# address = \"127.0.0.1:7301\"\n"),
         ("jwt.keys", _) => out.push_str("# keys = \"jwks.json\"\n"),

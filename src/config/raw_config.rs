@@ -8,6 +8,7 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::diagnostics::{ConfigText, Problem};
+use super::jwt::{self, NamedIssuers};
 use super::keys::{KEYS, Key, Kind, LATER, NODE_KEYS, find, nearest};
 use super::secrets::{HIDDEN, is_secret_name, quotable};
 
@@ -45,6 +46,7 @@ pub(super) struct RawNode {
 #[derive(Debug, Default)]
 pub(super) struct RawConfig {
     pub(super) values: BTreeMap<&'static str, Setting>,
+    pub(super) issuers: NamedIssuers,
     pub(super) nodes: Vec<RawNode>,
     pub(super) problems: Vec<Problem>,
 }
@@ -89,6 +91,13 @@ impl RawConfig {
     fn section(&mut self, source: &ConfigText<'_>, section: &str, keys: &DeTable<'_>) {
         for (name, value) in keys {
             let full = format!("{section}.{}", name.get_ref());
+            if let DeValue::Table(keys) = value.get_ref()
+                && jwt::is_named_section(&full)
+            {
+                self.issuers.entry(full.clone()).or_default();
+                self.section(source, &full, keys);
+                continue;
+            }
             let Some(key) = find(&full) else {
                 let names = KEYS.iter().map(|key| key.name);
                 self.problems.push(unknown(source, &name.span(), &full, names));
@@ -99,7 +108,7 @@ impl RawConfig {
                     let (line, _) = source.position(name.span().start);
                     let origin = format!("{} line {line}", source.name);
                     let span = Some(value.span());
-                    self.values.insert(key.name, Setting { value: value_, origin, span });
+                    self.set(&full, key, Setting { value: value_, origin, span });
                 }
                 Err(why) => {
                     let what = format!("{full} {why}");
@@ -107,6 +116,23 @@ impl RawConfig {
                     self.problems.push(source.with_excerpt(&value.span(), what, remark));
                 }
             }
+        }
+    }
+
+    /// Stores the value of `key`, whose name was written as `full`.
+    fn set(&mut self, full: &str, key: &'static Key, setting: Setting) {
+        let values = match jwt::split_named(full) {
+            Some((section, _)) => self.issuers.entry(section.to_owned()).or_default(),
+            None => &mut self.values,
+        };
+        values.insert(key.name, setting);
+    }
+
+    /// The value that was set for a key, which may be one of a `[jwt.NAME]`.
+    pub(super) fn get(&self, full: &str) -> Option<&Setting> {
+        match jwt::split_named(full) {
+            Some((section, key)) => self.issuers.get(section)?.get(key.as_str()),
+            None => self.values.get(full),
         }
     }
 
@@ -216,7 +242,7 @@ impl RawConfig {
         };
         match parse_word(key, text) {
             Ok(value) => {
-                self.values.insert(key.name, Setting { value, origin, span: None });
+                self.set(full, key, Setting { value, origin, span: None });
             }
             Err(why) => {
                 let default = key.kind.default_text().map(|d| format!(", default {d}"));
@@ -313,6 +339,7 @@ fn unknown<'a>(
         return later(source, span, name);
     }
     let remark = misplaced(name).or_else(|| Some(similar(name, nearest(name, names)?)));
+    let remark = remark.or_else(|| jwt::naming_advice(name));
     let remark =
         remark.unwrap_or_else(|| "no such key; `quorate config print` lists all".to_owned());
     source.with_excerpt(span, format!("unknown key `{}`", quotable(name)), remark)
@@ -340,7 +367,7 @@ fn misplaced(name: &str) -> Option<String> {
 /// Suggests the key `near` in place of `name`.
 fn similar(name: &str, near: &str) -> String {
     let (section, short) = parts(near);
-    let is_here = section.is_empty() || section == parts(name).0;
+    let is_here = section.is_empty() || name.split('.').next() == Some(section);
     let place = if is_here { String::new() } else { format!(" in [{section}]") };
     let kind = find(near).map(|key| format!(" ({})", key.kind.describe()));
     format!("did you mean `{short}`{place}?{}", kind.unwrap_or_default())

@@ -8,7 +8,7 @@ use quorate_protocol::types::NodeId;
 use super::keys::KEYS;
 use super::*;
 
-const GOOD: &str = r#"
+pub(super) const GOOD: &str = r#"
 [cluster]
 name = "demo"
 [[node]]
@@ -18,7 +18,7 @@ peer = "127.0.0.1:7201"
 data_dir = "data/n1"
 "#;
 
-fn parse_with(
+pub(super) fn parse_with(
     text: &str,
     env: &[(&str, &str)],
     flags: &[(&str, &str)],
@@ -29,12 +29,12 @@ fn parse_with(
     Config::parse("config.toml", text, Path::new("/etc/q"), &env, &flags, Some(NodeId(1)))
 }
 
-fn parse(text: &str) -> Result<(Config, Vec<Warning>), ConfigErrors> {
+pub(super) fn parse(text: &str) -> Result<(Config, Vec<Warning>), ConfigErrors> {
     parse_with(text, &[], &[])
 }
 
 /// The error report for a valid file with `more` appended.
-fn report(more: &str) -> String {
+pub(super) fn report(more: &str) -> String {
     parse(&format!("{GOOD}{more}")).err().map(|errors| errors.to_string()).unwrap_or_default()
 }
 

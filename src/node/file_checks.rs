@@ -91,7 +91,7 @@ impl NodeFiles for Files {
                 );
             }
             if next.jwt == self.config.jwt {
-                keys.map_err(|why| jwt::unusable(&why).to_string())?;
+                keys?;
             } else {
                 jwt::open(next, node).map_err(|error| error.to_string())?;
             }

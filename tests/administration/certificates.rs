@@ -268,7 +268,7 @@ fn a_self_signed_certificate_beside_another_ca_raises_no_alarm_and_is_renewed() 
 #[test]
 #[ignore = "needs openssl"]
 fn a_client_certificate_is_judged_without_its_key() {
-    let cluster = prepared(1, "client_certificates = true\n");
+    let cluster = prepared(1, "client_certificates = true\ncertificate_logins = true\n");
     for line in ["certs init", "certs node 1", "certs client ann"] {
         done(&cluster, line);
     }

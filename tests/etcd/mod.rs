@@ -43,7 +43,7 @@ pub(crate) mod steady;
 mod streams;
 mod translation;
 mod txn_isolation;
-mod users;
+pub(crate) mod users;
 mod watch_faults;
 mod watches;
 

@@ -165,7 +165,7 @@ async fn post_as(cluster: &Cluster, name: &str, path: &str, request: &Value) -> 
 
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn a_certificate_stands_for_the_token_or_user_of_its_name() {
+async fn a_certificate_stands_for_the_token_or_user_of_its_name_if_the_owner_says_so() {
     let tls = "[tls]\nmode = \"require\"\nclient_certificates = true\n";
     let mut cluster = Setup::new(quorate(), 1).more(tls).prepare();
     for words in [
@@ -181,6 +181,11 @@ async fn a_certificate_stands_for_the_token_or_user_of_its_name() {
     wait_until("a leader", || cluster.quorate(&["put", "a", "1"]).code == Some(0));
     require_tokens(&cluster);
     create(&cluster, "writer");
+    assert_eq!(post_as(&cluster, "root", "/kv/put", &json!({"key": b64("a")})).await, "400");
+    cluster.stop(1);
+    cluster.edit_config("[tls]\n", "[tls]\ncertificate_logins = true\n");
+    cluster.start_node(1);
+    as_root(&cluster, &["put", "a", "2"]);
     assert_eq!(put_as(&cluster, "writer", "app/a").await, "200");
     assert_eq!(put_as(&cluster, "writer", "other").await, "403");
     assert_eq!(put_as(&cluster, "ann", "app/a").await, "403");

@@ -26,7 +26,7 @@ pub fn agent(redirects: u32) -> Agent {
         .proxy(None)
         // Each connection zeroes its buffers, which is slow without optimization.
         .input_buffer_size(16 << 10)
-        .output_buffer_size(16 << 10)
+        .output_buffer_size(17 << 10)
         .timeout_connect(Some(TIMEOUT))
         .timeout_send_body(Some(TIMEOUT))
         .timeout_recv_response(Some(TIMEOUT))

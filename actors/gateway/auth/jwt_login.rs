@@ -4,11 +4,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use quorate_protocol::types::TokenId;
-use quorate_protocol::wire::client::{Mode, TokenHash};
+use quorate_protocol::wire::client::rights::Need;
+use quorate_protocol::wire::client::{Mode, Role, TokenHash};
 use quorate_state::kv::Access;
 
 use super::caller::Identity;
-use crate::shared::jwt::{Claims, Refusal, Token, Verdict, Verifier};
+use crate::shared::jwt::{Claims, Refusal, Refused, Token, Verdict, Verifier};
 
 /// A JWT that a caller presented, with what is known about it.
 #[derive(Clone, Debug)]
@@ -32,7 +33,10 @@ impl Login {
     /// Takes the verdict from the cache if need be. Returns whether there is one.
     pub(crate) fn has_verdict(&mut self, verifier: Option<&Verifier>) -> bool {
         if self.verdict.is_none() {
-            self.verdict = verifier.map_or(Some(Err(Refusal::NoKeys)), |it| it.cached(&self.token));
+            self.verdict = match verifier {
+                Some(verifier) => verifier.cached(&self.token),
+                None => Some(Err(Refused::unsigned(Refusal::NoKeys, "jwt"))),
+            };
         }
         self.verdict.is_some()
     }
@@ -57,12 +61,14 @@ impl Login {
             return None;
         }
         let found = verifier.ok_or(Refusal::NoKeys).and_then(|verifier| {
-            let genuine = self.verdict.clone().unwrap_or(Err(Refusal::Signature))?;
-            if !verifier.trusts(&genuine) {
-                return Err(Refusal::UnknownKey);
-            }
+            let verdict = self.verdict.as_ref().ok_or(Refusal::Signature)?;
+            let genuine = verdict.as_ref().map_err(|refused| refused.cause)?;
+            let issuer = verifier.issuer_of(genuine).ok_or(Refusal::UnknownKey)?;
             genuine.claims.check_time(now_seconds)?;
-            let found = find(&genuine.claims, access, verifier.rules.only_users, admits_user)?;
+            let found = find(&genuine.claims, access, issuer.rules.only_users, admits_user)?;
+            if genuine.claims.is_named_by_pattern && is_admin(access, found.number) {
+                return Err(Refusal::AdminByPattern);
+            }
             let is_same = *self.number.get_or_insert(found.number) == found.number;
             if is_same { Ok(found) } else { Err(Refusal::UnknownName) }
         });
@@ -76,12 +82,13 @@ impl Login {
 
     /// The last refusal in words. Only the holder of a genuine JWT learns the name that it stands for.
     pub(crate) fn refusal_text(&self) -> Option<String> {
-        let text = self.refusal?.text();
-        Some(match self.claims() {
-            Some(Claims { subject, name, .. }) if subject == name => format!("{text} ({name:?})"),
-            Some(Claims { subject, name, .. }) => format!("{text} ({subject:?} as {name:?})"),
-            None => text.to_owned(),
-        })
+        let refusal = self.refusal?;
+        let Claims { section, subject, name, .. } = match self.verdict.as_ref()? {
+            Ok(genuine) => &genuine.claims,
+            Err(refused) => return Some(refused.text.to_string()),
+        };
+        let named = if subject == name { String::new() } else { format!(" as {name:?}") };
+        Some(format!("{} ({subject:?}{named})", refusal.text(section)))
     }
 
     /// The subject of a JWT that was accepted at the last check.
@@ -110,6 +117,10 @@ impl Login {
     fn claims(&self) -> Option<&Claims> {
         Some(&self.verdict.as_ref()?.as_ref().ok()?.claims)
     }
+}
+
+fn is_admin(access: &Access, number: TokenId) -> bool {
+    access.rights(number).is_some_and(|rights| rights.meets(&Need::Role(Role::Admin)))
 }
 
 fn find<'a>(

@@ -21,6 +21,8 @@ use super::public_key::{
 const LONGEST_BYTES: u64 = 1 << 20;
 /// This bounds the work for a JWT, which may have to be tried with every key.
 const MOST_KEYS: usize = 100;
+/// The values of `use` for keys that sign JWTs. A SPIFFE bundle has the second, beside `x509-svid`.
+const PURPOSES: [&str; 2] = ["sig", "jwt-svid"];
 const PRIVATE: &str = "holds a private or shared key: give the nodes only public keys";
 const OTHER_FORMAT: &str = "is neither a JWK set, nor PEM with a public key or a certificate. \
     Convert DER with `openssl pkey -pubin -inform DER -in FILE`";
@@ -145,10 +147,10 @@ fn of_jwk(key: &Value, rsa: Algorithm) -> Entry {
         BASE64_URL_SAFE_NO_PAD.decode(digits).map_err(|_| DAMAGED)
     };
     let operations = key["key_ops"].as_array();
-    if text("use")?.is_some_and(|purpose| purpose != "sig")
+    if text("use")?.is_some_and(|purpose| !PURPOSES.contains(&purpose))
         || operations.is_some_and(|all| !all.iter().any(|it| it == "verify"))
     {
-        return Err("it is not for signatures");
+        return Err("it is not for signatures of JWTs");
     }
     let family = match (text("kty")?, text("crv")?) {
         (Some("RSA"), _) => Family::Rsa,

@@ -1,5 +1,6 @@
 //! What the claims of a JWT must say, and which name they stand for.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -13,18 +14,21 @@ const LAST_SECOND: u64 = 253_402_300_799;
 /// How far the issuer's clock may be ahead. A JWT is used as soon as it is issued.
 const CLOCK_SKEW_SECONDS: u64 = 60;
 /// This bounds the cache and the log's lines. A service account's subject has at most 339 bytes.
-const SUBJECT_BYTES: usize = 512;
+pub(super) const SUBJECT_BYTES: usize = 512;
 
-/// The section `[jwt]` of the configuration, without its file.
+/// An issuer's section of the configuration, without its file.
 #[derive(Clone, Debug)]
 pub struct Rules {
+    /// The section's name: `jwt`, or `jwt.NAME`.
+    pub section: Arc<str>,
     /// What `iss` must be; `None` for anything.
     pub issuer: Option<String>,
     /// What `aud` must be or contain; `None` for anything.
     pub audience: Option<String>,
     /// The claim that holds the subject.
     pub claim: String,
-    /// The first rule that matches a subject gives its name. Without rules, the subject is the name.
+    /// The first rule that matches a subject gives its name. Only etcd's JWTs may have no rules:
+    /// their subject is the name, even that of an admin.
     pub names: Vec<NameRule>,
     /// Whether a name can stand only for one of etcd's users, and not for a token.
     pub only_users: bool,
@@ -53,9 +57,13 @@ impl NameRule {
 /// What a node keeps of a JWT that follows the rules.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Claims {
+    /// The section of its issuer.
+    pub(crate) section: Arc<str>,
     pub(crate) subject: String,
     /// The name of a token or user, which need not exist.
     pub(crate) name: String,
+    /// Whether a `*` has let the issuer choose the name, which must then not be an admin's.
+    pub(crate) is_named_by_pattern: bool,
     /// In seconds since 1970.
     pub(crate) ends_at: u64,
     begins_at: u64,
@@ -85,15 +93,41 @@ impl Rules {
         }
         let ends_at = seconds(claim("exp")).ok_or(Refusal::NoExpiry)?;
         let begins_at = claims.get("nbf").map_or(Some(0), seconds).ok_or(Refusal::Malformed)?;
-        let subject = claim(&self.claim).as_str();
-        let subject = subject.filter(|it| (1..=SUBJECT_BYTES).contains(&it.len()));
-        let subject = subject.ok_or(Refusal::NoSubject)?.to_owned();
-        let name = match &self.names[..] {
-            [] => subject.clone(),
-            rules => rules.iter().find_map(|it| it.name_of(&subject)).ok_or(Refusal::NoRule)?,
-        };
-        Ok(Claims { subject, name, ends_at, begins_at })
+        let subject = self.subject(claims).ok_or(Refusal::NoSubject)?;
+        if [&self.claim, "email"].iter().any(|name| is_unverified(claims, name, subject)) {
+            return Err(Refusal::Unverified);
+        }
+        let (name, is_named_by_pattern) = self.name_of(subject).ok_or(Refusal::NoRule)?;
+        let section = Arc::clone(&self.section);
+        Ok(Claims {
+            section,
+            subject: subject.into(),
+            name,
+            is_named_by_pattern,
+            ends_at,
+            begins_at,
+        })
     }
+
+    pub(super) fn subject<'a>(&self, claims: &'a Object) -> Option<&'a str> {
+        claims.get(&self.claim)?.as_str().filter(|it| (1..=SUBJECT_BYTES).contains(&it.len()))
+    }
+
+    /// A subject's name, and whether a pattern has made it.
+    fn name_of(&self, subject: &str) -> Option<(String, bool)> {
+        if self.names.is_empty() {
+            return Some((subject.to_owned(), false));
+        }
+        self.names.iter().find_map(|rule| Some((rule.name_of(subject)?, rule.name.contains('*'))))
+    }
+}
+
+/// Whether the claim `name` holds the subject, and the issuer says that nobody has checked it, as by
+/// `email_verified` (OpenID Connect Core §5.1). Many issuers send no such flag, and some send a text.
+fn is_unverified(claims: &Object, name: &str, subject: &str) -> bool {
+    let value = claims.get(name).and_then(Value::as_str);
+    value.is_some_and(|value| value.eq_ignore_ascii_case(subject))
+        && claims.get(&format!("{name}_verified")).is_some_and(|it| *it != true && it != "true")
 }
 
 /// A date may have a fraction (RFC 7519 §2).
@@ -104,13 +138,49 @@ fn seconds(date: &Value) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+
+    /// Checks claims, which get an `exp` and an `nbf`, by the rule `*=*`.
+    fn check(claim: &str, mut claims: Value) -> Result<Claims, Refusal> {
+        let rules = Rules {
+            section: "jwt".into(),
+            issuer: None,
+            audience: None,
+            claim: claim.to_owned(),
+            names: vec![NameRule { subject: "*".into(), name: "*".into() }],
+            only_users: false,
+            rsa: Algorithm::named("RS256").unwrap(),
+        };
+        claims["nbf"] = json!(100);
+        claims["exp"] = json!(200);
+        rules.check(claims.as_object().unwrap())
+    }
 
     #[test]
     fn a_jwt_ends_on_the_second_and_may_begin_a_minute_early() {
-        let claims =
-            Claims { subject: String::new(), name: String::new(), ends_at: 200, begins_at: 100 };
+        let claims = check("sub", json!({"sub": "ann"})).unwrap();
         let checked = [39, 40, 199, 200].map(|now| claims.check_time(now));
         assert_eq!(checked, [Err(Refusal::Early), Ok(()), Ok(()), Err(Refusal::Expired)]);
+    }
+
+    #[test]
+    fn an_unverified_address_names_nobody_whichever_claim_holds_it() {
+        let refusal = |claim: &str, flag: Value| {
+            let claims = json!({
+                "sub": "17", "email": "ann@example.com", "upn": "Ann@example.com",
+                "email_verified": flag, "phone_number": "+1555", "phone_number_verified": flag,
+            });
+            check(claim, claims).err()
+        };
+        for claim in ["email", "upn", "phone_number"] {
+            for flag in [json!(false), json!("false"), json!(null), json!(1)] {
+                assert_eq!(refusal(claim, flag), Some(Refusal::Unverified), "{claim}");
+            }
+            assert_eq!([refusal(claim, json!(true)), refusal(claim, json!("true"))], [None; 2]);
+        }
+        assert_eq!(refusal("sub", json!(false)), None);
+        assert_eq!(check("email", json!({"email": "ann@example.com"})).err(), None);
     }
 }

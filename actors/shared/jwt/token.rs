@@ -10,8 +10,8 @@ use serde_json::{Map, Value};
 use super::Refusal;
 use super::public_key::{Algorithm, PublicKey};
 
-/// Kubernetes' tokens have about 1,000 bytes.
-const LONGEST_BYTES: usize = 8 << 10;
+/// The longest JWT, for which every protocol has room. Entra ID lists up to 200 groups, in 12 KB.
+pub const LONGEST_BYTES: usize = 16 << 10;
 
 /// The values of `typ` that a login may have. Others mark a JWT for another use (RFC 8725 §3.11).
 const TYPES: [&str; 3] = ["jwt", "at+jwt", "jose"];

@@ -1,4 +1,4 @@
-//! A node's keys, and the results that it has for JWTs.
+//! A node's issuers, and the results that it has for JWTs.
 //!
 //! No client thread checks a signature. The checks run one at a time at a lower priority, so bad JWTs
 //! can use a part of one core at most. They delay no client whose JWT is known, and cannot push its
@@ -6,7 +6,7 @@
 
 use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -14,15 +14,14 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
-use quorate_sync::Published;
 use tokio::sync::Semaphore;
 
-use super::Refusal;
 use super::cache::Cache;
 use super::key_file::KeyFile;
 use super::public_key::{Algorithm, PublicKey};
-use super::rules::{Claims, Rules};
+use super::rules::Claims;
 use super::token::Token;
+use super::{Issuer, Refusal, Refused};
 use crate::runtime::logging::{Repeated, or_unknown};
 use crate::runtime::tasks;
 
@@ -35,25 +34,23 @@ const QUEUES: u64 = 64;
 #[derive(Debug)]
 pub(crate) struct Genuine {
     pub(crate) claims: Claims,
+    /// The place of its issuer in [`Verifier::issuers`].
+    issuer: usize,
     key: Arc<PublicKey>,
 }
 
 /// The result for a JWT.
-pub(crate) type Verdict = Result<Arc<Genuine>, Refusal>;
+pub(crate) type Verdict = Result<Arc<Genuine>, Refused>;
 
-/// Verifies JWTs with the keys of one file.
+/// Verifies JWTs with the keys and rules of each issuer.
 #[derive(Debug)]
 pub struct Verifier {
-    pub(crate) rules: Rules,
-    path: PathBuf,
-    file: Published<KeyFile>,
-    /// Why the file could not be used at the last reload.
-    fault: Published<Option<String>>,
+    issuers: Vec<Issuer>,
     /// Counts the changes of the keys. It rises after they are published.
     changes: AtomicU64,
     genuine: Cache<Arc<Genuine>>,
     /// Each with the count of changes that it holds for: a new key may fit.
-    refused: Cache<(u64, Refusal)>,
+    refused: Cache<(u64, Refused)>,
     /// Only the first of each queue waits for `turn`, so a flood from one address takes one place.
     queues: Vec<Semaphore>,
     spread: RandomState,
@@ -65,16 +62,11 @@ pub struct Verifier {
 }
 
 impl Verifier {
-    /// Reads the keys.
-    ///
-    /// # Errors
-    /// A sentence that names the file, and says why it cannot be used.
-    pub fn open(path: PathBuf, rules: Rules) -> Result<Self, String> {
-        Ok(Self {
-            file: Published::new(KeyFile::read(&path, rules.rsa)?),
-            rules,
-            path,
-            fault: Published::default(),
+    /// The first of the `issuers` that accepts a JWT names its holder.
+    #[must_use]
+    pub fn new(issuers: Vec<Issuer>) -> Self {
+        Self {
+            issuers,
             changes: AtomicU64::new(0),
             genuine: Cache::new(CACHED_GENUINE),
             refused: Cache::new(CACHED_REFUSED),
@@ -85,53 +77,46 @@ impl Verifier {
             refusals: Family::default(),
             logged_logins: Repeated::default(),
             logged_refusals: Repeated::default(),
-        })
+        }
     }
 
-    /// Whether the file has keys that [`Self::open`] would take, if `rsa` is the algorithm of RSA keys.
+    /// Whether the file has keys that [`Issuer::open`] would take, if `rsa` is the algorithm of RSA keys.
     #[must_use]
     pub fn can_read(path: &Path, rsa: Algorithm) -> bool {
         KeyFile::read(path, rsa).is_ok()
     }
 
-    /// Names the file, its keys and those that were left out.
+    /// Names the files, their keys and those that were left out.
     #[must_use]
     pub fn describe(&self) -> String {
-        let file = self.file.get();
-        let keys = format!("{} has {}", self.path.display(), file.describe());
-        [&[keys][..], &file.warnings[..]].concat().join("; ")
+        self.issuers.iter().map(Issuer::describe).collect::<Vec<_>>().join("; ")
     }
 
-    /// Reads the file again, and logs what has changed. Only one thread may call this.
+    /// Reads all files again, and logs what has changed. Only one thread may call this.
     ///
     /// # Errors
-    /// If the file cannot be used. The old keys then stay.
+    /// About the first file that cannot be used. The old keys of such a file stay.
     pub fn reload(&self) -> Result<(), String> {
-        let read = KeyFile::read(&self.path, self.rules.rsa);
-        let fault = read.as_ref().err().cloned();
-        let is_news = fault != self.fault.copy();
-        self.fault.set(fault);
-        let new = read.inspect_err(|why| {
-            if is_news {
-                log::warn!("jwt: the old keys stay in use: {why}");
+        let mut result = Ok(());
+        for issuer in &self.issuers {
+            let reloaded = issuer.reload();
+            if reloaded == Ok(true) {
+                self.changes.fetch_add(1, Ordering::SeqCst);
+                log::info!("audit: {}.keys reloaded: {}", issuer.rules.section, issuer.describe());
             }
-        })?;
-        let old = self.file.get();
-        if is_news || new.keys != old.keys || new.describe() != old.describe() {
-            self.file.set(new);
-            self.changes.fetch_add(1, Ordering::SeqCst);
-            log::info!("audit: jwt.keys reloaded: {}", self.describe());
+            result = result.and(reloaded.map(drop));
         }
-        Ok(())
+        result
     }
 
     /// Adds the metrics of JWTs to a scrape.
     pub fn register_metrics(&self, registry: &mut Registry) {
         let registry = registry.sub_registry_with_prefix("quorate_jwt");
-        let keys = ConstGauge::new(self.file.get().keys.len() as f64);
+        let keys =
+            ConstGauge::new(self.issuers.iter().map(Issuer::key_count).sum::<usize>() as f64);
         registry.register("keys", "Public keys in use", keys);
-        let is_broken = ConstGauge::new(i64::from(self.fault.get().is_some()));
-        registry.register("keys_broken", "1 while the file of keys cannot be used", is_broken);
+        let is_broken = ConstGauge::new(i64::from(self.issuers.iter().any(Issuer::is_broken)));
+        registry.register("keys_broken", "1 while a file of keys cannot be used", is_broken);
         registry.register("checks", "JWTs that were verified", self.checks.clone());
         registry.register("refusals", "Refused JWTs, by cause", self.refusals.clone());
     }
@@ -140,17 +125,19 @@ impl Verifier {
         self.changes.load(Ordering::SeqCst)
     }
 
-    /// Whether the key that has signed this JWT is still in the file.
-    pub(crate) fn trusts(&self, genuine: &Genuine) -> bool {
-        self.file.get().keys.contains(&genuine.key)
+    /// The issuer of this JWT, if its file still has the key that has signed it.
+    pub(crate) fn issuer_of(&self, genuine: &Genuine) -> Option<&Issuer> {
+        self.issuers.get(genuine.issuer).filter(|issuer| issuer.has_key(&genuine.key))
     }
 
     pub(crate) fn cached(&self, token: &Token) -> Option<Verdict> {
-        if let Some(genuine) = self.genuine.get(&token.hash) {
+        // A key that has left its file may have moved to that of another issuer.
+        let genuine = self.genuine.get(&token.hash).filter(|it| self.issuer_of(it).is_some());
+        if let Some(genuine) = genuine {
             return Some(Ok(genuine));
         }
-        let (changes, refusal) = self.refused.get(&token.hash)?;
-        (changes == self.changes()).then_some(Err(refusal))
+        let (changes, refused) = self.refused.get(&token.hash)?;
+        (changes == self.changes()).then_some(Err(refused))
     }
 
     /// Verifies a JWT, unless another call does that first. `None` if the node is stopping.
@@ -178,20 +165,42 @@ impl Verifier {
     fn verify(&self, token: &Token) -> Verdict {
         self.checks.inc();
         let changes = self.changes();
-        let verdict = token.verify(&self.file.get().keys).and_then(|(key, claims)| {
-            Ok(Arc::new(Genuine { claims: self.rules.check(&claims)?, key }))
-        });
+        let verdict = self.ask_issuers(token);
         match &verdict {
             Ok(genuine) => self.genuine.insert(token.hash, Arc::clone(genuine)),
-            Err(refusal) => self.refused.insert(token.hash, (changes, *refusal)),
+            Err(refused) => self.refused.insert(token.hash, (changes, refused.clone())),
         }
         verdict
     }
 
+    /// Neither `iss` nor the key alone tells the issuer: two Kubernetes clusters can have the same
+    /// `iss`, and the tenants of Entra ID have the same keys.
+    fn ask_issuers(&self, token: &Token) -> Verdict {
+        let mut nearest = Refused::unsigned(Refusal::NoKeys, "jwt");
+        for (place, issuer) in self.issuers.iter().enumerate() {
+            match issuer.verify(token) {
+                Ok((key, claims)) => return Ok(Arc::new(Genuine { claims, issuer: place, key })),
+                Err(refused) => nearest = nearest.max(refused),
+            }
+        }
+        if nearest.is_signed {
+            return Err(nearest);
+        }
+        Err(match self.genuine.get(&token.hash) {
+            Some(earlier) => {
+                let Claims { section, subject, .. } = &earlier.claims;
+                Refused::signed(Refusal::UnknownKey, section, Some(subject))
+            }
+            None if self.issuers.len() > 1 => Refused::unsigned(nearest.cause, "jwt.*"),
+            None => nearest,
+        })
+    }
+
     pub(crate) fn record_login(&self, claims: &Claims, from: Option<IpAddr>) {
-        let Claims { name, subject, .. } = claims;
+        let Claims { name, subject, section, .. } = claims;
         let from = or_unknown(from);
-        let line = format!("audit: {name:?} from {from}: login with a JWT of {subject:?}");
+        let line =
+            format!("audit: {name:?} from {from}: login with a JWT of {subject:?}, by [{section}]");
         if self.logged_logins.is_due(&line) {
             log::info!("{line}");
         }

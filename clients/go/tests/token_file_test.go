@@ -44,11 +44,11 @@ func TestWatchesAndLocksGoOnOnlyIfTheJWTIsReplaced(t *testing.T) {
 	public, private, err := ed25519.GenerateKey(nil)
 	check(t, err)
 	sign := func(end time.Time) string {
-		claims := fmt.Sprintf(`{"iss":"i","aud":"a","sub":"app","exp":%d}`, end.Unix())
+		claims := fmt.Sprintf(`{"iss":"i","aud":"a","sub":"app","exp":%d,"long":"%012000d"}`, end.Unix(), 0)
 		message := encode([]byte(`{"alg":"EdDSA"}`)) + "." + encode([]byte(claims))
 		return message + "." + encode(ed25519.Sign(private, []byte(message)))
 	}
-	cluster := prepare(t, 1, "[jwt]\nkeys = \"keys\"\nissuer = \"i\"\naudience = \"a\"\n")
+	cluster := prepare(t, 1, "[jwt]\nkeys = \"keys\"\nissuer = \"i\"\naudience = \"a\"\nnames = [\"*=*\"]\n")
 	cluster.project("keys", fmt.Sprintf(`{"kty":"OKP","crv":"Ed25519","x":%q}`, encode(public)))
 	cluster.start(0, current(t))
 	cluster.leader()
@@ -92,7 +92,7 @@ func TestATokenFileMayGetAnotherTokenOrBeEmptied(t *testing.T) {
 	cluster := start(t, 1, "")
 	cluster.quorate("auth", "init", "--out", "root")
 	create := func(name, prefix string) string {
-		return cluster.quorate("--token-file", "root", "token", "create", name, "--role", "writer", "--prefix", prefix)
+		return cluster.quorate("--token-file", "root", "token", "create", name, "--role", "writer", "--partial-prefix", prefix)
 	}
 	old, next := create("old", "a"), create("new", "b")
 	c := cluster.connectWithFile("token", "\ufeff"+old+"\r\n")

@@ -18,7 +18,8 @@ const { publicKey, privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256
 
 function jwt(seconds) {
   const exp = Date.now() / 1000 + seconds;
-  const parts = [{ alg: "ES256" }, { iss: "i", aud: "a", sub: "app", exp, more: "x".repeat(600) }];
+  const more = "x".repeat(12_000);
+  const parts = [{ alg: "ES256" }, { iss: "i", aud: "a", sub: "app", exp, more }];
   const text = parts.map((it) => Buffer.from(JSON.stringify(it)).toString("base64url")).join(".");
   const key = { key: privateKey, dsaEncoding: "ieee-p1363" };
   return `${text}.${sign("sha256", Buffer.from(text), key).toString("base64url")}`;
@@ -36,7 +37,7 @@ test("watches and locks go on only if the JWT is replaced", async (t) => {
   t.after(() => rm(folder, { recursive: true }));
   const [keys, tokenFile] = [join(folder, "keys"), join(folder, "token")];
   await project(keys, JSON.stringify({ keys: [publicKey.export({ format: "jwk" })] }));
-  const config = `[jwt]\nkeys = "${keys}"\nissuer = "i"\naudience = "a"`;
+  const config = `[jwt]\nkeys = "${keys}"\nissuer = "i"\naudience = "a"\nnames = ["*=*"]`;
   const { cluster } = await setUp(t, { config });
   for (const line of ["auth init --out root", "--token-file root token create app --role writer"]) {
     await promisify(execFile)(program, line.split(" "), { cwd: cluster.folder });

@@ -89,9 +89,18 @@ class Node:
 def node(tmp_path):
     keys = tmp_path / "keys"
     project(keys, pem(RSA))
-    section = f'[jwt]\nkeys = "{keys}"\nissuer = "issuer"\naudience = "quorate"\n'
+    section = f'[jwt]\nkeys = "{keys}"\nissuer = "issuer"\naudience = "quorate"\nnames = ["*=*"]\n'
     with testing.Cluster(more=f"[storage]\npreallocate_bytes = 1_048_576\n{section}") as cluster:
         yield Node(cluster, keys)
+
+
+async def test_a_file_may_hold_a_jwt_as_long_as_those_of_entra_id(node, tmp_path):
+    token = sign(groups=[f"{group:036}" for group in range(290)])
+    assert len(token) > 15_000
+    project(tmp_path / "long", token)
+    async with await quorate.connect(node.cluster.endpoints, token_file=tmp_path / "long") as db:
+        await db.put("a", "1")
+        assert (await db.get("a")).value == b"1"
 
 
 def test_valid_expired_for_another_audience_and_across_a_change_of_keys(node):

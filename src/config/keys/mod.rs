@@ -112,9 +112,11 @@ pub const LATER: &[&str] = &[
     "node.labels",
 ];
 
-/// Looks up a key by its full name.
+/// Looks up a key by its full name. A key of a `[jwt.NAME]` is found as that of `[jwt]`.
 #[must_use]
 pub fn find(name: &str) -> Option<&'static Key> {
+    let named = crate::jwt::split_named(name);
+    let name = named.as_ref().map_or(name, |(_, key)| key);
     KEYS.iter().find(|key| key.name == name)
 }
 

@@ -340,8 +340,8 @@ pub const KEYS: &[Key] = &[
     ),
     key(
         "tls.certificate_logins",
-        Kind::Bool(true),
-        "Whether the common name of a client's certificate stands for a user or a token in etcd's API.",
+        Kind::Bool(false),
+        "Whether the common name of a client's certificate stands for a user or a token in etcd's API. Anybody who can get a certificate with an admin's name from a CA in tls.ca is then an admin.",
     ),
     key(
         "tls.connections",
@@ -383,12 +383,12 @@ pub const KEYS: &[Key] = &[
     key(
         "jwt.keys",
         Kind::Text { optional: true },
-        "A file with the public keys of a service whose JWTs are accepted in place of tokens: a JWK set, or PEM with keys or certificates. The path is relative to this file, with {id} replaced by the node's id. The file is reloaded when it changes. Give all nodes the same section [jwt].",
+        "A file with the public keys of a service whose JWTs are accepted in place of tokens: a JWK set, or PEM with keys or certificates. The path is relative to this file, with {id} replaced by the node's id. The file is reloaded when it changes. Each further issuer has a section [jwt.NAME] with the same keys. Give all nodes the same sections.",
     ),
     key(
         "jwt.issuer",
         Kind::Text { optional: true },
-        "What a JWT's `iss` must be. Required with jwt.keys.",
+        "What a JWT's `iss` must be. Required with jwt.keys, unless all rules in jwt.names are for SPIFFE IDs.",
     ),
     key(
         "jwt.audience",
@@ -398,12 +398,12 @@ pub const KEYS: &[Key] = &[
     key(
         "jwt.claim",
         Kind::Text { optional: true },
-        "The claim that holds a JWT's subject, in place of `sub`.",
+        "The claim that holds a JWT's subject, in place of `sub`. Choose one that its holder cannot change. An address that the issuer marks as unverified is refused.",
     ),
     key(
         "jwt.names",
         Kind::List,
-        "Rules such as \"system:serviceaccount:*=k8s:*\". The first that matches a JWT's subject names the token or user whose rights it gets, and other subjects are refused. A subject may end with *, and a * in the name stands for the same text. Without rules the subject is the name, so the issuer can name any token.",
+        "Rules such as \"system:serviceaccount:*=k8s:*\". The first that matches a JWT's subject names the token or user whose rights it gets, and other subjects are refused. A subject may end with *, and a * in the name stands for the same text. Only a name without * can be that of an admin. Required with jwt.keys.",
     ),
     key(
         "jwt.rsa_algorithm",
@@ -413,7 +413,7 @@ pub const KEYS: &[Key] = &[
     key(
         "jwt.format",
         Kind::Choice(&["standard", "etcd"]),
-        "With etcd, JWTs are those of etcd's --auth-token: the claim `username` names one of etcd's users, and jwt.issuer and jwt.audience may be left out. The keys must then sign for nothing else.",
+        "With etcd, JWTs are those of etcd's --auth-token: the claim `username` names one of etcd's users, and jwt.issuer, jwt.audience and jwt.names may be left out. The keys must then sign for nothing else.",
     ),
     key(
         "listen.clients",
@@ -494,7 +494,7 @@ pub const KEYS: &[Key] = &[
     key(
         "etcd.login_idle_ms",
         int(0, 0, 31_536_000_000, "milliseconds"),
-        "How long a user's login lasts at a node without a call there; 0 for no limit. Give all nodes the same value.",
+        "How long a user's login lasts at a node without a call there; 0 for no limit. etcd's flags set it to 300 s. Give all nodes the same value.",
     ),
     key(
         "etcd.progress_ms",

@@ -144,7 +144,11 @@ pub(super) const GROUPS: &[Group] = &[
         "with `jwt`, `pub-key` is `jwt.keys`, and `ttl` is `etcd.login_ttl_ms`. Without `priv-key`, `etcd.passwords` is off",
         &[("auth-token", Text)],
     ),
-    (Translated, "`etcd.login_idle_ms`", &[("auth-token-ttl", Number)]),
+    (
+        Translated,
+        "`etcd.login_idle_ms`; 300 s by default, as in etcd",
+        &[("auth-token-ttl", Number)],
+    ),
     (
         Translated,
         "passwords are hashed with Argon2id, and with bcrypt at cost 10. A higher cost is refused",

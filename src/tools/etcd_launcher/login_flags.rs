@@ -15,13 +15,13 @@ const OPTIONS: [&str; 4] = ["pub-key", "priv-key", "sign-method", "ttl"];
 const OWN_LOGINS: &str =
     "--auth-token: logins expire, but their tokens are not JWTs, and priv-key is not read";
 const JWT_TTL: Duration = Duration::from_secs(300);
-/// What `--auth-token-ttl=0` means (`etcd:server/auth/simple_token.go`).
+/// The default of `--auth-token-ttl`, which 0 also stands for (`etcd:server/auth/simple_token.go`).
 const SIMPLE_TTL: Duration = Duration::from_secs(300);
 
 /// How long a login lasts without use. etcd reads that flag only for simple tokens.
 pub(super) fn idle(flag_set: &FlagSet) -> Option<Duration> {
-    let is_read = flag_set.text("auth-token-ttl").is_some() && !is_jwt(flag_set);
-    is_read.then(|| flag_set.number("auth-token-ttl").map_or(SIMPLE_TTL, Duration::from_secs))
+    let idle = flag_set.number("auth-token-ttl").map_or(SIMPLE_TTL, Duration::from_secs);
+    (!is_jwt(flag_set)).then_some(idle)
 }
 
 fn is_jwt(flag_set: &FlagSet) -> bool {

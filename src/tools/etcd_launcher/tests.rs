@@ -186,9 +186,10 @@ fn keys_may_be_long_unless_the_values_need_their_room() {
 }
 
 #[test]
-fn logins_last_as_long_as_in_etcd_if_a_flag_asks_for_that() {
+fn logins_last_as_long_as_in_etcd() {
     for (line, wanted) in [
-        ("--auth-token simple", [0, 0]),
+        ("--name one", [0, 300_000]),
+        ("--auth-token simple", [0, 300_000]),
         ("--auth-token-ttl 60", [0, 60_000]),
         ("--auth-token-ttl 0", [0, 300_000]),
         ("--auth-token jwt,priv-key=k --auth-token-ttl 60", [300_000, 0]),
@@ -202,11 +203,11 @@ fn logins_last_as_long_as_in_etcd_if_a_flag_asks_for_that() {
 #[test]
 fn a_public_key_alone_lets_only_jwts_log_in() {
     let only_verifies = config("--auth-token jwt,pub-key=/p,sign-method=PS384,odd=1").unwrap();
-    let jwt = &only_verifies.jwt;
+    let jwt = &only_verifies.jwt["jwt"];
     assert_eq!([&*jwt.keys, &*jwt.format, &*jwt.rsa_algorithm], ["/p", "etcd", "PS384"]);
     assert!(!only_verifies.etcd.passwords);
     let signs = config("--auth-token jwt,pub-key=/missing,priv-key=k,sign-method=ES256").unwrap();
-    assert!(signs.jwt.keys.is_empty() && signs.etcd.passwords);
+    assert!(signs.jwt.is_empty() && signs.etcd.passwords);
     for options in ["pub-key=p", "sign-method=RS256", "pub-key=p,sign-method=HS256"] {
         let refusal = config(&format!("--auth-token jwt,{options}")).unwrap_err();
         assert!(refusal.contains("pub-key and a sign-method"), "{refusal}");

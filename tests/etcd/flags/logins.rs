@@ -18,9 +18,17 @@ fn a_login_expires_and_cannot_be_prolonged_but_its_watch_goes_on() {
     let serve =
         |ttl| machine.serve("one", &format!("{flags} --auth-token jwt,priv-key=k,ttl={ttl}"));
     let node = Gateway::at(&client);
-    let running = machine.serve("one", &flags);
+    let mut command = machine.etcd(&format!("--name one {flags}"));
+    command.env("QUORATE__ETCD__LOGIN_IDLE_MS", "0");
+    let mut running =
+        Running::start(command.stderr(File::create(machine.path("one.log")).unwrap()));
+    machine.wait_until_ready("one", &mut running);
     enable(&node);
     let endless = log_in(&node, "root");
+    drop(running);
+
+    let running = machine.serve("one", &flags);
+    assert_eq!(refusal(&node, &endless), INVALID, "by default, no login is endless");
     drop(running);
 
     let running = serve("1h");
@@ -73,8 +81,9 @@ fn with_bitnamis_variables_no_anonymous_client_is_ever_served() {
             assert!(!matches!(put, Ok((200, _))) && !log.contains(password), "{log}");
             log.contains(awaited)
         });
-        assert_eq!(node.get("/v1/kv/key").0, 401);
-        if variable == "ETCD_ROOT_PASSWORD" {
+        let has_logins = variable == "ETCD_ROOT_PASSWORD";
+        assert_eq!(node.get("/v1/kv/key").0, if has_logins { 401 } else { 503 });
+        if has_logins {
             assert_eq!(refusal(&node, &log_in(&node, "root")), Value::Null);
         }
     }

@@ -109,7 +109,7 @@ async fn requests_beyond_what_may_wait_on_a_connection_are_refused() {
 #[test]
 #[ignore = "needs curl"]
 fn a_client_that_offers_both_versions_of_http_gets_grpc_and_is_known_by_its_certificate() {
-    let tls = "[tls]\nmode = \"require\"\nclient_certificates = true\n";
+    let tls = "[tls]\nmode = \"require\"\nclient_certificates = true\ncertificate_logins = true\n";
     let mut cluster = Setup::new(quorate(), 1).more(tls).prepare();
     for line in ["certs init", "certs node 1", "certs client root", "certs client ann"] {
         cluster.quorate(&line.split(' ').collect::<Vec<_>>()).success();

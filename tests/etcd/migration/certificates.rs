@@ -233,7 +233,7 @@ fn only_the_check_needs_the_files_and_a_member_of_quorate_starts_despite_a_fault
 #[test]
 #[ignore = "needs curl and openssl"]
 fn the_last_of_several_common_names_identifies_a_user_but_no_token() {
-    let tls = "[tls]\nmode = \"require\"\nclient_certificates = true\n";
+    let tls = "[tls]\nmode = \"require\"\nclient_certificates = true\ncertificate_logins = true\n";
     let mut cluster = Setup::new(quorate(), 1).more(tls).prepare();
     cluster.quorate(&["certs", "init"]).success();
     cluster.quorate(&["certs", "node", "1"]).success();

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 /// The section that goes with [`claims`]. The subject `pod:NAME` stands for the token `NAME`.
 pub(crate) const SECTION: &str = "[jwt]\nkeys = \"keys\"\nissuer = \"https://issuer.example\"\n\
-    audience = \"quorate\"\nnames = [\"pod:special=app\", \"pod:*=*\"]\n";
+    audience = \"quorate\"\nnames = [\"pod:special=app\", \"pod:boss=root\", \"pod:*=*\"]\n";
 
 pub(crate) struct Issuer(KeyPair);
 

@@ -8,7 +8,7 @@ use super::*;
 
 impl Signed {
     #[track_caller]
-    fn refuses(&self, token: &str, cause: &str) {
+    pub(super) fn refuses(&self, token: &str, cause: &str) {
         let verdict = self.verdict(token);
         assert!(verdict.contains(cause), "{cause}: {verdict}");
         assert!(!verdict.contains("eyJ") && !verdict.contains("issuer.example"), "{verdict}");
@@ -41,7 +41,7 @@ async fn the_header_cannot_weaken_the_check() {
     signed.refuses(&sign(json!({"alg": "EdDSA", "typ": "logout+jwt"})), "another purpose");
     signed
         .refuses(&sign(json!({"alg": "EdDSA", "crit": ["b64"], "b64": false})), "another purpose");
-    signed.refuses(&sign(json!({"alg": "EdDSA", "x": "x".repeat(7_000)})), "longer than");
+    signed.refuses(&sign(json!({"alg": "EdDSA", "x": "x".repeat(12_300)})), "longer than");
     let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
     let header = json!({"alg": "EdDSA"});
     signed.refuses(&signed.issuer.sign_with(&header, utf16), "malformed");

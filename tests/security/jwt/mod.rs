@@ -1,12 +1,14 @@
 //! Logins by JWTs that another service signs.
 
 pub(crate) mod issuer;
+mod issuers;
 mod mistakes;
 mod rollout;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
+use futures_util::{SinkExt, StreamExt};
 use issuer::{Issuer, SECTION, claims, now, project, with};
 use quorate_client::{Client, Error, ErrorCode};
 use quorate_etcd::messages::WatchResponse;
@@ -99,6 +101,15 @@ impl Signed {
     }
 }
 
+/// The first message to the web UI's page, after it has sent a token.
+async fn first_update(address: &str, token: &str) -> Value {
+    let url = format!("ws://{address}/ui/live");
+    let (mut socket, _) = tokio_tungstenite::connect_async(url).await.unwrap();
+    socket.send(json!({"token": token}).to_string().into()).await.unwrap();
+    let message = timeout(TIMEOUT, socket.next()).await.unwrap().unwrap().unwrap();
+    serde_json::from_str(message.to_text().unwrap()).unwrap()
+}
+
 #[track_caller]
 fn assert_unauthenticated(error: &Error, cause: &str) {
     let is_refused = matches!(error, Error::NotExecuted { code: ErrorCode::Unauthenticated, .. });
@@ -110,7 +121,8 @@ async fn a_jwt_works_by_every_protocol_at_every_node_until_its_token_is_revoked(
     let signed = Signed::start(3).await;
     let put = json!({"key": b64("a"), "value": b64("1")});
     // Each protocol must be able to get a JWT verified, so each has its own. They are near the limit.
-    let fresh = |id: &str| signed.issuer.sign(&with(claims("app"), "jti", id.repeat(1_400)));
+    let fresh = |id: &str| signed.issuer.sign(&with(claims("app"), "jti", id.repeat(3_000)));
+    assert!((16_000..=16 << 10).contains(&fresh("size").len()));
     let etcd = |node, token: &str| {
         Gateway::at(signed.cluster.endpoint(node))
             .with("Authorization", token)
@@ -123,6 +135,8 @@ async fn a_jwt_works_by_every_protocol_at_every_node_until_its_token_is_revoked(
         signed.grpc(node, &fresh("grpc")).await.put("a", 1).await.unwrap();
         let login = json!({"name": "app", "password": fresh("word")});
         Gateway::at(signed.cluster.endpoint(node)).ok("/auth/authenticate", &login);
+        let page = first_update(signed.cluster.endpoint(node), &fresh("live")).await;
+        assert!(page.get("refused").is_none(), "{page}");
         let builder = Client::builder().endpoint(signed.cluster.endpoint(node));
         builder.token(fresh("sock")).connect().await.unwrap().put("a", "1").await.unwrap();
     }
@@ -156,12 +170,12 @@ async fn a_jwt_is_verified_once_and_the_audit_log_names_its_subject() {
     assert_eq!(signed.metric("quorate_jwt_checks_total"), 2.0);
     assert_eq!(signed.metric("quorate_jwt_refusals_total{cause=\"signature\"}"), 8.0);
 
-    project(&signed.file("jwt"), &signed.issuer.sign(&claims("root")));
+    project(&signed.file("jwt"), &signed.issuer.sign(&claims("boss")));
     signed.run("jwt", "token revoke app").success();
     let lines = [
         "audit: \"app\" from 127.0.0.1: login with a JWT of \"pod:special\"",
         "audit: a login from 127.0.0.1 is refused: the JWT's signature",
-        "\"app\" (with a JWT of \"pod:root\"): done",
+        "\"app\" (with a JWT of \"pod:boss\"): done",
     ];
     wait_until("the audit log", || lines.iter().all(|it| signed.cluster.log(1).contains(it)));
     assert!(!signed.cluster.log(1).contains("eyJ"));
@@ -281,6 +295,7 @@ fn a_bad_file_or_section_stops_the_start_before_anything_is_written() {
     for (old, new, cause) in [
         ("audience =", "# audience =", "set jwt.audience"),
         ("issuer =", "# issuer =", "set jwt.issuer"),
+        ("names =", "# names =", "set jwt.names"),
         ("pod:*=*", "*:pod=app", "SUBJECT=NAME"),
     ] {
         cluster.edit_config(old, new);

@@ -23,7 +23,10 @@ pub(in crate::etcd) async fn authenticate(
     // causes many refused tokens, and logins must work right after that.
     let has_users =
         call.gateway().state.access.get().is_some_and(|(access, _)| access.users().is_enabled);
-    if !has_users && !is_named_token(call, &request).await {
+    let caller = Caller::with_password(&request.password);
+    let by_token = Client::new(&call.api.gateway, call.client.way(), caller, call.client.from);
+    let is_new = by_token.verify_jwt().await;
+    if !has_users && !stands_for(&by_token, &request.name) {
         failed_logins.slow_down(call.client.from, node_status.clock.now()).await;
     }
     let awaits_logins = node_status.awaits_logins();
@@ -34,7 +37,9 @@ pub(in crate::etcd) async fn authenticate(
     if access.mode() == Mode::Off {
         return Err(Error::AUTH_NOT_ENABLED);
     }
-    let token = match is_named_token(call, &request).await {
+    let is_named_token = stands_for(&by_token, &request.name);
+    by_token.record_jwt(is_new);
+    let token = match is_named_token {
         true => Some(request.password),
         false if call.gateway().settings.web.refuses_passwords => {
             failed_logins.failed(call.client.from, node_status.clock.now());
@@ -58,12 +63,9 @@ pub(in crate::etcd) async fn authenticate(
     Ok(AuthenticateResponse { header: Some(call.header(revision)), token })
 }
 
-/// Whether the request's password is one of Quorate's own tokens or a JWT, and stands for its name.
-async fn is_named_token(call: &Call, request: &AuthenticateRequest) -> bool {
-    let caller = Caller::with_password(&request.password);
-    let client = Client::new(&call.api.gateway, call.client.way(), caller, call.client.from);
-    client.verify_jwt().await;
-    client.caller().is_ok_and(|caller| caller.token().is_some() && caller.name() == request.name)
+/// Whether a password is one of Quorate's own tokens or a JWT, and stands for this name.
+fn stands_for(by_token: &Client, name: &str) -> bool {
+    by_token.caller().is_ok_and(|caller| caller.token().is_some() && caller.name() == name)
 }
 
 /// If the password changes during the hash, the returned token belongs to the old password and is

@@ -15,6 +15,7 @@ use h2::Reason;
 use h2::server::{Builder, Connection};
 use quorate_actors::runtime::logging::or_unknown;
 use quorate_actors::shared::budget::Account;
+use quorate_actors::shared::jwt;
 use quorate_core::gateway::Way;
 use quorate_net::tls::certificate::common_name;
 use tokio::task::coop::unconstrained;
@@ -38,7 +39,9 @@ use crate::etcd::{Api, Credentials};
 /// The memory for unread short frames. Go's client renews all its leases at once, a frame each,
 /// which can fill the connection's window. Each counts as 256 bytes (`h2:src/proto/streams/counts.rs`).
 const SHORT_FRAME_BYTES: usize = 40 << 20;
-const HEADER_BYTES: u32 = 16 << 10;
+/// The longest JWT, and 2 KiB for the rest of a call's metadata.
+const HEADER_BYTES: u32 = 18 << 10;
+const _: () = assert!(jwt::LONGEST_BYTES + (2 << 10) <= HEADER_BYTES as usize);
 /// A stream with this many unsent bytes produces no further response.
 const STREAM_BUFFER_BYTES: usize = 64 << 10;
 /// The most calls that start before the node's other tasks get a turn.

@@ -8,6 +8,7 @@ use actix_web::{HttpRequest, HttpResponse, web};
 use actix_ws::{CloseCode, Message, MessageStream, Session};
 use futures_util::StreamExt;
 use quorate_actors::runtime::tasks;
+use quorate_actors::shared::jwt;
 use quorate_protocol::wire::client::{ErrorCode, Failure, MemberInfo, Op};
 use serde::Deserialize;
 use serde_json::json;
@@ -21,8 +22,8 @@ use crate::ui::PageUpdates;
 const PAUSE: Duration = Duration::from_millis(250);
 /// How long a page has to send its token.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// The size limit of the message that carries the token. A JWT may have 8 KiB.
-const LONGEST: usize = 9 << 10;
+/// The size limit of the message that carries the token.
+const LONGEST: usize = jwt::LONGEST_BYTES + (1 << 10);
 
 /// The first message of a page.
 #[derive(Default, Deserialize)]
