@@ -8,8 +8,8 @@
 //
 // The server is the program that QUORATE_BINARY names, or else `quorate` on the PATH.
 
-import { spawn } from "node:child_process";
-import { randomInt } from "node:crypto";
+import { execFile, spawn } from "node:child_process";
+import { randomBytes, randomInt } from "node:crypto";
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { mkdtemp, open, readFile, rm, writeFile } from "node:fs/promises";
@@ -17,12 +17,15 @@ import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
 
 const START_LIMIT_MS = 30_000;
 const SMALL_LOG = "[storage]\npreallocate_bytes = 1_048_576\n";
 
 /** Ports below the ephemeral range, so that no outgoing connection takes one. */
 const BLOCKS = { start: 24_016, count: 249, size: 32 };
+
+const program = () => process.env.QUORATE_BINARY || "quorate";
 
 /** @param {import("node:events").EventEmitter} socket */
 const listens = (socket) => once(socket, "listening").then(() => true, () => false);
@@ -59,6 +62,8 @@ export class Cluster {
   /** @type {Map<number, import("node:child_process").ChildProcess>} */
   #processes = new Map();
   #release;
+  /** The token that may do everything, if tokens are required. @type {string | undefined} */
+  adminToken;
 
   /**
    * @param {string} folder
@@ -84,8 +89,7 @@ export class Cluster {
   async start(id, until = "healthz") {
     const log = await open(join(this.folder, `n${id}.log`), "a");
     const args = ["--config", "config.toml", "node", "--with-parent", "--id", String(id)];
-    const program = process.env.QUORATE_BINARY || "quorate";
-    const started = spawn(program, args, { cwd: this.folder, stdio: ["ignore", log.fd, log.fd] });
+    const started = spawn(program(), args, { cwd: this.folder, stdio: ["ignore", log.fd, log.fd] });
     const failed = once(started, "error").then(([error]) => error);
     await log.close();
     this.#processes.set(id, started);
@@ -101,6 +105,21 @@ export class Cluster {
         throw new Error(`node ${id} is not ready: ${await this.log(id)}`);
       }
     }
+  }
+
+  /**
+   * Returns a new token, as in `createToken("app", "--role", "writer", "--queue", "mail")`.
+   * @param {string} name
+   * @param {string[]} flags those of `quorate token create`
+   */
+  async createToken(name, ...flags) {
+    if (!this.adminToken) throw new TypeError("this needs `startCluster({ tokens: true })`");
+    const args = ["--config", "config.toml", "--token-file", "admin.token", "token", "create"];
+    // These variables may describe another cluster.
+    const others = Object.entries(process.env).filter(([key]) => !key.startsWith("QUORATE_"));
+    const options = { cwd: this.folder, env: Object.fromEntries(others) };
+    const { stdout } = await promisify(execFile)(program(), [...args, name, ...flags], options);
+    return stdout.trim();
   }
 
   /**
@@ -134,9 +153,10 @@ export class Cluster {
 
 /**
  * Starts nodes, and waits until they serve.
- * @param {{nodes?: number, more?: string}} [options] `more` is added to their config.toml
+ * @param {{nodes?: number, more?: string, tokens?: boolean}} [options] `more` is added to their
+ *   config.toml. With `tokens`, every client needs `adminToken`, or a token from `createToken`
  */
-export async function startCluster({ nodes = 1, more = SMALL_LOG } = {}) {
+export async function startCluster({ nodes = 1, more = SMALL_LOG, tokens = false } = {}) {
   const { addresses, release } = await reserveAddresses(2 * nodes);
   const clients = addresses.slice(0, nodes);
   const peers = addresses.slice(nodes);
@@ -147,10 +167,15 @@ export async function startCluster({ nodes = 1, more = SMALL_LOG } = {}) {
     `peer = "${peers[index]}"`,
     `data_dir = "n${index + 1}"`,
   ]);
-  const config = ["[cluster]", 'name = "test"', ...sections, more].join("\n");
+  const firstToken = tokens ? ['first_token_file = "admin.token"'] : [];
+  const config = ["[cluster]", 'name = "test"', ...firstToken, ...sections, more].join("\n");
   const cluster = new Cluster(await mkdtemp(join(tmpdir(), "quorate-test-")), clients, release);
   try {
     await writeFile(join(cluster.folder, "config.toml"), config);
+    if (tokens) {
+      cluster.adminToken = `qt_${randomBytes(32).toString("hex")}`;
+      await writeFile(join(cluster.folder, "admin.token"), cluster.adminToken, { mode: 0o600 });
+    }
     await Promise.all(clients.map((_, index) => cluster.start(index + 1, "readyz")));
     return cluster;
   } catch (error) {

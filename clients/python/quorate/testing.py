@@ -7,6 +7,7 @@
 
 The pytest fixture `quorate_cluster` runs one node for the whole test run.
 `quorate_empty_cluster` also deletes its keys before each test.
+`Cluster(tokens=True)` requires tokens, as a cluster in production does.
 The server is the file that `QUORATE_BINARY` names, or `quorate` beside Python or on the path.
 """
 
@@ -14,6 +15,7 @@ from __future__ import annotations
 
 import os
 import random
+import secrets
 import shutil
 import signal
 import socket
@@ -95,9 +97,13 @@ def _spawn(folder: str, node: int, flags: list[str]) -> subprocess.Popen[bytes]:
 
 
 class Cluster:
-    """Local nodes in a temporary folder, numbered from 1. `more` is added to config.toml."""
+    """Local nodes in a temporary folder, numbered from 1. `more` is added to config.toml.
 
-    def __init__(self, nodes: int = 1, more: str = "") -> None:
+    With `tokens`, every client needs one: `admin_token`, or one from `create_token`.
+    """
+
+    def __init__(self, nodes: int = 1, more: str = "", *, tokens: bool = False) -> None:
+        self.admin_token = f"qt_{secrets.token_hex(32)}" if tokens else None
         self._reservations = ExitStack()
         # A cluster that is never started is never stopped.
         weakref.finalize(self, self._reservations.close)
@@ -110,7 +116,9 @@ class Cluster:
             for id, client, peer in zip(self._clients, clients, peers, strict=True)  # noqa: A001
         ]
         small_files = "[storage]\npreallocate_bytes = 1_048_576\n"
-        self._config = '[cluster]\nname = "test"\n' + "".join(rows) + (more or small_files)
+        first_token = 'first_token_file = "admin.token"\n' if tokens else ""
+        head = '[cluster]\nname = "test"\n' + first_token
+        self._config = head + "".join(rows) + (more or small_files)
         self._processes: dict[int, subprocess.Popen[bytes]] = {}
         self._never_started: set[int] = set()
         self._folder: tempfile.TemporaryDirectory[str] | None = None
@@ -125,6 +133,10 @@ class Cluster:
         if self._folder is None:
             self._folder = tempfile.TemporaryDirectory(prefix="quorate-test-")
             Path(self._folder.name, "config.toml").write_text(self._config)
+            if self.admin_token:
+                file = Path(self._folder.name, "admin.token")
+                file.touch(mode=0o600)
+                file.write_text(self.admin_token)
             self._never_started = set(self._clients)
         numbers = list(self._clients) if node is None else [node]
         self._never_started.difference_update(numbers)
@@ -148,6 +160,24 @@ class Cluster:
                 if self._processes[node].poll() is not None or time.monotonic() > until:
                     raise RuntimeError(f"node {node} is not ready: {self.log(node)}") from error
                 time.sleep(0.02)
+
+    def create_token(self, name: str, *flags: str) -> str:
+        """Return a new token. The flags are those of `quorate token create`.
+
+        >>> cluster.create_token("app", "--role", "writer", "--queue", "mail")
+        """
+        if self._folder is None or self.admin_token is None:
+            raise ValueError("this needs a running `Cluster(tokens=True)`")
+        command = [binary(), "--config", "config.toml", "--token-file", "admin.token"]
+        command += ["token", "create", name, *flags]
+        # These variables may describe another cluster.
+        env = {key: value for key, value in os.environ.items() if not key.startswith("QUORATE_")}
+        ended = subprocess.run(
+            command, cwd=self._folder.name, env=env, capture_output=True, text=True, check=False
+        )
+        if ended.returncode != 0:
+            raise RuntimeError(ended.stderr.strip())
+        return ended.stdout.strip()
 
     def log(self, node: int) -> str:
         """Return the log of a node."""
