@@ -48,6 +48,7 @@ data:
   name: "quorate"
   # A chart may depend on this one twice, under two aliases.
   chart: "quorate"
+  open: "false"
 ---
 # Source: quorate/templates/config.yaml
 apiVersion: v1
@@ -166,6 +167,8 @@ spec:
           image: "registry.example/quorate:VERSION"
           env:
             - {name: QUORATE_CONFIG, value: /etc/quorate/config.toml}
+            - {name: "QUORATE__CLUSTER__FIRST_TOKEN_FILE", value: "/etc/quorate/admin.token"}
+            - {name: "QUORATE__METRICS__ADDRESS", value: "127.0.0.1:7301"}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -173,16 +176,16 @@ spec:
           command: [quorate, node]
           # Allows half an hour for loading the state and the log.
           startupProbe:
-            httpGet: {path: /healthz, port: probes}
+            httpGet: {path: /healthz, port: client, scheme: HTTP}
             periodSeconds: 2
             failureThreshold: 900
           # Fails if a thread stays stuck. It needs no leader: restarts would not bring back a lost quorum.
           livenessProbe:
-            httpGet: {path: /healthz, port: probes}
+            httpGet: {path: /healthz, port: client, scheme: HTTP}
             timeoutSeconds: 5
           # A learner is not ready, or the budget below would let a needed voter be evicted.
           readinessProbe:
-            httpGet: {path: /voterz, port: probes}
+            httpGet: {path: /voterz, port: client, scheme: HTTP}
             periodSeconds: 2
             timeoutSeconds: 2
           ports:

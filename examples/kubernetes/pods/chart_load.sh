@@ -1,8 +1,9 @@
 # A pod that counts through the chart's service, and the check of its answers.
 
-# start_load ENDPOINT: the pod prints each new value of the counter, or `failed` and the exit code.
+# start_load ENDPOINT [TOKEN]: the pod prints each new value of the counter, or `failed` and the exit code.
 start_load() {
     kubectl run load --image localhost/load:1 --restart Never --labels quorate-client=true --command -- sh -c "
+        ${2:+echo $2 >/token; export QUORATE_TOKEN_FILE=/token}
         until [ -e /stop ]; do
             quorate --endpoints $1 --timeout-ms 60000 incr counter 2>/dev/null || echo failed \$?
             sleep 0.5

@@ -59,20 +59,29 @@ upgrade_to_this_chart() {
     say "helm upgrade brings this chart and image"
     start_load client:7101
     kubectl get pvc >claims.before -o name
-    helm upgrade ledger "$chart" --set image=$image,antiAffinity=required "${small[@]}"
-    wait_for_all_clear
+    # The load has no token, so the chart wants to hear that the cluster stays open.
+    if helm upgrade ledger "$chart" --reuse-values --set image=$image; then return 1; fi
+    helm upgrade ledger "$chart" --reuse-values --set image=$image,open=true
+    wait_for_pods
     kubectl get pvc -o name | diff claims.before -
     # The operator's secret is still the one in use.
     cmp peer.secret "/var/lib/kubelet/pods/$(kubectl get pod quorate-0 -o jsonpath='{.metadata.uid}')"/volumes/*/config/peer.secret
     check_load
+    say "a second upgrade closes the cluster"
+    helm upgrade ledger "$chart" --reuse-values --set open=false
+    wait_for_all_clear
+    quorate token list | grep '^admin ' >/dev/null
     uninstall ledger
     kubectl label node cp kubernetes.io/hostname=cp >/dev/null
 }
 
-# put_and_get SERVICE: each store must have only its own key.
+# put_and_get PREFIX: each store must ask for a token, and have only its own key.
 put_and_get() {
-    eventually kubectl exec etcdctl -- etcdctl --endpoints "$1:2379" put "$1" value
-    [ "$(kubectl exec etcdctl -- etcdctl --endpoints "$1:2379" get '' --prefix --keys-only)" = "$1" ]
+    local token etcdctl=(kubectl exec etcdctl -- etcdctl --endpoints "$1client:2379")
+    token=$(kubectl exec "$1quorate-0" -- quorate token create app --role writer)
+    eventually "${etcdctl[@]}" --user "app:$token" put "$1key" value
+    [ "$("${etcdctl[@]}" --user "app:$token" get '' --prefix --keys-only)" = "$1key" ]
+    if "${etcdctl[@]}" get "$1key" 2>/dev/null; then return 1; fi
 }
 
 install_as_a_dependency() {
@@ -87,8 +96,8 @@ install_as_a_dependency() {
     kubectl run etcdctl --image localhost/load:1 --labels app.kubernetes.io/instance=first,quorate-client=true >/dev/null
     wait_for_pods quorate
     wait_for_pods second-quorate
-    put_and_get client
-    put_and_get second-client
+    put_and_get ''
+    put_and_get second-
     kubectl delete pod etcdctl --now >/dev/null
     uninstall first second
 }
@@ -98,7 +107,7 @@ install_with_one_command() {
     use_namespace quorate
     helm install quorate "$chart" --set image=$image
     wait_for_all_clear
-    start_load client.quorate.svc:7101
+    start_load client.quorate.svc:7101 "$(quorate token create load --role writer)"
 }
 
 delete_the_leaders_pod() {

@@ -11,8 +11,12 @@ prefix: ""
 # all: the nodes and their services use IPv4, IPv6 or both, whichever the cluster has. ipv4: never IPv6.
 # Empty keeps an existing installation on IPv4 alone, and gives a new one all.
 listenOn: ""
-# Makes the nodes' shared secret. A peer.secret in your own secret `quorate` takes precedence.
+# Makes the nodes' shared secret, the admin's token, and the token with which an empty pod joins. A
+# peer.secret, admin.token or join.token in your own secret `quorate` takes precedence.
 generateSecret: true
+# false: each client needs a token. true: each pod that reaches the nodes may read, write and make itself
+# admin, until you turn tokens on. null means false, but refuses to upgrade an installation that may be open.
+open: null
 # The quota follows the memory limit, or the machine's memory without one.
 resources:
   requests: {cpu: 250m, memory: 1Gi}
@@ -69,7 +73,8 @@ archive:
     requests: {cpu: 50m, memory: 128Mi}
 
 monitoring:
-  # Creates a PodMonitor and the alerts, for the Prometheus operator.
+  # Serves the metrics at port 7301, without a token. Creates a PodMonitor and the alerts, for the
+  # Prometheus operator.
   enabled: false
   # The namespace from which Prometheus scrapes.
   namespace: monitoring

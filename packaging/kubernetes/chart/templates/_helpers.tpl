@@ -29,7 +29,7 @@ env:
   {{- with (.Values.archive).region }}
   - {name: AWS_REGION, value: {{ quote . }}}
   {{- end }}
-  {{- range $key, $value := .Values.settings }}
+  {{- range $key, $value := include "quorate.settings" . | fromJson }}
   - {name: {{ printf "QUORATE__%s" ($key | replace "." "__" | upper) | quote }}, value: {{ $value | replace "$" "$$" | quote }}}
   {{- end }}
 {{ include "quorate.restricted" . }}
@@ -59,6 +59,9 @@ securityContext:
       - configMap: {name: {{ $name }}}
       {{- if .Values.generateSecret }}
       - secret: {name: {{ $name }}-peer}
+      {{- if ne (include "quorate.isOpen" .) "true" }}
+      - secret: {name: {{ $name }}-tokens}
+      {{- end }}
       - secret: {name: {{ $name }}, optional: true}
       {{- else }}
       - secret: {name: {{ $name }}}

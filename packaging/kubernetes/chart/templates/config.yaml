@@ -14,6 +14,7 @@ data:
   name: {{ quote $name }}
   # A chart may depend on this one twice, under two aliases.
   chart: {{ quote .Chart.Name }}
+  open: {{ include "quorate.isOpen" . | quote }}
 ---
 apiVersion: v1
 kind: ConfigMap

@@ -1,4 +1,6 @@
 {{- $prefix := include "quorate.prefix" . }}
+{{- $probePort := include "quorate.probePort" . }}
+{{- $scheme := ternary "HTTPS" "HTTP" (and (eq $probePort "client") (not (empty .Values.certManager.issuer))) }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -35,16 +37,16 @@ spec:
           command: [quorate, node]
           # Allows half an hour for loading the state and the log.
           startupProbe:
-            httpGet: {path: /healthz, port: probes}
+            httpGet: {path: /healthz, port: {{ $probePort }}, scheme: {{ $scheme }}}
             periodSeconds: 2
             failureThreshold: 900
           # Fails if a thread stays stuck. It needs no leader: restarts would not bring back a lost quorum.
           livenessProbe:
-            httpGet: {path: /healthz, port: probes}
+            httpGet: {path: /healthz, port: {{ $probePort }}, scheme: {{ $scheme }}}
             timeoutSeconds: 5
           # A learner is not ready, or the budget below would let a needed voter be evicted.
           readinessProbe:
-            httpGet: {path: /voterz, port: probes}
+            httpGet: {path: /voterz, port: {{ $probePort }}, scheme: {{ $scheme }}}
             periodSeconds: 2
             timeoutSeconds: 2
           {{- end }}
