@@ -43,11 +43,13 @@ serves() {
 ipv4=(127.0.0.1 192.0.2.1)
 all=("${ipv4[@]}" '[::1]' '[2001:db8::1]')
 
+head -c 32 /dev/urandom | base64 | install -m 600 /dev/stdin peer.secret
 # configure HOST ADVERTISED [MORE]
 configure() {
     rm -rf data
     cat >config.toml <<CONFIG
 cluster.name = "addresses"
+cluster.secret_file = "peer.secret"
 ${3:-}
 [[node]]
 id = 1

@@ -139,7 +139,8 @@ class Cluster:
     def __init__(self, tls, election_timeout_ms):
         run("sh", "-ec", NETWORK)
         self.scheme = "https" if tls else "http"
-        config = '[cluster]\nname = "prod"\n'
+        # These tests are about the proxies, so their clients have no tokens.
+        config = '[cluster]\nname = "prod"\nopen = true\n'
         for id in (1, 2, 3):
             config += f'[[node]]\nid = {id}\ndata_dir = "/run/n{id}"\n'
             config += f'client = "db{id}:7101"\npeer = "db{id}:7201"\n'
