@@ -40,3 +40,20 @@ fn a_url_works_as_an_endpoint_and_leads_a_browser_to_the_ui() {
     let mut page = request.header("accept", "text/html,*/*").call().unwrap();
     assert!(page.body_mut().read_to_string().unwrap().contains("main.js"));
 }
+
+#[test]
+fn a_new_cluster_replaces_no_file_and_no_machine_gets_the_admins_secrets() {
+    let shell = Shell::new();
+    shell.ok("rm config.toml && echo mine > admin.token");
+    shell.refused("quorate config init --nodes db1,db2,db3", "admin.token already exists");
+    shell.ok("test \"$(ls -A)\" = admin.token && rm admin.token");
+    shell.ok("quorate config init --nodes db1,db2,db3 && quorate config add DB4");
+    shell.refused("quorate config add db2", "appears twice");
+    shell.refused("quorate config sync db9", "has no machine db9");
+    shell.ok("quorate --config db4/config.toml config check | grep -q 'n4: its certificates'");
+    shell.ok("cmp config.toml db1/config.toml && test ! -e db4/certs/node-1");
+    shell.ok(
+        "! grep -rqF -e \"$(cat admin.token)\" -e \"$(sed -n 2p certs/ca.key)\" db1 db2 db3 db4",
+    );
+    shell.ok("test -z \"$(find . -type f -perm /077 \\( -name '*.key' -o -name '*.token' -o -name '*.secret' \\))\"");
+}

@@ -6,8 +6,9 @@ mkdir /etc/quorate
 cd "$SCRATCH"
 
 configure() {
-    rm -f /etc/quorate/config.toml
-    quorate --config /etc/quorate/config.toml config init --tls --nodes "$1"
+    rm -rf /etc/quorate/*
+    quorate --config /etc/quorate/config.toml config init --nodes "$1"
+    rm -r /etc/quorate/certs
     # With wildcard addresses, a node does not wait for the address of its name.
     sed -i -E 's/^(client|peer) = (.*(:[0-9]+)")/\1 = "0.0.0.0\3"\n\1_advertise = \2/' /etc/quorate/config.toml
 }
@@ -39,22 +40,27 @@ ip address add 10.0.0.3/24 dev lan
 prints "more than one node" quorate node
 [ ! -e /var/lib/quorate ]
 
-quorate --config plain.toml config init --nodes db1,db2,db3
-prints "several machines" quorate --config plain.toml cluster
+mkdir other single
+quorate --config other/plain.toml config init --nodes db1,db2,db3
+prints "several machines" quorate --config other/plain.toml cluster
 prints "/etc/quorate/config.toml is fine" quorate config check
 mkdir quorate-data
 prints "built-in configuration is fine" quorate config check
+mkdir here && cd here
 quorate config init --tls --name here --nodes own,db2,db3
 prints "cluster here" quorate config check
 QUORATE_CONFIG= prints "cluster here" quorate config check
 QUORATE_CONFIG=/etc/quorate/config.toml prints "cluster quorate" quorate config check
 
+rm -r certs
 echo "127.0.1.1 own" >>/etc/hosts
 prints "resolves to a loopback address" quorate node --id 1
 sed -i 's/db2:7/DB3.:8/' config.toml
 prints "data_dir /var/lib/quorate appears twice" quorate config check
 
 # A restore that was run as root leaves such a directory.
-quorate --config single.toml config init --nodes 127.0.0.1
+cd ../single
+quorate config init --nodes 127.0.0.1
+chown -R 65534 .
 install -d -m 700 /var/lib/quorate
-prints "belongs to user 0" setpriv --reuid 65534 quorate --config single.toml node
+prints "belongs to user 0" setpriv --reuid 65534 quorate node

@@ -84,7 +84,7 @@ break_a_lock() {
 }
 
 lose_the_admin_token() {
-    rm root.token
+    rm admin.token
     follow lost-admin-token
     quorate put greeting hello
 }

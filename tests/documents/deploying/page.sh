@@ -38,7 +38,8 @@ load() {
 }
 
 follow Machines
-follow TLS
+follow "Start the cluster"
+[ "$(wc -l <"$SCRATCH/sections/Start the cluster")" -le 5 ]
 voters_up 3
 follow Tokens
 prints token ssh db1 quorate get greeting
@@ -46,10 +47,16 @@ prints quorate_raft_has_leader \
     curl -s --cacert certs/ca.pem -H "Authorization: Bearer $(cat prometheus.token)" https://db1:7101/metrics
 prints permission_denied quorate --json --token-file prometheus.token get greeting
 [ "$(ssh db1 'cd /etc/quorate/certs && echo *')" = "ca.pem node-1" ]
+[ "$(ssh db1 'ls -A /etc/quorate' | xargs)" = "admin.token.sha256 certs config.toml join.token peer.secret" ]
+prints "nothing is wrong" quorate doctor
+# Any user of a node's machine can run commands there, but cannot read its secrets.
+ssh db1 'umask 022; cat >/run/app.token' <app.token
+prints blue ssh db1 runuser -u nobody -- quorate --token-file /run/app.token get app/colour
+prints denied ssh db1 runuser -u nobody -- cat /etc/quorate/peer.secret
 
 load &
 loader=$!
-follow Service
+follow "Change a setting"
 voters_up 3
 for host in db1 db2 db3; do [ "$(grep -c 'recovered in' "$SCRATCH/$host.log")" = 2 ]; done
 follow Backup
