@@ -118,6 +118,8 @@ impl ClientSessionActor {
             }
         }
         let wish = self.hello.relay.filter(|wish| *wish != Relay::Never);
+        let wish =
+            wish.map(|it| if self.client.is_welcome_only_here() { Relay::Always } else { it });
         let Some(wish) = wish.filter(|_| !self.gateway.node_status.leads()) else {
             return self.enter(session, ctx);
         };

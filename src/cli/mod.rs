@@ -64,7 +64,7 @@ pub fn run(cli: Cli) -> Result<(), Failed> {
     }
     if tls_and_token::is_needed(&command) {
         tls_and_token::prepare(&common)?;
-        tls_and_token::prepare_token_beside(&common, matches!(command, Command::Backup { .. }))?;
+        tls_and_token::prepare_token_beside(&common, &command)?;
     }
     if uses_endpoints(&command) {
         connect::rival_sources::warn_of_ignored(&common);

@@ -92,11 +92,13 @@ async fn prepare(resolved: &mut Resolved) -> Result<Prepared, Error> {
     let joins = cluster_to_join(config, node, &security).await?;
     let mut start =
         boot::prepare(config, node, Launcher::Config, joins, Share::Half, reread.take())?;
-    exposure::check_upgrade(config, node, &exposure, start.settings.directory_level).await?;
     start.settings.web.exposure = exposure;
     start.settings.tls = keyrings;
     start.settings.jwt = verifier;
     let first_start = founding::prepare(config, node, &start)?;
+    if first_start.is_none() {
+        exposure::check_upgrade(config, node, &start.settings).await?;
+    }
     let listeners =
         listeners.take().map_or_else(|| Listeners::bind(&node.client, &node.peer), Ok)?;
     if *layout == Layout::Alone {

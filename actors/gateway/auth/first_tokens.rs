@@ -10,16 +10,15 @@ use tokio::time::sleep;
 
 use super::enable_logins::{change, current_access, until_required};
 use crate::gateway::Gateway;
-use crate::shared::settings::{Exposure, FirstTokens};
+use crate::shared::settings::FirstTokens;
 
 /// Requires tokens if the node has first tokens. Otherwise warns if it shuts its clients out.
 pub async fn require(gateway: Arc<Gateway>) {
-    match &gateway.settings.web.exposure {
-        Exposure { first_tokens: Some(first), .. } => {
-            until_required(&gateway, async |access| step(&gateway, access, first).await).await;
-        }
-        Exposure { is_open: false, has_public_clients: true, .. } => warn_if_closed(&gateway).await,
-        Exposure { .. } => {}
+    let exposure = &gateway.settings.web.exposure;
+    if let Some(first) = &exposure.first_tokens {
+        until_required(&gateway, async |access| step(&gateway, access, first).await).await;
+    } else if exposure.is_closed() {
+        warn_if_closed(&gateway).await;
     }
 }
 
@@ -45,7 +44,7 @@ fn next_change(access: &Access, first: &FirstTokens) -> AccessOp {
         access.tokens().all(|(_, known)| known.hash != *hash && known.token.name != "join")
     };
     match first.join.filter(is_new) {
-        Some(hash) => create("join", Grant::of(Role::Reader), hash),
+        Some(hash) => create("join", Grant::of(Role::Monitor), hash),
         None => AccessOp::Set(Mode::Require),
     }
 }

@@ -2,6 +2,8 @@
 
 use std::net::IpAddr;
 
+use crate::gateway::Client;
+
 /// Where a connection comes from. It matters only while the caller has no valid token or login.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Origin {
@@ -20,6 +22,13 @@ impl Origin {
     pub fn of_addresses(from: IpAddr, to: IpAddr) -> Self {
         let from = from.to_canonical();
         if from.is_loopback() || from == to.to_canonical() { Self::Trusted } else { Self::Stranger }
+    }
+}
+
+impl Client {
+    /// Whether this node must relay the client, because it would be a stranger at the leader.
+    pub(crate) fn is_welcome_only_here(&self) -> bool {
+        self.gateway.settings.web.exposure.is_closed() && self.known_caller().token().is_none()
     }
 }
 

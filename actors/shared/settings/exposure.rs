@@ -15,6 +15,14 @@ pub struct Exposure {
     pub first_tokens: Option<FirstTokens>,
 }
 
+impl Exposure {
+    /// Whether other machines can connect as clients, and are refused without a token.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.has_public_clients && !self.is_open
+    }
+}
+
 /// The hashes of the tokens that a node creates in a store that requires none.
 #[derive(Clone, Copy, Debug)]
 pub struct FirstTokens {

@@ -19,7 +19,7 @@ use crate::config::multi_machine::{host_of, normal_host};
 use crate::config::{Config, Node};
 
 /// The keys that name a file, although their kind is a text.
-const OTHER_FILES: [&str; 3] = ["cluster.secret_file", "cluster.other_secret_file", "jwt.keys"];
+const OTHER_FILES: [&str; 2] = ["cluster.secret_file", "cluster.other_secret_file"];
 
 /// Unpacks beside the files in use, and then renames, because a running node reads them every second.
 const UNPACK: &str = "set -e; umask 022; mkdir -p /etc/quorate; cd /etc/quorate; \
@@ -87,6 +87,7 @@ impl Machine {
 fn files_of(config: &Config, node: &Node) -> Vec<(PathBuf, PathBuf)> {
     let keys = KEYS.iter().filter(|key| matches!(key.kind, Kind::File(_))).map(|key| key.name);
     let named = keys.chain(OTHER_FILES).map(|key| config.text(key)).chain([JOIN_TOKEN.to_owned()]);
+    let named = named.chain(config.jwt.values().map(|issuer| issuer.keys.clone()));
     let is_inside = |part: Component<'_>| matches!(part, Component::Normal(_) | Component::CurDir);
     let both = |name: String| {
         (PathBuf::from(name.replace("{id}", &node.id.to_string())), config.file(&name, node.id))

@@ -10,7 +10,7 @@ use quorate_net::tls::{self, Files, Keyring, Pair, Role};
 use quorate_node::exposure::JOIN_TOKEN;
 use quorate_protocol::types::NodeId;
 
-use crate::cli::args::{AuthCommand, Command, Common, Trust};
+use crate::cli::args::{AuthCommand, BackupCommand, Command, Common, Trust};
 use crate::cli::shared::config_file::found_config;
 use crate::cli::shared::output::{Failed, exit};
 use crate::config::Config;
@@ -144,7 +144,11 @@ pub(crate) fn prepare_join(config: &Config, node: NodeId) -> Result<(), Failed> 
 
 /// Loads the token beside the configuration, unless one was given. A backup job prefers a token of
 /// its own, and so needs no shell to look for it. No such token goes to another cluster's address.
-pub(crate) fn prepare_token_beside(common: &Common, is_backup: bool) -> Result<(), Failed> {
+pub(crate) fn prepare_token_beside(common: &Common, command: &Command) -> Result<(), Failed> {
+    let is_backup = matches!(
+        command,
+        Command::Backup { command: BackupCommand::Save { .. } | BackupCommand::Follow(_) }
+    );
     let names = is_backup.then_some("backup.token").into_iter().chain([ADMIN_TOKEN]);
     let mut files = names.map(|name| common.config_file().with_file_name(name));
     let Some(file) = files.find(|file| file.exists()) else { return Ok(()) };

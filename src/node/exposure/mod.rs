@@ -6,7 +6,7 @@ use std::path::Path;
 
 use futures_util::future::join_all;
 use quorate_actors::gateway::auth::login_token::hash_in;
-use quorate_actors::shared::settings::{Exposure, FirstTokens};
+use quorate_actors::shared::settings::{Exposure, FirstTokens, Settings};
 use quorate_client::Client;
 use quorate_config::multi_machine::host_of;
 use quorate_config::{Config, Node, without_scheme};
@@ -89,22 +89,16 @@ pub fn check_listed(config: &Config, launcher: Launcher) -> Result<Option<String
 
 /// Whether the node refuses anonymous strangers, although its owner has not asked for that.
 fn may_lock_out(config: &Config, exposure: &Exposure) -> bool {
-    exposure.has_public_clients && !exposure.is_open && !config.is_set("cluster.open")
+    exposure.is_closed() && !config.is_set("cluster.open")
 }
 
 /// Refuses a start beside a member that serves anybody because it runs 0.8.0. That member keeps
-/// serving, so the owner learns of the change before any program fails. `level` is the one that the
-/// node's data needs.
+/// serving, so the owner learns of the change before any program fails.
 ///
 /// # Errors
 /// If there is such a member.
-pub async fn check_upgrade(
-    config: &Config,
-    node: &Node,
-    exposure: &Exposure,
-    level: u64,
-) -> Result<(), Error> {
-    if level >= V0_9 || !may_lock_out(config, exposure) {
+pub async fn check_upgrade(config: &Config, node: &Node, settings: &Settings) -> Result<(), Error> {
+    if settings.directory_level >= V0_9 || !may_lock_out(config, &settings.web.exposure) {
         return Ok(());
     }
     let anonymous = Client::builder().security(tls::client_security(config, node)?);

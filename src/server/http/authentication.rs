@@ -83,7 +83,9 @@ impl Web {
         token: Option<&str>,
         meter: Option<Arc<Meter>>,
     ) -> Result<Client, Failure> {
-        let is_relayed = wants_relay(request)? || self.is_detour(request);
+        let is_welcome_only_here =
+            token.is_none() && self.gateway.settings.web.exposure.is_closed();
+        let is_relayed = wants_relay(request)? || is_welcome_only_here || self.is_detour(request);
         let way = if is_relayed { self.gateway.relayed_http() } else { Way::Http };
         let from = request.peer_addr.map(|address| address.ip());
         let client = Client::new(&self.gateway, way, request.caller(token), from).metered(meter);

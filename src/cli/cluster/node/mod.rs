@@ -120,8 +120,6 @@ pub(super) fn serve(common: &Common, args: &NodeArgs, launch: Launch) -> Result<
     raise_open_files_limit();
     allocator::begin();
     let mut start = boot::prepare(&config, node, launcher, joins, Share::All, reread)?;
-    let upgrade = exposure::check_upgrade(&config, node, &exposure, start.settings.directory_level);
-    connect::run(async { Ok(upgrade.await?) })?;
     start.settings.web.exposure = exposure;
     etcd.iter().try_for_each(FromFlags::save)?;
     allocator::fit(start.settings.room.table.total);
@@ -130,6 +128,9 @@ pub(super) fn serve(common: &Common, args: &NodeArgs, launch: Launch) -> Result<
     start.settings.jwt = verifier;
     start.settings.web.root_password = root_password;
     let first_start = founding::prepare(&config, node, &start)?;
+    if first_start.is_none() {
+        connect::run(async { Ok(exposure::check_upgrade(&config, node, &start.settings).await?) })?;
+    }
     if let Some(folder) = &args.playground {
         start = attach_to_playground(start, folder)?;
     }

@@ -75,7 +75,13 @@ pub(crate) fn target(common: &Common) -> Result<(Vec<String>, Option<String>), F
         return Ok((DEFAULT_ENDPOINTS.map(str::to_owned).to_vec(), named));
     }
     let config = load(common)?;
-    let endpoints: Vec<_> = config.nodes.iter().map(|node| node.client_advertise.clone()).collect();
+    let mut nodes: Vec<_> = config.nodes.iter().collect();
+    // Without a token, only the node on this machine may serve the command.
+    if config.needs_several_machines() && !super::tls_and_token::has_token() {
+        let own = crate::config::this_machine::candidates(&config);
+        nodes.sort_by_key(|node| !own.contains(node));
+    }
+    let endpoints: Vec<_> = nodes.iter().map(|node| node.client_advertise.clone()).collect();
     // Do not require the name in the unchanged default config.toml, so that commands in its
     // directory also reach the playground.
     let is_shipped = endpoints == DEFAULT_ENDPOINTS && config.cluster.name == DEFAULT_NAME;
