@@ -60,14 +60,28 @@ impl Client {
         ends_at: Option<SystemTime>,
     ) -> Result<String, Error> {
         let (secret, hash) = new_token()?;
+        self.rotate_token_to(name, hash, overlap, ends_at).await.map(|()| secret)
+    }
+
+    /// Like [`Client::rotate_token`], with the hash of a secret from [`new_token`]. Store that secret
+    /// first: if the outcome is unknown, it may be the token's only one.
+    ///
+    /// # Errors
+    /// See [`Client::rotate_token`].
+    pub async fn rotate_token_to(
+        &self,
+        name: impl Into<String>,
+        hash: [u8; 32],
+        overlap: Duration,
+        ends_at: Option<SystemTime>,
+    ) -> Result<(), Error> {
         // Round up, so that no secret ends early.
         let old_end = unix_seconds(SystemTime::now()).saturating_add(overlap.as_secs());
         let old_end = old_end.saturating_add(1 + u64::from(overlap.subsec_nanos() > 0));
         let old_ends_at = if overlap.is_zero() { 0 } else { old_end };
         let ends_at = ends_at.map_or(0, unix_seconds);
         let op = AccessOp::Rotate { name: name.into(), hash, old_ends_at, ends_at };
-        self.call(Op::Access(op), None).await?;
-        Ok(secret)
+        self.call(Op::Access(op), None).await.map(drop)
     }
 
     /// Revokes a token. Once this returns, no up-to-date node accepts reads or writes with it.

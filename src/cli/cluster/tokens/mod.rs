@@ -1,9 +1,11 @@
 //! `auth` and `token`: manage authentication and access tokens.
 
-use std::time::{Duration, SystemTime};
+use std::path::PathBuf;
+use std::time::{Duration, Instant, SystemTime};
 
 use quorate_client::{Bytes, Client, Grant, Mode, Resource, ResourceKind, Token, Tokens};
 use quorate_net::tls::certificate::day;
+use quorate_protocol::wire::client::ErrorCode;
 use quorate_tools::text::{escape, shell_word};
 use serde_json::{Value, json};
 
@@ -62,15 +64,29 @@ async fn init(
     }
     let secret = client.create_token(name, Grant::all(), None).await?;
     out.write(name, &secret)?;
-    // Use the new token, since a client without one would not get the reply.
-    let client = builder(common)?.token(secret).connect().await?;
-    client.set_access(if accept { Mode::Accept } else { Mode::Require }).await?;
+    turn_on(common, &secret, if accept { Mode::Accept } else { Mode::Require }).await?;
     if !common.quiet {
         say(
             "this is the only time that the token is shown. Pass it to commands with --token-file or QUORATE_TOKEN_FILE",
         );
     }
     Ok(())
+}
+
+/// Uses the new token, since a client without one would not get the reply. Until the mode is set, the
+/// nodes on other machines refuse that token, and the client may reach one of those first.
+async fn turn_on(common: &Common, secret: &str, mode: Mode) -> Result<(), Failed> {
+    let deadline = Instant::now() + Duration::from_millis(common.timeout_ms);
+    let builder = builder(common)?.token(secret);
+    loop {
+        match async { builder.clone().connect().await?.set_access(mode).await }.await {
+            Err(quorate_client::Error::NotExecuted {
+                code: ErrorCode::Unauthenticated, ..
+            }) if Instant::now() < deadline => {}
+            done => return Ok(done?),
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
 }
 
 /// Runs `quorate token`.
@@ -120,8 +136,24 @@ async fn grant(common: &Common, client: &Client, args: &TokenGrantArgs) -> Resul
 async fn rotate(common: &Common, client: &Client, args: &TokenRotateArgs) -> Result<(), Failed> {
     let (overlap, ends_at) = (Duration::from_millis(args.overlap), end_of(args.ttl)?);
     let out = TokenDestination::open(common, args.out.as_deref())?;
-    let secret = client.rotate_token(&args.name, overlap, ends_at).await?;
+    // The caller may rotate its own token, and could then never make up for a lost secret.
+    let (secret, hash) = quorate_client::new_token()?;
     out.write(&args.name, &secret)?;
+    match client.rotate_token_to(&args.name, hash, overlap, ends_at).await {
+        Ok(()) => {}
+        Err(error @ quorate_client::Error::Unknown { .. }) => {
+            let advice = "Keep the new secret, and try it: it works if the token was rotated";
+            let failed = Failed::from(error);
+            return Err(Failed { message: format!("{}. {advice}", failed.message), ..failed });
+        }
+        Err(error) => {
+            // A script must not install a secret that the cluster has never had.
+            let written = args.out.iter().filter(|file| *file != "-");
+            let is_plain = |file: &&PathBuf| file.symlink_metadata().is_ok_and(|it| it.is_file());
+            written.filter(is_plain).for_each(|file| drop(std::fs::remove_file(file)));
+            return Err(error.into());
+        }
+    }
     let text = "the old secret ends after --overlap, by default in an hour: give the new one to \
                 all programs before that";
     hint(common, (!overlap.is_zero()).then(|| text.to_owned()));
