@@ -43,7 +43,8 @@ pub async fn running_cluster(
             }
         }
         let text = format!(
-            "node {node} cannot join: none of the nodes in cluster.join answers ({})",
+            "node {node} cannot join: none of the nodes in cluster.join answers ({}). A cluster \
+             that requires tokens needs a valid one in join.token, beside the configuration",
             errors.join("; ")
         );
         if Instant::now() >= deadline {

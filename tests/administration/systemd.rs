@@ -161,6 +161,7 @@ fn a_node_waits_for_its_name_its_address_and_its_mount() {
     let works = isolated(&cluster, setup).status().is_ok_and(|status| status.success());
     assert!(works, "this test needs root and iproute2");
     cluster.edit_config("127.0.0.1", "db1.test");
+    cluster.edit_config("[cluster]\n", "[cluster]\nopen = true\n");
     let script = format!("{setup}; exec \"$0\" node --id 1");
     let node = start(&cluster, &mut isolated(&cluster, &script));
     let inside = |script: &str| {

@@ -38,7 +38,10 @@ fn next_change(access: &Access, first: &FirstTokens) -> AccessOp {
     };
     let is_admin = |token: &Token| token.ends_at == 0 && token.grant == Grant::all();
     if !access.tokens().any(|(_, known)| is_admin(&known.token)) {
-        return create("admin", Grant::all(), first.admin);
+        let names = (2..).map(|number| format!("admin-{number}"));
+        let mut names = std::iter::once("admin".to_owned()).chain(names);
+        let name = names.find(|name| access.number(name).is_none());
+        return create(&name.expect("the names never end"), Grant::all(), first.admin);
     }
     let is_new = |hash: &TokenHash| {
         access.tokens().all(|(_, known)| known.hash != *hash && known.token.name != "join")

@@ -4,7 +4,7 @@ pub mod certs;
 pub mod checkpoints;
 pub mod configuration;
 pub mod events;
-mod machine_folders;
+pub(crate) mod machine_folders;
 pub mod members;
 mod new_machines;
 pub mod node;

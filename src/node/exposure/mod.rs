@@ -186,8 +186,7 @@ fn first_tokens(config: &Config, node: &Node) -> Result<Option<FirstTokens>, Err
 }
 
 fn token_hash(file: &Path) -> Result<TokenHash, Error> {
-    let refuse =
-        |why: &str| Error::config(format!("cluster.first_token_file: {}: {why}", file.display()));
+    let refuse = |why: &str| Error::config(format!("the token's file {}: {why}", file.display()));
     let text =
         text::read_file(file, TOKEN_FILE_BYTES).map_err(|error| refuse(&error.to_string()))?;
     hash_in(secrets::token_of_file(&text).map_err(refuse)?).ok_or_else(|| {

@@ -168,10 +168,11 @@ impl Method {
         if self.needs_no_check(api, &credentials) {
             return Ok(call);
         }
+        // Such a refusal has a header with the revision, which is not for strangers without a token.
+        let refuses_inside = self.refuses_inside
+            && (credentials.origin == Origin::Trusted || credentials.token.is_some());
         match call.client.authenticate().await {
-            Err(failure)
-                if !(self.refuses_inside && failure.code == ErrorCode::Unauthenticated) =>
-            {
+            Err(failure) if !(refuses_inside && failure.code == ErrorCode::Unauthenticated) => {
                 // Clients give a watch up after `no leader`, but reopen it after this error.
                 let is_early =
                     self.grpc_path == WATCH_PATH && !api.gateway.node_status.shared.has_store();

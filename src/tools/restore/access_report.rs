@@ -44,7 +44,8 @@ impl Admitted {
         match self {
             Self::Credentials => "every client needs a token or a login",
             Self::FirstToken => {
-                "every client needs a token, because the configuration has cluster.first_token_file"
+                "every client needs a token, because the configuration has cluster.first_token_file. \
+                 Unless an admin's token comes back, the token of that file becomes the admin"
             }
             Self::OwnMachine => {
                 "anybody on a node's own machine can read and write without a token, and other \

@@ -86,6 +86,7 @@ break_a_lock() {
 lose_the_admin_token() {
     rm admin.token
     follow lost-admin-token
+    ssh db3 cat /etc/quorate/admin.token.sha256 | grep "$(tr -d '\n' <admin.token | sha256sum | cut -c 1-64)"
     quorate put greeting hello
 }
 

@@ -54,6 +54,18 @@ ssh db1 'umask 022; cat >/run/app.token' <app.token
 prints blue ssh db1 runuser -u nobody -- quorate --token-file /run/app.token get app/colour
 prints denied ssh db1 runuser -u nobody -- cat /etc/quorate/peer.secret
 
+# Another cluster's folder does not replace this one's keys.
+mkdir "$SCRATCH/other"
+(cd "$SCRATCH/other" && quorate config init --nodes db1,db2,db3 --name prod &&
+    prints "keys of another cluster" quorate config push)
+ssh db1 cat /etc/quorate/peer.secret | cmp - peer.secret
+
+# doctor notices that an empty node could not join, and its advice works.
+quorate token revoke join
+advice=$(quorate doctor | grep "refuses join.token")
+eval "${advice#*and run: }"
+prints "nothing is wrong" quorate doctor
+
 load &
 loader=$!
 follow "Change a setting"

@@ -28,7 +28,7 @@ gets_nothing() {
         done
     done
     printf '\0\0\0\0\0' >"$SCRATCH/empty"
-    for call in Cluster/MemberList Maintenance/Status Maintenance/Snapshot Lease/LeaseLeases; do
+    for call in Cluster/MemberList Maintenance/Status Maintenance/Snapshot Lease/LeaseLeases Watch/Watch; do
         ask /etcdserverpb.$call $http2 -i -H 'content-type: application/grpc' --data-binary "@$SCRATCH/empty" |
             grep -aE 'grpc-status: (3|7|14|16)' >/dev/null
     done
@@ -63,7 +63,7 @@ eventually on 1 leader transfer --to 1
 eventually on 2 auth init --accept --out "$PWD/root.token"
 gets_nothing "asks for a token"
 eventually prints hello stranger --token-file "$PWD/root.token" get greeting
-on 1 --token-file "$PWD/root.token" auth mode off
+eventually on 1 --token-file "$PWD/root.token" auth mode off
 
 echo "== one setting opens it"
 echo "open = true" >>config.toml
@@ -86,11 +86,16 @@ gets_nothing "asks for a token"
 if curl -sk https://db1:7201/v1/members; then false; fi
 
 echo "== a restore without tokens"
+cp admin.token leaked.token
+quorate token rotate admin --overlap 0 --out new.token && mv new.token admin.token
+prints "an earlier admin token" quorate doctor
+quorate config sync
 quorate backup save all.backup
 for n in 1 2 3; do stop $n; wipe $n; done
 for n in 1 2 3; do ssh db$n quorate --config "$PWD/db$n/config.toml" restore --without-tokens "$PWD/all.backup"; done
 for n in 1 2 3; do start $n quorate db$n/config.toml; done
 eventually prints hello quorate get greeting
+prints "not known here" quorate --token-file leaked.token get greeting
 gets_nothing "asks for a token"
 for n in 1 2 3; do stop $n; wipe $n; done
 
@@ -101,6 +106,7 @@ cp ../plain/secret .
 echo 'secret_file = "secret"' >>config.toml
 for n in 1 2 3; do start $n "$RELEASED"; done
 quorate --timeout-ms 60000 put greeting hello
+prints "the cluster is open at n1, n2, n3" quorate doctor
 stop 2
 prints "would refuse programs that work now" ssh db2 timeout 60 quorate --config "$PWD/config.toml" node
 quorate --timeout-ms 60000 put greeting still

@@ -53,7 +53,8 @@ pub fn admitted(answers: &[Answer]) -> Result<(), Failed> {
         return Ok(());
     }
     let refusal = "nodes are running, but they require a token: pass --token-file FILE or set \
-                   QUORATE_TOKEN_FILE. If you did, they do not accept that token";
+                   QUORATE_TOKEN_FILE. If you did, they do not accept that token. A cluster \
+                   without tokens serves only its own machines: run `quorate auth init` on one";
     let text = if answers.iter().all(Answer::wants_token) {
         format!("the {refusal}")
     } else {

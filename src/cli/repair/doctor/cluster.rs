@@ -9,7 +9,7 @@ use quorate_protocol::wire::client::{MemberInfo, Status};
 use super::advice::{NO_LEADER, bring_back, rebuild, too_few, without_data};
 use super::findings::Findings;
 use super::metrics::ScrapedMetrics;
-use super::{archives, moved_members, other_clusters};
+use super::{access, archives, moved_members, other_clusters};
 use crate::cli::args::Common;
 use crate::cli::cluster::status::{
     Answer, Cause, NodeSurvey, SPLIT_ABOVE, admitted, as_json, role,
@@ -77,7 +77,7 @@ pub async fn cluster(common: &Common) -> Result<(), Failed> {
         scrapes.drop_past_trouble(&survey).await.iter().try_for_each(|line| findings.note(line))?;
     }
     check_jwt_keys(common, &mut findings)?;
-    let warnings = [open_addresses(&survey), scrapes.warnings(), warnings].concat();
+    let warnings = [access::warnings(common, &survey).await, scrapes.warnings(), warnings].concat();
     warnings.iter().try_for_each(|line| findings.note(format_args!("warning: {line}")))?;
     let code = match survey.health.verdict {
         Verdict::Healthy | Verdict::Degraded | Verdict::Unknown | Verdict::Split => exit::NO,
@@ -87,26 +87,6 @@ pub async fn cluster(common: &Common) -> Result<(), Failed> {
     let mut details = as_json(&survey);
     details["warnings"] = warnings.into();
     findings.finish(details, fine, code)
-}
-
-/// Names the nodes that let other machines in without credentials.
-fn open_addresses(survey: &NodeSurvey) -> Vec<String> {
-    let warning = |is_open: fn(&Status) -> bool, harm: &str| {
-        let open = survey.reports().filter(|it| is_open(it));
-        let open: Vec<_> = open.map(|it| format!("n{}", it.node)).collect();
-        (!open.is_empty()).then(|| format!("the cluster is open at {}: {harm}", open.join(", ")))
-    };
-    let clients = warning(
-        |it| it.is_open_to_clients,
-        "any machine that reaches a client address can read and write. Require tokens \
-         (docs/operate/tokens.md)",
-    );
-    let peers = warning(
-        |it| it.is_open_to_peers,
-        "any machine that reaches a peer address can act as a member. Use TLS or a secret \
-         (docs/operate/security.md)",
-    );
-    clients.into_iter().chain(peers).collect()
 }
 
 /// A running node reports its own file, but one that this file keeps from starting cannot.

@@ -1,6 +1,7 @@
 //! `doctor`: finds problems and suggests commands to fix them. It either inspects a data directory
 //! offline, without changing it, or queries a running cluster.
 
+mod access;
 mod advice;
 mod archives;
 mod cluster;

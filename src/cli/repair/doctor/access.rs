@@ -1,0 +1,87 @@
+//! Finds out whether strangers get in, and whether the tokens for an emergency would work.
+
+use std::time::Duration;
+
+use quorate_client::Client;
+use quorate_node::exposure::JOIN_TOKEN;
+use quorate_protocol::client::Symptom;
+use quorate_protocol::wire::client::{ErrorCode, Status};
+
+use crate::cli::args::Common;
+use crate::cli::cluster::machine_folders::outdated_first_token;
+use crate::cli::cluster::status::NodeSurvey;
+use crate::cli::shared::config_file::found_config;
+use crate::cli::shared::connect::is_loopback;
+use crate::cli::shared::{tls_and_token, token_file};
+
+const OPEN_TO_CLIENTS: &str = "any machine that reaches a client address can read and write. \
+    Require tokens (docs/operate/tokens.md)";
+const OPEN_TO_PEERS: &str = "any machine that reaches a peer address can act as a member. Use TLS \
+    or a secret (docs/operate/security.md)";
+const OLD_FIRST_TOKEN: &str = "admin.token.sha256 is of an earlier admin token, which a restore \
+    without tokens would bring back: run quorate config push";
+const DEAD_JOIN_TOKEN: &str = "the cluster refuses join.token, so no empty node can join. Revoke \
+    any token named join, and run: rm join.token && quorate token create join --role monitor \
+    --out join.token && quorate config push";
+
+pub(super) async fn warnings(common: &Common, survey: &NodeSurvey) -> Vec<String> {
+    let config = found_config(common);
+    let config = config.filter(|it| survey.reports().any(|node| node.cluster == it.cluster.name));
+    let has_certificate =
+        common.trust.cert.is_some() || config.as_ref().is_some_and(|it| it.tls.client_certificates);
+    let mut to_clients = Vec::new();
+    for (address, status) in answered(survey) {
+        // 0.8.0 does not report this, and treats all machines alike.
+        let may_be_open = status.version.starts_with("0.8.") && !status.lacks_store();
+        let is_tried = may_be_open && !has_certificate && !is_loopback(address);
+        if status.is_open_to_clients || is_tried && ask(common, address, None).await.is_ok() {
+            to_clients.push(status);
+        }
+    }
+    let to_peers: Vec<_> = survey.reports().filter(|it| it.is_open_to_peers).collect();
+    let mut warnings = Vec::new();
+    warnings.extend(open_at(&to_clients, OPEN_TO_CLIENTS));
+    warnings.extend(open_at(&to_peers, OPEN_TO_PEERS));
+    if let Some(config) = config {
+        let is_outdated = outdated_first_token(&config, common.config_file()).is_some();
+        warnings.extend(is_outdated.then(|| OLD_FIRST_TOKEN.to_owned()));
+        warnings
+            .extend(refuses_join_token(common, survey).await.then(|| DEAD_JOIN_TOKEN.to_owned()));
+    }
+    warnings
+}
+
+fn answered(survey: &NodeSurvey) -> impl Iterator<Item = (&str, &Status)> {
+    survey.answers.iter().filter_map(|it| Some((it.address.as_str(), it.status.as_deref().ok()?)))
+}
+
+fn open_at(nodes: &[&Status], harm: &str) -> Option<String> {
+    let names: Vec<_> = nodes.iter().map(|it| format!("n{}", it.node)).collect();
+    (!names.is_empty()).then(|| format!("the cluster is open at {}: {harm}", names.join(", ")))
+}
+
+async fn refuses_join_token(common: &Common, survey: &NodeSurvey) -> bool {
+    let token = token_file::read(&common.config_file().with_file_name(JOIN_TOKEN));
+    let node = answered(survey).find(|(_, status)| !status.lacks_store());
+    let (Ok(token), Some((address, _))) = (token, node) else { return false };
+    let refusal = Symptom::Refused(ErrorCode::Unauthenticated);
+    let answer = ask(common, address, Some(token)).await;
+    answer.is_err_and(|error| Symptom::all_in(&error.to_string()).contains(&refusal))
+}
+
+/// Asks one node for its status, with other credentials than the command's own.
+async fn ask(
+    common: &Common,
+    address: &str,
+    token: Option<String>,
+) -> Result<Status, quorate_client::Error> {
+    let client = Client::builder().security(tls_and_token::security()).endpoint(address);
+    let client = client.pinned(true).deadline(Duration::from_millis(common.timeout_ms));
+    token
+        .into_iter()
+        .fold(client, |client, token| client.token(token))
+        .connect_now()
+        .await?
+        .status()
+        .await
+}
