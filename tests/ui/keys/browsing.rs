@@ -100,8 +100,9 @@ async fn a_token_is_offered_only_its_own_keys_and_actions() {
         cluster.quorate(&words).trimmed().success()
     };
     let reader = run("token create one --role reader --prefix app/");
-    let writer =
-        run("token create two --role writer --prefix queue/jobs --prefix app/ --prefix app/a");
+    let writer = run(
+        "token create two --role writer --partial-prefix queue/jobs --prefix app/ --partial-prefix app/a",
+    );
     browser.open(&format!("http://{}/ui/#keys", cluster.endpoint(1))).await;
     enter_token(&mut browser, "qt_wrong").await;
     let why = "Not accepted: the token is not known here, or was revoked.";
