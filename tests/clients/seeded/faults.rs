@@ -92,9 +92,10 @@ impl Faults {
         self.cluster.others(id).into_iter().map(|id| self.cluster.endpoint(id).to_owned()).collect()
     }
 
-    /// Only this token may read the key `name`, which shows when a client has switched to it.
+    /// Only this token may read the key `name`, which shows when a client has switched to it. Each token
+    /// covers the keys of the first, or it could not go on with that one's empty leases.
     async fn issue_token(&mut self, name: &'static str) {
-        let prefixes = PREFIXES.into_iter().chain([name]).map(Into::into).collect();
+        let prefixes = PREFIXES.into_iter().chain(["old", name]).map(Into::into).collect();
         let grant = Grant { role: Role::Writer, prefixes };
         self.token = self.admin.create_token(name, grant, None).await.unwrap();
         replace_token(&self.cluster, &self.token);

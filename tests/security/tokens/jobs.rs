@@ -110,17 +110,16 @@ async fn a_rotated_token_keeps_its_rights_and_leases_until_the_overlap_ends() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn a_rotation_stores_its_secret_first_and_a_refused_one_leaves_no_file() {
     let guarded = Guarded::start(1, "").await;
     let folder = tempfile::tempdir().unwrap();
     let out = folder.path().join("new.token");
     guarded.expect_exits("root", &format!("token rotate nobody --out {}", out.display()), 1);
     assert!(!out.exists());
-    if cfg!(target_os = "linux") {
-        let unwritten = guarded.run_as("root", "token rotate root --overlap 0 --out /dev/full");
-        assert_ne!(unwritten.code, Some(0));
-        guarded.run_as("root", "token list").success();
-    }
+    let unwritten = guarded.run_as("root", "token rotate root --overlap 0 --out /dev/full");
+    assert_ne!(unwritten.code, Some(0));
+    guarded.run_as("root", "token list").success();
 }
 
 #[tokio::test]
