@@ -26,12 +26,11 @@ pub struct Pages {
     /// The next request, with the remainder of the caller's limit.
     next: Option<Range>,
     ahead: VecDeque<KeyValue>,
-    /// Whether the caller named the revision. If so, it is an error if that revision is not kept.
+    /// Whether the caller named the revision, so that no other will do.
     is_fixed: bool,
     revision: u64,
     /// The store that the revision belongs to.
     store: StoreId,
-    is_torn: bool,
     more: bool,
 }
 
@@ -40,11 +39,11 @@ impl Client {
     ///
     /// Up to 128 MiB are read before this returns. If the first page's revision is compacted in
     /// that time, the whole range is read into memory and merged with a watch, which needs no
-    /// history. If the revision is compacted later, or no watch is possible, [`Pages::is_torn`]
-    /// becomes true.
+    /// history.
     ///
     /// # Errors
-    /// See [`Client::call`]; [`Error::Compacted`] if the range names a revision that is not kept.
+    /// See [`Client::call`]. [`Error::Compacted`], here or from [`Pages::next`], if the range
+    /// cannot be read at one revision, or names a revision that is not kept.
     pub async fn pages(&self, range: Range) -> Result<Pages, Error> {
         Pages::read_ahead(self, range, READ_AHEAD_BYTES).await
     }
@@ -73,7 +72,6 @@ impl Pages {
             store: StoreId::UNKNOWN,
             next: Some(range),
             ahead: VecDeque::new(),
-            is_torn: false,
             more: false,
         }
     }
@@ -95,10 +93,11 @@ impl Pages {
         self.revision
     }
 
-    /// Whether some pages so far are newer than [`revision`](Self::revision).
+    #[doc(hidden)]
+    #[deprecated = "always false: pages have one revision, or fail with `Error::Compacted`"]
     #[must_use]
     pub fn is_torn(&self) -> bool {
-        self.is_torn
+        false
     }
 
     /// Whether the range has entries after those handed out, as when its limit is reached.
@@ -109,21 +108,24 @@ impl Pages {
 
     async fn read_ahead(client: &Client, range: Range, most_bytes: usize) -> Result<Self, Error> {
         let mut pages = Self::new(client.clone(), range.clone());
+        match pages.fill(most_bytes).await {
+            Err(compacted @ Error::Compacted { .. }) if !pages.is_fixed => {
+                let merged = Self::beside_a_watch(client, range).await;
+                merged.map_err(|error| if keeps_no_history(&error) { compacted } else { error })
+            }
+            filled => filled.map(|()| pages),
+        }
+    }
+
+    async fn fill(&mut self, most_bytes: usize) -> Result<(), Error> {
         let mut bytes = 0;
         while bytes < most_bytes
-            && !pages.is_torn
-            && let Some(entries) = pages.read().await?
+            && let Some(entries) = self.read().await?
         {
             bytes += entries.iter().map(memory_of).sum::<usize>();
-            pages.ahead.extend(entries);
+            self.ahead.extend(entries);
         }
-        if !pages.is_torn {
-            return Ok(pages);
-        }
-        match Self::beside_a_watch(client, range).await {
-            Err(error) if lacks_history(&error) => Ok(pages),
-            merged => merged,
-        }
+        Ok(())
     }
 
     async fn beside_a_watch(client: &Client, range: Range) -> Result<Self, Error> {
@@ -154,11 +156,8 @@ impl Pages {
         let Some(mut range) = self.next.clone() else { return Ok(None) };
         let Found { entries, more, revision, .. } =
             match self.page_of_own_store(range.clone()).await {
-                Err(error) if lacks_history(&error) && !self.is_fixed && range.revision != 0 => {
-                    range.revision = 0;
-                    // The next page is newer, or from another store, which may have the same revision.
-                    self.is_torn |= matches!(error, Error::Compacted { .. });
-                    self.client.page(range.clone()).await?
+                Err(error) if keeps_no_history(&error) && !self.is_fixed && self.revision != 0 => {
+                    self.page_if_unchanged(range.clone()).await?
                 }
                 page => page?,
             };
@@ -166,7 +165,6 @@ impl Pages {
             self.revision = revision;
             range = not_before(Range { revision, ..range }, revision);
         }
-        self.is_torn |= range.revision == 0 && revision != self.revision;
         self.more = more;
         let limit = range.limit.saturating_sub(entries.len() as u64);
         let last = entries.last().filter(|_| more && (range.limit == 0 || limit > 0));
@@ -174,10 +172,24 @@ impl Pages {
         Ok(Some(entries))
     }
 
+    /// Without a history, a range has one revision only while nothing is written.
+    async fn page_if_unchanged(&mut self, range: Range) -> Result<Found, Error> {
+        let page = self.page_of_own_store(Range { revision: 0, ..range }).await?;
+        if page.revision == self.revision {
+            return Ok(page);
+        }
+        let message = format!(
+            "the store changed while a range was read at revision {}, and the node keeps no \
+             history: set storage.history_bytes above 0",
+            self.revision
+        );
+        Err(Error::Compacted { revision: page.revision, message })
+    }
+
     /// Reads a page. Its revision counts as compacted if the store was replaced after the first
     /// page, because the number then means something else.
     async fn page_of_own_store(&mut self, range: Range) -> Result<Found, Error> {
-        let revision = range.revision;
+        let revision = self.revision;
         let page = self.client.page(range).await?;
         if !page.more && !self.store.is_known() {
             return Ok(page);
@@ -185,7 +197,7 @@ impl Pages {
         let (_, store) = self.client.describe().await?;
         if !self.store.is_known() {
             self.store = store;
-        } else if revision != 0 && store.is_known() && store != self.store {
+        } else if store.is_known() && store != self.store {
             let message = format!("revision {revision} belongs to a store that was replaced");
             return Err(Error::Compacted { revision: FIRST_REVISION, message });
         }
@@ -201,10 +213,6 @@ pub(crate) fn not_before(mut range: Range, revision: u64) -> Range {
     range
 }
 
-/// Whether the revision is not kept, or the node keeps no history at all.
-fn lacks_history(error: &Error) -> bool {
-    matches!(
-        error,
-        Error::Compacted { .. } | Error::NotExecuted { code: ErrorCode::Unsupported, .. }
-    )
+fn keeps_no_history(error: &Error) -> bool {
+    matches!(error, Error::NotExecuted { code: ErrorCode::Unsupported, .. })
 }

@@ -7,7 +7,6 @@ use quorate_protocol::wire::client::{KeyRange, KeyValue, Range, Relation, Target
 
 use crate::lease::{is_gone, too_slow};
 use crate::lock_guard::Held;
-use crate::pages::Pages;
 use crate::runtime::sleep;
 use crate::taken_item::{DELAYED, Taken, delaying_ttl};
 use crate::wait_limits::{LEASE_ATTEMPTS, Limit, PAUSE, is_temporary};
@@ -305,10 +304,15 @@ impl Queue {
         &self,
         lease: &mut Option<Lease>,
     ) -> Result<(Option<Taken>, u64), Error> {
-        let mut pages = Pages::new(self.client.clone(), self.range());
+        // Each claim checks its item again, so the pages need no common revision, and no history.
+        let mut next = Some(self.range());
+        let mut revision = u64::MAX;
         let mut free = None;
-        while let Some(entries) = pages.next().await? {
-            for entry in entries {
+        while let Some(range) = next {
+            let page = self.client.page(range.clone()).await?;
+            revision = revision.min(page.revision);
+            next = page.entries.last().filter(|_| page.more).map(|last| range.beyond(&last.key));
+            for entry in page.entries {
                 // An item is free unless the next key is its taker's.
                 let before = match Part::of(&self.name, &entry.key) {
                     Part::Item => free.replace(entry),
@@ -324,7 +328,7 @@ impl Queue {
                 if let Some(item) = before
                     && let Some(taken) = self.claim(&item, lease).await?
                 {
-                    return Ok((Some(taken), pages.revision()));
+                    return Ok((Some(taken), revision));
                 }
             }
         }
@@ -332,7 +336,7 @@ impl Queue {
             Some(item) => self.claim(&item, lease).await?,
             None => None,
         };
-        Ok((taken, pages.revision()))
+        Ok((taken, revision))
     }
 
     /// Claims an item. If another worker was faster, leaves the lease in `kept` for the next claim.

@@ -2,7 +2,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -249,9 +249,9 @@ impl Store {
         Ok(self.client.get_at(copied(key), revision).await?.entry)
     }
 
-    /// Streams all entries of a range in key order, at the revision of the first page. If that
-    /// revision is compacted during the scan, the remaining pages are newer and [`Scan::is_torn`]
-    /// becomes true.
+    /// Streams all entries of a range in key order, at the revision of the first page. The stream
+    /// ends with [`Error::Compacted`] if that revision leaves the history first. [`Scan::all`]
+    /// outlasts a short history.
     #[must_use]
     pub fn scan(&self, keys: impl Into<KeyRange>) -> Scan {
         Scan::new(self.client.clone(), Range::of(keys.into()))
@@ -287,37 +287,29 @@ impl Store {
 /// A stream of a range's entries. [`Scan::next`] works without importing a stream trait.
 pub struct Scan {
     entries: BoxStream<'static, Result<KeyValue, Error>>,
-    at: Arc<ScanRevision>,
+    revision: Arc<AtomicU64>,
     client: Client,
     range: Range,
     /// Whether the limit is zero, which a [`Range`] cannot express.
     is_empty: bool,
 }
 
-/// The revision of the entries read so far.
-#[derive(Debug, Default)]
-struct ScanRevision {
-    revision: AtomicU64,
-    is_torn: AtomicBool,
-}
-
 impl std::fmt::Debug for Scan {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Scan").field("at", &self.at).finish_non_exhaustive()
+        f.debug_struct("Scan").field("revision", &self.revision).finish_non_exhaustive()
     }
 }
 
 impl Scan {
     fn new(client: Client, range: Range) -> Self {
-        let at = Arc::new(ScanRevision::default());
-        let state = (Pages::new(client.clone(), range.clone()), Arc::clone(&at));
+        let revision = Arc::new(AtomicU64::new(0));
+        let state = (Pages::new(client.clone(), range.clone()), Arc::clone(&revision));
         let pages = try_unfold(state, async |(mut pages, at)| {
             let Some(entries) = pages.next().await? else { return Ok::<_, Error>(None) };
-            at.revision.store(pages.revision(), Ordering::Relaxed);
-            at.is_torn.store(pages.is_torn(), Ordering::Relaxed);
+            at.store(pages.revision(), Ordering::Relaxed);
             Ok(Some((futures_util::stream::iter(entries.into_iter().map(Ok)), (pages, at))))
         });
-        Self { entries: pages.try_flatten().boxed(), at, client, range, is_empty: false }
+        Self { entries: pages.try_flatten().boxed(), revision, client, range, is_empty: false }
     }
 
     /// Reads at most `count` entries. A scan that has begun starts again from its first key.
@@ -340,11 +332,11 @@ impl Scan {
         StreamExt::next(self).await
     }
 
-    /// Collects all remaining entries. If none has been taken yet, they all come from one revision
-    /// even if the history is short, as with [`Client::pages`].
+    /// Collects all remaining entries. If none has been taken yet, this works however short the
+    /// history is, as with [`Client::pages`].
     ///
     /// # Errors
-    /// See [`Client::call`].
+    /// See [`Client::pages`].
     pub async fn all(self) -> Result<Vec<KeyValue>, Error> {
         if self.revision() == 0 && !self.is_empty {
             return Ok(self.client.read_whole_range(self.range).await?.0);
@@ -356,14 +348,14 @@ impl Scan {
     /// misses no change.
     #[must_use]
     pub fn revision(&self) -> u64 {
-        self.at.revision.load(Ordering::Relaxed)
+        self.revision.load(Ordering::Relaxed)
     }
 
-    /// Whether the entries so far come from several revisions, because the first revision was
-    /// compacted during the scan.
+    #[doc(hidden)]
+    #[deprecated = "always false: a scan has one revision, or fails with `Error::Compacted`"]
     #[must_use]
     pub fn is_torn(&self) -> bool {
-        self.at.is_torn.load(Ordering::Relaxed)
+        false
     }
 }
 

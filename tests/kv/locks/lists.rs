@@ -90,14 +90,18 @@ async fn lists_are_of_one_revision_beside_writes_however_short_the_history() {
 }
 
 #[tokio::test]
-async fn a_scan_that_outlasts_the_history_says_so_and_keeps_its_first_revision() {
-    let (_cluster, client) = busy(0).await;
-    let mut scan = client.store().scan("k/");
-    let first = scan.next().await.unwrap().unwrap();
-    client.put("other", "x").await.unwrap();
-    while scan.next().await.transpose().unwrap().is_some() {}
-    assert!(scan.is_torn());
-    assert_eq!(scan.revision(), first.mod_revision);
+async fn a_scan_that_outlasts_the_history_fails_as_compacted() {
+    for history_bytes in [0, 4 << 20] {
+        let (_cluster, client) = busy(history_bytes).await;
+        let mut scan = client.store().scan("k/");
+        let first = scan.next().await.unwrap().unwrap();
+        assert_eq!(scan.revision(), first.mod_revision);
+        let newer = client.put("other", "x").await.unwrap().revision;
+        if history_bytes > 0 {
+            client.compact(newer).await.unwrap();
+        }
+        std::assert_matches!(scan.all().await, Err(Error::Compacted { .. }));
+    }
 }
 
 #[tokio::test]

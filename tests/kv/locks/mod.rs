@@ -271,7 +271,7 @@ async fn a_long_range_is_read_at_one_revision_while_it_is_written() {
         assert_eq!(entry.unwrap().text(), Some("old"));
         count += 1;
     }
-    assert_eq!((count, scan.revision(), scan.is_torn()), (COUNT, old, false));
+    assert_eq!((count, scan.revision()), (COUNT, old));
     assert_eq!(store.get_at("k/00000", old).await.unwrap().unwrap().text(), Some("old"));
     client.compact(newest).await.unwrap();
     let gone = store.scan_at("k/", old).all().await.map(|all| all.len());

@@ -151,8 +151,7 @@ async fn a_scan_does_not_use_its_revision_in_another_store() {
     for value in ["first", "at the same revision", "current"] {
         other.put("b", value).await.unwrap();
     }
-    assert_eq!(newest.next().await.unwrap().unwrap().value, "current");
-    assert!(newest.is_torn());
+    assert_matches!(newest.next().await, Some(Err(Error::Compacted { .. })));
     assert_matches!(chosen.next().await, Some(Err(Error::Compacted { .. })));
 }
 
