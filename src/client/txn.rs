@@ -13,10 +13,10 @@ use crate::{Expect, Held};
 /// the first branch always runs. A branch runs atomically.
 ///
 /// ```
-/// use quorate_client::Txn;
+/// use quorate_client::{Relation, Txn};
 ///
 /// let transfer = Txn::new()
-///     .if_value("account/ann", "100")
+///     .if_number("account/ann", Relation::Greater, 29)
 ///     .if_exists("account/bob")
 ///     .increment("account/ann", -30)
 ///     .increment("account/bob", 30)
@@ -57,8 +57,8 @@ impl Txn {
         }
     }
 
-    /// Adds any condition on a key. Values compare as bytes, so `"9"` is greater than `"50"`; to check
-    /// a balance, use [`Store::spend`](crate::Store::spend).
+    /// Adds any condition on a key. [`Target::Value`] is for bytes, and
+    /// [`if_number`](Self::if_number) for numbers.
     pub fn when(mut self, key: impl AsRef<[u8]>, relation: Relation, target: Target) -> Self {
         self.transaction.compare.push(Compare { key: copied(key), relation, target });
         self
@@ -67,6 +67,12 @@ impl Txn {
     /// Requires that the key has this value.
     pub fn if_value(self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Self {
         self.when(key, Relation::Equal, Target::Value(copied(value)))
+    }
+
+    /// Requires that the key exists, and that its value has this relation to `number`. If the value
+    /// is not a decimal integer, the transaction fails and writes nothing.
+    pub fn if_number(self, key: impl AsRef<[u8]>, relation: Relation, number: i64) -> Self {
+        self.when(key, relation, Target::Number(number))
     }
 
     /// Requires that the key was last written at this revision, or is absent if `revision` is 0.

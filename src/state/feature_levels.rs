@@ -114,6 +114,7 @@ fn of_compare(Compare { key: _, relation, target }: &Compare) -> u64 {
         | Target::CreateRevision(_)
         | Target::ModRevision(_)
         | Target::Lease(_) => V0_8,
+        Target::Number(_) => V0_9,
     }
 }
 

@@ -45,6 +45,7 @@ pub(super) fn holds(compare: &Compare, entries: &[KeyValue]) -> bool {
         Target::CreateRevision(given) => number(entry.create_revision, given),
         Target::ModRevision(given) => number(entry.mod_revision, given),
         Target::Lease(given) => number(entry.lease, given),
+        Target::Number(_) => unreachable!("etcd's API does not compare values as numbers"),
     };
     if entries.is_empty() {
         return compare.target() != CompareTarget::Value && holds_for(&KeyValue::default());

@@ -282,7 +282,7 @@ fn sum(before: &State, by: i64) -> Option<i64> {
 }
 
 /// Parses a value as an integer: an optional `-` followed by digits only.
-fn parsed(value: &[u8]) -> Option<i64> {
+pub(super) fn parsed(value: &[u8]) -> Option<i64> {
     let digits = value.strip_prefix(b"-").unwrap_or(value);
     if !digits.iter().all(u8::is_ascii_digit) {
         return None;

@@ -90,7 +90,10 @@ impl<'a> DraftModel<'a> {
     }
 
     fn transact(&mut self, transaction: &Transaction, told: Option<&Success>) -> bool {
-        let holds = transaction.compare.iter().all(|compare| self.holds(compare));
+        let mut verdicts = transaction.compare.iter().map(|compare| self.holds(compare));
+        let Some(holds) = verdicts.find(|it| *it != Some(true)).unwrap_or(Some(true)) else {
+            return false;
+        };
         let ops = if holds { &transaction.success } else { &transaction.failure };
         match told {
             None => ops.iter().all(|op| self.execute(op, None)),
@@ -103,12 +106,13 @@ impl<'a> DraftModel<'a> {
         }
     }
 
-    fn holds(&self, Compare { key, relation, target }: &Compare) -> bool {
+    /// `None` if the condition needs a number and the value is none.
+    fn holds(&self, Compare { key, relation, target }: &Compare) -> Option<bool> {
         let found = self.get(key);
         let number = |given, field: fn(&Entry) -> u64| {
             relation.holds(&found.as_ref().map_or(0, field), given)
         };
-        match target {
+        Some(match target {
             Target::Value(given) => {
                 found.as_ref().is_some_and(|entry| relation.holds(&entry.value, given))
             }
@@ -116,7 +120,11 @@ impl<'a> DraftModel<'a> {
             Target::CreateRevision(given) => number(given, |entry| entry.created.low),
             Target::ModRevision(given) => number(given, |entry| entry.modified.low),
             Target::Lease(given) => number(given, |entry| entry.lease),
-        }
+            Target::Number(given) => match &found {
+                Some(entry) => relation.holds(&model::parsed(&entry.value)?, given),
+                None => false,
+            },
+        })
     }
 
     /// Whether the answer has the range's first entries. A page may end before the limit.

@@ -39,7 +39,7 @@ impl Oracle {
     pub(super) fn decided(&self, transaction: &Transaction) -> Transaction {
         let of_ranges = transaction.upfront.iter().flatten().flat_map(|range| self.per_key(range));
         let mut conditions = transaction.compare.iter().cloned().chain(of_ranges);
-        let holds = conditions.all(|compare| self.holds(&compare));
+        let holds = conditions.all(|compare| self.holds(&compare) == Some(true));
         let relation = if holds { Relation::Equal } else { Relation::NotEqual };
         let decide = |step: &Step| match step {
             Step::Write(WriteOp::Transaction(inner)) => {

@@ -10,7 +10,7 @@ use quorate_protocol::wire::client::{
 use quorate_state::kv::{Scan, Step, Transaction, WriteOp};
 
 use super::etcd::is_aborted;
-use super::{Oracle, refused};
+use super::{Oracle, number, refused};
 
 fn is_in(keys: &KeyRange, key: &Bytes) -> bool {
     match keys {
@@ -127,7 +127,10 @@ impl Oracle {
         if transaction.upfront.is_some() {
             return self.branch(&self.decided(transaction), value_bytes, index, has_written);
         }
-        let succeeded = transaction.compare.iter().all(|compare| self.holds(compare));
+        let mut verdicts = transaction.compare.iter().map(|compare| self.holds(compare));
+        let Some(succeeded) = verdicts.find(|it| *it != Some(true)).unwrap_or(Some(true)) else {
+            return refused(ErrorCode::BadRequest);
+        };
         let steps = if succeeded { &transaction.success } else { &transaction.failure };
         let mut results = Vec::new();
         for step in steps {
@@ -158,12 +161,17 @@ impl Oracle {
         in_range(&self.data, keys)
     }
 
-    pub(super) fn holds(&self, Compare { key, relation, target }: &Compare) -> bool {
+    /// `None` if the condition needs a number and the value is none.
+    pub(super) fn holds(&self, Compare { key, relation, target }: &Compare) -> Option<bool> {
         let found = self.data.get(key);
         let order = match target {
             Target::Value(given) => match found {
                 Some(entry) => entry.value.cmp(given),
-                None => return false,
+                None => return Some(false),
+            },
+            Target::Number(given) => match found {
+                Some(entry) => number(&entry.value)?.cmp(given),
+                None => return Some(false),
             },
             Target::Version(given) => found.map_or(0, |entry| entry.version).cmp(given),
             Target::CreateRevision(given) => {
@@ -172,11 +180,11 @@ impl Oracle {
             Target::ModRevision(given) => found.map_or(0, |entry| entry.mod_revision).cmp(given),
             Target::Lease(given) => found.map_or(0, |entry| entry.lease).cmp(given),
         };
-        match relation {
+        Some(match relation {
             Relation::Equal => order.is_eq(),
             Relation::NotEqual => order.is_ne(),
             Relation::Less => order.is_lt(),
             Relation::Greater => order.is_gt(),
-        }
+        })
     }
 }

@@ -110,6 +110,7 @@ fn comparison(compare: &Compare) -> messages::Compare {
         Target::CreateRevision(it) => (CompareTarget::Create, &mut message.create_revision, it),
         Target::ModRevision(it) => (CompareTarget::Mod, &mut message.mod_revision, it),
         Target::Lease(it) => (CompareTarget::Lease, &mut message.lease, it),
+        Target::Number(_) => unreachable!("etcd's API does not compare values as numbers"),
     };
     *field = Some(number.cast_signed());
     messages::Compare { target: target as i32, ..message }

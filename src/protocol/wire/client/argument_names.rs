@@ -23,8 +23,17 @@ pub(super) const RANGE: [&str; 11] = [
 pub(super) const DELETE_RANGE: [&str; 4] = ["start", "end", "prefix", "return_previous"];
 pub(super) const TRANSACTION: [&str; 3] = ["compare", "success", "failure"];
 /// The field names of a comparison.
-pub const COMPARE: [&str; 8] =
-    ["key", "op", "target", "value", "version", "create_revision", "mod_revision", "lease"];
+pub const COMPARE: [&str; 9] = [
+    "key",
+    "op",
+    "target",
+    "value",
+    "version",
+    "create_revision",
+    "mod_revision",
+    "lease",
+    "number",
+];
 
 /// The argument names of `op`, or `None` if a transaction cannot contain that operation.
 #[must_use]

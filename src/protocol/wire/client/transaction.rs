@@ -36,7 +36,7 @@ pub enum Relation {
     /// The field differs from the operand.
     #[serde(rename = "!")]
     NotEqual,
-    /// The field is less than the operand. Values are compared byte by byte.
+    /// The field is less than the operand.
     #[serde(rename = "<")]
     Less,
     /// The field is greater than the operand.
@@ -44,11 +44,11 @@ pub enum Relation {
     Greater,
 }
 
-/// The field of a key to compare, with the operand. For a missing key, all numeric fields are 0 and
-/// every comparison of the value is false.
+/// The field of a key to compare, with the operand. For a missing key, the version, the
+/// revisions and the lease are 0, and every comparison of the value, also as a number, is false.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Target {
-    /// The key's value.
+    /// The key's value, in byte order: `"9"` is greater than `"50"`.
     #[serde(rename = "v")]
     Value(Bytes),
     /// How many times the key was written since it was created.
@@ -63,6 +63,9 @@ pub enum Target {
     /// The lease that the key is attached to.
     #[serde(rename = "l")]
     Lease(u64),
+    /// The key's value as a decimal integer. Any other value fails the whole transaction.
+    #[serde(rename = "i")]
+    Number(i64),
 }
 
 impl Transaction {
@@ -106,7 +109,8 @@ impl Relation {
 
 impl Target {
     /// The wire names of all targets.
-    pub const NAMES: [&str; 5] = ["value", "version", "create_revision", "mod_revision", "lease"];
+    pub const NAMES: [&str; 6] =
+        ["value", "version", "create_revision", "mod_revision", "lease", "number"];
 
     /// The target's name on the wire.
     #[must_use]
@@ -117,6 +121,7 @@ impl Target {
             Self::CreateRevision(_) => "create_revision",
             Self::ModRevision(_) => "mod_revision",
             Self::Lease(_) => "lease",
+            Self::Number(_) => "number",
         }
     }
 }

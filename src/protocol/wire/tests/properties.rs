@@ -215,6 +215,7 @@ fn transaction() -> impl Strategy<Value = Op> {
         any::<u64>().prop_map(Target::CreateRevision),
         any::<u64>().prop_map(Target::ModRevision),
         any::<u64>().prop_map(Target::Lease),
+        any::<i64>().prop_map(Target::Number),
     ];
     let relation = prop::sample::select(Relation::ALL.to_vec());
     let compare = (blob(1), relation, target)

@@ -143,7 +143,9 @@ impl<'a> Forecast<'a> {
         {
             return transaction.writes().for_each(|op| self.add(op, false));
         }
-        let succeeds = ConditionResults::default().judge(transaction, self.data);
+        let Ok(succeeds) = ConditionResults::default().judge(transaction, self.data) else {
+            return;
+        };
         for step in if succeeds { &transaction.success } else { &transaction.failure } {
             if let Step::Write(op) = step {
                 self.add(op, true);

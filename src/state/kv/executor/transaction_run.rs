@@ -195,7 +195,7 @@ impl<'a> TransactionRun<'a> {
 
     /// Executes the branch that the comparisons choose.
     fn branch(&mut self, of: Transaction) -> OpResult {
-        let succeeded = self.condition_results.judge(&of, self.data);
+        let succeeded = self.condition_results.judge(&of, self.data)?;
         let (name, steps) =
             if succeeded { ("success", of.success) } else { ("failure", of.failure) };
         let mut results = Vec::with_capacity(steps.len());

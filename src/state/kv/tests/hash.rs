@@ -76,6 +76,7 @@ fn any_compare() -> impl Strategy<Value = Compare> {
         number().prop_map(Target::CreateRevision),
         number().prop_map(Target::ModRevision),
         (0..2_u64).prop_map(Target::Lease),
+        (-2..12_i64).prop_map(Target::Number),
     ];
     let relation = prop::sample::select(Relation::ALL.to_vec());
     let key = "[a-d]".prop_map(|key| bytes(&key));

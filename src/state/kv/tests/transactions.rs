@@ -134,6 +134,46 @@ fn a_key_that_is_not_there_has_the_numbers_0_and_no_value() {
 }
 
 #[test]
+fn a_number_compares_as_a_number_and_never_holds_for_a_missing_key() {
+    let mut replica = Replica::default();
+    for relation in Relation::ALL {
+        assert!(!holds(&mut replica, is("a", relation, Target::Number(0))));
+    }
+    for (value, number) in [("9", 9), ("-41", -41), ("0050", 50), ("100", 100)] {
+        replica.write(put("a", value)).unwrap();
+        for relation in Relation::ALL {
+            for given in [i64::MIN, -5, 50] {
+                let is_met = holds(&mut replica, is("a", relation, Target::Number(given)));
+                assert_eq!(is_met, relation.holds(&number, &given), "{value} {relation:?} {given}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_condition_on_a_value_that_is_no_number_fails_the_transaction_if_it_is_reached() {
+    let mut replica = Replica::default();
+    let is_rich = || is("a", Relation::Greater, Target::Number(50));
+    for value in ["", "ten", "1.5", "+1", "9223372036854775808", &"0".repeat(65)] {
+        replica.write(put("a", value)).unwrap();
+        let failure = vec![set("b", "")];
+        let inner = client::Transaction { compare: vec![is_rich()], success: vec![], failure };
+        let failed = replica.write(doing(vec![set("b", ""), Op::Transaction(inner)])).unwrap_err();
+        assert_eq!((failed.code, replica.value("b")), (client::ErrorCode::BadRequest, None));
+    }
+    let guarded = vec![is("a", Relation::Equal, Target::Version(0)), is_rich()];
+    assert!(!results(replica.write(transaction(guarded, vec![], vec![]))).0);
+}
+
+#[test]
+fn a_condition_on_a_number_waits_for_the_upgrade_of_all_members() {
+    use crate::feature_levels::{V0_9, of_write};
+    let compare = vec![is("a", Relation::Less, Target::Number(1))];
+    let inner = Op::Transaction(client::Transaction { compare, ..Default::default() });
+    assert_eq!(of_write(&transaction(vec![], vec![], vec![inner])), V0_9);
+}
+
+#[test]
 fn a_range_is_deleted_as_one_change_without_its_end() {
     let mut replica = Replica::default();
     for key in ["a", "b", "c", "d"] {

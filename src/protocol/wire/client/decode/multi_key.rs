@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::arguments::{Arguments, Raw, echo, given, known, mistyped, uint};
+use super::arguments::{Arguments, Raw, echo, given, int, known, mistyped, uint};
 use super::{bad, operation, scan};
 use crate::wire::client::{
     Compare, Consistency, DeleteRange, ErrorCode, Failure, KeyRange, MAX_DEPTH, Op, Range,
@@ -164,14 +164,15 @@ impl<'a> Arguments<'a, '_> {
             known("a comparison", &mut reader, pairs, argument_names::COMPARE)?;
         let key = self.key(key)?;
         let relation = self.word("op", op, Relation::ALL, Relation::as_str)?;
-        let place = self.word("target", name, [0, 1, 2, 3, 4], |place| {
+        let place = self.word("target", name, [0, 1, 2, 3, 4, 5], |place| {
             Target::NAMES.get(place).copied().unwrap_or_default()
         })?;
         let [value, ..] = given;
         let operand = given.get(place).copied().flatten().or(value);
         let name = Target::NAMES.get(place).copied().unwrap_or_default();
+        let missing = || bad(format!("`{name}` is missing"));
         let number = || match operand {
-            None => Err(bad(format!("`{name}` is missing"))),
+            None => Err(missing()),
             Some(_) => uint("a comparison", name, operand),
         };
         let target = match place {
@@ -179,7 +180,8 @@ impl<'a> Arguments<'a, '_> {
             1 => Target::Version(number()?),
             2 => Target::CreateRevision(number()?),
             3 => Target::ModRevision(number()?),
-            _ => Target::Lease(number()?),
+            4 => Target::Lease(number()?),
+            _ => Target::Number(int("a comparison", name, operand)?.ok_or_else(missing)?),
         };
         Ok(Compare { key, relation, target })
     }

@@ -89,6 +89,10 @@ fn put_compare(out: &mut BytesMut, Compare { key, relation, target }: &Compare) 
         | Target::CreateRevision(number)
         | Target::ModRevision(number)
         | Target::Lease(number) => uint(out, target.name(), *number),
+        Target::Number(number) => {
+            pack::text(out, target.name());
+            pack::int(out, *number);
+        }
     }
 }
 

@@ -289,7 +289,10 @@ impl Model {
         transaction: &Transaction,
         revision: u64,
     ) -> Result<(Success, bool), ErrorCode> {
-        let succeeded = transaction.compare.iter().all(|compare| self.holds(compare));
+        let mut succeeded = true;
+        for compare in &transaction.compare {
+            succeeded = succeeded && self.holds(compare)?;
+        }
         let steps = if succeeded { &transaction.success } else { &transaction.failure };
         let mut results = vec![];
         let mut has_written = false;
@@ -344,20 +347,27 @@ impl Model {
         self.data.values().filter(|entry| is_in(&entry.key)).cloned().collect()
     }
 
-    fn holds(&self, compare: &Compare) -> bool {
+    fn holds(&self, compare: &Compare) -> Result<bool, ErrorCode> {
         let found = self.data.get(&compare.key);
         let number = |of: fn(&KeyValue) -> u64| found.map_or(0, of);
         let (found, given) = match &compare.target {
             Target::Value(given) => match found {
-                Some(entry) => return related(compare.relation, &entry.value, given),
-                None => return false,
+                Some(entry) => return Ok(related(compare.relation, &entry.value, given)),
+                None => return Ok(false),
             },
+            Target::Number(given) => {
+                let Some(entry) = found else { return Ok(false) };
+                let text = str::from_utf8(&entry.value).ok();
+                let text = text.filter(|text| text.len() <= 64 && !text.starts_with('+'));
+                let number = text.and_then(|text| text.parse::<i64>().ok());
+                return Ok(related(compare.relation, &number.ok_or(ErrorCode::BadRequest)?, given));
+            }
             Target::Version(given) => (number(|entry| entry.version), given),
             Target::CreateRevision(given) => (number(|entry| entry.create_revision), given),
             Target::ModRevision(given) => (number(|entry| entry.mod_revision), given),
             Target::Lease(given) => (number(|entry| entry.lease), given),
         };
-        related(compare.relation, &found, given)
+        Ok(related(compare.relation, &found, given))
     }
 
     fn set(&mut self, key: &Bytes, value: Bytes, lease: Option<u64>) {

@@ -265,12 +265,7 @@ impl<'a> Arguments<'a, '_> {
     fn increment(&mut self) -> Result<Op, Failure> {
         let [key, by] = self.pick(argument_names::INCREMENT)?;
         let key = self.key(key)?;
-        let by = match given(by) {
-            None => 1,
-            Some(token) => token.int().ok_or_else(|| {
-                mistyped(self.op, "by", "a signed integer of 64 bits", token.kind())
-            })?,
-        };
+        let by = int(self.op, "by", by)?.unwrap_or(1);
         Ok(Op::Increment(Increment { key, by }))
     }
 
@@ -376,6 +371,12 @@ pub(super) fn uint(op: &str, name: &str, raw: Raw<'_>) -> Result<u64, Failure> {
         Some(Token::Uint(number)) => Ok(number),
         Some(token) => Err(mistyped(op, name, "an unsigned integer", token.kind())),
     }
+}
+
+pub(super) fn int(op: &str, name: &str, raw: Raw<'_>) -> Result<Option<i64>, Failure> {
+    let Some(token) = given(raw) else { return Ok(None) };
+    let wrong = || mistyped(op, name, "a signed integer of 64 bits", token.kind());
+    token.int().map(Some).ok_or_else(wrong)
 }
 
 pub(super) fn mistyped(op: &str, name: &str, wanted: &str, found: &str) -> Failure {
