@@ -29,9 +29,9 @@
 //!
 //! | way to the leader | used by | who retries |
 //! |---|---|---|
-//! | redirect | websockets and HTTP, by default | the client, at the leader |
+//! | redirect | websockets, by default | the client, at the leader |
 //! | `gateway::tunnel` | a websocket that a follower relays | the client, after it has reconnected |
-//! | `gateway::forward` | etcd's API, and HTTP that a follower relays | this node |
+//! | `gateway::forward` | etcd's API, and HTTP at a follower | this node |
 //!
 //! Each thread that serves clients has its own gateway, with a DispatchActor and a ForwardActor.
 

@@ -191,8 +191,8 @@ impl Gateway {
         self.last_number.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    /// The `Way` (protocol and route) of an HTTP request that asks to be relayed.
-    pub fn relayed_http(&self) -> Way {
+    /// The `Way` (protocol and route) of an HTTP request that arrives now.
+    pub fn http_way(&self) -> Way {
         if self.node_status.leads() { Way::Http } else { Way::RelayedHttp }
     }
 

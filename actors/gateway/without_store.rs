@@ -1,9 +1,8 @@
 //! What the gateway does on a node [without a store](quorate_core::store_presence). Such a node
 //! cannot check a token. It describes itself to all but strangers without a token, and refuses all else.
 
-use quorate_core::gateway::Way;
 use quorate_core::store_presence::StorePresence;
-use quorate_protocol::wire::client::{ErrorCode, Failure, Status};
+use quorate_protocol::wire::client::{Failure, Status};
 
 use super::{Client, Gateway};
 
@@ -26,10 +25,6 @@ impl Client {
         if shared.store_presence() == StorePresence::Founding {
             self.catch_up().await?;
         }
-        shared.require_store().map_err(|failure| match self.way() {
-            // This client may be unable to follow a redirect.
-            Way::RelayedHttp => Failure { code: ErrorCode::NoLeader, ..failure },
-            _ => failure,
-        })
+        shared.require_store()
     }
 }

@@ -132,7 +132,7 @@ pub(super) async fn upgrade(
     clients: web::Data<Clients>,
 ) -> Result<HttpResponse, actix_web::Error> {
     if let Err(failure) = http::no_params(&request) {
-        return Ok(http::respond(&request, Err(failure)));
+        return Ok(http::respond(Err(failure)));
     }
     let settings = &clients.settings;
     let from = request.peer_addr().map(|address| address.ip());
@@ -150,7 +150,7 @@ pub(super) async fn upgrade(
                 "this path needs a websocket upgrade, or POST to create a session: {error}"
             );
             let failure = Failure::new(ErrorCode::BadRequest, text);
-            return Ok(http::respond(&request, Err(failure)));
+            return Ok(http::respond(Err(failure)));
         }
     };
     let stream = stream.max_frame_size(most).aggregate_continuations().max_continuation_size(most);

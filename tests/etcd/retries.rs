@@ -10,7 +10,6 @@ use crate::etcd::quota::fill;
 use crate::etcd::{Gateway, Grpc, b64, start, steady};
 
 fn open_session(node: &Gateway) -> u64 {
-    let node = node.with("Quorate-Relay", "always");
     node.send("POST", "/v1/session", "").unwrap().1["session"].as_u64().unwrap()
 }
 
@@ -29,7 +28,7 @@ async fn write_by_all(cluster: &Cluster, node: u64, session: u64) -> Vec<String>
     let (mut socket, _) = Socket::in_session(cluster.endpoint(leader), Some(session)).await;
     let native = socket.ask(1, append()).await.unwrap();
     let http = |id, path| {
-        let relayed = keyed(address, session, id).with("Quorate-Relay", "always");
+        let relayed = keyed(address, session, id);
         let (status, reply) = relayed.send("PUT", path, "v").unwrap();
         assert_eq!(status, 200, "{reply}");
         reply.to_string()

@@ -39,7 +39,6 @@ fn pairs() -> Vec<[(&'static str, String, String); 2]> {
 async fn a_used_key_refuses_another_request_at_every_member_and_after_a_restart() {
     let mut cluster = steady::start("");
     let members = cluster.endpoints().iter().map(|it| Gateway::at(it)).collect::<Vec<_>>();
-    let members: Vec<_> = members.iter().map(|it| it.with("Quorate-Relay", "always")).collect();
     let session = open_session(&members[0]);
     let send = |member: &Gateway, id: usize, (method, path, body): &(&str, String, String)| {
         let keyed = member.with("Idempotency-Key", &format!("{session}/{}", id + 1));

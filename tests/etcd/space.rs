@@ -156,7 +156,7 @@ async fn only_the_full_prefix_is_refused_by_every_protocol_also_after_a_restore(
     let follower = cluster.endpoint(cluster.leader().await % 3 + 1).to_owned();
     assert_eq!(fill(&Grpc::at(&follower).await).await, 9);
     let value = "v".repeat(100_000);
-    let gateway = Gateway::at(&follower).with("Quorate-Relay", "always");
+    let gateway = Gateway::at(&follower);
     let by_json = gateway.post("/kv/put", &json!({"key": b64("k/a"), "value": b64(&value)})).1;
     assert_eq!(by_json["code"], 8, "{by_json}");
     let (status, by_http) = gateway.send("PUT", "/v1/kv/k/a", &value).unwrap();

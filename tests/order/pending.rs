@@ -23,9 +23,9 @@ struct Call {
     answer: JoinHandle<String>,
 }
 
-/// An HTTP client that a follower serves instead of redirecting it.
+/// An HTTP client at a node.
 pub(super) fn http_at(cluster: &Cluster, node: u64) -> Gateway {
-    Gateway::at(&cluster.addresses[&node]).with("Quorate-Relay", "always")
+    Gateway::at(&cluster.addresses[&node])
 }
 
 impl Pending {

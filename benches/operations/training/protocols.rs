@@ -68,8 +68,8 @@ async fn blocking(send: fn(&Agent, &str, &Op) -> Response, agent: &Agent, url: &
     let call = move || {
         let mut response = send(&agent, &url, &op).expect("a response");
         let body = response.body_mut().read_to_string().expect("a body");
-        // A missing key is 404, and a follower may redirect to the leader.
-        assert!([200, 307, 404].contains(&response.status().as_u16()), "{op:?}: {body}");
+        // A missing key is 404.
+        assert!([200, 404].contains(&response.status().as_u16()), "{op:?}: {body}");
     };
     spawn_blocking(call).await.expect("an answer");
 }

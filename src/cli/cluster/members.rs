@@ -141,7 +141,7 @@ async fn set(
     let members = if force { client.members().await? } else { Vec::new() };
     match client.move_member(id, to.clone()).await {
         Err(error) if force && yields_to_force(&error, id, &members) => {
-            set_by_force(common, id, to)
+            set_by_force(common, &members, id, to)
         }
         moved => moved.map_err(of_change),
     }
@@ -155,12 +155,18 @@ fn yields_to_force(error: &Error, id: NodeId, members: &[MemberInfo]) -> bool {
     causes.any(|why| is_change_refusal(&Failure::new(*code, message), why))
 }
 
-fn set_by_force(common: &Common, id: NodeId, to: &Addresses) -> Result<Vec<MemberInfo>, Failed> {
+fn set_by_force(
+    common: &Common,
+    members: &[MemberInfo],
+    id: NodeId,
+    to: &Addresses,
+) -> Result<Vec<MemberInfo>, Failed> {
     let mut query = format!("/v1/members/force?id={id}");
     for (name, address) in [("peer", &to.peer), ("client", &to.client)] {
         query.extend(address.iter().map(|it| format!("&{name}={}", percent(it.as_bytes()))));
     }
-    let answer = HttpNodes::new(common)?.change(Method::PUT, &query)?;
+    let mut nodes = HttpNodes::new(common)?.or_at(members.iter().map(|it| it.client.clone()));
+    let answer = nodes.change(Method::PUT, &query)?;
     serde_json::from_value(answer["members"].clone())
         .map_err(|error| Failed::new(exit::INTERNAL, "internal", error.to_string()))
 }

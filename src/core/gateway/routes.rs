@@ -18,9 +18,9 @@ pub enum Way {
     Native,
     /// A websocket of Quorate's own protocol that a follower relays.
     Tunnel,
-    /// Plain HTTP. A follower redirects it.
+    /// Plain HTTP at the leader.
     Http,
-    /// Plain HTTP that a follower relays.
+    /// Plain HTTP at another node, which relays it.
     RelayedHttp,
     /// etcd's API as JSON.
     EtcdJson,
@@ -158,12 +158,8 @@ impl Way {
         max_age_ms: Option<u64>,
         node: &Freshness<'_>,
     ) -> ReadRoute {
-        let needs_leader = match self {
-            // A follower could answer, but could not keep the session alive.
-            Self::Native => has_session,
-            Self::Http => true,
-            Self::Tunnel | Self::RelayedHttp | Self::EtcdJson | Self::EtcdGrpc => false,
-        };
+        // A follower could answer, but could not keep the session alive.
+        let needs_leader = self == Self::Native && has_session;
         let route = match consistency {
             Consistency::Stale => node.stale_route(max_age_ms),
             _ if needs_leader && node.raft.role != RoleKind::Leader => ReadRoute::Elsewhere,

@@ -51,22 +51,6 @@ pub(crate) fn refusal(
         .map(|origin| format!("Origin \"{origin}\" is not allowed: add it to http.allowed_origins"))
 }
 
-/// Whether the request names an origin other than its own host.
-pub(crate) fn is_cross_origin(uri: &Uri, headers: &HeaderMap) -> bool {
-    let origin = headers.get(ORIGIN).and_then(|origin| origin.to_str().ok());
-    origin.is_some_and(|origin| !is_at(origin, &host_of(uri, headers)))
-}
-
-/// Whether the request names one of these addresses. `localhost` counts as `127.0.0.1`.
-pub(crate) fn is_addressed_to(uri: &Uri, headers: &HeaderMap, addresses: &[String]) -> bool {
-    let plain = |address: &str| match address.strip_prefix("localhost:") {
-        Some(port) => format!("127.0.0.1:{port}"),
-        None => address.to_ascii_lowercase(),
-    };
-    let host = plain(&host_of(uri, headers));
-    addresses.iter().any(|address| plain(address) == host)
-}
-
 /// The request's host and port, or an empty string. An absolute URI overrides the `Host` header
 /// (RFC 9112 §3.2.2).
 pub(super) fn host_of(uri: &Uri, headers: &HeaderMap) -> String {

@@ -1,27 +1,19 @@
-//! Makes a client of the gateway for a request, from its token (RFC 6750 §2.1) and from whether it
-//! asks to be relayed.
+//! Makes a client of the gateway for a request, from its token (RFC 6750 §2.1).
 
 use std::ops::Deref;
 use std::sync::Arc;
 
 use actix_http::RequestHead;
 use actix_web::HttpRequest;
-use actix_web::http::header::{AUTHORIZATION, HeaderName, ORIGIN, USER_AGENT};
+use actix_web::http::header::{AUTHORIZATION, USER_AGENT};
 use quorate_actors::gateway::auth::caller::Caller;
 use quorate_actors::gateway::auth::origin::Origin;
 use quorate_actors::gateway::{Client, Gateway};
 use quorate_actors::monitoring::client_stats::Meter;
-use quorate_core::gateway::Way;
 use quorate_protocol::wire::client::{Failure, Status};
 
 use super::Web;
-use super::params::bad_request;
 use crate::accept::OnConnection;
-use crate::browsers::is_browser;
-use crate::browsers::origin::{client_addresses, is_addressed_to};
-
-/// The header by which a client asks not to be redirected.
-static RELAY: HeaderName = HeaderName::from_static("quorate-relay");
 
 /// The routes that show what is wrong, and so work beyond an operator's share of the connections.
 const FOR_OPERATORS: [&str; 5] = ["/v1/status", "/v1/top", "/v1/events", "/v1/holders", "/v1/time"];
@@ -83,10 +75,7 @@ impl Web {
         token: Option<&str>,
         meter: Option<Arc<Meter>>,
     ) -> Result<Client, Failure> {
-        let is_welcome_only_here =
-            token.is_none() && self.gateway.settings.web.exposure.is_closed();
-        let is_relayed = wants_relay(request)? || is_welcome_only_here || self.is_detour(request);
-        let way = if is_relayed { self.gateway.relayed_http() } else { Way::Http };
+        let way = self.gateway.http_way();
         let from = request.peer_addr.map(|address| address.ip());
         let client = Client::new(&self.gateway, way, request.caller(token), from).metered(meter);
         client.count_at_least("other");
@@ -98,14 +87,6 @@ impl Web {
         client.take_slot().await?;
         Ok(client)
     }
-
-    /// Whether a request has reached a follower by an address that the cluster does not advertise,
-    /// as through a tunnel. From there, the leader's address may lead to another cluster.
-    fn is_detour(&self, request: &RequestHead) -> bool {
-        let node_status = &self.gateway.node_status;
-        !node_status.leads()
-            && !is_addressed_to(&request.uri, request.headers(), &client_addresses(node_status))
-    }
 }
 
 /// The meter of a request's connection, which learns the program's name from the request.
@@ -113,16 +94,6 @@ pub(crate) fn meter(gateway: &Gateway, request: &RequestHead) -> Option<Arc<Mete
     let meter = gateway.client_stats.meter(request.peer_addr)?;
     meter.introduce(|| request.headers().get(USER_AGENT).map(AsRef::as_ref));
     Some(meter)
-}
-
-/// A browser would follow a redirect to another node without its token and with `Origin: null`,
-/// which is refused.
-fn wants_relay(request: &RequestHead) -> Result<bool, Failure> {
-    let headers = request.headers();
-    if !headers.get_all(&RELAY).all(|value| value == "always") {
-        return Err(bad_request("`Quorate-Relay` must be `always`, or be left out"));
-    }
-    Ok(headers.contains_key(&RELAY) || headers.contains_key(ORIGIN) || is_browser(headers))
 }
 
 /// The request's bearer token. Other schemes are meant for a proxy in front of the node.

@@ -76,7 +76,7 @@ async fn backup(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
             .insert_header(("Content-Disposition", "attachment; filename=\"quorate.backup\""))
             .streaming(pieces))
     };
-    respond(&request, web.gateway.metrics.measure("backup", answer).await)
+    respond(web.gateway.metrics.measure("backup", answer).await)
 }
 
 async fn log(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
@@ -88,7 +88,7 @@ async fn log(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> H
         let excerpt = client.log(store, after).await?.encode();
         Ok(HttpResponse::Ok().insert_header((CONTENT_TYPE, BYTES)).body(charged(&client, excerpt)))
     };
-    respond(&request, answer.await)
+    respond(answer.await)
 }
 
 /// Receives a report of `quorate backup follow`. Answers with the members' addresses, because that
@@ -117,7 +117,7 @@ async fn report(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
         let members = web.gateway.node_status.membership().1.members;
         Ok(HttpResponse::Ok().json(members.iter().map(|it| &it.client).collect::<Vec<_>>()))
     };
-    respond(&request, answer.await)
+    respond(answer.await)
 }
 
 async fn forget(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
@@ -126,5 +126,5 @@ async fn forget(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
         web.client(&Head::of(&request)).await?.forget_archives().await?;
         Ok(HttpResponse::Ok().json(json!({})))
     };
-    respond(&request, answer.await)
+    respond(answer.await)
 }

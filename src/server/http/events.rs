@@ -33,7 +33,7 @@ async fn events(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
         client.release_slot();
         Ok(report(&client, &web.collector.events(since_ms.unwrap_or(0), scope).await?))
     };
-    respond(&request, answer.await)
+    respond(answer.await)
 }
 
 /// Records a rollback in the audit log. It consists of ordinary writes, so the node learns of it
@@ -51,7 +51,7 @@ async fn rollback(request: HttpRequest, web: web::Data<Web>, body: web::Payload)
         web.client(&Head::of(&request)).await?.audit_rollback(prefix, &text).await?;
         Ok(HttpResponse::Ok().json(json!({})))
     };
-    respond(&request, answer.await)
+    respond(answer.await)
 }
 
 async fn holders(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
@@ -68,7 +68,7 @@ async fn holders(request: HttpRequest, web: web::Data<Web>, body: web::Payload) 
         let owner = web.gateway.lease_owner(lease).filter(|_| scope == Scope::All);
         Ok(HttpResponse::Ok().json(json!({"holders": holders.collect::<Vec<_>>(), "owner": owner})))
     };
-    respond(&request, answer.await)
+    respond(answer.await)
 }
 
 async fn time(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
@@ -79,5 +79,5 @@ async fn time(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> 
         node_status.leader().ok_or_else(|| node_status.not_leader())?;
         Ok(HttpResponse::Ok().json(node_status.cluster_time()))
     };
-    respond(&request, answer.await)
+    respond(answer.await)
 }

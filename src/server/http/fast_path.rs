@@ -12,8 +12,7 @@ use futures_util::future::LocalBoxFuture;
 use quorate_actors::shared::settings::Settings;
 
 use super::middleware::add_common_headers;
-use super::responses::failed;
-use super::{Answer, Head, Web, keys, writes};
+use super::{Answer, Head, Web, keys, respond, writes};
 use crate::accept::OnConnection;
 use crate::browsers::origin::{self, client_addresses};
 
@@ -70,8 +69,7 @@ impl FastPath {
             // `measure` would keep two copies of the large future if it took it by value.
             let answer = std::pin::pin!(handler(head, &web, body));
             let answer = web.gateway.metrics.measure(operation, answer).await;
-            let mut response =
-                answer.unwrap_or_else(|failure| failed(head, request.of_connection(), &failure));
+            let mut response = respond(answer);
             add_common_headers(response.headers_mut());
             response.into()
         })

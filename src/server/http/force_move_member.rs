@@ -30,7 +30,7 @@ async fn force(request: HttpRequest, web: web::Data<Web>, body: web::Payload) ->
         };
         Ok(HttpResponse::Ok().json(json!({ "members": members })))
     };
-    respond(&request, answer.await)
+    respond(answer.await)
 }
 
 fn move_of(params: &Params) -> Result<Admin, Failure> {

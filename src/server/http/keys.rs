@@ -30,7 +30,7 @@ pub(super) async fn get(
 ) -> HttpResponse {
     let head = Head::of(&request);
     let answer = get_key(&head, &web, body.into_inner());
-    respond(&request, web.gateway.metrics.measure("get", answer).await)
+    respond(web.gateway.metrics.measure("get", answer).await)
 }
 
 pub(super) async fn get_key(request: &Head<'_>, web: &Web, body: Payload) -> Answer {
@@ -94,7 +94,7 @@ pub(super) async fn list(
 ) -> HttpResponse {
     let head = Head::of(&request);
     let answer = list_keys(&head, &web, body.into_inner());
-    respond(&request, web.gateway.metrics.measure("range", answer).await)
+    respond(web.gateway.metrics.measure("range", answer).await)
 }
 
 async fn list_keys(request: &Head<'_>, web: &Web, body: Payload) -> Answer {
@@ -113,8 +113,14 @@ async fn list_keys(request: &Head<'_>, web: &Web, body: Payload) -> Answer {
     }
     range.keys = KeyRange::prefix(params.bytes("prefix").unwrap_or_default());
     if let Some(after) = params.bytes("after") {
+        if params.bytes("revision").is_none() {
+            return Err(bad_request(
+                "`after` needs `revision`, or the pages would show different moments: pass the \
+                 first page's `revision`, or `revision=0` for the newest keys",
+            ));
+        }
         range.keys = range.keys.after(&after);
-    };
+    }
     let page = Page { entries, ..web.gateway.settings.queues.range_page };
     let found = client.read(ReadOp::Range(Box::new(range), page, None)).await?;
     let Success::Range { revision, index, entries, more, .. } = found else {

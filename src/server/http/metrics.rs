@@ -42,7 +42,7 @@ pub(super) async fn serve(
         let text = text(&web.gateway, &status, &web.connections, &api, format);
         Ok(HttpResponse::Ok().insert_header((CONTENT_TYPE, format.content_type())).body(text))
     };
-    respond(&request, answer.await)
+    respond(answer.await)
 }
 
 /// All metrics.

@@ -38,7 +38,7 @@ pub(crate) async fn middleware(
     let reads = request.method() == Method::GET;
     let mut answer = match Conditions::of(request.headers()) {
         Err(failure) if reads => {
-            let refused = respond(request.request(), Err(failure));
+            let refused = respond(Err(failure));
             request.into_response(refused)
         }
         Ok(conditions) if reads => judged(&conditions, next.call(request).await?),

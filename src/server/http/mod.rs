@@ -142,5 +142,5 @@ async fn status(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
         };
         Ok(HttpResponse::Ok().json(status))
     };
-    respond(&request, web.gateway.metrics.measure("status", answer).await)
+    respond(web.gateway.metrics.measure("status", answer).await)
 }

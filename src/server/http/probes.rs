@@ -38,7 +38,7 @@ pub(super) async fn healthz(
         None => HttpResponse::Ok().body("ok\n"),
         Some(why) => HttpResponse::ServiceUnavailable().body(format!("not alive: {why}\n")),
     };
-    respond(&request, asked.map(|()| answer))
+    respond(asked.map(|()| answer))
 }
 
 pub(super) async fn readyz(
@@ -49,7 +49,7 @@ pub(super) async fn readyz(
     ready(&request, &web, body, &[]).await
 }
 
-/// Succeeds only on the leader, so a load balancer that uses it avoids redirects.
+/// Succeeds only on the leader, so a load balancer that uses it saves a hop.
 pub(super) async fn leaderz(
     request: HttpRequest,
     web: web::Data<Web>,
@@ -81,5 +81,5 @@ async fn ready(
             .insert_header((RETRY_AFTER, "1"))
             .body(format!("not ready: {why}\n")),
     };
-    respond(request, asked.map(|()| answer))
+    respond(asked.map(|()| answer))
 }

@@ -54,5 +54,5 @@ async fn change(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
         let row = json!({"quota_bytes": (!removes).then_some(bytes)});
         Ok(HttpResponse::Ok().json(with_bytes(row, &[("prefix", &prefix)])))
     };
-    respond(&request, answer.await)
+    respond(answer.await)
 }

@@ -1,30 +1,17 @@
 //! Converts results and failures to HTTP responses.
 
-use actix_http::RequestHead;
-use actix_web::http::header::{ALLOW, LOCATION, RETRY_AFTER, WWW_AUTHENTICATE};
-use actix_web::http::uri::PathAndQuery;
+use actix_web::http::header::{ALLOW, RETRY_AFTER, WWW_AUTHENTICATE};
 use actix_web::http::{Method, StatusCode};
 use actix_web::{HttpRequest, HttpResponse};
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 use serde_json::json;
 
 use super::Answer;
-use crate::accept::{OnConnection, Scheme};
-use crate::browsers::origin::is_cross_origin;
 
-/// The response for a failure. A redirect keeps the request's path and query.
-pub(super) fn failed(
-    request: &RequestHead,
-    scheme: Option<Scheme>,
-    failure: &Failure,
-) -> HttpResponse {
-    // A foreign page cannot follow a redirect, because the leader would refuse it: see
-    // `authentication.rs`.
-    let can_follow = !is_cross_origin(&request.uri, request.headers());
+/// The response for a failure. It is never a redirect, which `curl -f` and many libraries would take
+/// for a success.
+pub(super) fn failed(failure: &Failure) -> HttpResponse {
     let status = match failure.code {
-        ErrorCode::NotLeader if failure.leader.is_some() && can_follow => {
-            StatusCode::TEMPORARY_REDIRECT
-        }
         ErrorCode::NotLeader | ErrorCode::NoLeader | ErrorCode::Overloaded => {
             StatusCode::SERVICE_UNAVAILABLE
         }
@@ -40,14 +27,6 @@ pub(super) fn failed(
         ErrorCode::Internal => StatusCode::INTERNAL_SERVER_ERROR,
     };
     let mut response = HttpResponse::build(status);
-    if status == StatusCode::TEMPORARY_REDIRECT
-        && let Some(leader) = &failure.leader
-    {
-        // Use only the path and query, because an absolute URI would name this node.
-        let path = request.uri.path_and_query().map_or("/", PathAndQuery::as_str);
-        let scheme = scheme.map_or("http", |scheme| scheme.0);
-        response.insert_header((LOCATION, format!("{scheme}://{}{path}", leader.address)));
-    }
     if status == StatusCode::UNAUTHORIZED {
         response.insert_header((WWW_AUTHENTICATE, "Bearer realm=\"quorate\""));
     }
@@ -61,8 +40,8 @@ pub(super) fn failed(
     response.json(body)
 }
 
-pub(crate) fn respond(request: &HttpRequest, answer: Answer) -> HttpResponse {
-    answer.unwrap_or_else(|failure| failed(request.head(), request.of_connection(), &failure))
+pub(crate) fn respond(answer: Answer) -> HttpResponse {
+    answer.unwrap_or_else(|failure| failed(&failure))
 }
 
 /// Answers OPTIONS, and refuses a method that the path does not support (RFC 9110 §15.5.6).
@@ -77,9 +56,9 @@ pub(super) fn no_method(request: &HttpRequest, allowed: &'static str) -> HttpRes
 }
 
 /// The response if the routes for keys are disabled.
-pub(super) async fn no_keys(request: HttpRequest) -> HttpResponse {
+pub(super) async fn no_keys() -> HttpResponse {
     let message = "no such path: http.enabled is false";
-    respond(&request, Err(Failure::new(ErrorCode::NotFound, message)))
+    failed(&Failure::new(ErrorCode::NotFound, message))
 }
 
 /// The response for an unknown path. The parameters are those of [`signpost`].

@@ -23,7 +23,7 @@ pub(super) async fn open(
         let session_ttl_ms = web.gateway.limits.session_ttl_ms;
         Ok(HttpResponse::Ok().json(json!({"session": session, "session_ttl_ms": session_ttl_ms})))
     };
-    respond(&request, web.gateway.metrics.measure("hello", answer).await)
+    respond(web.gateway.metrics.measure("hello", answer).await)
 }
 
 /// Closes a session. Closing a missing session succeeds, so the request can be repeated.
@@ -42,7 +42,7 @@ pub(super) async fn close(
         client.close_session(session).await?;
         Ok(HttpResponse::Ok().json(json!({"session": session.get()})))
     };
-    respond(&request, web.gateway.metrics.measure("bye", answer).await)
+    respond(web.gateway.metrics.measure("bye", answer).await)
 }
 
 fn with_advice(mut failure: Failure) -> Failure {

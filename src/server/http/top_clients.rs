@@ -19,7 +19,7 @@ pub(crate) fn routes() -> [Resource; 2] {
 }
 
 async fn top(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
-    respond(&request, report(&request, &web, body).await)
+    respond(report(&request, &web, body).await)
 }
 
 async fn report(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
@@ -41,7 +41,7 @@ fn order(name: &str) -> Result<Order, Failure> {
 }
 
 async fn close(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
-    respond(&request, close_connection(&request, &web, body).await)
+    respond(close_connection(&request, &web, body).await)
 }
 
 async fn close_connection(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {

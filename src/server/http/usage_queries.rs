@@ -55,7 +55,7 @@ pub(super) async fn serve(
         let found = client.survey(keys, rows, move |state, asker| survey(state, asker, &params));
         Ok(report(&client, &found.await?))
     };
-    respond(&request, answer.await)
+    respond(answer.await)
 }
 
 fn count(params: &Params, name: &str, usual: u64) -> Result<usize, Failure> {

@@ -43,7 +43,7 @@ pub(super) async fn put(
 ) -> HttpResponse {
     let head = Head::of(&request);
     let answer = put_key(&head, &web, body.into_inner());
-    respond(&request, web.gateway.metrics.measure("put", answer).await)
+    respond(web.gateway.metrics.measure("put", answer).await)
 }
 
 pub(super) async fn put_key(request: &Head<'_>, web: &Web, body: Payload) -> Answer {
@@ -53,6 +53,9 @@ pub(super) async fn put_key(request: &Head<'_>, web: &Web, body: Payload) -> Ans
     let key = web.key(request, EMPTY)?;
     let lease = params.number("lease")?;
     let ttl_ms = params.number("ttl_ms")?;
+    if lease == Some(0) {
+        return Err(bad_request("no lease has the number 0: leave `lease` out for a lasting key"));
+    }
     if lease.is_some() && ttl_ms.is_some() {
         return Err(bad_request("`ttl_ms` creates its own lease: leave `lease` out"));
     }
@@ -88,7 +91,7 @@ pub(super) async fn post(
 ) -> HttpResponse {
     let head = Head::of(&request);
     let answer = post_key(&head, &web, body.into_inner());
-    respond(&request, web.gateway.metrics.measure(post_name(request.head()), answer).await)
+    respond(web.gateway.metrics.measure(post_name(request.head()), answer).await)
 }
 
 /// The name of a POST's operation in the metrics.
@@ -129,7 +132,7 @@ pub(super) async fn delete(
 ) -> HttpResponse {
     let head = Head::of(&request);
     let answer = delete_key(&head, &web, body.into_inner());
-    respond(&request, web.gateway.metrics.measure("delete", answer).await)
+    respond(web.gateway.metrics.measure("delete", answer).await)
 }
 
 pub(super) async fn delete_key(request: &Head<'_>, web: &Web, body: Payload) -> Answer {

@@ -45,7 +45,7 @@ PIPES = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "bufsize": 1}
 TTL = 60
 """The locks' time to live in seconds. It outlasts a failover on a busy machine."""
 UNKNOWN = (0, 502, 504)
-NOT_EXECUTED = (307, 503)
+NOT_EXECUTED = (503,)
 
 threads = ThreadPoolExecutor(200)
 numbers = itertools.count(1)

@@ -221,8 +221,7 @@ impl Link {
                 started.map(|call| Sent::Grpc(Box::new(call))).map_err(Failed::of_etcd)
             }
             Self::Http2(sender) => {
-                let head =
-                    http::Request::builder().method(method).header("quorate-relay", "always");
+                let head = http::Request::builder().method(method);
                 let head = head.uri(format!("http://localhost{path}")).body(()).unwrap();
                 let sent = sender.clone().send_request(head, body.is_empty());
                 let (response, mut stream) = sent.map_err(Failed::wrong)?;
@@ -235,7 +234,7 @@ impl Link {
             Self::Http1(address) => {
                 let mut socket = TcpStream::connect(address).await.map_err(Failed::wrong)?;
                 let text = format!(
-                    "{method} {path} HTTP/1.1\r\nhost: localhost\r\nquorate-relay: always\r\n\
+                    "{method} {path} HTTP/1.1\r\nhost: localhost\r\n\
                      content-length: {}\r\n\r\n{body}",
                     body.len()
                 );

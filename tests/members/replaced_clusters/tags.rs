@@ -11,7 +11,7 @@ use crate::members::replaced_clusters::{quorate, restore, save};
 fn ask(address: &str, method: &str, path: &str, condition: Option<(&str, &str)>) -> (u16, String) {
     let agent = ureq::Agent::config_builder().http_status_as_error(false).proxy(None);
     let mut request = Request::builder().method(method).uri(format!("http://{address}/v1/{path}"));
-    for (name, value) in condition.into_iter().chain([("Quorate-Relay", "always")]) {
+    if let Some((name, value)) = condition {
         request = request.header(name, value);
     }
     let Ok(response) = agent.build().new_agent().run(request.body("").unwrap()) else {

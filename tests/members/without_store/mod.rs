@@ -89,12 +89,11 @@ fn http(cluster: &Cluster, token: Option<&str>) -> Gateway {
     token.map_or(node.clone(), |token| node.with("authorization", &format!("Bearer {token}")))
 }
 
-/// A refusal is a redirect if the node knows the leader's address.
 #[track_caller]
 fn assert_sends_on(node: &Gateway) {
     for path in [STALE_READ, "/v1/top", "/v1/backup?consistency=stale"] {
         let (status, body) = node.get(path);
-        assert!([307, 503].contains(&status), "{path}: {status} {body}");
+        assert_eq!(status, 503, "{path}: {body}");
     }
 }
 

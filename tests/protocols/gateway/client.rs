@@ -77,8 +77,6 @@ pub(crate) struct Own {
 #[derive(Clone, Debug)]
 pub(crate) struct Target {
     pub(crate) address: String,
-    /// What the follower advertises. It redirects only the HTTP requests that name such an address.
-    pub(crate) advertised: String,
     pub(crate) at: At,
     pub(crate) token: Option<String>,
 }

@@ -19,11 +19,11 @@ pub(crate) struct Column {
 impl Column {
     pub(crate) fn all() -> impl Iterator<Item = Self> {
         let places = |way| match way {
-            Way::Native | Way::Http | Way::EtcdJson | Way::EtcdGrpc => {
-                &[At::Leader, At::Follower][..]
-            }
+            Way::Native | Way::EtcdJson | Way::EtcdGrpc => &[At::Leader, At::Follower][..],
+            Way::Http => &[At::Leader],
+            Way::RelayedHttp => &[At::Follower],
             // The leader never relays: it serves such a client itself.
-            Way::Tunnel | Way::RelayedHttp => &[At::AskedFollower],
+            Way::Tunnel => &[At::AskedFollower],
         };
         Way::ALL
             .into_iter()
@@ -32,10 +32,7 @@ impl Column {
 
     /// Whether the node redirects a writing client to the leader.
     pub(crate) fn redirects_writes(self) -> bool {
-        match self.way {
-            Way::Native | Way::Http => self.at == At::Follower,
-            Way::Tunnel | Way::RelayedHttp | Way::EtcdJson | Way::EtcdGrpc => false,
-        }
+        self.way == Way::Native && self.at == At::Follower
     }
 
     /// Whether the login of any user is accepted, and not only that of `root`.

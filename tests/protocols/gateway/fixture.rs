@@ -235,15 +235,13 @@ impl Stage {
     fn targets(&self) -> Targets {
         let [leader, follower] =
             [self.leader, self.follower].map(|id| self.cluster.addresses[&id].clone());
-        let advertised = self.cluster.endpoint(self.follower).to_owned();
-        Targets { leader, follower, advertised, needs_token: self.admin.is_some() }
+        Targets { leader, follower, needs_token: self.admin.is_some() }
     }
 }
 
 struct Targets {
     leader: String,
     follower: String,
-    advertised: String,
     needs_token: bool,
 }
 
@@ -253,8 +251,7 @@ impl Targets {
             At::Leader => self.leader.clone(),
             At::Follower | At::AskedFollower => self.follower.clone(),
         };
-        let advertised = self.advertised.clone();
-        Target { address, advertised, at: cell.column.at, token: cell.token.clone() }
+        Target { address, at: cell.column.at, token: cell.token.clone() }
     }
 }
 

@@ -5,7 +5,6 @@ use quorate_protocol::wire::client::{ErrorCode, Failure};
 use serde_json::Value;
 
 use crate::protocols::gateway::client::{Answer, MAX_AGE_MS, Own, Protocol, Request, Target};
-use crate::protocols::gateway::columns::At;
 use crate::protocols::gateway::native::refusal;
 
 pub(crate) struct Http(pub(crate) Own);
@@ -40,12 +39,6 @@ impl Protocol for Http {
         let mut node = Gateway::at(&to.address);
         if let Some(token) = &to.token {
             node = node.with("Authorization", &format!("Bearer {token}"));
-        }
-        if to.at == At::Follower {
-            node = node.with("Host", &to.advertised);
-        }
-        if to.at == At::AskedFollower {
-            node = node.with("Quorate-Relay", "always");
         }
         let (method, rest, bytes) = parts(request).unwrap();
         let path = format!("/v1/kv/{}{rest}", self.0.key);

@@ -96,8 +96,8 @@ async fn a_write_with_unknown_parameters_is_not_executed() {
     }
     assert_eq!((store.get("lock").0.as_str(), store.revision()), ("mine", before));
     assert_eq!(store.does("POST", "session", &[], "{}"), 200);
-    // `lease=0` means no lease.
-    assert_eq!(store.does("PUT", "kv/lock?lease=0", &[], "mine"), 200);
+    // A lease that was never granted must not give a key that lasts for ever.
+    assert_eq!(store.does("PUT", "kv/lock?lease=0", &[], "mine"), 400);
     assert_eq!(
         store.does("GET", "kv/lock?revision=0&consistency=stale&min_revision=1", &[], ""),
         200

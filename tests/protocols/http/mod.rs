@@ -89,33 +89,32 @@ async fn an_idempotency_key_makes_a_write_happen_once() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn a_follower_redirects_and_pages_follow_each_other() {
+async fn a_follower_executes_requests_and_its_pages_show_one_revision() {
     let cluster = steady::start("");
     let leader = cluster.leader().await;
+    cluster.settled().await;
     let follower = *cluster.addresses.keys().find(|id| **id != leader).unwrap();
-    let base = format!("http://{}/v1/kv", cluster.addresses[&follower]);
-    let away = agent(0).put(format!("{base}/a%2Fb?lease=0")).send("x").unwrap();
-    assert_eq!(away.status(), 307);
-    let there = format!("http://{}/v1/kv/a%2Fb?lease=0", cluster.addresses[&leader]);
-    assert_eq!(header(&away, "Location"), there);
-    let direct = format!("http://{}/v1/kv", cluster.addresses[&leader]);
+    // The address that the follower advertises, as a user would take it from config.toml.
+    let base = format!("http://{}/v1/kv", cluster.endpoint(follower));
+    let put = |key: &str| agent(0).put(format!("{base}/page%2F{key}")).send("v").unwrap().status();
     for number in 0..25 {
-        let put = agent(0).put(format!("{direct}/page%2F{number:02}")).send("v").unwrap();
-        assert_eq!(put.status(), 200);
+        assert_eq!(put(&format!("{number:02}")), 200);
     }
+    let list = |rest: &str| agent(0).get(format!("{base}?prefix=page%2F&limit=10{rest}")).call();
     let mut keys = Vec::new();
-    let mut after = String::new();
+    let mut next = String::new();
     loop {
-        let url = format!("{base}?prefix=page%2F&limit=10{after}");
-        let page = json(agent(3).get(url).call().unwrap());
+        let page = json(list(&next).unwrap());
         for entry in page["entries"].as_array().unwrap() {
             keys.push(entry["key"].as_str().unwrap().to_owned());
         }
         if page["more"] != true {
             break;
         }
-        after = format!("&after={}", keys.last().unwrap().replace('/', "%2F"));
+        let after = format!("&after={}", keys.last().unwrap().replace('/', "%2F"));
+        assert_eq!(list(&after).unwrap().status(), 400, "a later page without a revision");
+        next = format!("{after}&revision={}", page["revision"]);
+        assert_eq!(put(&format!("later{}", keys.len())), 200);
     }
     assert_eq!(keys.len(), 25);
     assert!(keys.is_sorted());

@@ -109,8 +109,8 @@ async fn no_response_may_be_cached() {
     let follower = *cluster.addresses.keys().find(|id| **id != leader).unwrap();
     let leader = &cluster.addresses[&leader];
     let follower = &cluster.addresses[&follower];
-    quorate_harness::wait_for("a redirect", TIMEOUT, async || {
-        (get(follower, "/v1/kv/a") == 307).then_some(())
+    quorate_harness::wait_for("a relayed read", TIMEOUT, async || {
+        (get(follower, "/v1/kv/a") == 404).then_some(())
     })
     .await;
     let put = agent(0).put(format!("http://{leader}/v1/kv/a")).send("x").unwrap();
@@ -135,14 +135,10 @@ async fn no_response_may_be_cached() {
         assert_eq!(answer.header("Cache-Control"), "no-store", "{method} {path}: {answer:?}");
         seen.push(answer.status);
     }
-    assert_eq!(seen, [200, 200, 200, 404, 404, 405, 200, 200, 200, 200, 400, 400, 307]);
+    assert_eq!(seen, [200, 200, 200, 404, 404, 405, 200, 200, 200, 200, 400, 400, 200]);
     let evil =
         raw(leader, "GET /v1/kv/a HTTP/1.1\r\nHost: evil.example\r\nConnection: close\r\n\r\n");
     assert_eq!((evil.status, evil.header("Cache-Control")), (403, "no-store".to_owned()));
-    // A request with an absolute URL is still redirected to the leader.
-    let path = "/v1/kv/a%2Fb?if_mod_revision=1";
-    let away = ask(follower, "DELETE", &format!("http://{follower}{path}"), &[], "");
-    assert_eq!((away.status, away.header("Location")), (307, format!("http://{leader}{path}")));
 }
 
 #[tokio::test]

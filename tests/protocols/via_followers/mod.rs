@@ -157,10 +157,6 @@ async fn every_kind_of_request_works_through_a_follower() {
     let ended = socket.ask(10, Op::Lease(LeaseOp::KeepAlive(9))).await;
     assert_eq!(ended.unwrap_err().code, ErrorCode::NotFound);
 
-    let follower = Gateway::at(&three.cluster.addresses[&three.follower]);
-    let (code, _) = follower.with("Quorate-Relay", "yes").send("PUT", "/v1/kv/a", "1").unwrap();
-    assert_eq!(code, 400, "an unknown value of the header is refused");
-
     let status = socket.ask(11, Op::Status).await.unwrap();
     assert_matches!(status, Success::Status(status) if status.node == three.leader);
     let transfer = Admin::TransferLeadership { to: NodeId(three.third) };

@@ -57,7 +57,7 @@ async fn a_page_of_keys_ends_before_it_is_too_large() {
         assert_eq!(page["more"], more, "{page}");
         assert_eq!(page["entries"].as_array().map(Vec::len), Some(1));
         keys.push(page["entries"][0]["key"].as_str().unwrap().to_owned());
-        after = format!("&after={}", keys.last().unwrap());
+        after = format!("&after={}&revision={}", keys.last().unwrap(), page["revision"]);
     }
     assert_eq!(keys, ["a", "b", "c"]);
 }

@@ -61,7 +61,7 @@ impl Signed {
     /// The status and the body of a request that a follower relays.
     fn http(&self, node: u64, request: &str, token: &str) -> (u16, String) {
         let (method, path) = request.split_once(' ').unwrap();
-        let node = Gateway::at(self.cluster.endpoint(node)).with("Quorate-Relay", "always");
+        let node = Gateway::at(self.cluster.endpoint(node));
         let node = node.with("Authorization", &format!("Bearer {token}"));
         let (status, body) = node.send(method, path, "").unwrap();
         (status, body.to_string())

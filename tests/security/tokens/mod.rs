@@ -253,7 +253,7 @@ async fn a_list_that_begins_after_the_tokens_prefix_is_empty() {
     let secret = guarded.create(&["app", "--role", "reader", "--prefix", "app/"]);
     let leader = guarded.cluster.leader().await;
     let (status, page) =
-        guarded.http(leader, "GET /v1/kv?prefix=app/&after=b", Some(&secret)).await;
+        guarded.http(leader, "GET /v1/kv?prefix=app/&after=b&revision=0", Some(&secret)).await;
     assert!(status == 200 && page.contains(r#""entries":[]"#), "{page}");
 }
 

@@ -99,7 +99,7 @@ impl ClusterFilter {
         if Status::deserialize(&status).is_ok_and(|it| it.node != 0 && it.lacks_store()) {
             return Ok(Err(NoStore.into()));
         }
-        // The node that redirected has just been asked, so asking more nodes would not help.
+        // The listed nodes have just been asked, so asking more of them would not help.
         let decision = self.check.judge_store(address, &reply);
         Ok(self.follow(decision)?.map_err(because))
     }

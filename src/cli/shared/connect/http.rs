@@ -6,26 +6,25 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use quorate_net::retry::Rounds;
-use quorate_tools::http::refusal::{leaves_doubt, plain};
+use quorate_tools::http::refusal::leaves_doubt;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use ureq::http::{Method, Uri};
+use ureq::http::Method;
 use ureq::{Agent, RequestBuilder};
 
 use super::cluster_filter::ClusterFilter;
 use super::in_turn::{Attempt, ask_in_turn, because};
-use super::{endpoint_in, http_agent, shows_token};
+use super::{http_agent, shows_token};
 use crate::cli::args::Common;
 use crate::cli::shared::output::{Failed, exit};
 use crate::cli::shared::tls_and_token;
-
-/// The most requests in a chain of redirects, which grows while leaders change.
-const MOST_HOPS: usize = 5;
 
 /// The nodes of the cluster.
 pub(crate) struct HttpNodes {
     agent: Agent,
     filter: ClusterFilter,
+    /// The addresses to ask, in order.
+    addresses: Vec<String>,
     timeout: Duration,
     method: Method,
     /// Whether an attempt of the current change may have been executed.
@@ -35,13 +34,21 @@ pub(crate) struct HttpNodes {
 impl HttpNodes {
     pub(crate) fn new(common: &Common) -> Result<Self, Failed> {
         let timeout = Duration::from_millis(common.timeout_ms);
+        let filter = ClusterFilter::new(common)?;
         Ok(Self {
             agent: http_agent(),
-            filter: ClusterFilter::new(common)?,
+            addresses: filter.endpoints.clone(),
+            filter,
             timeout,
             method: Method::GET,
             is_in_doubt: false,
         })
+    }
+
+    /// Asks these addresses after the endpoints, for a request that only the leader takes.
+    pub(crate) fn or_at(mut self, further: impl Iterator<Item = String>) -> Self {
+        self.addresses.extend(further.filter(|it| !self.filter.endpoints.contains(it)));
+        self
     }
 
     /// Asks until a node answers or the time is up.
@@ -81,10 +88,8 @@ impl HttpNodes {
     fn ask<T: DeserializeOwned>(&mut self, query: &str, timeout: Duration) -> Result<T, Failed> {
         let parse =
             |body: Vec<u8>| serde_json::from_slice(&body).map_err(|it| because(it.to_string()));
-        let asked = ask_in_turn(&self.filter.endpoints.clone(), timeout, |endpoint| {
-            let url = format!("{}://{endpoint}{query}", tls_and_token::scheme(endpoint));
-            let body = self.follow(url)?;
-            Ok(body.and_then(parse))
+        let asked = ask_in_turn(&self.addresses.clone(), timeout, |address| {
+            Ok(self.ask_at(address, query)?.and_then(parse))
         });
         asked?.map_err(|misses| {
             let outcome = match self.method {
@@ -95,48 +100,28 @@ impl HttpNodes {
         })
     }
 
-    /// Follows redirects to the leader, and returns the body. If ureq followed them, it would drop
-    /// the token.
-    fn follow(&mut self, mut url: String) -> Attempt<Vec<u8>> {
-        let first = url.clone();
-        let mut is_relayed = false;
-        let mut objection = None;
-        for hop in 0..MOST_HOPS {
-            let uri = url.parse::<Uri>().unwrap_or_default();
-            let address = endpoint_in(&uri).unwrap_or_default();
-            if let Err(reason) = self.filter.ask_and_admit(&address)? {
-                if hop == 0 || is_relayed {
-                    return Ok(Err(objection.map_or(reason, because)));
-                }
-                // The leader cannot be used from here, so ask the first node to relay the request.
-                objection = Some(format!("the leader at {address}: {}", plain(&reason)));
-                is_relayed = true;
-                url.clone_from(&first);
-                continue;
-            }
-            let answer = match self.method {
-                Method::PUT => self.prepared(self.agent.put(&url), is_relayed).send_empty(),
-                Method::DELETE => self.prepared(self.agent.delete(&url), is_relayed).call(),
-                _ => self.prepared(self.agent.get(&url), is_relayed).call(),
-            };
-            self.is_in_doubt |=
-                answer.as_ref().map_or_else(leaves_doubt, |it| !it.status().is_redirection());
-            let mut answer = match answer {
-                Ok(answer) => answer,
-                Err(error) => return Ok(Err(error)),
-            };
-            let leader = answer.headers().get("location").and_then(|url| url.to_str().ok());
-            match leader.filter(|_| answer.status().is_redirection()) {
-                Some(leader) => url = leader.to_owned(),
-                None => return Ok(answer.body_mut().with_config().limit(1 << 30).read_to_vec()),
-            }
+    /// Returns the body of one node's answer.
+    fn ask_at(&mut self, address: &str, query: &str) -> Attempt<Vec<u8>> {
+        if let Err(reason) = self.filter.ask_and_admit(address)? {
+            return Ok(Err(reason));
         }
-        Ok(Err(ureq::Error::TooManyRedirects))
+        let url = format!("{}://{address}{query}", tls_and_token::scheme(address));
+        let answer = match self.method {
+            Method::PUT => self.prepared(self.agent.put(&url)).send_empty(),
+            Method::DELETE => self.prepared(self.agent.delete(&url)).call(),
+            _ => self.prepared(self.agent.get(&url)).call(),
+        };
+        let answer = answer.and_then(|answer| match answer.status() {
+            status if status.is_success() => Ok(answer),
+            status => Err(ureq::Error::StatusCode(status.as_u16())),
+        });
+        self.is_in_doubt |= answer.as_ref().err().is_none_or(leaves_doubt);
+        Ok(answer.and_then(|mut it| it.body_mut().with_config().limit(1 << 30).read_to_vec()))
     }
 
-    fn prepared<B>(&self, request: RequestBuilder<B>, is_relayed: bool) -> RequestBuilder<B> {
-        let request = shows_token(request);
-        let request = if is_relayed { request.header("quorate-relay", "always") } else { request };
+    fn prepared<B>(&self, request: RequestBuilder<B>) -> RequestBuilder<B> {
+        // During an upgrade, a follower that still runs 0.8.0 relays only if it is asked to.
+        let request = shows_token(request).header("quorate-relay", "always");
         request.config().max_redirects(0).timeout_global(Some(self.timeout)).build()
     }
 }

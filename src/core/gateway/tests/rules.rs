@@ -118,8 +118,8 @@ fn a_follower_confirms_a_read_unless_its_way_needs_the_leader_or_the_node_is_una
         [Way::Native, Way::Http, Way::Tunnel, Way::EtcdGrpc]
             .map(|way| way.read_route(has_session, Consistency::Linearizable, None, &node))
     };
-    assert_eq!(routes(heard(), false), [Confirmed, Elsewhere, Confirmed, Retried]);
-    assert_eq!(routes(heard(), true), [Elsewhere, Elsewhere, Confirmed, Retried]);
+    assert_eq!(routes(heard(), false), [Confirmed, Confirmed, Confirmed, Retried]);
+    assert_eq!(routes(heard(), true), [Elsewhere, Confirmed, Confirmed, Retried]);
     let leader = Status { role: RoleKind::Leader, ..heard() };
     assert_eq!(routes(leader.clone(), true), [Confirmed, Confirmed, Confirmed, Retried]);
     let unable = Status { inability: Some(Inability::DiskHangs), ..leader };

@@ -41,7 +41,7 @@ pub(super) async fn live(
         Ok(upgraded) => upgraded,
         Err(error) => {
             let failure = Failure::new(ErrorCode::BadRequest, error.to_string());
-            return Ok(respond(&request, Err(failure)));
+            return Ok(respond(Err(failure)));
         }
     };
     tasks::spawn(show(request, web, session, stream.max_frame_size(LONGEST)));

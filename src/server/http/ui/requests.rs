@@ -30,7 +30,7 @@ pub(super) async fn replay(
     body: web::Payload,
 ) -> HttpResponse {
     let answer = replay_of(&request, &web, body).await;
-    respond(&request, answer)
+    respond(answer)
 }
 
 async fn replay_of(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
@@ -66,7 +66,7 @@ pub(super) async fn held(
     body: web::Payload,
 ) -> HttpResponse {
     let answer = held_by(&request, &web, body).await;
-    respond(&request, answer)
+    respond(answer)
 }
 
 async fn held_by(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
@@ -135,7 +135,7 @@ pub(super) async fn operate(
     body: web::Payload,
 ) -> HttpResponse {
     let answer = run_action(&request, &web, body).await;
-    respond(&request, answer)
+    respond(answer)
 }
 
 async fn run_action(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
@@ -155,7 +155,7 @@ pub(super) async fn act(
     body: web::Payload,
 ) -> HttpResponse {
     let answer = forward_command(&request, &web, body).await;
-    respond(&request, answer)
+    respond(answer)
 }
 
 async fn forward_command(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
@@ -175,7 +175,7 @@ pub(super) async fn rights(
     body: web::Payload,
 ) -> HttpResponse {
     let answer = rights_of(&request, &web, body).await;
-    respond(&request, answer)
+    respond(answer)
 }
 
 async fn rights_of(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
