@@ -18,6 +18,7 @@ from collections import deque
 from collections.abc import Callable, Coroutine
 from typing import Any, Generic, TypeAlias, TypeVar
 
+from .blocks import BLOCKS
 from .client import Client
 from .dropping import disconnect
 from .errors import CLOSED, NotExecuted, Unknown, closed
@@ -82,6 +83,7 @@ class Job(Generic[T]):
         self.ended = new_signal()
         self._work = work
         self._undo = undo
+        self._blocks = BLOCKS.get()
         self._task: asyncio.Task[T] | None = None
 
     def start(self) -> None:
@@ -109,6 +111,8 @@ class Job(Generic[T]):
             await self._undo(self._task.result())
 
     async def _run(self) -> T:
+        # The task has the context of whichever thread woke the event loop.
+        BLOCKS.set(self._blocks)
         try:
             return await self._work
         except asyncio.CancelledError as cancelled:

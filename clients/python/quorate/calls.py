@@ -15,10 +15,11 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any, Protocol, TypeAlias
 
+from .blocks import BLOCKS, Block, checked_blocks, needs_lock, refusal_of
 from .clock import now
 from .deadlines import Deadlines
 from .doubts import Doubts
-from .errors import NotExecuted, Unknown, failed, outcome
+from .errors import NotExecuted, QuorateError, Unknown, failed, outcome
 from .room import Room
 from .wire import Arguments, Composed, Result, key_in, pack, request
 
@@ -117,24 +118,14 @@ class Call:
     sent_at: float = 0.0
     stands_for: tuple[str, bytes] | None = None
     """The operation and the key of a `Composed` transaction."""
+    blocks: tuple[Block, ...] = ()
+    """The write is sent only while none of these has lost its lock."""
 
     def unknown(self, number: int, reason: str) -> Unknown:
         """Return the error for an unknown outcome. It names only a session that can resolve it."""
         unknown = Unknown(0 if self.name in OPERATOR_COMMANDS else self.session, number, reason)
         unknown.operation, unknown.key = self.stands_for or (self.name, key_in(self.encoded))
         return unknown
-
-
-def new_call(name: str, arguments: Arguments, answer: Answer, deadline: float) -> Call:
-    """Check and encode a request. Any thread may do this."""
-    if not deadline > 0:
-        raise ValueError(f"a deadline must be more than 0 seconds, not {deadline}")
-    call = Call(name, pack({name: arguments}), answer, float(deadline), name not in READS)
-    if isinstance(arguments, Composed):
-        call.stands_for = (arguments.operation, arguments.key)
-    if not call.is_write and arguments and arguments.get("consistency") == "stale":
-        call.stale = Staleness(bool(arguments.get("revision")))
-    return call
 
 
 class Calls:
@@ -173,6 +164,19 @@ class Calls:
         self._confirmed_at = -math.inf
         """When the newest answered hello, ping or write was sent. Its answer may be much older
         than its arrival, if the program was paused."""
+
+    def new_call(self, name: str, arguments: Arguments, answer: Answer, deadline: float) -> Call:
+        """Check and encode a request. Any thread may do this."""
+        if not deadline > 0:
+            raise ValueError(f"a deadline must be more than 0 seconds, not {deadline}")
+        call = Call(name, pack({name: arguments}), answer, float(deadline), name not in READS)
+        if isinstance(arguments, Composed):
+            call.stands_for = (arguments.operation, arguments.key)
+        if not call.is_write and arguments and arguments.get("consistency") == "stale":
+            call.stale = Staleness(bool(arguments.get("revision")))
+        if call.is_write and BLOCKS.get() and needs_lock(name, arguments):
+            call.blocks = checked_blocks(self)
+        return call
 
     def stale_reads(self) -> list[Call]:
         """Return the open calls that any node may answer."""
@@ -254,7 +258,7 @@ class Calls:
     def _may_be_executed(self, call: Call) -> bool:
         return call.is_write and (call.in_doubt or call.id in self._owed or call.result is not None)
 
-    def _fail(self, call: Call, reason: str, refusal: NotExecuted | None = None) -> None:
+    def _fail(self, call: Call, reason: str, refusal: QuorateError | None = None) -> None:
         """End a call: as `Unknown` if it may have been executed, else as `NotExecuted`."""
         self._finish(call)
         if call.answer.done():
@@ -323,6 +327,8 @@ class Calls:
         bytes_left = min(BATCH_BYTES, max_bytes)
         moment = now()
         while bytes_left > 0 and (call := self._take_next(moment)):
+            if call.blocks and (lost := refusal_of(call.blocks)):
+                self._fail(call, str(lost), lost)
             if call.id not in self._sent and not call.answer.done():
                 self._give_id(call, max_bytes)
             # Check again: a blocking caller may have just given up, and have seen no id.

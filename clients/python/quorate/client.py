@@ -47,9 +47,11 @@ from .wire import (
     Result,
     Value,
     as_bytes,
+    as_number,
     as_value,
     entry_or_none,
     keys_of,
+    keys_to_delete,
 )
 from .work_queue import Queue
 
@@ -164,7 +166,7 @@ class Client:
         arguments: Arguments = {"key": as_bytes(key)}
         if consistency != "linearizable":
             arguments["consistency"] = consistency
-        if revision:
+        if revision := as_number("revision", revision):
             arguments["revision"] = revision
         return entry_or_none((await self.call("get", arguments))["entry"])
 
@@ -173,7 +175,7 @@ class Client:
     ) -> int:
         """Set a key. Return the revision. The key ends with `lease`, or after `ttl` seconds."""
         arguments: Arguments = {"key": as_bytes(key), "value": as_value(value)}
-        if lease:
+        if lease := as_number("lease", lease):
             arguments["lease"] = lease
         if ttl is None:
             return int((await self.call("put", arguments))["revision"])
@@ -242,14 +244,20 @@ class Client:
         return bool((await self.call("delete", {"key": as_bytes(key)}))["deleted"])
 
     async def delete_range(
-        self, *, prefix: Data | None = None, start: Data | None = None, end: Data | None = None
+        self,
+        *,
+        prefix: Data | None = None,
+        start: Data | None = None,
+        end: Data | None = None,
+        to_end: bool = False,
+        all: bool = False,  # noqa: A002
     ) -> int:
-        """Remove a range of keys at once. Return how many there were."""
-        return int(
-            (await self.call("delete_range", keys_of(prefix=prefix, start=start, end=end)))[
-                "deleted"
-            ]
-        )
+        """Remove a range of keys at once. Return how many there were.
+
+        No bound may be empty. `to_end=True` stands for `end`, and `all=True` removes every key.
+        """
+        keys = keys_to_delete(prefix, start, end, to_end, all)
+        return int((await self.call("delete_range", keys))["deleted"])
 
     async def put_if(
         self,
@@ -261,7 +269,7 @@ class Client:
         ttl: Duration | None = None,
     ) -> bool:
         """Set a key if it is absent (`None`), has that value, or is unchanged since that entry."""
-        if not lease and ttl is None:
+        if not as_number("lease", lease) and ttl is None:
             return await self._swap(key, expect, as_value(value))
         txn = only_if(key, expect).put(key, value, lease=lease)
         if ttl is None:
@@ -295,8 +303,8 @@ class Client:
         """Yield the entries of a prefix, or from `start` up to but excluding `end`, in order.
 
         `limit` is the most entries to yield. With `keys_only` their values are empty.
-        One page is in memory at a time. All pages are of one revision while the nodes keep it.
-        A scan that outlasts their history continues at a newer one. `read_all` never does.
+        One page is in memory at a time. All pages are of one revision: a scan that outlasts the
+        nodes' history raises `Compacted`. `read_all` needs no history.
         """
         if limit is not None and operator.index(limit) < 0:
             raise ValueError(f"`limit` must not be negative, but is {limit}")
@@ -365,7 +373,7 @@ class Client:
         arguments = keys_of(key, prefix, start, end)
         if previous:
             arguments["return_previous"] = True
-        return Watch(self, arguments, from_revision)
+        return Watch(self, arguments, as_number("from_revision", from_revision))
 
     def _watcher(self, arguments: Arguments, from_revision: int = 0) -> Watcher:
         self._session.check_usable()

@@ -26,12 +26,12 @@ def expiring_increment(key: bytes, by: int) -> Composed:
 def payment(key: bytes, amount: int, txn: Txn) -> Composed:
     """Return a transaction that subtracts `amount`, and adds it again if the rest is negative.
 
-    Conditions compare bytes, but the minus sign sorts before every digit.
+    It compares bytes, which nodes of every version can: a minus sign sorts before every digit.
     """
     if operator.index(amount) < 0:
         raise ValueError(f"`amount` must not be negative, but is {amount}")
     given = txn.arguments
-    refund = Txn().if_value(key, "0", "<").increment(key, amount).arguments
+    refund = Txn().if_value(key, b"0", "<").increment(key, amount).arguments
     unpaid = {**given, "success": []}
     pay = Txn().if_present(key).increment(key, -amount).arguments
     arguments = {

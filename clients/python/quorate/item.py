@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 from .clock import Duration
 from .errors import Lost, QuorateError
 from .lease import RELEASE_SECONDS, Lease
-from .line import not_held, run_guarded
+from .line import NO_REVISION, not_held, run_guarded
 from .retries import checked_delay
 from .transport import log
 from .txn import Committed, Txn
@@ -97,6 +97,9 @@ class Item:
 
     async def __aexit__(self, *_: object) -> None:
         await self.give_back()
+
+    def _guard(self) -> tuple[bytes, int]:
+        return self._entry.key + TAKER, NO_REVISION if self._lease.is_lost else self._fence
 
     async def _remove(self, client: Client, txn: Txn | None) -> Committed:
         key = self._entry.key

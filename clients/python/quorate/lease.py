@@ -39,7 +39,7 @@ class Lease:
 
     def __init__(self, client: Client, ttl: Duration, is_plain: bool = True) -> None:
         self.ttl: float = as_seconds(ttl)
-        self.number: int = 0
+        self._number = 0
         self._client = client
         self._is_open = False
         self._held_until = 0.0
@@ -52,6 +52,13 @@ class Lease:
         """The program has asked for the lease itself, not for a lock or an item."""
         self._subject = ""
         """What the warning of a loss names. It is empty while a loss needs no warning."""
+
+    @property
+    def number(self) -> int:
+        """The number to pass as `lease=`. It raises before the lease is granted."""
+        if not self._number:
+            raise RuntimeError("this lease has not been granted: use it inside its `with` block")
+        return self._number
 
     @property
     def is_lost(self) -> bool:
@@ -114,11 +121,10 @@ class Lease:
         await self.release()
 
     def _held_number(self) -> int:
-        if not self.number:
-            raise RuntimeError("this lease has not been granted: use it inside its `with` block")
+        number = self.number
         if self.is_lost:
-            raise NotExecuted("not_found", f"lease {self.number} was lost or released")
-        return self.number
+            raise NotExecuted("not_found", f"lease {number} was lost or released")
+        return number
 
     def _used_by(self, owner: object, has_block: bool) -> None:
         """Note whose work the lease protects, so that a shutdown does not end it under the work."""
@@ -141,7 +147,7 @@ class Lease:
         resources.refuse_if_closing()
         number, sent_at = await self._grant_alive()
         resources.refuse_if_closing()
-        self.number = number
+        self._number = number
         self._held_until = sent_at + TRUSTED_SHARE * self.ttl
         self._ended.clear()
         self._renewal = asyncio.create_task(self._keep(number, sent_at), name="quorate lease")

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from .clock import timeout
 from .errors import Compacted, NotExecuted
-from .transport import SILENCE_SECONDS, log
+from .transport import SILENCE_SECONDS
 from .watch import Change, Watcher
 from .watch_pool import PROGRESS_SECONDS
 from .wire import Arguments, Entry, Result, prefix_end
@@ -23,7 +23,9 @@ if TYPE_CHECKING:
 
 NO_OLD_REVISION = frozenset({"compacted", "unsupported"})
 """The revision is gone, or the node keeps no history."""
-MERGE_ATTEMPTS = 5
+READ_ATTEMPTS = 5
+FIRST_REVISION = 2
+"""The first revision of a store that can have changes."""
 MAX_PAGE_ENTRIES = 1 << 30
 """Keeps a huge `limit` within the integers of the protocol."""
 
@@ -54,7 +56,7 @@ class Listing:
 
 
 async def scan(client: Client, keys: Arguments, limit: int | None) -> AsyncGenerator[Entry, None]:
-    """Yield a range page by page, at one revision for as long as the nodes keep it."""
+    """Yield a range page by page, at one revision. Raise `Compacted` once that is gone."""
     if limit == 0:
         return
     page = await client.call("range", {**keys, "limit": min(limit or 0, MAX_PAGE_ENTRIES)})
@@ -68,13 +70,7 @@ async def scan(client: Client, keys: Arguments, limit: int | None) -> AsyncGener
         if not page["more"] or limit == 0:
             return
         rest = {**after_page(page, keys), "limit": min(limit or 0, MAX_PAGE_ENTRIES)}
-        if old_page := await _page_at(client, rest, revision, store):
-            page = old_page
-        else:
-            log.info("revision %d is no longer kept: a scan continues at a newer one", revision)
-            page = await client.call("range", rest)
-            revision = page["revision"]
-            store = client._session.store
+        page = await _page_at(client, rest, revision, store)
 
 
 async def read_all(client: Client, prefix: bytes) -> Listing:
@@ -85,10 +81,12 @@ async def read_all(client: Client, prefix: bytes) -> Listing:
     listing.add(page)
     store = client._session.store
     while page["more"]:
-        old_page = await _page_at(client, after_page(page, keys), listing.revision, store)
-        if old_page is None:
+        try:
+            page = await _page_at(client, after_page(page, keys), listing.revision, store)
+        except NotExecuted as error:
+            if error.code not in NO_OLD_REVISION:
+                raise
             return await _read_all_merged(client, keys)
-        page = old_page
         listing.add(page)
     return listing
 
@@ -101,15 +99,12 @@ def after_page(page: Result, keys: Arguments) -> Arguments:
     return rest if end is None else {**rest, "end": end}
 
 
-async def _page_at(client: Client, keys: Arguments, revision: int, store: int) -> Result | None:
-    """Read at a revision of `store`. Return None if that revision, or that store, is gone."""
-    try:
-        page = await client.call("range", {**keys, "revision": revision})
-    except NotExecuted as error:
-        if error.code in NO_OLD_REVISION:
-            return None
-        raise
-    return page if store in (0, client._session.store) else None
+async def _page_at(client: Client, keys: Arguments, revision: int, store: int) -> Result:
+    """Read at a revision of `store`. Raise `Compacted` if that revision, or that store, is gone."""
+    page = await client.call("range", {**keys, "revision": revision})
+    if store not in (0, client._session.store):
+        raise Compacted(f"revision {revision} belongs to a store that was replaced", FIRST_REVISION)
+    return page
 
 
 async def _read_all_merged(client: Client, keys: Arguments) -> Listing:
@@ -120,7 +115,7 @@ async def _read_all_merged(client: Client, keys: Arguments) -> Listing:
         if not listing.gap:
             return listing
         attempts += 1
-        if attempts == MERGE_ATTEMPTS:
+        if attempts == READ_ATTEMPTS:
             reason = "these keys change faster than this client can read them"
             raise Compacted(reason, listing.gap.revision)
 

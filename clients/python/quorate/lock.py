@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
+from .blocks import Block, checked_blocks
 from .clock import Duration, WaitTimeoutError, as_limit, as_seconds, ends_within, now, timeout
 from .errors import Lost, NotExecuted, is_temporary
 from .lease import Lease
@@ -35,6 +36,7 @@ class Hold:
     """One use of a lock, from taking it to releasing it."""
 
     place: Place
+    block: Block
     owner: object = None
     """The task or thread that took it."""
     caller: object = None
@@ -69,6 +71,7 @@ class Hold:
             return False
         self.is_released = True
         was_lost = self.place.is_lost
+        self.block.end(was_lost=was_lost)
         if self.guard:
             self.guard.cancel()
         lease = self.place.lease
@@ -84,7 +87,7 @@ class Lock:
     >>> async with db.lock("nightly") as lock:
     ...     await lock.transaction(Txn().put("report", "done"))
 
-    If the lock is lost, the block is cancelled and raises `Lost`.
+    If the lock is lost, the block is cancelled and raises `Lost`, as do its further writes.
     Several tasks may share one object: each waits for its turn. The lock is not reentrant.
     """
 
@@ -104,7 +107,7 @@ class Lock:
         self._wait = as_limit(wait)
         self._holds: dict[object, Hold] = {}
         """By owner. There are several if a block that has lost the lock is still running."""
-        self._nothing = Hold(self._new_place(), is_released=True)
+        self._nothing = Hold(self._new_place(), self._new_block(), is_released=True)
         self._latest = self._nothing
         self._gave_up: weakref.WeakSet[object] = weakref.WeakSet()
         """The tasks and threads whose latest attempt to take or release it has not finished."""
@@ -140,12 +143,12 @@ class Lock:
     @coroutine_function
     def acquire(self) -> Coroutine[Any, Any, bool]:
         """Wait for the lock, and return true. Unlike `async with`, a loss cancels nothing."""
-        return self._acquire(self._begin_attempt())
+        return self._acquire(self._begin_attempt(), self._new_block().enter())
 
     @coroutine_function
     def try_acquire(self) -> Coroutine[Any, Any, bool]:
         """Take the lock only if it is free. Return whether it was taken."""
-        return self._try_acquire(self._begin_attempt())
+        return self._try_acquire(self._begin_attempt(), self._new_block().enter())
 
     @coroutine_function
     def lost(self, *, wait: Duration | None = None) -> Coroutine[Any, Any, bool]:
@@ -169,13 +172,14 @@ class Lock:
     async def _transaction(self, caller: object, txn: Txn) -> Committed:
         return await self._hold_of(caller).place.transaction(txn)
 
-    async def _acquire(self, caller: object) -> bool:
-        await self._take(_current_task(), None, has_block=False, caller=caller)
+    async def _acquire(self, caller: object, block: Block) -> bool:
+        await self._take(_current_task(), None, block, has_block=False, caller=caller)
         return True
 
-    async def _try_acquire(self, caller: object) -> bool:
-        owner = _current_task()
-        hold = await self._take(owner, None, has_block=False, only_if_free=True, caller=caller)
+    async def _try_acquire(self, caller: object, block: Block) -> bool:
+        hold = await self._take(
+            _current_task(), None, block, has_block=False, only_if_free=True, caller=caller
+        )
         return hold is not None
 
     async def _lost(self, caller: object, seconds: float | None) -> bool:
@@ -210,13 +214,14 @@ class Lock:
 
     async def __aenter__(self) -> Lock:
         task = _current_task()
-        await self._take(task, task, has_block=True)
+        await self._take(task, task, self._new_block(is_with=True).enter(), has_block=True)
         return self
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None
     ) -> None:
         hold = self._hold_of(_current_task())
+        hold.block.leave()
         was_interrupted = hold.undo_cancel() and kind is asyncio.CancelledError
         was_lost = await self._finish(hold)
         if was_interrupted or (was_lost and kind is None):
@@ -248,10 +253,14 @@ class Lock:
     def _new_place(self) -> Place:
         return Place(self._client, self._name.encode(), self._ttl)
 
+    def _new_block(self, *, is_with: bool = False) -> Block:
+        return Block(self._client._session, self._name, is_with)
+
     async def _take(
         self,
         owner: object,
         task: asyncio.Task[Any] | None,
+        block: Block,
         has_block: bool,
         only_if_free: bool = False,
         caller: object = None,
@@ -261,15 +270,21 @@ class Lock:
             if not earlier.is_released and (earlier.has_block or not earlier.place.is_lost):
                 raise RuntimeError(f"{self._name} is not reentrant: the caller already holds it")
             await earlier.release()
-        with self._noting_failure(caller):
-            place = await (self._take_if_free() if only_if_free else self._wait_within_limit())
+        place = None
+        try:
+            with self._noting_failure(caller):
+                place = await (self._take_if_free() if only_if_free else self._wait_within_limit())
+        finally:
+            if not place:
+                block.end()
         if caller:
             self._gave_up.discard(caller)
         if not place:
             return None
         place.lease._subject = self._name
         place.lease._used_by(caller, has_block)
-        hold = Hold(place, owner, caller, has_block)
+        block.place = place
+        hold = Hold(place, block, owner, caller, has_block)
         if task and sys.version_info >= (3, 11):
             hold.earlier_cancellations = task.cancelling()
         hold.guard = self._client._resources.spawn(hold.cancel_when_lost(task), "quorate lock")
@@ -305,6 +320,8 @@ class Lock:
         """Wait to be first in line. Join again if the place is lost, for example in an outage."""
         backoff = Backoff()
         while True:
+            # The loss of an outer lock must not pass for that of a place.
+            checked_blocks(self._client._session)
             place = self._new_place()
             try:
                 await place.join(self._holder)

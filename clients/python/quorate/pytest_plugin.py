@@ -11,16 +11,21 @@ from .testing import Cluster
 
 
 @pytest.fixture(scope="session")
-def quorate_cluster() -> Iterator[Cluster]:
-    """Run one node for the whole test run. Pass `quorate_cluster.endpoints` to `connect`."""
+def _quorate_node() -> Iterator[Cluster]:
     with Cluster() as cluster:
         yield cluster
 
 
 @pytest.fixture
+def quorate_cluster(_quorate_node: Cluster) -> Cluster:
+    """Return a running node without keys. Pass `quorate_cluster.endpoints` to `connect`."""
+    _quorate_node.start()
+    with sync.connect(_quorate_node.endpoints) as db:
+        db.delete_range(all=True)
+    return _quorate_node
+
+
+@pytest.fixture
 def quorate_empty_cluster(quorate_cluster: Cluster) -> Cluster:
-    """Return the node of `quorate_cluster`, running and without the keys of earlier tests."""
-    quorate_cluster.start()
-    with sync.connect(quorate_cluster.endpoints) as db:
-        db.delete_range(prefix="")
+    """Return `quorate_cluster`."""
     return quorate_cluster

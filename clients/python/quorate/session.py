@@ -15,7 +15,7 @@ from typing import Any, Literal, TypeAlias
 
 from websockets.exceptions import InvalidStatus
 
-from .calls import LEAVING, Call, Calls, Staleness, Then, new_call
+from .calls import LEAVING, Call, Calls, Staleness, Then
 from .clock import now
 from .dialing import dial_nearest
 from .errors import CLOSED, NotExecuted, QuorateError, Unknown, closed, failed
@@ -110,7 +110,7 @@ class Session(Calls):
         """Send a request, and wait at most `deadline` seconds for its answer."""
         self.check_usable()
         answer: asyncio.Future[Result] = self._loop.create_future()
-        call = new_call(name, arguments, answer, deadline)
+        call = self.new_call(name, arguments, answer, deadline)
         self.submit(call)
         try:
             if then:
@@ -126,7 +126,7 @@ class Session(Calls):
     ) -> asyncio.Future[Result]:
         """Queue a request at once. Its answer need not be awaited."""
         answer: asyncio.Future[Result] = self._loop.create_future()
-        call = new_call(name, arguments, answer, deadline)
+        call = self.new_call(name, arguments, answer, deadline)
         call.is_barrier = is_barrier
         answer.add_done_callback(ignore_outcome)
         answer.add_done_callback(lambda _: answer.cancelled() and self.abandon(call))
@@ -510,4 +510,4 @@ class Session(Calls):
             return None
         self._ping = self._loop.create_future()
         self._ping.add_done_callback(ignore_outcome)
-        return new_call("ping", {}, self._ping, math.inf)
+        return self.new_call("ping", {}, self._ping, math.inf)

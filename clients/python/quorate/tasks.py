@@ -8,9 +8,11 @@ import inspect
 import sys
 import threading
 from collections.abc import Callable, Coroutine
+from contextvars import copy_context
 from types import FunctionType, MethodType
 from typing import Any, NamedTuple, Protocol, TypeVar, cast
 
+from .blocks import BLOCKS
 from .clock import now
 from .errors import closed
 
@@ -66,8 +68,10 @@ class Resources:
             raise closed()
 
     def spawn(self, work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
-        """Start work that continues even if its caller is cancelled."""
-        return self.track(asyncio.create_task(work, name=name))
+        """Start work that continues even if its caller is cancelled or loses a lock."""
+        context = copy_context()
+        context.run(BLOCKS.set, ())
+        return self.track(context.run(asyncio.create_task, work, name=name))
 
     def track(self, task: asyncio.Task[T]) -> asyncio.Task[T]:
         """Make `release` wait for a task."""

@@ -5,8 +5,7 @@
 ...     cluster.kill(1)
 ...     assert db.get("a").text == "1"
 
-The pytest fixture `quorate_cluster` runs one node for the whole test run.
-`quorate_empty_cluster` also deletes its keys before each test.
+The pytest fixture `quorate_cluster` is one node, whose keys are deleted before each test.
 `Cluster(tokens=True)` requires tokens, as a cluster in production does.
 The server is the file that `QUORATE_BINARY` names, or `quorate` beside Python or on the path.
 """
@@ -120,7 +119,6 @@ class Cluster:
         head = '[cluster]\nname = "test"\n' + first_token
         self._config = head + "".join(rows) + (more or small_files)
         self._processes: dict[int, subprocess.Popen[bytes]] = {}
-        self._never_started: set[int] = set()
         self._folder: tempfile.TemporaryDirectory[str] | None = None
 
     @property
@@ -137,14 +135,15 @@ class Cluster:
                 file = Path(self._folder.name, "admin.token")
                 file.touch(mode=0o600)
                 file.write_text(self.admin_token)
-            self._never_started = set(self._clients)
+            if node is not None and len(self._clients) > 1:
+                # Only all nodes together begin a new cluster.
+                self.start()
+                for number in self._clients:
+                    self.kill(number)
         numbers = list(self._clients) if node is None else [node]
-        self._never_started.difference_update(numbers)
-        # A new cluster need not wait for nodes that the test has never started.
-        flags = ["--set", "cluster.first_start_wait_ms=0"] if self._never_started else []
         for number in numbers:
             if number not in self._processes:
-                self._processes[number] = _spawn(self._folder.name, number, flags)
+                self._processes[number] = _spawn(self._folder.name, number, [])
         for number in numbers:
             self._wait_for(number, "readyz" if node is None else "healthz")
 

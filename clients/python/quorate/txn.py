@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from .wire import Arguments, Data, Entry, Value, as_bytes, as_value, keys_of
+from .wire import Arguments, Data, Entry, Value, as_bytes, as_number, as_value, keys_to_delete
 
 
 class Held(Protocol):
-    """A lock or a leadership, of either client."""
+    """A lock, a leadership or an item, of either client."""
 
     def _guard(self) -> tuple[bytes, int]:
         """Return the holder's key and the revision that created it."""
@@ -41,9 +42,17 @@ class Txn:
         return self
 
     def if_value(self, key: Data, value: Value, op: str = "=") -> Txn:
-        """Only if the key has that value. `op` is `=`, `!=`, `<` or `>`, and compares bytes."""
-        if isinstance(value, int) and op in ("<", ">"):
-            raise TypeError("conditions compare bytes, not numbers: 9 would be greater than 50")
+        """Only if the key has that value. `op` is `=`, `!=`, `<` or `>`.
+
+        `<` and `>` compare numbers if `value` is an integer, and bytes otherwise.
+        """
+        if op in ("<", ">") and isinstance(value, int):
+            return self._if(key, "number", op, as_number("value", value))
+        if op in ("<", ">") and isinstance(value, str) and re.fullmatch("[+-]?[0-9]+", value):
+            raise ValueError(
+                f'"{value}" with `{op}` is ambiguous: '
+                f'pass {int(value)} to compare numbers, or b"{value}" to compare bytes'
+            )
         return self._if(key, "value", op, as_value(value))
 
     def if_absent(self, key: Data) -> Txn:
@@ -56,14 +65,14 @@ class Txn:
 
     def if_unchanged(self, key: Data, mod_revision: int) -> Txn:
         """Only if the key was last written at that revision."""
-        return self._if(key, "mod_revision", "=", mod_revision)
+        return self._if(key, "mod_revision", "=", as_number("mod_revision", mod_revision))
 
     def if_created_at(self, key: Data, create_revision: int) -> Txn:
         """Only if the key was created at that revision, and has not been deleted since."""
-        return self._if(key, "create_revision", "=", create_revision)
+        return self._if(key, "create_revision", "=", as_number("create_revision", create_revision))
 
     def if_held(self, lock: Held) -> Txn:
-        """Only if the caller's present turn at a lock or an election has not ended."""
+        """Only if the caller's present turn at a lock, an election or an item has not ended."""
         return self.if_created_at(*lock._guard())
 
     def otherwise(self) -> Txn:
@@ -74,6 +83,7 @@ class Txn:
     def put(self, key: Data, value: Value, *, lease: int = 0) -> Txn:
         """Set a key."""
         arguments = {"key": as_bytes(key), "value": as_value(value)}
+        lease = as_number("lease", lease)
         return self._add("put", {**arguments, "lease": lease} if lease else arguments)
 
     def append(self, key: Data, value: Value) -> Txn:
@@ -89,10 +99,16 @@ class Txn:
         return self._add("delete", {"key": as_bytes(key)})
 
     def delete_range(
-        self, *, prefix: Data | None = None, start: Data | None = None, end: Data | None = None
+        self,
+        *,
+        prefix: Data | None = None,
+        start: Data | None = None,
+        end: Data | None = None,
+        to_end: bool = False,
+        all: bool = False,  # noqa: A002
     ) -> Txn:
-        """Remove keys."""
-        return self._add("delete_range", keys_of(prefix=prefix, start=start, end=end))
+        """Remove keys. See `Client.delete_range`."""
+        return self._add("delete_range", keys_to_delete(prefix, start, end, to_end, all))
 
     def get(self, key: Data) -> Txn:
         """Read a key, including the transaction's own earlier writes."""

@@ -61,10 +61,13 @@ class View:
         return float("inf") if self._confirmed_at is None else now() - self._confirmed_at
 
     def get(self, key: Data) -> Entry | None:
-        """Return the entry of a key, which includes the prefix."""
+        """Return the entry of a key, which must begin with the prefix."""
+        key = as_bytes(key)
+        if not key.startswith(prefix := self._keys["prefix"]):
+            raise ValueError(f"{key!r} is outside this view: its keys begin with {prefix!r}")
         self._check_ready()
         with self._mutex:
-            return self._listing.entries.get(as_bytes(key))
+            return self._listing.entries.get(key)
 
     def entries(self) -> Mapping[bytes, Entry]:
         """Return all entries, in the order of their keys. Later changes leave the result alone."""

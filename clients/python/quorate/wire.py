@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import json
+import operator
 import os
 from dataclasses import dataclass
-from typing import Any, TypeAlias, cast
+from typing import Any, SupportsIndex, TypeAlias, cast
 from uuid import UUID
 
 import msgpack
@@ -58,6 +59,13 @@ def as_value(value: Value) -> bytes:
     if isinstance(value, int) and not isinstance(value, bool):
         return b"%d" % value
     return as_bytes(cast("Data", value))
+
+
+def as_number(name: str, number: int) -> int:
+    """Check a lease's number or a revision, so that `None` cannot pass for 0, which means none."""
+    if isinstance(number, bool) or not isinstance(number, SupportsIndex):
+        raise TypeError(f"`{name}` must be an integer, not {type(number).__name__}")
+    return operator.index(number)
 
 
 def as_name(name: Name) -> str:
@@ -205,6 +213,22 @@ def keys_of(
     if end is not None:
         named["end"] = as_bytes(end)
     return named
+
+
+def keys_to_delete(
+    prefix: Data | None, start: Data | None, end: Data | None, to_end: bool, is_all: bool
+) -> Arguments:
+    """Select keys for a delete. An empty or missing bound is more often a mistake than a wish."""
+    given = {"prefix": prefix, "start": start, "end": end}
+    keys = {name: as_bytes(data) for name, data in given.items() if data is not None}
+    words = [name for name, word in (("to_end", to_end), ("all", is_all)) if word is True]
+    forms = (["prefix"], ["start", "end"], ["start", "to_end"], ["all"])
+    if [*keys, *words] not in forms or not all(keys.values()):
+        raise ValueError(
+            "a delete needs bounds that are neither empty nor None: pass `prefix`, "
+            "`start` and `end`, `start` and `to_end=True`, or `all=True`"
+        )
+    return keys or {"prefix": b""}
 
 
 def prefix_end(prefix: bytes) -> bytes | None:

@@ -24,7 +24,7 @@ from .errors import Compacted, NotExecuted, Unknown, closed
 from .item import DELAYED, NUMBER_DIGITS, TAKER
 from .item import Item as Item
 from .lease import Lease, checked_ttl_ms
-from .listing import after_page
+from .listing import READ_ATTEMPTS, after_page
 from .lock import LEAVE_SECONDS, MIN_ASK_SECONDS
 from .retries import Retries, checked_delay
 from .route import MAX_PAUSE_SECONDS, Backoff
@@ -132,6 +132,12 @@ class Queue:
 
     async def count(self) -> tuple[int, int]:
         """Return how many items there are, and how many of them are taken or delayed."""
+        for _ in range(READ_ATTEMPTS - 1):
+            with contextlib.suppress(Compacted):
+                return await self._count()
+        return await self._count()
+
+    async def _count(self) -> tuple[int, int]:
         items = 0
         taken = 0
         async for entry in self._client.scan(
@@ -264,7 +270,7 @@ class Queue:
             claim._if(key, "version", "<", most + 1)
         expired = NotExecuted("timeout", "the lease ended while an item was being claimed")
         try:
-            if not lease.number:
+            if not lease._number:
                 await lease.__aenter__()
             claim.put(key + TAKER, f"process {os.getpid()}", lease=lease.number)
             done = await self._prepare("transaction", claim.arguments)

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import contextvars
 import functools
 import inspect
 import os
@@ -22,7 +23,8 @@ def pool_of(_process):
 
 
 async def on_thread(function, *arguments, pool=None, **named):
-    call = functools.partial(function, *arguments, **named)
+    # A step is not under the locks that earlier steps took on the same thread.
+    call = functools.partial(contextvars.Context().run, function, *arguments, **named)
     loop = asyncio.get_running_loop()
     return wrap(await loop.run_in_executor(pool or pool_of(os.getpid()), call))
 

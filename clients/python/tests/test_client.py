@@ -10,9 +10,9 @@ import quorate
 from quorate import sync, testing
 
 
-def test_the_fixture_serves_a_node(quorate_empty_cluster):
+def test_the_fixture_serves_a_node(quorate_cluster):
     # This node outlives the file, so all other tests write to `endpoints`.
-    with sync.connect(quorate_empty_cluster.endpoints) as db:
+    with sync.connect(quorate_cluster.endpoints) as db:
         assert db.put("a", b"\x00\xff") > 0
         assert db.get("a").value == b"\x00\xff"
         assert db.get("none") is None

@@ -41,10 +41,76 @@ def test_durations_and_integers_are_accepted(endpoints):
             assert lock.lease.ttl == lease.ttl == 60
         db.queue("timed", ttl=MINUTE).put(5)
         assert db.queue("timed").take(wait=MINUTE).json() == 5
-        with pytest.raises(TypeError, match="bytes"):
-            Txn().if_value("number", 50, ">")
         with pytest.raises(TypeError):
             db.put("number", True)
+
+
+def test_integers_in_conditions_compare_as_numbers_and_digits_in_text_are_refused(endpoints):
+    with sync.connect(endpoints) as db:
+        db.put("ann", 9)
+        assert not db.transaction(Txn().if_value("ann", 50, ">"))
+        assert db.transaction(Txn().if_value("ann", 50, "<").if_value("ann", b"50", ">"))
+        with pytest.raises(ValueError, match='pass 50 to compare numbers, or b"50"'):
+            Txn().if_value("ann", "50", ">")
+
+
+def test_a_delete_needs_bounds_or_an_explicit_word(quorate_cluster):
+    with sync.connect(quorate_cluster.endpoints) as db:
+        for key in "abc":
+            db.put(key, "")
+        for keys in (
+            {},
+            {"prefix": ""},
+            {"prefix": None},
+            {"start": "a", "end": None},
+            {"start": "a", "end": b""},
+            {"start": "", "end": "z"},
+            {"prefix": "a", "all": True},
+        ):
+            for target in (db, Txn()):
+                with pytest.raises(ValueError, match="all=True"):
+                    target.delete_range(**keys)
+        assert db.delete_range(start="c", to_end=True) == 1
+        assert db.delete_range(start="b", end="c") == 1
+        assert db.delete_range(all=True) == 1
+
+
+def test_a_missing_lease_or_revision_does_not_mean_none(endpoints):
+    with sync.connect(endpoints) as db:
+        for lease in (db.lease(), db.lock("not held").lease):
+            with pytest.raises(RuntimeError, match="not been granted"):
+                db.put("missing", "", lease=lease.number)
+        for call in (
+            lambda: db.put("missing", "", lease=None),
+            lambda: db.put_if("missing", "", None, lease=None),
+            lambda: db.get("missing", revision=None),
+            lambda: db.watch("missing", from_revision=None),
+            lambda: Txn().put("missing", "", lease=None),
+            lambda: Txn().if_unchanged("missing", None),
+        ):
+            with pytest.raises(TypeError, match="must be an integer"):
+                call()
+        with db.lease() as ended:
+            pass
+        with pytest.raises(quorate.NotExecuted, match="not_found"):
+            db.put("missing", "", lease=ended.number)
+        assert db.get("missing") is None
+
+
+def test_an_item_guards_a_transaction(endpoints):
+    with sync.connect(endpoints) as db:
+        db.queue("guard").put("")
+        with db.queue("guard").take() as item:
+            while_held = Txn().if_held(item)
+            assert db.transaction(while_held)
+        assert not db.transaction(while_held)
+
+
+def test_a_view_does_not_call_a_key_outside_its_prefix_absent(endpoints):
+    with sync.connect(endpoints) as db, db.view("flags/") as view:
+        assert view.get("flags/dark") is None
+        with pytest.raises(ValueError, match="outside this view"):
+            view.get("dark")
 
 
 def test_a_wait_that_times_out_loses_nothing(endpoints):
@@ -108,7 +174,8 @@ async def test_a_lock_or_item_whose_time_is_up_warns_once_and_refuses_writes(end
         for write in (lock.transaction, item.acknowledge):
             with pytest.raises(quorate.Lost):
                 await write(Txn().put("late", ""))
-        assert not await db.transaction(Txn().if_held(lock))
+        for held in (lock, item):
+            assert not await db.transaction(Txn().if_held(held))
         await lock.release()
         assert await db.get("late") is None
     assert sorted(text.partition("/")[0] for text in caplog.messages) == ["lock", "queue"]
@@ -169,6 +236,6 @@ def test_close_by_a_signal_handler_keeps_the_lock_of_the_interrupted_block(endpo
 
 
 @pytest.mark.parametrize("turn", [1, 2])
-def test_the_empty_cluster_has_no_keys_of_earlier_tests(quorate_empty_cluster, turn):
-    with sync.connect(quorate_empty_cluster.endpoints) as db:
+def test_the_fixture_has_no_keys_of_earlier_tests(quorate_cluster, turn):
+    with sync.connect(quorate_cluster.endpoints) as db:
         assert db.increment("visits", turn) == turn

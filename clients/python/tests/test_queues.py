@@ -1,6 +1,7 @@
 """Each item of a queue is acknowledged once, and none is left behind."""
 
 import asyncio
+import contextvars
 
 import pytest
 from support import SMALL_FILES, error, fake_node
@@ -110,7 +111,9 @@ async def test_schedulers_that_are_deposed_queue_each_job_once(endpoints):
                 if turn == 7:  # Continue like a paused leader that has not noticed its loss.
                     await db.call("lease_revoke", {"lease": leading.lease.number})
                 advance = Txn().if_held(leading).put("next job", str(job + 1))
-                if await db.queue("plan").put(str(job), advance):
+                # A new context is not under the lock, so only the cluster can refuse this.
+                putting = db.queue("plan").put(str(job), advance)
+                if await contextvars.Context().run(asyncio.create_task, putting):
                     job += 1
                 else:
                     refused.append(job)

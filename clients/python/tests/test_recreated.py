@@ -1,5 +1,7 @@
 """The pages of a scan when the cluster is recreated between them."""
 
+import pytest
+
 import quorate
 from quorate import testing
 
@@ -16,4 +18,5 @@ async def test_a_scan_does_not_use_its_revision_in_another_store():
             async with quorate.connect(cluster.endpoints, deadline=30) as other:
                 for value in ("first", "at the same revision", "current"):
                     await other.put("b", value)
-            assert [entry.value async for entry in entries] == [b"current"]
+            with pytest.raises(quorate.Compacted):
+                await anext(entries)

@@ -89,6 +89,7 @@ def test_a_blocked_thread_keeps_no_caller_and_does_nothing_that_was_refused(endp
             start(held.lost).result(PATIENCE)
         finally:
             goes_on.set()
+        held.release()
         assert db.get("never") is None
         with db.lock("blocked", wait=PATIENCE):
             assert db.queue("blocked").take(wait=PATIENCE).text == "job"

@@ -82,11 +82,11 @@ async def test_a_scan_is_of_one_revision(endpoints):
         assert pairs([entry async for entry in db.scan(prefix="scan/")]) in writer.states.values()
 
 
-async def test_a_scan_that_outlasts_the_history_still_ends(endpoints):
+async def test_a_scan_that_outlasts_the_history_fails(endpoints):
     async with quorate.connect(endpoints) as db:
         await Writer(db, "long/", compacts=True).start()
-        keys = [entry.key async for entry in db.scan(prefix="long/")]
-        assert keys == [b"long/%02d" % number for number in [*range(40), 99]]
+        with pytest.raises(quorate.Compacted):
+            _ = [entry async for entry in db.scan(prefix="long/")]
 
 
 async def test_follow_begins_although_no_old_revision_is_kept(endpoints):

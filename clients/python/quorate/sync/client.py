@@ -115,10 +115,18 @@ class Client:
         return complete(self._direct.delete(key))
 
     def delete_range(
-        self, *, prefix: Data | None = None, start: Data | None = None, end: Data | None = None
+        self,
+        *,
+        prefix: Data | None = None,
+        start: Data | None = None,
+        end: Data | None = None,
+        to_end: bool = False,
+        all: bool = False,  # noqa: A002
     ) -> int:
-        """Remove a range of keys at once. Return how many there were."""
-        return complete(self._direct.delete_range(prefix=prefix, start=start, end=end))
+        """Remove a range of keys at once. See `quorate.Client.delete_range`."""
+        return complete(
+            self._direct.delete_range(prefix=prefix, start=start, end=end, to_end=to_end, all=all)
+        )
 
     def put_if(
         self,

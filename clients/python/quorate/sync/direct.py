@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any, TypeVar
 
 from ..background import STUCK, STUCK_SECONDS, WAITS_FOR_ITSELF, Background
-from ..calls import Call, Then, new_call
+from ..calls import Call, Then
 from ..client import Client
 from ..clock import Duration, as_seconds, now
 from ..dropping import Lifetime
@@ -33,7 +33,7 @@ class BlockingAnswer:
             raise RuntimeError(WAITS_FOR_ITSELF)
         self.outcome: Result | BaseException | None = None
         self.is_given_up = False
-        self.call = new_call(name, arguments, self, deadline)
+        self.call = background.client._session.new_call(name, arguments, self, deadline)
         self._background = background
         self._signal = new_signal()
         self._until = now() + deadline + STUCK_SECONDS

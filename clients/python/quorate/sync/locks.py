@@ -97,8 +97,7 @@ class Lease:
 class Lock:
     """A lock for `with`. Threads may share one object. See `quorate.Lock`.
 
-    Losing the lock does not interrupt the block, which raises `Lost` at its end.
-    Inside the block, check `is_lost` or write through `transaction`.
+    Losing the lock does not interrupt the block. Its next write raises `Lost`, or else its end.
     """
 
     def __init__(self, client: Client, make: Callable[[], AsyncLock]) -> None:
@@ -169,7 +168,8 @@ class Lock:
 
     def _take(self, has_block: bool, only_if_free: bool = False) -> bool:
         lock = self._lock
-        taking = lock._take(threading.current_thread(), None, has_block, only_if_free)
+        block = lock._new_block(is_with=has_block).enter()
+        taking = lock._take(threading.current_thread(), None, block, has_block, only_if_free)
         return self._client._take(taking, lock._undo, 0 if only_if_free else lock._wait) is not None
 
     def __enter__(self) -> Lock:
@@ -179,11 +179,13 @@ class Lock:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None
     ) -> None:
+        hold = self._hold
+        hold.block.leave()
         was_lost = True
         if not self._locks.is_inherited:
             # A client that was closed has released it already.
             with contextlib.suppress(NotExecuted):
-                was_lost = self._client._run(self._lock._finish(self._hold))
+                was_lost = self._client._run(self._lock._finish(hold))
         if was_lost and kind is None:
             raise Lost("the lock was lost while it was held")
 

@@ -154,7 +154,7 @@ class View:
         return self._ready_view.age
 
     def get(self, key: Data) -> Entry | None:
-        """Return the entry of a key, which includes the prefix."""
+        """Return the entry of a key, which must begin with the prefix."""
         return self._ready_view.get(key)
 
     def entries(self) -> Mapping[bytes, Entry]:

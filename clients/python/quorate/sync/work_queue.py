@@ -61,12 +61,19 @@ class Item:
 
     def acknowledge(self, txn: Txn | None = None) -> Committed:
         """Remove the item and execute `txn`, atomically. See `quorate.Item.acknowledge`."""
+        item = self._own_item()
+        try:
+            return complete(item._remove(self._client._direct, txn))
+        finally:
+            self._background.clean_up(item.give_back(), 0)
+
+    def _own_item(self) -> work_queue.Item:
         if self._background.is_inherited:
             raise Lost("this item belongs to the parent process: nothing was done")
-        try:
-            return complete(self._item._remove(self._client._direct, txn))
-        finally:
-            self._background.clean_up(self._item.give_back(), 0)
+        return self._item
+
+    def _guard(self) -> tuple[bytes, int]:
+        return self._own_item()._guard()
 
     def give_back(self, delay: Duration | None = None) -> None:
         """Return the item to its place in the queue. See `quorate.Item.give_back`."""
