@@ -35,12 +35,15 @@ async function pay(db: Client, id: string, from: string, to: string, amount: num
       // An earlier attempt must not pay after the next one was refused.
       if (unsettled) await db.resolve(unsettled);
       unsettled = null;
-      // A payment that is neither made nor short has found its receipt: it was made earlier.
-      return !(await db.spend(`account/${from}`, amount, credit)).isShort;
+      await db.spend(`account/${from}`, amount, credit);
+      return true;
     } catch (error) {
       // From `resolve`, an unknown outcome means that the cluster has no record.
       if (error instanceof Unknown) unsettled = unsettled ? null : error;
-      else if (!(error instanceof NotExecuted && error.mayRetry)) throw error;
+      else if (!(error instanceof NotExecuted)) throw error;
+      else if (error.code === "condition_failed") return true; // an earlier attempt has paid
+      else if (error.code === "insufficient_balance") return false;
+      else if (!error.mayRetry) throw error;
       await sleep(100);
     }
   }

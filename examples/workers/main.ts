@@ -57,10 +57,12 @@ async function scheduleOnce(leading: Lock, workers: number): Promise<void> {
   const last = await db.get("reports-scheduled", { signal });
   const report = Number(last?.text ?? 0) + 1;
   // With these conditions, neither a deposed scheduler nor a late request queues a report twice.
+  // If one fails, the next round reads again.
   const advance = new Txn()
     .ifHeld(leading)
     .ifUnchanged("reports-scheduled", last?.modRevision ?? 0)
-    .put("reports-scheduled", String(report));
+    .put("reports-scheduled", String(report))
+    .otherwise();
   await jobs.put(String(report), advance, { signal });
 }
 

@@ -53,6 +53,8 @@ export class Call {
   /** @type {SharedDeadline | undefined} */
   deadline;
   deadlineIndex = 0;
+  /** @type {(() => Error | undefined) | undefined} Why this write may no longer be sent. */
+  guard;
   stopListening = ignore;
   /** @type {PromiseWithResolvers<Arguments>} */
   #outcome = Promise.withResolvers();

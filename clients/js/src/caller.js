@@ -2,7 +2,7 @@
 
 import { AddressBook } from "./address-book.js";
 import { Connector } from "./connector.js";
-import { checkOptions } from "./errors.js";
+import { checkNumbers, checkOptions } from "./errors.js";
 import { Home } from "./home.js";
 import { Route } from "./route.js";
 import { Session } from "./session.js";
@@ -86,6 +86,7 @@ export class Caller {
    */
   async get(key, options = {}) {
     checkOptions(options, GET_OPTIONS);
+    checkNumbers(options, "revision");
     const { consistency, revision, deadline = this.deadline, signal } = options;
     const args = { key: asField(key), consistency, revision };
     const { entry } = await this.#session.call("get", args, deadline, signal);

@@ -77,7 +77,7 @@ export class Calls extends Outbox {
 
   /**
    * @param {Call} call
-   * @param {unknown} cause the reason of the caller's signal
+   * @param {unknown} cause the reason of the caller's signal, or the loss of its lock
    */
   abort(call, cause) {
     if (!this.mayBeExecuted(call)) return this.fail(call, cause);

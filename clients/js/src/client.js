@@ -4,7 +4,7 @@ import { deferErrors, nameOf, prefixOf } from "./arguments.js";
 import { CALL_OPTIONS, openSession } from "./caller.js";
 import { closeWhenDropped } from "./dropped.js";
 import { Election } from "./election.js";
-import { checkOptions, closedError } from "./errors.js";
+import { checkNumbers, checkOptions, closedError } from "./errors.js";
 import { Lease, leasesOf } from "./lease.js";
 import { RangeReader, sessionOf } from "./list.js";
 import { Contender, hold, watchForLoss } from "./lock.js";
@@ -14,11 +14,12 @@ import { addDisposeFallback } from "./platform.js";
 import { Queue } from "./queue.js";
 import { Registration } from "./registration.js";
 import { Renewals, renewalsOf } from "./renewals.js";
-import { committed, spent, withForm } from "./results.js";
+import { resultOf, withForm } from "./results.js";
 import { Store } from "./store.js";
 import { stream, withStart } from "./stream.js";
+import { checkCount, refuseExtraArguments } from "./strict.js";
 import { checkTtl } from "./ttl.js";
-import { Txn, isTxn } from "./txn.js";
+import { Txn, isTxn, optionsWithoutTxn } from "./txn.js";
 import { View } from "./view.js";
 import { Watch } from "./watch.js";
 import { WatchPool } from "./watch-pool.js";
@@ -29,9 +30,9 @@ import { keysOf, rangeOf } from "./wire.js";
  * @import { Lock, LockOptions } from "./lock.js"
  * @import { QueueOptions } from "./queue.js"
  * @import { RegisterOptions } from "./registration.js"
- * @import { Spent } from "./results.js"
  * @import { Settings } from "./settings.js"
  * @import { Options } from "./store.js"
+ * @import { Committed } from "./txn.js"
  * @import { Changes } from "./watch.js"
  * @import { Arguments, Data, Entry, Keys } from "./wire.js"
  */
@@ -55,6 +56,7 @@ export class Client extends Store {
    * @param {Settings} [settings]
    */
   constructor(endpoints, settings = {}) {
+    checkCount("new Client", arguments, 2);
     const opened = openSession(endpoints, settings);
     super(opened);
     this.#session = opened.session;
@@ -103,48 +105,52 @@ export class Client extends Store {
 
   /**
    * Subtracts an amount from a decimal number and executes a transaction, both or neither, in one
-   * request. Pays nothing if the key is missing, its number is too small, or a condition fails.
+   * request. If the key is missing or its number is too small, throws `NotExecuted` with the code
+   * `insufficient_balance`. A condition that fails throws as in `transaction`.
    * @overload
    * @param {Data} key
    * @param {number | bigint} amount
    * @param {Txn} [txn]
    * @param {Options} [options]
-   * @returns {Promise<Spent>}
+   * @returns {Promise<Committed>}
    */
   /**
    * @overload
    * @param {Data} key
    * @param {number | bigint} amount
    * @param {Options} options
-   * @returns {Promise<Spent>}
+   * @returns {Promise<Committed>}
    */
   /**
    * @param {Data} key
    * @param {number | bigint} amount
    * @param {Txn | Options} [txnOrOptions]
    * @param {Options} [options]
-   * @returns {Promise<Spent>}
+   * @returns {Promise<Committed>}
    */
   async spend(key, amount, txnOrOptions, options) {
-    if (!isTxn(txnOrOptions)) return this.spend(key, amount, new Txn(), txnOrOptions ?? options);
+    if (!isTxn(txnOrOptions)) {
+      return this.spend(key, amount, new Txn(), optionsWithoutTxn(txnOrOptions, options));
+    }
     const request = payment(key, amount, txnOrOptions);
+    const form = txnOrOptions.hasOtherwise ? "spend otherwise" : "spend";
     try {
-      return spent(committed(await this.call("transaction", request, options)));
+      return resultOf(await this.call("transaction", request, options), form);
     } catch (error) {
-      throw withForm(error, "spend");
+      throw withForm(error, form);
     }
   }
 
   /**
-   * Reads a range of any size, page by page, at the revision of the first page.
-   * If that revision is compacted meanwhile, the scan continues at the current one.
-   * With `revision`, it reads at exactly that revision or throws `Compacted`.
+   * Reads a range of any size, page by page, at `revision` or else that of the first page.
+   * Throws `Compacted` if it outlasts the nodes' history. `readAll` needs no history.
    * @param {Keys & Options & {revision?: number, limit?: number, keysOnly?: boolean}} options
    * @returns {AsyncGenerator<Entry, void>}
    */
   scan(options) {
     return deferErrors(() => {
       const keys = keysOf(options, [...CALL_OPTIONS, "revision", "limit", "keysOnly"]);
+      checkNumbers(options, "revision");
       return new RangeReader(this, keys, options).scan(options.revision);
     });
   }
@@ -166,6 +172,7 @@ export class Client extends Store {
    */
   watch(options) {
     const keys = keysOf(options, ["fromRevision", "previous", "signal"]);
+    checkNumbers(options, "fromRevision");
     const { fromRevision = 0, previous, signal } = options;
     const request = { ...keys, return_previous: previous ? true : undefined };
     /** @type {Watch} */
@@ -206,7 +213,7 @@ export class Client extends Store {
   async view(options) {
     const keys = prefixOf(options);
     const { deadline } = options;
-    return View.open((signal) => {
+    return View.open(keys.prefix, (signal) => {
       return new RangeReader(this, keys, { deadline, signal }).listAndWatch(this.#watches);
     }, options.signal, this.#closed.signal);
   }
@@ -232,14 +239,15 @@ export class Client extends Store {
    * @param {RegisterOptions} [options]
    * @returns {Promise<Registration>}
    */
-  register(key, value, options = {}) {
+  async register(key, value, options = {}) {
     return Registration.open(this, key, value, options, this.#closed.signal);
   }
 
   /**
    * Waits for a lock, runs the work while holding it, and releases it.
    * Throws an error named `TimeoutError` when `wait` is over.
-   * If the lock is lost, aborts `lock.signal` and throws `Lost` without waiting for the work.
+   * If the lock is lost, aborts `lock.signal` and throws `Lost` without waiting for the work,
+   * whose further writes throw `Lost` too.
    * @template T
    * @param {Data} name
    * @param {(lock: Lock) => Promise<T> | T} work
@@ -297,6 +305,7 @@ export class Client extends Store {
   }
 }
 
+refuseExtraArguments(Client, { lease: 1, register: 3, lock: 3, election: 2, queue: 2 });
 addDisposeFallback(Client.prototype, Client.prototype.close);
 
 // Keeps the token out of printed output: Node.js can be asked to print getters such as `token`.
@@ -318,6 +327,7 @@ Object.defineProperty(Client.prototype, Symbol.for("nodejs.util.inspect.custom")
  * @param {Settings} [settings]
  */
 export async function connect(endpoints, settings = {}) {
+  checkCount("connect", arguments, 2);
   const client = new Client(endpoints, settings);
   try {
     // The first answer shows that there is a cluster, and that it accepts the token.

@@ -4,6 +4,7 @@ import { checkOptions } from "./errors.js";
 import { placesIn } from "./line.js";
 import { hold, watchForLoss } from "./lock.js";
 import { stream } from "./stream.js";
+import { refuseExtraArguments } from "./strict.js";
 import { asBytes } from "./wire.js";
 
 /**
@@ -59,7 +60,8 @@ export class Election {
    * The leader, then the waiting candidates. The `createRevision` of each is its fence.
    * @param {Options} [options]
    */
-  async candidates(options) {
+  async candidates(options = {}) {
+    checkOptions(options, ["signal", "deadline"]);
     const { entries } = await this.#client.readAll({ ...options, prefix: this.#prefix });
     return placesIn(this.#prefix, entries);
   }
@@ -95,3 +97,5 @@ export class Election {
     }
   }
 }
+
+refuseExtraArguments(Election, { campaign: 2, candidates: 1, leaders: 1 });

@@ -7,6 +7,7 @@
  * @property {{id: number, address: string}} [leader]
  * @property {number} [revision]
  */
+/** @typedef {"increment" | "spend" | "spend otherwise" | "transaction" | "lock"} Form */
 
 const TEMPORARY_CODES = [
   "no_leader",
@@ -75,7 +76,7 @@ export class Unknown extends QuorateError {
     super(`outcome unknown (session ${session}, id ${id}): ${reason}`);
     this.session = session;
     this.id = id;
-    /** @type {"increment" | "spend" | undefined} Set if the call was sent as a transaction. */
+    /** @type {Form | undefined} How `resolve` reads the answer to a transaction. */
     this.form = undefined;
   }
 }
@@ -145,12 +146,37 @@ export function isTemporary(error) {
  * @param {string[]} known
  */
 export function checkOptions(options, known) {
-  if (typeof options !== "object" || options === null) {
+  const isObject = typeof options === "object" && options !== null;
+  // A signal, a promise or a `Txn` in the place of the options has no fields of its own to refuse.
+  if (!isObject || !(isPlain(options) || known.some((name) => name in options))) {
     throw new TypeError(`options must be an object with any of: ${known.join(", ")}`);
   }
   for (const name in options) {
     if (known.includes(name) || !Object.hasOwn(options, name)) continue;
-    if (Reflect.get(options, name) === undefined) continue;
     throw new TypeError(`unknown option ${name}: the options are ${known.join(", ")}`);
+  }
+}
+
+/**
+ * Also recognizes the objects of another realm.
+ * @param {object} object
+ */
+function isPlain(object) {
+  const prototype = Object.getPrototypeOf(object);
+  return !prototype || !Object.getPrototypeOf(prototype);
+}
+
+/**
+ * Refuses options that are present, but not whole numbers. An `undefined` or NaN would silently
+ * drop an expiry or a revision.
+ * @param {Record<string, unknown>} options
+ * @param {string[]} names
+ */
+export function checkNumbers(options, ...names) {
+  for (const name of names) {
+    const value = options[name];
+    if (!(name in options) || Number.isInteger(value) || typeof value === "bigint") continue;
+    const found = typeof value === "number" ? value : value === null ? "null" : typeof value;
+    throw new TypeError(`${name} must be a whole number, not ${found}`);
   }
 }

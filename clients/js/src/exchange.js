@@ -131,6 +131,12 @@ export class Exchange {
     const sentAt = new Moment();
     const requests = [];
     for (const call of calls) {
+      const lost = call.guard?.();
+      if (lost) {
+        this.#calls.endFlight(call);
+        this.#calls.abort(call, lost);
+        continue;
+      }
       const tooLarge = !call.inDoubt && this.#socket.sizeError(call.name, call.op.length);
       if (tooLarge) {
         this.#calls.remove(call);

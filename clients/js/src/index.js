@@ -19,6 +19,7 @@ export { Entry } from "./wire.js";
 /** @typedef {import("./txn.js").Committed} Committed */
 /** @typedef {import("./store.js").Consistency} Consistency */
 /** @typedef {import("./wire.js").Data} Data */
+/** @typedef {import("./txn.js").DeletedKeys} DeletedKeys */
 /** @typedef {import("./wire.js").Keys} Keys */
 /** @typedef {import("./list.js").Listing} Listing */
 /** @typedef {import("./lock.js").LockOptions} LockOptions */
@@ -29,5 +30,4 @@ export { Entry } from "./wire.js";
 /** @typedef {import("./registration.js").RegisterOptions} RegisterOptions */
 /** @typedef {import("./results.js").Result} Result */
 /** @typedef {import("./settings.js").Settings} Settings */
-/** @typedef {import("./results.js").Spent} Spent */
 /** @typedef {import("./session.js").State} State */

@@ -1,10 +1,14 @@
 // Leases: keys that disappear when this program does.
 
+import { CALL_OPTIONS } from "./caller.js";
 import { dismiss } from "./calls.js";
-import { Lost, NotExecuted, Unknown, hasCode, isTemporary, withoutDoubt } from "./errors.js";
+import {
+  Lost, NotExecuted, Unknown, checkOptions, hasCode, isTemporary, withoutDoubt,
+} from "./errors.js";
 import { reportLoss } from "./loss.js";
 import { Stopwatch, addDisposeFallback } from "./platform.js";
 import { Renewals, renewalsOf } from "./renewals.js";
+import { refuseExtraArguments } from "./strict.js";
 import { sleep, waitAtMost } from "./waiting.js";
 
 /**
@@ -52,6 +56,7 @@ export class Lease {
   /** @type {Promise<void> | undefined} */
   #awaitingWork;
   #renewals;
+  #number = 0;
 
   /**
    * @param {Client} client
@@ -60,7 +65,6 @@ export class Lease {
   constructor(client, ttl) {
     this.client = client;
     this.ttl = ttl;
-    this.number = 0;
     this.#renewals = renewalsOf.getOrInsertComputed(client, () => new Renewals());
   }
 
@@ -70,6 +74,7 @@ export class Lease {
    * @returns {Promise<this>}
    */
   async begin(options = {}) {
+    checkOptions(options, CALL_OPTIONS);
     const { deadline = this.client.deadline, signal } = options;
     await this.#grant(options);
     const sinceGrant = new Stopwatch();
@@ -93,6 +98,12 @@ export class Lease {
     return this;
   }
 
+  /** The number to pass as `lease`. It throws before the lease is granted. */
+  get number() {
+    if (!this.#number) throw new TypeError("this lease has not been granted: use `db.lease()`");
+    return this.#number;
+  }
+
   /** Aborted when the lease is lost or released. */
   get signal() {
     return this.#lost.signal;
@@ -110,7 +121,8 @@ export class Lease {
    * @param {Data} value
    * @param {Options} [options]
    */
-  async put(key, value, options) {
+  async put(key, value, options = {}) {
+    checkOptions(options, CALL_OPTIONS);
     this.#refuseIfLost();
     return this.client.put(key, value, { ...options, lease: this.number });
   }
@@ -122,7 +134,8 @@ export class Lease {
    * @param {Options} [options]
    * @returns {Promise<boolean>}
    */
-  async claim(key, value, options) {
+  async claim(key, value, options = {}) {
+    checkOptions(options, CALL_OPTIONS);
     this.#refuseIfLost();
     return this.client.putIf(key, value, null, { ...options, lease: this.number });
   }
@@ -175,7 +188,7 @@ export class Lease {
   async #grant(options) {
     this.#sinceRenewal = new Stopwatch();
     try {
-      this.number = (await this.client.call("lease_grant", { ttl_ms: this.ttl }, options)).lease;
+      this.#number = (await this.client.call("lease_grant", { ttl_ms: this.ttl }, options)).lease;
     } catch (error) {
       // If this fails, the unused lease expires by itself.
       if (error instanceof Unknown) this.#undoGrant(error).catch(() => dismiss(error));
@@ -257,4 +270,5 @@ export class Lease {
   }
 }
 
+refuseExtraArguments(Lease, { begin: 1, put: 3, claim: 3 });
 addDisposeFallback(Lease.prototype, Lease.prototype.release);

@@ -80,7 +80,7 @@ export async function repairPlace(client, place) {
   if (lease && Number.isSafeInteger(lease)) {
     const unchanged = new Txn().ifUnchanged(place.key, place.modRevision);
     try {
-      await client.transaction(unchanged.put(place.key, place.value, { lease }));
+      await client.transaction(unchanged.put(place.key, place.value, { lease }).otherwise());
       return;
     } catch (error) {
       if (!hasCode(error, "not_found")) throw error;

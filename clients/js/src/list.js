@@ -22,7 +22,7 @@ export const sessionOf = new WeakMap();
 
 /** Reads one range of keys. */
 export class RangeReader {
-  /** The revision of the first page of `scan`. */
+  /** The revision of the first page of `entries`. */
   firstRevision = 0;
   #client;
   #keys;
@@ -54,23 +54,25 @@ export class RangeReader {
   }
 
   /**
-   * Yields the entries at one revision. Unless the caller chose that revision, a scan that
-   * outlasts the history moves on to the current one: it cannot take back what it has yielded.
-   * @param {number} [chosenRevision]
+   * Yields the entries at one revision, and throws `Compacted` once that is gone.
+   * @param {number} [revision] by default, the current one
+   */
+  scan(revision) {
+    return this.entries({ atOneRevision: true, revision });
+  }
+
+  /**
+   * Yields the entries, either at the revision of the first page or each page at the current one.
+   * @param {{atOneRevision: boolean, revision?: number}} options
    * @returns {AsyncGenerator<Entry, void>}
    */
-  async *scan(chosenRevision) {
+  async *entries({ atOneRevision, revision }) {
     if (this.#keysLeft === 0) return;
-    let page = await this.#page(undefined, chosenRevision);
+    let page = await this.#page(undefined, revision);
     this.firstRevision = page.revision;
     yield* page.entries;
     while (page.next) {
-      try {
-        page = await this.#page(page.next, page.revision);
-      } catch (error) {
-        if (chosenRevision || !lacksHistory(error)) throw error;
-        page = await this.#page(page.next);
-      }
+      page = await this.#page(page.next, atOneRevision ? page.revision : undefined);
       yield* page.entries;
     }
   }
@@ -85,7 +87,7 @@ export class RangeReader {
       const { entries, firstRevision } = await this.pages({ atOneRevision: true });
       return { entries, revision: firstRevision };
     } catch (error) {
-      if (!lacksHistory(error)) throw error;
+      if (!hasCode(error, "compacted", "unsupported")) throw error;
     }
     const { listing, watch } = await this.listAndWatch(pool);
     watch.end();
@@ -208,11 +210,6 @@ export class RangeReader {
       next: page.more && this.#keysLeft > 0 ? after(page.entries.at(-1).key) : undefined,
     };
   }
-}
-
-/** @param {unknown} error */
-function lacksHistory(error) {
-  return hasCode(error, "compacted", "unsupported");
 }
 
 /**

@@ -1,11 +1,15 @@
 // Locks, shared with the clients in other languages and with the command line.
 
+import { Block, Blocks } from "./block.js";
 import { dismiss } from "./calls.js";
 import { Compacted, Lost, hasCode, isTemporary, withoutDoubt } from "./errors.js";
 import { Lease, RETRY_MS, foundEmpty, workOf } from "./lease.js";
 import { placeKey, readLine, repairPlace } from "./line.js";
+import { sessionOf } from "./list.js";
 import { reportLoss, warnOfLoss } from "./loss.js";
 import { addDisposeFallback } from "./platform.js";
+import { resultOf, withForm } from "./results.js";
+import { refuseExtraArguments } from "./strict.js";
 import { Txn } from "./txn.js";
 import { Wakeup, link, onAbort, sleep, startTimer, unlessAborted, waitAtMost } from "./waiting.js";
 import { asBytes, sameBytes } from "./wire.js";
@@ -81,20 +85,24 @@ export class Lock {
 
   /**
    * Executes a transaction only if the lock is still held when it arrives. Throws `Lost` if not.
+   * A condition that fails throws as in `Client.transaction`.
    * @param {Txn} txn
    * @param {Options} [options]
    * @returns {Promise<Committed>}
    */
   async transaction(txn, options) {
     if (this.isLost) throw notHeld();
-    const guarded = new Txn().ifHeld(this).transaction(txn);
-    const outer = await this.lease.client.transaction(guarded, options);
+    const guarded = new Txn().ifHeld(this).transaction(txn).otherwise();
+    const form = txn.hasOtherwise ? undefined : "lock";
+    const outer = await this.lease.client.transaction(guarded, options)
+      .catch((error) => Promise.reject(withForm(error, form)));
     if (!outer.succeeded) throw notHeld();
-    const { succeeded, results } = outer.results[0];
+    const { succeeded, results } = resultOf(outer, form).results[0];
     return { succeeded, revision: outer.revision, results };
   }
 }
 
+refuseExtraArguments(Lock);
 addDisposeFallback(Lock.prototype, Lock.prototype.release);
 
 /** @param {number} wait */
@@ -152,6 +160,8 @@ export class Contender {
           return await this.#joinAndWait();
         } catch (error) {
           signal.throwIfAborted();
+          // The loss of an outer lock must not pass for that of a place.
+          this.#session.blocks?.check();
           const lostPlace = error instanceof Lost || hasCode(error, "not_found");
           if (this.#wait === 0 || !(lostPlace || isTemporary(error))) {
             throw withoutDoubt(error, this.#client, `${this.#title} was not acquired`);
@@ -290,9 +300,13 @@ export async function hold(lock, work) {
 async function startWork(lock, work) {
   const ended = new Wakeup();
   workOf.set(lock.lease, ended.wait());
+  const session = /** @type {Session} */ (sessionOf.get(lock.lease.client));
+  const block = new Block(lock.lease);
+  session.blocks ??= new Blocks();
   try {
-    return await work(lock);
+    return await session.blocks.inside(block, () => work(lock));
   } finally {
+    block.end();
     workOf.delete(lock.lease);
     ended.wake();
   }

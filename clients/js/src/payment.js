@@ -1,7 +1,7 @@
 // The one transaction that `Client.spend` sends.
 //
-// Conditions compare bytes, so they cannot compare a balance with an amount. But a negative number
-// sorts before "0". So the transaction subtracts first, and undoes that if the result is negative.
+// It compares bytes, which nodes of every version can. A negative number sorts before "0", so the
+// transaction subtracts first, and undoes that if the result is negative.
 
 import { Txn } from "./txn.js";
 import { asBytes } from "./wire.js";
@@ -21,7 +21,7 @@ export function payment(key, amount, txn) {
     throw new RangeError(`an amount must be a whole number, 0 or more, not ${amount}`);
   }
   const { compare, success, failure } = txn.given;
-  const undo = new Txn().ifValue(key, "0", "<").increment(key, amount).given;
+  const undo = new Txn().ifValue(key, asBytes("0"), "<").increment(key, amount).given;
   return {
     compare: [...compare, ...new Txn().ifPresent(key).given.compare],
     success: [

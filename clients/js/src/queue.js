@@ -6,6 +6,7 @@
 // nobody renews.
 
 import { nameOf } from "./arguments.js";
+import { CALL_OPTIONS } from "./caller.js";
 import { dismiss } from "./calls.js";
 import {
   Compacted, NotExecuted, checkOptions, hasCode, isTemporary, withoutDoubt,
@@ -14,10 +15,11 @@ import { RETRY_MS } from "./lease.js";
 import { RangeReader } from "./list.js";
 import { DEFAULT_HOLDER, JOIN_MS, checkWait, watchForLoss } from "./lock.js";
 import { warnOfLoss, warnerOf } from "./loss.js";
-import { committed } from "./results.js";
+import { resultOf, withForm } from "./results.js";
+import { refuseExtraArguments } from "./strict.js";
 import { DELAYED, NUMBER_DIGITS, TAKER, Taken } from "./taken.js";
 import { checkTtl, transactWithTtl, ttlOfDelay } from "./ttl.js";
-import { Txn, isTxn } from "./txn.js";
+import { Txn, isTxn, optionsWithoutTxn } from "./txn.js";
 import { link, sleep, startTimer } from "./waiting.js";
 import { Entry, asBytes } from "./wire.js";
 
@@ -40,6 +42,7 @@ import { Entry, asBytes } from "./wire.js";
 
 /** Small pages keep the cost of `take` independent of the backlog. */
 const PAGE_KEYS = 128;
+const COUNT_ATTEMPTS = 5;
 
 /** One worker at a time has an item. Items are taken in the order in which they were put. */
 export class Queue {
@@ -76,6 +79,7 @@ export class Queue {
    */
   /**
    * Appends an item together with the operations of a transaction, if its conditions hold.
+   * A condition that fails throws as in `Client.transaction`.
    * @overload
    * @param {Data} value
    * @param {Txn} txn
@@ -91,7 +95,7 @@ export class Queue {
   async put(value, txnOrOptions, options) {
     const bytes = asBytes(value);
     if (isTxn(txnOrOptions)) return this.#putWith(bytes, txnOrOptions, options);
-    const { delay = 0, ...rest } = checkedItemOptions(txnOrOptions ?? options);
+    const { delay = 0, ...rest } = checkedItemOptions(optionsWithoutTxn(txnOrOptions, options));
     if (delay !== 0) {
       return Number((await this.#putWith(bytes, new Txn(), { ...rest, delay })).number);
     }
@@ -110,15 +114,18 @@ export class Queue {
     const { delay = 0, ...options } = checkedItemOptions(itemOptions);
     const ttl = ttlOfDelay(delay);
     const given = structuredClone(txn.given);
+    const form = txn.hasOtherwise ? undefined : "transaction";
     const { number, key } = await this.#nextItem(options);
     const request = (/** @type {number | undefined} */ lease) => {
       const adding = new Txn().put(key, value);
       if (lease) adding.put(key + TAKER, DELAYED, { lease });
       return { ...given, success: [...given.success, ...adding.given.success] };
     };
-    const { succeeded, revision, results } = ttl === 0
-      ? committed(await this.#client.call("transaction", request(undefined), options))
-      : await transactWithTtl(this.#client, { ...options, ttl }, request);
+    const adding = ttl === 0
+      ? this.#client.call("transaction", request(undefined), options)
+      : transactWithTtl(this.#client, { ...options, ttl }, request);
+    const ok = await adding.catch((error) => Promise.reject(withForm(error, form)));
+    const { succeeded, revision, results } = resultOf(ok, form);
     if (!succeeded) return { succeeded, revision, results, number: null };
     return { succeeded, revision, results: results.slice(0, given.success.length), number };
   }
@@ -176,7 +183,19 @@ export class Queue {
    * How many items there are, and how many of them are taken or delayed.
    * @param {Options} [options]
    */
-  async count(options) {
+  async count(options = {}) {
+    checkOptions(options, CALL_OPTIONS);
+    for (let attempt = 1; ; attempt += 1) {
+      try {
+        return await this.#count(options);
+      } catch (error) {
+        if (!(error instanceof Compacted) || attempt === COUNT_ATTEMPTS) throw error;
+      }
+    }
+  }
+
+  /** @param {Options} options */
+  async #count(options) {
     const counts = { item: 0, taker: 0, other: 0 };
     const keys = this.#client.scan({ ...options, ...this.#keys, keysOnly: true });
     for await (const { name } of keys) counts[this.#kindOf(name)] += 1;
@@ -227,7 +246,8 @@ export class Queue {
     let lease;
     let taken = null;
     try {
-      for await (const item of this.#freeItems(reader.scan(), options)) {
+      // The pages need not share a revision, because only a claim is certain.
+      for await (const item of this.#freeItems(reader.entries({ atOneRevision: false }), options)) {
         if (item.version > this.#options.maxAttempts) {
           await this.#moveToDead(item.name, options);
           continue;
@@ -305,7 +325,8 @@ export class Queue {
     const { dead } = this.#options;
     const removal = new Txn().ifUnchanged(item, entry.modRevision).ifAbsent(item + TAKER);
     const queue = this.#client.queue(dead);
-    if (!(await queue.put(entry.value, removal.delete(item), options)).succeeded) return;
+    const move = removal.delete(item).otherwise();
+    if (!(await queue.put(entry.value, move, options)).succeeded) return;
     const message = `${item} moved to the queue "${dead}" after ${entry.version - 1} attempts`;
     warnerOf.get(this.#client)?.(message);
   }
@@ -317,6 +338,8 @@ export class Queue {
     return match[1] ? "taker" : "item";
   }
 }
+
+refuseExtraArguments(Queue, { take: 1, count: 1 });
 
 /**
  * @param {string} name

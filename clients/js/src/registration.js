@@ -6,6 +6,7 @@ import { Lease, RETRY_MS } from "./lease.js";
 import { JOIN_MS, LEAVE_MS, checkWait } from "./lock.js";
 import { warnOfLoss, warnerOf } from "./loss.js";
 import { addDisposeFallback } from "./platform.js";
+import { refuseExtraArguments } from "./strict.js";
 import { checkTtl } from "./ttl.js";
 import { link, onAbort, sleep, startTimer, waitAtMost } from "./waiting.js";
 import { Entry, asBytes } from "./wire.js";
@@ -160,4 +161,5 @@ export class Registration {
   }
 }
 
+refuseExtraArguments(Registration);
 addDisposeFallback(Registration.prototype, Registration.prototype.close);

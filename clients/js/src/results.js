@@ -1,9 +1,10 @@
 // The results of transactions, and of the calls that are made of one.
 
-import { Unknown } from "./errors.js";
+import { NotExecuted, Unknown } from "./errors.js";
 import { Entry } from "./wire.js";
 
 /**
+ * @import { Form } from "./errors.js"
  * @import { Committed } from "./txn.js"
  * @import { Arguments } from "./wire.js"
  */
@@ -18,10 +19,6 @@ import { Entry } from "./wire.js";
  * @property {number} revision
  */
 /** @typedef {Fields & Arguments} Result */
-/**
- * @typedef {Committed & {isShort: boolean}} Spent `succeeded` means paid. `isShort` means that the
- *   conditions held, but the balance did not suffice.
- */
 
 /** An `Entry` that also has the field names of docs/reference/protocol.md. */
 export class ResultEntry extends Entry {
@@ -52,19 +49,19 @@ function withEntries(result) {
 
 /**
  * @param {Committed} outer the result of the transaction that `payment` makes
- * @returns {Spent}
+ * @returns {Committed}
  */
-export function spent({ succeeded: wasTried, revision, results }) {
+function spent({ succeeded, revision, results }) {
   const inner = results[results.length - 1];
-  const isShort = inner.succeeded;
-  const succeeded = wasTried && !isShort;
-  return { succeeded, isShort, revision, results: isShort ? [] : inner.results };
+  if (!inner.succeeded) return { succeeded, revision, results: inner.results };
+  const message = "the balance is too small or missing: nothing was paid";
+  throw new NotExecuted("insufficient_balance", message);
 }
 
 /**
  * Makes `resolve` give the result of the call, and not that of the transaction inside it.
  * @param {unknown} error
- * @param {Unknown["form"]} form
+ * @param {Form | undefined} form
  */
 export function withForm(error, form) {
   if (form && error instanceof Unknown) error.form = form;
@@ -72,13 +69,27 @@ export function withForm(error, form) {
 }
 
 /**
+ * The result of a call that was sent as a transaction. Every object is true in an `if`, so a
+ * failure that the caller has not prepared for is thrown.
+ * @param {Arguments} ok
+ * @param {Form | undefined} form
+ * @returns {Committed}
+ */
+export function resultOf(ok, form) {
+  const done = form?.startsWith("spend") ? spent(committed(ok)) : committed(ok);
+  const hasHeld = done.succeeded && (form !== "lock" || done.results[0].succeeded);
+  if (hasHeld || !form || form === "spend otherwise") return done;
+  const advice = "end the `Txn` with `otherwise()` to get `succeeded: false` instead";
+  throw new NotExecuted("condition_failed", `a condition is false, so nothing was done: ${advice}`);
+}
+
+/**
  * What `resolve` returns for a write that was executed.
  * @param {Arguments} ok
- * @param {Unknown["form"]} form
+ * @param {Form | undefined} form
  * @returns {Arguments}
  */
 export function resolved(ok, form) {
   if (form === "increment") return ok.results.at(-1);
-  if (form === "spend") return spent(committed(ok));
-  return ok.results ? withEntries(ok) : ok;
+  return ok.results ? resultOf(ok, form) : ok;
 }

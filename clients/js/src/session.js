@@ -23,6 +23,7 @@ import { SLOW, Trouble } from "./trouble.js";
 import { onAbort, sleep } from "./waiting.js";
 
 /**
+ * @import { Blocks } from "./block.js"
  * @import { Route } from "./route.js"
  * @import { Dial, Dialer, Socket } from "./socket.js"
  * @import { Tokens } from "./tokens.js"
@@ -39,6 +40,8 @@ export class Session {
   state = "connecting";
   /** Aborted and replaced whenever the session leaves a node. */
   connection = new AbortController();
+  /** @type {Blocks | undefined} */
+  blocks;
   #route;
   #selector;
   #dialer;
@@ -112,6 +115,7 @@ export class Session {
     if (this.state === "closed") throw closedError();
     const call = new Call(name, args);
     call.isBarrier = isBarrier;
+    if (call.isWrite) call.guard = this.blocks?.guard(name, args);
     if (signal) call.stopListening = onAbort(signal, () => this.#calls.abort(call, signal.reason));
     if (args?.consistency !== "stale" || !this.#stale.take(call, args)) this.#calls.add(call);
     this.#scheduleFlush();

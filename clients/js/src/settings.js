@@ -1,6 +1,6 @@
 // A client's settings, from the program and from the environment.
 
-import { SetupError } from "./errors.js";
+import { SetupError, checkOptions } from "./errors.js";
 import { environment, readText } from "./platform.js";
 import { addresses, withoutSecrets } from "./route.js";
 
@@ -36,9 +36,7 @@ const NAMES = [
  * @param {Settings} given
  */
 export function configure(endpoints, given) {
-  if (typeof given !== "object") throw new TypeError("the settings must be an object");
-  const unknown = Object.keys(given).filter((name) => !NAMES.includes(name)).join(", ");
-  if (unknown) throw new TypeError(`unknown setting: ${unknown}`);
+  checkOptions(given, NAMES);
   const settings = endpoints === undefined ? withEnvironment(given) : given;
   const { found, encrypted } = addresses(endpoints === undefined ? defaultEndpoints() : endpoints);
   const log = guarded("log", settings.log ?? debugLog);

@@ -2,16 +2,17 @@
 
 import { expectation, onlyIf } from "./arguments.js";
 import { CALL_OPTIONS, Caller } from "./caller.js";
-import { NotExecuted, Unknown, checkOptions, errorFrom } from "./errors.js";
-import { committed, resolved, withForm } from "./results.js";
+import { NotExecuted, Unknown, checkNumbers, checkOptions, errorFrom } from "./errors.js";
+import { resolved, resultOf, withForm } from "./results.js";
+import { refuseExtraArguments } from "./strict.js";
 import { transactWithTtl, writeWithTtl } from "./ttl.js";
-import { Txn } from "./txn.js";
-import { asBytes, asField, keysOf } from "./wire.js";
+import { Txn, keysToDelete } from "./txn.js";
+import { asBytes, asField } from "./wire.js";
 
 /**
  * @import { Session } from "./session.js"
- * @import { Committed } from "./txn.js"
- * @import { Arguments, Data, Entry, Keys } from "./wire.js"
+ * @import { Committed, DeletedKeys } from "./txn.js"
+ * @import { Arguments, Data, Entry } from "./wire.js"
  */
 /** @typedef {"linearizable" | "lease" | "stale"} Consistency */
 /**
@@ -48,6 +49,7 @@ export class Store extends Caller {
    */
   async put(key, value, options = {}) {
     checkOptions(options, PUT_OPTIONS);
+    checkNumbers(options, "lease", "ttl");
     if (options.ttl !== undefined) {
       return writeWithTtl(this, options, (leased) => this.put(key, value, leased));
     }
@@ -78,6 +80,7 @@ export class Store extends Caller {
    */
   async increment(key, by = 1, options = {}) {
     checkOptions(options, INCREMENT_OPTIONS);
+    checkNumbers(options, "ttl");
     const { ttl, deadline = this.deadline, signal } = options;
     if (ttl === undefined) {
       const args = { key: asField(key), by };
@@ -100,12 +103,12 @@ export class Store extends Caller {
   }
 
   /**
-   * Deletes a range of keys at one revision.
-   * @param {Keys & Options} options
+   * Deletes a range of keys at one revision. No bound may be empty or undefined.
+   * @param {DeletedKeys & Options} options
    * @returns {Promise<number>} the number of deleted keys
    */
   async deleteRange(options) {
-    const keys = keysOf(options, CALL_OPTIONS);
+    const keys = keysToDelete(options, CALL_OPTIONS);
     const { deadline, signal } = options;
     return (await this.call("delete_range", keys, { deadline, signal })).deleted;
   }
@@ -120,12 +123,13 @@ export class Store extends Caller {
    */
   async putIf(key, value, expect, options = {}) {
     checkOptions(options, PUT_OPTIONS);
+    checkNumbers(options, "lease", "ttl");
     const { lease, ttl, ...rest } = options;
     if (ttl !== undefined) {
       return writeWithTtl(this, options, (leased) => this.putIf(key, value, expect, leased));
     }
     if (!lease) return this.#swap(key, expect, asBytes(value), rest);
-    const txn = onlyIf(key, expect).put(key, value, { lease });
+    const txn = onlyIf(key, expect).put(key, value, { lease }).otherwise();
     return (await this.transaction(txn, rest)).succeeded;
   }
 
@@ -135,18 +139,24 @@ export class Store extends Caller {
    * @param {Data | Entry} expect a value, or an entry that is still current
    * @param {Options} [options]
    */
-  deleteIf(key, expect, options) {
+  async deleteIf(key, expect, options) {
     return this.#swap(key, expect, null, options);
   }
 
   /**
-   * Executes all operations of a transaction, or none.
+   * Executes all operations of a transaction, or none. If a condition fails, throws `NotExecuted`
+   * with the code `condition_failed`, unless the transaction has `otherwise()`.
    * @param {Txn} txn
    * @param {Options} [options]
    * @returns {Promise<Committed>}
    */
   async transaction(txn, options) {
-    return committed(await this.call("transaction", txn.given, options));
+    const form = txn.hasOtherwise ? undefined : "transaction";
+    try {
+      return resultOf(await this.call("transaction", txn.given, options), form);
+    } catch (error) {
+      throw withForm(error, form);
+    }
   }
 
   /**
@@ -186,7 +196,7 @@ export class Store extends Caller {
    * The status of the node that this client is connected to.
    * @param {Options} [options]
    */
-  status(options) {
+  async status(options) {
     return this.call("status", {}, options);
   }
 
@@ -202,3 +212,6 @@ export class Store extends Caller {
     return (await this.call("compare_and_swap", args, options)).swapped;
   }
 }
+
+refuseExtraArguments(Caller, { call: 3, get: 2 });
+refuseExtraArguments(Store, { put: 3, increment: 3, putIf: 4, resolve: 2 });

@@ -1,11 +1,14 @@
 // An item of a queue, from its claim until it is acknowledged or given back.
 
+import { CALL_OPTIONS } from "./caller.js";
 import { dismiss } from "./calls.js";
 import { Lost, checkOptions } from "./errors.js";
 import { RELEASE_WAIT_MS } from "./lease.js";
+import { sessionOf } from "./list.js";
 import { Lock } from "./lock.js";
 import { expectEnd } from "./loss.js";
 import { addDisposeFallback } from "./platform.js";
+import { refuseExtraArguments } from "./strict.js";
 import { transactWithTtl, ttlOfDelay } from "./ttl.js";
 import { Txn } from "./txn.js";
 import { waitAtMost } from "./waiting.js";
@@ -65,7 +68,8 @@ export class Taken extends Lock {
    * @param {Options} [options]
    * @returns {Promise<Committed>}
    */
-  async acknowledge(txn = new Txn(), options) {
+  async acknowledge(txn = new Txn(), options = {}) {
+    checkOptions(options, CALL_OPTIONS);
     const reportLoss = expectEnd(this.lease);
     const wasReleased = this.signal.aborted;
     let isDone = false;
@@ -100,13 +104,15 @@ export class Taken extends Lock {
   async #releaseWithDelay(ttl) {
     const reportLoss = expectEnd(this.lease);
     // Overwriting the claim would keep its `createRevision`, and so this worker's fence, valid.
-    const replaceClaim = (/** @type {number | undefined} */ lease) => {
+    const replaceClaim = (/** @type {number} */ lease) => {
       return new Txn().ifHeld(this).delete(this.key).put(this.key, DELAYED, { lease }).given;
     };
     /** @type {boolean | undefined} */
     let wasHeld;
     // Writes keep their order, so the release follows the delay, also after an outage.
-    const delaying = transactWithTtl(this.lease.client, { ttl, deadline: Infinity }, replaceClaim)
+    const { client } = this.lease;
+    const delay = () => transactWithTtl(client, { ttl, deadline: Infinity }, replaceClaim);
+    const delaying = (sessionOf.get(client)?.blocks?.outside(delay) ?? delay())
       .then(({ succeeded }) => (wasHeld = succeeded), dismiss);
     const limitMs = Math.min(this.lease.ttl, RELEASE_WAIT_MS);
     await Promise.all([waitAtMost(limitMs, delaying), super.release()]);
@@ -115,4 +121,5 @@ export class Taken extends Lock {
   }
 }
 
+refuseExtraArguments(Taken, { acknowledge: 2, release: 1 });
 addDisposeFallback(Taken.prototype, Taken.prototype.release);

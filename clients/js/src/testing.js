@@ -19,6 +19,9 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 
+import { checkOptions } from "./errors.js";
+import { checkCount, refuseExtraArguments } from "./strict.js";
+
 const START_LIMIT_MS = 30_000;
 const SMALL_LOG = "[storage]\npreallocate_bytes = 1_048_576\n";
 
@@ -151,12 +154,17 @@ export class Cluster {
   }
 }
 
+refuseExtraArguments(Cluster, { start: 2, createToken: Infinity });
+
 /**
- * Starts nodes, and waits until they serve.
+ * Starts nodes with a new, empty store, and waits until they serve.
  * @param {{nodes?: number, more?: string, tokens?: boolean}} [options] `more` is added to their
  *   config.toml. With `tokens`, every client needs `adminToken`, or a token from `createToken`
  */
-export async function startCluster({ nodes = 1, more = SMALL_LOG, tokens = false } = {}) {
+export async function startCluster(options = {}) {
+  checkCount("startCluster", arguments, 1);
+  checkOptions(options, ["nodes", "more", "tokens"]);
+  const { nodes = 1, more = SMALL_LOG, tokens = false } = options;
   const { addresses, release } = await reserveAddresses(2 * nodes);
   const clients = addresses.slice(0, nodes);
   const peers = addresses.slice(nodes);

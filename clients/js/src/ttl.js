@@ -2,7 +2,6 @@
 
 import { dismiss } from "./calls.js";
 import { NotExecuted, Unknown, hasCode } from "./errors.js";
-import { committed } from "./results.js";
 
 /**
  * @import { PutOptions, Store } from "./store.js"
@@ -33,16 +32,16 @@ export function ttlOfDelay(delay) {
  * Like `writeWithTtl`, for a transaction that uses the lease only if its conditions hold.
  * @param {Store} client
  * @param {PutOptions} options
- * @param {(lease: number | undefined) => Arguments} request
+ * @param {(lease: number) => Arguments} request
  */
 export async function transactWithTtl(client, options, request) {
   /** @type {Arguments} */
   let ok = {};
-  await writeWithTtl(client, options, async ({ lease, ...rest }) => {
+  await writeWithTtl(client, options, async ({ lease = 0, ...rest }) => {
     ok = await client.call("transaction", request(lease), rest);
     return ok.succeeded;
   });
-  return committed(ok);
+  return ok;
 }
 
 /**

@@ -1,7 +1,8 @@
 // Transactions: several operations that are executed together or not at all.
 
-import { checkOptions } from "./errors.js";
-import { asBytes, keysOf } from "./wire.js";
+import { checkNumbers, checkOptions } from "./errors.js";
+import { checkCount, refuseExtraArguments } from "./strict.js";
+import { asBytes } from "./wire.js";
 
 /**
  * @import { Result } from "./results.js"
@@ -13,6 +14,33 @@ import { asBytes, keysOf } from "./wire.js";
  * @property {number} revision
  * @property {Result[]} results the result of each operation that was executed
  */
+/**
+ * @typedef {Keys & {toEnd?: boolean, all?: boolean}} DeletedKeys `toEnd: true` stands for `end`,
+ *   and `all: true` selects every key.
+ */
+
+const BOUNDS = /** @type {const} */ (["key", "prefix", "start", "end"]);
+const DELETE_FORMS = ["key", "prefix", "start,end", "start,toEnd", "all"];
+
+/**
+ * Checks and copies the keys of a delete. An empty or missing bound is more often a mistake than
+ * a wish.
+ * @param {DeletedKeys} keys
+ * @param {string[]} [otherOptions] what else the object may contain
+ * @returns {Arguments}
+ */
+export function keysToDelete(keys, otherOptions = []) {
+  checkOptions(keys, [...BOUNDS, "toEnd", "all", ...otherOptions]);
+  const names = BOUNDS.filter((name) => name in keys);
+  const bounds = names.map((name) => /** @type {const} */ ([name, asBytes(keys[name] ?? "")]));
+  const words = /** @type {const} */ (["toEnd", "all"]).filter((word) => keys[word] === true);
+  const hasEmptyBound = bounds.some(([, bytes]) => bytes.length === 0);
+  if (hasEmptyBound || !DELETE_FORMS.includes([...names, ...words].join())) {
+    const forms = "{ prefix }, { start, end }, { start, toEnd: true } or { all: true }";
+    throw new TypeError(`a delete needs bounds that are not empty or undefined: pass ${forms}`);
+  }
+  return keys.all === true ? { prefix: asBytes("") } : Object.fromEntries(bounds);
+}
 
 /**
  * Not `instanceof`: a `Txn` from another copy of this package must not pass for options.
@@ -21,6 +49,17 @@ import { asBytes, keysOf } from "./wire.js";
  */
 export function isTxn(value) {
   return typeof value === "object" && value !== null && "given" in value;
+}
+
+/**
+ * The options of a call whose transaction was left out.
+ * @template T
+ * @param {T | undefined} inItsPlace
+ * @param {T | undefined} last
+ */
+export function optionsWithoutTxn(inItsPlace, last) {
+  if (inItsPlace && last) throw new TypeError("the argument before the options must be a `Txn`");
+  return inItsPlace ?? last;
 }
 
 /**
@@ -37,6 +76,15 @@ export class Txn {
   #failure = [];
   #branch = this.#success;
 
+  constructor() {
+    checkCount("new Txn", arguments, 0);
+  }
+
+  /** Whether the program expects that a condition may fail. */
+  get hasOtherwise() {
+    return this.#branch === this.#failure;
+  }
+
   /**
    * The arguments of the request.
    * @returns {Arguments}
@@ -49,7 +97,7 @@ export class Txn {
    * @param {Data} key
    * @param {string} target
    * @param {string} op
-   * @param {Uint8Array | number} value
+   * @param {Uint8Array | number | bigint} value
    */
   #require(key, target, op, value) {
     this.#compare.push({ key: asBytes(key), target, op, [target]: value });
@@ -66,12 +114,24 @@ export class Txn {
   }
 
   /**
-   * Only if the key has that value. Values compare as bytes, so "9" is greater than "50".
+   * Only if the key has that value. `<` and `>` compare numbers if `value` is an integer, and
+   * bytes otherwise.
    * @param {Data} key
-   * @param {Data} value
+   * @param {Data | number | bigint} value
    * @param {"=" | "!=" | "<" | ">"} [op]
    */
   ifValue(key, value, op = "=") {
+    const isOrdering = op === "<" || op === ">";
+    if (typeof value === "number" || typeof value === "bigint") {
+      checkNumbers({ value }, "value");
+      if (isOrdering) return this.#require(key, "number", op, value);
+      return this.#require(key, "value", op, asBytes(String(BigInt(value))));
+    }
+    if (isOrdering && typeof value === "string" && /^[+-]?\d+$/.test(value)) {
+      const bytes = `new TextEncoder().encode("${value}")`;
+      const forms = `pass ${BigInt(value)} to compare numbers, or ${bytes} to compare bytes`;
+      throw new TypeError(`"${value}" with ${op} is ambiguous: ${forms}`);
+    }
     return this.#require(key, "value", op, asBytes(value));
   }
 
@@ -97,6 +157,7 @@ export class Txn {
    * @param {number} modRevision
    */
   ifUnchanged(key, modRevision) {
+    checkNumbers({ modRevision }, "modRevision");
     return this.#require(key, "mod_revision", "=", modRevision);
   }
 
@@ -106,6 +167,7 @@ export class Txn {
    * @param {number} createRevision
    */
   ifCreatedAt(key, createRevision) {
+    checkNumbers({ createRevision }, "createRevision");
     return this.#require(key, "create_revision", "=", createRevision);
   }
 
@@ -117,7 +179,7 @@ export class Txn {
     return this.ifCreatedAt(key, fence);
   }
 
-  /** The operations after this are executed if a condition does not hold. */
+  /** The operations after this run if a condition fails, which then does not throw. */
   otherwise() {
     this.#branch = this.#failure;
     return this;
@@ -131,6 +193,7 @@ export class Txn {
    */
   put(key, value, options = {}) {
     checkOptions(options, ["lease"]);
+    checkNumbers(options, "lease");
     const lease = options.lease || undefined;
     return this.#add("put", { key: asBytes(key), value: asBytes(value), lease });
   }
@@ -162,11 +225,11 @@ export class Txn {
   }
 
   /**
-   * Deletes a range of keys.
-   * @param {Keys} keys
+   * Deletes a range of keys. No bound may be empty or undefined.
+   * @param {DeletedKeys} keys
    */
   deleteRange(keys) {
-    return this.#add("delete_range", keysOf(keys));
+    return this.#add("delete_range", keysToDelete(keys));
   }
 
   /**
@@ -185,3 +248,5 @@ export class Txn {
     return this.#add("transaction", txn.given);
   }
 }
+
+refuseExtraArguments(Txn, { ifValue: 3, put: 3, increment: 2 });

@@ -3,13 +3,14 @@
 import { Compacted, NotExecuted, checkOptions, isTemporary } from "./errors.js";
 import { apply, difference, idOf, inKeyOrder } from "./list.js";
 import { addDisposeFallback } from "./platform.js";
+import { refuseExtraArguments } from "./strict.js";
 import { link, onAbort, sleep } from "./waiting.js";
-import { asBytes } from "./wire.js";
+import { Entry, asBytes, sameBytes } from "./wire.js";
 
 /**
  * @import { Listing } from "./list.js"
  * @import { Change, Watch } from "./watch.js"
- * @import { Data, Entry } from "./wire.js"
+ * @import { Data } from "./wire.js"
  */
 /** @typedef {(signal: AbortSignal) => Promise<{listing: Listing, watch: Watch}>} Load */
 
@@ -30,14 +31,18 @@ export class View {
   /** @type {Set<{resolve: (value: void) => void, reject: (error: unknown) => void}>} */
   #waiters = new Set();
   #closed = new AbortController();
+  /** @type {Uint8Array} */
+  #prefix = new Uint8Array();
 
   /**
    * `Client.view` calls this.
+   * @param {Uint8Array} prefix
    * @param {Load} load
    * @param {(AbortSignal | undefined)[]} signals close the view
    */
-  static async open(load, ...signals) {
+  static async open(prefix, load, ...signals) {
     const view = new View();
+    view.#prefix = prefix;
     const unlink = link(view.#closed, ...signals);
     try {
       const watch = await view.#load(load);
@@ -62,12 +67,17 @@ export class View {
   }
 
   /**
-   * @param {Data} key the whole key, with its prefix
+   * @param {Data} key the whole key, which must begin with the prefix
    * @returns {Entry | null}
    */
   get(key) {
+    const bytes = asBytes(key);
+    if (!sameBytes(bytes.subarray(0, this.#prefix.length), this.#prefix)) {
+      const [name, prefix] = [bytes, this.#prefix].map((part) => new Entry({ key: part }).name);
+      throw new RangeError(`"${name}" is outside this view: its keys begin with "${prefix}"`);
+    }
     this.#noteUse();
-    return this.#entries.get(idOf({ key: asBytes(key) })) ?? null;
+    return this.#entries.get(idOf({ key: bytes })) ?? null;
   }
 
   /** All entries in the order of their keys. Later changes do not affect the array. */
@@ -176,4 +186,5 @@ export class View {
   }
 }
 
+refuseExtraArguments(View, { changed: 1 });
 addDisposeFallback(View.prototype, View.prototype.close);

@@ -28,7 +28,8 @@ test("bytes, text, JSON and large numbers", async () => {
   assert.deepEqual((await db.get("json")).json(), { a: [1] });
   assert.equal(await db.get("none"), null);
   assert.equal(await db.increment("n", 2n ** 62n), 2n ** 62n);
-  assert.equal((await db.transaction(new Txn().ifAbsent("a").put("a", "1"))).succeeded, false);
+  const create = new Txn().ifAbsent("a").put("a", "1").otherwise();
+  assert.equal((await db.transaction(create)).succeeded, false);
 });
 
 test("a signal ends a call, a watch and the wait for a lock", async () => {

@@ -35,7 +35,7 @@ test("schedulers that are deposed queue each job once", async (t) => {
       for (let turn = 0; turn < 8 && job < jobs; turn += 1) {
         // The loop continues like a paused leader that has not noticed the loss of its lease.
         if (turn === 7) await db.call("lease_revoke", { lease: leading.lease.number });
-        const advance = new Txn().ifHeld(leading).put("next job", `${job + 1}`);
+        const advance = new Txn().ifHeld(leading).put("next job", `${job + 1}`).otherwise();
         if ((await db.queue("plan").put(`${job}`, advance)).succeeded) job += 1;
         else refused.push(job);
       }

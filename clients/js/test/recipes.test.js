@@ -7,6 +7,8 @@ import { Client, Entry, Txn, Unknown, connect } from "../src/index.js";
 import { eventually, scripted, setUp, together } from "./support.js";
 
 const ttl = 600_000;
+const SHORT = { code: "insufficient_balance", mayRetry: false };
+const codeOf = (error) => error.code;
 const leaseCount = async (db) => (await db.call("leases", {})).leases.length;
 
 /** Aborts a call right after its next transaction has been sent, and returns its error. */
@@ -36,11 +38,11 @@ test("200 concurrent payments take 200 requests, and overdraw nothing", async (t
   const { db } = await setUp(t);
   await db.put("ann", "1000");
   const { mock } = t.mock.method(db, "call");
-  const payments = await together(200, () => db.spend("ann", 10, new Txn().increment("bob", 10)));
+  const pay = () => db.spend("ann", 10, new Txn().increment("bob", 10));
+  const outcomes = await together(200, () => pay().then((it) => it.results[0].number, codeOf));
   assert.equal(mock.callCount(), 200);
-  const outcomes = payments.map((it) => [it.succeeded, it.isShort, it.results[0]?.number]);
-  const paid = Array.from({ length: 100 }, (_, index) => [true, false, 10 * index + 10]);
-  assert.deepEqual(outcomes, [...paid, ...Array(100).fill([false, true, undefined])]);
+  const paid = Array.from({ length: 100 }, (_, index) => 10 * index + 10);
+  assert.deepEqual(outcomes, [...paid, ...Array(100).fill(SHORT.code)]);
   assert.equal((await db.get("ann")).text, "0");
 });
 
@@ -48,10 +50,10 @@ test("a payment runs the other branch only if a condition fails", async (t) => {
   const { db } = await setUp(t);
   await db.put("ann", "5");
   const txn = new Txn().ifAbsent("receipt").put("receipt", "first").otherwise().get("receipt");
-  assert.deepEqual((await db.spend("ann", 6, txn)).results, []);
+  await assert.rejects(db.spend("ann", 6, txn), SHORT);
   assert.equal((await db.spend("ann", 5n, txn)).succeeded, true);
-  const { succeeded, isShort, results } = await db.spend("ann", 0, txn);
-  assert.deepEqual([succeeded, isShort, results[0].entry.text], [false, false, "first"]);
+  const { succeeded, results } = await db.spend("ann", 0, txn);
+  assert.deepEqual([succeeded, results[0].entry.text], [false, "first"]);
   assert.equal((await db.spend("ann", 0, { deadline: 30_000 })).succeeded, true);
   for (const amount of [-1, -1n, 0.5, "5"]) await assert.rejects(db.spend("ann", amount), /amount/);
 });
@@ -72,10 +74,17 @@ for (const asker of ["the same client", "another client"]) {
       const { number } = await resolve((options) => db.increment("ann", 3, { ...options, ttl }));
       assert.equal(number, sum);
     }
-    for (const isPaid of [true, false]) {
-      const { succeeded, isShort } = await resolve((options) => db.spend("ann", 4, options));
-      assert.deepEqual([succeeded, isShort], [isPaid, !isPaid]);
-    }
+    const pay = (txn) => resolve((options) => db.spend("ann", 4, txn, options));
+    assert.equal((await pay(new Txn())).succeeded, true);
+    await assert.rejects(pay(new Txn()), SHORT);
+    const unmet = new Txn().ifAbsent("ann");
+    const failed = { code: "condition_failed" };
+    await assert.rejects(pay(unmet), failed);
+    await assert.rejects(resolve((options) => db.transaction(unmet, options)), failed);
+    await db.lock("a", (lock) => {
+      return assert.rejects(resolve((options) => lock.transaction(unmet, options)), failed);
+    });
+    assert.equal((await pay(unmet.otherwise())).succeeded, false);
   });
 }
 
@@ -84,7 +93,8 @@ test("counters and payments count once through a killed leader", async (t) => {
   const { node } = await db.status();
   await db.put("ann", "150");
   const hits = together(200, () => db.increment("hits", 1, { ttl }));
-  const payments = together(200, () => db.spend("ann", 1, new Txn().increment("bob")));
+  const pay = () => db.spend("ann", 1, new Txn().increment("bob")).catch(codeOf);
+  const payments = together(200, pay);
   await cluster.kill(node);
   assert.equal((await hits).at(-1), 200);
   assert.equal((await payments).filter(({ succeeded }) => succeeded).length, 150);
@@ -125,7 +135,7 @@ test("an item that is given back waits, and its worker has lost nothing", async 
     const item = await queue.take();
     await fail(item);
     assert.deepEqual([item.wasLost, await queue.take({ wait: 0 })], [false, null]);
-    assert.equal((await db.transaction(new Txn().ifHeld(item))).succeeded, false);
+    assert.equal((await db.transaction(new Txn().ifHeld(item).otherwise())).succeeded, false);
   }
   assert.deepEqual([await leaseCount(db), lines.filter((line) => /lost/.test(line))], [2, []]);
 });

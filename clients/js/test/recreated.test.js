@@ -20,6 +20,5 @@ test("a scan does not use its revision in another store", async (t) => {
   const other = await connect(cluster.endpoints, { deadline: 30_000 });
   for (const value of ["first", "at the same revision", "current"]) await other.put("b", value);
   await other.close();
-  assert.equal((await newest.next()).value.text, "current");
-  await assert.rejects(chosen.next(), Compacted);
+  for (const scan of [newest, chosen]) await assert.rejects(scan.next(), Compacted);
 });

@@ -77,7 +77,7 @@ test("ranges and changes", async () => {
 test("transactions", async () => {
   const created = await db.put("t", "1");
   const txn = new Txn()
-    .ifValue("t", "2", "<")
+    .ifValue("t", bytes("2"), "<")
     .ifAbsent("u")
     .ifPresent("t")
     .ifUnchanged("t", created)
@@ -127,8 +127,8 @@ test("keys that expire, counters and payments", async () => {
   assert.equal(await db.increment("balance", 50, { ttl }), 50);
   const paid = await db.spend("balance", 30, new Txn().append("e", "0").delete("e"));
   const [{ length }, { deleted }] = paid.results;
-  assert.deepEqual([paid.succeeded, paid.isShort, length, Number(deleted)], [true, false, 2, 1]);
-  assert.equal((await db.spend("balance", 30)).isShort, true);
+  assert.deepEqual([paid.succeeded, length, Number(deleted)], [true, 2, 1]);
+  await assert.rejects(db.spend("balance", 30), { code: "insufficient_balance" });
 });
 
 test("views and registrations", async () => {

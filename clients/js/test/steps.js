@@ -34,6 +34,13 @@ const aborted = (signal) => new Promise((resolve) => {
 });
 const pairs = (entries) => entries.map((entry) => `${entry.name}=${entry.text}`);
 
+/** Turns the refusal of a payment into a word. */
+const unpaid = (error) => {
+  if (error.code === "insufficient_balance") return "short";
+  if (error.code === "condition_failed") return "condition failed";
+  throw error;
+};
+
 const takeLock = (name, options) => new Promise((taken, refused) => {
   const holding = db.lock(name, async (one) => {
     held = holding;
@@ -101,36 +108,35 @@ const steps = {
     const txn = new Txn()
       .ifValue(source, balance)
       .increment(source, -amount)
-      .increment(target, amount);
+      .increment(target, amount)
+      .otherwise();
     return (await db.transaction(txn)).succeeded;
   },
   "increment within": async (key, deadline, cancels, kind, account) => {
     const options = cancels ? { signal: AbortSignal.timeout(deadline) } : { deadline };
     if (kind === "spend") {
-      return (await db.spend(account, 1, new Txn().increment(key), options)).succeeded ? "1" : "0";
+      const paying = db.spend(account, 1, new Txn().increment(key), options);
+      return paying.then(() => "1", (error) => unpaid(error) && "0");
     }
-    const ttl = kind === "expiring" ? 3_600_000 : undefined;
-    return String(await db.increment(key, 1, { ...options, ttl }));
+    const expiry = kind === "expiring" ? { ttl: 3_600_000 } : {};
+    return String(await db.increment(key, 1, { ...options, ...expiry }));
   },
   "increment for": async (key, ttl) => String(await db.increment(key, 1, { ttl })),
   spend: async (key, amount, to, receipt) => {
     const txn = new Txn().increment(to, amount);
     if (receipt) txn.ifAbsent(receipt).put(receipt, "");
-    const { succeeded, isShort } = await db.spend(key, amount, txn);
-    if (succeeded) return "paid";
-    return isShort ? "short" : "condition failed";
+    return db.spend(key, amount, txn).then(() => "paid", unpaid);
   },
   burst: (key, count) => together(count, () => db.increment(key).then(Number)),
   order: async (key, count) => {
     await together(count, (index) => db.append(key, `${index},`));
   },
   resolve: async () => {
-    const result = await resolveUnknown(unknown);
-    if (result === null) return "not executed";
-    return result.succeeded === false ? "not paid" : "executed";
+    const describeResult = (result) => (result === null ? "not executed" : "executed");
+    return resolveUnknown(unknown).then(describeResult, (error) => unpaid(error) && "not paid");
   },
   watch: async (prefix, fromRevision) => {
-    changes = db.watch({ prefix, fromRevision });
+    changes = db.watch({ prefix, fromRevision: fromRevision ?? 0 });
     await changes.started.catch(() => {}); // `next` reports the failure
   },
   follow: async (prefix) => {

@@ -34,7 +34,8 @@ export const raw: [Uint8Array, number] = [results[0].entry.value, results[0].ent
 // @ts-expect-error: an entry has no such field.
 results[0].entry.txet;
 
-export const isShort: boolean = (await db.spend("a", 5, new Txn().increment("b", 5))).isShort;
+export const paid: Committed = await db.spend("a", 5, new Txn().ifValue("b", 5, "<"));
+await db.deleteRange({ start: "a", toEnd: true });
 await db.spend("a", 5n, { deadline: 1000 });
 await using registration = await db.register("a", "1", { ttl: 5000 });
 await db.queue("a", { retryDelay: 5000, maxAttempts: 3 }).put("job", { delay: 1000 });
