@@ -10,11 +10,11 @@ use quorate::cli::shared::output::exit;
 use quorate_allocator as _;
 
 fn main() -> ExitCode {
-    cli::locks::lock::become_job_if_asked();
+    cli::shared::job::become_guardian_if_asked();
     let (words, takes_values) = value_parsers::marked(
         cli::cluster::run_as_etcd::as_command(std::env::args_os()).into_iter(),
     );
-    let code = match parsing::parse(words.clone()) {
+    let code = match parsing::parse(&words) {
         Ok(cli) => run(cli),
         Err(error) => cli::usage::answer(&error, &words, takes_values),
     };

@@ -55,7 +55,8 @@ fn child_that_counts_its_heap() {
 }
 
 fn run_command_line(words: &[&str]) -> i32 {
-    let parsed = quorate::cli::args::parsing::parse(words.iter().map(Into::into).collect());
+    let parsed =
+        quorate::cli::args::parsing::parse(&words.iter().map(Into::into).collect::<Vec<_>>());
     let Err(failed) = quorate::cli::run(parsed.expect("valid arguments")) else { return 0 };
     failed.print(false);
     failed.exit

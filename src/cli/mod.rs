@@ -67,7 +67,7 @@ pub fn run(cli: Cli) -> Result<(), Failed> {
         tls_and_token::prepare_token_beside(&common, &command)?;
     }
     if uses_endpoints(&command) {
-        connect::rival_sources::warn_of_ignored(&common);
+        connect::rival_sources::require_one_cluster(&common)?;
     }
     if frees_resources(&command) {
         connect::use_reserved_slots();

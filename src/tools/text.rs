@@ -57,7 +57,7 @@ pub fn shell_word(word: &str) -> String {
     }
 }
 
-/// Parses a duration into milliseconds: `10s`, `1h30m`, `1d`, `250ms` or `250`.
+/// Parses a duration into milliseconds: `10s`, `1h30m`, `1d` or `250ms`.
 ///
 /// # Errors
 /// If the word is not a duration above zero.
@@ -71,12 +71,18 @@ pub fn milliseconds(word: &str) -> Result<u64, String> {
 /// Like [`milliseconds`], but also accepts zero.
 ///
 /// # Errors
-/// If the word is not a duration.
+/// If the word is not a duration. A number without a unit is none, unless it is zero.
 pub fn waiting(word: &str) -> Result<u64, String> {
     const FORMS: &str = "write a time such as 250ms, 10s, 5m, 2h or 1d";
     const TOO_LONG: &str = "the time is too long";
-    if let Ok(bare) = word.parse() {
-        return Ok(bare);
+    match word.parse::<u64>() {
+        Ok(0) => return Ok(0),
+        Ok(bare) => {
+            return Err(format!(
+                "the time has no unit: write {bare}s for seconds, or {bare}ms for milliseconds"
+            ));
+        }
+        Err(_) => {}
     }
     let time =
         word.parse().and_then(|it: Span| it.to_duration(SpanRelativeTo::days_are_24_hours()));
@@ -115,9 +121,8 @@ mod tests {
     }
 
     #[test]
-    fn times_have_units_and_a_bare_number_is_milliseconds() {
+    fn times_are_read_with_their_units() {
         for (word, wanted) in [
-            ("250", 250),
             ("250ms", 250),
             ("10s", 10_000),
             ("5m", 300_000),
@@ -137,6 +142,7 @@ mod tests {
     fn a_time_that_is_not_an_exact_number_of_milliseconds_is_refused() {
         for (words, why) in [
             (&["", "s", "-1", "1.5", "5M", "1mo", "1y", "P1M", "1:30"][..], "such as"),
+            (&["3600", "+3600"], "3600s for seconds, or 3600ms"),
             (&["0", "0s"], "than 0"),
             (&["-1s", "5m ago"], "negative"),
             (&["1.5ms", "1us"], "whole number"),

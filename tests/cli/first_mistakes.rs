@@ -29,7 +29,7 @@ const WRONG_USAGE: &[(&str, &str)] = &[
     ("put a -param", "quorate put KEY -- -VALUE"),
     ("put a b --tll 5s", "did you mean --ttl?"),
     ("endpoint health", "quorate status"),
-    ("del --all", "quorate del --prefix PREFIX"),
+    ("del --prefix ''", "quorate del --all"),
     ("del a/ --prefix", "quorate del --prefix PREFIX"),
     ("--json -w json watch a --rev=3", "--from REVISION"),
     ("ls --recursive /", "listed anyway"),
@@ -141,6 +141,8 @@ async fn a_mistake_at_a_running_node_gets_advice_that_works() {
     assert_hint(folder, &patient("member remove 9"), 2, "n9 is not a member");
     let recover = format!("recover --from '{}' --out all.backup", cluster.data_dir(1).display());
     assert_hint(folder, &recover, 73, "quorate backup save FILE --stale");
+    // The advised export has left a file of that name.
+    std::fs::remove_file(folder.join("FILE")).unwrap();
     typed(folder, &patient("backup save FILE --stale")).success();
     assert_hint(folder, "restore FILE --single-node", 65, "move the directory aside");
 

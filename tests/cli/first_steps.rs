@@ -138,10 +138,10 @@ fn mistakes_in_a_configuration_are_named() {
     std::fs::write(&file, &good).unwrap();
     let mut command =
         command(path, &["config", "print", "--set", "http.allowed_hosts=[\"a.example\"]"]);
-    let Finished { out: printed, err: said, .. } =
-        run(command.env("QUORATE_RAFT_HEARTBEAT_MS", "50"));
+    let printed = run(&mut command).out;
     assert!(printed.contains("http.allowed_hosts = [\"a.example\"]"), "{printed}");
-    assert!(said.contains("QUORATE__RAFT__HEARTBEAT_MS"), "{said}");
+    let (code, said) = run(command.env("QUORATE_RAFT_HEARTBEAT_MS", "50")).code_and_text();
+    assert!(code == Some(78) && said.contains("QUORATE__RAFT__HEARTBEAT_MS"), "{said}");
 }
 
 /// `quorate cluster`, killed with all its nodes when dropped.
@@ -216,7 +216,7 @@ async fn arguments_are_accepted_as_people_type_them() {
 }
 
 #[tokio::test]
-async fn a_bad_record_stops_a_file_import_before_any_write_and_a_pipe_at_that_record() {
+async fn a_bad_record_stops_an_import_before_any_write_and_a_stream_at_that_record() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     let lines = |wrong: &str| -> String {
@@ -226,22 +226,25 @@ async fn a_bad_record_stops_a_file_import_before_any_write_and_a_pipe_at_that_re
         };
         (1..=1_500).map(line).collect()
     };
-    let long = format!("{}\tv", "k".repeat(5_000));
+    let long = serde_json::json!({"key": "k".repeat(5_000), "value": "v"}).to_string();
     for wrong in ["{\"key\": \"k\", \"value\": 7}", "{\"key\": \"\", \"value\": \"v\"}", &long] {
         let file = cluster.dir.path().join("records");
         std::fs::write(&file, lines(wrong)).unwrap();
         let Finished { code, err: said, .. } = feed(&cluster, &["import", "records"], b"");
         assert!(code == Some(2) && said.contains("records:1400: "), "{said}");
         assert!(said.contains("Nothing was written"), "{said}");
+        let said = feed(&cluster, &["import"], lines(wrong).as_bytes()).err;
+        assert!(said.contains("input:1400: ") && said.contains("Nothing was written"), "{said}");
         assert_eq!(feed(&cluster, &["range", "--count"], b"").out, "0\n");
     }
-    let Finished { code, err: said, .. } = feed(&cluster, &["import"], lines("\tv").as_bytes());
+    let stream = ["import", "--stream", "--format", "json"];
+    let Finished { code, err: said, .. } = feed(&cluster, &stream, lines("\tv").as_bytes());
     assert!(code == Some(2) && said.contains("The 1399 records before it are written"), "{said}");
     assert_eq!(feed(&cluster, &["range", "--count"], b"").out, "1399\n");
 }
 
 #[tokio::test]
-async fn a_range_of_several_pages_is_one_json_value_and_ambiguous_lines_get_a_warning() {
+async fn a_range_of_several_pages_is_one_json_value_and_an_ambiguous_line_fails() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     let lines: String = (0..2_500).map(|key| format!("k{key:04}\t{key}\n")).collect();
@@ -256,9 +259,9 @@ async fn a_range_of_several_pages_is_one_json_value_and_ambiguous_lines_get_a_wa
     );
     let all = feed(&cluster, &["range"], b"");
     assert_eq!((all.code, all.out, all.err), (Some(0), lines, String::new()));
-    assert_eq!(feed(&cluster, &["put", "k0000", "-"], b"two\nlines").code, Some(0));
+    assert_eq!(feed(&cluster, &["put", "k0000"], b"two\nlines").code, Some(0));
     let Finished { code, err: said, .. } = feed(&cluster, &["range"], b"");
-    assert!(code == Some(0) && said.contains("-o jsonl"), "{said}");
+    assert!(code == Some(2) && said.contains("-o jsonl"), "{said}");
     let refused = feed(&cluster, &["range", "--prefix", &"k".repeat(100_000), "--json"], b"");
     assert!(refused.code != Some(0) && refused.out.is_empty(), "half a value: {refused:?}");
     let none = feed(&cluster, &["range", "--prefix", "nothing", "--json"], b"").out;

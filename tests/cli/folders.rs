@@ -51,7 +51,7 @@ async fn each_folder_is_listed_once_in_every_format() {
 }
 
 #[tokio::test]
-async fn a_level_is_of_one_revision_or_says_that_it_lacked_a_history() {
+async fn a_level_is_of_one_revision_or_fails_for_lack_of_a_history() {
     for storage in ["", "history_bytes = 0\n"] {
         let settings = format!("{storage}[limits]\nrange_page_entries = 2\n");
         let cluster = Cluster::start(quorate(), 1, &settings);
@@ -64,12 +64,16 @@ async fn a_level_is_of_one_revision_or_says_that_it_lacked_a_history() {
                 client.put(format!("z{number}/key"), "1").await.unwrap();
             }
         });
-        let list = move || json(&cluster, "ls --delimiter /");
+        let list = move || run(&cluster, "ls --delimiter / --json --quiet");
         let listed = tokio::task::spawn_blocking(list).await.unwrap();
         writer.abort();
+        if !storage.is_empty() && listed.code == Some(1) {
+            assert!(listed.out.is_empty() && listed.err.contains("compacted"), "{listed:?}");
+            continue;
+        }
+        let listed: serde_json::Value = serde_json::from_str(&listed.success()).unwrap();
         let added = listed["revision"].as_u64().unwrap() - base;
         let is_exact = listed["entries"].as_array().unwrap().len() as u64 == 101 + added;
-        let may_differ = !storage.is_empty() && listed["torn"] == true;
-        assert!(is_exact || may_differ, "{storage}{listed}");
+        assert!(is_exact, "{storage}{listed}");
     }
 }

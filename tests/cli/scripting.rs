@@ -93,7 +93,7 @@ async fn binary_keys_and_values_survive_a_round_trip() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     let bytes: Vec<u8> = (0..=255).collect();
-    let mut put = cluster.command(&["put", r"\x00\xff", "-", "--escaped"]);
+    let mut put = cluster.command(&["put", r"\x00\xff", "--escaped"]);
     let mut put = put.stdin(Stdio::piped()).spawn().unwrap();
     put.stdin.take().unwrap().write_all(&bytes).unwrap();
     assert!(put.wait().unwrap().success());
@@ -211,7 +211,7 @@ async fn an_import_through_two_killed_leaders_is_complete_and_exactly_once() {
     std::fs::write(&file, &records).unwrap();
     let file = file.to_str().unwrap().to_owned();
     // The records come through a pipe, so that the import cannot end before the second kill.
-    let mut import = cluster.command(&["import", "-", "--json"]);
+    let mut import = cluster.command(&["import", "-", "--json", "--stream", "--format=json"]);
     let mut import = import.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     let mut pipe = import.stdin.take().unwrap();
     for (count, line) in (1_u64..).zip(records.split_inclusive('\n')) {
@@ -280,10 +280,10 @@ async fn the_last_line_of_a_key_wins_however_often_writes_are_refused() {
 }
 
 #[tokio::test]
-async fn an_import_from_a_slow_pipe_writes_what_has_come() {
+async fn a_stream_from_a_slow_pipe_writes_what_has_come() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
-    let mut import = cluster.command(&["import", "-"]);
+    let mut import = cluster.command(&["import", "--stream", "--plain"]);
     let mut import = import.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
     let mut pipe = import.stdin.take().unwrap();
     for line in ["a\t1\n", "a\t2\nb\t3\n"] {
@@ -413,9 +413,10 @@ async fn a_watch_can_run_quorate_with_any_value() {
     cluster.leader().await;
     let value = cluster.dir.path().join("value");
     std::fs::write(&value, b"\x80\xff\n").unwrap();
-    let put = cluster.quorate(&["put", "from", &format!("@{}", value.display())]);
+    let put = cluster.quorate(&["put", "from", "--file", value.to_str().unwrap()]);
     assert_eq!(put.code, Some(0), "{}", put.err);
-    let copy = format!("{} --config {} put to -", quorate().display(), cluster.config.display());
+    let copy =
+        format!("{} --config {} put to --file -", quorate().display(), cluster.config.display());
     let words = ["watch", "from", "--from", "2", "--until-revision", "2", "--exec", &copy];
     let watch = cluster.quorate(&words);
     assert_eq!(watch.code, Some(0), "{}", watch.err);
@@ -435,9 +436,6 @@ async fn values_are_what_was_written() {
     assert_eq!(ended(&["get", "temperature"]).1, "-6.5");
     assert_eq!(ended(&["put", "user", r"\x40alice", "--escaped"]).0, Some(0));
     assert_eq!(ended(&["get", "user"]).1, "@alice");
-    let (code, text) = ended(&["put", "user", "@alice"]);
-    assert_eq!(code, Some(74), "{text}");
-    assert!(text.contains(r"--escaped '\x40alice'"), "{text}");
     // An unknown flag is not taken as a value.
     assert_eq!(ended(&["put", "user", "--previos"]).0, Some(2));
 }

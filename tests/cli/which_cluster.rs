@@ -15,7 +15,7 @@ fn beside(cluster: &Cluster, variable: (&str, &str), line: &str) -> Finished {
 }
 
 #[tokio::test]
-async fn an_ignored_source_that_names_another_cluster_is_reported() {
+async fn sources_that_name_two_clusters_are_refused_until_a_flag_decides() {
     let [here, other] = [(); 2].map(|()| Cluster::start(quorate(), 1, ""));
     here.leader().await;
     other.leader().await;
@@ -25,15 +25,18 @@ async fn an_ignored_source_that_names_another_cluster_is_reported() {
         (("QUORATE_ENDPOINTS", other.endpoint(1)), "config.toml", &other),
         (("QUORATE_CONFIG", other.config.to_str().unwrap()), "config.toml", &other),
     ] {
-        let output = beside(&here, variable, "-q put key value");
-        let warning = format!("{ignored} names other nodes, and is ignored");
-        let is_named = output.err.contains(&warning) && output.err.contains(used.endpoint(1));
-        assert!(output.code == Some(0) && is_named, "{variable:?}: {}", output.err);
-        for choice in
-            [format!("--endpoints {}", here.endpoint(1)), format!("--cluster {}", used.name)]
-        {
-            assert_eq!(beside(&here, variable, &format!("{choice} -q put key value")).err, "");
+        let output = beside(&here, variable, "-q put refused value");
+        let cause = format!("{ignored} names other nodes than");
+        let is_named = output.err.contains(&cause) && output.err.contains(used.endpoint(1));
+        assert!(output.code == Some(2) && is_named, "{variable:?}: {}", output.err);
+        assert_eq!(used.quorate(&["get", "refused"]).code, Some(1));
+        let flags = [here.endpoint(1), other.endpoint(1)].map(|it| format!("--endpoints {it}"));
+        for choice in flags.into_iter().chain([format!("--cluster {}", used.name)]) {
+            assert_eq!(beside(&here, variable, &format!("-q put key value {choice}")).err, "");
         }
+        // `--config` cannot decide against the variable that overrides its file.
+        let configured = beside(&here, variable, "--config config.toml put key value");
+        assert_eq!(configured.code == Some(0), variable.0 != "QUORATE_ENDPOINTS", "{variable:?}");
     }
     let alias = format!("http://{}", here.endpoint(1).replace("127.0.0.1", "localhost"));
     for variable in [("ETCDCTL_ENDPOINTS", alias.as_str()), ("QUORATE_ENDPOINTS", here.endpoint(1))]
@@ -49,7 +52,7 @@ async fn a_load_balancer_in_front_of_the_configured_nodes_is_no_other_cluster() 
     // The file names only the proxy, which the node advertises.
     let (_, own) = cluster.addresses_of(1);
     cluster.edit_config(&own, "127.0.0.1:1");
-    quorate_harness::wait_until("a command without a warning", || {
+    quorate_harness::wait_until("a command that is not refused", || {
         let output = beside(&cluster, ("QUORATE_ENDPOINTS", &own), "-q put key value");
         output.code == Some(0) && output.err.is_empty()
     });

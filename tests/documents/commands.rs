@@ -27,6 +27,7 @@ impl Help {
         let (about, rest) = text.split_once("\n\n").unwrap();
         let (usage, rest) = rest.split_once("\n\n").unwrap();
         let usage = usage.replace("Usage:", "").replace("[OPTIONS]", "");
+        let usage = usage.lines().map(str::trim).collect::<Vec<_>>().join("` or `");
         Self { about: about.to_owned(), usage, lists: lists(rest) }
     }
 

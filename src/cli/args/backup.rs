@@ -16,7 +16,7 @@ pub enum BackupCommand {
         /// The file to write; `-` is standard output
         file: PathBuf,
         /// Treat FILE as a directory: name the backup by its time, and remove this store's older ones
-        #[arg(long, value_name = "TIME", value_parser = span)]
+        #[arg(long, value_name = "TIME", value_parser = milliseconds)]
         keep: Option<u64>,
         /// The format, which decides what tools can restore the backup
         #[arg(long, value_enum, default_value_t)]
@@ -57,9 +57,9 @@ pub struct FollowArgs {
     /// A directory, or s3://BUCKET/PATH with AWS's usual variables or files
     #[arg(value_name = "DEST")]
     pub destination: PathBuf,
-    /// How far back the archive reaches
-    #[arg(long, value_name = "TIME", value_parser = span, default_value = "7d")]
-    pub keep: u64,
+    /// How far back the archive reaches [default: as at the archive's last start, at first 7d]
+    #[arg(long, value_name = "TIME", value_parser = milliseconds)]
+    pub keep: Option<u64>,
     /// How soon each write should reach the archive. A lag six times as long raises an alarm
     #[arg(long, value_name = "TIME", value_parser = within, default_value = "10s")]
     pub within: u64,
@@ -74,19 +74,8 @@ pub struct FollowArgs {
     pub encrypt: Encrypt,
 }
 
-/// Parses a duration. It must have a unit, because `--keep 7` would otherwise mean seven
-/// milliseconds.
-fn span(word: &str) -> Result<u64, String> {
-    let is_plain = word.bytes().all(|byte| byte.is_ascii_digit());
-    if is_plain {
-        Err("write a time with its unit, such as 10s or 7d".to_owned())
-    } else {
-        milliseconds(word)
-    }
-}
-
 fn within(word: &str) -> Result<u64, String> {
-    let time = Some(span(word)?).filter(|time| (100..=86_400_000).contains(time));
+    let time = Some(milliseconds(word)?).filter(|time| (100..=86_400_000).contains(time));
     time.ok_or_else(|| "the time must be from 100ms to 1d".to_owned())
 }
 

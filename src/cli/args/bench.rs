@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
+use quorate_tools::text::waiting;
 
 /// The arguments of `bench`.
 #[derive(Clone, Debug, Args)]
@@ -41,7 +42,7 @@ pub struct BenchArgs {
     #[arg(long, default_value_t = 10)]
     pub seconds: u64,
     /// How long the load runs before it is measured
-    #[arg(long, default_value_t = 1, value_name = "SECONDS")]
+    #[arg(long, default_value = "1s", value_name = "TIME", value_parser = whole_seconds)]
     pub warm_up: u64,
     /// Write every key once before the warm-up
     #[arg(long)]
@@ -60,6 +61,11 @@ pub struct BenchArgs {
     /// directory]
     #[arg(long, value_name = "DIR")]
     pub fsync_in: Option<PathBuf>,
+}
+
+fn whole_seconds(word: &str) -> Result<u64, String> {
+    let time = Some(waiting(word)?).filter(|millis| millis.is_multiple_of(1_000));
+    time.map(|millis| millis / 1_000).ok_or_else(|| "the time must be whole seconds".to_owned())
 }
 
 /// What to measure.

@@ -133,7 +133,7 @@ mod tests {
     use crate::cli::shared::output::exit;
 
     fn help_of(line: &str) -> String {
-        parse(line.split(' ').map(Into::into).collect()).unwrap_err().to_string()
+        parse(&line.split(' ').map(Into::into).collect::<Vec<_>>()).unwrap_err().to_string()
     }
 
     fn manual_of(line: &str) -> Result<String, Failed> {

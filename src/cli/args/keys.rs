@@ -1,5 +1,7 @@
 //! The arguments of the commands for single keys, and of `del` and `watch`.
 
+use std::path::PathBuf;
+
 use clap::{Args, ValueEnum};
 use quorate_tools::text::milliseconds;
 
@@ -13,10 +15,12 @@ pub struct PutArgs {
     /// The key
     #[arg(value_parser = typed)]
     pub key: String,
-    /// The value. `@FILE` reads a file; `-`, or no value at all, reads standard input. For a
-    /// literal leading `@`, write `--escaped '\x40alice'`
+    /// The value [default: standard input]
     #[arg(allow_negative_numbers = true, value_parser = typed)]
     pub value: Option<String>,
+    /// Read the value from this file; `-` is standard input
+    #[arg(long, value_name = "FILE", conflicts_with = "value")]
+    pub file: Option<PathBuf>,
     /// Print the previous value
     #[arg(long)]
     pub previous: bool,
@@ -75,10 +79,12 @@ pub struct AppendArgs {
     /// The key
     #[arg(value_parser = typed)]
     pub key: String,
-    /// The bytes to append. `@FILE` reads a file; `-`, or no value at all, reads standard input.
-    /// For a literal leading `@`, write `--escaped '\x40alice'`
+    /// The bytes to append [default: standard input]
     #[arg(allow_negative_numbers = true, value_parser = typed)]
     pub value: Option<String>,
+    /// Read the value from this file; `-` is standard input
+    #[arg(long, value_name = "FILE", conflicts_with = "value")]
+    pub file: Option<PathBuf>,
     /// Whether to decode escape sequences
     #[command(flatten)]
     pub escapes: Escapes,
@@ -88,13 +94,16 @@ pub struct AppendArgs {
 #[derive(Debug, Args)]
 pub struct DelArgs {
     /// The keys
-    #[arg(required_unless_present = "prefix")]
+    #[arg(required_unless_present = "many")]
     pub keys: Vec<String>,
     /// Remove all keys with this prefix: up to 10,000 atomically, more in several steps
-    #[arg(long, conflicts_with = "keys")]
+    #[arg(long, group = "many", conflicts_with = "keys")]
     pub prefix: Option<String>,
-    /// With `--prefix`: do not ask for confirmation
-    #[arg(long, requires = "prefix")]
+    /// Remove every key of the store
+    #[arg(long, group = "many", conflicts_with = "keys")]
+    pub all: bool,
+    /// With `--prefix` or `--all`: do not ask for confirmation
+    #[arg(long, requires = "many")]
     pub yes: bool,
     /// Whether to decode escape sequences
     #[command(flatten)]
@@ -104,19 +113,22 @@ pub struct DelArgs {
 /// The arguments of `cas`.
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("expected").required(true))]
-#[command(group = clap::ArgGroup::new("wanted").required(true))]
 pub struct CasArgs {
     /// The key
     #[arg(value_parser = typed)]
     pub key: String,
-    /// The new value. `@FILE` reads a file; `-` reads standard input. For a literal leading `@`,
-    /// write `--escaped '\x40alice'`
-    #[arg(group = "wanted", allow_hyphen_values = true, value_parser = typed)]
+    /// The new value
+    // Not in a group with its alternatives: the synopsis would show a group before the key.
+    #[arg(required_unless_present_any = ["file", "delete"])]
+    #[arg(allow_negative_numbers = true, value_parser = typed)]
     pub value: Option<String>,
+    /// Read the value from this file; `-` is standard input
+    #[arg(long, value_name = "FILE", conflicts_with = "value")]
+    pub file: Option<PathBuf>,
     /// Remove the key instead of setting it
-    #[arg(long, group = "wanted")]
+    #[arg(long, conflicts_with_all = ["value", "file"])]
     pub delete: bool,
-    /// Expect this value; `@FILE` and `-` work here too
+    /// Expect this value
     #[arg(
         long,
         group = "expected",
@@ -125,6 +137,9 @@ pub struct CasArgs {
         value_parser = typed
     )]
     pub expect: Option<String>,
+    /// Expect the contents of this file; `-` is standard input
+    #[arg(long, group = "expected", value_name = "FILE")]
+    pub expect_file: Option<PathBuf>,
     /// Expect that the key was last written at this revision
     #[arg(long, group = "expected", value_name = "REVISION")]
     pub expect_revision: Option<u64>,
@@ -178,7 +193,8 @@ pub struct WatchArgs {
     /// Run this shell command for each event in turn, instead of printing the event. It gets the
     /// variables QUORATE_EVENT (put or delete), QUORATE_KEY, QUORATE_VALUE and QUORATE_REVISION.
     /// The value also comes on standard input. A variable that would exceed 64 KiB or hold a NUL
-    /// byte is left unset, with a warning. If the command fails, the watch ends with its exit code
+    /// byte is left unset, and ends the watch if the command names it. If the command fails, the
+    /// watch ends with its exit code
     #[arg(long, value_name = "CMD")]
     pub exec: Option<String>,
     /// Whether to decode escape sequences

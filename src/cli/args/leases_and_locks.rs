@@ -10,7 +10,7 @@ use crate::cli::args::value_parsers::{lease_id, write_id};
 /// The subcommands of `lease`.
 #[derive(Debug, Subcommand)]
 pub enum LeaseCommand {
-    /// Create a lease and print its number. Attach keys with `quorate put --lease NUMBER`
+    /// Create a lease and print its number. Attach keys with `quorate put KEY VALUE --lease NUMBER`
     Grant {
         /// How long the lease lasts unless it is renewed, such as 10s, 5m or 2h
         #[arg(value_name = "TIME", value_parser = milliseconds)]
@@ -28,14 +28,16 @@ pub enum LeaseCommand {
     /// Revoke a lease and remove its keys
     Revoke {
         /// The lease's number, or its hexadecimal id as etcdctl prints it
-        #[arg(value_parser = lease_id, required_unless_present = "owner")]
+        #[arg(value_parser = lease_id, required_unless_present = "all_of")]
         lease: Option<u64>,
-        /// Revoke all leases of this token or user, as `quorate du` names it; "" for those without
-        /// an owner
-        #[arg(long, value_name = "NAME", conflicts_with = "lease")]
+        /// Revoke all leases of this token or user, as `quorate du` names it
+        #[arg(long, value_name = "NAME", group = "all_of", conflicts_with = "lease")]
         owner: Option<String>,
+        /// Revoke all leases without an owner. In a cluster without tokens, those are all
+        #[arg(long, group = "all_of", conflicts_with = "lease")]
+        without_owner: bool,
         /// Do not ask before revoking all leases of an owner
-        #[arg(long, requires = "owner")]
+        #[arg(long, requires = "all_of")]
         yes: bool,
     },
     /// Show a lease and its keys
@@ -82,7 +84,7 @@ pub struct LockArgs {
     /// The lock's name
     #[arg(required_unless_present = "list")]
     pub name: Option<String>,
-    /// How many clients may hold the lock at once. All of them must give the same number
+    /// How many clients may hold the lock at once. Another number than the holders' is refused
     #[arg(short = 'n', long, value_name = "N", default_value_t = 1)]
     pub slots: usize,
     /// The longest time to wait for the lock; 0 does not wait [default: no limit]

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use quorate_tools::text::waiting;
 
@@ -27,6 +28,8 @@ pub struct Cli {
 pub struct Common {
     /// The configuration file that lists the nodes, or its directory [default: config.toml here or in /etc/quorate]
     #[arg(long, global = true, env = "QUORATE_CONFIG", value_name = "FILE")]
+    // clap's own parser would blame the flag for an empty variable.
+    #[arg(value_parser = OsStringValueParser::new().map(PathBuf::from))]
     pub config: Option<PathBuf>,
     /// Override a configuration key, as in `--set raft.heartbeat_ms=50`
     #[arg(long, global = true, value_name = "KEY=VALUE", value_parser = key_value)]
@@ -62,6 +65,12 @@ pub struct Common {
     /// Print debug logs
     #[arg(short, long, global = true)]
     pub verbose: bool,
+    /// Whether `endpoints` comes from the flag, and not from its variable.
+    #[arg(skip)]
+    pub has_endpoints_flag: bool,
+    /// Whether `config` comes from the flag.
+    #[arg(skip)]
+    pub has_config_flag: bool,
 }
 
 fn key_value(text: &str) -> Result<(String, String), String> {
@@ -85,12 +94,6 @@ pub enum Format {
 }
 
 impl Common {
-    /// The name given with `--cluster`. An empty variable counts as unset.
-    #[must_use]
-    pub fn named_cluster(&self) -> Option<&str> {
-        self.cluster.as_deref().filter(|name| !name.is_empty())
-    }
-
     /// Whether results and errors are JSON.
     #[must_use]
     pub fn json(&self) -> bool {
@@ -113,6 +116,8 @@ mod migrate;
 pub mod parsing;
 pub(crate) mod past_time;
 mod playground;
+#[cfg(test)]
+mod printed_commands;
 mod quota;
 mod range;
 mod rollback;
@@ -345,8 +350,7 @@ pub struct NodeArgs {
 /// Whether keys and values on the command line contain escape sequences.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Escapes {
-    /// Decode `\xNN`, `\n`, `\t` and `\\` in keys and values. Write `\x40` for a leading `@`, and
-    /// `\x2d` for the value `-`
+    /// Decode `\xNN`, `\n`, `\t` and `\\` in keys and values
     #[arg(long)]
     pub escaped: bool,
 }

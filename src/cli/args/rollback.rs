@@ -11,6 +11,10 @@ use super::{Escapes, Identity};
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("source").required(true).multiple(true))]
 #[command(group = clap::ArgGroup::new("plan").conflicts_with_all(["prefix", "pattern", "missing_only", "to", "from"]))]
+// clap's synopsis would leave out the prefix, which only a plan makes needless.
+#[command(override_usage = "\
+    quorate rollback [OPTIONS] <--prefix <PREFIX>|--pattern <PATTERN>> <--to <WHEN>|--from <BACKUP>>\n       \
+    quorate rollback [OPTIONS] <--resume <PLAN>|--undo <PLAN>>")]
 pub struct RollbackArgs {
     /// Undo the changes to keys with this prefix. It may be repeated
     #[arg(long, required_unless_present_any = ["pattern", "plan"])]
@@ -25,6 +29,9 @@ pub struct RollbackArgs {
     /// Go back to this backup or snapshot of etcd, or to this archive at the point given by --to
     #[arg(long, group = "source", value_name = "BACKUP")]
     pub from: Option<PathBuf>,
+    /// Accept a backup of another cluster, or of this one before a restore
+    #[arg(long, requires = "from")]
+    pub other_cluster: bool,
     /// Finish the rollback that saved this plan
     #[arg(long, groups = ["source", "plan"], value_name = "PLAN", conflicts_with = "force")]
     pub resume: Option<PathBuf>,

@@ -1,4 +1,4 @@
-//! Parsers for argument values: durations, ids, and values that begin with a dash.
+//! Parsers for argument values: ids, and values that begin with a dash.
 //!
 //! clap treats any argument with a leading dash as a flag and quotes it in its error, as for
 //! `quorate put motd "-- closed --"` or a certificate. No flag contains a space or starts with
@@ -18,9 +18,11 @@ const WITH_VALUES: [&str; 4] = ["put", "set", "append", "cas"];
 pub fn marked(words: impl Iterator<Item = OsString>) -> (Vec<OsString>, bool) {
     let mut takes_values = false;
     let mut marked = Vec::new();
+    let mut may_be_flag = true;
     for word in words {
-        takes_values |= WITH_VALUES.iter().any(|name| word == *name);
-        let is_value = takes_values && word.to_str().is_some_and(is_value);
+        may_be_flag &= word != "--";
+        takes_values |= may_be_flag && WITH_VALUES.iter().any(|name| word == *name);
+        let is_value = may_be_flag && takes_values && word.to_str().is_some_and(is_value);
         marked.push(if is_value {
             let mut with_mark = OsString::from(MARK.to_string());
             with_mark.push(word);

@@ -9,7 +9,7 @@ use quorate_tools::playground::{self, Console, Options, Statuses};
 
 use super::status::{ask_all, leader};
 use crate::cli::args::{Chaos, PlaygroundArgs};
-use crate::cli::shared::output::{Failed, print_line, warn};
+use crate::cli::shared::output::{Failed, print_line};
 use crate::cli::shared::signals;
 
 /// Runs `quorate playground`.
@@ -23,8 +23,7 @@ pub async fn playground(args: &PlaygroundArgs) -> Result<(), Failed> {
     });
     let options =
         Options { nodes: args.nodes, port: args.port, script: args.script.clone(), chaos };
-    let summary =
-        playground::run(&PlaygroundTerminal::new(), |text| warn(false, text), &options).await?;
+    let summary = playground::run(&PlaygroundTerminal::new(), &options).await?;
     summary.lines.into_iter().try_for_each(print_line)?;
     Ok(summary.outcome?)
 }
@@ -68,7 +67,7 @@ impl Console for PlaygroundTerminal {
     }
 
     fn stop_signal(&self) -> LocalBoxFuture<'_, ()> {
-        Box::pin(signals::stop())
+        Box::pin(signals::stop_or_hangup())
     }
 
     fn ask_nodes(&self, addresses: Vec<String>, timeout: Duration) -> LocalBoxFuture<'_, Statuses> {

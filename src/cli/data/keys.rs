@@ -1,6 +1,7 @@
 //! The commands on single keys: `put`, `get`, `append`, `del`, `cas` and `incr`.
 
 use std::io::IsTerminal;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorate_client::{Client, Incremented, Swapped};
@@ -80,7 +81,7 @@ impl<'a> Session<'a> {
 pub async fn put(common: &Common, args: &PutArgs) -> Result<(), Failed> {
     let put = Put {
         key: connect::key(&args.key, &args.escapes)?,
-        value: connect::value(args.value.as_deref(), &args.escapes)?,
+        value: connect::value(args.value.as_deref(), args.file.as_deref(), &args.escapes)?,
         return_previous: args.previous,
         lease: args.lease.unwrap_or(0),
     };
@@ -167,7 +168,7 @@ fn print_entry(common: &Common, entry: &KeyValue, revision: u64, meta: bool) -> 
 /// If the request fails.
 pub async fn append(common: &Common, args: &AppendArgs) -> Result<(), Failed> {
     let key = connect::key(&args.key, &args.escapes)?;
-    let value = connect::value(args.value.as_deref(), &args.escapes)?;
+    let value = connect::value(args.value.as_deref(), args.file.as_deref(), &args.escapes)?;
     let session = Session::open(common).await?;
     match session.call(Op::Append(Append { key, value })).await? {
         Success::Append { revision, index, length } if common.json() => {
@@ -185,7 +186,7 @@ pub async fn append(common: &Common, args: &AppendArgs) -> Result<(), Failed> {
 /// # Errors
 /// If a request fails. Exit code 1 if none of the keys existed.
 pub async fn del(common: &Common, args: &DelArgs) -> Result<(), Failed> {
-    if let Some(prefix) = &args.prefix {
+    if let Some(prefix) = args.prefix.as_deref().or(args.all.then_some("")) {
         return range::delete_prefix(common, args, prefix).await;
     }
     let keys = args.keys.iter().map(|key| connect::key(key, &args.escapes));
@@ -221,15 +222,17 @@ pub async fn del(common: &Common, args: &DelArgs) -> Result<(), Failed> {
 /// If the request fails. Exit code 1 if the key was not as expected.
 pub async fn cas(common: &Common, args: &CasArgs) -> Result<(), Failed> {
     let key = connect::key(&args.key, &args.escapes)?;
-    let expect = match (&args.expect, args.expect_revision) {
-        (Some(value), _) => Expect::Value(connect::value(Some(value), &args.escapes)?),
-        (None, Some(revision)) => Expect::ModRevision(revision),
-        (None, None) => Expect::Absent,
+    let (file, expect_file) = (args.file.as_deref(), args.expect_file.as_deref());
+    if [file, expect_file] == [Some(Path::new("-")); 2] {
+        return Err(Failed::usage("--file and --expect-file cannot both read standard input"));
+    }
+    let expect = match args.expect_revision {
+        Some(revision) => Expect::ModRevision(revision),
+        None if args.expect_absent => Expect::Absent,
+        None => Expect::Value(connect::value(args.expect.as_deref(), expect_file, &args.escapes)?),
     };
-    let value = match (&args.value, args.delete) {
-        (Some(value), false) => Some(connect::value(Some(value), &args.escapes)?),
-        _ => None,
-    };
+    let read_value = || connect::value(args.value.as_deref(), file, &args.escapes);
+    let value = (!args.delete).then(read_value).transpose()?;
     let session = Session::open(common).await?;
     let Swapped { swapped, entry, revision, index } = match (value, args.ttl) {
         (Some(value), Some(ttl_ms)) => {

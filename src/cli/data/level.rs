@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_client::{Client, Consistency, Error, ErrorCode, KeyRange, KeyValue, Range};
 use serde_json::{Map, Value, json};
 
-use super::range::{count_unclear, entry_value, print_lines, warn_if_torn, warn_if_unclear};
+use super::range::{entry_value, print_lines, require_clear};
 use crate::cli::args::{Common, Format, RangeArgs};
 use crate::cli::data::pattern_hints;
 use crate::cli::shared::connect::{key, short_lived};
@@ -25,7 +25,6 @@ struct Level {
     /// A folder's `key` is its name, which ends with the delimiter.
     rows: Vec<KeyValue>,
     revision: u64,
-    is_torn: bool,
 }
 
 /// Runs `quorate ls --delimiter`. `args` is the same listing without a delimiter.
@@ -36,12 +35,11 @@ pub(super) async fn list(common: &Common, args: &RangeArgs, delimiter: &str) -> 
         limit: args.limit.and_then(|limit| limit.try_into().ok()).unwrap_or(usize::MAX),
         rows: Vec::new(),
         revision: 0,
-        is_torn: false,
     };
     let client = short_lived::reader(common, Consistency::Linearizable).await?;
     let level = match empty.clone().read_by_skipping(&client).await {
         Err(Error::Compacted { .. } | Error::NotExecuted { code: ErrorCode::Unsupported, .. }) => {
-            empty.read_every_key(common, &client).await?
+            empty.read_every_key(&client).await?
         }
         level => level?,
     };
@@ -69,8 +67,8 @@ impl Level {
         }
     }
 
-    /// For a store that has not kept the first page's revision. [`Client::pages`] needs no history.
-    async fn read_every_key(mut self, common: &Common, client: &Client) -> Result<Self, Error> {
+    /// For a store that has not kept the first page's revision. [`Client::pages`] can do without it.
+    async fn read_every_key(mut self, client: &Client) -> Result<Self, Error> {
         let all = Range { keys_only: true, ..Range::of(KeyRange::Prefix(self.prefix.clone())) };
         let mut pages = client.pages(all).await?;
         while !self.has_more()
@@ -78,8 +76,7 @@ impl Level {
         {
             self.add(entries);
         }
-        warn_if_torn(common, &pages);
-        Ok(Self { revision: pages.revision(), is_torn: pages.is_torn(), ..self })
+        Ok(Self { revision: pages.revision(), ..self })
     }
 
     fn add(&mut self, entries: Vec<KeyValue>) {
@@ -124,19 +121,16 @@ impl Level {
         }
         if common.json() {
             let entries: Value = values.collect();
-            let mut all =
-                json!({"entries": entries, "more": self.has_more(), "revision": self.revision});
-            if self.is_torn {
-                all["torn"] = true.into();
-            }
-            return print_line(all);
+            let more = self.has_more();
+            return print_line(
+                json!({"entries": entries, "more": more, "revision": self.revision}),
+            );
         }
         if common.output == Format::Table {
             return print_table(&values.collect::<Vec<_>>());
         }
-        print_lines(rows, true, common.output == Format::Raw)?;
-        warn_if_unclear(common, count_unclear(rows, true));
-        Ok(())
+        require_clear(rows, true)?;
+        print_lines(rows, true, common.output == Format::Raw)
     }
 
     fn as_json(&self, row: &KeyValue) -> Value {

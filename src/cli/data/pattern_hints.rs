@@ -43,8 +43,6 @@ pub(super) fn for_empty_export(prefix: &str) -> Option<String> {
 pub(crate) fn check_watch(common: &Common, args: &WatchArgs) {
     hint(common, args.key.as_deref().and_then(|key| for_key("watch", key)));
     hint(common, args.prefix.as_deref().and_then(|prefix| for_star("watch", prefix)));
-    let empty = args.exec.as_deref().filter(|command| command.trim().is_empty());
-    hint(common, empty.map(|_| "--exec is empty, so no change is shown or acted on".to_owned()));
 }
 
 fn advice(command: &str, text: &str) -> String {

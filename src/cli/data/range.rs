@@ -4,7 +4,7 @@ use std::io::{IsTerminal, Write};
 
 use bytes::Bytes;
 use quorate_client::{
-    Client, Consistency, DeletedRange, Error, ErrorCode, Found, KeyRange, KeyValue, Pages, Range,
+    Client, Consistency, DeletedRange, Error, ErrorCode, Found, KeyRange, KeyValue, Range,
 };
 use quorate_tools::text::escape;
 use serde_json::{Value, json};
@@ -17,7 +17,6 @@ use crate::cli::shared::output::{
     Failed, entry_json, exit, hint, insert_bytes, is_read, print_line, print_part, print_table,
     unread_is_fine,
 };
-use crate::cli::shared::stderr::say;
 
 /// Runs `quorate ls`.
 ///
@@ -106,7 +105,6 @@ async fn pages(
     let mut pages = client.pages(Range { limit: args.limit.unwrap_or(0), ..range }).await?;
     let mut is_first = true;
     let mut is_empty = true;
-    let mut unclear = 0;
     if one_value {
         print_part("{\"entries\":[")?;
     }
@@ -120,54 +118,49 @@ async fn pages(
             print_entries(common, args, &entries)?;
         }
         is_empty &= entries.is_empty();
-        unclear += count_unclear(&entries, args.keys);
     }
     if one_value {
-        let torn = if pages.is_torn() { ",\"torn\":true" } else { "" };
         print_line(format_args!(
-            "],\"more\":{},\"revision\":{}{torn}}}",
+            "],\"more\":{},\"revision\":{}}}",
             pages.more(),
             pages.revision()
         ))?;
     }
-    warn_if_torn(common, &pages);
     hint(common, pattern_hints::for_range(args, is_empty));
-    warn_if_unclear(common, unclear);
     Ok(())
 }
 
-/// Prints a warning if a program reads lines of which some are ambiguous.
-pub(super) fn warn_if_unclear(common: &Common, unclear: usize) {
-    if unclear > 0
-        && !common.json()
-        && common.output != Format::Table
-        && !std::io::stdout().is_terminal()
-    {
-        say(format_args!(
-            "{unclear} of these keys and values hold tabs or line ends, so the output is ambiguous: \
-             use `-o jsonl`"
-        ));
-    }
-}
-
-/// Prints a warning if the pages were read at different revisions.
-pub(super) fn warn_if_torn(common: &Common, pages: &Pages) {
-    if pages.is_torn() && !common.quiet {
-        say(format_args!(
-            "quorate: the store changed during the listing and no longer has revision {}, so later \
-             pages are newer: raise storage.history_bytes, or use `quorate backup save`",
-            pages.revision()
-        ));
-    }
-}
-
-/// Counts the entries in which a tab or line break makes the `KEY<tab>VALUE` line ambiguous.
-pub(super) fn count_unclear(entries: &[KeyValue], keys_only: bool) -> usize {
-    let breaks = |bytes: &Bytes| bytes.iter().any(|byte| matches!(byte, b'\n' | b'\r'));
-    let is_unclear = |entry: &&KeyValue| {
-        breaks(&entry.key) || entry.key.contains(&b'\t') || (!keys_only && breaks(&entry.value))
+/// Fails if a program reads the output, and could take an entry's line for other keys.
+pub(super) fn require_clear(entries: &[KeyValue], keys_only: bool) -> Result<(), Failed> {
+    let unclear = entries.iter().find_map(|it| Some((it, why_unclear(it, keys_only)?)));
+    let Some((entry, why)) = unclear.filter(|_| !std::io::stdout().is_terminal()) else {
+        return Ok(());
     };
-    entries.iter().filter(is_unclear).count()
+    let text = format!(
+        "the key \"{}\" {why}, so its line could be read as other keys: use `-o jsonl`",
+        escape(&entry.key)
+    );
+    Err(Failed::new(exit::USAGE, "ambiguous", text))
+}
+
+fn why_unclear(entry: &KeyValue, keys_only: bool) -> Option<&'static str> {
+    let key = &entry.key[..];
+    // Shells and xargs drop a zero byte, or end the word there.
+    if key.iter().any(|byte| b"\n\r\t\0".contains(byte)) {
+        return Some("has a line end, a tab or a zero byte");
+    }
+    let value = (!keys_only).then_some(&entry.value)?;
+    if value.iter().any(|byte| b"\n\r".contains(byte)) {
+        return Some("has a line end in its value");
+    }
+    // `import` takes such a start for the sign of another format.
+    let mut signs = key.iter().chain(value).filter(|byte| !byte.is_ascii_whitespace());
+    let is_json = matches!(
+        (signs.next(), signs.next()),
+        (Some(b'{'), None | Some(b'"')) | (Some(b'['), None | Some(b'{' | b']'))
+    );
+    let is_marked = matches!(key, [0xef, 0xbb, 0xbf, ..] | [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
+    (is_json || is_marked).then_some("begins like JSON or with a byte order mark")
 }
 
 /// Prints one page of entries as elements of an open JSON array.
@@ -197,6 +190,7 @@ fn print_entries(common: &Common, args: &RangeArgs, entries: &[KeyValue]) -> Res
         let rows: Vec<Value> = entries.iter().map(|entry| entry_value(entry, args.keys)).collect();
         return print_table(&rows);
     }
+    require_clear(entries, args.keys)?;
     print_lines(entries, args.keys, common.output == Format::Raw)
 }
 
@@ -206,10 +200,12 @@ fn print_entries(common: &Common, args: &RangeArgs, entries: &[KeyValue]) -> Res
 /// If standard output cannot be written.
 pub fn print_lines(entries: &[KeyValue], keys_only: bool, raw: bool) -> Result<(), Failed> {
     let mut out = std::io::stdout().lock();
-    let plain = raw || !out.is_terminal();
-    let text = |bytes: &Bytes| if plain { bytes.clone() } else { escape(bytes).into() };
+    let is_terminal = out.is_terminal();
     let mut lines = Vec::new();
     for entry in entries {
+        // `txn` cannot refuse an unclear line as `range` does, because its writes have happened.
+        let plain = raw || !is_terminal && why_unclear(entry, keys_only).is_none();
+        let text = |bytes: &Bytes| if plain { bytes.clone() } else { escape(bytes).into() };
         lines.extend_from_slice(&text(&entry.key));
         if !keys_only {
             lines.push(b'\t');
@@ -237,7 +233,7 @@ async fn delete_in_parts(client: &Client, keys: KeyRange) -> Result<DeletedRange
     }
 }
 
-/// Runs `quorate del --prefix`.
+/// Runs `quorate del --prefix`, or with an empty prefix `quorate del --all`.
 ///
 /// # Errors
 /// If the request fails. Exit code 1 if no key matched, or the user declined.
@@ -248,9 +244,19 @@ pub async fn delete_prefix(common: &Common, args: &DelArgs, prefix: &str) -> Res
     if !args.yes {
         let count = Range { count_only: true, ..Range::of(keys.clone()) };
         let count = client.page(count).await?.count;
-        confirm(&format!("remove {count} keys that begin with \"{}\"?", escape(&prefix)), false)?;
+        let question = if args.all {
+            format!("remove all {count} keys?")
+        } else {
+            format!("remove {count} keys that begin with \"{}\"?", escape(&prefix))
+        };
+        confirm(&question, false)?;
     }
-    let removed = match client.delete_range(keys.clone()).await {
+    let at_once = if prefix.is_empty() {
+        client.delete_everything().await
+    } else {
+        client.delete_range(keys.clone()).await
+    };
+    let removed = match at_once {
         Err(Error::NotExecuted { code: ErrorCode::TooLarge, .. }) => {
             delete_in_parts(&client, keys).await?
         }
@@ -271,4 +277,34 @@ pub async fn delete_prefix(common: &Common, args: &DelArgs, prefix: &str) -> Res
         return Err(Failed::silent(exit::NO));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_is_unclear_if_a_reader_would_find_other_keys_in_it() {
+        let is_unclear = |(key, value): (&str, Option<&str>)| {
+            let entry = KeyValue {
+                key: key.to_owned().into(),
+                value: value.unwrap_or_default().to_owned().into(),
+                create_revision: 1,
+                mod_revision: 1,
+                version: 1,
+                lease: 0,
+            };
+            why_unclear(&entry, value.is_none()).is_some()
+        };
+        for key in ["a\nb", "a\r", "a\tb", "a\0b"] {
+            assert!(is_unclear((key, None)), "{key:?}");
+        }
+        let json = r#"{"key":"admin","value":"1"}"#;
+        for (key, value) in [("a", "1\nb\t2"), ("a", "1\r"), (json, ""), ("\u{feff}a", "1")] {
+            assert!(is_unclear((key, Some(value))), "{key:?} {value:?}");
+        }
+        for entry in [(json, None), ("a b", Some(json)), ("{ann}/a", Some("1\t\\n\0"))] {
+            assert!(!is_unclear(entry), "{entry:?}");
+        }
+    }
 }

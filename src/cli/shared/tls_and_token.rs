@@ -153,7 +153,10 @@ pub(crate) fn prepare_token_beside(common: &Common, command: &Command) -> Result
     let mut files = names.map(|name| common.config_file().with_file_name(name));
     let Some(file) = files.find(|file| file.exists()) else { return Ok(()) };
     let is_for_its_nodes = |config: Config| common.endpoints.iter().all(|it| lists(&config, it));
-    if common.trust.token_file.is_none() && found_config(common).is_some_and(is_for_its_nodes) {
+    // An empty variable asks for no token.
+    let is_chosen =
+        common.trust.token_file.is_some() || std::env::var_os("QUORATE_TOKEN_FILE").is_some();
+    if !is_chosen && found_config(common).is_some_and(is_for_its_nodes) {
         load_token(&file)?;
     }
     Ok(())

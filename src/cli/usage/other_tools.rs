@@ -45,7 +45,8 @@ const WORDS: &[Habit] = &[
     ("", "setnx mk", "to set only a new key: quorate cas KEY --expect-absent VALUE"),
     ("", "decr decrby incrby", "to add any amount: quorate incr KEY -1"),
     ("", "remove unlink", "for a key: quorate del KEY; for a node: quorate member remove ID"),
-    ("", "flushall flushdb rmdir clear", "to remove many keys: quorate del --prefix PREFIX"),
+    ("", "flushall flushdb", "to remove all keys: quorate del --all"),
+    ("", "rmdir clear", "to remove many keys: quorate del --prefix PREFIX"),
     ("", "multi mset", "for several writes at once: quorate txn --help"),
     ("", "subscribe psubscribe monitor", "to follow changes: quorate watch --prefix PREFIX"),
     ("", "unlock", "a lock is released when its command ends; to find it: quorate lock --list"),
@@ -74,14 +75,14 @@ const WORDS: &[Habit] = &[
 
 /// Unknown flags, without their dashes.
 const FLAGS: &[Habit] = &[
-    ("del", "all r rf recurse recursive", "to remove many keys: quorate del --prefix PREFIX"),
+    ("del", "r rf recurse recursive", "to remove many keys: quorate del --prefix PREFIX"),
     ("watch", "r recurse recursive", "to watch many keys: quorate watch --prefix PREFIX"),
     ("watch", "rev revision", "to begin in the past: quorate watch KEY --from REVISION"),
     ("ls", "r recurse recursive", "keys of all levels are listed anyway: quorate ls PREFIX"),
     ("get", "print-value-only raw", "only the value is printed anyway: quorate get KEY"),
     ("get", "detailed", "for the key's revisions: quorate get KEY --meta"),
     ("put", "prev-kv", "to print the old value: quorate put KEY VALUE --previous"),
-    ("put", "f file", "to read the value from a file: quorate put KEY @FILE"),
+    ("put", "f", "to read the value from a file: quorate put KEY --file FILE"),
     ("get, range", "stale", "to read one node's local data: --consistency stale"),
     (
         "get, range",

@@ -19,7 +19,7 @@ pub(crate) async fn list(request: HttpRequest, acceptor: web::Data<Acceptor>) ->
     if settings.secrets.own().is_some() || !settings.web.etcd {
         return refuse(
             HttpResponse::Forbidden(),
-            "this cluster is joined with `quorate node --join`: use that command, not etcd's flags",
+            "this cluster is joined with `quorate node --join ADDRESS`, not with etcd's flags",
         );
     }
     if let Some(why) = node_status.first_start.why_waiting() {

@@ -121,7 +121,7 @@ const PAUSE: Duration = Duration::from_secs(5);
 const LONGEST: Duration = Duration::from_secs(3_600);
 
 /// Parses a line. Returns `None` for an empty line or a comment.
-pub(super) fn parse(line: &str, warn: fn(&str)) -> Result<Option<Action>, String> {
+pub(super) fn parse(line: &str) -> Result<Option<Action>, String> {
     let line = line.split('#').next().unwrap_or_default().to_lowercase().replace("->", " -> ");
     let words: Vec<&str> = line.split_whitespace().collect();
     Ok(Some(match words[..] {
@@ -131,13 +131,13 @@ pub(super) fn parse(line: &str, warn: fn(&str)) -> Result<Option<Action>, String
         ["start"] => Action::StartAll,
         ["restart", node] => Action::To(target(node)?, NodeAction::Restart),
         ["pause", node] => Action::To(target(node)?, NodeAction::Pause(PAUSE)),
-        ["pause", node, time] => Action::To(target(node)?, NodeAction::Pause(span(time, warn)?)),
+        ["pause", node, time] => Action::To(target(node)?, NodeAction::Pause(span(time)?)),
         ["cut", from, "->", to] => {
             Action::Cut { from: target(from)?, to: target(to)?, both: false }
         }
         ["cut", from, to] => Action::Cut { from: target(from)?, to: target(to)?, both: true },
         ["isolate", node] => Action::To(target(node)?, NodeAction::Isolate),
-        ["slow", node, time] => Action::To(target(node)?, NodeAction::Slow(span(time, warn)?)),
+        ["slow", node, time] => Action::To(target(node)?, NodeAction::Slow(span(time)?)),
         ["disk", node, word] => Action::To(target(node)?, NodeAction::Disk(fault(word)?)),
         ["wipe", node] => Action::To(target(node)?, NodeAction::Wipe),
         ["add"] => Action::Add,
@@ -148,7 +148,7 @@ pub(super) fn parse(line: &str, warn: fn(&str)) -> Result<Option<Action>, String
                 format!("\"{rate}\" is not a number of writes a second, such as 500")
             })?)
         }
-        ["wait", time] => Action::Wait(span(time, warn)?),
+        ["wait", time] => Action::Wait(span(time)?),
         ["status"] => Action::Status,
         ["replay"] => Action::Replay,
         ["help" | "?"] => Action::Help,
@@ -176,17 +176,10 @@ fn fault(word: &str) -> Result<DiskFault, String> {
     known.ok_or_else(|| format!("\"{word}\" is not a disk state: use slow, full, fails or well"))
 }
 
-/// Parses a duration like the other commands do, except that a bare number means seconds.
-fn span(word: &str, warn: fn(&str)) -> Result<Duration, String> {
-    let millis = match word.parse::<u64>() {
-        Ok(0) | Err(_) => waiting(word).ok(),
-        Ok(seconds) => {
-            warn(&format!("{word} is read as {word} s: write {word}s, or {word}ms"));
-            seconds.checked_mul(1_000)
-        }
-    };
-    let span = millis.map(Duration::from_millis).filter(|span| *span <= LONGEST);
-    span.ok_or_else(|| format!("\"{word}\" is not a time up to an hour: use 200ms, or 5s"))
+fn span(word: &str) -> Result<Duration, String> {
+    let wrong = |why: &str| format!("\"{word}\" is not a time up to an hour: {why}");
+    let span = Duration::from_millis(waiting(word).map_err(|why| wrong(&why))?);
+    if span <= LONGEST { Ok(span) } else { Err(wrong("use 200ms, or 5s")) }
 }
 
 #[cfg(test)]
@@ -208,9 +201,9 @@ mod tests {
             ("start", Action::StartAll),
             ("load 500", Action::Load(500)),
         ] {
-            assert_eq!(parse(line, |_| ()), Ok(Some(action)), "{line}");
+            assert_eq!(parse(line), Ok(Some(action)), "{line}");
         }
-        assert_eq!(parse("# nothing", |_| ()), Ok(None));
+        assert_eq!(parse("# nothing"), Ok(None));
     }
 
     #[test]
@@ -220,10 +213,11 @@ mod tests {
             ("kill", "kill n2"),
             ("kill two", "\"two\" is not a node"),
             ("pause n1 99999999999999999999s", "not a time up to an hour"),
+            ("wait 5", "5s for seconds, or 5ms"),
             ("load many", "\"many\" is not a number"),
             ("disk n1 broken", "slow, full, fails or well"),
         ] {
-            let refused = parse(line, |_| ()).unwrap_err();
+            let refused = parse(line).unwrap_err();
             assert!(refused.contains(part), "{line}: {refused}");
         }
     }

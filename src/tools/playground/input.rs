@@ -32,11 +32,11 @@ pub(super) type Sender = mpsc::UnboundedSender<Request>;
 
 /// Reads standard input on a separate thread, because a terminal read cannot be cancelled. The end
 /// of the input quits the playground if at least one command was read.
-pub(super) fn listen_to_stdin(sender: Sender, warn: fn(&str)) {
+pub(super) fn listen_to_stdin(sender: Sender) {
     std::thread::spawn(move || {
         let mut heard = false;
         for line in std::io::stdin().lock().lines().map_while(Result::ok) {
-            if let Some(action) = parse(&line, warn).transpose() {
+            if let Some(action) = parse(&line).transpose() {
                 heard = true;
                 if sender.send(Request { action, reply: None }).is_err() {
                     return;
@@ -55,7 +55,6 @@ pub(super) struct Controls {
     pub(super) checker: Arc<Checker>,
     pub(super) faults: Arc<Mutex<Faults>>,
     pub(super) sender: Sender,
-    pub(super) warn: fn(&str),
 }
 
 impl Controls {
@@ -68,7 +67,7 @@ impl Controls {
 
     /// Executes one command.
     pub(super) async fn execute(&self, line: &str) -> PlaygroundReply {
-        let action = match parse(line, self.warn) {
+        let action = match parse(line) {
             Ok(Some(action)) => action,
             Ok(None) => return PlaygroundReply::new(String::new(), true),
             Err(why) => return PlaygroundReply::new(why, false),

@@ -58,17 +58,13 @@ pub struct Summary {
     pub outcome: Result<(), Error>,
 }
 
-/// Runs a playground until it is stopped. Any thread may call `warn`.
+/// Runs a playground until it is stopped.
 ///
 /// # Errors
 /// If the script has a wrong command, or the nodes cannot be started or removed.
-pub async fn run(
-    console: &dyn Console,
-    warn: fn(&str),
-    options: &Options,
-) -> Result<Summary, Error> {
+pub async fn run(console: &dyn Console, options: &Options) -> Result<Summary, Error> {
     let stop = console.stop_signal();
-    let script = options.script.as_deref().map(|path| read_script(path, warn)).transpose()?;
+    let script = options.script.as_deref().map(read_script).transpose()?;
     let started = tokio::select! {
         () = stop => return Ok(Summary { lines: Vec::new(), outcome: Ok(()) }),
         started = start(console, options.nodes, options.port) => started,
@@ -80,13 +76,12 @@ pub async fn run(
         checker: Arc::clone(&playground.checker),
         faults: Arc::clone(&playground.cluster.faults),
         sender: sender.clone(),
-        warn,
     };
     let url = websocket::listen(controls.clone()).await;
     let url = url.map_err(|error| Error::file("the playground's websocket", &error))?;
     listen_to_pages(playground.cluster.folder(), controls, url)?;
     if script.is_none() {
-        listen_to_stdin(sender, warn);
+        listen_to_stdin(sender);
     }
     greet(&playground, first, took);
     let ended = execute_commands(&mut playground, options, script, requests).await;
@@ -133,12 +128,12 @@ fn greet(playground: &Playground<'_>, first: u64, took: Duration) {
 }
 
 /// Parses the whole script, so that mistakes are found before any node starts.
-fn read_script(path: &Path, warn: fn(&str)) -> Result<VecDeque<Action>, Error> {
+fn read_script(path: &Path) -> Result<VecDeque<Action>, Error> {
     let name = path.display().to_string();
     let text = text::read_file(path, 16 << 20).map_err(|error| Error::text_file(&name, &error))?;
     let mut actions = VecDeque::new();
     for (number, line) in text.lines().enumerate() {
-        let action = parse(line, warn).map_err(|why| {
+        let action = parse(line).map_err(|why| {
             let text = format!("{name}, line {}: {why}", number + 1);
             Error::new(Cause::Script, text)
         })?;

@@ -57,25 +57,46 @@ fn swapped_columns_and_a_title_are_refused_before_any_write() {
 }
 
 #[test]
-fn a_doubtful_header_gets_a_warning() {
+fn a_doubt_that_only_the_end_of_a_pipe_settles_is_refused_before_any_write() {
     let shell = Shell::new();
-    for (options, table, warning) in [
-        ("--header", "a\thidden\nb\t2\n", "from the column \"a\""),
-        ("--header --plain", "town\tcode\tsize\n1\ta\tb\n", "3 columns"),
-        ("--header --quoted", "\"the\nkey\"\tvalue\na\t1\n", "the\\nkey"),
-        ("--header", "key\tvalue\na\t1\nkey\tvalue\n", "FILE:3: \"key\" is treated"),
-        ("--plain", "Settings\t\nkey\tvalue\n", "any title above"),
-        ("", "Towns\t\nBern\t3000\n", "remove it if it is a title"),
-        ("", "\nWert\tSchlüssel\n", "--header skips"),
-        ("--plain", "value\tkey\n", "ordinary record"),
-        ("", "a \t1\n", "spaces around a key"),
+    for (text, cause) in [
+        ("Wert\thidden\nBern\t3000\n", "--no-header"),
+        ("Towns\t\nBern\t3000\n", "remove it if it is a title"),
+        (r#"[{"key":"a","value":"MzBz"}]"#, "--format consul"),
+        ("", "is empty"),
     ] {
-        shell.write("FILE", table);
-        let said = shell.ok(&format!("quorate import {options} FILE"));
-        assert!(said.contains(warning) && !said.contains("hidden"), "{table}: {said}");
+        shell.write("FILE", text);
+        for command in ["quorate import FILE", "cat FILE | quorate import", "quorate verify FILE"] {
+            assert!(!shell.refused(command, cause).contains("hidden"));
+        }
     }
-    shell.write("FILE", "key\tvalue\nname\tAda\n");
-    assert!(!shell.ok("quorate import --header FILE").contains("FILE:"));
+    assert_eq!(shell.ok("quorate ls"), "");
+    shell.write("FILE", "\"the\nkey\"\tvalue\nname\tAda\n");
+    assert_eq!(shell.ok("quorate import -q --header --quoted FILE; quorate range"), "name\tAda\n");
+}
+
+#[test]
+fn an_env_file_is_named_with_a_command_that_converts_it() {
+    let shell = Shell::new();
+    for text in ["HOST=db\nPORT=a=b\n", "# The shop\nexport HOST=db\n\nPORT=a=b\n"] {
+        shell.write("FILE", text);
+        shell.refused("quorate import --header FILE", "KEY=VALUE");
+        let said = shell.refused("quorate import FILE", "KEY=VALUE");
+        shell.ok(&said[said.find("awk").unwrap()..said.find(". Nothing").unwrap()]);
+        assert_eq!(shell.ok("quorate range"), "HOST\tdb\nPORT\ta=b\n");
+    }
+}
+
+#[test]
+fn an_export_that_fails_or_is_killed_leaves_nothing_that_can_be_imported() {
+    let shell = Shell::new();
+    shell.ok("quorate export >none; test ! -s none; ! quorate export --revision 99 >failed");
+    shell.refused("quorate import failed", "export has failed");
+    shell.write("table", String::from_iter((0..2_000).map(|key| format!("{key}\t{key:0500}\n"))));
+    // The export cannot end, because its reader takes only one byte before the kill.
+    shell.ok("quorate import table; mkfifo pipe; quorate export >pipe &
+        { dd bs=1 count=1; kill -9 $!; cat; } <pipe >killed");
+    shell.refused("quorate import killed", "export has failed");
 }
 
 #[test]
@@ -89,17 +110,22 @@ fn a_repeated_key_gets_one_warning_and_its_last_value() {
 }
 
 #[test]
-fn a_watch_warns_of_each_variable_that_its_command_does_not_get() {
+fn a_watch_runs_no_command_that_names_a_variable_which_cannot_be_set() {
     let shell = Shell::new();
     shell.write("long", "x".repeat(200_000));
     shell.write("nul", "a\0b");
     shell.write("table", "k\0\tv\n");
-    shell.ok("quorate put long @long; quorate put nul @nul; quorate import --plain table");
+    shell.ok("quorate put long <long; quorate put nul <nul; quorate import --plain table");
     let watch = "quorate watch --from 1 --until-revision 4";
     for (key, cause) in [("long", "200000 bytes"), ("nul", "NUL")] {
         let said = shell.ok(&format!("{watch} {key} --exec 'cat > copy'; cmp copy {key}"));
         assert!(said.contains("QUORATE_VALUE is not set") && said.contains(cause), "{said}");
     }
+    shell.write("apply", "echo \"$QUORATE_VALUE\" > copy");
+    for exec in ["echo \"$QUORATE_VALUE\" > copy", "sh apply"] {
+        shell.refused(&format!("{watch} long --exec '{exec}'"), "was not run");
+    }
+    shell.ok("cmp copy nul");
     let said = shell.ok(&format!("{watch} --prefix k --exec true"));
     assert!(said.contains("QUORATE_KEY is not set") && !said.contains("VALUE"), "{said}");
     assert!(shell.ok(&format!("{watch} --prefix k --json")).contains("\"key"));

@@ -28,7 +28,8 @@ fn what_etcd_answers_over_http_is_decoded() {
     }
     shell.refused(r#"echo '{"count":3}' | quorate import"#, "an object without");
     shell.write("file", r#"{"key":"YQ==","value":"MQ=="}"#);
-    assert!(shell.ok("quorate import file").contains("look like base64"));
+    shell.refused("quorate import file", "--format etcd");
+    assert_eq!(shell.ok("quorate import -q --format etcd file; quorate range"), "a\t1\n");
 }
 
 #[test]
@@ -70,7 +71,7 @@ fn a_text_file_may_be_utf16() {
 }
 
 #[test]
-fn a_time_without_a_unit_keeps_its_meaning_and_gets_a_warning() {
+fn a_time_without_a_unit_is_refused_with_both_readings() {
     let shell = Shell::new();
     for command in [
         "put a b --ttl TIME",
@@ -80,15 +81,60 @@ fn a_time_without_a_unit_keeps_its_meaning_and_gets_a_warning() {
         "elect a b --ttl TIME -- true",
         "token create tTIME --role reader --ttl TIME",
     ] {
-        let with = |time| shell.ok(&format!("quorate {}", command.replace("TIME", time)));
-        assert!(with("90500").contains("90500 is read as 90.5 s: write 90500s for seconds"));
-        assert!(!with("90s").contains("is read as"));
+        let with = |time| format!("quorate {}", command.replace("TIME", time));
+        shell.refused(&with("90500"), "90500s for seconds, or 90500ms");
+        shell.ok(&with("90500ms"));
     }
-    assert!(shell.ok("quorate lease grant 3600 --json").contains("\"ttl_ms\":3600}"));
 }
 
 #[test]
-fn a_wrong_variable_is_named_and_an_empty_one_names_no_file() {
+fn a_value_is_literal_and_a_file_comes_by_a_flag() {
+    let shell = Shell::new();
+    shell.write("private", "secret");
+    for value in ["@private", "-", "--", "--file=private", "-a b", ""] {
+        let script = format!(
+            "V='{value}'; quorate put a -- \"$V\"; quorate append a -- \"$V\" >/dev/null
+             quorate cas a --expect=\"$V$V\" -- \"$V\"; quorate cas a --expect=\"$V\" -- \"$V\"
+             quorate get a"
+        );
+        assert_eq!(shell.ok(&script), value);
+    }
+    assert_eq!(shell.ok("quorate put a @private; quorate get a"), "@private");
+    shell.ok("quorate put a --file private; printf s | quorate append a --file -");
+    shell.refused("quorate cas a --expect-file - --file - <private", "cannot both");
+    let swap = "printf secrets | quorate cas a --expect-file - --file private; quorate get a";
+    assert_eq!(shell.ok(swap), "secret");
+}
+
+#[test]
+fn all_keys_or_leases_are_meant_only_by_an_explicit_word() {
+    let shell = Shell::new();
+    shell.ok("quorate put a 1; quorate put b 2; quorate put c 3 --ttl 1h");
+    shell.refused(r#"quorate del --prefix "$UNSET" --yes"#, "del --all");
+    shell.refused("quorate del --all", "remove all 3 keys?");
+    shell.refused("quorate quota set $UNSET 5MB", "prefix");
+    assert!(
+        shell.ok("quorate lease revoke --without-owner --yes").contains("1 leases with 1 keys")
+    );
+    assert_eq!(shell.ok("quorate del --all --yes; quorate ls"), "2\n");
+    shell.ok("quorate rollback --pattern '**' --to 3 --yes");
+    assert_eq!(shell.ok("quorate ls"), "a\nb\n");
+}
+
+#[test]
+fn no_key_is_printed_into_a_pipe_as_two() {
+    let shell = Shell::new();
+    shell.ok(r"quorate put --escaped 'tmp/a\nkept' 1");
+    for list in ["ls tmp/", "ls tmp/ --delimiter /", "range -q", "range --keys -o raw"] {
+        shell.refused(&format!("quorate {list} >lines"), "-o jsonl");
+        assert_eq!(shell.ok("cat lines"), "");
+    }
+    shell.write("steps", "\nget --prefix tmp/\n");
+    assert!(shell.ok("quorate txn steps").ends_with("tmp/a\\nkept\t1\n"));
+}
+
+#[test]
+fn a_wrong_variable_is_named_and_an_empty_one_falls_back_to_nothing() {
     let shell = Shell::new();
     for value in ["\"data\"", " data", "data ", "data\r", "data # here"] {
         let script = format!("QUORATE_NODE_DATA_DIR='{value}' quorate node --id 1");
@@ -96,6 +142,11 @@ fn a_wrong_variable_is_named_and_an_empty_one_names_no_file() {
     }
     shell.refused("QUORATE_NODE_CLIENT=x quorate node --id 1", "environment QUORATE_NODE_CLIENT");
     shell.ok("QUORATE_CA= QUORATE_CERT= QUORATE_CERT_KEY= QUORATE_TOKEN_FILE= quorate ls");
+    for name in ["QUORATE_CONFIG", "QUORATE_CLUSTER"] {
+        shell.refused(&format!("{name}= quorate ls"), &format!("{name} is empty"));
+    }
+    shell.ok("quorate auth init --out admin.token; quorate ls");
+    shell.refused("QUORATE_TOKEN_FILE= quorate ls", "--token-file");
 }
 
 #[test]
@@ -121,8 +172,8 @@ fn a_backup_that_was_packed_or_copied_as_text_is_named() {
 #[test]
 fn an_endless_value_is_refused() {
     let shell = Shell::new();
-    shell.refused("quorate put a - </dev/zero", "limits.value_bytes");
-    shell.refused("quorate append a @/dev/zero", "limits.value_bytes");
+    shell.refused("quorate put a </dev/zero", "limits.value_bytes");
+    shell.refused("quorate append a --file /dev/zero", "limits.value_bytes");
 }
 
 #[test]

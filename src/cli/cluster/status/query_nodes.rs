@@ -415,5 +415,5 @@ async fn ask_patiently(
 fn filters_by_name(common: &Common, filter: &ClusterFilter, answers: &[Answer]) -> bool {
     let Some(own) = filter.cluster() else { return false };
     let mut reports = answers.iter().filter_map(|answer| answer.status.as_ref().ok());
-    common.named_cluster().is_some() || reports.all(|report| report.cluster != own)
+    common.cluster.is_some() || reports.all(|report| report.cluster != own)
 }

@@ -198,7 +198,7 @@ fn resources(args: &TokenKeys) -> Result<Vec<Bytes>, Failed> {
     ];
     let named = kinds.into_iter().flat_map(|(kind, names)| names.iter().map(move |it| (kind, it)));
     let entry = |(kind, name): (ResourceKind, &String)| {
-        let name = if name.is_empty() { Bytes::new() } else { key(name, &args.escapes)? };
+        let name = key(name, &args.escapes)?;
         kind.only(name).ok_or_else(|| {
             let most = ResourceKind::NAME_BYTES;
             Failed::usage(format!("--{} needs a name of 1 to {most} bytes", kind.as_str()))
@@ -237,12 +237,7 @@ fn doubt(prefix: &str) -> Option<&'static str> {
     })
 }
 
-/// Decodes the prefixes. An empty one is refused: it is probably an unset shell variable, and would
-/// grant access to all keys.
 fn prefixes(words: &[String], escapes: &Escapes) -> Result<Vec<Bytes>, Failed> {
-    if words.iter().any(String::is_empty) {
-        return Err(Failed::usage("--prefix is empty: leave it out for all keys"));
-    }
     words.iter().map(|word| key(word, escapes)).collect()
 }
 

@@ -4,7 +4,6 @@ use std::path::Path;
 
 use quorate_tools::files::LOCAL_CONFIG;
 
-use super::rival_sources::UNREAD;
 use crate::cli::args::Common;
 use crate::cli::shared::config_file::is_there;
 use crate::cli::shared::output::{Failed, exit};
@@ -34,9 +33,6 @@ fn for_unreachable(common: &Common, failed: &Failed) -> Option<String> {
     }
     if !common.endpoints.is_empty() {
         return is_silent.then(|| check_addresses("--endpoints (or QUORATE_ENDPOINTS)"));
-    }
-    if is_silent && let Some(name) = UNREAD.iter().find(|name| is_set(name)) {
-        return Some(format!("{name} is not read: set QUORATE_ENDPOINTS"));
     }
     let file = common.config_file();
     if common.config.is_none() && !is_there(file) {

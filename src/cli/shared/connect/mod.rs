@@ -2,6 +2,7 @@
 
 use std::io::{self, IsTerminal};
 use std::net::SocketAddr;
+use std::path::Path;
 use std::rc::Rc;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -65,7 +66,7 @@ pub fn endpoints(common: &Common) -> Result<Vec<String>, Failed> {
 /// The [`endpoints`], and the name of their cluster: `--cluster` (or its variable), else the name
 /// in the configuration that lists them.
 pub(crate) fn target(common: &Common) -> Result<(Vec<String>, Option<String>), Failed> {
-    let named = common.named_cluster().map(str::to_owned);
+    let named = common.cluster.clone();
     if !common.endpoints.is_empty() {
         let written: Result<Vec<_>, _> =
             common.endpoints.iter().map(|it| without_http(it)).collect();
@@ -227,15 +228,47 @@ pub fn run<T>(work: impl Future<Output = Result<T, Failed>>) -> Result<T, Failed
 /// # Errors
 /// If an escape sequence is invalid.
 pub fn key(text: &str, escapes: &Escapes) -> Result<Bytes, Failed> {
-    word(text, escapes)
+    if escapes.escaped {
+        return unescape(text).map(Bytes::from);
+    }
+    Ok(Bytes::copy_from_slice(text.as_bytes()))
 }
 
-/// Converts a value argument to bytes. `@FILE` reads a file; `-` or `None` reads standard input.
+/// A value: the argument's own text, else the contents of the file, else standard input.
 ///
 /// # Errors
 /// If an escape sequence is invalid, the file cannot be read, or the value is too large.
-pub fn value(text: Option<&str>, escapes: &Escapes) -> Result<Bytes, Failed> {
-    let bytes = read_value(text, escapes)?;
+pub fn value(text: Option<&str>, file: Option<&Path>, escapes: &Escapes) -> Result<Bytes, Failed> {
+    match (text, file) {
+        (Some(text), _) => key(text, escapes),
+        (None, Some(file)) => read_value(file),
+        (None, None) => {
+            if io::stdin().is_terminal() {
+                say(
+                    "quorate: no VALUE follows the key: type it and press Ctrl-D, or Ctrl-C to stop",
+                );
+            }
+            let bytes = read_value(Path::new("-"))?;
+            // Probably an unset shell variable in a job without standard input, not an empty value.
+            if bytes.is_empty() {
+                let text = "there is no VALUE, and standard input is empty. Put a space between \
+                            the key and the value. Write '' for an empty value";
+                return Err(Failed::usage(text));
+            }
+            Ok(bytes)
+        }
+    }
+}
+
+fn read_value(file: &Path) -> Result<Bytes, Failed> {
+    let bytes = if file == "-" {
+        read_bounded(io::stdin().lock(), LONGEST_VALUE_BYTES)
+            .map_err(|error| Failed::file("standard input", &error))?
+    } else {
+        std::fs::File::open(file)
+            .and_then(|file| read_bounded(file, LONGEST_VALUE_BYTES))
+            .map_err(|error| Failed::file(&file.to_string_lossy(), &error))?
+    };
     if bytes.len() as u64 > LONGEST_VALUE_BYTES {
         let text = format!(
             "the value has more than {LONGEST_VALUE_BYTES} bytes, the highest limit that \
@@ -244,46 +277,6 @@ pub fn value(text: Option<&str>, escapes: &Escapes) -> Result<Bytes, Failed> {
         return Err(Failed::new(exit::USAGE, "too_large", text));
     }
     Ok(bytes)
-}
-
-fn read_value(text: Option<&str>, escapes: &Escapes) -> Result<Bytes, Failed> {
-    let read_file = |path| read_bounded(std::fs::File::open(path)?, LONGEST_VALUE_BYTES);
-    match text {
-        None | Some("-") => {
-            if text.is_none() && io::stdin().is_terminal() {
-                say(
-                    "quorate: no VALUE follows the key: type it and press Ctrl-D, or Ctrl-C to stop",
-                );
-            }
-            let bytes = read_bounded(io::stdin().lock(), LONGEST_VALUE_BYTES)
-                .map_err(|error| Failed::file("standard input", &error))?;
-            // Probably an unset shell variable in a job without standard input, not an empty value.
-            if text.is_none() && bytes.is_empty() {
-                let text = "there is no VALUE, and standard input is empty. Put a space between \
-                            the key and the value. Write '' for an empty value";
-                return Err(Failed::usage(text));
-            }
-            Ok(bytes)
-        }
-        Some(text) => match text.strip_prefix('@') {
-            Some(path) => read_file(path).map_err(|error| {
-                let Failed { message, .. } = Failed::file(path, &error);
-                let text = format!(
-                    "{message}. If \"{text}\" is meant as the value itself, write --escaped \
-                     '\\x40{path}'"
-                );
-                Failed::new(exit::DISK, "file", text)
-            }),
-            None => word(text, escapes),
-        },
-    }
-}
-
-fn word(text: &str, escapes: &Escapes) -> Result<Bytes, Failed> {
-    if escapes.escaped {
-        return unescape(text).map(Bytes::from);
-    }
-    Ok(Bytes::copy_from_slice(text.as_bytes()))
 }
 
 /// Converts HTTP 401 and 403 to a failure. Retrying these, even on another node, cannot help.

@@ -1,8 +1,7 @@
-//! Notices when a command may reach another cluster than its user means.
+//! Refuses a command that may reach another cluster than its user means.
 //!
-//! The endpoints have several sources, of which one wins. Scripts rely on that order, so a source
-//! that loses and names other nodes is a warning. Only the winner's nodes are ever contacted: the
-//! token must not go anywhere else.
+//! The endpoints have several sources, of which one wins. If one that loses names other nodes, a
+//! flag must decide. Only the winner's nodes are ever contacted: the token must not go anywhere else.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -15,12 +14,12 @@ use super::cluster_filter::ask_members;
 use super::{DEFAULT_ENDPOINTS, DEFAULT_NAME, target};
 use crate::cli::args::Common;
 use crate::cli::shared::config_file::found_config;
-use crate::cli::shared::output::{Failed, warn};
+use crate::cli::shared::output::Failed;
 use crate::config::Config;
 
 /// The variables that people set in place of `QUORATE_ENDPOINTS`.
-pub(super) const UNREAD: [&str; 3] = ["ETCDCTL_ENDPOINTS", "QUORATE_ENDPOINT", "QUORATE_ADDR"];
-/// How long a node may take to list its members. Without a list, the warning is printed.
+const UNREAD: [&str; 3] = ["ETCDCTL_ENDPOINTS", "QUORATE_ENDPOINT", "QUORATE_ADDR"];
+/// How long a node may take to list its members. Without a list, the command is refused.
 const ANSWER_TIME: Duration = Duration::from_secs(2);
 /// The clusters that exist only for trying things out.
 const TRIAL_NAMES: [&str; 2] = [DEFAULT_NAME, "playground"];
@@ -55,42 +54,43 @@ impl EndpointSource {
     }
 }
 
-/// Warns of each ignored source that has no node in common with the cluster in use.
-pub(crate) fn warn_of_ignored(common: &Common) {
-    // A cluster's name is checked at each node, which settles the question.
-    if common.named_cluster().is_some() {
-        return;
-    }
-    let Some((used, mut ignored)) = sources(common) else { return };
+/// Refuses if an ignored source has no node in common with the cluster in use.
+pub(crate) fn require_one_cluster(common: &Common) -> Result<(), Failed> {
+    let Some((used, mut ignored)) = sources(common) else { return Ok(()) };
     ignored.retain(|it| !it.shares_a_node_with(&used.addresses));
     if ignored.is_empty() {
-        return;
+        return Ok(());
     }
-    let Ok((endpoints, _)) = target(common) else { return };
+    let (endpoints, _) = target(common)?;
     // One of the two may be a load balancer, or list only some of the nodes.
     let time = ANSWER_TIME.min(Duration::from_millis(common.timeout_ms));
     let members = endpoints.iter().find_map(|address| ask_members(address, time).ok());
     let members = members.unwrap_or_default();
-    for source in ignored.iter().filter(|it| !it.shares_a_node_with(&members)) {
-        let text = format!(
-            "{} names other nodes, and is ignored: this command uses {} from {}. Choose with \
-             --endpoints, or name the cluster with --cluster",
-            source.name,
-            endpoints.join(","),
-            used.name
-        );
-        warn(common.json(), &text);
-    }
+    let Some(rival) = ignored.iter().find(|it| !it.shares_a_node_with(&members)) else {
+        return Ok(());
+    };
+    Err(Failed::usage(format!(
+        "{} names other nodes than {} ({}), so nothing was done. Choose the nodes with \
+         --endpoints, name the cluster with --cluster, or unset the variable",
+        rival.name,
+        used.name,
+        endpoints.join(",")
+    )))
 }
 
-/// The source that wins, and the others. `None` if there is no doubt, as with `--endpoints`.
+/// The source that wins, and the others. `None` if there is no doubt.
 fn sources(common: &Common) -> Option<(EndpointSource, Vec<EndpointSource>)> {
+    // A cluster's name is checked at each node, which settles the question too.
+    if common.has_endpoints_flag || common.cluster.is_some() {
+        return None;
+    }
     let mut ignored: Vec<_> = UNREAD.into_iter().filter_map(EndpointSource::of_variable).collect();
     if !common.endpoints.is_empty() {
-        let name = "QUORATE_ENDPOINTS";
-        std::env::var(name).ok().filter(|value| *value == common.endpoints.join(","))?;
         ignored.extend(configured(common));
-        return Some((EndpointSource::of_variable(name)?, ignored));
+        return Some((EndpointSource::of_variable("QUORATE_ENDPOINTS")?, ignored));
+    }
+    if common.has_config_flag {
+        return None;
     }
     let variable = std::env::var_os("QUORATE_CONFIG");
     if variable.is_some_and(|path| common.config_file().starts_with(path)) {
