@@ -1,6 +1,6 @@
 //! Configuring and starting a client.
 
-use std::env::{var, var_os};
+use std::env::var_os;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io::ErrorKind;
 use std::path::PathBuf;
@@ -76,15 +76,16 @@ impl Builder {
     /// The key defaults to the certificate's file with the extension `key`.
     #[must_use]
     pub fn from_env() -> Self {
-        let file = |name| var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-        let own = file("QUORATE_CERT").map(|certificate| {
-            let key = file("QUORATE_CERT_KEY").unwrap_or_else(|| certificate.with_extension("key"));
+        let named = |name| var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+        let own = named("QUORATE_CERT").map(|certificate| {
+            let key =
+                named("QUORATE_CERT_KEY").unwrap_or_else(|| certificate.with_extension("key"));
             Pair { certificate, key }
         });
         Self {
-            tls: TlsOptions { ca: file("QUORATE_CA"), own, security: None },
-            token_file: file("QUORATE_TOKEN_FILE").map(TokenFile::at),
-            cluster: var("QUORATE_CLUSTER").ok().filter(|name| !name.is_empty()),
+            tls: TlsOptions { ca: named("QUORATE_CA"), own, security: None },
+            token_file: named("QUORATE_TOKEN_FILE").map(TokenFile::at),
+            cluster: named("QUORATE_CLUSTER").map(|name| name.to_string_lossy().into_owned()),
             uses_environment: true,
             ..Self::default()
         }

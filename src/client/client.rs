@@ -10,8 +10,8 @@ use bytes::Bytes;
 use quorate_protocol::client::{Config, Outcome};
 use quorate_protocol::types::StoreId;
 use quorate_protocol::wire::client::{
-    Append, Begin, CompareAndSwap, Consistency, Delete, DeleteRange, ErrorCode, Expect, Get,
-    Increment, KeyRange, MemberInfo, Op, Put, Range, Status, Success, Transaction, Watch,
+    Append, Begin, CompareAndSwap, Consistency, Delete, ErrorCode, Expect, Get, Increment,
+    KeyRange, MemberInfo, Op, Put, Range, Status, Success, Transaction, Watch,
 };
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
@@ -21,6 +21,7 @@ use crate::deliver_outcomes::{Outcomes, Reply};
 use crate::driver::{Command, Connection};
 use crate::error::{result, stopped};
 use crate::give_up_in_outage::GIVEN_UP;
+use crate::guarded_block::{Block, writes};
 use crate::last_resort::LastResort;
 use crate::link::Credentials;
 use crate::renewal::Spare;
@@ -29,7 +30,7 @@ use crate::translations::Translations;
 use crate::watching::{BURST_BYTES, Watches, Watching};
 use crate::{
     Appended, Builder, Committed, Deleted, DeletedRange, Error, Found, Incremented, Read, Store,
-    Swapped, Written, results,
+    Swapped, Written, results, unset_arguments,
 };
 
 /// Longer deadlines are cut to this, because adding them to the clock could overflow.
@@ -214,10 +215,28 @@ impl Client {
     /// Removes all keys of a range atomically.
     ///
     /// # Errors
-    /// See [`Client::call`].
+    /// See [`Client::call`]. `bad_request` if the prefix or a bound is empty: use
+    /// [`delete_everything`](Self::delete_everything) or [`delete_from`](Self::delete_from).
     pub async fn delete_range(&self, keys: KeyRange) -> Result<DeletedRange, Error> {
-        let delete = DeleteRange { keys, return_previous: false };
-        self.call(Op::DeleteRange(delete), None).await.map(results::deleted_range)
+        self.call(unset_arguments::delete_range(keys), None).await.map(results::deleted_range)
+    }
+
+    /// Removes the key `start` and all keys after it, atomically.
+    ///
+    /// # Errors
+    /// See [`Client::call`]. `bad_request` if `start` is empty.
+    pub async fn delete_from(&self, start: impl Into<Bytes>) -> Result<DeletedRange, Error> {
+        self.call(unset_arguments::delete_from(start.into()), None)
+            .await
+            .map(results::deleted_range)
+    }
+
+    /// Removes every key of the store, atomically.
+    ///
+    /// # Errors
+    /// See [`Client::call`].
+    pub async fn delete_everything(&self) -> Result<DeletedRange, Error> {
+        self.call(unset_arguments::delete_everything(), None).await.map(results::deleted_range)
     }
 
     /// Executes a transaction, such as a [`Txn`](crate::Txn), atomically.
@@ -336,7 +355,8 @@ impl Client {
         let session = *session;
         let id = *id;
         let reply = Reply::one(reply);
-        let asked = Command::Resolve { session, id, deadline, reply };
+        let asked =
+            Command::Resolve { session, id, deadline, reply, blocks: Block::of_caller(self) };
         let translate = self.shared.translations.of(id);
         self.commands.send(asked).await.map_err(|_| stopped(true))?;
         outcome.await.map_or_else(|_| Err(stopped(true)), result).map(translate)
@@ -363,6 +383,10 @@ impl Client {
 
     /// Passes a call to the client's task. Returns `reply` if the task cannot accept the call.
     fn send(&self, op: Op, deadline: Option<Duration>, reply: Reply) -> Result<(), (Reply, Error)> {
+        if let Some(error) = unset_arguments::refusal(&op) {
+            return Err((reply, error));
+        }
+        let blocks = if writes(&op) { Block::of_caller(self) } else { Vec::new() };
         let within = deadline.unwrap_or(self.deadline).min(LONGEST_DEADLINE);
         let deadline = Instant::now() + within;
         let refused = |command: Command, error: Error| match command {
@@ -372,7 +396,7 @@ impl Client {
             | Command::Resolve { .. }
             | Command::AwaitWelcome { .. } => Ok(()),
         };
-        match self.commands.try_send(Command::Call { op, deadline, reply }) {
+        match self.commands.try_send(Command::Call { op, deadline, reply, blocks }) {
             Ok(()) => Ok(()),
             Err(mpsc::error::TrySendError::Full(command)) => {
                 let message = "too many calls are waiting inside the client";

@@ -5,9 +5,11 @@ use std::time::{Duration, Instant};
 /// Timers stop while the machine is suspended, so a sleeper reads the clock at least this often.
 const LONGEST_SLEEP: Duration = Duration::from_millis(500);
 
-/// The time since a fixed moment in the past.
+/// The time since a fixed moment in the past, which all processes of the machine share.
 #[cfg(unix)]
-pub(crate) fn now() -> Duration {
+#[expect(clippy::missing_panics_doc, reason = "the clock is never negative")]
+#[must_use]
+pub fn now() -> Duration {
     use rustix::time::{ClockId, clock_gettime};
     #[cfg(any(target_os = "linux", target_os = "android"))]
     let clock = ClockId::Boottime;
@@ -19,7 +21,8 @@ pub(crate) fn now() -> Duration {
 
 /// The time since a fixed moment in the past.
 #[cfg(not(unix))]
-pub(crate) fn now() -> Duration {
+#[must_use]
+pub fn now() -> Duration {
     use std::sync::LazyLock;
     static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
     ORIGIN.elapsed()

@@ -4,6 +4,7 @@
 //! are in `src/protocol/client/backoff.rs`.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,6 +18,7 @@ use crate::clock::Suspends;
 use crate::deliver_outcomes::Reply;
 use crate::error::FORGOTTEN;
 use crate::give_up_in_outage::Outage;
+use crate::guarded_block::{Block, GuardedWrites};
 use crate::link::{Link, reason_to_leave};
 use crate::socket::Event;
 use crate::stale::StaleReads;
@@ -28,10 +30,10 @@ const MEMBERS_INTERVAL: Duration = Duration::from_secs(30);
 /// A request from a client handle to the task.
 #[derive(Debug)]
 pub(crate) enum Command {
-    /// Executes an operation.
-    Call { op: Op, deadline: Instant, reply: Reply },
+    /// Executes an operation, unless one of the blocks is lost first.
+    Call { op: Op, deadline: Instant, reply: Reply, blocks: Vec<Arc<Block>> },
     /// Resolves a write whose outcome was unknown.
-    Resolve { session: u64, id: u64, deadline: Instant, reply: Reply },
+    Resolve { session: u64, id: u64, deadline: Instant, reply: Reply, blocks: Vec<Arc<Block>> },
     /// Asks for the members, but replies as soon as a node has accepted the client.
     AwaitWelcome { deadline: Instant, reply: Reply },
     /// Asks whether no node has served the client for a long time.
@@ -71,6 +73,7 @@ pub(crate) struct Driver {
     members_due: Option<Instant>,
     commands: mpsc::Receiver<Command>,
     waiting: HashMap<u64, Reply>,
+    guarded: GuardedWrites,
     origin: Instant,
     suspends: Suspends,
 }
@@ -105,6 +108,7 @@ impl Driver {
             members_due: follows_members.then(|| Instant::now() + MEMBERS_INTERVAL),
             commands,
             waiting,
+            guarded: GuardedWrites::default(),
             origin: Instant::now(),
             suspends: Suspends::new(),
         }
@@ -194,20 +198,24 @@ impl Driver {
         let mut next = Some(command);
         while let Some(command) = next {
             match command {
-                Command::Call { op, deadline, reply } if self.stale.takes(&op) => {
+                Command::Call { op, deadline, reply, .. } if self.stale.takes(&op) => {
                     let deadline = self.moment(deadline);
                     self.stale.submit(&mut self.session, now, op, deadline, reply);
                 }
-                Command::Call { op: Op::Bye, deadline, reply } if self.is_idle() => {
+                Command::Call { op: Op::Bye, deadline, reply, .. } if self.is_idle() => {
                     self.say_bye(deadline, reply);
                 }
-                Command::Call { op, deadline, reply } => {
+                Command::Call { op, deadline, reply, blocks } => {
                     let token = self.session.submit(now, op, self.moment(deadline));
+                    self.guarded.add(blocks, token);
                     self.waiting.insert(token, reply);
                 }
-                Command::Resolve { session, id, deadline, reply } => {
+                Command::Resolve { session, id, deadline, reply, blocks } => {
                     match self.session.resolve(now, session, id, self.moment(deadline)) {
-                        Some(token) => drop(self.waiting.insert(token, reply)),
+                        Some(token) => {
+                            self.guarded.add(blocks, token);
+                            self.waiting.insert(token, reply);
+                        }
                         None => reply.send(Outcome::Unknown {
                             session,
                             id,
@@ -275,6 +283,7 @@ impl Driver {
 
     /// Executes the session's actions. `frame` is the message that caused them, if any.
     fn carry_out(&mut self, frame: Option<&Bytes>) {
+        self.guarded.withdraw_lost(&mut self.session, |token| self.waiting.contains_key(&token));
         while let Some(action) = self.session.poll() {
             match action {
                 Action::Connect(dial) => self.link.race(dial),

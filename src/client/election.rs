@@ -146,7 +146,7 @@ impl Election {
 
 fn first(view: &View, prefix: &str) -> Option<Contender> {
     let queue = in_order(prefix, view.entries().values().cloned());
-    contenders(queue, 1).into_iter().next()
+    contenders(&queue).into_iter().next()
 }
 
 /// An endless stream that yields the current leader, then each change of the leader or its value.

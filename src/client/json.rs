@@ -63,11 +63,11 @@ impl View {
     /// Parses a key's value as JSON, if the view has the key.
     ///
     /// # Errors
-    /// If the value is not a `T`.
+    /// If the value is not a `T`, or see [`View::try_get`].
     pub fn get_json<T: DeserializeOwned>(
         &self,
         key: impl AsRef<[u8]>,
     ) -> Result<Option<T>, JsonError> {
-        parse(self.get(key))
+        parse(self.try_get(key)?)
     }
 }

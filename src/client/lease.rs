@@ -6,13 +6,14 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_protocol::wire::client::{ErrorCode, Event, EventKind, LeaseOp, Op, Put};
-use tokio::sync::oneshot;
+use quorate_protocol::wire::client::{ErrorCode, Event, EventKind, LeaseOp, Op};
+use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
 use crate::clock::{self, sleep_until};
 use crate::error::stopped;
 use crate::give_up_in_outage::GIVEN_UP;
+use crate::guarded_block::{Block, outside_blocks};
 use crate::last_resort::{OwedRevocation, may_exit_unnoticed};
 use crate::lease_deadline::LeaseDeadline;
 use crate::owned_task::Task;
@@ -20,7 +21,7 @@ use crate::renewal::Renewer;
 use crate::runtime::sleep;
 use crate::store::copied;
 use crate::wait_limits::is_temporary;
-use crate::{Client, Error, Expect, LeaseInfo, Txn, Written, results};
+use crate::{Client, Error, Expect, LeaseInfo, Txn, Written, results, unset_arguments};
 
 /// The default time to live of a lease.
 pub const LEASE_TTL: Duration = Duration::from_secs(10);
@@ -71,6 +72,7 @@ pub struct Lost;
 /// * Another client can revoke the lease at any time. The holder notices at the next renewal.
 /// * A task renews the lease, so code that blocks the runtime for long can lose it.
 #[derive(Debug)]
+#[must_use = "dropping the lease revokes it, and deletes its keys"]
 pub struct Lease {
     client: Client,
     number: u64,
@@ -116,13 +118,17 @@ impl Lease {
         self.validity.clone().over()
     }
 
-    /// Runs `work`. If the lease is lost first, `work` is cancelled at its current `await`.
+    /// Runs `work`. If the lease is lost first, `work` is cancelled at its current `await`. From then
+    /// on, no write that `work` makes through this client is sent or retried. Tasks that it has
+    /// spawned are not part of it.
     ///
     /// # Errors
-    /// [`Lost`] if the work was cancelled, or blocked its thread until the lease had run out.
+    /// [`Lost`] if the work was cancelled, had a write refused, or blocked its thread until the lease
+    /// had run out.
     pub async fn during<T>(&self, work: impl Future<Output = T>) -> Result<T, Lost> {
+        let block = Block::new(&self.client, self.validity.clone());
         let mut lost = pin!(self.lost());
-        let mut work = pin!(work);
+        let mut work = pin!(block.around(work));
         // A timer can fire late, as after a process pause, so check the clock before each poll.
         let step = poll_fn(|context| {
             let until = self.validity.until();
@@ -131,10 +137,17 @@ impl Lease {
             }
             work.as_mut().poll(context).map(|done| {
                 let ran_out = until <= clock::now() && self.is_lost();
-                if ran_out { Err(Lost) } else { Ok(done) }
+                if ran_out || block.has_refused() { Err(Lost) } else { Ok(done) }
             })
         });
-        step.await
+        step.await.inspect(|_| block.finish())
+    }
+
+    /// The time on [`lease_clock`](crate::lease_clock) at which the lease counts as lost.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn held_until(&self) -> watch::Receiver<Duration> {
+        self.validity.subscribe()
     }
 
     /// The lease's local deadline. A caller that finds its lock's key deleted ends it early.
@@ -209,7 +222,7 @@ impl Lease {
         self.validity.release();
         let client = self.client.clone();
         let revoke = Op::Lease(LeaseOp::Revoke(self.number));
-        let first = client.submit(revoke.clone(), None);
+        let first = outside_blocks(|| client.submit(revoke.clone(), None));
         let (report, reported) = oneshot::channel();
         self.client.runtime().spawn(async move {
             let began = Instant::now();
@@ -320,15 +333,15 @@ impl Client {
     /// [`Lease::put`].
     ///
     /// # Errors
-    /// See [`Client::call`]. `not_found` if the lease has ended.
+    /// See [`Client::call`]. `not_found` if the lease has ended, and `bad_request` if it is 0.
     pub async fn put_on(
         &self,
         lease: u64,
         key: impl Into<Bytes>,
         value: impl Into<Bytes>,
     ) -> Result<Written, Error> {
-        let put = Put { key: key.into(), value: value.into(), lease, ..Put::default() };
-        self.call(Op::Put(put), None).await.map(results::written)
+        let put = unset_arguments::put_on(lease, key.into(), value.into());
+        self.call(put, None).await.map(results::written)
     }
 }
 

@@ -25,6 +25,10 @@ impl LeaseDeadline {
         *self.until.borrow()
     }
 
+    pub(crate) fn subscribe(&self) -> watch::Receiver<Duration> {
+        self.until.subscribe()
+    }
+
     pub(crate) fn is_over(&self) -> bool {
         self.until() <= clock::now()
     }
@@ -60,7 +64,7 @@ impl LeaseDeadline {
     }
 
     pub(crate) async fn over(self) {
-        let mut until = self.until.subscribe();
+        let mut until = self.subscribe();
         while !self.is_over() {
             let at = *until.borrow_and_update();
             tokio::select! {

@@ -99,8 +99,11 @@ mod early_hello;
 mod election;
 mod error;
 mod give_up_in_outage;
+mod guarded_block;
 mod history;
 mod json;
+#[doc(hidden)]
+pub mod last_copy;
 mod last_resort;
 mod lease;
 mod lease_deadline;
@@ -133,6 +136,7 @@ mod token_rotation;
 mod translations;
 mod ttl_keys;
 mod txn;
+mod unset_arguments;
 mod view;
 mod wait_limits;
 mod wait_queue;
@@ -144,6 +148,8 @@ pub use backup::{Backup, BackupError};
 pub use builder::Builder;
 pub use bytes::Bytes;
 pub use client::{Client, Pending};
+#[doc(hidden)]
+pub use clock::now as lease_clock;
 pub use cluster_check::OTHER_CLUSTER_LOG;
 pub use deliver_outcomes::{Outcomes, Tagged};
 pub use driver::Connection;

@@ -92,10 +92,10 @@ impl Lock {
         self
     }
 
-    /// Makes the lock a semaphore with `count` holders at once. All clients that use the name must
-    /// give the same number. Default: 1.
+    /// Makes the lock a semaphore with `count` holders at once. Acquiring fails with
+    /// `bad_request` while the lock is held with another number. Default: 1.
     pub fn slots(mut self, count: usize) -> Self {
-        self.queue.slots = count.max(1);
+        self.queue.slots = count;
         self
     }
 

@@ -10,6 +10,7 @@ use crate::lease_deadline::LeaseDeadline;
 use crate::owned_task::Task;
 use crate::runtime::{sleep, timeout};
 use crate::wait_limits::{PAUSE, RELEASE_WAIT, is_temporary};
+use crate::wait_queue::with_slots;
 use crate::{Client, Committed, Error, Txn, clock};
 
 /// Why work that needs a lock did not start or did not finish.
@@ -49,12 +50,18 @@ pub struct Held {
     lease: Lease,
     key: Bytes,
     fence: u64,
+    slots: usize,
     _key_watch: Option<Task>,
 }
 
 impl Held {
     pub(crate) fn new(client: Client, lease: Lease, key: Bytes, fence: u64) -> Self {
-        Self { client, lease, key, fence, _key_watch: None }
+        Self { client, lease, key, fence, slots: 1, _key_watch: None }
+    }
+
+    /// Makes this the guard of one of a semaphore's slots.
+    pub(crate) fn among(self, slots: usize) -> Self {
+        Self { slots, ..self }
     }
 
     pub(crate) fn client(&self) -> &Client {
@@ -89,6 +96,7 @@ impl Held {
     /// # Errors
     /// See [`transaction`](Self::transaction).
     pub async fn announce(&self, value: impl AsRef<[u8]>) -> Result<(), LockError> {
+        let value = with_slots(&self.key, value.as_ref(), self.slots);
         let put = Txn::new().put_on(self.lease.number(), &self.key, value);
         self.transaction(put).await.map(drop)
     }
@@ -145,8 +153,8 @@ impl Held {
     }
 
     /// Runs `work`, then releases the lock. If the lock is lost first, `work` is cancelled at its
-    /// current `await`. A failed release is not an error: the work is done, and the lease will
-    /// expire.
+    /// current `await`, and its writes are no longer sent ([`Lease::during`]). A failed release is not
+    /// an error: the work is done, and the lease will expire.
     ///
     /// # Errors
     /// [`Lost`] if the work was cancelled, blocked its thread until the lease had run out, or the

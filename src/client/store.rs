@@ -191,7 +191,7 @@ impl Store {
     /// Removes all keys of a range atomically, and returns their number.
     ///
     /// # Errors
-    /// See [`Client::call`].
+    /// See [`Client::delete_range`]: an empty prefix or bound is refused.
     pub async fn delete_all(&self, keys: impl Into<KeyRange>) -> Result<u64, Error> {
         Ok(self.client.delete_range(keys.into()).await?.deleted)
     }

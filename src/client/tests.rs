@@ -144,6 +144,23 @@ async fn typed_calls_give_typed_answers() {
 }
 
 #[tokio::test]
+async fn a_write_of_a_lost_block_is_not_sent_again() {
+    use crate::guarded_block::Block;
+    use crate::lease_deadline::LeaseDeadline;
+    let validity = LeaseDeadline::new(Duration::MAX);
+    let lost = validity.clone();
+    let node = Node::start(move |_| {
+        lost.end();
+        Reaction::Hang
+    })
+    .await;
+    let client = Client::builder().endpoint(&node.address).connect().await.expect("greeted");
+    let written = Block::new(&client, validity).around(client.call(put(), None)).await;
+    assert_matches!(written, Err(Error::Unknown { .. }));
+    assert_eq!(node.writes().len(), 1);
+}
+
+#[tokio::test]
 async fn calls_submitted_together_are_sent_in_one_message() {
     let node = Node::start(done).await;
     let client = Client::builder().endpoint(&node.address).connect().await.expect("greeted");

@@ -1,12 +1,12 @@
 //! A builder for transactions.
 
 use quorate_protocol::wire::client::{
-    Append, Compare, Delete, DeleteRange, Get, Increment, KeyRange, KeyValue, Op, Put, Range,
-    Relation, Success, Target, Transaction,
+    Append, Compare, Delete, Get, Increment, KeyRange, KeyValue, Op, Put, Range, Relation, Success,
+    Target, Transaction,
 };
 
 use crate::store::copied;
-use crate::{Expect, Held};
+use crate::{Expect, Held, unset_arguments};
 
 /// A transaction builder. Add conditions, then the operations to run if all conditions hold.
 /// Operations after [`otherwise`](Self::otherwise) run if any condition fails. Without conditions,
@@ -118,9 +118,9 @@ impl Txn {
         self.op(Op::Put(Put { key: copied(key), value: copied(value), ..Put::default() }))
     }
 
-    /// Sets a key that is deleted when the lease ends.
+    /// Sets a key that is deleted when the lease ends. The transaction is refused if `lease` is 0.
     pub fn put_on(self, lease: u64, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Self {
-        self.op(Op::Put(Put { key: copied(key), value: copied(value), lease, ..Put::default() }))
+        self.op(unset_arguments::put_on(lease, copied(key), copied(value)))
     }
 
     /// Adds bytes at the end of a key's value.
@@ -138,9 +138,19 @@ impl Txn {
         self.op(Op::Delete(Delete { key: copied(key), ..Delete::default() }))
     }
 
-    /// Removes the keys of a range.
+    /// Removes the keys of a range. The transaction is refused if the prefix or a bound is empty.
     pub fn delete_range(self, keys: KeyRange) -> Self {
-        self.op(Op::DeleteRange(DeleteRange { keys, return_previous: false }))
+        self.op(unset_arguments::delete_range(keys))
+    }
+
+    /// Removes the key `start` and all keys after it. The transaction is refused if `start` is empty.
+    pub fn delete_from(self, start: impl AsRef<[u8]>) -> Self {
+        self.op(unset_arguments::delete_from(copied(start)))
+    }
+
+    /// Removes every key of the store.
+    pub fn delete_everything(self) -> Self {
+        self.op(unset_arguments::delete_everything())
     }
 
     /// Reads a key, as the operations before this one left it.

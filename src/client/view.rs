@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_protocol::wire::client::{Events, KeyRange, KeyValue};
+use quorate_protocol::wire::client::{ErrorCode, Events, KeyRange, KeyValue};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -19,6 +19,8 @@ const PROGRESS_MS: u64 = 500;
 
 /// The pause after a failure.
 const PAUSE: Duration = Duration::from_millis(200);
+
+const NOT_READY: &str = "the view has not read its range yet: await `ready()` first";
 
 /// A local copy of a range, kept current by a background task. Reading it sends no request. It is
 /// cheap to clone, and the task ends when the last clone is dropped.
@@ -47,6 +49,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// view keeps its last contents, and [`age`](Self::age) says how old they are.
 #[derive(Clone, Debug)]
 pub struct View {
+    keys: KeyRange,
     state: watch::Receiver<ViewState>,
     _task: Arc<Task>,
 }
@@ -69,9 +72,10 @@ impl Client {
     /// use [`Store::follow`](crate::Store::follow).
     #[must_use]
     pub fn view(&self, keys: impl Into<KeyRange>) -> View {
+        let keys = keys.into();
         let (sender, state) = watch::channel(ViewState::default());
-        let task = Task::spawn(self.runtime(), keep_current(self.clone(), keys.into(), sender));
-        View { state, _task: Arc::new(task) }
+        let task = Task::spawn(self.runtime(), keep_current(self.clone(), keys.clone(), sender));
+        View { keys, state, _task: Arc::new(task) }
     }
 }
 
@@ -94,15 +98,47 @@ impl View {
     }
 
     /// Returns the current entries without copying them. Later changes do not affect the result.
+    ///
+    /// # Panics
+    /// Before the view is [ready](Self::ready), which [`age`](Self::age) shows without waiting.
     #[must_use]
     pub fn entries(&self) -> Arc<BTreeMap<Bytes, KeyValue>> {
+        assert!(self.age().is_some(), "{NOT_READY}");
         Arc::clone(&self.state.borrow().entries)
     }
 
-    /// The entry of a key. The view is empty until it is [ready](Self::ready).
+    /// The entry of a key, or `None` if the key does not exist.
+    ///
+    /// # Panics
+    /// If the view cannot know that; see [`try_get`](Self::try_get).
     #[must_use]
+    #[track_caller]
     pub fn get(&self, key: impl AsRef<[u8]>) -> Option<KeyValue> {
-        self.state.borrow().entries.get(key.as_ref()).cloned()
+        match self.try_get(key) {
+            Ok(entry) => entry,
+            Err(error) => panic!("{error}"),
+        }
+    }
+
+    /// Like [`get`](Self::get), for a key or a view that the program is not sure of.
+    ///
+    /// # Errors
+    /// `bad_request` for a key outside the view's range. Before the view is [ready](Self::ready),
+    /// the error of its last read, or [`Error::Unreachable`].
+    pub fn try_get(&self, key: impl AsRef<[u8]>) -> Result<Option<KeyValue>, Error> {
+        let key = key.as_ref();
+        if key < self.keys.start().as_ref()
+            || self.keys.end().is_some_and(|end| key >= end.as_ref())
+        {
+            let text = format!("\"{}\" is outside the range of this view", key.escape_ascii());
+            return Err(Error::refused(ErrorCode::BadRequest, &text));
+        }
+        let state = self.state.borrow();
+        if state.current.is_none() {
+            let unread = || Error::Unreachable { reason: NOT_READY.to_owned() };
+            return Err(state.failure.clone().unwrap_or_else(unread));
+        }
+        Ok(state.entries.get(key).cloned())
     }
 
     /// The revision that the view shows, or 0 before it is ready.

@@ -3,6 +3,10 @@
 //! Each contender writes a key under a common prefix, attached to its own lease. The keys with the
 //! lowest `create_revision` hold the lock. No coordinator is needed, and the key of a dead
 //! contender expires with its lease.
+//!
+//! A semaphore's contender ends its value with its number of slots, and every other contender has
+//! one slot. Nobody holds beside an earlier contender with another number. Clients that know no
+//! semaphores wait until they are first, so they follow this rule too.
 
 use std::time::Duration;
 
@@ -14,7 +18,7 @@ use crate::lease::{is_gone, too_slow};
 use crate::lock_guard::Held;
 use crate::runtime::sleep;
 use crate::wait_limits::{LEASE_ATTEMPTS, Limit, PAUSE, is_temporary};
-use crate::{Client, Error, EventKind, Txn};
+use crate::{Client, Error, ErrorCode, EventKind, Txn};
 
 /// A waiter polls if it cannot start a watch, as when the connection has too many watches. Each
 /// waiter ahead of it adds this much to its polling interval, so that a long queue does not keep
@@ -23,6 +27,9 @@ const PAUSE_PER_PLACE: Duration = Duration::from_millis(5);
 
 /// The number of hex digits of the lease number at the end of a key.
 const NUMBER: usize = 16;
+
+/// Precedes the number of slots and a closing bracket at the end of a value.
+const SLOTS_MARK: &str = " [quorate-slots=";
 
 /// A client that holds or waits for a lock or a leadership.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,6 +54,15 @@ pub(crate) struct WaitQueue {
     pub(crate) slots: usize,
     /// The time to live of each contender's lease.
     pub(crate) ttl: Duration,
+}
+
+/// What a waiter has found.
+enum Step {
+    Holds,
+    LostPlace,
+    Refused(Error),
+    /// The queue must be read again.
+    Advanced,
 }
 
 impl WaitQueue {
@@ -83,7 +99,8 @@ impl WaitQueue {
     /// Takes the lock only if it is free now.
     pub(crate) async fn try_acquire(&self, value: &Bytes) -> Result<Option<Held>, Error> {
         let (queue, _) = self.read().await?;
-        if queue.len() >= self.slots {
+        self.check_slots(&queue)?;
+        if !has_room(&queue, self.slots) {
             return Ok(None);
         }
         for _ in 0..LEASE_ATTEMPTS {
@@ -101,17 +118,18 @@ impl WaitQueue {
 
     pub(crate) async fn contenders(&self) -> Result<Vec<Contender>, Error> {
         let (entries, _) = self.entries().await?;
-        Ok(contenders(in_order(&self.prefix, entries), self.slots))
+        Ok(contenders(&in_order(&self.prefix, entries)))
     }
 
     async fn has_turn(&self, held: &Held) -> Result<bool, Error> {
         let (queue, _) = self.read().await?;
-        Ok(self.ahead(&queue, held).is_some_and(|ahead| ahead.is_empty()) && !held.is_lost())
+        self.check_slots(&queue)?;
+        Ok(ahead(&queue, held).is_some_and(|ahead| has_room(ahead, self.slots)) && !held.is_lost())
     }
 
     /// Waits for the lock, and rejoins the queue whenever the place is lost, as in an outage.
     async fn wait_and_rejoin(&self, held: &mut Held, value: &Bytes) -> Result<(), Error> {
-        while !self.wait(held).await {
+        while !self.wait(held).await? {
             match self.join(value).await {
                 Ok(place) => *held = place,
                 Err(error) if is_temporary(&error) => {
@@ -126,15 +144,17 @@ impl WaitQueue {
 
     /// Joins the end of the queue.
     async fn join(&self, value: &Bytes) -> Result<Held, Error> {
+        self.check_slots(&[])?;
         for _ in 0..LEASE_ATTEMPTS {
             let lease = self.client.lease_of(self.ttl).await?;
             let key = Bytes::from(format!("{}{:0NUMBER$x}", self.prefix, lease.number()));
-            match lease.put(&key, value).await {
+            match lease.put(&key, with_slots(&key, value, self.slots)).await {
                 Err(error) if is_gone(&error) => {}
                 written => {
                     // After an unknown outcome the lease is dropped, which removes the key.
                     let fence = written.map_err(Error::before_main_write)?.revision;
-                    return Ok(Held::new(self.client.clone(), lease, key, fence));
+                    let held = Held::new(self.client.clone(), lease, key, fence);
+                    return Ok(held.among(self.slots));
                 }
             }
         }
@@ -142,12 +162,14 @@ impl WaitQueue {
     }
 
     /// Waits for the lock. Returns false if the place in the queue is lost.
-    async fn wait(&self, held: &Held) -> bool {
+    async fn wait(&self, held: &Held) -> Result<bool, Error> {
         let turn = async {
             loop {
                 match self.step(held).await {
-                    Ok(Some(has_turn)) => return has_turn,
-                    Ok(None) => {}
+                    Ok(Step::Holds) => return Ok(true),
+                    Ok(Step::LostPlace) => return Ok(false),
+                    Ok(Step::Refused(error)) => return Err(error),
+                    Ok(Step::Advanced) => {}
                     Err(error) => {
                         log::info!("{}: still waiting: {error}", self.prefix);
                         sleep(PAUSE).await;
@@ -155,44 +177,52 @@ impl WaitQueue {
                 }
             }
         };
-        held.lease().during(turn).await.unwrap_or(false)
+        held.lease().during(turn).await.unwrap_or(Ok(false))
     }
 
-    /// Reads the queue. Returns `Some(true)` if the lock is held and `Some(false)` if the place is
-    /// lost. Otherwise waits until enough contenders ahead have left, and returns `None`.
-    async fn step(&self, held: &Held) -> Result<Option<bool>, Error> {
+    /// Reads the queue, and if need be waits until enough contenders ahead have left.
+    async fn step(&self, held: &Held) -> Result<Step, Error> {
         let (queue, revision) = self.read().await?;
-        let Some(mut ahead) = self.ahead(&queue, held) else { return Ok(Some(false)) };
+        if let Err(error) = self.check_slots(&queue) {
+            return Ok(Step::Refused(error));
+        }
+        let Some(ahead) = ahead(&queue, held) else { return Ok(Step::LostPlace) };
+        let place = ahead.len();
         // With one slot, each waiter watches only its predecessor, so a release wakes one waiter.
-        let keys = match (self.slots, ahead.last()) {
-            (_, None) => return Ok(Some(true)),
-            (1, Some(last)) => Watched::Key(last.clone()),
-            (_, Some(_)) => Watched::Prefix(self.prefix.clone().into()),
+        let (keys, mut ahead) = match ahead {
+            _ if has_room(ahead, self.slots) => return Ok(Step::Holds),
+            [.., last] if self.slots == 1 => (Watched::Key(last.key.clone()), vec![last.clone()]),
+            _ => (Watched::Prefix(self.prefix.clone().into()), ahead.to_vec()),
         };
         let filters = vec![EventKind::Delete];
         let watch = Watch { from_revision: revision + 1, filters, ..Watch::of(keys) };
         let mut watching = match self.client.watch(watch).await {
             Ok(watching) => watching,
             Err(error) => {
-                let place = queue.partition_point(|entry| entry.create_revision < held.fence());
                 sleep(PAUSE_PER_PLACE * u32::try_from(place).unwrap_or(u32::MAX)).await;
                 return Err(error);
             }
         };
-        while ahead.len() >= self.slots {
+        while !has_room(&ahead, self.slots) {
             let Events { events, .. } = watching.next().await?;
-            ahead.retain(|key| events.iter().all(|event| event.entry.key != key));
+            ahead.retain(|other| events.iter().all(|event| event.entry.key != other.key));
         }
-        Ok(None)
+        Ok(Step::Advanced)
     }
 
-    /// The keys that `held` must wait for: empty if it has the lock, `None` if it has lost its
-    /// place.
-    fn ahead(&self, queue: &[KeyValue], held: &Held) -> Option<Vec<Bytes>> {
-        let place = queue.iter().position(|entry| entry.key == held.key())?;
-        let first = if self.slots == 1 { place.saturating_sub(1) } else { 0 };
-        let ahead = if place < self.slots { &[] } else { queue.get(first..place)? };
-        Some(ahead.iter().map(|entry| entry.key.clone()).collect())
+    /// Refuses another number of slots than that of the queue's first contender.
+    fn check_slots(&self, queue: &[KeyValue]) -> Result<(), Error> {
+        let text = match queue.first().map(|first| name_and_slots(&first.key, &first.value).1) {
+            _ if self.slots == 0 => "a lock needs at least one slot".to_owned(),
+            Some(slots) if slots != self.slots => format!(
+                "{} is held with the number of slots set to {slots}, not {}: ask for the same \
+                 number, or wait until all have left it",
+                self.prefix.trim_end_matches('/').escape_debug(),
+                self.slots
+            ),
+            Some(_) | None => return Ok(()),
+        };
+        Err(Error::refused(ErrorCode::BadRequest, &text))
     }
 
     /// Returns the queue in order, and the revision at which it was read.
@@ -232,23 +262,59 @@ impl WaitQueue {
     }
 }
 
+/// The contenders before `held`; `None` if it has lost its place.
+fn ahead<'a>(queue: &'a [KeyValue], held: &Held) -> Option<&'a [KeyValue]> {
+    queue.get(..queue.iter().position(|entry| entry.key == held.key())?)
+}
+
+/// Whether a contender with that many slots may hold the lock beside those ahead of it.
+fn has_room(ahead: &[KeyValue], slots: usize) -> bool {
+    ahead.len() < slots && ahead.iter().all(|it| name_and_slots(&it.key, &it.value).1 == slots)
+}
+
+/// The value to store for a contender. A name that looks like a semaphore's is marked too.
+pub(crate) fn with_slots(key: &[u8], name: &[u8], slots: usize) -> Vec<u8> {
+    if slots == 1 && name_and_slots(key, name).0 == name {
+        return name.to_vec();
+    }
+    [name, format!("{SLOTS_MARK}{slots}]").as_bytes()].concat()
+}
+
+/// The reverse of [`with_slots`]. Only locks have slots.
+fn name_and_slots<'a>(key: &[u8], value: &'a [u8]) -> (&'a [u8], usize) {
+    let split = || {
+        let marked = value.strip_suffix(b"]").filter(|_| key.starts_with(b"lock/"))?;
+        let (start, digits) = marked.split_at(marked.iter().rposition(|byte| *byte == b'=')? + 1);
+        Some((
+            start.strip_suffix(SLOTS_MARK.as_bytes())?,
+            str::from_utf8(digits).ok()?.parse().ok()?,
+        ))
+    };
+    split().unwrap_or((value, 1))
+}
+
 /// Selects and sorts the queue's entries. Longer keys belong to a nested name, such as `a/b` under
-/// `a`, and are skipped.
+/// `a`, and are skipped. etcd's clients write their lease without leading zeros.
 pub(crate) fn in_order(prefix: &str, entries: impl IntoIterator<Item = KeyValue>) -> Vec<KeyValue> {
-    let is_place = |entry: &KeyValue| entry.lease != 0 && entry.key.len() == prefix.len() + NUMBER;
+    let is_place = |KeyValue { key, lease, .. }: &KeyValue| {
+        *lease != 0 && (key.len() == prefix.len() + NUMBER || *key == format!("{prefix}{lease:x}"))
+    };
     let mut queue: Vec<KeyValue> = entries.into_iter().filter(is_place).collect();
     queue.sort_by_key(|entry| entry.create_revision);
     queue
 }
 
-pub(crate) fn contenders(queue: Vec<KeyValue>, slots: usize) -> Vec<Contender> {
-    let contender = |(place, entry): (usize, KeyValue)| Contender {
-        value: entry.value,
-        fence: entry.create_revision,
-        lease: entry.lease,
-        holds: place < slots,
+pub(crate) fn contenders(queue: &[KeyValue]) -> Vec<Contender> {
+    let contender = |(place, entry): (usize, &KeyValue)| {
+        let (name, slots) = name_and_slots(&entry.key, &entry.value);
+        Contender {
+            value: entry.value.slice_ref(name),
+            fence: entry.create_revision,
+            lease: entry.lease,
+            holds: has_room(&queue[..place], slots),
+        }
     };
-    queue.into_iter().enumerate().map(contender).collect()
+    queue.iter().enumerate().map(contender).collect()
 }
 
 #[cfg(test)]
@@ -269,8 +335,35 @@ mod tests {
             entry("lock/a/b/00000000000000cc", 2),
             entry("lock/a/c", 1),
         ];
-        let queue = contenders(in_order("lock/a/", keys), 1);
+        let queue = contenders(&in_order("lock/a/", keys));
         let found: Vec<_> = queue.iter().map(|one| (one.fence, one.holds)).collect();
         assert_eq!(found, [(3, true), (5, false)]);
+    }
+
+    #[test]
+    fn a_contender_of_etcds_api_is_in_the_queue() {
+        assert_eq!(in_order("lock/a/", [entry("lock/a/7", 2)]).len(), 1);
+    }
+
+    #[test]
+    fn nobody_holds_beside_an_earlier_contender_with_other_slots() {
+        let holders = |all: &[usize]| {
+            let marked = |slots: &usize| KeyValue {
+                value: with_slots(b"lock/a/1", b"me", *slots).into(),
+                ..entry("lock/a/1", 2)
+            };
+            let queue: Vec<KeyValue> = all.iter().map(marked).collect();
+            contenders(&queue).iter().filter(|it| it.holds && it.value == "me").count()
+        };
+        assert_eq!(holders(&[2, 2, 2]), 2);
+        assert_eq!([holders(&[1, 2]), holders(&[2, 3]), holders(&[3, 1, 3])], [1; 3]);
+    }
+
+    #[test]
+    fn a_name_is_never_taken_for_a_number_of_slots() {
+        let name = with_slots(b"lock/a/1", b"me", 2);
+        for key in [&b"lock/a/1"[..], b"election/a/1"] {
+            assert_eq!(name_and_slots(key, &with_slots(key, &name, 1)), (&name[..], 1));
+        }
     }
 }

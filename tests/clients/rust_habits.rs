@@ -44,6 +44,7 @@ fn watches_views_and_locks_outlive_the_runtime_that_asked_for_them() {
     let later = async {
         client.put("k", "1").await.unwrap();
         assert_eq!(watch.next().await.unwrap().events.len(), 1);
+        view.ready().await.unwrap();
         while view.get("k").is_none() {
             view.changed().await;
         }

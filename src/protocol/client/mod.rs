@@ -241,6 +241,21 @@ impl Session {
         token
     }
 
+    /// Ends a call as its deadline would, so that it is not sent again. If it may have been executed,
+    /// its outcome is unknown. Returns false if it had ended already.
+    pub fn withdraw(&mut self, token: u64, why: Failure) -> bool {
+        if self.pending.call(token).is_none() {
+            return false;
+        }
+        self.pending.abandon(token);
+        if self.pending.in_doubt(token) {
+            self.give_up(token, &why.message);
+        } else {
+            self.finish(token, Outcome::NotExecuted(why));
+        }
+        true
+    }
+
     /// Reports that the connection to the preferred address is established.
     pub fn connected(&mut self, now: Moment) {
         self.connected_to(now, &self.here());

@@ -144,7 +144,7 @@ async fn single_keys_and_ranges() {
     let gone = client.delete("a").await.unwrap();
     let Deleted { revision: _, index: _, deleted, previous: _ } = gone;
     assert!(deleted);
-    let rest = client.delete_range(KeyRange::all()).await.unwrap();
+    let rest = client.delete_everything().await.unwrap();
     let DeletedRange { revision: _, index: _, deleted } = rest;
     assert_eq!(deleted, 1);
     client.ping().await.unwrap();
