@@ -29,3 +29,7 @@ pub mod text;
 
 pub use error::{Cause, Error};
 pub use frontend::Frontend;
+
+/// The variable that tells `node --with-parent` the id of its parent, which may be gone before the
+/// node can ask for it.
+pub const PARENT_VARIABLE: &str = "QUORATE_PARENT_PROCESS";

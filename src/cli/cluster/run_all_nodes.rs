@@ -31,7 +31,7 @@ const STOP_TIME: Duration = Duration::from_secs(10);
 /// # Errors
 /// If a node cannot be started. If a node exits during startup, its exit code is passed on.
 pub async fn cluster(common: &Common) -> Result<(), Failed> {
-    let stop_requested = crate::cli::shared::signals::stop();
+    let stop_requested = crate::cli::shared::signals::stop_or_hangup();
     let config = configuration(common)?;
     file_modes::restrict_log();
     let mut ended = JoinSet::new();
@@ -94,6 +94,7 @@ fn start(common: &Common, id: u64) -> Result<Child, Failed> {
     // In a separate process group the node does not receive Ctrl-C; this process stops it instead.
     command
         .args(["node", "--with-parent", "--id", &id.to_string()])
+        .env(quorate_tools::PARENT_VARIABLE, std::process::id().to_string())
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())

@@ -11,3 +11,4 @@ pub(crate) mod read_ahead;
 pub mod txn;
 mod versions;
 pub mod watch;
+mod watch_exec;

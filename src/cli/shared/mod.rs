@@ -5,6 +5,7 @@ pub(crate) mod config_file;
 pub mod confirm;
 pub mod connect;
 pub(crate) mod file_modes;
+pub mod job;
 pub(crate) mod out_file;
 pub mod output;
 pub mod panics;

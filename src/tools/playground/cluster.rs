@@ -211,6 +211,7 @@ impl Cluster {
         let mut command = Command::new(program);
         command.arg("--config").arg(self.dir.path().join("config.toml"));
         command.args(["node", "--with-parent", "--id", &id.to_string()]);
+        command.env(crate::PARENT_VARIABLE, std::process::id().to_string());
         command.arg("--playground").arg(self.dir.path());
         if self.nodes.get(&id) == Some(&true) {
             let own = self.addresses.get(&id).map(|own| own.client.clone());

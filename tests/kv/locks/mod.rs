@@ -19,7 +19,9 @@ use crate::quorate;
 
 mod cancellation;
 mod commands;
+mod jobs;
 mod lists;
+mod refusals;
 mod wait_queues;
 
 /// The shortest allowed lease, so that a dead holder's lock expires quickly.
@@ -119,11 +121,11 @@ async fn two_holders_never_write_while_holders_and_nodes_are_killed_and_paused()
     join_all(here).await;
     drop(others);
     let store = client.store();
-    let read = async |key: &str| store.get(key).await.unwrap().unwrap();
-    let count = read("count").await.number();
-    let added = read("added").await.number();
+    // At one revision, because a write of a killed holder may still be on its way.
+    let all = store.transaction(Txn::new().get("count").get("added").get("fences")).await.unwrap();
+    let [count, added, fences] = [0, 1, 2].map(|place| all.entry(place).unwrap());
+    let (count, added) = (count.number(), added.number());
     assert_eq!(count, added, "somebody wrote what another one had not read");
-    let fences = read("fences").await;
     let fences: Vec<u64> =
         fences.text().unwrap().split_whitespace().map(|fence| fence.parse().unwrap()).collect();
     assert_eq!(Some(i64::try_from(fences.len()).unwrap()), added);

@@ -14,10 +14,10 @@ use quorate_server::run::{Listeners, Probe};
 use quorate_store::ownership::act_as_owner;
 use quorate_tools::etcd_launcher::{FromFlags, bitnami};
 use quorate_tools::playground::attach::attach_to_playground;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::process::{Resource, Rlimit, Signal, getpid, getrlimit, kill_process, setrlimit};
 
 use crate::cli::args::{Common, NodeArgs};
-use crate::cli::shared::config_file::load_for;
+use crate::cli::shared::config_file::{is_built_in, load_for};
 use crate::cli::shared::connect::{self, addresses};
 use crate::cli::shared::output::{Failed, exit};
 use crate::cli::shared::signals::Stop;
@@ -52,7 +52,8 @@ pub fn node(common: &Common, args: &NodeArgs) -> Result<(), Failed> {
         });
     }
     if args.with_parent {
-        end_with_parent();
+        // A playground's node may be paused, and its data is thrown away.
+        end_with_parent(if args.playground.is_some() { Signal::KILL } else { Signal::TERM });
     }
     let id = match args.id {
         Some(id) => NodeId(id),
@@ -103,7 +104,13 @@ pub(super) fn serve(common: &Common, args: &NodeArgs, launch: Launch) -> Result<
     {
         log::warn!("disk: {text}");
     }
-    let launcher = if etcd.is_some() { Launcher::Etcd } else { Launcher::Config };
+    let launcher = match etcd {
+        Some(_) => Launcher::Etcd,
+        // Only `quorate cluster`, the playground and tests end their nodes with themselves.
+        None if args.with_parent || is_built_in(common) => Launcher::Trial,
+        None => Launcher::Config,
+    };
+    start::require_disk(&config, node, launcher)?;
     let exposure = exposure::check(&config, node, launcher)?;
     crate::config::this_machine::warn_of_unreachable(&config, node);
     let tls = tls::keyrings(&config, node)?;
@@ -236,12 +243,21 @@ fn check_shared_list(common: &Common, config: &Config, node: &Node) -> Result<()
     Ok(())
 }
 
-/// Stops this node when its parent exits. Only Linux supports this; on other systems a node keeps
-/// running after `quorate cluster` is killed.
-fn end_with_parent() {
-    #[cfg(any(target_os = "linux", target_os = "android", target_os = "freebsd"))]
+/// Sends this node a signal when its parent exits. Unlike a job, a node needs no guardian for that.
+fn end_with_parent(signal: Signal) {
+    use std::os::unix::process::parent_id;
+    let named = std::env::var(quorate_tools::PARENT_VARIABLE).ok().and_then(|id| id.parse().ok());
+    let parent = named.unwrap_or_else(parent_id);
+    #[cfg(target_os = "linux")]
+    if rustix::process::set_parent_process_death_signal(Some(signal)).is_ok()
+        && parent_id() == parent
     {
-        let death = rustix::process::set_parent_process_death_signal;
-        let _ = death(Some(rustix::process::Signal::TERM));
+        return;
     }
+    std::thread::spawn(move || {
+        while parent_id() == parent {
+            std::thread::sleep(std::time::Duration::from_millis(100));
+        }
+        kill_process(getpid(), signal)
+    });
 }

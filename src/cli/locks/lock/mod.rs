@@ -10,16 +10,11 @@ use tokio::time::timeout;
 
 use crate::cli::args::{Common, ElectArgs, LockArgs};
 use crate::cli::shared::connect::builder;
+use crate::cli::shared::job::StopSignals;
 use crate::cli::shared::output::{Failed, exit, insert_bytes, is_read, print_line, print_list};
-use stop_signals::StopSignals;
 
-mod descendants;
 mod job;
 mod list_all;
-mod process_group;
-mod stop_signals;
-
-pub use process_group::become_job_if_asked;
 
 /// How long a waiter that gives up tries to leave the lock's queue. Long enough for a failover.
 const LEAVING: Duration = Duration::from_secs(3);
@@ -54,12 +49,10 @@ pub async fn lock(common: &Common, args: &LockArgs) -> Result<(), Failed> {
             let text = format!("the lock \"{name}\" was not acquired in time, and no node answers");
             return Err(Failed::new(exit::OVERLOADED, "locked", text));
         }
-        let slots = if args.slots > 1 { format!(" -n {}", args.slots) } else { String::new() };
-        let text =
-            format!("somebody else has the lock \"{name}\": `quorate lock {word}{slots} --list`");
+        let text = format!("somebody else has the lock \"{name}\": `quorate lock {word} --list`");
         return Err(Failed::new(exit::OVERLOADED, "locked", text));
     };
-    let done = work(held, &mut endings, &args.command).await;
+    let done = work(common, held, &mut endings, &args.command).await;
     let _ = client.close().await;
     done
 }
@@ -76,7 +69,7 @@ pub async fn elect(common: &Common, args: &ElectArgs) -> Result<(), Failed> {
         election = election.ttl(Duration::from_millis(ttl));
     }
     let held = wait(&client, &mut endings, election.campaign(args.value.clone())).await?;
-    let done = work(held, &mut endings, &args.command).await;
+    let done = work(common, held, &mut endings, &args.command).await;
     let _ = client.close().await;
     done
 }
@@ -137,9 +130,14 @@ async fn leave(client: &Client) -> bool {
 }
 
 /// Runs the job, or waits for a signal if there is no job. Then releases the lock.
-async fn work(held: Held, endings: &mut StopSignals, command: &[String]) -> Result<(), Failed> {
+async fn work(
+    common: &Common,
+    held: Held,
+    endings: &mut StopSignals,
+    command: &[String],
+) -> Result<(), Failed> {
     let done = match command.split_first() {
-        Some((program, words)) => job::run(&held, endings, program, words).await,
+        Some((program, words)) => job::run(common, &held, endings, program, words).await,
         None => hold(&held, endings).await,
     };
     let released = held.finish().await;

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::fs;
 
-use rustix::process::{Pid, getpid};
+use rustix::process::{Pid, WaitId, WaitIdOptions, getpid, waitid};
 
 /// A process, as proc(5) describes it.
 #[derive(Clone, Copy, Debug)]
@@ -35,6 +35,11 @@ impl Descendants {
 
     /// Lists the job's processes, parents before their children.
     pub(super) fn list(&self) -> Vec<Process> {
+        // Reading all of /proc is slow, and needless for a process without children.
+        let peek = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        if matches!(waitid(WaitId::All, peek), Err(rustix::io::Errno::CHILD)) {
+            return Vec::new();
+        }
         let mut children: HashMap<Pid, Vec<Process>> = HashMap::new();
         for process in processes().into_iter().filter(|process| !self.is_earlier(process)) {
             children.entry(process.parent).or_default().push(process);

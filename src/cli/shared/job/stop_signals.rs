@@ -1,5 +1,5 @@
-//! Catches the signals that would terminate `lock` or `elect`. An uncaught one would leave an entry
-//! in the lock's queue, or leave the job running without the lock.
+//! Catches the signals that would terminate a command, so that it can first end its job and leave
+//! its lock's queue.
 
 use std::future::poll_fn;
 use std::task::Poll;
@@ -18,20 +18,17 @@ const OTHERS: [i32; 9] =
     [SIGHUP, SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM, SIGPROF, SIGXCPU, SIGXFSZ, SIGABRT];
 
 /// Signal listeners that live from the first request until the release, so no signal is missed.
-pub(super) struct StopSignals(Vec<(i32, Signal)>);
+pub(crate) struct StopSignals(Vec<(i32, Signal)>);
 
 impl StopSignals {
-    pub(super) fn listen() -> Self {
-        let ignored = crate::cli::shared::signal_cleanup::ignored();
-        let others = OTHERS.into_iter().chain(of_this_system());
-        let others = others.filter(|number| ignored >> (number - 1) & 1 == 0);
+    pub(crate) fn listen() -> Self {
         // The C library keeps some real-time signals for itself.
         let listen = |number| Some((number, signal(SignalKind::from_raw(number)).ok()?));
-        Self(ALWAYS.into_iter().chain(others).filter_map(listen).collect())
+        Self(numbers().filter_map(listen).collect())
     }
 
     /// Waits for the next signal and returns its number.
-    pub(super) async fn next(&mut self) -> i32 {
+    pub(crate) async fn next(&mut self) -> i32 {
         poll_fn(|context| {
             let mut all = self.0.iter_mut();
             let came = all.find_map(|(number, signal)| {
@@ -41,6 +38,13 @@ impl StopSignals {
         })
         .await
     }
+}
+
+/// The signals to catch.
+pub(super) fn numbers() -> impl Iterator<Item = i32> {
+    let ignored = crate::cli::shared::signal_cleanup::ignored();
+    let others = OTHERS.into_iter().chain(of_this_system());
+    ALWAYS.into_iter().chain(others.filter(move |number| ignored >> (number - 1) & 1 == 0))
 }
 
 /// Further signals that end a process on Linux, the real-time ones among them (signal(7)).
