@@ -86,7 +86,8 @@ def follow_page(machine: Machine, shell: Shell) -> None:
     node = NODE_CONFIG.format(number=9, client=next(machine.ports), peer=next(machine.ports))
     config = f'[cluster]\nname = "programs"\n{node}\n{blocks("toml")[0]}'
     (machine.directory / "programs.toml").write_text(config)
-    machine.start("n9", [find_quorate(), "--config", "programs.toml", "node", "--id", "9"])
+    options = ["--config", "programs.toml", "--set", "storage.allow_tmpfs=true"]
+    machine.start("n9", [find_quorate(), *options, "node", "--id", "9"])
     shell.run("env -u QUORATE_TOKEN_FILE quorate --timeout-ms 60000 auth init --out root.token")
     shell.run(create_token)
     (machine.directory / "pod.yaml").write_text(blocks("yaml")[0])

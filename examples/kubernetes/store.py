@@ -92,6 +92,9 @@ class Store:
 
     def launch(self, node: Node, *options: str) -> None:
         """Starts a node, and does not wait for it."""
+        # The scratch folder may be in memory. An older binary does not know this key.
+        if node.binary == self._quorate:
+            options += ("--set", "storage.allow_tmpfs=true")
         self._machine.start(node.name, [node.binary, "node", "--id", str(node.number), *options])
 
     def start(self, *nodes: Node) -> None:

@@ -40,6 +40,7 @@ class Store:
             port = next(ports)
             config += NODE_CONFIG.format(number=number, client=port, peer=next(ports))
             command = [find_quorate(), "node", "--id", str(number)]
+            command += ["--set", "storage.allow_tmpfs=true"]
             process = Process(command, directory / f"n{number}.log")
             self.nodes.append(Node(f"n{number}", port, process))
         (directory / "config.toml").write_text(config)

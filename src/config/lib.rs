@@ -8,6 +8,7 @@
 //! # To add a key
 //!
 //! 1. Add a row to [`keys::KEYS`] and a field to its section below. A test checks that they match.
+//!    Mark the row as `agreed` if all members need the same value: `doctor` then compares it.
 //! 2. Pass the value to the actors or to Raft in `src/node/settings.rs`. Nothing warns about an
 //!    unused field.
 //! 3. Run `QUORATE_REWRITE=1 cargo xtask quick` to update config.toml.
@@ -22,6 +23,7 @@ use quorate_protocol::types::NodeId;
 
 mod addresses;
 mod check;
+mod compare;
 mod defaults;
 mod diagnostics;
 mod environment;
@@ -43,7 +45,7 @@ pub use diagnostics::{ConfigErrors, Warning};
 pub use environment::environment;
 pub use hosts::host_fault;
 pub use keys::MOST_THREADS;
-use keys::{Kind, find};
+use keys::{Kind, Unset, find};
 pub use print::{explain, print, shipped};
 pub use quorate_net::address_of;
 use raw_config::{RawConfig, Setting, Value};
@@ -78,7 +80,7 @@ section!(
     /// The `[cluster]` section.
     Cluster, "cluster" {
         name: text, join: list, peers: list, first_start: text, first_start_wait_ms: integer,
-        open: bool, first_token_file: text,
+        join_listed: bool, open: bool, first_token_file: text,
     }
 );
 section!(
@@ -98,7 +100,7 @@ section!(
     Storage, "storage" {
         log: text, segment_bytes: integer, preallocate_bytes: integer, sled_cache_bytes: integer,
         min_free_bytes: integer, quota_bytes: integer, history_bytes: integer, history_ms: integer,
-        start_times: bool,
+        start_times: bool, allow_tmpfs: bool,
     }
 );
 section!(
@@ -367,10 +369,14 @@ impl Config {
         }
     }
 
-    /// Whether a key was set explicitly, or has a default that was adapted to other keys.
+    /// Whether a key was set explicitly, or has a default that was adapted to other keys. Only a key
+    /// that shows no default may behave differently while it is unset.
     #[must_use]
     pub fn is_set(&self, key: &str) -> bool {
-        debug_assert!(find(key).is_some(), "there is no key {key}");
+        debug_assert!(
+            find(key).is_some_and(|it| it.unset != Unset::Default),
+            "{key} has a default"
+        );
         self.values.contains_key(key)
     }
 

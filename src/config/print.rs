@@ -1,7 +1,6 @@
 //! Generates the output of `config explain` and `config print`, and the shipped config.toml.
 
-use super::keys::{INTERNAL, KEYS, Key, NODE_KEYS, find, underscored};
-use super::raw_config::Value;
+use super::keys::{Change, INTERNAL, KEYS, Key, NODE_KEYS, find};
 use super::{Config, Node};
 
 /// Describes a key, or returns `None` if there is no such key.
@@ -11,30 +10,29 @@ pub fn explain(name: &str) -> Option<String> {
         return Some(format!("node.{key}\n{doc}\n"));
     }
     let key = find(name)?;
-    let default =
-        key.kind.default_text().map_or("no default".to_owned(), |d| format!("default {d}"));
-    let change = if key.fixed { "never" } else { "with a restart" };
-    Some(format!(
-        "{name}: {}, {default}        may change: {change}\n{}\n",
-        key.kind.describe(),
-        key.doc
-    ))
+    let change = match key.change {
+        Change::Never => "never",
+        Change::Restart => "with a restart",
+        Change::WithoutRestart => "without a restart",
+    };
+    let (kind, default) = (key.kind.describe(), key.describe_default());
+    Some(format!("{name}: {kind}, {default}        may change: {change}\n{}\n", purpose(key)))
 }
 
-/// Lists every key with its value. With `origin`, also shows where each value was set.
+fn purpose(key: &Key) -> String {
+    format!("{}{}", key.doc, if key.must_agree { " Must be equal on all nodes." } else { "" })
+}
+
+/// Lists every key with its value, as a file that has the same effect. With `origin`, also shows
+/// where each value was set.
 #[must_use]
 pub fn print(config: &Config, origin: bool) -> String {
     let mut out = String::new();
-    let common = KEYS.iter().map(|key| (key.name.to_owned(), key, config.values.get(key.name)));
-    let of_issuers = config.issuers.iter().flat_map(|(section, values)| {
-        KEYS.iter().filter_map(move |key| {
-            let name = format!("{section}.{}", key.name.strip_prefix("jwt.")?);
-            Some((name, key, values.get(key.name)))
-        })
-    });
-    for (name, key, set) in common.chain(of_issuers) {
-        let value = set.map(|set| text(&set.value)).or_else(|| key.kind.default_text());
-        let Some(value) = value else { continue };
+    for (name, key, set) in config.rows() {
+        let Some(value) = set.map(|set| set.value.text()).or_else(|| key.default_text()) else {
+            out.push_str(&format!("# {name} is {}\n", key.describe_default()));
+            continue;
+        };
         let from = set.map_or("default", |set| set.origin.as_str());
         let from = if origin { format!("    # {from}") } else { String::new() };
         out.push_str(&format!("{name} = {value}{from}\n"));
@@ -75,22 +73,13 @@ fn table(node: &Node) -> String {
     out
 }
 
-fn text(value: &Value) -> String {
-    match value {
-        Value::Integer(number) => underscored(*number),
-        Value::Bool(flag) => flag.to_string(),
-        Value::Text(text) => toml::Value::from(text.as_str()).to_string(),
-        Value::List(items) => toml::Value::from(items.clone()).to_string(),
-    }
-}
-
 /// Generates the shipped config.toml: three local nodes with their data under `data`, and the other
 /// keys as comments.
 #[must_use]
 pub fn shipped(data: &str) -> String {
     let mut out = String::from(
         "# Quorate: three nodes on this machine. The same file serves every node; --id picks one.\n\
-         # Every key that is commented out shows its default. Units are in the names, values are integers.\n\
+         # Every value that is commented out is the default. Units are in the names, values are integers.\n\
          # `quorate config check` says what is wrong, `quorate config explain KEY` what a key means.\n\
          # Override a key with a variable (QUORATE__RAFT__HEARTBEAT_MS=50) or a flag (--set raft.heartbeat_ms=50).\n\
          # `quorate config print` also lists a few internal keys that this file leaves out.\n",
@@ -110,26 +99,18 @@ pub fn shipped(data: &str) -> String {
 
 fn described(key: &Key, name: &str) -> String {
     let mut out = String::new();
-    for line in wrapped(&format!("{} ({})", key.doc, key.kind.describe())) {
+    for line in wrapped(&format!("{} ({})", purpose(key), key.kind.describe())) {
         out.push_str(&format!("# {line}\n"));
     }
-    match (key.name, key.kind.default_text()) {
-        ("cluster.name", _) => out.push_str("name = \"demo\"\n"),
+    let line = match (key.name, key.default_text()) {
+        ("cluster.name", _) => "name = \"demo\"".to_owned(),
         ("raft.heartbeat_ms" | "raft.election_timeout_ms", Some(default)) => {
-            out.push_str(&format!("{name} = {default}\n"));
+            format!("{name} = {default}")
         }
-        ("jwt.names", _) => out.push_str("# names = [\"system:serviceaccount:*=k8s:*\"]\n"),
-        (_, Some(default)) => out.push_str(&format!("# {name} = {default}\n")),
-        ("metrics.address", _) => out.push_str("# address = \"127.0.0.1:7301\"\n"),
-        ("jwt.keys", _) => out.push_str("# keys = \"jwks.json\"\n"),
-        ("jwt.issuer", _) => out.push_str("# issuer = \"https://kubernetes.default.svc\"\n"),
-        ("jwt.audience", _) => out.push_str("# audience = \"quorate\"\n"),
-        ("jwt.claim", _) => out.push_str("# claim = \"sub\"\n"),
-        ("etcd.name", _) => out.push_str("# name = \"db1\"\n"),
-        ("cluster.other_secret_file", _) => out.push_str(&format!("# {name} = \"other.secret\"\n")),
-        (_, None) => out.push_str(&format!("# {name} = \"peer.secret\"\n")),
-    }
-    out
+        (_, Some(default)) => format!("# {name} = {default}"),
+        (_, None) => format!("# {name} is {}", key.describe_default()),
+    };
+    out + &line + "\n"
 }
 
 fn nodes(data: &str) -> String {

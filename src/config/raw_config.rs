@@ -9,7 +9,7 @@ use toml::de::{DeTable, DeValue};
 
 use super::diagnostics::{ConfigText, Problem};
 use super::jwt::{self, NamedIssuers};
-use super::keys::{KEYS, Key, Kind, LATER, NODE_KEYS, find, nearest};
+use super::keys::{KEYS, Key, Kind, LATER, NODE_KEYS, find, nearest, underscored};
 use super::secrets::{HIDDEN, is_secret_name, quotable};
 
 /// A key's value.
@@ -19,6 +19,18 @@ pub(super) enum Value {
     Bool(bool),
     Text(String),
     List(Vec<String>),
+}
+
+impl Value {
+    /// The value as TOML.
+    pub(super) fn text(&self) -> String {
+        match self {
+            Self::Integer(number) => underscored(*number),
+            Self::Bool(flag) => flag.to_string(),
+            Self::Text(text) => toml::Value::from(text.as_str()).to_string(),
+            Self::List(items) => toml::Value::from(items.clone()).to_string(),
+        }
+    }
 }
 
 /// A value, and where it comes from.
@@ -245,13 +257,8 @@ impl RawConfig {
                 self.set(full, key, Setting { value, origin, span: None });
             }
             Err(why) => {
-                let default = key.kind.default_text().map(|d| format!(", default {d}"));
-                let what = format!(
-                    "{why} ({full}: {}{})",
-                    key.kind.describe(),
-                    default.unwrap_or_default()
-                );
-                self.problems.push(problem(what));
+                let (kind, default) = (key.kind.describe(), key.describe_default());
+                self.problems.push(problem(format!("{why} ({full}: {kind}, {default})")));
             }
         }
     }
@@ -292,11 +299,10 @@ pub(super) fn nearly_a_key(name: &str) -> Option<String> {
 
 fn not_read(name: &str, right: &str) -> Problem {
     let help = format!("did you mean {right}?");
-    let problem = Problem::new(format!("environment {name}"), "is not read", Some(&help));
-    Problem { warning: true, ..problem }
+    Problem::new(format!("environment {name}"), "sets nothing", Some(&help))
 }
 
-/// Warns about a misspelled `QUORATE_NODE_*` variable. Ignores names that mention ports or
+/// Refuses a misspelled `QUORATE_NODE_*` variable. Ignores names that mention ports or
 /// services, such as `QUORATE_NODE_CLIENT_PORT`, because Kubernetes sets those.
 fn nearly_read(name: &str, field: &str) -> Option<Problem> {
     let foreign = field == "id" || field.contains("port") || field.contains("service");

@@ -51,33 +51,113 @@ fn the_shipped_file_is_made_from_the_table() {
     );
 }
 
+/// All that a node can learn from a file: the values, and which keys without a default are set.
+fn effect(text: &str) -> String {
+    let (it, warnings) = parse(text).unwrap_or_else(|errors| panic!("{errors}"));
+    let optional = KEYS.iter().filter(|key| key.unset != Unset::Default);
+    let set: Vec<_> = optional.map(|key| key.name).filter(|name| it.is_set(name)).collect();
+    format!(
+        "{:#?}",
+        (
+            (&it.cluster, &it.nodes, &it.raft, &it.storage, &it.limits, &it.session, &it.tls),
+            (&it.jwt, &it.listen, &it.http, &it.etcd, &it.runtime, &it.log, &it.metrics),
+            (&it.secret, &it.other_secret, it.agreed_values(), set, warnings),
+        )
+    )
+}
+
 #[test]
-fn the_shipped_file_holds_the_defaults_also_when_all_is_uncommented() {
+fn uncommenting_any_default_changes_nothing() {
+    let is_name = |word: &str| word.chars().all(|it| it.is_ascii_lowercase() || "._".contains(it));
+    // The first is the repository's config.toml, and `config init` writes either.
+    for file in &["data", "quorate-data"].map(shipped) {
+        let lines: Vec<&str> = file.lines().collect();
+        let setting = |number: usize| {
+            let line = lines[number].strip_prefix("# ")?;
+            is_name(line.split_once(" = ")?.0).then_some(line)
+        };
+        let uncommented = |chosen: &[usize]| {
+            let line = |it| setting(it).filter(|_| chosen.contains(&it)).unwrap_or(lines[it]);
+            (0..lines.len()).map(line).collect::<Vec<_>>().join("\n")
+        };
+        let all: Vec<usize> = (0..lines.len()).filter(|it| setting(*it).is_some()).collect();
+        assert!(all.len() > 60, "{all:?}");
+        let before = effect(file);
+        for number in &all {
+            assert!(effect(&uncommented(&[*number])) == before, "{}", lines[*number]);
+        }
+        assert_eq!(effect(&uncommented(&all)), before);
+    }
+}
+
+#[test]
+fn the_shipped_file_sets_only_defaults() {
     let (config, warnings) = parse(&shipped("data")).unwrap();
     assert_eq!((config.nodes.len(), warnings.len()), (3, 0));
-    let (minimal, _) = parse(GOOD).unwrap();
-    assert_eq!(config.raft, minimal.raft);
-    let live = |line: &str| {
-        let key = line.strip_prefix("# ").and_then(|rest| rest.split_once(" = "));
-        let known = key.is_some_and(|(key, _)| {
-            KEYS.iter().any(|known| known.name.ends_with(&format!(".{key}")))
-        });
-        let line = if known { line.trim_start_matches("# ") } else { line };
-        if line.contains("secret_file =") { String::new() } else { line.to_owned() }
-    };
-    let all: Vec<String> = shipped("data").lines().map(live).collect();
-    let (all, _) = parse(&all.join("\n")).unwrap();
-    assert_eq!((all.raft, all.limits), (minimal.raft, minimal.limits));
-    assert_eq!((all.http, all.log, all.storage), (minimal.http, minimal.log, minimal.storage));
+    assert_eq!(config.keys_that_await_restart(&parse(GOOD).unwrap().0), [""; 0]);
+}
+
+#[test]
+fn a_printed_configuration_has_the_same_effect() {
+    for more in ["", "[etcd]\nenabled = false\nname = 'a'", "[limits]\nwatches = 1_000_000"] {
+        let file = format!("{GOOD}{more}");
+        assert_eq!(effect(&print(&parse(&file).unwrap().0, false)), effect(&file), "{more}");
+    }
+}
+
+#[test]
+fn members_agree_on_what_decides_a_request_and_not_on_what_suits_a_machine() {
+    let agreed = |more: &str| parse(&format!("{GOOD}{more}")).unwrap().0.agreed_values();
+    assert_eq!(agreed("[limits]\nvalue_bytes = 1_000")["limits.value_bytes"], "1000");
+    assert_eq!(agreed("")["storage.history_bytes"], "unset");
+    assert_eq!(agreed("[limits]\nconnections = 5\n[runtime]\nthreads = 2"), agreed(""));
+    let issuer = agreed("[jwt.ci]\nkeys = 'a'\nissuer = 'b'\naudience = 'c'\nnames = ['d_=e']");
+    assert_eq!((&*issuer["jwt"], &*issuer["jwt.ci.names"]), ("[\"jwt.ci\"]", "[\"d_=e\"]"));
+    assert!(!issuer.contains_key("jwt.names") && !issuer.contains_key("jwt.ci.keys"));
+    let is_private = |name: &str| name.contains("secret") || name.contains("token");
+    assert!(KEYS.iter().all(|key| !(key.must_agree && is_private(key.name))));
+}
+
+#[test]
+fn a_changed_key_awaits_a_restart_unless_a_running_node_can_take_it() {
+    let next = format!("{GOOD}[log]\nlevel = 'debug'\n[limits]\nwindow = 8\ntxn_ops = 128");
+    let [running, next] = [GOOD, &next].map(|text| parse(text).unwrap().0);
+    assert_eq!(running.keys_that_await_restart(&next), ["limits.window"]);
+}
+
+#[test]
+fn a_duration_or_a_size_is_only_a_number_of_the_unit_in_its_name() {
+    for (section, key, value) in [
+        ("session", "ttl_ms", "60s"),
+        ("session", "ttl_ms", "6e4"),
+        ("session", "ttl", "60000"),
+        ("storage", "quota_bytes", "2G"),
+        ("storage", "quota_bytes", "1,000"),
+        ("storage", "quota_bytes", ""),
+        ("storage", "quota", "1000"),
+    ] {
+        let variable = format!("QUORATE__{section}__{key}").to_ascii_uppercase();
+        assert!(parse_with(GOOD, &[(&variable, value)], &[]).is_err(), "{variable}={value}");
+        assert!(parse_with(GOOD, &[], &[(&format!("{section}.{key}"), value)]).is_err());
+        for written in [value.to_owned(), format!("'{value}'")] {
+            assert_ne!(report(&format!("[{section}]\n{key} = {written}\n")), "", "{written}");
+        }
+    }
+    for key in KEYS {
+        match key.kind {
+            Kind::Integer { unit: "bytes", .. } => assert!(key.name.ends_with("_bytes")),
+            Kind::Integer { unit: "milliseconds", .. } => assert!(key.name.ends_with("_ms")),
+            _ => assert!(!key.name.ends_with("_bytes") && !key.name.ends_with("_ms")),
+        }
+    }
 }
 
 #[test]
 fn an_internal_key_is_not_in_the_shipped_file_but_is_accepted_and_explained() {
     for name in keys::INTERNAL {
-        let (section, key) = name.split_once('.').unwrap();
-        let line = format!("{key} = {}", keys::find(name).unwrap().kind.default_text().unwrap());
-        assert!(!shipped("data").contains(&format!("# {line}\n")), "{name}");
-        let (_, warnings) = parse(&format!("{GOOD}\n[{section}]\n{line}\n")).unwrap();
+        let value = keys::find(name).unwrap().default_text().unwrap_or("8_388_608".to_owned());
+        assert!(!shipped("data").contains(&keys::find(name).unwrap().doc[..45]), "{name}");
+        let (_, warnings) = parse_with(GOOD, &[], &[(name, value.trim_matches('"'))]).unwrap();
         assert!(warnings.is_empty() && explain(name).is_some(), "{name}");
     }
 }
@@ -324,18 +404,21 @@ fn every_form_of_the_wildcard_address_needs_insecure_listen() {
 }
 
 #[test]
-fn a_misspelled_node_variable_is_a_warning() {
-    let warned = |name: &str| {
-        let (_, warnings) = parse_with(GOOD, &[(name, "x")], &[]).unwrap();
-        warnings.iter().map(ToString::to_string).collect::<String>()
+fn a_misspelled_variable_is_refused() {
+    let refusal = |name: &str| {
+        parse_with(GOOD, &[(name, "x")], &[]).err().map(|it| it.to_string()).unwrap_or_default()
     };
-    let said = warned("QUORATE_NODE_DATADIR");
-    assert!(said.contains("did you mean QUORATE_NODE_DATA_DIR?"), "{said}");
+    for (wrong, right) in [
+        ("QUORATE_NODE_DATADIR", "QUORATE_NODE_DATA_DIR"),
+        ("QUORATE_TLS_MODE", "QUORATE__TLS__MODE"),
+    ] {
+        assert!(refusal(wrong).contains(&format!("did you mean {right}?")), "{wrong}");
+    }
     // Kubernetes sets these variables for its services.
     for foreign in
         ["QUORATE_NODE_PORT", "QUORATE_NODE_CLIENT_PORT_7101_TCP", "QUORATE_NODE_SERVICE_HOST"]
     {
-        assert_eq!(warned(foreign), "", "{foreign}");
+        assert_eq!(refusal(foreign), "", "{foreign}");
     }
 }
 

@@ -62,10 +62,6 @@ pub fn prepare(
         scope.spawn(|| load(config, node, launcher, joins, threads, reread)).join()
     });
     let mut start = loaded.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
-    // Only now does the directory of a new node exist.
-    if let Some(text) = memory::directory_warning(&node.data_dir, share) {
-        log::warn!("memory: {text}");
-    }
     start.settings.room.measure = measure;
     let is_chosen = config.is_set("limits.connections");
     open_files::fit(&mut start.settings, is_chosen, share);

@@ -14,6 +14,7 @@ use tempfile::TempDir;
 use crate::Error;
 use crate::file_checks::Reread;
 use crate::loopback::{self, LoopbackAddresses};
+use crate::start::Launcher;
 
 /// The most nodes of a temporary cluster.
 const MOST_TEMPORARY_NODES: u64 = 9;
@@ -57,6 +58,7 @@ pub(crate) struct Resolved {
     /// Present if the ports had to be opened to know the addresses.
     pub(crate) listeners: Option<Listeners>,
     pub(crate) layout: Layout,
+    pub(crate) launcher: Launcher,
     pub(crate) reread: Option<Reread>,
 }
 
@@ -97,7 +99,8 @@ impl Config {
         })
     }
 
-    /// A cluster of one node that keeps its data in `dir`, which is created if needed.
+    /// A cluster of one node that keeps its data in `dir`, which is created if needed. It must be on
+    /// a disk, unless `storage.allow_tmpfs` is [set](Self::set).
     ///
     /// The node listens on free loopback ports, and on the same ones after a restart unless they
     /// are taken. It syncs like any other node, but has smaller files, caches and history.
@@ -203,6 +206,7 @@ impl Config {
             node,
             listeners,
             layout,
+            launcher: if self.temporary.is_some() { Launcher::Trial } else { Launcher::Config },
             reread: text.reread(self.overrides.clone()),
         })
     }

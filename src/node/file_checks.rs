@@ -14,7 +14,7 @@ use quorate_store::auth_recovery;
 use quorate_store::data_dir::{DataDir, Wanted};
 use quorate_store::open_file_check::OpenFileCheck;
 
-use crate::start::{Launcher, decide_opened};
+use crate::start::{Launcher, decide_opened, require_disk};
 use crate::{exposure, jwt, last_heard, timeline_file, tls};
 
 /// Reads the configuration as the next start would, or returns the report of its errors.
@@ -101,7 +101,12 @@ impl NodeFiles for Files {
             taken.clone()?;
             loaded.map_or(Ok(()), |tls| tls::judge(next, node, tls))
         };
+        let mut awaits_restart = self.config.keys_that_await_restart(next);
+        if next.node(self.node.id) != self.config.node(self.node.id) {
+            awaits_restart.push("[[node]]".to_owned());
+        }
         Reloaded {
+            awaits_restart,
             fault: check().err(),
             listed: next.nodes.iter().map(|node| node.id).collect(),
             has_changed: has_new_secrets || taken == Ok(true),
@@ -160,6 +165,7 @@ impl Files {
             checked.map_err(|why| format!("data_dir or cluster.name was changed, and {why}"))?;
         }
         self.check_next_start(next, node)?;
+        require_disk(next, node, self.launcher).map_err(|error| error.to_string())?;
         let Config { cluster, tls, listen, secret, .. } = &self.config;
         let has_changed = (&next.cluster, &next.tls, &next.listen, &next.secret)
             != (cluster, tls, listen, secret);

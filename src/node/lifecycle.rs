@@ -83,19 +83,19 @@ pub(crate) fn live(
 }
 
 async fn prepare(resolved: &mut Resolved) -> Result<Prepared, Error> {
-    let Resolved { config, node, listeners, layout, reread } = resolved;
-    let exposure = exposure::check(config, node, Launcher::Config)?;
+    let Resolved { config, node, listeners, layout, launcher, reread } = resolved;
+    start::require_disk(config, node, *launcher)?;
+    let exposure = exposure::check(config, node, *launcher)?;
     this_machine::warn_of_unreachable(config, node);
     let keyrings = tls::keyrings(config, node)?;
     let verifier = jwt::load(config, node)?;
     let security = tls::client_security(config, node)?;
     let joins = cluster_to_join(config, node, &security).await?;
-    let mut start =
-        boot::prepare(config, node, Launcher::Config, joins, Share::Half, reread.take())?;
+    let mut start = boot::prepare(config, node, *launcher, joins, Share::Half, reread.take())?;
     start.settings.web.exposure = exposure;
     start.settings.tls = keyrings;
     start.settings.jwt = verifier;
-    let first_start = founding::prepare(config, node, &start)?;
+    let first_start = founding::prepare(node, &start)?;
     if first_start.is_none() {
         exposure::check_upgrade(config, node, &start.settings).await?;
     }

@@ -1,5 +1,6 @@
 //! Converts the configuration into the actors' settings.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_actors::shared::settings::Secrets;
@@ -11,6 +12,7 @@ use quorate_raft as raft;
 use quorate_state::kv::Page;
 use quorate_state::watch::Bounds;
 use quorate_store::data_dir::DataDir;
+use quorate_store::sync_time::is_in_memory;
 
 /// The largest value that fits in a message together with its key and metadata. The configuration
 /// accepts a slightly higher limit.
@@ -18,6 +20,9 @@ const READABLE_BYTES: u64 = MESSAGE_BYTES - (128 << 10);
 
 /// The largest range page that fits in a message, allowing for each entry's encoding overhead.
 const PAGE_BYTES: u64 = MESSAGE_BYTES / 4 * 3;
+
+/// The longest value of a setting that a status shows.
+const SHOWN_BYTES: usize = 200;
 
 /// The quota that a node with this configuration would have on this machine.
 #[must_use]
@@ -96,9 +101,23 @@ pub fn settings(config: &Config, node: &Node, data: &DataDir) -> Settings {
         playground: None,
         fenced_file: (!config.etcd.name.is_empty())
             .then(|| crate::founding::fenced_file(&node.data_dir)),
-        founded: crate::founding::founded(config, data),
+        has_founded: crate::founding::has_founded(config, data),
+        agreed: agreed(config),
+        is_on_tmpfs: is_in_memory(&node.data_dir),
         process: crate::process::used,
     }
+}
+
+/// The values that a node reports for comparison. A hash stands for one that is long, or that holds
+/// a secret by mistake.
+fn agreed(config: &Config) -> BTreeMap<String, String> {
+    let mut values = config.agreed_values();
+    for value in values.values_mut() {
+        if value.len() > SHOWN_BYTES || quorate_net::secrets::kind_in(value).is_some() {
+            *value = format!("(hash {:08x})", xxhash_rust::xxh3::xxh3_64(value.as_bytes()) >> 32);
+        }
+    }
+    values
 }
 
 fn web(config: &Config) -> Web {
@@ -243,6 +262,23 @@ mod tests {
     use std::path::Path;
 
     use super::*;
+
+    #[test]
+    fn a_long_value_or_a_secret_is_compared_but_not_shown() {
+        let shown = |host: String| {
+            let text = format!(
+                "cluster.name = 'a'\njwt = {{ keys = 'b', format = 'etcd', issuer = '{host}' }}\n\
+                 [[node]]\nid = 1\nclient = '127.0.0.1:1'\npeer = '127.0.0.1:2'\ndata_dir = 'c'"
+            );
+            let parsed = Config::parse("file", &text, Path::new(""), &BTreeMap::new(), &[], None);
+            agreed(&parsed.unwrap().0)["jwt.issuer"].clone()
+        };
+        assert_eq!(shown("d".to_owned()), "\"d\"");
+        let token = format!("qt_{}", "0f".repeat(32));
+        let hidden = ["d".repeat(300), "d".repeat(301), token].map(shown);
+        assert!(hidden.iter().all(|it| it.starts_with("(hash ")), "{hidden:?}");
+        assert_ne!(hidden[0], hidden[1]);
+    }
 
     #[test]
     fn a_client_may_name_the_hosts_that_the_file_names() {

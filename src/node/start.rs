@@ -9,6 +9,7 @@ use quorate_core::start::{
 use quorate_store::data_dir::{DataDir, DataDirError, survey, survey_unlocked};
 use quorate_store::layout::FENCED;
 use quorate_store::restoring;
+use quorate_store::sync_time::is_in_memory;
 
 use crate::Error;
 use crate::founding::is_unused;
@@ -19,20 +20,45 @@ use crate::settings::{cluster_id, membership};
 pub enum Launcher {
     /// A file, or a program.
     Config,
+    /// Like `Config`, for a node whose data need not last: one of `quorate cluster`, of the
+    /// playground or of a test.
+    Trial,
     /// etcd's flags. The launcher has already acted on those that only etcd has.
     Etcd,
+}
+
+/// Checks that a node's writes would outlast a reboot. The directory need not exist yet.
+///
+/// # Errors
+/// If it is in memory, and nobody has asked for that.
+pub fn require_disk(config: &Config, node: &Node, launcher: Launcher) -> Result<(), Error> {
+    if launcher != Launcher::Config || config.storage.allow_tmpfs {
+        return Ok(());
+    }
+    let dir = std::path::absolute(&node.data_dir).unwrap_or_else(|_| node.data_dir.clone());
+    if !dir.ancestors().find(|it| it.exists()).is_some_and(is_in_memory) {
+        return Ok(());
+    }
+    Err(Error::config(format!(
+        "node {}: the data directory {} is in memory (tmpfs or ramfs), so a reboot would erase \
+         acknowledged writes. Choose a data_dir on a disk, and move any data there. For a store in \
+         memory, set storage.allow_tmpfs = true",
+        node.id,
+        dir.display()
+    )))
 }
 
 /// The flags of a configured node.
 #[must_use]
 pub fn flags(config: &Config, node: &Node, launcher: Launcher) -> Flags {
     let is_etcd = launcher == Launcher::Etcd;
+    let joins_listed = config.cluster.join_listed || config.cluster.first_start == "all";
     let node = Configured {
         cluster: config.cluster.name.clone(),
         cluster_id: cluster_id(&config.cluster.name, &membership(config)),
         id: node.id,
         engine: Some(config.storage.log.clone()),
-        seeks_cluster: !is_etcd && config.cluster.first_start == "all",
+        seeks_cluster: !is_etcd && joins_listed,
     };
     let joins = !config.cluster.join.is_empty();
     Flags { node: Some(node), joins, etcd: is_etcd.then(EtcdFlags::default) }

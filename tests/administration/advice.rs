@@ -5,6 +5,7 @@ use std::process::Stdio;
 use quorate_harness::{Cluster, Finished, Running, TIMEOUT, run, split, wait_for, wait_until};
 
 use super::self_checks::{await_no_problem, await_problem, empty_directory};
+use crate::members::bootstrap::start_without_waiting;
 use crate::quorate;
 
 /// Three nodes that all have one key, and have all met.
@@ -209,13 +210,12 @@ async fn nodes_without_data_count_nothing_and_are_sent_to_a_backup() {
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_split_comes_after_a_copy_in_memory_and_is_described_once() {
     let mut cluster = with_key().await;
-    cluster.edit_config("[cluster]\n", "[cluster]\nfirst_start_wait_ms = 0\n");
     lose_disks(&mut cluster, &[1, 2]);
     empty_directory(&cluster, 3);
     await_problem(&cluster, "n3 cannot use its data directory");
-    // Node 3 is silent for a while, so the others found a new store.
+    // Node 3 is silent for a while, and the others found a new store.
     cluster.pause(3);
-    (1..=2).for_each(|id| cluster.start_node(id));
+    (1..=2).for_each(|id| start_without_waiting(&mut cluster, id));
     let put = ["--endpoints", cluster.endpoint(1), "put", "new", "1"];
     wait_until("a new store", || cluster.quorate(&put).code == Some(0));
     cluster.resume(3);
@@ -278,13 +278,28 @@ async fn a_voter_that_a_restore_left_empty_gets_one_warning_and_is_replaced() {
 }
 
 #[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn unequal_election_timeouts_are_a_problem_until_they_are_equal() {
+async fn a_half_applied_setting_is_a_warning_and_a_lasting_difference_is_a_problem() {
     let mut cluster = with_key().await;
+    let changed = "[raft]\nelection_timeout_ms = 1700\n[limits]\nvalue_bytes = 1000\n[storage]";
+    cluster.edit_config("[storage]", changed);
+    let pending =
+        "needs a restart, because its configuration has changed: limits.value_bytes, raft";
+    await_diagnosis(&cluster, &[&format!("n1 {pending}"), &format!("n3 {pending}")]);
     cluster.kill(3);
-    let mut command = cluster.command(&split("--set raft.election_timeout_ms=1700 node --id 3"));
-    let odd = Running::start(command.stderr(Stdio::null()));
-    await_problem(&cluster, "1700 on n3");
+    cluster.start_node(3);
+    let bytes = "limits.value_bytes is 1572864 on n1, n2, but 1000 on n3";
+    let timeout = "raft.election_timeout_ms is 500 on n1, n2, but 1700 on n3";
+    let warnings = [bytes, timeout].map(|text| format!("warning: {text}"));
+    let said = await_diagnosis(&cluster, &[&warnings[0], &warnings[1]]).text();
+    assert!(!said.contains("n3 needs a restart") && !said.contains("nothing is wrong"), "{said}");
+    await_no_problem(&cluster);
+
+    // No restart would end this difference.
+    cluster.edit_config(changed, "[storage]");
+    cluster.kill(3);
+    let flags = "--set raft.election_timeout_ms=1700 --set limits.value_bytes=1000 node --id 3";
+    let odd = Running::start(cluster.command(&split(flags)).stderr(Stdio::null()));
+    assert!(await_problem(&cluster, timeout).contains(bytes));
     drop(odd);
     cluster.start_node(3);
     await_no_problem(&cluster);

@@ -162,7 +162,7 @@ fn a_node_waits_for_its_name_its_address_and_its_mount() {
     assert!(works, "this test needs root and iproute2");
     cluster.edit_config("127.0.0.1", "db1.test");
     cluster.edit_config("[cluster]\n", "[cluster]\nopen = true\n");
-    let script = format!("{setup}; exec \"$0\" node --id 1");
+    let script = format!("{setup}; exec \"$0\" node --id 1 --set storage.allow_tmpfs=true");
     let node = start(&cluster, &mut isolated(&cluster, &script));
     let inside = |script: &str| {
         let mut command = Command::new("nsenter");

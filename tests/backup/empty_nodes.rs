@@ -19,6 +19,7 @@ use serde_json::json;
 
 use super::archive::Archive;
 use super::quorate;
+use crate::members::bootstrap::start_without_waiting;
 
 /// An HTTP status and a body.
 type Answer = (u16, Vec<u8>);
@@ -109,8 +110,6 @@ async fn the_only_copy_is_saved_from_memory_whatever_the_emptied_nodes_do() {
         let mut cluster = with_a_key(3).await;
         if joins {
             set_join(&cluster);
-        } else {
-            cluster.edit_config("[cluster]\n", "[cluster]\nfirst_start_wait_ms = 500\n");
         }
         // Node 3 is paused, so that without `join` the two others form a store of their own.
         cluster.pause(3);
@@ -121,9 +120,9 @@ async fn the_only_copy_is_saved_from_memory_whatever_the_emptied_nodes_do() {
         fs::remove_dir_all(cluster.data_dir(3)).unwrap();
         if joins {
             cluster.resume(3);
-        }
-        [1, 2].into_iter().for_each(|id| cluster.start_node(id));
-        if !joins {
+            [1, 2].into_iter().for_each(|id| cluster.start_node(id));
+        } else {
+            [1, 2].into_iter().for_each(|id| start_without_waiting(&mut cluster, id));
             // A leader alone is not enough: the store comes with its first commit.
             let have_store = async || {
                 let statuses = cluster.statuses_of(&[1, 2]).await;
@@ -146,7 +145,7 @@ async fn the_only_copy_is_saved_from_memory_whatever_the_emptied_nodes_do() {
 }
 
 #[tokio::test]
-async fn a_backup_of_an_earlier_or_empty_state_does_not_replace_a_better_one() {
+async fn a_backup_of_a_new_and_empty_store_does_not_destroy_a_better_one() {
     let mut cluster = with_a_key(1).await;
     let client = cluster.client().await;
     client.put("later", "write").await.unwrap();
@@ -162,15 +161,14 @@ async fn a_backup_of_an_earlier_or_empty_state_does_not_replace_a_better_one() {
         assert!(code == Some(1) && said.contains("choose another name"), "{line}: {said}");
         assert!(fs::read(&file).unwrap() == rescued, "{line}");
     };
-    for line in ["backup save", "backup save --stale", "backup save --format etcd"] {
-        assert_refused(&cluster, line);
+    assert_refused(&cluster, "backup save --stale");
+    for (line, name) in [("backup save", "own.backup"), ("backup save --format etcd", "own.db")] {
+        fs::write(file.with_file_name(name), &rescued).unwrap();
+        typed(&cluster, &format!("{line} {name}")).success();
+        assert!(fs::read(file.with_file_name(format!("{name}.earlier-1"))).unwrap() == rescued);
     }
     typed(&cluster, "put new key").success();
     assert_refused(&cluster, "backup save --stale");
-    // Deleting all keys makes a later state, which may replace an earlier one.
-    typed(&cluster, "backup save own.backup").success();
-    typed(&cluster, "del new").success();
-    assert!(typed(&cluster, "backup save own.backup").success().contains("0 keys"));
     cluster.stop(1);
     assert_refused(&cluster, "recover --from n1 --out");
     typed(&cluster, "recover --force --from n1 --out rescued.backup").success();
@@ -254,7 +252,6 @@ async fn recover_never_advises_stopping_a_node_that_may_have_the_last_copy() {
 /// of another such node, but committed nothing.
 async fn empty_and_elect(cluster: &mut Cluster) {
     cluster.wipe(1);
-    cluster.edit_config("[cluster]\n", "[cluster]\nfirst_start_wait_ms = 0\n");
     cluster.start_node(1);
     let has_begun = async || cluster.status(1).await.filter(|it| it.last_index == 1);
     wait_for("a new log", TIMEOUT, has_begun).await;
@@ -326,10 +323,17 @@ async fn no_backup_of_a_restored_store_destroys_one_of_the_original_store() {
 }
 
 #[tokio::test]
-async fn a_stopped_standby_is_named_by_a_stale_backup_and_by_the_restore_that_makes_it_vote() {
+async fn a_stopped_standby_is_named_by_a_stale_backup_and_stays_one_through_every_kind_of_restore()
+{
     let mut cluster = Cluster::start_one_of(quorate(), 2, "");
     let (peer, client) = cluster.addresses_of(2);
+    // The archive's full backup is older than the standby.
+    let archive = Archive::beside(&cluster);
+    let archiver = archive.follow(&cluster, "");
+    archive.await_put(&cluster, "before").await;
     typed(&cluster, &format!("member add 2 --standby --peer {peer} --client {client}")).success();
+    archive.await_put(&cluster, "after").await;
+    drop(archiver);
     let said = typed(&cluster, "backup save --stale all.backup").text();
     assert!(
         said.contains(&format!("n2 at {client} does not answer, so it was not compared")),
@@ -337,15 +341,24 @@ async fn a_stopped_standby_is_named_by_a_stale_backup_and_by_the_restore_that_ma
     );
     assert!(!said.contains("n1 at"), "{said}");
     cluster.kill(1);
-    cluster.wipe(1);
+    typed(&cluster, "recover --from n1 --out recovered.backup --force").success();
     let nodes = [1, 2].map(|id| {
         let (peer, client) = cluster.addresses_of(id);
-        format!("[[node]]\nid = {id}\npeer = '{peer}'\nclient = '{client}'\ndata_dir = 'new{id}'\n")
+        format!("[[node]]\nid = {id}\npeer = '{peer}'\nclient = '{client}'\ndata_dir = 'n{id}'\n")
     });
     fs::write(&cluster.config, format!("[cluster]\nname = 'new'\n{}", nodes.concat())).unwrap();
-    let (code, said) = typed(&cluster, "restore all.backup").code_and_text();
-    assert!(code == Some(0) && said.contains("n2 was a standby, but is a voter"), "{said}");
-    assert!(!said.contains("n1 was"), "{said}");
+    for source in ["all.backup", "recovered.backup", &archive.place] {
+        cluster.wipe(1);
+        let said = typed(&cluster, &format!("restore --id 1 {source}")).success();
+        assert!(said.contains(&format!("n2 at {peer} (standby)\n")), "{source}: {said}");
+    }
+    // The voter is a quorum without the standby, and the standby follows it.
+    cluster.start_node(1);
+    typed(&cluster, "put written alone").success();
+    typed(&cluster, &format!("restore --id 2 {}", archive.place)).success();
+    cluster.start_node(2);
+    cluster.settled().await;
+    assert_eq!(cluster.status(2).await.unwrap().members[1].role, "standby");
 }
 
 #[tokio::test]

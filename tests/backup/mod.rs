@@ -5,6 +5,7 @@ mod archive;
 mod empty_nodes;
 mod encrypted;
 mod identity;
+mod last_copy;
 mod private;
 mod rotation;
 mod s3;
@@ -325,7 +326,7 @@ async fn a_backup_follows_its_path_and_keeps_the_type_of_an_existing_target() {
         (output.status.code(), text, String::from_utf8_lossy(&output.stderr).into_owned())
     };
     std::fs::create_dir(room.join("disk")).unwrap();
-    std::fs::write(room.join("disk/old"), "old").unwrap();
+    shell("\"$0\" --config \"$1\" backup save disk/old");
     symlink("disk/old", room.join("to-old")).unwrap();
     symlink("disk/new", room.join("to-new")).unwrap();
     for (link, file) in [("to-old", "disk/old"), ("to-new", "disk/new")] {
@@ -487,7 +488,7 @@ async fn restore_works_on_a_mounted_volume_when_all_else_is_read_only() {
     let may_mount = Command::new("unshare").args(["-m", "true"]).status();
     assert!(may_mount.is_ok_and(|status| status.success()), "this test needs root, to mount");
     let (source, name) = saved(20).await;
-    let new = Setup::new(quorate(), 1).prepare();
+    let new = Setup::new(quorate(), 1).more("allow_tmpfs = true\n").prepare();
     std::fs::create_dir(new.data_dir(1)).unwrap();
     // As in a container: a new file system for the data, and everything else read-only.
     let script = "set -e; cd \"$3\"

@@ -50,6 +50,7 @@ configure() {
     cat >config.toml <<CONFIG
 cluster.name = "addresses"
 cluster.secret_file = "peer.secret"
+storage.allow_tmpfs = true
 ${3:-}
 [[node]]
 id = 1

@@ -4,3 +4,4 @@ mod corruption;
 mod disk_space;
 mod interrupted_checkpoints;
 mod snapshots;
+mod tmpfs;

@@ -64,6 +64,8 @@ pub struct Reloaded {
     pub fault: Option<String>,
     /// The nodes in the configuration.
     pub listed: Vec<NodeId>,
+    /// The settings that were changed, and need a restart.
+    pub awaits_restart: Vec<String>,
     /// Whether new connections use other certificates or secrets than before.
     pub has_changed: bool,
 }

@@ -20,7 +20,8 @@ impl Reloader {
 
     pub(super) fn reload(&mut self, settings: &Settings, node_status: &NodeStatus) {
         let (_, membership) = node_status.membership();
-        let Reloaded { fault, listed, has_changed } = self.files.reload(settings, &membership);
+        let Reloaded { fault, listed, awaits_restart, has_changed } =
+            self.files.reload(settings, &membership);
         if has_changed {
             node_status.findings.note_files_changed();
         }
@@ -29,6 +30,7 @@ impl Reloader {
         node_status.findings.update(|found| {
             found.restart = fault.clone().filter(|_| is_repeated);
             found.listed.clone_from(&listed);
+            found.awaits_restart.clone_from(&awaits_restart);
         });
     }
 }

@@ -17,6 +17,7 @@
 //! checks again. The applied summary is exact: it is published before anything is answered that
 //! depends on it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -114,6 +115,8 @@ struct Identity {
     version: String,
     directory_level: u64,
     exposure: Exposure,
+    agreed: BTreeMap<String, String>,
+    is_on_tmpfs: bool,
     memory: MemoryGauge,
 }
 
@@ -155,6 +158,8 @@ impl NodeStatus {
                 version: settings.version.clone(),
                 directory_level: settings.directory_level,
                 exposure: settings.web.exposure.clone(),
+                agreed: settings.agreed.clone(),
+                is_on_tmpfs: settings.is_on_tmpfs,
                 memory: MemoryGauge::new(settings.room),
             },
         }

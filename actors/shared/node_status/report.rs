@@ -1,5 +1,6 @@
 //! Builds the status that clients see.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -99,6 +100,10 @@ impl NodeStatus {
             archives,
             is_open_to_clients: exposure.is_open && exposure.has_public_clients && serves_anybody,
             is_open_to_peers: exposure.has_public_peers,
+            // A node without a store shows its status to anybody.
+            settings: if has_store { self.identity.agreed.clone() } else { BTreeMap::new() },
+            awaits_restart: self.findings.get().awaits_restart.clone(),
+            is_on_tmpfs: self.identity.is_on_tmpfs,
             has_store: Some(has_store),
             data_level: Some(self.directory_level().max(applied.used_level)),
             cluster: self.cluster().to_owned(),
@@ -114,6 +119,7 @@ impl NodeStatus {
             causes,
             alarms_since,
             never_met,
+            waiting: self.why_waiting(),
             snapshot_bytes: self.space.checkpoint_bytes.load(Ordering::Relaxed),
             state_bytes: summary.state_bytes,
             size_bytes: summary.size_bytes,
@@ -143,6 +149,11 @@ impl NodeStatus {
             round_trips: self.peers.round_trips.rows(),
             ..raft
         }
+    }
+
+    fn why_waiting(&self) -> Option<String> {
+        let for_log = || self.shared.store_number().why_waiting(&self.raft());
+        self.first_start.why_waiting().or_else(for_log)
     }
 }
 

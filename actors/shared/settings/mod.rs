@@ -90,10 +90,14 @@ pub struct Settings {
     /// The file in which the node records that its cluster runs without it. Only a node with an
     /// etcd name has this file.
     pub fenced_file: Option<PathBuf>,
-    /// When this node founded its cluster without data, if that is known.
-    pub founded: Option<std::time::SystemTime>,
+    /// Whether this node has founded its cluster without data.
+    pub has_founded: bool,
     /// The cluster that this node has left by etcd's `--force-new-cluster`.
     pub former_cluster: Option<ClusterId>,
+    /// The values of the configuration on which all members must agree.
+    pub agreed: BTreeMap<String, String>,
+    /// Whether the data directory is in memory.
+    pub is_on_tmpfs: bool,
     /// Returns the resource usage of the process, for the metrics.
     pub process: fn() -> ProcessUse,
 }

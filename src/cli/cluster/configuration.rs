@@ -5,16 +5,15 @@ use std::path::Path;
 
 use quorate_net::secrets::redact;
 use quorate_node::exposure;
-use quorate_node::founding::is_from_flags;
 use quorate_node::jwt::check_keys;
-use quorate_node::start::Launcher;
+use quorate_node::start::require_disk;
 use quorate_node::tls::check_certificates;
 use quorate_tools::files::LOCAL_CONFIG;
 use serde_json::json;
 
 use super::{machine_folders, new_machines};
 use crate::cli::args::{Common, ConfigCommand};
-use crate::cli::shared::config_file::{BUILT_IN_DATA, load_for};
+use crate::cli::shared::config_file::{BUILT_IN_DATA, launcher, load_for};
 use crate::cli::shared::output::{Failed, exit, print_line};
 use crate::cli::shared::stderr::say;
 use crate::config::shipped;
@@ -47,8 +46,8 @@ pub fn config(common: &Common, command: &ConfigCommand) -> Result<(), Failed> {
             let (config, warnings) = load_for(common, None)?;
             let mut warnings: Vec<_> = warnings.iter().map(ToString::to_string).collect();
             warnings.extend(quorate_node::settings::memory_warning(&config));
-            let is_of_etcd = is_from_flags(common.config_file());
-            let launcher = if is_of_etcd { Launcher::Etcd } else { Launcher::Config };
+            let launcher = launcher(common);
+            config.nodes.iter().try_for_each(|node| require_disk(&config, node, launcher))?;
             warnings.extend(exposure::check_listed(&config, launcher)?);
             let keys = check_keys(&config)?;
             if common.json() {

@@ -90,7 +90,7 @@ fn check(launcher: &Launcher<'_>) -> Result<(), Failed> {
 
 /// etcd's tools read the first line.
 fn version() -> String {
-    let version = keys::find("etcd.version").and_then(|key| key.kind.default_text());
+    let version = keys::find("etcd.version").and_then(keys::Key::default_text);
     let version = std::env::var("QUORATE__ETCD__VERSION").ok().or(version).unwrap_or_default();
     format!(
         "etcd Version: {}\nQuorate Version: {}",

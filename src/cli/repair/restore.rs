@@ -3,8 +3,8 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorate_backup::Observer;
-use quorate_node::settings::membership;
-use quorate_protocol::types::NodeId;
+use quorate_node::start::require_disk;
+use quorate_protocol::types::{MemberRole, NodeId};
 use quorate_state::kv::{Jump, first_revision};
 use quorate_tools::etcd_launcher::saved_config::describe;
 use quorate_tools::restore::{self, Options, Restored};
@@ -12,7 +12,7 @@ use serde_json::json;
 
 use crate::cli::args::{Common, RestoreArgs};
 use crate::cli::repair::backup;
-use crate::cli::shared::config_file::{BUILT_IN_DATA, is_there, load, load_built_in};
+use crate::cli::shared::config_file::{BUILT_IN_DATA, is_there, launcher, load, load_built_in};
 use crate::cli::shared::output::{Failed, exit, print_line, warn};
 use crate::config::{Config, Node};
 
@@ -27,6 +27,7 @@ const LOGINS_APPLY: &str = "etcd's logins apply here too, so `quorate status` an
 pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
     let config = new_config(common, args)?;
     let nodes = targets(&config, args.id)?;
+    nodes.iter().try_for_each(|node| require_disk(&config, node, launcher(common)))?;
     let source = backup::source(&args.file, &args.identity, args.to.clone(), args.line.as_deref());
     let options = Options {
         source,
@@ -39,9 +40,9 @@ pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
     };
     let restored = restore::restore(common, &config, nodes.clone(), &options)?;
     if common.json() {
-        print_json(&config, &nodes, &restored)?;
+        print_json(&nodes, &restored)?;
     } else {
-        print_text(&config, &nodes, &restored)?;
+        print_text(&nodes, &restored)?;
     }
     if restored.state.access().users().is_enabled && restored.access.tokens.is_empty() {
         warn(common.json(), LOGINS_APPLY);
@@ -56,13 +57,14 @@ pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
     print_line("start the nodes: they are a new cluster, and the old one's sessions are gone")
 }
 
-fn print_json(config: &Config, nodes: &[&Node], restored: &Restored) -> Result<(), Failed> {
-    let Restored { cluster, state, has_history, jump, access } = restored;
+fn print_json(nodes: &[&Node], restored: &Restored) -> Result<(), Failed> {
+    let Restored { cluster, members, state, has_history, jump, access } = restored;
     let node = |it: &&Node| json!({"id": it.id.0, "data_dir": it.data_dir.to_string_lossy()});
-    let members: Vec<_> = membership(config).members.iter().map(|it| it.id.0).collect();
+    let standbys = members.iter().filter(|it| it.role == MemberRole::Standby);
     print_line(json!({
         "cluster_id": format!("{:016x}", cluster.0),
-        "members": members,
+        "members": members.iter().map(|it| it.id.0).collect::<Vec<_>>(),
+        "standbys": standbys.map(|it| it.id.0).collect::<Vec<_>>(),
         "nodes": nodes.iter().map(node).collect::<Vec<_>>(),
         "keys": state.summary().keys,
         "revision": state.summary().revision,
@@ -72,15 +74,15 @@ fn print_json(config: &Config, nodes: &[&Node], restored: &Restored) -> Result<(
     }))
 }
 
-fn print_text(config: &Config, nodes: &[&Node], restored: &Restored) -> Result<(), Failed> {
-    let Restored { cluster, state, has_history, jump, access } = restored;
+fn print_text(nodes: &[&Node], restored: &Restored) -> Result<(), Failed> {
+    let Restored { cluster, members, state, has_history, jump, access } = restored;
     let keys = state.summary().keys;
     let revision = state.summary().revision;
     for node in nodes {
         let dir = node.data_dir.display();
         print_line(format_args!("n{}: {keys} keys in {dir}, revision {revision}", node.id))?;
     }
-    let members = describe(&membership(config).members);
+    let members = describe(members);
     print_line(format_args!("the members of the new cluster {:016x}: {members}", cluster.0))?;
     access.lines().into_iter().try_for_each(print_line)?;
     if *has_history {

@@ -3,6 +3,8 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use quorate_node::founding::is_from_flags;
+use quorate_node::start::Launcher;
 use quorate_protocol::types::NodeId;
 use quorate_tools::files::LOCAL_CONFIG;
 
@@ -120,6 +122,18 @@ fn read(
 #[must_use]
 pub(crate) fn is_built_in(common: &Common) -> bool {
     common.config.is_none() && !is_there(common.config_file()) && Path::new(BUILT_IN_DATA).is_dir()
+}
+
+/// Which kind of nodes the configuration is for. The built-in one is for trials.
+pub(crate) fn launcher(common: &Common) -> Launcher {
+    let file = common.config_file();
+    if common.config.is_none() && !is_there(file) {
+        Launcher::Trial
+    } else if file.is_file() && is_from_flags(file) {
+        Launcher::Etcd
+    } else {
+        Launcher::Config
+    }
 }
 
 /// Whether the path exists. Inaccessible paths and dangling links count as existing.

@@ -17,8 +17,56 @@ pub struct Key {
     pub kind: Kind,
     /// The key's purpose, and the reason for its default.
     pub doc: &'static str,
-    /// Whether the value is fixed for the cluster's life. Other keys can change with a restart.
-    pub fixed: bool,
+    /// When a new value takes effect.
+    pub change: Change,
+    /// Whether all members need the same value, because otherwise the outcome of a request depends
+    /// on the node that leads or serves. Nodes report such values, so they must not be secret.
+    pub must_agree: bool,
+    /// What applies while the key is not set.
+    pub unset: Unset,
+}
+
+/// When a key's new value takes effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// The value is fixed for the cluster's life.
+    Never,
+    /// At the node's next start.
+    Restart,
+    /// A running node can take it, or only an empty node reads it.
+    WithoutRestart,
+}
+
+/// What applies while a key is not set.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unset {
+    /// The default of its [`Kind`], if that has one. Setting the key to that changes nothing.
+    Default,
+    /// That default, lowered to fit the node's memory.
+    FitsMemory,
+    /// Something that no value expresses, in these words.
+    Means(&'static str),
+}
+
+impl Key {
+    /// The value, as TOML, that has the same effect as leaving the key out, if there is one.
+    #[must_use]
+    pub fn default_text(&self) -> Option<String> {
+        self.kind.default_text().filter(|_| self.unset == Unset::Default)
+    }
+
+    /// Says what applies while the key is not set.
+    #[must_use]
+    pub fn describe_default(&self) -> String {
+        match (self.unset, self.kind.default_text()) {
+            (_, None) => "unset by default".to_owned(),
+            (Unset::Default, Some(value)) => format!("default {value}"),
+            (Unset::FitsMemory, Some(most)) => {
+                format!("unset by default: it follows the node's memory, up to {most}")
+            }
+            (Unset::Means(words), Some(_)) => format!("unset by default: {words}"),
+        }
+    }
 }
 
 /// The type of a key's value, and its default.
@@ -80,7 +128,9 @@ pub const NODE_KEYS: &[(&str, &str)] = &[
 
 /// Keys that tune the node's own queues and files, or have no effect. They are accepted and explained
 /// like all others, but config.toml leaves them out, because an operator has no reason to change them.
-pub const INTERNAL: [&str; 13] = [
+pub const INTERNAL: [&str; 15] = [
+    "cluster.first_start",
+    "cluster.first_start_wait_ms",
     "raft.memory_bytes",
     "raft.batch_entries",
     "raft.batch_bytes",
@@ -153,9 +203,7 @@ impl Kind {
         }
     }
 
-    /// The default as TOML, if there is one.
-    #[must_use]
-    pub fn default_text(&self) -> Option<String> {
+    fn default_text(&self) -> Option<String> {
         match self {
             Kind::Integer { default, .. } => Some(underscored(*default)),
             Kind::Bool(default) => Some(default.to_string()),

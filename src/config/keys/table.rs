@@ -1,13 +1,27 @@
 //! Every key outside `[[node]]`.
 
-use super::{Key, Kind, MOST_THREADS};
+use super::{Change, Key, Kind, MOST_THREADS, Unset};
 
 const fn int(default: u64, min: u64, max: u64, unit: &'static str) -> Kind {
     Kind::Integer { default, min, max, unit }
 }
 
 const fn key(name: &'static str, kind: Kind, doc: &'static str) -> Key {
-    Key { name, kind, doc, fixed: false }
+    Key { name, kind, doc, change: Change::Restart, must_agree: false, unset: Unset::Default }
+}
+
+impl Key {
+    const fn agreed(self) -> Self {
+        Self { must_agree: true, ..self }
+    }
+
+    const fn changes(self, change: Change) -> Self {
+        Self { change, ..self }
+    }
+
+    const fn if_unset(self, unset: Unset) -> Self {
+        Self { unset, ..self }
+    }
 }
 
 const KIB: u64 = 1 << 10;
@@ -16,27 +30,31 @@ const GIB: u64 = 1 << 30;
 
 /// All keys outside `[[node]]`, in the order of the shipped file.
 pub const KEYS: &[Key] = &[
-    Key {
-        name: "cluster.name",
-        kind: Kind::Text { optional: false },
-        doc: "1 to 64 characters from a-z, 0-9 and -. Nodes with different cluster names refuse each other.",
-        fixed: true,
-    },
+    key(
+        "cluster.name",
+        Kind::Text { optional: false },
+        "1 to 64 characters from a-z, 0-9 and -. Nodes with different cluster names refuse each other.",
+    )
+    .changes(Change::Never),
     key(
         "cluster.secret_file",
         Kind::Text { optional: true },
         "A file, readable only by its owner, with a secret of at least 32 bytes that all nodes share. Nodes use it to authenticate each other. A node whose peer address other machines can reach needs this, TLS or cluster.open.",
-    ),
+    )
+    .changes(Change::WithoutRestart),
     key(
         "cluster.other_secret_file",
         Kind::Text { optional: true },
         "A second secret that this node accepts from other nodes, while the secret is being changed. Nodes read both files again every second.",
-    ),
+    )
+    .changes(Change::WithoutRestart),
     key(
         "cluster.open",
         Kind::Bool(false),
         "Whether other machines get in without credentials: as clients while the cluster requires no tokens, and as nodes if it has neither TLS nor a secret. Anyone who can reach such a cluster can read and write everything.",
-    ),
+    )
+    .agreed()
+    .if_unset(Unset::Means("closed, but a node does not start beside an open member of 0.8")),
     key(
         "cluster.first_token_file",
         Kind::File(""),
@@ -46,32 +64,44 @@ pub const KEYS: &[Key] = &[
         "cluster.join",
         Kind::List,
         "Client addresses (host:port) of a running cluster. A node with an empty data directory joins that cluster instead of starting a new one. It takes part once you add it with `quorate member add`.",
-    ),
+    )
+    .changes(Change::WithoutRestart),
     key(
         "cluster.peers",
         Kind::List,
         "Other initial members of the cluster that have no [[node]] in this file, each as \"ID=HOST:PORT\" with its peer address. Each member then announces its client address when it starts, and needs etcd.name.",
-    ),
+    )
+    .changes(Change::WithoutRestart),
+    key(
+        "cluster.join_listed",
+        Kind::Bool(false),
+        "Whether an empty node joins the other [[node]]s if they already run a cluster, as with cluster.join. Otherwise it exits if they do not expect it. Either way, only all listed nodes together start a new cluster.",
+    )
+    .changes(Change::WithoutRestart),
     key(
         "cluster.first_start",
         Kind::Choice(&["majority", "all"]),
-        "Which listed nodes must be empty and agree before they start a new cluster. With all, an empty node waits for the others without a time limit, and joins their cluster if they have one.",
-    ),
+        "With all, the same as cluster.join_listed = true. It is accepted because older files have it.",
+    )
+    .changes(Change::WithoutRestart),
     key(
         "cluster.first_start_wait_ms",
         int(60_000, 0, 86_400_000, "milliseconds"),
-        "How long a majority of empty nodes waits for an unreachable listed node before starting a new cluster without it. The missing node may be the one that has the data.",
-    ),
+        "Has no effect: a new cluster waits for all listed nodes. It is accepted because older files have it.",
+    )
+    .changes(Change::WithoutRestart),
     key(
         "raft.heartbeat_ms",
         int(100, 10, 5_000, "milliseconds"),
         "The interval between the leader's heartbeats. A shorter one detects a dead leader sooner, but costs more messages.",
-    ),
+    )
+    .agreed(),
     key(
         "raft.election_timeout_ms",
         int(500, 30, 50_000, "milliseconds"),
-        "A follower starts an election after hearing no leader for a random time between one and two times this value. Must be at least three heartbeats, and equal on all nodes. The default tolerates a loaded machine's pauses, and fails over in about a second.",
-    ),
+        "A follower starts an election after hearing no leader for a random time between one and two times this value. Must be at least three heartbeats. The default tolerates a loaded machine's pauses, and fails over in about a second.",
+    )
+    .agreed(),
     key(
         "raft.snapshot_entries",
         int(100_000, 1_000, u64::MAX, "entries"),
@@ -81,7 +111,8 @@ pub const KEYS: &[Key] = &[
         "raft.snapshot_bytes",
         int(64 * MIB, MIB, u64::MAX, "bytes"),
         "A node writes a checkpoint and trims its log after this many bytes of new entries or after raft.snapshot_entries, whichever comes first. Also limits the total size of raft.trailing_entries.",
-    ),
+    )
+    .if_unset(Unset::FitsMemory),
     key(
         "raft.trailing_entries",
         int(10_000, 0, u64::MAX, "entries"),
@@ -91,7 +122,8 @@ pub const KEYS: &[Key] = &[
         "raft.memory_bytes",
         int(16 * MIB, MIB, u64::MAX, "bytes"),
         "The most bytes of applied entries kept in memory: the newest thousand entries, and those that a member still needs. The leader reads older entries from its disk.",
-    ),
+    )
+    .if_unset(Unset::FitsMemory),
     key(
         "raft.catch_up_bytes",
         int(4_096 * MIB, 0, u64::MAX, "bytes"),
@@ -101,17 +133,20 @@ pub const KEYS: &[Key] = &[
         "raft.promote_learners",
         Kind::Bool(true),
         "Whether a learner is promoted to voter automatically once it has been at most 1,000 entries behind for 5 s.",
-    ),
+    )
+    .agreed(),
     key(
         "raft.lease_reads",
         Kind::Bool(false),
-        "Whether the leader answers reads with consistency \"lease\" on its own while it holds a read lease, which is a quorum's recent promise not to elect another leader. This saves a round trip, but assumes that clocks run at about the same speed. Leave it off if virtual machines can be paused, because their clocks may stop. This key and raft.election_timeout_ms must each be equal on all nodes.",
-    ),
+        "Whether the leader answers reads with consistency \"lease\" on its own while it holds a read lease, which is a quorum's recent promise not to elect another leader. This saves a round trip, but assumes that clocks run at about the same speed. Leave it off if virtual machines can be paused, because their clocks may stop.",
+    )
+    .agreed(),
     key(
         "raft.lease_margin_percent",
         int(20, 10, 50, "percent"),
         "How much shorter the read lease is than the election timeout. This is the difference in clock speed that lease reads tolerate.",
-    ),
+    )
+    .agreed(),
     key(
         "raft.step_aside",
         Kind::Bool(true),
@@ -141,12 +176,14 @@ pub const KEYS: &[Key] = &[
         "raft.inflight_bytes",
         int(8 * MIB, 64 * KIB, GIB, "bytes"),
         "How many bytes of entries may be in flight to a follower.",
-    ),
+    )
+    .if_unset(Unset::FitsMemory),
     key(
         "raft.uncommitted_bytes",
         int(16 * MIB, 64 * KIB, GIB, "bytes"),
         "How many bytes of entries may wait to be stored by a quorum, and how many may wait to be applied. Further writes are refused as `overloaded`, and are not executed.",
-    ),
+    )
+    .if_unset(Unset::FitsMemory),
     key(
         "raft.apply_bytes",
         int(256 * KIB, 64 * KIB, GIB, "bytes"),
@@ -171,11 +208,17 @@ pub const KEYS: &[Key] = &[
         "storage.sled_cache_bytes",
         int(8 * MIB, MIB, 64 * GIB, "bytes"),
         "How much memory sled, which keeps the checkpoints, may use for its cache.",
-    ),
+    )
+    .if_unset(Unset::FitsMemory),
     key(
         "storage.min_free_bytes",
         int(256 * MIB, 0, u64::MAX, "bytes"),
         "A leader with less free disk space than this refuses writes as `overloaded`. Reads continue, and writes resume once free space is an eighth above this value. Leave room for accepted writes that are not stored yet (raft.uncommitted_bytes), plus twice a checkpoint's changes. Few free inodes have the same effect. With 0, writes are never refused and a full disk stops the node.",
+    ),
+    key(
+        "storage.allow_tmpfs",
+        Kind::Bool(false),
+        "Whether the data directory may be in memory (tmpfs or ramfs), where a reboot erases all writes. Its files take memory that the node does not count, so lower runtime.memory_bytes by the size of that file system. Trials and etcd's flags do not need this.",
     ),
     key(
         "storage.quota_bytes",
@@ -186,12 +229,15 @@ pub const KEYS: &[Key] = &[
         "storage.history_bytes",
         int(64 * MIB, 0, 64 * GIB, "bytes"),
         "How many bytes of recent changes the store keeps, whatever their age. The leader's setting applies to every node. Within this history, keys can be read at old revisions, and a watch can resume on any node. If this key is set, it is the only limit, and the history may take this much memory. 0 disables the history and watches. With etcd.enabled = false it is set to 4 MiB.",
-    ),
+    )
+    .agreed()
+    .if_unset(Unset::Means("storage.history_ms applies")),
     key(
         "storage.history_ms",
         int(900_000, 0, 86_400_000, "milliseconds"),
         "Unless storage.history_bytes is set, changes are kept for this long, as far as memory and disk allow. The keys of a large delete are kept for this long in any case. Kubernetes needs ten minutes.",
-    ),
+    )
+    .agreed(),
     key(
         "storage.start_times",
         Kind::Bool(false),
@@ -201,32 +247,38 @@ pub const KEYS: &[Key] = &[
         "limits.key_bytes",
         int(4_096, 1, super::LONGEST_KEY_BYTES, "bytes"),
         "The longest key. With etcd.name, the default is 64 KiB, as far as limits.request_bytes leaves room for that.",
-    ),
+    )
+    .agreed(),
     key(
         "limits.value_bytes",
         int(1_536 * KIB, 1, 64 * MIB, "bytes"),
         "The longest value, including the result of an append. The effective limit stays 128 KiB below this key's maximum, so that a value fits into a message. The default shrinks, down to 1 MiB, if limits.request_bytes has no room for it.",
-    ),
+    )
+    .agreed(),
     key(
         "limits.request_bytes",
         int(2 * MIB, 64 * KIB, 256 * MIB, "bytes"),
         "The longest request. Must be at least limits.key_bytes + limits.value_bytes + 64 KiB. Followers wait for their leader at least 1 ms per 16 KiB of this limit, even if raft.election_timeout_ms is shorter.",
-    ),
+    )
+    .agreed(),
     key(
         "limits.window",
         int(1_024, 1, 65_536, "requests"),
         "How many requests of a connection may be unanswered, and how many replies a session keeps for retries.",
-    ),
+    )
+    .agreed(),
     key(
         "limits.sessions",
         int(10_000, 1, 1_000_000, "sessions"),
         "The most sessions in the cluster. Further sessions are refused as `overloaded`.",
-    ),
+    )
+    .agreed(),
     key(
         "limits.connections",
         int(100_000, 1, 1_000_000, "connections"),
-        "The most client connections to a node, by any protocol. The default is lower with less than 20 GiB of memory, and any value is lowered to what the limit on open files allows. Requests on further connections get status 503.",
-    ),
+        "The most client connections to a node, by any protocol. Any value is lowered to what the limit on open files allows. Requests on further connections get status 503.",
+    )
+    .if_unset(Unset::FitsMemory),
     key(
         "limits.connections_per_address",
         int(256, 1, 100_000, "connections"),
@@ -236,12 +288,14 @@ pub const KEYS: &[Key] = &[
         "limits.arriving_bytes",
         int(256 * MIB, MIB, 64 * GIB, "bytes"),
         "The most bytes of partly received websocket messages, over all connections. Beyond this, a connection that starts a message of more than 64 KiB is closed with code 1013. There is always room for four requests. A limit of the same size applies to large HTTP and gRPC requests; further ones wait for their turn.",
-    ),
+    )
+    .if_unset(Unset::FitsMemory),
     key(
         "limits.reply_bytes",
         int(8 * MIB, 64 * KIB, GIB, "bytes"),
         "How many bytes the unsent replies of a websocket may hold before the node stops reading its requests.",
-    ),
+    )
+    .if_unset(Unset::FitsMemory),
     key(
         "limits.batch",
         int(512, 1, 65_536, "messages"),
@@ -257,7 +311,8 @@ pub const KEYS: &[Key] = &[
         "limits.http_requests",
         int(1_024, 1, 65_536, "requests"),
         "How many requests by HTTP and gRPC are executed at a time. One connection gets at most half. Further ones wait for their turn: by gRPC until their deadline, and by HTTP for 5 s, after which they get status 503.",
-    ),
+    )
+    .if_unset(Unset::FitsMemory),
     key(
         "limits.range_page_entries",
         int(1_000, 1, 1_000_000, "entries"),
@@ -272,17 +327,20 @@ pub const KEYS: &[Key] = &[
         "limits.txn_ops",
         int(128, 1, 65_536, "operations"),
         "The most comparisons or operations in each list of a transaction, including nested ones. Each also takes up to 48 bytes of limits.request_bytes, beyond its key and value.",
-    ),
+    )
+    .agreed(),
     key(
         "limits.watches",
         int(1_000_000, 1, 10_000_000, "watches"),
-        "The most watches on a node. The default is lower with less than 16 GiB of memory, and also depends on how much of it the data leaves. Further watches are refused as `overloaded`, and the client tries another node.",
-    ),
+        "The most watches on a node. Further watches are refused as `overloaded`, and the client tries another node.",
+    )
+    .if_unset(Unset::FitsMemory),
     key(
         "limits.watches_per_session",
         int(128, 1, 100_000, "watches"),
         "The most watches on one connection.",
-    ),
+    )
+    .agreed(),
     key(
         "limits.watch_lag_events",
         int(1_000, 1, 1_000_000, "replies"),
@@ -297,12 +355,14 @@ pub const KEYS: &[Key] = &[
         "session.ttl_ms",
         int(60_000, 300, 86_400_000, "milliseconds"),
         "How long a session lasts without hearing from its client. Must be at least ten election timeouts, so that sessions survive a failover.",
-    ),
+    )
+    .agreed(),
     key(
         "tls.mode",
         Kind::Choice(&["off", "accept", "require"]),
         "Whether client and peer connections are encrypted. With accept, a node serves both TLS and plain connections, and uses TLS to other nodes if it can. This gives no protection, and is for moving a running cluster to TLS. With require, a node serves only TLS. Create the certificates with `quorate certs init`.",
-    ),
+    )
+    .agreed(),
     key(
         "tls.ca",
         Kind::File("certs/ca.pem"),
@@ -332,22 +392,26 @@ pub const KEYS: &[Key] = &[
         "tls.peer_identity",
         Kind::Choice(&["member", "host"]),
         "What a peer's certificate must name. With host, the host of its peer address is enough, as in certificates made for etcd. Any certificate of tls.ca for that host can then act as that member.",
-    ),
+    )
+    .agreed(),
     key(
         "tls.client_certificates",
         Kind::Bool(false),
         "Whether clients must present a certificate signed by a CA in tls.ca. Create one with `quorate certs client NAME`.",
-    ),
+    )
+    .agreed(),
     key(
         "tls.certificate_logins",
         Kind::Bool(false),
         "Whether the common name of a client's certificate stands for a user or a token in etcd's API. Anybody who can get a certificate with an admin's name from a CA in tls.ca is then an admin.",
-    ),
+    )
+    .agreed(),
     key(
         "tls.connections",
         Kind::Choice(&["all", "clients", "peers"]),
         "The connections that tls.mode applies to. The others are not encrypted.",
-    ),
+    )
+    .agreed(),
     key(
         "tls.peer_ca",
         Kind::File(""),
@@ -363,7 +427,8 @@ pub const KEYS: &[Key] = &[
         "tls.client_hosts",
         Kind::List,
         "If any are listed, a client's certificate must be valid for one of these hosts.",
-    ),
+    )
+    .agreed(),
     key("tls.peer_hosts", Kind::List, "Like tls.client_hosts, but for other nodes."),
     key(
         "tls.peer_names",
@@ -389,32 +454,38 @@ pub const KEYS: &[Key] = &[
         "jwt.issuer",
         Kind::Text { optional: true },
         "What a JWT's `iss` must be. Required with jwt.keys, unless all rules in jwt.names are for SPIFFE IDs.",
-    ),
+    )
+    .agreed(),
     key(
         "jwt.audience",
         Kind::Text { optional: true },
         "What a JWT's `aud` must be or contain. Required with jwt.keys. Choose a text that no other service or cluster accepts.",
-    ),
+    )
+    .agreed(),
     key(
         "jwt.claim",
         Kind::Text { optional: true },
         "The claim that holds a JWT's subject, in place of `sub`. Choose one that its holder cannot change. An address that the issuer marks as unverified is refused.",
-    ),
+    )
+    .agreed(),
     key(
         "jwt.names",
         Kind::List,
         "Rules such as \"system:serviceaccount:*=k8s:*\". The first that matches a JWT's subject names the token or user whose rights it gets, and other subjects are refused. A subject may end with *, and a * in the name stands for the same text. Only a name without * can be that of an admin. Required with jwt.keys.",
-    ),
+    )
+    .agreed(),
     key(
         "jwt.rsa_algorithm",
         Kind::Choice(&["RS256", "RS384", "RS512", "PS256", "PS384", "PS512"]),
         "The algorithm of RSA keys that have no `alg`, such as those in PEM. Each key is used with only one algorithm.",
-    ),
+    )
+    .agreed(),
     key(
         "jwt.format",
         Kind::Choice(&["standard", "etcd"]),
         "With etcd, JWTs are those of etcd's --auth-token: the claim `username` names one of etcd's users, and jwt.issuer, jwt.audience and jwt.names may be left out. The keys must then sign for nothing else.",
-    ),
+    )
+    .agreed(),
     key(
         "listen.clients",
         Kind::List,
@@ -435,7 +506,8 @@ pub const KEYS: &[Key] = &[
         "http.enabled",
         Kind::Bool(true),
         "Whether keys can be read and written over plain HTTP. /healthz, /readyz, /metrics and /v1/status answer in any case.",
-    ),
+    )
+    .agreed(),
     key(
         "http.ui",
         Kind::Bool(true),
@@ -460,12 +532,14 @@ pub const KEYS: &[Key] = &[
         "etcd.enabled",
         Kind::Bool(true),
         "Whether the node serves etcd's version 3 API on its client address, whatever http.enabled says.",
-    ),
+    )
+    .agreed(),
     key(
         "etcd.json",
         Kind::Bool(true),
         "Whether etcd's API is served as JSON under /v3, in addition to gRPC.",
-    ),
+    )
+    .agreed(),
     key(
         "etcd.check_peer_source",
         Kind::Bool(true),
@@ -485,17 +559,20 @@ pub const KEYS: &[Key] = &[
         "etcd.passwords",
         Kind::Bool(true),
         "Whether users may log in with their passwords. If not, they need a JWT or a certificate.",
-    ),
+    )
+    .agreed(),
     key(
         "etcd.login_ttl_ms",
         int(0, 0, 31_536_000_000, "milliseconds"),
-        "How long a user's login lasts; 0 for no limit. Give all nodes the same value.",
-    ),
+        "How long a user's login lasts; 0 for no limit.",
+    )
+    .agreed(),
     key(
         "etcd.login_idle_ms",
         int(0, 0, 31_536_000_000, "milliseconds"),
-        "How long a user's login lasts at a node without a call there; 0 for no limit. etcd's flags set it to 300 s. Give all nodes the same value.",
-    ),
+        "How long a user's login lasts at a node without a call there; 0 for no limit. etcd's flags set it to 300 s.",
+    )
+    .agreed(),
     key(
         "etcd.progress_ms",
         int(5_000, 100, 86_400_000, "milliseconds"),
@@ -530,12 +607,14 @@ pub const KEYS: &[Key] = &[
         "log.level",
         Kind::Choice(&["info", "error", "warn", "debug", "trace"]),
         "How much a node logs. RUST_LOG overrides this, and can set levels per module.",
-    ),
+    )
+    .changes(Change::WithoutRestart),
     key(
         "log.format",
         Kind::Choice(&["text", "json"]),
         "With json, a node logs one object a line, for log collectors.",
-    ),
+    )
+    .changes(Change::WithoutRestart),
     key(
         "log.slow_sync_ms",
         int(100, 1, 60_000, "milliseconds"),

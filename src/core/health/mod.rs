@@ -37,7 +37,7 @@ pub use advice::{Advice, Loss, Otherwise, Source, end_of_copy};
 pub use alarms::{AlarmInputs, alarms, disables_node, explained};
 pub use archives::{ArchiveReport, Archives};
 pub use clock_skew::{Offset, Offsets, TOLERANCE_MS, differing_clocks, widest_difference};
-pub use cluster_alarms::{all_alarms, lesser_alarms, memory_alarm};
+pub use cluster_alarms::{all_alarms, half_applied_settings, lesser_alarms, memory_alarm};
 pub use descriptions::names;
 pub use greedy_clients::Greed;
 pub use report::{member_rows, report};
@@ -168,7 +168,8 @@ pub fn assess_with_stuck(reports: &[&Status], mut stuck: Vec<NodeId>) -> Health 
     let up: Vec<NodeId> = up.map(|it| it.member.id).collect();
     let broken_links = broken_links(&up, report_of);
     let can_vote = |id| {
-        report_of(id).is_some_and(|it| !it.has_alarm(DIRECTORY_LOST)) && !lost_disks.contains(&id)
+        report_of(id).is_some_and(|it| !it.has_alarm(DIRECTORY_LOST) && !it.went_back)
+            && !lost_disks.contains(&id)
     };
     // A stuck voter may still store entries, which is enough under a leader that is well.
     let stores = |id| condition(id, report_of(id), leader) == Condition::Well;
@@ -190,7 +191,10 @@ pub fn assess_with_stuck(reports: &[&Status], mut stuck: Vec<NodeId>) -> Health 
         Verdict::Stalled => Some(0),
         Verdict::Unknown | Verdict::NoLeader | Verdict::NoQuorum | Verdict::Split => None,
     };
-    let went_back = best.peers.iter().filter(|it| has_gone_back(it)).map(|it| NodeId(it.id));
+    let went_back = best.members.iter().map(|it| it.id).filter(|id| {
+        report_of(*id).is_some_and(|own| own.went_back)
+            || best.peers.iter().any(|it| it.id == id.0 && has_gone_back(it))
+    });
     Health {
         verdict,
         split,
@@ -280,6 +284,7 @@ fn condition(id: NodeId, own: Option<&Status>, leader: Option<&Status>) -> Condi
     let has = |alarm: &str| own.is_some_and(|own| own.has_alarm(alarm));
     match leader {
         _ if has(DIRECTORY_LOST) => Condition::DirectoryLost,
+        _ if own.is_some_and(|own| own.went_back) => Condition::Behind,
         _ if has(DISK_HANGS) => Condition::DiskHangs,
         _ if has(LACKS_STATE) && !has(STATE_WRONG) => Condition::NeedsSnapshot,
         Some(leader) if leader.node != id.0 => as_follower(id, own, leader),

@@ -24,6 +24,8 @@ pub struct Findings {
     pub loopback: Option<String>,
     /// The nodes in the configuration.
     pub listed: Vec<NodeId>,
+    /// The settings that were changed in the file, and need a restart.
+    pub awaits_restart: Vec<String>,
     /// What is wrong with the checkpoint's database.
     pub checkpoint: Option<String>,
     /// The files of the log that are damaged, within the data directory.

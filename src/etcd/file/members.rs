@@ -1,6 +1,6 @@
 //! Reads the members of the cluster that one of etcd's files comes from.
 
-use quorate_protocol::types::{Member, Membership, NodeId};
+use quorate_protocol::types::{Member, MemberRole, Membership, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::{EtcdFile, ReadAt};
@@ -34,7 +34,7 @@ impl StoredMember {
 
 impl<R: ReadAt> EtcdFile<R> {
     /// The members, as far as they can be read: no key depends on them. Those of an etcd count as
-    /// founding voters, and are numbered in the order of their names.
+    /// founders, and are numbered in the order of their names. Its learners are standbys here.
     pub fn membership(&self) -> Membership {
         if let Some(members) = self.own.as_ref().and_then(|own| own.members.clone()) {
             return members;
@@ -42,7 +42,11 @@ impl<R: ReadAt> EtcdFile<R> {
         let mut all = self.stored_members();
         all.sort_by(|a, b| a.name.cmp(&b.name));
         let member = |(it, id): (&StoredMember, u64)| {
-            Member::voter(NodeId(id), address(it.peers()), address(&it.client_urls))
+            let role = if it.is_learner { MemberRole::Standby } else { MemberRole::Voter };
+            Member {
+                role,
+                ..Member::voter(NodeId(id), address(it.peers()), address(&it.client_urls))
+            }
         };
         Membership::of(all.iter().zip(1..).map(member).collect())
     }

@@ -7,7 +7,6 @@ use quorate_actors::shared::settings::{Memory, Room};
 use quorate_config::Config;
 use quorate_core::capacity::{Capacity, Policy};
 use quorate_state::kv::in_words;
-use quorate_store::sync_time::is_in_memory;
 
 use crate::open_files::Share;
 
@@ -84,7 +83,6 @@ fn table(config: &Config) -> MemoryTable {
 pub(crate) fn warning(config: &Config) -> Option<String> {
     let table = table(config);
     let settings = [
-        "storage.quota_bytes",
         "storage.history_bytes",
         "storage.sled_cache_bytes",
         "raft.uncommitted_bytes",
@@ -94,7 +92,9 @@ pub(crate) fn warning(config: &Config) -> Option<String> {
         "limits.connections",
         "limits.arriving_bytes",
     ];
-    let set: Vec<_> = settings.into_iter().filter(|key| config.is_set(key)).collect();
+    let quota = (config.storage.quota_bytes > 0).then_some("storage.quota_bytes");
+    let others = settings.into_iter().filter(|key| config.is_set(key));
+    let set: Vec<_> = quota.into_iter().chain(others).collect();
     let advice = match &set[..] {
         [] => "Give it at least 256 MiB".to_owned(),
         set => format!("Give it more memory, or lower {}", set.join(" or ")),
@@ -107,21 +107,6 @@ pub(crate) fn warning(config: &Config) -> Option<String> {
             in_words(table.sum()),
             in_words(table.total),
             rows.join(", ")
-        )
-    })
-}
-
-/// A warning if the data directory's files are in memory. The kernel charges them to the node's cgroup
-/// (`shmem` in its admin-guide/cgroup-v2), and the table has no row for them. An embedded node gets
-/// none: it plans with only a part of the memory, and a test may well want such a directory.
-pub(crate) fn directory_warning(directory: &Path, share: Share) -> Option<String> {
-    (matches!(share, Share::All) && is_in_memory(directory)).then(|| {
-        format!(
-            "the data directory {} is in memory (tmpfs or ramfs). The node does not count its \
-             files, so the kernel may kill it for lack of memory, and a reboot erases them. Move \
-             the directory to a disk, or set runtime.memory_bytes to the memory less the size of \
-             that file system",
-            directory.display()
         )
     })
 }

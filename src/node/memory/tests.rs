@@ -64,12 +64,3 @@ fn settings_that_cannot_fit_are_kept_and_named() {
     );
     assert!(warning(&config(32, "")).unwrap().ends_with("at least 256 MiB"));
 }
-
-#[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
-fn only_a_directory_in_memory_is_warned_of_and_not_in_an_embedded_node() {
-    assert!(directory_warning(Path::new("/dev/shm"), Share::All).is_some());
-    assert_eq!(directory_warning(Path::new("/dev/shm"), Share::Half), None);
-    // A temporary folder may itself be in memory.
-    assert_eq!(directory_warning(Path::new("/proc"), Share::All), None);
-}

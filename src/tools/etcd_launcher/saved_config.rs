@@ -111,8 +111,11 @@ pub(crate) fn restorable(membership: &Membership) -> Vec<Member> {
 
 /// Lists members with their peer addresses.
 pub fn describe(members: &[Member]) -> String {
-    let each: Vec<_> = members.iter().map(|it| format!("n{} at {}", it.id, it.peer)).collect();
-    each.join(", ")
+    let describe = |it: &Member| {
+        let role = if it.role == MemberRole::Standby { " (standby)" } else { "" };
+        format!("n{} at {}{role}", it.id, it.peer)
+    };
+    members.iter().map(describe).collect::<Vec<_>>().join(", ")
 }
 
 /// What a node gets from etcd's flags, in addition to its configuration.

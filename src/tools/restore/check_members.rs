@@ -70,23 +70,21 @@ impl<'a> MemberEvidence<'a> {
         })
     }
 
-    /// A warning for each standby that becomes a voter, as all nodes of a configuration do.
-    pub(super) fn promoted_standbys(&self) -> Vec<String> {
-        let was_standby = |new: &&Member| {
-            let is_same =
-                |old: &Member| old.peer == new.peer || (self.has_old_name() && old.id == new.id);
-            self.old.members.iter().any(|old| old.role == MemberRole::Standby && is_same(old))
+    /// The members of the new cluster: those of the configuration, of which the backup's standbys
+    /// stay standbys. If only standbys are listed, they all vote, because a cluster needs voters.
+    pub(super) fn new_members(&self) -> Membership {
+        let was_standby = |new: &Member| {
+            let old = &self.old.members;
+            let by_id = old.iter().find(|old| self.has_old_name() && old.id == new.id);
+            let by_address = old.iter().find(|old| old.peer.eq_ignore_ascii_case(&new.peer));
+            by_address.or(by_id).is_some_and(|old| old.role == MemberRole::Standby)
         };
-        let warning = |Member { id, .. }: &Member| {
-            format!(
-                "n{id} was a standby, but is a voter of the new cluster, because the configuration \
-                 lists it. To make it a standby again once the cluster runs: quorate member remove \
-                 {id}, then quorate member add {id} --standby, and start it with an empty directory"
-            )
-        };
-        let new = membership(self.config).members;
-        // The only node of a cluster cannot be anything but a voter.
-        new.iter().filter(|_| new.len() > 1).filter(was_standby).map(warning).collect()
+        let mut new = membership(self.config);
+        if !new.members.iter().all(was_standby) {
+            let standbys = new.members.iter_mut().filter(|it| was_standby(it));
+            standbys.for_each(|it| it.role = MemberRole::Standby);
+        }
+        new
     }
 
     fn doubt(&self) -> Option<String> {
@@ -194,6 +192,33 @@ mod tests {
             old,
         };
         evidence.doubt().unwrap_or("none".to_owned())
+    }
+
+    #[test]
+    fn a_standby_is_known_by_its_address_or_else_its_id_and_votes_only_if_no_other_could() {
+        let address = |host: u64| format!("127.0.0.{host}:2");
+        let mut old = [1, 2, 3].map(|id| Member::voter(NodeId(id), address(id), address(id)));
+        old[2].role = MemberRole::Standby;
+        let head = Head::of(&StateMachine::default(), "old", CLUSTER, "");
+        let standbys = |name: &str, nodes: &[(u64, u64)]| {
+            let mut text = format!("cluster.name = '{name}'\n");
+            for (id, host) in nodes {
+                text += &format!(
+                    "[[node]]\nid = {id}\nclient = '127.0.0.{host}:1'\npeer = '{}'\ndata_dir = 'n{id}'\n",
+                    address(*host)
+                );
+            }
+            let parsed = Config::parse("file", &text, Path::new(""), &BTreeMap::new(), &[], None);
+            let (config, old) = (parsed.unwrap().0, Membership::of(old.to_vec()));
+            let new = MemberEvidence::new(&config, Path::new("none"), &head, old).new_members();
+            let standbys = new.members.iter().filter(|it| it.role == MemberRole::Standby);
+            standbys.map(|it| it.id.0).collect::<Vec<_>>()
+        };
+        assert_eq!(standbys("old", &[(1, 11), (2, 12), (3, 13)]), [3]);
+        assert_eq!(standbys("old", &[(1, 3), (2, 2), (3, 1)]), [1]);
+        assert_eq!(standbys("new", &[(1, 1), (7, 3)]), [7]);
+        assert_eq!(standbys("new", &[(1, 11), (2, 12), (3, 13)]), [0; 0]);
+        assert_eq!(standbys("old", &[(3, 3)]), [0; 0]);
     }
 
     #[test]

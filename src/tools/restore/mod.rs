@@ -7,8 +7,8 @@ use quorate_backup::etcd_snapshot::Snapshot;
 use quorate_backup::verified_source::Verified;
 use quorate_config::{Config, Node};
 use quorate_node::founding::lock_if_unused;
-use quorate_node::settings::{membership, quota_bytes};
-use quorate_protocol::types::ClusterId;
+use quorate_node::settings::quota_bytes;
+use quorate_protocol::types::{ClusterId, Member, Membership};
 use quorate_state::kv::{Jump, Outline, longest_jump};
 use quorate_store::data_dir::{DataDir, DataDirError, Wanted};
 use quorate_store::ownership::{Owner, act_as_owner};
@@ -50,6 +50,8 @@ pub struct Options<'a> {
 pub struct Restored {
     /// Its id.
     pub cluster: ClusterId,
+    /// Its members.
+    pub members: Vec<Member>,
     /// Its first state.
     pub state: Outline,
     /// Whether it has the backup's history.
@@ -81,14 +83,15 @@ pub fn restore(
 
     let (backup, state, access) =
         Verified::read_to_restore(frontend, &options.source, first_dir, history_bytes)?;
-    check_members(frontend, options, config, &backup, &state)?;
+    let membership = new_members(frontend, options, config, &backup, &state)?;
+    let members = membership.members.clone();
     let jump = jump(asked, state.summary().revision)?;
     if let Some(snapshot) = backup.of_etcd() {
         check_etcds(frontend, options, config, snapshot, &state)?;
     }
     let state = match jump {
-        Jump::By(0) => state.continued(membership(config)),
-        Jump::By(_) | Jump::ToClock => state.restored(membership(config), jump),
+        Jump::By(0) => state.continued(membership),
+        Jump::By(_) | Jump::ToClock => state.restored(membership, jump),
     };
     let at_moment = state.access().clone();
     let state =
@@ -116,7 +119,7 @@ pub fn restore(
     if !nodes.is_empty() {
         fill_all(config, &nodes, cluster, backup, &state)?;
     }
-    Ok(Restored { cluster, state, has_history: history.is_some(), jump, access })
+    Ok(Restored { cluster, members, state, has_history: history.is_some(), jump, access })
 }
 
 /// sled's threads serve all directories, so one process can write as one user only.
@@ -139,21 +142,22 @@ fn act_as_their_owner(frontend: &dyn Frontend, nodes: &[&Node]) -> Result<(), Er
     Ok(())
 }
 
-fn check_members(
+fn new_members(
     frontend: &dyn Frontend,
     options: &Options<'_>,
     config: &Config,
     backup: &Verified<'_>,
     state: &Outline,
-) -> Result<(), Error> {
+) -> Result<Membership, Error> {
     let old = backup.membership(state);
     let evidence = MemberEvidence::new(config, options.config_file, &backup.head, old);
     if !options.single_node {
         evidence.check()?;
     }
-    let warnings = evidence.warning().into_iter().chain(evidence.promoted_standbys());
-    warnings.for_each(|text| frontend.warn(&text));
-    Ok(())
+    if let Some(text) = evidence.warning() {
+        frontend.warn(&text);
+    }
+    Ok(evidence.new_members())
 }
 
 /// Checks that a file from etcd fits, and that the operator has chosen whether to keep its revision.

@@ -148,6 +148,7 @@ class Cluster:
         config += f"[raft]\nelection_timeout_ms = {election_timeout_ms}\n"
         config += "[session]\nttl_ms = 600_000\n[log]\nslow_sync_ms = 60_000\n"
         config += "[storage]\npreallocate_bytes = 1_048_576\nmin_free_bytes = 0\n"
+        config += "allow_tmpfs = true\n"
         Path("config.toml").write_text(config + block("toml"))
         if tls:
             run(QUORATE, "certs", "init")

@@ -143,16 +143,3 @@ fn config_check_warns_of_limits_that_cannot_fit() {
     cluster.edit_config("watches = 30_000", "watches = 3_000");
     assert_eq!(cluster.quorate(&["config", "check"]).err.matches("add up").count(), 0);
 }
-
-#[tokio::test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
-async fn a_node_warns_at_its_start_of_a_data_directory_in_memory() {
-    let memory = tempfile::TempDir::new_in("/dev/shm").unwrap();
-    let directory = memory.path().join("n1").display().to_string();
-    let mut cluster = setup(256).prepare();
-    cluster.edit_config("\"n1\"", &format!("\"{directory}\""));
-    cluster.start_node(1);
-    cluster.leader().await;
-    let log = cluster.log(1);
-    assert!(log.contains(&format!("the data directory {directory} is in memory")), "{log}");
-}

@@ -134,7 +134,7 @@ pub(super) fn serve(common: &Common, args: &NodeArgs, launch: Launch) -> Result<
     start.settings.tls = tls;
     start.settings.jwt = verifier;
     start.settings.web.root_password = root_password;
-    let first_start = founding::prepare(&config, node, &start)?;
+    let first_start = founding::prepare(node, &start)?;
     if first_start.is_none() {
         connect::run(async { Ok(exposure::check_upgrade(&config, node, &start.settings).await?) })?;
     }

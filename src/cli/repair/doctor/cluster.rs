@@ -9,7 +9,7 @@ use quorate_protocol::wire::client::{MemberInfo, Status};
 use super::advice::{NO_LEADER, bring_back, rebuild, too_few, without_data};
 use super::findings::Findings;
 use super::metrics::ScrapedMetrics;
-use super::{access, archives, moved_members, other_clusters};
+use super::{access, archives, moved_members, other_clusters, settings};
 use crate::cli::args::Common;
 use crate::cli::cluster::status::{
     Answer, Cause, NodeSurvey, SPLIT_ABOVE, admitted, as_json, role,
@@ -77,6 +77,7 @@ pub async fn cluster(common: &Common) -> Result<(), Failed> {
         scrapes.drop_past_trouble(&survey).await.iter().try_for_each(|line| findings.note(line))?;
     }
     check_jwt_keys(common, &mut findings)?;
+    warnings.extend(settings::warnings(&survey.reports().collect::<Vec<_>>()));
     let warnings = [access::warnings(common, &survey).await, scrapes.warnings(), warnings].concat();
     warnings.iter().try_for_each(|line| findings.note(format_args!("warning: {line}")))?;
     let code = match survey.health.verdict {

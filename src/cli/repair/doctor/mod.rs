@@ -10,6 +10,7 @@ mod findings;
 mod metrics;
 mod moved_members;
 mod other_clusters;
+mod settings;
 
 pub use cluster::cluster;
 pub use directory::directory;

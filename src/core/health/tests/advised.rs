@@ -132,11 +132,23 @@ fn a_node_without_its_directory_is_named_first_and_is_never_safe_to_stop() {
 }
 
 #[test]
-fn unequal_election_timeouts_of_members_are_named() {
-    let with = |node, ms| Status { election_timeout_ms: ms, ..follower(node) };
-    let [first, equal, old, outsider] =
-        [with(1, Some(500)), with(2, Some(500)), with(3, None), with(9, Some(70))];
-    assert_eq!(all_alarms(&[&first, &equal, &old, &outsider]), [""; 0]);
-    let said = all_alarms(&[&first, &equal, &with(3, Some(900))]).concat();
-    assert!(said.contains("500 on n1, n2, but 900 on n3"), "{said}");
+fn each_unequal_setting_of_members_is_named_with_its_values() {
+    let with = |node, values: &[&str]| {
+        let pairs = ["a.one", "a.two"].into_iter().zip(values);
+        let settings = pairs.map(|(key, value)| (key.to_owned(), (*value).to_owned())).collect();
+        Status { settings, ..follower(node) }
+    };
+    let [first, equal] = [1, 2].map(|node| with(node, &["500", "on"]));
+    let outsider = with(9, &["70", "off"]);
+    for older in [with(3, &[]), with(3, &["500"])] {
+        assert_eq!(all_alarms(&[&first, &equal, &older, &outsider]), [""; 0]);
+    }
+    let said = all_alarms(&[&first, &equal, &with(3, &["1900", "off"])]);
+    assert!(said[0].starts_with("a.one is 500 on n1, n2, but 1900 on n3"), "{said:?}");
+    assert!(said[1].starts_with("a.two is on on n1, n2, but off on n3"), "{said:?}");
+
+    let changed = Status { awaits_restart: vec!["a.one".into()], ..with(3, &["1900", "off"]) };
+    let reports = [&first, &equal, &changed];
+    assert_eq!(all_alarms(&reports), said[1..]);
+    assert_eq!(crate::health::half_applied_settings(&reports), said[..1]);
 }

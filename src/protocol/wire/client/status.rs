@@ -219,6 +219,12 @@ pub struct Status {
     pub alarms_since: BTreeMap<String, String>,
     /// The voters that have never connected to the node.
     pub never_met: Vec<NodeId>,
+    /// Whether the node has lost entries that it had acknowledged, and so counts in no quorum.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub went_back: bool,
+    /// What the node waits for before it stands for election, and what to do about that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waiting: Option<String>,
     /// The progress of `quorate migrate`, while it copies data from etcd.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub copy: Option<CopyStatus>,
@@ -234,6 +240,15 @@ pub struct Status {
     /// Whether other machines may act as members without credentials.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_open_to_peers: bool,
+    /// The values of the settings on which all members must agree. Empty if the node reports none.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub settings: BTreeMap<String, String>,
+    /// The settings that differ between the node's file and what it runs with.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub awaits_restart: Vec<String>,
+    /// Whether the node's data directory is in memory.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_on_tmpfs: bool,
 }
 
 /// How far `quorate backup follow` has got.
