@@ -63,7 +63,7 @@ data:
     [cluster]
     name = "quorate"
     secret_file = "peer.secret"
-    first_start = "all"
+    join_listed = true
 
     [http]
     allowed_hosts = ["client", "client.quorate", "client.quorate.svc", "client.quorate.svc.cluster.local"]
@@ -161,7 +161,10 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       topologySpreadConstraints:
         - {"labelSelector":{"matchLabels":{"app.kubernetes.io/name":"quorate"}},"maxSkew":1,"topologyKey":"topology.kubernetes.io/zone","whenUnsatisfiable":"ScheduleAnyway"}
-        - {"labelSelector":{"matchLabels":{"app.kubernetes.io/name":"quorate"}},"maxSkew":1,"topologyKey":"kubernetes.io/hostname","whenUnsatisfiable":"DoNotSchedule"}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - {"labelSelector":{"matchLabels":{"app.kubernetes.io/name":"quorate"}},"topologyKey":"kubernetes.io/hostname"}
       containers:
         - name: quorate
           image: "registry.example/quorate:VERSION"

@@ -4,6 +4,8 @@ chart=$project/packaging/kubernetes/chart
 image=localhost/quorate:new
 # With small requests, five nodes fit beside the control plane on two cores.
 small=(--set resources.requests.cpu=50m,resources.requests.memory=100Mi)
+# All pods share the only Node.
+trial=image=$image,antiAffinity=spread
 
 helm() { command helm "$@" &>>helm.log; }
 quorate() { kubectl exec -i quorate-0 -- quorate --timeout-ms 60000 "$@"; }
@@ -91,7 +93,7 @@ install_as_a_dependency() {
     cp -rL "$chart" app/charts/quorate
     echo '{apiVersion: v2, name: app, version: 1.0.0, dependencies: [{name: quorate, version: "*"}]}' >app/Chart.yaml
     for name in first second; do
-        helm install $name app --set quorate.image=$image,quorate.size=1
+        helm install $name app --set quorate.image=$image,quorate.size=1,quorate.antiAffinity=spread
     done
     kubectl run etcdctl --image localhost/load:1 --labels app.kubernetes.io/instance=first,quorate-client=true >/dev/null
     wait_for_pods quorate
@@ -105,7 +107,7 @@ install_as_a_dependency() {
 install_with_one_command() {
     say "one helm install starts three nodes"
     use_namespace quorate
-    helm install quorate "$chart" --set image=$image
+    helm install quorate "$chart" --set $trial
     wait_for_all_clear
     start_load client.quorate.svc:7101 "$(quorate token create load --role writer)"
 }
@@ -123,7 +125,7 @@ grow_to_five() {
         local host=quorate-$((id - 1)).nodes.quorate.svc
         quorate member add $id --peer $host:7201 --client $host:7101 &>>members.log
     done
-    helm upgrade quorate "$chart" --set image=$image,size=5 "${small[@]}"
+    helm upgrade quorate "$chart" --set $trial,size=5 "${small[@]}"
     wait_for_all_clear
     quorate status | grep '5 of 5 voters up' >/dev/null
 }
@@ -139,7 +141,7 @@ replace_a_volume() {
 shrink_to_three() {
     say "the cluster shrinks to three"
     for id in 5 4; do quorate member remove $id --yes &>>members.log; done
-    helm upgrade quorate "$chart" --set image=$image "${small[@]}"
+    helm upgrade quorate "$chart" --set $trial "${small[@]}"
     kubectl delete pvc data-quorate-{3,4} >/dev/null
     wait_for_all_clear
     check_load
@@ -154,11 +156,11 @@ restore_a_backup() {
     "$binary" backup verify saved.backup >>restore.log
     uninstall quorate
     kubectl delete pvc data-quorate-{0,1,2} >/dev/null
-    helm install quorate "$chart" --set image=$image,maintenance=true
+    helm install quorate "$chart" --set $trial,maintenance=true
     wait_for_pods
     for number in 0 1 2; do kubectl exec -i quorate-$number -- quorate restore - <saved.backup &>>restore.log; done
     uninstall quorate
-    helm install quorate "$chart" --set image=$image
+    helm install quorate "$chart" --set $trial
     wait_for_all_clear
     [ "$(quorate get counter)" = "$saved" ]
 }

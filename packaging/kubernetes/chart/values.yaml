@@ -35,9 +35,10 @@ nodeSelector: {}
 tolerations: []
 priorityClassName: ""
 podAnnotations: {}
-# spread: no machine gets a second node before each machine has one. Machines with a taint count too.
-# required: no machine ever gets two. preferred: the scheduler avoids that if it can.
-antiAffinity: spread
+# required: no machine ever gets two nodes, so a pod stays pending until there is a machine for it.
+# For trials with too few machines: spread gives none a second node before each has one, and counts
+# machines with a taint too. preferred lets the scheduler decide.
+antiAffinity: required
 # For the nodes. One without a labelSelector gets that of the nodes.
 topologySpreadConstraints:
   - {topologyKey: topology.kubernetes.io/zone, maxSkew: 1, whenUnsatisfiable: ScheduleAnyway}
