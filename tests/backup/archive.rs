@@ -182,6 +182,27 @@ async fn a_past_moment_has_its_keys_leases_and_quotas_and_undoes_a_mistake() {
 
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn a_start_without_keep_leaves_the_archives_reach_as_it_was() {
+    let cluster = Cluster::start(quorate(), 1, "");
+    cluster.leader().await;
+    let archive = Archive::beside(&cluster);
+    for (more, keep_ms) in
+        [("--keep 30d", 30 * 86_400_000_u64), ("", 30 * 86_400_000), ("--keep 1s", 1_000)]
+    {
+        let _follower = archive.follow(&cluster, more);
+        archive.await_put(&cluster, more).await;
+        let manifest = std::fs::read(format!("{}/archive.json", archive.place)).unwrap();
+        assert_eq!(serde_json::from_slice::<Value>(&manifest).unwrap()["keep_ms"], keep_ms);
+    }
+    let _follower = archive.follow(&cluster, "");
+    let last = archive.await_put(&cluster, "last").await;
+    wait_until("the removal of older moments", || {
+        archive.spans(&cluster).first().is_some_and(|it| it["from"]["revision"] == last)
+    });
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn nodes_keep_the_log_for_a_stopped_follower_and_raise_an_alarm_also_after_a_restart() {
     let (mut cluster, archive, follower) = started(1, SHORT_LOG).await;
     await_status(&cluster, "has revision", true);

@@ -1,6 +1,7 @@
-//! The file `archive.json`, which names an archive's format and its cluster.
+//! The file `archive.json`, which names an archive's format, its cluster and how long it is kept.
 
 use std::io::{self, ErrorKind};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -9,6 +10,8 @@ use super::storage::{Listed, Storage, read_whole, write_whole};
 pub(super) const NAME: &str = "archive.json";
 /// The format that this version writes, and the only one that it reads.
 const FORMAT: u64 = 1;
+/// How far back an archive reaches if no archiver was told: a week.
+const KEEP_MS: u64 = 7 * 86_400_000;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Manifest {
@@ -16,9 +19,17 @@ pub(super) struct Manifest {
     pub(super) cluster: String,
     /// The archive's identity: a random number, which stays when its cluster is restored or renamed.
     pub(super) id: u64,
+    /// The last `--keep`, so that a start without that option removes no more than the one before.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) keep_ms: Option<u64>,
 }
 
 impl Manifest {
+    /// How far back the archive reaches.
+    pub(super) fn keep(&self) -> Duration {
+        Duration::from_millis(self.keep_ms.unwrap_or(KEEP_MS))
+    }
+
     /// Fails with `InvalidData` if the manifest is damaged, and with `Unsupported` for another
     /// format.
     pub(super) fn read(storage: &dyn Storage) -> io::Result<Option<Self>> {
@@ -44,11 +55,12 @@ impl Manifest {
         storage: &dyn Storage,
         cluster: &str,
         known: Option<u64>,
+        keep_ms: Option<u64>,
     ) -> io::Result<Self> {
         // Keep 53 bits, so that JavaScript holds the number exactly.
         let id = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))? >> 11;
         let manifest =
-            Self { format: FORMAT, cluster: cluster.to_owned(), id: known.unwrap_or(id) };
+            Self { format: FORMAT, cluster: cluster.to_owned(), id: known.unwrap_or(id), keep_ms };
         write_whole(storage, NAME, &serde_json::to_vec(&manifest)?)?;
         let found = Self::read(storage)?.ok_or_else(gone)?;
         known.map_or(Ok(()), |id| found.require(id)).map(|()| found)

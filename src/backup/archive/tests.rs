@@ -43,7 +43,7 @@ impl Sample {
     fn new(seed: u64, archivers: u64) -> Self {
         let dir = TempDir::new().unwrap();
         let storage = storage::open(dir.path()).unwrap();
-        Manifest::create(&*storage, "test", None).unwrap();
+        Manifest::create(&*storage, "test", None, None).unwrap();
         let reader = Reader { storage, identities: Identities::default() };
         let states = vec![(StateMachine::new(), 0)];
         let mut sample = Self { dir, reader, chance: Random::new(seed), entries: vec![], states };

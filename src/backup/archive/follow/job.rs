@@ -89,7 +89,7 @@ impl Job {
             recipients: settings.recipients.clone(),
             timeline: start.timeline,
             within: settings.within,
-            keep: settings.keep,
+            keep: settings.keep_ms.map_or_else(|| start.manifest.keep(), Duration::from_millis),
             host: Arc::clone(host),
             read_backs: ReadBacks::new(archiver),
             has_ended: AtomicBool::new(false),

@@ -51,8 +51,8 @@ pub struct Settings {
     pub recipients: Recipients,
     /// How soon each write should reach the archive.
     pub within: Duration,
-    /// How far back the archive reaches.
-    pub keep: Duration,
+    /// How far back the archive reaches; `None` leaves that as it was.
+    pub keep_ms: Option<u64>,
     /// Whether a store that was not restored from the archive may take it over.
     pub new_line: bool,
     /// Whether clear text may follow encrypted files.

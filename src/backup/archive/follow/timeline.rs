@@ -116,7 +116,8 @@ impl Archiver {
     }
 
     /// Makes the manifest name this cluster, so that its later starts and restores need no
-    /// `--new-line`. If this is interrupted, the next start creates the missing manifest.
+    /// `--new-line`, and records `--keep`. If this is interrupted, the next start creates the missing
+    /// manifest.
     fn manifest_for(
         &self,
         cluster: &str,
@@ -124,14 +125,17 @@ impl Archiver {
         id: Option<u64>,
     ) -> io::Result<Manifest> {
         let storage = &*self.storage;
+        let keep_ms = self.settings.keep_ms.or_else(|| found.as_ref()?.keep_ms);
         match found {
-            Some(manifest) if manifest.cluster == cluster => Ok(manifest),
+            Some(manifest) if manifest.cluster == cluster && manifest.keep_ms == keep_ms => {
+                Ok(manifest)
+            }
             Some(manifest) => {
                 manifest.confirm(storage)?;
                 storage.remove(manifest::NAME)?;
-                Manifest::create(storage, cluster, Some(manifest.id))
+                Manifest::create(storage, cluster, Some(manifest.id), keep_ms)
             }
-            None => Manifest::create(storage, cluster, id),
+            None => Manifest::create(storage, cluster, id, keep_ms),
         }
     }
 

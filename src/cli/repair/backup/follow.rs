@@ -26,7 +26,7 @@ pub(super) fn follow(common: &Common, args: &FollowArgs) -> Result<(), Failed> {
     let settings = Settings {
         recipients: encryption_keys::recipients(&args.encrypt.encrypt_to)?,
         within: Duration::from_millis(args.within),
-        keep: Duration::from_millis(args.keep),
+        keep_ms: args.keep,
         new_line: args.new_line,
         unencrypted: args.unencrypted,
     };

@@ -154,7 +154,7 @@ impl World {
         let settings = Settings {
             recipients: Recipients(self.keys.iter().take(1).map(Identity::to_public).collect()),
             within: Duration::from_secs(10),
-            keep: Duration::from_millis(KEEP_MS),
+            keep_ms: Some(KEEP_MS),
             new_line,
             unencrypted: false,
         };
