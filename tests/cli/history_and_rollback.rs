@@ -245,9 +245,31 @@ fn a_rollback_of_patterns_can_be_taken_back_but_not_in_another_cluster() {
     let other = Setup::new(quorate(), 1).named(&cluster.name).start();
     assert_eq!(run(&other, &undo).code, Some(78));
     let backup = cluster.dir.path().join("backup");
-    let foreign =
-        run(&other, &format!("rollback --prefix q/ --from {} --dry-run", backup.display()));
-    assert!(foreign.err.contains("backup of another cluster"), "{}", foreign.text());
+    let foreign = run(&other, &format!("rollback --prefix q/ --from {} --yes", backup.display()));
+    assert!(foreign.code == Some(78) && foreign.err.contains("another cluster"), "{foreign:?}");
+}
+
+#[test]
+fn a_rollback_refuses_an_empty_prefix_and_the_backup_of_another_store() {
+    let mut cluster = Cluster::start(quorate(), 1, "");
+    run(&cluster, "--timeout-ms 60000 put app/host staging").success();
+    run(&cluster, "backup save DIR/backup").success();
+    // The same list of members gives the same cluster id, so only the store's number differs.
+    cluster.kill(1);
+    cluster.wipe(1);
+    cluster.start_node(1);
+    run(&cluster, "--timeout-ms 60000 put app/host production").success();
+    let line = "rollback --from DIR/backup --yes";
+    for (more, code, advice) in [
+        ("--prefix app/", 78, "--other-cluster"),
+        ("--prefix= --other-cluster", 2, "--pattern '**'"),
+    ] {
+        let refused = run(&cluster, &format!("{line} {more}"));
+        assert!(refused.code == Some(code) && refused.err.contains(advice), "{refused:?}");
+        assert_eq!(run(&cluster, "get app/host").success(), "production");
+    }
+    run(&cluster, &format!("{line} --pattern ** --other-cluster")).success();
+    assert_eq!(run(&cluster, "get app/host").success(), "staging");
 }
 
 #[test]

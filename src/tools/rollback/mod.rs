@@ -44,6 +44,8 @@ pub struct Options {
     pub from: Option<PathBuf>,
     /// The plan to undo, instead of going back to an earlier state.
     pub undo: Option<PathBuf>,
+    /// The backup may be of another store.
+    pub other_cluster: bool,
     /// Only deleted keys are brought back.
     pub missing_only: bool,
     /// Keys that have a lease, or were deleted and written again, are changed too.
@@ -214,7 +216,7 @@ impl<'a> Rollback<'a> {
                 if head.wanted.has(&it.key) { add(it) } else { Ok(()) }
             };
             let saved = each_entry(self.frontend, source, b"", add_selected)?;
-            self.warn_of_another_cluster(&saved);
+            self.require_own(&saved)?;
         } else {
             block_on(async {
                 let client = self.builder.clone().sessionless(true).connect().await?;
@@ -229,14 +231,19 @@ impl<'a> Rollback<'a> {
         self.refuse_to_empty(&without_keys).map(|()| file)
     }
 
-    fn warn_of_another_cluster(&self, saved: &quorate_state::kv::backup::Head) {
-        if saved.cluster_id.0 != self.store.0 {
-            let text = format!(
-                "this is a backup of another cluster, named {}, or of this one before a restore",
-                escape(saved.cluster.as_bytes())
-            );
-            self.frontend.warn(&text);
+    /// Refuses a backup of another store, whose values were never this one's.
+    fn require_own(&self, saved: &quorate_state::kv::backup::Head) -> Result<(), Error> {
+        let (cluster, store) = self.store;
+        let is_own_store = saved.store.0 == store || !saved.store.is_known();
+        if (saved.cluster_id.0 == cluster && is_own_store) || self.options.other_cluster {
+            return Ok(());
         }
+        let text = format!(
+            "this is a backup of another cluster, named {}, or of this one before a restore. If \
+             you mean it, add --other-cluster. Nothing was written",
+            escape(saved.cluster.as_bytes())
+        );
+        Err(Error::new(Cause::WrongCluster, text))
     }
 
     /// Refuses to remove all keys of a prefix or pattern that had none in the earlier state: the

@@ -121,6 +121,7 @@ async fn write_batch(client: &Client, mut batch: Vec<Change>) -> Result<Written,
 fn guarded(txn: Txn, Change { key, earlier, seen, .. }: &Change) -> Txn {
     let txn = txn.if_mod_revision(key.clone(), *seen);
     match earlier {
+        Some(Version { value, lease: 0, .. }) => txn.put(key.clone(), value.clone()),
         Some(Version { value, lease, .. }) => txn.put_on(*lease, key.clone(), value.clone()),
         None => txn.delete(key.clone()),
     }

@@ -36,11 +36,12 @@ pub fn rollback(common: &Common, args: &RollbackArgs) -> Result<(), Failed> {
         Then::Revision(revision) => revision.to_string(),
         Then::Time(time) => time.written.clone(),
     });
-    let RollbackArgs { missing_only, force, dry_run, .. } = *args;
+    let RollbackArgs { other_cluster, missing_only, force, dry_run, .. } = *args;
     let options = Options {
         to,
         from: args.from.clone(),
         undo: args.undo.clone(),
+        other_cluster,
         missing_only,
         force,
         dry_run,
