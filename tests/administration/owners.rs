@@ -139,7 +139,8 @@ fn root_does_not_restore_into_the_directories_of_two_users_at_once() {
 #[ignore = "needs root"]
 fn a_renewed_key_stays_readable_for_the_service() {
     let cluster = installed("[tls]\nmode = 'require'\n");
-    let access = || sh(&cluster, "find certs -type f -printf '%p %U %G %m\\n' | sort").success();
+    let list = "find certs -type f ! -name '*.earlier-*' -printf '%p %U %G %m\\n' | sort";
+    let access = || sh(&cluster, list).success();
     sh(&cluster, "./quorate certs init; ./quorate certs node 1").success();
     sh(
         &cluster,

@@ -81,7 +81,7 @@ pub(super) fn add(common: &Common, word: &str) -> Result<(), Failed> {
     let old = load(common)?;
     let listed = old.nodes.iter().map(|node| host_of(&node.peer_advertise)).collect();
     let host = hosts(&[word.to_owned()], listed)?.pop().expect("one host was given");
-    let id = NodeId(old.nodes.iter().map(|node| node.id.0).max().unwrap_or(0) + 1);
+    let id = unused_id(&old);
     let text = read_text(file).map_err(|it| Failed::new(exit::CONFIG, "config", it.to_string()))?;
     let text = format!("{}\n{}", text.trim_end(), node_section(id, &host));
     let config = parse(common, &text, folder_of(file))?;
@@ -99,6 +99,15 @@ pub(super) fn add(common: &Common, word: &str) -> Result<(), Failed> {
         "{host} is node {id}, and has its folder. Next: quorate config push, and then \
          quorate member add {id} --client {client} --peer {peer}"
     ))
+}
+
+/// The next id that has never had a certificate. That of a removed node is still valid, and would
+/// pass as the new node's.
+fn unused_id(config: &Config) -> NodeId {
+    let certificate = &config.tls.peer_cert;
+    let was_used = |id| certificate.contains("{id}") && config.file(certificate, id).exists();
+    let highest = config.nodes.iter().map(|node| node.id.0).max().unwrap_or(0);
+    (highest + 1..).map(NodeId).find(|id| !was_used(*id)).expect("the ids never end")
 }
 
 /// Checks a new configuration as a node would.

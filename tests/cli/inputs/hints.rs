@@ -57,3 +57,29 @@ fn a_new_cluster_replaces_no_file_and_no_machine_gets_the_admins_secrets() {
     );
     shell.ok("test -z \"$(find . -type f -perm /077 \\( -name '*.key' -o -name '*.token' -o -name '*.secret' \\))\"");
 }
+
+#[test]
+fn an_empty_owner_revokes_no_lease() {
+    let shell = Shell::new();
+    shell.ok("quorate put login ann --ttl 1h");
+    shell.refused("quorate lease revoke --owner \"$UNSET\" --yes", "--without-owner");
+    shell.ok("quorate get login");
+    assert!(shell.ok("quorate lease revoke --without-owner --yes").contains("with 1 keys"));
+}
+
+#[test]
+fn a_new_machine_never_gets_the_id_of_a_removed_one() {
+    let shell = Shell::new();
+    shell.ok("rm config.toml && quorate config init --nodes db1,db2,db3 && cp config.toml three");
+    shell.ok("quorate config add db4 && mv three config.toml");
+    assert!(shell.ok("quorate config add db5").contains("db5 is node 5"));
+}
+
+#[test]
+fn a_new_ca_keeps_the_keys_of_the_earlier_ones() {
+    let shell = Shell::new();
+    shell.ok("quorate certs init && cp certs/ca.key first");
+    shell.ok("quorate certs init --renew && cp certs/ca.key second && quorate certs init --renew");
+    shell.ok("cmp first certs/ca.earlier-1.key && cmp second certs/ca.earlier-2.key");
+    shell.ok("quorate certs node 1 --signer-key certs/ca.earlier-1.key");
+}

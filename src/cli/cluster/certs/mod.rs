@@ -66,14 +66,11 @@ pub(super) fn create_ca(config: &Config) -> Result<(), Failed> {
     init(config, Validity { days: None, renew: false }, &mut CreatedFiles::default())
 }
 
-/// Signs a node's certificates with the cluster's CA, in place of any that an earlier node had.
+/// Signs a new node's certificates with the cluster's CA.
 pub(super) fn certify(config: &Config, new: &Node) -> Result<(), Failed> {
     let ca = signer(config, &Signing { signer: None, signer_key: None, request: false })?;
-    let usual = HostOptions::new(&[], &[], &[])?;
-    let earlier =
-        usual.kept(&config.file(&config.tls.client_cert, new.id), &usual.for_clients(new));
-    let hosts = HostOptions::new(&[], &earlier, &[new])?;
-    let validity = Validity { days: None, renew: true };
+    let hosts = HostOptions::new(&[], &[], &[])?;
+    let validity = Validity { days: None, renew: false };
     node(config, ca.as_ref(), new, &hosts, validity, &mut CreatedFiles::default())
 }
 
@@ -81,7 +78,7 @@ pub(super) fn certify(config: &Config, new: &Node) -> Result<(), Failed> {
 #[derive(Default)]
 struct CreatedFiles {
     files: Vec<String>,
-    /// A line for each certificate that has kept hosts of the old one.
+    /// A line for each key, or hosts of a certificate, that a renewal has kept.
     kept: Vec<String>,
     next: Option<String>,
 }
@@ -111,6 +108,7 @@ fn init(config: &Config, validity: Validity, created: &mut CreatedFiles) -> Resu
     if validity.renew {
         // Keep the old CA, so that its certificates stay trusted until they are renewed.
         text.push_str(&read(&file, Content::Certificates)?);
+        created.kept.extend(keep_earlier(&file.with_extension("key"))?);
     }
     write(
         &[(file.with_extension("key"), pair.serialize_pem(), 0o600), (file.clone(), text, 0o644)],
@@ -125,6 +123,19 @@ fn init(config: &Config, validity: Validity, created: &mut CreatedFiles) -> Resu
         file.with_extension("key").display()
     ));
     Ok(())
+}
+
+/// Gives a CA's key a second name before it is replaced, because nobody can make it again. Returns
+/// the line that says so.
+fn keep_earlier(key: &Path) -> Result<Option<String>, Failed> {
+    if !key.exists() {
+        return Ok(None);
+    }
+    let mut names = (1_u32..).map(|number| key.with_extension(format!("earlier-{number}.key")));
+    let kept = names.find(|name| name.symlink_metadata().is_err()).expect("the names never end");
+    std::fs::hard_link(key, &kept)
+        .map_err(|error| Failed::file(&kept.to_string_lossy(), &error))?;
+    Ok(Some(format!("The old CA's key is kept as {}", kept.display())))
 }
 
 fn ca_params(config: &Config, days: u32) -> CertificateParams {
