@@ -66,6 +66,7 @@ async fn recover_refuses_a_log_that_is_shorter_than_that_of_a_node_or_a_director
     refuses(&cluster, "--from DIR/n1", "/n3 ends at");
     let moved = [2, 3].map(|id| cluster.move_aside(id).to_str().unwrap().to_owned());
     refuses(&cluster, &format!("--from DIR/n1 --compare {}", moved[0]), &moved[0]);
+    refuses(&cluster, "--from DIR/n1 --token-file DIR/missing", "nodes cannot be asked");
     recover(&cluster, &format!("--from DIR/n1 --compare {} --force", moved[0])).success();
     let longest = recover(&cluster, &format!("--from {} --compare DIR/n1", moved[0]));
     assert!(

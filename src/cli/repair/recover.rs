@@ -26,10 +26,9 @@ pub fn recover(common: &Common, args: &RecoverArgs) -> Result<(), Failed> {
         let config = found_config(common).filter(|config| config.cluster.name == data.cluster());
         let has_addresses = config.is_some() || !common.endpoints.is_empty();
         let own = config.clone().filter(|_| common.endpoints.is_empty()).zip(Some(data.node()));
-        let ask = Box::new(
-            move || if has_addresses { answers(common, own.as_ref()) } else { Vec::new() },
-        );
-        OtherNodes { directories: &args.compare, config, ask }
+        let ask =
+            move || if has_addresses { answers(common, own.as_ref()) } else { Ok(Vec::new()) };
+        OtherNodes { directories: &args.compare, config, ask: Box::new(ask) }
     });
     let Recovered { state, head, entries, missing } =
         recover::recover(common, &args.from, &data, others.as_ref())?;
@@ -61,7 +60,7 @@ pub fn recover(common: &Common, args: &RecoverArgs) -> Result<(), Failed> {
 }
 
 /// Asks the running nodes. `own` has their configuration, and the node whose directory is read.
-fn answers(common: &Common, own: Option<&(Config, NodeId)>) -> Vec<NodeReport> {
+fn answers(common: &Common, own: Option<&(Config, NodeId)>) -> Result<Vec<NodeReport>, String> {
     let survey = tls_and_token::prepare(common).and_then(|()| {
         // A node's machine usually has no other token, and any token may ask for a status.
         if let Some(Err(failed)) = own.map(|(config, id)| tls_and_token::prepare_join(config, *id))
@@ -75,10 +74,7 @@ fn answers(common: &Common, own: Option<&(Config, NodeId)>) -> Vec<NodeReport> {
         status: status.map_err(|it| it.to_string()),
         runs,
     };
-    survey.map(|survey| survey.answers.into_iter().map(report).collect()).unwrap_or_else(|failed| {
-        warn(common.json(), &format!("running nodes were not compared: {}", failed.message));
-        Vec::new()
-    })
+    Ok(survey.map_err(|failed| failed.message)?.answers.into_iter().map(report).collect())
 }
 
 fn not_opened(error: &DataDirError) -> quorate_tools::Error {

@@ -21,8 +21,8 @@ pub struct OtherNodes<'a> {
     pub directories: &'a [PathBuf],
     /// The cluster's configuration, which names more directories.
     pub config: Option<Config>,
-    /// Asks the nodes that may be running.
-    pub ask: Box<dyn Fn() -> Vec<NodeReport> + 'a>,
+    /// Asks the nodes that may be running, or says why it cannot.
+    pub ask: Box<dyn Fn() -> Result<Vec<NodeReport>, String> + 'a>,
 }
 
 /// What was found at a node's address.
@@ -44,6 +44,8 @@ enum Place {
     SilentNode,
     RunningNode,
     Directory,
+    /// In a directory whose log has no known end.
+    DamagedDirectory,
 }
 
 impl Place {
@@ -62,6 +64,10 @@ impl Place {
                  directory too, pass --force and another name"
             }
             Self::Directory => "Recover from the longest log, or pass --force",
+            Self::DamagedDirectory => {
+                "Recover from each directory with --force, into files of their own, and restore \
+                 the one with the highest revision"
+            }
         }
     }
 }
@@ -137,7 +143,10 @@ pub(super) fn require(
             longer.extend(of_directory(frontend, dir, &other, own)?);
         }
     }
-    let mut answers = (others.ask)();
+    let mut answers = (others.ask)().unwrap_or_else(|why| {
+        longer.push((Place::SilentNode, format!("running nodes cannot be asked ({why})")));
+        Vec::new()
+    });
     answers.retain(|answer| {
         let status = answer.status.as_ref().ok();
         status.is_none_or(|it| is_ours(ClusterId(it.cluster_id), StoreId(it.store)))
@@ -184,8 +193,8 @@ fn of_directory(
         Ok(_) => None,
         Err(failed) if matches!(failed.cause, Cause::Disk) => return Err(failed),
         Err(damage) => {
-            frontend.warn(&format!("{name} was not compared: {}", damage.message));
-            None
+            let text = format!("the log in {name} may be longer ({})", damage.message);
+            Some((Place::DamagedDirectory, text))
         }
     })
 }

@@ -216,13 +216,15 @@ fn only_the_check_needs_the_files_and_a_member_of_quorate_starts_despite_a_fault
         (flags("missing"), 78, "missing.crt"),
         (flags("server"), 78, "server.crt is not meant for this use"),
         (format!("{} {only_rsa}", flags("peer")), 78, "--cipher-suites"),
-        (flags("peer"), 0, "none was checked"),
+        (flags("peer"), 78, "none was checked"),
     ] {
         host.ask(&format!("{flags} --print-config")).success();
         let checked = host.ask(&format!("{flags} --check-takeover"));
         assert!(checked.code == Some(code) && checked.err.contains(words), "{checked:?}");
         assert!(checked.err.contains("no data was checked") && !host.path("data").exists());
     }
+    let without_data = host.ask("--check-takeover");
+    assert!(without_data.code == Some(65) && without_data.out.is_empty(), "{without_data:?}");
     host.more = flags("server");
     for _ in 0..2 {
         host.start(Quorate);

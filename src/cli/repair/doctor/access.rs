@@ -45,8 +45,7 @@ pub(super) async fn warnings(common: &Common, survey: &NodeSurvey) -> Vec<String
     if let Some(config) = config {
         let is_outdated = outdated_first_token(&config, common.config_file()).is_some();
         warnings.extend(is_outdated.then(|| OLD_FIRST_TOKEN.to_owned()));
-        warnings
-            .extend(refuses_join_token(common, survey).await.then(|| DEAD_JOIN_TOKEN.to_owned()));
+        warnings.extend(join_token_fault(common, survey).await);
     }
     warnings
 }
@@ -60,13 +59,16 @@ fn open_at(nodes: &[&Status], harm: &str) -> Option<String> {
     (!names.is_empty()).then(|| format!("the cluster is open at {}: {harm}", names.join(", ")))
 }
 
-async fn refuses_join_token(common: &Common, survey: &NodeSurvey) -> bool {
-    let token = token_file::read(&common.config_file().with_file_name(JOIN_TOKEN));
-    let node = answered(survey).find(|(_, status)| !status.lacks_store());
-    let (Ok(token), Some((address, _))) = (token, node) else { return false };
-    let refusal = Symptom::Refused(ErrorCode::Unauthenticated);
-    let answer = ask(common, address, Some(token)).await;
-    answer.is_err_and(|error| Symptom::all_in(&error.to_string()).contains(&refusal))
+/// Why `join.token` does not work, or is not known to.
+async fn join_token_fault(common: &Common, survey: &NodeSurvey) -> Option<String> {
+    let token = token_file::read(&common.config_file().with_file_name(JOIN_TOKEN)).ok()?;
+    let (address, _) = answered(survey).find(|(_, status)| !status.lacks_store())?;
+    let why = ask(common, address, Some(token)).await.err()?.to_string();
+    Some(if Symptom::all_in(&why).contains(&Symptom::Refused(ErrorCode::Unauthenticated)) {
+        DEAD_JOIN_TOKEN.to_owned()
+    } else {
+        format!("{JOIN_TOKEN} could not be checked: {why}")
+    })
 }
 
 /// Asks one node for its status, with other credentials than the command's own.

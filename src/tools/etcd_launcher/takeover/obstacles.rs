@@ -34,7 +34,7 @@ const START_BYTES: u64 = 32 << 20;
 pub struct Findings {
     /// What was checked, and is in order.
     pub passed: Vec<String>,
-    /// What was not checked, or affects only some clients.
+    /// What does not keep this member from serving its clients.
     pub warnings: Vec<String>,
     refusals: Vec<Error>,
 }
@@ -95,14 +95,17 @@ impl Findings {
     fn add_clients(&mut self, config: &Config, clients: &[PathBuf]) {
         let node = &config.nodes[0];
         let is_needed = config.tls.client_mode() != "off" && config.tls.client_certificates;
-        let warning = match (is_needed, clients) {
-            (true, []) => {
+        match (is_needed, clients) {
+            (true, []) => self.refusals.push(refused(
                 "clients need certificates, and none was checked. Quorate refuses some that etcd \
                  accepts: add --check-clients FILE,FILE with one of each kind"
-            }
-            (false, [_, ..]) => "--check-clients has no effect: clients need no certificates",
+                    .to_owned(),
+            )),
+            (false, [_, ..]) => self
+                .warnings
+                .push("--check-clients has no effect: clients need no certificates".to_owned()),
             // If the member's own files cannot be loaded, that is the only news.
-            _ if tls::verdict(config, node).is_err() => return,
+            _ if tls::verdict(config, node).is_err() => {}
             _ => {
                 for file in clients {
                     match tls::judge_client(config, node, file) {
@@ -114,10 +117,8 @@ impl Findings {
                         Err(why) => self.add(Err(refused(format!("--check-clients: {why}")))),
                     }
                 }
-                return;
             }
-        };
-        self.warnings.push(warning.to_owned());
+        }
     }
 
     fn add_data(&mut self, config: &Config, found: &EtcdDirectory) {
@@ -159,11 +160,12 @@ pub(super) fn predict(
     let mut findings = Findings::of_start(config, has_peers, Purpose::Check);
     findings.add_clients(config, clients);
     let Some((found, is_forced)) = found else {
-        findings.warnings.push(format!(
+        let text = format!(
             "{} has no data of etcd, so no data was checked, and none would be taken over. Is \
              --data-dir right?",
             translation.data_dir.display()
-        ));
+        );
+        findings.refusals.push(Error::new(Cause::WrongDataDir, text));
         return findings;
     };
     findings.add(check_first_round(translation, config, found, is_forced));
