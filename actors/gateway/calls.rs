@@ -109,7 +109,7 @@ impl Client {
         self.send(|batch, reply| batch.renew(lease, reply)).await.result
     }
 
-    /// Refuses a lease that has keys outside the caller's rights.
+    /// Refuses a lease that has keys outside the caller's rights, or is another's and has none.
     async fn may_use_keys_of(&self, lease: u64) -> Result<(), Failure> {
         let found = self.confirm(ReadOp::Lease(lease, true)).await;
         let caller = self.caller()?;
@@ -119,7 +119,8 @@ impl Client {
             let text = format!("lease {lease} has keys that your token does not cover");
             return Err(Failure::new(ErrorCode::PermissionDenied, text));
         }
-        Ok(())
+        let Some(token) = caller.token() else { return Ok(()) };
+        self.gateway.state.read().may_take_lease(token, lease)
     }
 
     /// Refuses an etcd user that may not read every key of a lease, as etcd does. A caller with a

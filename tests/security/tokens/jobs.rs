@@ -153,7 +153,7 @@ async fn a_token_for_a_queue_or_a_lock_neither_lists_nor_watches_a_nested_one() 
 }
 
 #[tokio::test]
-async fn no_tenant_takes_or_revokes_the_empty_lease_of_another() {
+async fn no_tenant_takes_renews_or_revokes_the_empty_lease_of_another() {
     let guarded = Guarded::start(1, "").await;
     let ann = guarded.client(&guarded.issue("ann", "--role writer --prefix a/")).await;
     let bob = guarded.client(&guarded.issue("bob", "--role writer --prefix b/")).await;
@@ -161,6 +161,8 @@ async fn no_tenant_takes_or_revokes_the_empty_lease_of_another() {
     assert_eq!(code(bob.put_on(lease, "b/1", "").await), ErrorCode::PermissionDenied);
     let revoked = bob.call(Op::Lease(LeaseOp::Revoke(lease)), None).await;
     assert_eq!(code(revoked), ErrorCode::PermissionDenied);
+    assert_eq!(code(bob.lease_keep_alive(lease).await), ErrorCode::PermissionDenied);
+    ann.lease_keep_alive(lease).await.unwrap();
     ann.put_on(lease, "a/1", "").await.unwrap();
 }
 

@@ -96,7 +96,12 @@ impl<'a> Authorizer<'a> {
 
     /// Checks the right to a lease without keys. It counts as having all keys of the token that
     /// granted it, so a token that replaces that one can go on with it.
-    fn may_take(&self, token: TokenId, rights: &Rights, lease: LeaseId) -> Result<(), Failure> {
+    pub(super) fn may_take(
+        &self,
+        token: TokenId,
+        rights: &Rights,
+        lease: LeaseId,
+    ) -> Result<(), Failure> {
         let owner = self.leases.reserved_for(lease).filter(|owner| *owner != token);
         let Some(owner) = owner else { return Ok(()) };
         let is_allowed = match (rights, self.access.rights(owner)) {

@@ -1,7 +1,7 @@
 //! Examines a write without a log entry: finds the cached reply of a retry, or the bytes it would add.
 
 use bytes::Bytes;
-use quorate_protocol::types::{SessionId, TokenId};
+use quorate_protocol::types::{LeaseId, SessionId, TokenId};
 use quorate_protocol::wire::client::{ErrorCode, Failure, OpResult};
 
 use super::authorizer::Authorizer;
@@ -78,6 +78,11 @@ impl<'a> DryRun<'a> {
                 .and(self.authorizer().authorize_any(token, write))
                 .and(reply),
         )
+    }
+
+    pub(in crate::kv) fn may_take_lease(&self, token: TokenId, lease: u64) -> Result<(), Failure> {
+        let both = self.access.rights(token).zip(LeaseId::new(lease));
+        both.map_or(Ok(()), |(rights, lease)| self.authorizer().may_take(token, rights, lease))
     }
 
     fn authorizer(&self) -> Authorizer<'_> {

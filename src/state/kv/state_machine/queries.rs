@@ -378,6 +378,14 @@ impl StateMachine {
         self.dry_run().kept_reply(token, write)
     }
 
+    /// Checks the right of a token for some keys to a lease that may have none.
+    ///
+    /// # Errors
+    /// If the lease is empty, and belongs to a token with other keys.
+    pub fn may_take_lease(&self, token: TokenId, lease: u64) -> Result<(), Failure> {
+        self.dry_run().may_take_lease(token, lease)
+    }
+
     /// What an encoded command would add to the store, if it were executed now.
     #[must_use]
     pub fn growth(&self, command: &Bytes) -> Growth {
