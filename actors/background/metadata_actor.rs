@@ -97,6 +97,10 @@ impl StreamHandler<Write> for MetadataActor {
             Write::Fenced(why) => {
                 fatal(exit::WRONG_DATA_DIRECTORY, self.files.record_fenced(&why));
             }
+            Write::WentBack(node) => {
+                let why = quorate_core::start::went_back(node);
+                log::warn!("node: {}", self.files.record_fenced(&why));
+            }
         }
     }
 }

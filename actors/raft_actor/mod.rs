@@ -25,7 +25,7 @@ use crate::runtime::tick_schedule::{IdleTicks, TickSchedule};
 use crate::shared::node_status::event_store_handle::EventStore;
 use crate::shared::node_status::latencies::Latencies;
 use crate::shared::node_status::level_exchange::SavedLevels;
-use crate::shared::node_status::metadata_handle::Metadata;
+use crate::shared::node_status::metadata_handle::{Metadata, Write};
 use crate::shared::node_status::shutdown_stage::ShutdownStage;
 use crate::state_machine_actor::StateMachineActor;
 use crate::state_machine_actor::reads::answer_from_summary;
@@ -145,6 +145,11 @@ impl RaftActor {
         for note in &effects.notes {
             if matches!(note, Note::Diverged { .. }) {
                 diverged(note);
+            }
+            if let Note::WentBack { peer, .. } = *note
+                && peer == self.replica.node().status().id
+            {
+                self.parts.metadata.write(Write::WentBack(peer));
             }
             self.metrics.elections.count(note);
             self.recorder.note(note);

@@ -54,7 +54,7 @@ pub fn for_machines(name: &str, hosts: &[String]) -> String {
          [cluster]\nname = {name}\nsecret_file = \"{SECRET_FILE}\"\n\
          first_token_file = \"{FIRST_TOKEN_FILE}\"\n\
          # An empty node joins the others. Only all nodes together start a new cluster.\n\
-         first_start = \"all\"\n\n\
+         join_listed = true\n\n\
          [tls]\nmode = \"require\"\n"
     );
     (1..).zip(hosts).fold(head, |text, (id, host)| text + &node_section(NodeId(id), host))

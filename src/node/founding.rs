@@ -4,7 +4,6 @@
 use std::fs::DirEntry;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
 
 use quorate_actors::lifecycle::Start;
 use quorate_actors::shared::node_status::first_start::FirstStart;
@@ -30,9 +29,9 @@ pub fn is_from_flags(file: &Path) -> bool {
     std::fs::read_to_string(file).is_ok_and(|text| text.starts_with(FROM_FLAGS))
 }
 
-/// The file in which a node records that its cluster runs elsewhere. This is needed with kubeadm,
-/// whose first member only ever lists itself: after losing its disk, that member founds a second
-/// cluster.
+/// The file in which a node records that it must not serve this data again: its log went back, or
+/// its cluster runs elsewhere. kubeadm's first member only ever lists itself, so after losing its disk
+/// it founds a second cluster.
 #[must_use]
 pub fn fenced_file(dir: &Path) -> PathBuf {
     dir.join(FENCED)
@@ -50,10 +49,10 @@ pub fn record_fenced(dir: &Path, why: &str) -> String {
     }
 }
 
-/// When a node founded its cluster without data; `None` if it has joined or was restored.
-pub(crate) fn founded(config: &Config, data: &DataDir) -> Option<SystemTime> {
-    let is_founder = data.cluster_id() == cluster_id(&config.cluster.name, &membership(config));
-    data.founded().filter(|_| is_founder)
+/// Whether a node has founded its cluster without data, and has neither joined nor been restored.
+pub(crate) fn has_founded(config: &Config, data: &DataDir) -> bool {
+    data.cluster_id() == cluster_id(&config.cluster.name, &membership(config))
+        && data.founded().is_some()
 }
 
 /// Locks the node's directory if it holds nothing but the files of an unfinished first start.
@@ -86,7 +85,7 @@ pub(crate) fn is_unused(data: &DataDir) -> bool {
 ///
 /// # Errors
 /// If the record of an earlier first start cannot be read or removed.
-pub fn prepare(config: &Config, node: &Node, start: &Start) -> Result<Option<FirstStart>, Error> {
+pub fn prepare(node: &Node, start: &Start) -> Result<Option<FirstStart>, Error> {
     let file = FirstStartFile::of(&node.data_dir);
     let mut others = founders(&start.boot).unwrap_or_default();
     others.remove(&node.id);
@@ -95,11 +94,7 @@ pub fn prepare(config: &Config, node: &Node, start: &Start) -> Result<Option<Fir
         return Ok(None);
     }
     let refused_by = file.load().map_err(|error| failed(node, &error))?;
-    let wait = match config.cluster.first_start.as_str() {
-        "all" => Duration::MAX,
-        _ => Duration::from_millis(config.cluster.first_start_wait_ms),
-    };
-    let founding = Founding::new(&others, &refused_by, wait);
+    let founding = Founding::new(&others, &refused_by);
     Ok(Some(FirstStart { founding, record: Box::new(file) }))
 }
 

@@ -85,9 +85,10 @@ pub enum Note {
         /// This node's commit index.
         commit: Index,
     },
-    /// A follower has lost entries that it had acknowledged to this leader.
+    /// A follower has lost entries that it had acknowledged. If it is this node, the caller must
+    /// record that durably, and never start on this log again.
     WentBack {
-        /// The follower.
+        /// The follower, or this node.
         peer: NodeId,
         /// The last entry that it had acknowledged.
         acknowledged: Index,

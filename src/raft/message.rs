@@ -73,7 +73,7 @@ pub enum Message {
     Heartbeat {
         /// The leader's term.
         term: Term,
-        /// The leader's commit index, capped at the follower's match index.
+        /// The leader's commit index, capped at what the follower has acknowledged.
         commit: Index,
         /// The number of this round of heartbeats, rising within a term.
         round: u64,

@@ -20,6 +20,8 @@ pub(crate) struct RaftState {
     commit: Index,
     /// The newest entry that the leader has called committed. It may not have arrived yet.
     reported_commit: Position,
+    /// Whether a leader has shown that this log lacks entries which the node had acknowledged.
+    went_back: bool,
 }
 
 impl RaftState {
@@ -36,6 +38,7 @@ impl RaftState {
             membership: log.membership(),
             commit: log.base().index.max(checkpoint),
             reported_commit: Position::default(),
+            went_back: false,
             log,
         }
     }
@@ -46,7 +49,7 @@ impl RaftState {
 
     pub(crate) fn fingerprint(&self, into: &mut impl Hasher) {
         (self.id, self.hard_state, self.commit, self.reported_commit).hash(into);
-        (self.log.base(), self.log.durable()).hash(into);
+        (self.log.base(), self.log.durable(), self.went_back).hash(into);
         // The entries include the memberships. The base stands for the entries that were compacted.
         self.log.slice(self.log.base().index, self.last_index(), usize::MAX, usize::MAX).hash(into);
     }
@@ -96,6 +99,16 @@ impl RaftState {
     /// acknowledgements, or a second cluster could form beside the real one.
     pub(crate) fn is_blank(&self) -> bool {
         self.last_index() == Index(0)
+    }
+
+    /// Whether this node has broken its promises, as on an older copy of its disk. It then takes no
+    /// part in Raft: its vote could elect a leader that lacks the same entries.
+    pub(crate) fn went_back(&self) -> bool {
+        self.went_back
+    }
+
+    pub(crate) fn set_went_back(&mut self) {
+        self.went_back = true;
     }
 
     /// Appends an entry of this term, as its leader. The next drain persists and sends it in parallel.

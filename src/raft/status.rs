@@ -74,6 +74,8 @@ pub struct Status {
     pub snapshot_floor: Index,
     /// The node's state is lost or wrong, and it applies nothing until it gets a snapshot.
     pub lacks_state: bool,
+    /// The node has lost entries that it had acknowledged, and so takes no part in Raft.
+    pub went_back: bool,
     /// The target of the leadership transfer in progress.
     pub transfers_to: Option<NodeId>,
     /// The node's priority.

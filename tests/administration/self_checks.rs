@@ -11,6 +11,7 @@ use quorate_harness::{
 };
 use serde_json::json;
 
+use crate::members::bootstrap::start_without_waiting;
 use crate::quorate;
 
 /// Waits until `doctor` fails with this text, and checks that `status` has it too.
@@ -272,10 +273,9 @@ async fn doctor_does_not_advise_replacing_a_node_that_the_others_never_met() {
     wait_until("the usual advice", || {
         cluster.quorate(&["doctor"]).text().contains("member replace 3")
     });
-    cluster.edit_config("[cluster]\n", "[cluster]\nfirst_start_wait_ms = 0\n");
     (1..=2).for_each(|id| cluster.kill(id));
     (1..=2).for_each(|id| cluster.wipe(id));
-    (1..=2).for_each(|id| cluster.start_node(id));
+    (1..=2).for_each(|id| start_without_waiting(&mut cluster, id));
     wait_until("a warning", || {
         let said = cluster.quorate(&["doctor"]).text();
         assert!(!said.contains("member replace"), "{said}");

@@ -59,7 +59,7 @@ impl Lab {
         // A first start waits for all nodes, so the scenario's faults must come after it.
         let has_begun = |id| {
             let log = std::fs::read_to_string(cluster.log_of(id)).unwrap_or_default();
-            log.contains("all listed nodes agree") || log.contains("first start: beginning")
+            log.contains("the listed nodes agree")
         };
         crate::wait_until("first start", || size == 1 || (1..=size).all(has_begun));
         Self {

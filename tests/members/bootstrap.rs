@@ -2,18 +2,42 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use quorate_core::wal::Keep;
 use quorate_harness::raw::http;
-use quorate_harness::{Running, TIMEOUT, free_addresses, unique_name, wait_for};
+use quorate_harness::{
+    Cluster, Running, TIMEOUT, free_addresses, run, unique_name, wait_for, wait_until,
+};
+use quorate_protocol::types::{HardState, Term};
 use quorate_raft::Random;
+use quorate_store::data_dir::DataDir;
+use quorate_store::log_engines;
+use quorate_store::startup_check::StartupExaminer;
 use tempfile::TempDir;
 
 use crate::quorate;
 
-pub(super) const NO_WAIT: &[&str] = &["--set", "cluster.first_start_wait_ms=0"];
 pub(super) const THREE: &[usize] = &[1, 2, 3];
+
+/// Ends the first start of a stopped node, as 0.8.0 did when a listed node stayed silent.
+pub(crate) fn end_first_start(dir: &Path) {
+    let data = DataDir::look(dir).unwrap();
+    let options = StartupExaminer::offline(&data).options;
+    let (mut log, _) = log_engines::open(data.path(), "segments", options, Keep::ALL).unwrap();
+    log.save_hard_state(HardState { term: Term(2), vote: None }).unwrap();
+    log.sync().unwrap();
+}
+
+/// Starts an empty node that does not wait for the other founders.
+pub(crate) fn start_without_waiting(cluster: &mut Cluster, id: u64) {
+    cluster.start_node(id);
+    wait_until("a first start", || cluster.data_dir(id).join("first-start").exists());
+    cluster.kill(id);
+    end_first_start(&cluster.data_dir(id));
+    cluster.start_node(id);
+}
 
 /// Five machines, each with a configuration file of its own.
 pub(super) struct Site {
@@ -51,7 +75,7 @@ impl Site {
         self.dir.path().join(format!("n{id}{ending}"))
     }
 
-    fn configure(&self, id: usize, list: &[usize]) {
+    pub(super) fn configure(&self, id: usize, list: &[usize]) {
         let mut text = format!("[cluster]\nname = '{}'\n", self.name);
         text += "[storage]\nmin_free_bytes = 0\npreallocate_bytes = 1_048_576\n";
         for id in list {
@@ -74,6 +98,17 @@ impl Site {
         command.args(["node", "--id", &id.to_string()]).args(more);
         command.stderr(File::create(self.path(id, ".log")).unwrap());
         self.nodes.insert(id, Running::start(&mut command));
+    }
+
+    /// Lets these empty nodes found a store without the third, as they could in 0.8.0.
+    pub(super) fn found_without_third(&mut self, ids: [usize; 2]) {
+        for id in ids {
+            self.start(id, THREE, &[]);
+            wait_until("a first start", || self.path(id, "/first-start").exists());
+            self.kill(id);
+            end_first_start(&self.path(id, ""));
+        }
+        ids.into_iter().for_each(|id| self.start(id, THREE, &[]));
     }
 
     pub(super) fn kill(&mut self, id: usize) {
@@ -134,8 +169,8 @@ async fn a_grown_list_makes_no_second_cluster_and_the_named_commands_add_the_nod
     site.refused(3).await;
     // A supervisor restarts nodes 2 and 3 while node 1, which has the data, is down.
     site.kill(1);
-    site.start(2, THREE, NO_WAIT);
-    site.start(3, THREE, NO_WAIT);
+    site.start(2, THREE, &[]);
+    site.start(3, THREE, &[]);
     site.waits(2, "node 1, which refused an earlier start").await;
     site.waits(3, "node 1, which refused an earlier start").await;
     site.start(1, THREE, &[]);
@@ -194,9 +229,15 @@ async fn two_empty_disks_wait_for_the_node_with_the_data() {
     site.kill(1);
     site.wipe(2);
     site.wipe(3);
-    site.start(2, THREE, &[]);
-    site.start(3, THREE, &[]);
+    let of_old_file = ["cluster.first_start=majority", "cluster.first_start_wait_ms=0"];
+    site.start(2, THREE, &["--set", of_old_file[0], "--set", of_old_file[1]]);
+    site.start(3, THREE, &["--set", of_old_file[0], "--set", of_old_file[1]]);
     site.waits(2, "waiting for node 1, which may have data").await;
+    for word in ["status", "doctor"] {
+        let said = run(site.command(2).arg(word)).text();
+        assert!(said.contains("n2: first start: waiting for node 1"), "{said}");
+        assert!(said.contains("will never come"), "{said}");
+    }
     site.start(1, THREE, &[]);
     for id in [2, 3] {
         assert!(site.refused(id).await.contains("quorate recover"));
@@ -242,15 +283,22 @@ async fn a_corrected_file_needs_no_cleanup_and_a_wiped_directory_does_no_harm() 
 
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn a_majority_begins_after_the_wait_and_a_late_node_does_not_wait_again() {
+async fn new_nodes_begin_once_the_missing_one_is_taken_out_of_their_lists() {
     let mut site = Site::new();
-    for id in [1, 2] {
-        site.start(id, THREE, &["--set", "cluster.first_start_wait_ms=300"]);
-    }
-    site.run(1, "put order 1");
-    assert!(site.log(1).contains("beginning without node 3"));
+    [1, 2].into_iter().for_each(|id| site.start(id, THREE, &[]));
+    site.waits(1, "waiting for node 3,").await;
     site.kill(2);
-    site.start(3, THREE, &["--set", "cluster.first_start_wait_ms=600000"]);
+    [1, 2].into_iter().for_each(|id| site.start(id, &[1, 2], &[]));
+    site.run(1, "put order 1");
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn a_founder_that_the_others_began_without_takes_part_later() {
+    let mut site = Site::new();
+    site.found_without_third([1, 2]);
+    site.run(1, "put order 1");
+    site.start(3, THREE, &[]);
     site.has_key(3).await;
 }
 
@@ -262,8 +310,8 @@ async fn a_node_that_tls_keeps_from_answering_does_not_count_as_silent() {
     site.run(2, "certs node 1");
     site.start(1, THREE, &["--set", "tls.mode=require"]);
     wait_for("TLS", TIMEOUT, async || (site.ask(1, "GET /readyz").0 == 426).then_some(())).await;
-    site.start(2, THREE, NO_WAIT);
-    site.start(3, THREE, NO_WAIT);
+    site.start(2, THREE, &[]);
+    site.start(3, THREE, &[]);
     site.waits(3, "node 1, which runs and may have data").await;
 }
 
@@ -320,8 +368,7 @@ async fn random_lists_never_make_two_clusters_that_acknowledge_writes() {
 /// Nodes 2 and 3 start a cluster without node 1, which has the data and then returns. `status` and
 /// `doctor` must report the split first, whichever node is asked.
 async fn split_is_reported(mut site: Site, expected: &str) {
-    site.start(2, THREE, NO_WAIT);
-    site.start(3, THREE, NO_WAIT);
+    site.found_without_third([2, 3]);
     site.run(2, "put order 2");
     site.start(1, THREE, &[]);
     let is_split = || site.ask(1, "GET /metrics").1.contains("\nquorate_cluster_split 1\n");

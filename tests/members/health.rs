@@ -75,7 +75,7 @@ async fn standbys_and_nodes_that_are_only_in_the_file_do_not_count() {
 
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn a_follower_on_an_older_copy_is_named_and_the_advice_brings_it_back() {
+async fn a_follower_on_an_older_copy_is_named_under_any_leader_and_the_advice_brings_it_back() {
     // Only the leader that got the acknowledgements can notice, so no election may come between.
     let mut cluster = Cluster::start(quorate(), 3, "[raft]\nelection_timeout_ms = 3000\n");
     let [leader, old, _] = roles(&cluster).await;
@@ -103,7 +103,16 @@ async fn a_follower_on_an_older_copy_is_named_and_the_advice_brings_it_back() {
     assert!(log.contains(&format!("the log of node {old} went back")), "{log}");
     assert!(doctor.contains(&advice) && log.contains(&advice), "{doctor}");
 
+    wait_until("the record", || cluster.data_dir(old).join("outlived").exists());
+    cluster.kill(leader);
+    cluster.start_node(leader);
+    cluster.leader_of(&cluster.others(old)).await;
+    says(&cluster, "status", "2 of 3 voters up, may lose 0");
+    says(&cluster, "doctor", "older copy");
     cluster.kill(old);
+    cluster.start_node(old);
+    assert_eq!(cluster.exit_code(old, TIMEOUT).await, 65);
+    assert!(cluster.last_lines(old, 1).contains(&advice));
     let replaced = cluster.quorate(&split(&format!("{advice} --yes"))).success();
     let start = replaced.lines().find_map(|line| line.split_once("directory: quorate ")).unwrap().1;
     cluster.wipe(old);

@@ -8,7 +8,7 @@ use quorate_protocol::wire::client::{Admin, Op, Success};
 
 use crate::quorate;
 
-mod bootstrap;
+pub(crate) mod bootstrap;
 mod health;
 mod operator_mistakes;
 mod priorities;

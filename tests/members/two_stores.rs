@@ -2,7 +2,7 @@
 
 use quorate_harness::{Finished, TIMEOUT, run, wait_for};
 
-use super::bootstrap::{NO_WAIT, Site, THREE};
+use super::bootstrap::{Site, THREE};
 
 impl Site {
     /// Runs a command that asks only this node at first.
@@ -101,7 +101,7 @@ async fn a_new_member_of_a_second_store_does_not_overwrite_the_only_copy_of_the_
     site.kill(3);
     site.wipe(1);
     site.wipe(2);
-    [1, 2].into_iter().for_each(|id| site.start(id, THREE, NO_WAIT));
+    site.found_without_third([1, 2]);
     let second = site.put(&[1, 2], "second").await;
     site.at(1, &format!("member add 4 --peer {} --client {}", site.peers[4], site.clients[4]))
         .success();
@@ -140,7 +140,7 @@ async fn a_member_that_may_have_the_only_copy_of_a_store_is_removed_only_by_forc
     site.kill(3);
     site.wipe(1);
     site.wipe(2);
-    [1, 2].into_iter().for_each(|id| site.start(id, THREE, NO_WAIT));
+    site.found_without_third([1, 2]);
     let second = site.put(&[1, 2], "second").await;
     let assert_refused = |site: &Site| {
         for line in
@@ -160,4 +160,22 @@ async fn a_member_that_may_have_the_only_copy_of_a_store_is_removed_only_by_forc
     site.kill(3);
     assert_refused(&site);
     site.at(1, "member replace 3 --yes --force").success();
+}
+
+#[tokio::test]
+async fn doctor_says_why_a_node_with_the_number_of_an_earlier_restore_does_not_campaign() {
+    let mut site = Site::with_data(&[1]).await;
+    let backup = site.path(0, ".backup");
+    site.run(1, &format!("backup save {}", backup.display()));
+    site.wipe(1);
+    site.configure(1, THREE);
+    site.run(1, &format!("restore {} --id 1", backup.display()));
+    // This is what the node records when a node of the earlier restore accepts it.
+    let file = site.path(1, "/identity.toml");
+    let identity = std::fs::read_to_string(&file).unwrap();
+    std::fs::write(&file, format!("store = 255\n{identity}")).unwrap();
+    site.start(1, THREE, &[]);
+    wait_for("the node", TIMEOUT, async || site.status(1).get("waiting").map(drop)).await;
+    let said = run(site.command(1).arg("doctor")).text();
+    assert!(said.contains("n1: it has joined store ff") && said.contains("again"), "{said}");
 }

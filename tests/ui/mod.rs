@@ -9,6 +9,7 @@ use quorate_harness::browser::{Browser, Look};
 use quorate_harness::playground::Playground;
 use quorate_harness::{Cluster, Setup, TIMEOUT, wait_for};
 
+use crate::members::bootstrap::start_without_waiting;
 use crate::quorate;
 
 mod access_control;
@@ -101,16 +102,14 @@ async fn an_isolated_node_reports_only_its_own_status() {
 #[ignore = "needs Chromium"]
 async fn the_page_names_a_node_of_an_earlier_life() {
     let mut browser = Browser::start().await;
-    let mut cluster = Setup::new(quorate(), 3).prepare();
-    cluster.edit_config("[cluster]", "[cluster]\nfirst_start_wait_ms = 0");
-    (1..=3).for_each(|id| cluster.start_node(id));
+    let mut cluster = Setup::new(quorate(), 3).start();
     cluster.leader().await;
     browser.open(&format!("http://{}/ui/", cluster.endpoint(1))).await;
     browser.until(&format!("{HEALTH} === 'healthy'")).await;
     (1..=3).for_each(|id| cluster.kill(id));
     for id in [2, 3] {
         cluster.wipe(id);
-        cluster.start_node(id);
+        start_without_waiting(&mut cluster, id);
     }
     cluster.leader_of(&[2, 3]).await;
     cluster.start_node(1);

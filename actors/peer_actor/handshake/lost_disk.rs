@@ -1,17 +1,11 @@
 //! Stops a node that has founded its cluster again after losing its disk.
 
-use std::time::Duration;
-
 use quorate_core::wire::peer::PeerHello;
 use quorate_protocol::types::Index;
 
 use crate::shared::node_status::NodeStatus;
 use crate::shared::node_status::metadata_handle::Write;
 use crate::shared::settings::Settings;
-
-/// A restore or a takeover gives a cluster a new id, so the id does not show whether a peer is a
-/// fellow member. An older node is not stopped for what may be a mistyped address.
-const YOUNG: Duration = Duration::from_secs(3_600);
 
 /// Stops this node if it believes that it has always been its cluster's only member, but a peer with
 /// data takes it for a fellow member. This node has then lost its disk, and would serve an empty
@@ -30,7 +24,8 @@ pub async fn stop_if_fenced(
     let is_fellow = if let Some(peer) = hello.filter(|it| it.cluster_id == settings.cluster_id) {
         peer.added > Some(Index(0))
     } else {
-        settings.founded.is_some_and(|at| at.elapsed().is_ok_and(|age| age < YOUNG))
+        // A restore or a takeover gives a cluster a new id, so this peer may be a fellow member too.
+        settings.has_founded
     };
     if was_always_alone && is_fellow {
         let why = quorate_core::start::founded_again(

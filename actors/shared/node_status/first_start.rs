@@ -18,8 +18,12 @@ pub const HEADER: &str = "x-quorate-first-start";
 /// Nodes that are started together find each other within this time, and log nothing about it.
 const QUIET: Duration = Duration::from_secs(1);
 /// How long a refused node keeps answering, so that the other empty nodes learn of the conflict
-/// too. Otherwise they would consider it down and begin without it.
+/// too, and do not just wait for it.
 const LINGER: Duration = Duration::from_secs(1);
+
+const IF_GONE: &str = "If a machine will never come, start an empty node in its place, or take it \
+    out of every node's list ([[node]] or --initial-cluster) and restart them. Both begin an empty \
+    store: if there was data, restore a backup instead";
 
 /// The start of an empty node whose configuration lists other nodes.
 #[derive(Debug)]
@@ -50,7 +54,7 @@ struct Progress {
 impl FirstStartGate {
     /// Closes the gate; called before any connection is made.
     pub(crate) fn close(&self, now: Moment, founding: Founding, metadata: Metadata) {
-        let decision = founding.decision(now);
+        let decision = founding.decision();
         self.state.set(Some(Progress { founding, metadata, since: now, decision }));
         self.closed.store(true, Ordering::SeqCst);
     }
@@ -78,11 +82,11 @@ impl FirstStartGate {
         let Some(mut state) = self.state.copy() else { return };
         let founding = &mut state.founding;
         let is_known = founding.refused_by().contains(&peer);
-        founding.answered(now, peer, answer);
+        founding.answered(peer, answer);
         if !is_known && founding.refused_by().contains(&peer) {
             state.metadata.write(Write::RefusedBy(founding.refused_by().clone()));
         }
-        let decision = founding.decision(now);
+        let decision = founding.decision();
         if matches!(decision, FoundingDecision::End(_))
             && !matches!(state.decision, FoundingDecision::End(_))
         {
@@ -108,13 +112,12 @@ impl FirstStartGate {
         if !matches!(state.decision, FoundingDecision::Wait(_)) {
             return;
         }
-        state.decision = state.founding.decision(now);
+        state.decision = state.founding.decision();
         let sentence = state.sentence();
-        if let FoundingDecision::Begin { without } = &state.decision {
+        if state.decision == FoundingDecision::Begin {
             state.metadata.write(Write::Begun);
             self.closed.store(false, Ordering::SeqCst);
-            let level = if without.is_empty() { log::Level::Info } else { log::Level::Warn };
-            log::log!(level, "node: {sentence}");
+            log::info!("node: {sentence}");
         } else if now.since(state.since) >= QUIET && self.said.is_due(&sentence) {
             log::warn!("node: {sentence}");
         }
@@ -124,36 +127,21 @@ impl FirstStartGate {
 impl Progress {
     fn sentence(&self) -> String {
         let what = match &self.decision {
-            FoundingDecision::Begin { without } if without.is_empty() => {
-                "all listed nodes agree".to_owned()
-            }
-            FoundingDecision::Begin { without } => format!(
-                "beginning without {}. Data that a missing node may have is not part of this \
-                 cluster: run quorate doctor when all nodes are up",
-                named(without)
-            ),
+            FoundingDecision::Begin => "the listed nodes agree".to_owned(),
             FoundingDecision::End(node) => {
                 format!("node {node} refuses this node, so this node stops")
             }
             FoundingDecision::Wait(Obstacle::RefusedEarlier(node)) => format!(
                 "waiting for node {node}, which refused an earlier start and may have the data. \
-                 Start it; if it is gone for good, take it out of the [[node]] list"
+                 Start it. {IF_GONE}"
             ),
             FoundingDecision::Wait(Obstacle::Unverified(node)) => format!(
                 "waiting for node {node}, which runs and may have data, but fails the handshake. \
-                 Correct its TLS, secret or address (the log says which), or stop it"
+                 Correct its TLS, secret or address (the log says which)"
             ),
-            FoundingDecision::Wait(Obstacle::Silent(nodes))
-                if self.founding.wait() == Duration::MAX =>
-            {
-                format!("waiting for {}, which may have data (cluster.first_start)", named(nodes))
+            FoundingDecision::Wait(Obstacle::Silent(nodes)) => {
+                format!("waiting for {}, which may have data. {IF_GONE}", named(nodes))
             }
-            FoundingDecision::Wait(Obstacle::Silent(nodes)) => format!(
-                "waiting for {}, which may have data. A majority begins without the others after \
-                 {}s (cluster.first_start_wait_ms)",
-                named(nodes),
-                self.founding.wait().as_secs_f64()
-            ),
         };
         format!("first start: {what}")
     }

@@ -36,6 +36,8 @@ pub(crate) enum Write {
     Halt(String),
     /// Halts the node, and keeps it from starting again.
     Fenced(String),
+    /// Keeps this node from starting again. It goes on running, so that `doctor` can ask it.
+    WentBack(NodeId),
 }
 
 /// A handle to MetadataActor.

@@ -4,10 +4,8 @@
 //! one beside a node that has the data. So an empty node first contacts every node on its list, and
 //! stays out of Raft until [`Founding::decision`] lets it begin.
 //!
-//! **A node begins without a listed peer only if that peer has never refused it. In addition, the
-//! peer must have been silent for the whole wait, or the cluster must already be running.** This
-//! rule cannot protect the data of a peer that is silent for longer, or that none of the new nodes
-//! lists.
+//! **A new store begins only when every listed node has accepted this one.** A silent node may have
+//! the data, so no time limit applies. The rule cannot protect a node that the new nodes do not list.
 //!
 //! An empty node has promised nothing, so its log can be discarded. While it waits, it records no
 //! peer's incarnation, so it cannot later refuse the node with the data.
@@ -15,9 +13,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::io;
-use std::time::Duration;
 
-use quorate_protocol::types::{Entry, Index, Moment, NodeId, Payload, Term};
+use quorate_protocol::types::{Entry, Index, NodeId, Payload, Term};
 use quorate_raft::{Boot, Message};
 
 #[cfg(test)]
@@ -45,10 +42,7 @@ pub enum Answer {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FoundingDecision {
     /// Take part in Raft.
-    Begin {
-        /// The listed peers that have not accepted this node.
-        without: Vec<NodeId>,
-    },
+    Begin,
     /// Do not vote or serve yet.
     Wait(Obstacle),
     /// Exit, because the given peer has refused this node.
@@ -58,10 +52,9 @@ pub enum FoundingDecision {
 /// Why an empty node waits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Obstacle {
-    /// The given peer refused an earlier start and has not accepted this one. No time limit
-    /// applies.
+    /// The given peer refused an earlier start and has not accepted this one.
     RefusedEarlier(NodeId),
-    /// The given peer is running, but its cluster could not be checked. No time limit applies.
+    /// The given peer is running, but its cluster could not be checked.
     Unverified(NodeId),
     /// These nodes do not answer.
     Silent(Vec<NodeId>),
@@ -73,30 +66,23 @@ pub struct Founding {
     /// Each peer's latest answer; `None` until the first attempt has ended.
     answers: BTreeMap<NodeId, Option<Answer>>,
     refused_by: BTreeSet<NodeId>,
-    wait: Duration,
-    /// The time since which a majority has accepted and the others have been silent. The wait
-    /// starts then, so that a node that ran alone for an hour does not begin as soon as one peer
-    /// appears.
-    ready_since: Option<Moment>,
-    cluster_runs: bool,
+    has_heard_leader: bool,
 }
 
 impl Founding {
     /// Begins a start. `refused_by` is what [`Founding::refused_by`] returned in the previous
     /// start.
     #[must_use]
-    pub fn new(others: &BTreeSet<NodeId>, refused_by: &BTreeSet<NodeId>, wait: Duration) -> Self {
+    pub fn new(others: &BTreeSet<NodeId>, refused_by: &BTreeSet<NodeId>) -> Self {
         Self {
             answers: others.iter().map(|id| (*id, None)).collect(),
             refused_by: others & refused_by,
-            wait,
-            ready_since: None,
-            cluster_runs: false,
+            has_heard_leader: false,
         }
     }
 
     /// Records an answer. A refusal is final for this start. Unlisted nodes are ignored.
-    pub fn answered(&mut self, now: Moment, node: NodeId, answer: Answer) {
+    pub fn answered(&mut self, node: NodeId, answer: Answer) {
         let Some(known) = self.answers.get_mut(&node) else { return };
         if *known == Some(Answer::Refused) {
             return;
@@ -107,17 +93,13 @@ impl Founding {
         } else if answer == Answer::Accepted {
             self.refused_by.remove(&node);
         }
-        let has_majority = 2 * self.missing().len() <= self.answers.len();
-        let is_ready = has_majority && self.first_with(Some(Answer::Unverified)).is_none();
-        self.ready_since = is_ready.then(|| self.ready_since.unwrap_or(now));
     }
 
-    /// Notes a member's message. If the message shows that an election was held, the cluster
-    /// exists. Waiting for silent nodes would then only keep this node's vote from the cluster.
+    /// Notes a member's message. A leader was elected without this node, so its store is not new,
+    /// and this node need not wait for the silent ones. A candidate proves nothing: it may be empty.
     pub fn overheard(&mut self, message: &Message) {
-        // Pre-votes carry the term after the sender's own.
-        let is_ahead = matches!(message, Message::PreVote { .. } | Message::PreVoteReply { .. });
-        self.cluster_runs |= message.term().0 > FIRST_TERM.0 + u64::from(is_ahead);
+        self.has_heard_leader |=
+            matches!(message, Message::Heartbeat { .. } | Message::AppendEntries { .. });
     }
 
     /// The peers that have refused this node. The caller must store them: a supervisor keeps
@@ -127,29 +109,22 @@ impl Founding {
         &self.refused_by
     }
 
-    /// How long a majority waits for silent nodes.
-    #[must_use]
-    pub fn wait(&self) -> Duration {
-        self.wait
-    }
-
     /// Decides whether the node begins, waits or exits.
     #[must_use]
-    pub fn decision(&self, now: Moment) -> FoundingDecision {
+    pub fn decision(&self) -> FoundingDecision {
         if let Some(node) = self.first_with(Some(Answer::Refused)) {
             return FoundingDecision::End(node);
         }
         if let Some(node) = self.refused_by.first() {
             return FoundingDecision::Wait(Obstacle::RefusedEarlier(*node));
         }
-        let without = self.missing();
+        let missing = self.missing();
         let all_asked = self.first_with(None).is_none();
-        let has_waited = self.ready_since.is_some_and(|since| now.since(since) >= self.wait);
-        if without.is_empty() || all_asked && (self.cluster_runs || has_waited) {
-            return FoundingDecision::Begin { without };
+        if missing.is_empty() || all_asked && self.has_heard_leader {
+            return FoundingDecision::Begin;
         }
         let unverified = self.first_with(Some(Answer::Unverified));
-        FoundingDecision::Wait(unverified.map_or(Obstacle::Silent(without), Obstacle::Unverified))
+        FoundingDecision::Wait(unverified.map_or(Obstacle::Silent(missing), Obstacle::Unverified))
     }
 
     fn first_with(&self, answer: Option<Answer>) -> Option<NodeId> {

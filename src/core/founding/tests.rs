@@ -4,54 +4,58 @@ use super::*;
 use quorate_protocol::types::Position;
 use quorate_raft::Random;
 
-const WAIT_SECONDS: u64 = 60;
 const MACHINES: u64 = 5;
 
 type List = BTreeSet<NodeId>;
 
-fn at(seconds: u64) -> Moment {
-    Moment(seconds * 1_000_000)
-}
-
-fn begins(founding: &Founding, seconds: u64) -> bool {
-    matches!(founding.decision(at(seconds)), FoundingDecision::Begin { .. })
+fn begins(founding: &Founding) -> bool {
+    founding.decision() == FoundingDecision::Begin
 }
 
 /// Node 3 of three, with the answers of nodes 1 and 2.
 fn third(answers: &[Answer]) -> Founding {
-    let others = [NodeId(1), NodeId(2)].into();
-    let mut founding = Founding::new(&others, &List::new(), Duration::from_secs(WAIT_SECONDS));
+    let mut founding = Founding::new(&[NodeId(1), NodeId(2)].into(), &List::new());
     for (id, answer) in (1..).zip(answers) {
-        founding.answered(at(0), NodeId(id), *answer);
+        founding.answered(NodeId(id), *answer);
     }
     founding
 }
 
+fn heartbeat() -> Message {
+    Message::Heartbeat { term: Term(2), commit: Index(0), round: 1, kept_behind: Index(0) }
+}
+
 #[test]
 fn a_node_that_all_accept_begins_at_once() {
-    assert!(begins(&third(&[Answer::Accepted; 2]), 0));
+    assert!(begins(&third(&[Answer::Accepted; 2])));
 }
 
 #[test]
-fn the_wait_counts_from_when_a_majority_is_up() {
-    let mut founding = third(&[Answer::Silent; 2]);
-    assert!(!begins(&founding, 1_000));
-    founding.answered(at(1_000), NodeId(2), Answer::Accepted);
-    assert!(!begins(&founding, 1_059));
-    assert_eq!(founding.decision(at(1_060)), FoundingDecision::Begin { without: vec![NodeId(1)] });
+fn a_majority_waits_for_the_silent_node() {
+    let decision = third(&[Answer::Silent, Answer::Accepted]).decision();
+    assert_eq!(decision, FoundingDecision::Wait(Obstacle::Silent(vec![NodeId(1)])));
 }
 
 #[test]
-fn a_late_node_waits_only_until_it_has_asked_all_and_hears_of_an_election() {
-    let pre_vote = |term| Message::PreVote { term: Term(term), last: Position::default() };
+fn a_late_node_waits_only_until_it_has_asked_all_and_hears_a_leader() {
     let mut founding = third(&[Answer::Accepted, Answer::Silent]);
-    founding.overheard(&pre_vote(2));
-    assert!(!begins(&founding, 0), "an empty node asks for term 2");
-    founding.overheard(&pre_vote(3));
-    assert!(begins(&founding, 0));
+    founding.overheard(&Message::PreVote { term: Term(3), last: Position::default() });
+    assert!(!begins(&founding), "a candidate may have no data");
+    founding.overheard(&heartbeat());
+    assert!(begins(&founding));
     let mut founding = third(&[Answer::Accepted]);
-    founding.overheard(&pre_vote(3));
-    assert!(!begins(&founding, 0), "node 2 was not asked yet");
+    founding.overheard(&heartbeat());
+    assert!(!begins(&founding), "node 2 was not asked yet");
+}
+
+#[test]
+fn a_refusal_counts_across_restarts_however_long_the_refuser_is_down() {
+    let refused = third(&[Answer::Refused, Answer::Accepted]);
+    let mut founding = Founding::new(&[NodeId(1), NodeId(2)].into(), refused.refused_by());
+    founding.answered(NodeId(1), Answer::Silent);
+    founding.answered(NodeId(2), Answer::Accepted);
+    founding.overheard(&heartbeat());
+    assert_eq!(founding.decision(), FoundingDecision::Wait(Obstacle::RefusedEarlier(NodeId(1))));
 }
 
 /// A machine of the model. Its member list serves as its cluster id.
@@ -64,8 +68,6 @@ struct Machine {
     process: Option<Founding>,
     on_disk: List,
     has_begun: bool,
-    /// For the checker: the time and content of a listed node's last answer other than acceptance.
-    objections: BTreeMap<NodeId, (u64, Answer)>,
 }
 
 /// Machines that each have one of up to three lists. A third of the runs have an earlier cluster.
@@ -82,7 +84,6 @@ fn machines(random: &mut Random, spread: u64) -> BTreeMap<NodeId, Machine> {
             process: None,
             on_disk: List::new(),
             has_begun: id == with_data,
-            objections: BTreeMap::new(),
         };
         (NodeId(id), machine)
     };
@@ -107,17 +108,14 @@ fn step(all: &mut BTreeMap<NodeId, Machine>, id: NodeId, second: u64) -> bool {
     let ask = |other: &NodeId| (*other, answer(&all[&id], &all[other], second));
     let answers: Vec<_> = others.iter().map(ask).collect();
     let machine = all.get_mut(&id).unwrap();
-    let start = || Founding::new(&others, &machine.on_disk, Duration::from_secs(WAIT_SECONDS));
+    let start = || Founding::new(&others, &machine.on_disk);
     let founding = machine.process.get_or_insert_with(start);
     for (other, answer) in answers {
-        founding.answered(at(second), other, answer);
-        if matches!(answer, Answer::Refused | Answer::Unverified) {
-            machine.objections.insert(other, (second, answer));
-        }
+        founding.answered(other, answer);
     }
     machine.on_disk.clone_from(founding.refused_by());
-    machine.has_begun = begins(founding, second);
-    matches!(founding.decision(at(second)), FoundingDecision::End(_))
+    machine.has_begun = begins(founding);
+    matches!(founding.decision(), FoundingDecision::End(_))
 }
 
 /// Runs the model, in which machines start, crash and restart. A machine is down for at most
@@ -129,15 +127,8 @@ fn run(seed: u64, absence: u64) -> BTreeMap<NodeId, Machine> {
         let up: List = all.keys().copied().filter(|id| all[id].starts_at <= second).collect();
         let mut ending: List = up.iter().copied().filter(|_| random.below(150) == 0).collect();
         for id in up {
-            if all[&id].has_begun {
-                continue;
-            }
-            if step(&mut all, id, second) {
+            if !all[&id].has_begun && step(&mut all, id, second) {
                 ending.insert(id);
-            }
-            for (when, answer) in all[&id].objections.values().filter(|_| all[&id].has_begun) {
-                assert_ne!(*answer, Answer::Refused, "seed {seed}: {id} began after a refusal");
-                assert!(second - when >= WAIT_SECONDS, "seed {seed}: {id} did not wait");
             }
         }
         for id in ending {
@@ -150,10 +141,10 @@ fn run(seed: u64, absence: u64) -> BTreeMap<NodeId, Machine> {
 }
 
 #[test]
-fn no_node_begins_beside_a_listed_node_of_another_cluster_that_answers_within_the_wait() {
+fn no_node_begins_beside_a_listed_node_of_another_cluster_however_long_that_is_down() {
     let mut begun = 0;
     for seed in 0..400 {
-        let all = run(seed, WAIT_SECONDS - 1);
+        let all = run(seed, if seed % 2 == 0 { 10 } else { 240 });
         for machine in all.values().filter(|machine| machine.has_begun && !machine.has_data) {
             let agrees = |id: &NodeId| all[id].list == machine.list && !all[id].has_data;
             assert!(machine.list.iter().all(agrees), "seed {seed}");
@@ -161,12 +152,4 @@ fn no_node_begins_beside_a_listed_node_of_another_cluster_that_answers_within_th
         }
     }
     assert!(begun > 200, "only {begun} nodes began");
-}
-
-#[test]
-fn a_refusal_counts_across_restarts_however_long_the_refuser_is_down() {
-    let machines = (0..400).flat_map(|seed| run(seed, 4 * WAIT_SECONDS).into_values());
-    let refused: Vec<_> = machines.filter(|machine| !machine.on_disk.is_empty()).collect();
-    assert!(refused.len() > 200, "only {} nodes were refused", refused.len());
-    assert!(refused.iter().all(|machine| !machine.has_begun));
 }

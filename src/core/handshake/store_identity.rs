@@ -11,7 +11,7 @@
 //! than apply another.
 
 use quorate_protocol::types::{Entry, Index, Payload, StoreId};
-use quorate_raft::{Boot, Message, Persist};
+use quorate_raft::{Boot, Message, Persist, Status};
 use quorate_state::kv::Command;
 
 use crate::replica::{Effects, Host};
@@ -95,6 +95,20 @@ impl StoreNumber {
             Logged::At(_, logged) => self.number.is_known() && logged != self.number,
             Logged::Unread | Logged::Committed => false,
         }
+    }
+
+    /// Why a voter without a leader does not stand for election, if the number is the reason.
+    #[must_use]
+    pub fn why_waiting(&self, raft: &Status) -> Option<String> {
+        let would_campaign = raft.leader.is_none() && raft.membership.votes(raft.id);
+        (would_campaign && self.is_missing_in_log()).then(|| {
+            format!(
+                "it has joined store {:x}, but has not received that store's log, so it does not \
+                 stand for election. Start the nodes that have that store. If they are gone, as \
+                 after an earlier restore, stop all nodes and restore all of them again",
+                self.number
+            )
+        })
     }
 
     /// Whether the number is known to be committed in this node's own log.

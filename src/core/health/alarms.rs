@@ -234,7 +234,9 @@ pub(super) fn alarms_where(status: &Status, wants: impl Fn(Option<&str>) -> bool
     let plain = TABLE.iter().filter(is_plain).map(|it| (Some(it.name), (it.explain)(status)));
     let of_store =
         [(None, copy(status)), (Some(QUOTA_REACHED), quota(status)), (None, prefixes(status))];
-    let all = caused.chain(of_store).chain(plain).chain([(None, slow_link(status))]);
+    let waiting = status.waiting.as_ref().map(|why| format!("n{}: {why}", status.node));
+    let all =
+        caused.chain(of_store).chain(plain).chain([(None, slow_link(status)), (None, waiting)]);
     let dated = |(name, text): (Option<&str>, Option<String>)| match name
         .and_then(|name| status.alarms_since.get(name))
     {

@@ -36,6 +36,7 @@ pub fn report(raft: &raft::Status, now: Moment) -> Status {
         disconnected: raft.disconnected.clone(),
         election_timeout_ms: Some(millis(raft.election_timeout)),
         leader_contact_ms: raft.leader_contact.map(|contact| millis(now.since(contact))),
+        went_back: raft.went_back,
         priority: raft.priority,
         successor: raft.successor.map(|(id, wait)| Successor { id, wait_ms: millis(wait) }),
         ..Status::default()

@@ -166,7 +166,7 @@ pub struct Configured {
     pub id: NodeId,
     /// `storage.log`; `None` accepts any engine.
     pub engine: Option<String>,
-    /// Whether a node without data joins the listed nodes if they run: `first_start = "all"`.
+    /// Whether a node without data joins the listed nodes if they run: `cluster.join_listed`.
     pub seeks_cluster: bool,
 }
 

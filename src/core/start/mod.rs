@@ -311,7 +311,20 @@ pub fn founded_again(peer: &str) -> String {
     format!(
         "{peer} belongs to this cluster, but this node has founded it again with an empty data \
          directory. Run `etcdctl member remove` and `member add` on another member, empty this \
-         directory, and start this node with --initial-cluster-state existing"
+         directory, and start this node with --initial-cluster-state existing. But if that member \
+         belongs to another cluster and has a wrong peer URL, correct that, keep this directory, and \
+         remove only its file `outlived`"
+    )
+}
+
+/// What a node records in `outlived` when a leader has shown that its log went back.
+#[must_use]
+pub fn went_back(node: NodeId) -> String {
+    format!(
+        "the log of node {node} went back: it lacks writes that the node had acknowledged, so its \
+         vote could lose them. Put back the directory that the node last ran on, or run `quorate \
+         member replace {node}` and empty this one. If no other node has the data, see `quorate \
+         recover --help`"
     )
 }
 

@@ -24,6 +24,7 @@ impl Candidacy<'_> {
     /// lacks its entries: that voter may be unable to win until this node has led and handed over.
     pub(crate) fn may_campaign(&self, now: Moment) -> bool {
         (self.state.is_voter() || self.removal_is_pending() || self.is_needed())
+            && !self.state.went_back()
             && self.disk.longest_wait(now) < self.config.election_timeout
             && (!self.applying.awaits_state(self.state.log()) || self.must_hand_over_log())
             && (!self.state_pace.is_stuck() || self.election.has_newer_log)

@@ -109,8 +109,9 @@ impl Heartbeats<'_> {
         for (peer, progress) in &mut self.leader.progress {
             progress.round_begins(round);
             // A heartbeat has no `prev` to check, so it may commit only entries that are known to
-            // match. The follower's later entries may differ from the leader's.
-            let commit = self.state.commit().min(progress.match_index);
+            // match. The follower's later entries may differ from the leader's. A follower that lacks
+            // the committed entry learns from this that its log went back.
+            let commit = self.state.commit().min(progress.acknowledged());
             self.out.send(*peer, Message::Heartbeat { term, commit, round, kept_behind });
         }
         self.send_fast_heartbeats(now, round);

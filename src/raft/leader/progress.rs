@@ -235,6 +235,11 @@ impl Progress {
         }
     }
 
+    /// The last entry that the follower has acknowledged, even if it has lost that entry since.
+    pub(super) fn acknowledged(&self) -> Index {
+        if self.went_back { self.promised.0 } else { self.match_index }
+    }
+
     /// Records that a round of heartbeats begins.
     pub(super) fn round_begins(&mut self, round: u64) {
         if self.match_index > self.promised.0 {

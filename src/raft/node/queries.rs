@@ -121,6 +121,7 @@ impl Node {
             log_bytes: log.bytes(),
             snapshot_floor: self.applying.snapshot_floor(state),
             lacks_state: self.applying.lacks_state(log),
+            went_back: state.went_back(),
             disconnected: state
                 .membership()
                 .ids()

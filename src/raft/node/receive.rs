@@ -2,7 +2,7 @@
 
 use super::Node;
 use crate::election::VoteRequest;
-use crate::events::Note;
+use crate::events::{Note, StepDownReason};
 use crate::leader::heartbeats::NO_ROUND;
 use crate::links::Heartbeat;
 use crate::message::{AppendOutcome, Message};
@@ -19,6 +19,12 @@ impl Node {
         if let Some(what) = self.reason_to_drop(from, &message) {
             return self.out.note(Note::Dropped { from, what });
         }
+        if self.shows_lost_entries(&message) {
+            return self.withdraw(now, from, &message);
+        }
+        if self.state.went_back() {
+            return;
+        }
         let is_fast = matches!(message, Message::FastHeartbeat { .. });
         if is_fast && !self.links.gets_bytes_from(now, &self.config, from) {
             return;
@@ -29,6 +35,29 @@ impl Node {
         if self.passes_terms(now, from, &message) {
             self.dispatch(now, from, message);
         }
+    }
+
+    /// A heartbeat commits only entries that this node has acknowledged to its sender. A blank node
+    /// may get one that was meant for its former disk.
+    fn shows_lost_entries(&self, message: &Message) -> bool {
+        let Message::Heartbeat { term, commit, .. } = *message else { return false };
+        term >= self.state.term() && commit > self.state.last_index() && !self.state.is_blank()
+    }
+
+    /// Leaves Raft for good. The only reply is the one that shows this leader the loss.
+    fn withdraw(&mut self, now: Moment, leader: NodeId, heartbeat: &Message) {
+        let Message::Heartbeat { term, commit, round, .. } = *heartbeat else { return };
+        if !self.state.went_back() {
+            self.state.set_went_back();
+            let (peer, last) = (self.state.id(), self.state.last_index());
+            self.out.note(Note::WentBack { peer, acknowledged: commit, last });
+        }
+        // On a copy from before its election, a node may have won the same term again.
+        if self.leads() {
+            self.election().step_down(now, StepDownReason::HigherTerm);
+        }
+        self.election().follow(now, term, None);
+        self.answer_round(leader, round);
     }
 
     fn reason_to_drop(&self, from: NodeId, message: &Message) -> Option<&'static str> {

@@ -1,7 +1,7 @@
 //! A follower that runs on an older copy of its disk has lost acknowledgements, and maybe votes.
 
 use super::members::{accept, settled_leader};
-use super::solo::Solo;
+use super::solo::{Solo, at};
 use crate::types::{Index, NodeId, Term, Ticket};
 use crate::{Effects, Follower, Input, Message, Note};
 
@@ -86,4 +86,42 @@ fn a_follower_counts_again_once_its_right_disk_is_back() {
     assert!(appends_to_second(&reply(&mut solo, 2, round, 2)));
     accept(&mut solo, 2);
     assert_eq!((second(&solo).went_back, second(&solo).match_index), (false, Index(2)));
+}
+
+fn heartbeat(term: u64, commit: u64) -> Message {
+    Message::Heartbeat { term: Term(term), commit: Index(commit), round: 7, kept_behind: Index(0) }
+}
+
+#[test]
+fn a_leader_goes_on_telling_a_follower_what_it_has_acknowledged() {
+    let mut solo = settled_leader(3);
+    let round = next_round(&mut solo);
+    reply(&mut solo, 2, round, 1);
+    assert!(solo.wait(100).messages.iter().any(|(to, said)| {
+        *to == NodeId(2) && matches!(said, Message::Heartbeat { commit: Index(2), .. })
+    }));
+}
+
+#[test]
+fn a_node_that_lacks_what_it_acknowledged_takes_no_part_under_any_later_leader() {
+    let mut solo = Solo::new(3, &[2], 2, None);
+    assert!(solo.hear(2, heartbeat(1, 3)).notes.is_empty(), "that leader is deposed");
+    let effects = solo.hear(2, heartbeat(2, 3));
+    let named = Note::WentBack { peer: NodeId(1), acknowledged: Index(3), last: Index(2) };
+    assert_eq!(effects.notes, [named]);
+    let reply = Message::HeartbeatReply { term: Term(2), round: 7, last: Index(2) };
+    assert_eq!(effects.messages, [(NodeId(2), reply)]);
+    assert!(solo.node.status().went_back && effects.apply.is_none());
+
+    assert!((0..100).all(|_| solo.wait(100).messages.is_empty()), "it campaigns");
+    let (term, last) = (Term(3), at(2, 2));
+    for message in [
+        Message::PreVote { term, last },
+        Message::RequestVote { term, last, transfer: false },
+        Message::AppendEntries { term, prev: last, commit: Index(0), entries: Vec::new() },
+        heartbeat(3, 0),
+    ] {
+        let effects = solo.hear(3, message);
+        assert!(effects.messages.is_empty() && effects.persist.is_none());
+    }
 }

@@ -33,6 +33,8 @@ pub(super) struct Identity {
 pub(super) struct Directory {
     pub(super) identity: Option<Identity>,
     pub(super) is_restoring: bool,
+    /// Whether it has the file `outlived`.
+    pub(super) is_fenced: bool,
     /// During a first start, the nodes that have refused this one.
     pub(super) first_start: Option<BTreeSet<NodeId>>,
     pub(super) disks: KnownDisks,

@@ -36,7 +36,8 @@ impl Site {
             self.prepare(id, &mut directory, flag).and_then(|()| Node::recover(id, &mut directory));
         let Ok(parts) = parts else { return drop(self.stopped.insert(id, directory)) };
         let seed = self.chance.draw();
-        let node = Node::new(id, directory, parts, (seed, self.snapshot_entries), self.now());
+        let mut node = Node::new(id, directory, parts, (seed, self.snapshot_entries), self.now());
+        node.is_impatient = self.has_impatient_founders;
         self.history.add_disk(id, node.incarnation());
         self.nodes.insert(id, node);
         self.check_new_disk(id);
@@ -120,6 +121,7 @@ fn files(node: NodeId, directory: &Directory) -> Files {
         has_log: directory.hard_state.term >= FIRST_TERM,
         first_start: first_start.map(|by| FirstStart { was_refused: !by.is_empty() }),
         restore: directory.is_restoring.then(InterruptedRestore::default),
+        fenced: directory.is_fenced.then(String::new),
         is_unused: Some(
             directory.hard_state.term <= FIRST_TERM && directory.base.index == Index(0),
         ),

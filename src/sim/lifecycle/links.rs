@@ -86,7 +86,7 @@ impl Site {
     /// Does what a dialler does after an attempt.
     fn react(&mut self, from: NodeId, to: NodeId, result: Option<Result<(), (RefusedWhy, bool)>>) {
         let store = self.nodes.get(&to).map(|node| node.store()).unwrap_or_default();
-        self.with_node(from, |node, now| {
+        self.with_node(from, |node, _| {
             node.conflicts.remove(&to);
             if matches!(result, Some(Err((RefusedWhy::Cluster, _)))) {
                 node.conflicts.insert(to, store);
@@ -104,7 +104,7 @@ impl Site {
             };
             let is_empty = node.is_empty();
             if let Some(founding) = node.founding.as_mut().filter(|_| is_empty) {
-                founding.answered(now, to, answer);
+                founding.answered(to, answer);
                 let refused_by = founding.refused_by().clone();
                 if answer == Answer::Refused {
                     return node.directory.write(|it| it.first_start = Some(refused_by));

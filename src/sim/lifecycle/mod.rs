@@ -15,6 +15,7 @@
 //! | `history.rs` | what really happened, and the checks |
 //! | `advice.rs` | a second life, whose operator follows the diagnosis after accidents |
 //! | `new_disks.rs` | the check of nodes that have no store yet |
+//! | `lost_disks.rs` | a short life, in which disks are emptied or go back beside the last copy |
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -35,18 +36,21 @@ mod directory;
 mod history;
 mod launch;
 mod links;
+mod lost_disks;
 mod new_disks;
 mod node;
 mod operator;
 
 /// What [`run`] and [`run_by_advice`] check.
-pub const CLAIMS: [(&str, &str); 6] = [
+pub const CLAIMS: [(&str, &str); 8] = [
     ("O1", "members of different stores never form one group"),
     ("O2", "no node that knows its store destroys the last copy of an acknowledged write"),
     ("O3", "a node that finds another store at a member's address reports both stores"),
     ("O4", "whatever an operator did before, a correct procedure ends in a serving cluster"),
     ("O5", "a joining, wiped or half-restored node answers nothing until it has the store"),
     ("O6", "an operator who follows the diagnosis loses no write that some node still had"),
+    ("O7", "empty nodes found no store while a listed node has one"),
+    ("O8", "a log that was found to have gone back costs no write, under any later leader"),
 ];
 
 const HOSTS: [NodeId; 4] = [NodeId(1), NodeId(2), NodeId(3), NodeId(4)];
@@ -69,6 +73,8 @@ struct Site {
     round: u64,
     /// Raft's limit on the entries between checkpoints.
     snapshot_entries: u64,
+    /// See [`Node::is_impatient`].
+    has_impatient_founders: bool,
     /// The directories of the stopped hosts. A running node owns its own.
     stopped: BTreeMap<NodeId, Directory>,
     nodes: BTreeMap<NodeId, Node>,
@@ -85,8 +91,14 @@ struct Site {
 #[must_use]
 pub fn run(seed: u64, coverage: &mut Coverage) -> Vec<Violation> {
     let mut site = Site::new(Chance::stream(seed, "lifecycle", 0, 0));
+    site.has_impatient_founders = has_impatient_founders(seed);
     site.live();
     coverage.add(&site.coverage);
+    if !site.has_impatient_founders {
+        let mut short = Site::new(Chance::stream(seed, "lost disks", 0, 0));
+        short.lose_disks();
+        site.history.violations.extend(short.history.violations);
+    }
     site.history.violations
 }
 
@@ -94,9 +106,15 @@ pub fn run(seed: u64, coverage: &mut Coverage) -> Vec<Violation> {
 #[must_use]
 pub fn run_by_advice(seed: u64, coverage: &mut Coverage) -> Vec<Violation> {
     let mut site = Site::new(Chance::stream(seed, "advice", 0, 0));
+    site.has_impatient_founders = has_impatient_founders(seed);
     site.live_by_advice();
     coverage.add(&site.coverage);
     site.history.violations
+}
+
+/// Most lives have them, because they give the most second stores.
+fn has_impatient_founders(seed: u64) -> bool {
+    seed % 5 != 4
 }
 
 impl Site {
@@ -105,6 +123,7 @@ impl Site {
             snapshot_entries: chance.between(4, 40),
             chance,
             round: 0,
+            has_impatient_founders: false,
             stopped: HOSTS.into_iter().map(|id| (id, Directory::default())).collect(),
             nodes: BTreeMap::new(),
             links: Links::default(),

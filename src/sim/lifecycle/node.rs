@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::applied_watermark::AppliedWatermark;
 use quorate_core::feature_levels::Levels;
-use quorate_core::founding::{self, FIRST_TERM, Founding, founders};
+use quorate_core::founding::{FIRST_TERM, Founding, FoundingDecision, Obstacle, founders};
 use quorate_core::handshake::{Disk, Own, Peer, StoreNumber};
 use quorate_core::replica::{
     self, Applied, AppliedSummary, Apply, Effects, Proposal, Replica, Shared,
@@ -28,7 +28,7 @@ use crate::host::{Address, unlimited};
 type Host = crate::host::Host<Request, ()>;
 pub(super) type Input = replica::Input<Host>;
 
-/// How long a majority of founders waits for the others.
+/// How long a majority of [impatient](Node::is_impatient) founders waits for the third.
 const FOUNDERS_WAIT: Duration = Duration::from_millis(400);
 
 /// What a reply belongs to.
@@ -62,6 +62,9 @@ pub(super) struct Node {
     pub(super) founding: Option<Founding>,
     /// Whether it still waits for the other founders.
     pub(super) is_waiting: bool,
+    /// Whether it founds a store without a silent node, as 0.8.0 does. Such stores must stay apart.
+    pub(super) is_impatient: bool,
+    has_majority_since: Option<Moment>,
     /// The peers whose handshakes fail because of their cluster or store, with their numbers.
     pub(super) conflicts: BTreeMap<NodeId, StoreId>,
     /// The peers whose handshakes fail because of a disk, each with the kind of its conflict.
@@ -108,7 +111,7 @@ impl Node {
         };
         others.remove(&id);
         let refused_by = directory.first_start.clone().unwrap_or_default();
-        let founding = Founding::new(&others, &refused_by, FOUNDERS_WAIT);
+        let founding = Founding::new(&others, &refused_by);
         directory.write(|it| it.first_start = Some(refused_by))?;
         Ok((boot, Some(founding)))
     }
@@ -152,6 +155,8 @@ impl Node {
             replica: Replica::new(node, config, Arc::clone(&shared), host),
             writes: saved.map(|it| it.writes.clone()).unwrap_or_default(),
             is_waiting: founding.is_some(),
+            is_impatient: false,
+            has_majority_since: None,
             directory,
             shared,
             state,
@@ -235,14 +240,7 @@ impl Node {
 
     /// Lets time pass. A leader also gets the write with this number.
     pub(super) fn tick(&mut self, now: Moment, write: Option<u64>) -> Result<(), Ended> {
-        match self.founding.as_ref().map(|founding| founding.decision(now)) {
-            Some(founding::FoundingDecision::End(_)) => return Err(Ended::Refused),
-            Some(founding::FoundingDecision::Begin { .. }) if self.is_waiting => {
-                self.is_waiting = false;
-                self.directory.write(|it| it.first_start = None)?;
-            }
-            Some(_) | None => {}
-        }
+        self.follow_founding(now)?;
         let write = write.filter(|_| self.shared.leads()).map(|number| {
             let key = Bytes::from(format!("w{number}"));
             let op = WriteOp::Put { key, value: "1".into(), lease: 0, return_previous: false };
@@ -256,6 +254,23 @@ impl Node {
         self.run(now, [Input::Tick].into_iter().chain(write).collect())?;
         let store = self.state.store();
         if store.is_known() { self.directory.record_store(store) } else { Ok(()) }
+    }
+
+    fn follow_founding(&mut self, now: Moment) -> Result<(), Ended> {
+        let Some(decision) = self.founding.as_ref().map(Founding::decision) else { return Ok(()) };
+        let lacks_one =
+            matches!(&decision, FoundingDecision::Wait(Obstacle::Silent(it)) if it.len() == 1);
+        self.has_majority_since = lacks_one.then(|| self.has_majority_since.unwrap_or(now));
+        let has_waited = self.has_majority_since.is_some_and(|at| now.since(at) >= FOUNDERS_WAIT);
+        if matches!(decision, FoundingDecision::End(_)) {
+            return Err(Ended::Refused);
+        }
+        let begins = decision == FoundingDecision::Begin || self.is_impatient && has_waited;
+        if begins && self.is_waiting {
+            self.is_waiting = false;
+            self.directory.write(|it| it.first_start = None)?;
+        }
+        Ok(())
     }
 
     pub(super) fn snapshot(&self) -> Checkpoint {
@@ -303,6 +318,10 @@ impl Node {
         }
         if let Some(note) = effects.notes.iter().find(|it| matches!(it, Note::Diverged { .. })) {
             return Err(Ended::Broke(note.to_string()));
+        }
+        let is_own = |it: &Note| matches!(it, Note::WentBack { peer, .. } if *peer == self.id);
+        if effects.notes.iter().any(is_own) {
+            self.directory.write(|it| it.is_fenced = true)?;
         }
         let mut next: Vec<Input> = Vec::new();
         self.sent.extend(effects.messages);

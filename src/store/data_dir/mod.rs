@@ -364,7 +364,8 @@ impl DataDir {
             start::Identity::Damaged(_) => None,
             start::Identity::Of(owner) => Some(owner.incarnation),
         };
-        check(files, wanted).map(|()| incarnation)
+        // The file `outlived` refuses the next start, but the directory is still this node's.
+        check(Files { fenced: None, ..files }, wanted).map(|()| incarnation)
     }
 
     /// Whether a directory does not belong to any node yet.

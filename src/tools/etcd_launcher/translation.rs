@@ -21,10 +21,6 @@ use crate::Error;
 use crate::http::agent_with;
 use crate::text::escape;
 
-/// How long founders wait for a missing member, which may already have data. It is short, because
-/// etcd begins as soon as a majority runs.
-const FIRST_START_WAIT_MS: i64 = 5_000;
-
 pub(super) struct Translation {
     pub(super) data_dir: PathBuf,
     pub(super) bootstrap: Bootstrap,
@@ -273,9 +269,6 @@ impl Translation {
         settings.set("cluster.name", &*bootstrap.cluster);
         settings.list("cluster.join", bootstrap.join.clone());
         settings.list("cluster.peers", bootstrap.peers.clone());
-        if !bootstrap.peers.is_empty() {
-            settings.set("cluster.first_start_wait_ms", FIRST_START_WAIT_MS);
-        }
         settings.list("listen.clients", clients.urls[1..].iter().map(Url::text).collect());
         settings.list("listen.peers", peers.urls[1..].iter().map(Url::address).collect());
         settings.list("listen.probes", probes.urls.iter().map(Url::text).collect());

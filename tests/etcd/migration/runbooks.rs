@@ -4,6 +4,7 @@ use quorate_harness::wait_until;
 
 use super::hosts::Binary::{Etcd, Quorate};
 use super::hosts::{Host, WHOLE, add, founders, restore, serve, stop, wait_for_members};
+use crate::members::bootstrap::end_first_start;
 
 const FORCE: &str = "--force-new-cluster";
 
@@ -19,6 +20,12 @@ fn cluster(size: usize, more: &str) -> Vec<Host> {
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_founder_that_starts_late_as_existing_joins_and_votes() {
     let mut hosts = founders(3, "");
+    for host in &mut hosts[..2] {
+        host.start(Quorate);
+        wait_until("a waiting member", || host.log().contains("first start: waiting for"));
+        host.kill();
+        end_first_start(&host.path("data"));
+    }
     serve(&mut hosts[..2], Quorate);
     hosts[0].create("first");
     hosts[2].initial += " --initial-cluster-state existing";
@@ -169,6 +176,10 @@ fn a_wiped_first_member_of_a_restored_cluster_stops_whenever_it_meets_another() 
     serve(&mut hosts, Quorate);
     hosts.iter_mut().for_each(Host::kill);
     hosts[0].shell("rm -r data");
+    serve(&mut hosts[..1], Quorate);
+    // It does not matter how long ago the empty store was founded.
+    hosts[0].kill();
+    hosts[0].shell("sed -i 's/^founded = .*/founded = 7/' data/identity.toml");
     serve(&mut hosts[..1], Quorate);
     hosts[1].start(Quorate);
     hosts[0].refuses("founded it again");

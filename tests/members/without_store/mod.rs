@@ -8,6 +8,7 @@ use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{Admin, Op, Status};
 use quorate_raft::Random;
 
+use crate::members::bootstrap::start_without_waiting;
 use crate::quorate;
 
 mod routes;
@@ -128,8 +129,7 @@ async fn a_node_that_waits_for_its_snapshot_only_describes_itself_on_every_route
 async fn the_log_from_before_the_first_token_is_no_store_even_after_a_restart() {
     // Only a founder that starts late gets the log from its beginning, and not a snapshot.
     let mut cluster = setup("[raft]\nbatch_bytes = 65_536\n").prepare();
-    cluster.edit_config("[cluster]\n", "[cluster]\nfirst_start_wait_ms = 0\n");
-    cluster.others(EMPTY).into_iter().for_each(|id| cluster.start_node(id));
+    cluster.others(EMPTY).into_iter().for_each(|id| start_without_waiting(&mut cluster, id));
     let mut cluster = filled(cluster, 120).await;
     let token = require_tokens(&mut cluster);
     start_behind_slow_links(&mut cluster, 50_000);

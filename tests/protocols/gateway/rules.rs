@@ -6,6 +6,7 @@ use quorate_harness::json::b64;
 use quorate_harness::{proxy, wait_until};
 use serde_json::{Value, json};
 
+use crate::members::bootstrap::end_first_start;
 use crate::protocols::gateway::client::Request::{
     Delete, DeleteInTransaction, DeleteRange, NextEvent, Operate, Put, PutInTransaction,
     PutLongerKey, Read, ReadInTransaction, RecentRead, RenewLease, RevokeLease, StaleRead, Watch,
@@ -182,7 +183,7 @@ fn level() -> Stage {
     }
     (1..=3).for_each(|id| cluster.kill(id));
     cluster.net().heal();
-    cluster.edit_config("[cluster]\n", "[cluster]\nfirst_start_wait_ms = 1_000\n");
+    (1..=2).for_each(|id| end_first_start(&cluster.data_dir(id)));
     (1..=2).for_each(|id| cluster.start_node(id));
     let mut stage = Stage::of(cluster);
     let mut scene = stage.scene("a member may run 0.8.0", &WRITES);

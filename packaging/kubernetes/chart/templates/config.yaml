@@ -27,7 +27,7 @@ data:
     [cluster]
     name = {{ quote $name }}
     secret_file = "peer.secret"
-    first_start = "all"
+    join_listed = true
 
     [http]
     allowed_hosts = ["{{ $prefix }}client", "{{ $service }}", "{{ $service }}.svc", "{{ $service }}.svc.cluster.local"]

@@ -61,7 +61,7 @@ pub(super) fn bring_back(
                  no quorum",
                 own.map(|it| format!(", and has only {} left", it.last_index)).unwrap_or_default()
             ),
-            ". Stop it, and run",
+            ". Stop it. Put back the directory that it last ran on, or run",
         ),
     };
     Some(match otherwise {

@@ -24,6 +24,7 @@ fn a_followers_condition_follows_from_its_own_report_and_the_leaders() {
         (PeerStatus { state: "snapshot".into(), ..heard() }, own(), "n3 needs a snapshot"),
         (PeerStatus { keeps_up: Some(false), ..heard() }, own(), "n3 answers the leader, but"),
         (went_back(true), own(), "n3 has a log that went back"),
+        (heard(), Some(Status { went_back: true, ..follower(3) }), "n3 has a log that went back"),
         (went_back(false), None, "n3 does not answer"),
         (heard(), Some(Status { leader: None, ..follower(3) }), "n3 runs, but has no contact"),
         (heard(), Some(alarmed(3, DIRECTORY_LOST)), "n3 has lost its data directory"),

@@ -193,6 +193,7 @@ fn status(id: u64, role: RoleKind, term: u64, indexes: [u64; 4]) -> Status {
         log_bytes: 0,
         snapshot_floor: commit.next(),
         lacks_state: false,
+        went_back: false,
         transfers_to: None,
         priority: 0,
         trouble: quorate_raft::Trouble::None,
