@@ -96,19 +96,28 @@ async fn a_watch_of_quiet_keys_resumes_after_a_restart_unless_a_client_has_compa
     cluster.restart_all();
     gateway.wait_until_healthy();
     let node = Grpc::at(cluster.endpoint(1)).await;
-    let sees_a_put = async |prefix: &str| {
+    // The revisions of the first events. There are none if the watch ends as compacted.
+    let first_events = async |prefix: &str, start_revision| {
         let (key, range_end) = (format!("{prefix}/").into(), format!("{prefix}0").into());
-        let create = WatchCreateRequest { key, range_end, start_revision: 4, ..Default::default() };
+        let create = WatchCreateRequest { key, range_end, start_revision, ..Default::default() };
         let request = WatchRequest { create_request: Some(create), ..Default::default() };
         let mut watch = node.start(WATCH, &request);
         assert!(watch.next::<WatchResponse>().await.unwrap().created);
         node.put(&format!("{prefix}/b"), 1).await.unwrap();
-        watch.next::<WatchResponse>().await.unwrap().compact_revision == 0
+        let first = watch.next::<WatchResponse>().await.unwrap();
+        assert_eq!(first.events.is_empty(), first.compact_revision > 0);
+        first.events.into_iter().map(|event| event.kv.unwrap().mod_revision).collect::<Vec<_>>()
     };
-    assert!(sees_a_put("quiet").await && sees_a_put("absent").await);
-    assert!(!sees_a_put("deleted").await && !sees_a_put("k").await);
+    // Go's client resumes at the revision of the watch's creation, here a put and a delete.
+    assert_eq!(first_events("quiet", 2).await, [2]);
+    assert_eq!(first_events("deleted", 4).await, [4]);
+    for (prefix, start, goes_on) in
+        [("quiet", 4, true), ("absent", 4, true), ("deleted", 3, false), ("k", 4, false)]
+    {
+        assert_eq!(!first_events(prefix, start).await.is_empty(), goes_on, "{prefix}");
+    }
     gateway.ok("/kv/compaction", &json!({"revision": 5}));
-    assert!(!sees_a_put("other").await);
+    assert!(first_events("other", 4).await.is_empty());
 }
 
 #[tokio::test]

@@ -1,9 +1,10 @@
 //! Checks streams of etcd's API on a history that is much shorter than their clients need.
 //!
 //! One real state machine with a retention applies writes, and is often replaced by a snapshot.
-//! Watches begin at old revisions, and their connections report what they have sent only when they
-//! are asked. In some runs the value files are damaged, and the state must still equal that of a
-//! replica without files. Raft and the network are tested in [`world`](crate::world).
+//! Watches begin at old revisions, and must get the events of that revision even if it was evicted.
+//! Their connections report what they have sent only when they are asked. In some runs the value
+//! files are damaged, and the state must still equal that of a replica without files. Raft and the
+//! network are tested in [`world`](crate::world).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -191,7 +192,9 @@ impl<'a> Node<'a> {
         let is_one_key = self.chance.percent(50);
         let prefix = if is_one_key { self.key() } else { self.group().into() };
         let from_revision = self.old_revision();
-        self.model.begin(name, prefix.clone(), from_revision);
+        // With damaged files, a value of that revision may be lost.
+        let is_rebuilt = from_revision < self.state.history().oldest() && self.sound.is_none();
+        self.model.begin(name, prefix.clone(), from_revision, is_rebuilt);
         let keys = if is_one_key { Watched::Key(prefix) } else { Watched::Prefix(prefix) };
         let watch = Watch {
             keys,

@@ -19,6 +19,8 @@ struct Watch {
     prefix: Bytes,
     /// The lowest revision that was not delivered.
     next: u64,
+    /// The evicted revision at which it began. The node must rebuild that one.
+    rebuilt: Option<u64>,
 }
 
 #[derive(Default)]
@@ -59,8 +61,8 @@ impl Model {
         own.find(|(_, keys)| !keys.is_empty())
     }
 
-    pub(super) fn begin(&mut self, name: Name, prefix: Bytes, next: u64) {
-        self.watches.insert(name, Watch { prefix, next });
+    pub(super) fn begin(&mut self, name: Name, prefix: Bytes, next: u64, is_rebuilt: bool) {
+        self.watches.insert(name, Watch { prefix, next, rebuilt: is_rebuilt.then_some(next) });
     }
 
     /// Whether the node has accepted a new watch. Call this after the node has answered.
@@ -94,7 +96,9 @@ impl Model {
     /// Checks that a watch was rightly ended or refused. The history begins at `oldest`.
     pub(super) fn ended(&mut self, name: Name, oldest: u64) -> Checked {
         let watch = self.watches.remove(&name).ok_or("a watch ends twice")?;
-        let has_lost = self.due(&watch).is_some_and(|(revision, _)| revision < oldest);
+        let next = watch.next + u64::from(watch.rebuilt == Some(watch.next));
+        let needed = Watch { next, prefix: watch.prefix.clone(), rebuilt: None };
+        let has_lost = self.due(&needed).is_some_and(|(revision, _)| revision < oldest);
         if has_lost || watch.next < self.compacted {
             return Ok(());
         }

@@ -262,7 +262,7 @@ impl Watches {
     }
 
     /// Pauses a watch whose connection's queue is full. It will resume at `revision`.
-    fn pass_over(&mut self, name: WatchId, revision: u64, out: &mut Notices) {
+    pub(super) fn pass_over(&mut self, name: WatchId, revision: u64, out: &mut Notices) {
         self.ask_for_report(name.0, out);
         self.pause(name);
         if let Some(watch) = self.watches.get_mut(&name) {

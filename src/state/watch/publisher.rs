@@ -66,7 +66,7 @@ impl Publisher {
     pub fn publish(&mut self, state: &StateMachine, mut has_time: impl FnMut() -> bool) -> Notices {
         let mut out = Notices::default();
         self.watches.store = state.store();
-        self.watches.skip_quiet(state, &mut self.quiet);
+        self.watches.skip_quiet(state, &mut self.quiet, &mut out);
         self.watches.publish(state.history(), state.revision(), &mut has_time, &mut out);
         self.watches.answer_demands(&mut out);
         out
@@ -139,13 +139,30 @@ impl Publisher {
         self.watches.read_ahead.receive(loan);
     }
 
-    /// The revision at which a new watch would start. This may visit all its keys. The result is
-    /// cached, so a request right after this call is cheap.
+    /// The first revision that a new watch would get from the history. This may visit all its keys.
+    /// The result is cached, so a request right after this call is cheap.
     pub fn first_revision(&mut self, state: &StateMachine, watch: &Watch, is_stream: bool) -> u64 {
-        if !(1..state.history().oldest()).contains(&watch.from_revision) {
-            return watch.from_revision;
+        self.start_of(state, watch, is_stream).0
+    }
+
+    /// The [first revision](Self::first_revision), and the evicted one to rebuild before it.
+    fn start_of(
+        &mut self,
+        state: &StateMachine,
+        watch: &Watch,
+        is_stream: bool,
+    ) -> (u64, Option<u64>) {
+        let from = watch.from_revision;
+        let oldest = state.history().oldest();
+        if !(1..oldest).contains(&from) {
+            return (from, None);
         }
-        self.quiet.resume_at(state, &Keys::of(&watch.keys), watch.from_revision, is_stream)
+        let keys = Keys::of(&watch.keys);
+        let first = self.quiet.resume_at(state, &keys, from, is_stream);
+        if is_stream && first < oldest && self.quiet.rebuild(state, &keys, from).is_some() {
+            return (oldest, Some(from));
+        }
+        (first, None)
     }
 
     /// Handles a `watch` or `unwatch` request, and returns the answer. A new watch may need
@@ -181,14 +198,21 @@ impl Publisher {
     ) -> Notices {
         let mut begun = None;
         if let StreamOp::Begin(id, watch) = &mut op {
-            begun = Some((connection, *id));
-            watch.from_revision = self.first_revision(state, watch, true);
-            self.open_history(watch.from_revision, state);
+            let (first, rebuilt) = self.start_of(state, watch, true);
+            begun = Some(((connection, *id), rebuilt));
+            watch.from_revision = first;
+            self.open_history(first, state);
         }
         let mut out = Notices::default();
+        let count = self.watches.len();
         self.watches.stream_request(connection, op, now, state.history(), &mut out);
-        if let Some(name) = begun {
+        if let Some((name, rebuilt)) = begun.filter(|_| self.watches.len() > count) {
             self.watches.confine(name, state.access());
+            if let Some(revision) = rebuilt {
+                // The revision may be evicted but not trimmed yet. It is then replayed as usual.
+                state.open_history(revision);
+                self.watches.rewind(name, revision);
+            }
         }
         out
     }

@@ -66,6 +66,14 @@ impl KeyChange {
         }
     }
 
+    /// A change that the history has evicted: it wrote `now`, or else removed the key. What it
+    /// replaced is unknown.
+    pub(in crate::kv) fn rebuilt(revision: u64, key: &[u8], now: Option<&Item>) -> Self {
+        let kind = if now.is_some() { EventKind::Put } else { EventKind::Delete };
+        let now = now.cloned().map(Box::new);
+        Self { now, ..Self::new(revision, kind, SmallBytes::copied(key), None) }
+    }
+
     /// Only the key is hashed, since every write pays for this. One flipped bit in any number still
     /// changes the result.
     fn sum(&self) -> u32 {

@@ -111,13 +111,36 @@ impl Forgotten {
 
     /// Returns a revision after which the summary has no removal in `[start, end)`.
     fn newest(&self, start: &[u8], end: Option<&[u8]>) -> u64 {
+        self.overlapping(start, end).map(|(_, (_, revision))| *revision).fold(self.after, u64::max)
+    }
+
+    /// The keys of `[start, end)` whose last removal was at `revision`. `None` if the summary does
+    /// not know them exactly.
+    fn removed_at(&self, start: &[u8], end: Option<&[u8]>, revision: u64) -> Option<Vec<Bytes>> {
+        if revision <= self.after || !self.is_intact() {
+            return None;
+        }
+        let recent = self.overlapping(start, end).filter(|(_, (_, newest))| *newest >= revision);
+        recent
+            .map(|(first, (last, newest))| {
+                let is_one_key = first == last && first.len() < KEY_BYTES;
+                (is_one_key && *newest == revision).then(|| first.clone())
+            })
+            .collect()
+    }
+
+    /// The ranges that may have a key of `[start, end)`.
+    fn overlapping<'a>(
+        &'a self,
+        start: &'a [u8],
+        end: Option<&'a [u8]>,
+    ) -> impl Iterator<Item = (&'a Bytes, &'a (Bytes, u64))> {
         let start = cut(start);
         let before = self.ranges.get_prev(start).filter(|(_, (last, _))| *start <= **last);
         let later = self.ranges.range::<_, [u8]>((Bound::Excluded(start), Bound::Unbounded));
         // A shortened key never sorts after the original key.
-        let is_within = |(first, _): &(&Bytes, _)| end.is_none_or(|end| ***first < *end);
-        let found = before.into_iter().chain(later.take_while(is_within));
-        found.map(|(_, (_, revision))| *revision).fold(self.after, u64::max)
+        let is_within = move |(first, _): &(&Bytes, _)| end.is_none_or(|end| ***first < *end);
+        before.into_iter().chain(later.take_while(is_within))
     }
 }
 
@@ -139,6 +162,20 @@ impl History {
         let retained = self.removals(start, end, false).map(|(_, revision)| revision);
         let incomplete = retained.filter(|revision| *revision <= to);
         incomplete.fold(self.forgotten.newest(start, end), u64::max)
+    }
+
+    /// The keys of `[start, end)` that were removed at `revision`, if they are known exactly. No key
+    /// may have been removed between it and the oldest retained revision.
+    pub(in crate::kv) fn removed_at(
+        &self,
+        start: &[u8],
+        end: Option<&[u8]>,
+        revision: u64,
+    ) -> Option<Vec<Bytes>> {
+        let mut keys = self.forgotten.removed_at(start, end, revision)?;
+        let retained = self.removals(start, end, false).filter(|(_, at)| *at == revision);
+        keys.extend(retained.map(|(key, _)| Bytes::copy_from_slice(key)));
+        Some(keys)
     }
 
     /// The revision after which recording began. Earlier revisions may belong to the store before a
@@ -183,6 +220,18 @@ mod tests {
             let next = format!("{key}\0");
             assert!(forgotten.newest(key.as_bytes(), Some(next.as_bytes())) >= revision, "{key}");
         }
+    }
+
+    #[test]
+    fn a_merged_or_shortened_key_is_never_reported_as_removed() {
+        let mut forgotten = Forgotten::default();
+        forgotten.add(b"a", 5);
+        forgotten.add(&[b'b'; KEY_BYTES + 1], 5);
+        assert_eq!(forgotten.removed_at(b"a", Some(b"b"), 5), Some(vec!["a".into()]));
+        assert_eq!(forgotten.removed_at(b"a", Some(b"b"), 4), None);
+        assert_eq!(forgotten.removed_at(b"b", Some(b"c"), 5), None);
+        (0..MOST_RANGES).for_each(|number| forgotten.add(format!("c{number}").as_bytes(), 6));
+        assert_eq!(forgotten.removed_at(b"c", None, 6), None);
     }
 
     #[test]

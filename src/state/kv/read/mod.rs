@@ -1,5 +1,8 @@
 //! Reads from the applied state. The caller must make sure that the state is fresh enough.
 
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
 use quorate_protocol::types::{Index, LeaseId};
 use quorate_protocol::wire::client::rights::Listing;
 use quorate_protocol::wire::client::{ErrorCode, Failure, Get, OpResult, Range, Success};
@@ -10,9 +13,10 @@ use super::copy::{Stage, lacks_keys};
 use super::data::Data;
 use super::data::leases::named_lease;
 use super::data::ranges::{COUNTED, Page, Scanned};
-use super::history::History;
+use super::history::{History, KeyChange};
 use super::read_budget::Allowance;
 use super::value::Lost;
+use super::value::encoding::Form;
 use count_cache::KnownCount;
 use etcd_range::Selection;
 use old_revisions::Past;
@@ -211,9 +215,7 @@ impl<'a> StateReader<'a> {
             return None;
         }
         let past = Past::new(self.data, history, to);
-        // A key that exists was not removed since it was last written.
-        let is_one_key = end.and_then(|end| end.strip_suffix(&[0])) == Some(start);
-        let exists = is_one_key && past.get(start).is_some();
+        let exists = is_one_existing_key(&past, start, end);
         let removed = if exists { 0 } else { history.newest_removal(start, end, to) };
         let allowance = Allowance::unlimited();
         let written =
@@ -223,6 +225,43 @@ impl<'a> StateReader<'a> {
             changes.try_fold(0, |quiet, changed| (changed < from).then(|| quiet.max(changed + 1)));
         quiet.filter(|_| history.damage().is_none())
     }
+
+    pub(super) fn keys_changed_at(
+        &self,
+        start: &[u8],
+        end: Option<&[u8]>,
+        revision: u64,
+    ) -> Option<BTreeSet<Bytes>> {
+        let history = self.history;
+        if history.doubts(revision) || revision <= history.begun_after_revision() {
+            return None;
+        }
+        let past = Past::new(self.data, history, history.oldest() - 1);
+        let mut keys = BTreeSet::new();
+        if !is_one_existing_key(&past, start, end) {
+            keys.extend(history.removed_at(start, end, revision)?);
+        }
+        let allowance = Allowance::unlimited();
+        let entries = past.entries(start, end, false, &allowance);
+        let written = entries.filter(|(_, item)| item.mod_revision == revision);
+        keys.extend(written.map(|(key, _)| Bytes::copy_from_slice(key)));
+        history.damage().is_none().then_some(keys)
+    }
+
+    pub(super) fn rebuild_change(&self, key: &[u8], revision: u64) -> Option<KeyChange> {
+        let now = Past::new(self.data, self.history, self.history.oldest() - 1).get(key);
+        let is_intact = now.is_none_or(|item| {
+            item.mod_revision == revision && item.verify(key, Some(Form::Whole)).is_ok()
+        });
+        (is_intact && self.history.damage().is_none())
+            .then(|| KeyChange::rebuilt(revision, key, now))
+    }
+}
+
+/// Such a range had no removal since its key was last written, whatever the summary of evicted
+/// removals says.
+fn is_one_existing_key(past: &Past<'_>, start: &[u8], end: Option<&[u8]>) -> bool {
+    end.and_then(|end| end.strip_suffix(&[0])) == Some(start) && past.get(start).is_some()
 }
 
 fn compacted(revision: u64, oldest: u64) -> Failure {

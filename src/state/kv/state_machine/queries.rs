@@ -1,5 +1,6 @@
 //! What callers may ask a [`StateMachine`]. Nothing here changes it, and the work is done by its parts.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use crate::kv::clock_proposer::Timed;
 use crate::kv::command::write::WriteOp;
 use crate::kv::copy::CopyState;
 use crate::kv::data::ranges::Page;
-use crate::kv::history::History;
+use crate::kv::history::{History, KeyChange};
 use crate::kv::key_map::PREFETCH_MIN_KEYS;
 use crate::kv::quotas::Quota;
 use crate::kv::read::count_cache::KnownCount;
@@ -290,6 +291,22 @@ impl StateMachine {
         to: u64,
     ) -> Option<u64> {
         self.reader().quiet_within(start, end, from, to)
+    }
+
+    /// The keys of `[start, end)` that changed at an evicted `revision`, if they are known exactly.
+    /// The range must be quiet from the next revision up to the oldest retained one.
+    pub(crate) fn keys_changed_at(
+        &self,
+        start: &[u8],
+        end: Option<&[u8]>,
+        revision: u64,
+    ) -> Option<BTreeSet<Bytes>> {
+        self.reader().keys_changed_at(start, end, revision)
+    }
+
+    /// The change of one of those [keys](Self::keys_changed_at). `None` if its item is damaged.
+    pub(crate) fn rebuild_change(&self, key: &[u8], revision: u64) -> Option<KeyChange> {
+        self.reader().rebuild_change(key, revision)
     }
 }
 

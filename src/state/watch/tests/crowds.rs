@@ -2,6 +2,8 @@
 
 use std::assert_matches;
 
+use quorate_protocol::wire::client::{Delete, Op, Put, Transaction};
+
 use super::*;
 use crate::kv::Retention;
 
@@ -46,7 +48,7 @@ fn a_stream_of_quiet_keys_starts_before_the_history_but_not_before_a_compaction(
     let mut publisher = Publisher::of(&mut state, Bounds::default(), 0);
     ["quiet/a", "written/a", "deleted/a"].into_iter().for_each(|key| put(&mut state, key, 1));
     let from = state.revision() + 1;
-    put(&mut state, "written/b", 1);
+    put(&mut state, "written/b", 2);
     write(&mut state, WriteOp::Delete { key: "deleted/a".into(), return_previous: false });
     put(&mut state, "busy", 100);
     let mut connections = 1..;
@@ -59,6 +61,58 @@ fn a_stream_of_quiet_keys_starts_before_the_history_but_not_before_a_compaction(
     assert_eq!(prefixes.map(|prefix| starts(&mut state, prefix)), [true, true, false, false]);
     write(&mut state, WriteOp::Compact { revision: from + 1 });
     assert!(!starts(&mut state, "quiet/"));
+}
+
+/// The events that a stream of `a/` gets if it begins at the revision of `last`, which is evicted by
+/// then. `None` if the watch ends.
+fn resumed_at(last: Vec<Op>, filters: Vec<EventKind>) -> Option<Vec<(EventKind, Bytes, u64)>> {
+    let mut state = keeping(2_000);
+    let mut publisher = Publisher::of(&mut state, Bounds::default(), 0);
+    ["a/1", "a/2", "b"].into_iter().for_each(|key| put(&mut state, key, 1));
+    let all = Op::Transaction(Transaction { success: last, ..Transaction::default() });
+    write(&mut state, WriteOp::from_op(&all).unwrap());
+    let from_revision = state.revision();
+    put(&mut state, "busy", 100);
+    put(&mut state, "a/1", 1);
+    drop(publisher.publish(&state, || true));
+    state.trim_history();
+    assert!(state.history().oldest_here() > from_revision);
+    let keys = Watched::Prefix("a/".into());
+    let wanted = Wanted { from_revision, filters, return_previous: true, ..Wanted::of(keys) };
+    let mut all =
+        vec![publisher.stream_request(1, StreamOp::Begin(1, wanted), Moment(0), &mut state)];
+    while publisher.has_work() {
+        all.push(publisher.catch_up(&state, || true));
+    }
+    let notices = all.into_iter().flatten().flat_map(|(_, notices)| notices);
+    let events = notices.flat_map(|(_, notice)| match notice {
+        Notice::Stream(StreamNotice::Replayed(events)) => events.events(0).collect(),
+        _ => Vec::new(),
+    });
+    let facts = events.map(|event| (event.kind, event.entry.key, event.entry.version)).collect();
+    (publisher.count() == 1).then_some(facts)
+}
+
+#[test]
+fn a_stream_gets_the_events_of_its_first_revision_although_that_was_evicted() {
+    let set = |key: &'static str| Op::Put(Put { key: key.into(), ..Put::default() });
+    let remove = |key: &'static str| Op::Delete(Delete { key: key.into(), ..Delete::default() });
+    let written = |key: &'static str, version| (EventKind::Put, Bytes::from(key), version);
+    let removed = |key: &'static str| (EventKind::Delete, Bytes::from(key), 0);
+    assert_eq!(
+        resumed_at(vec![set("a/1")], vec![]),
+        Some(vec![written("a/1", 2), written("a/1", 3)])
+    );
+    assert_eq!(
+        resumed_at(vec![remove("a/1")], vec![]),
+        Some(vec![removed("a/1"), written("a/1", 1)])
+    );
+    let several = || vec![set("a/3"), remove("a/2"), remove("b"), set("c")];
+    assert_eq!(
+        resumed_at(several(), vec![]),
+        Some(vec![removed("a/2"), written("a/3", 1), written("a/1", 2)])
+    );
+    assert_eq!(resumed_at(several(), vec![EventKind::Delete]), Some(vec![removed("a/2")]));
 }
 
 #[test]
