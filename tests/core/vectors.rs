@@ -56,7 +56,8 @@ fn transactions() -> Vec<Op> {
         Target::CreateRevision(7),
         Target::ModRevision(300),
     ];
-    let compared = targets.into_iter().zip(Relation::ALL);
+    let numbers = [(Target::Number(50), Relation::Greater), (Target::Number(-300), Relation::Less)];
+    let compared = targets.into_iter().zip(Relation::ALL).chain(numbers);
     let all = compared.map(|(target, relation)| {
         let compare = vec![Compare { key: text("ann"), relation, target }];
         Transaction { compare, success: vec![put.clone()], failure: vec![get.clone()] }

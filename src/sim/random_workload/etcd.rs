@@ -4,6 +4,7 @@
 //! real one does. The result keeps the shape that the client expects.
 
 use quorate_protocol::wire::client::{Compare, KeyRange, Op, Relation, Target};
+use quorate_state::feature_levels::{V0_8, of_write};
 use quorate_state::kv::{RangeCompare, Scan, Step, Transaction, WriteOp};
 
 use super::{AREAS, PREFIX, is_its_transaction};
@@ -16,7 +17,8 @@ pub fn translate(op: &Op, chance: &mut Chance) -> Option<WriteOp> {
     if !is_its_transaction(op) && !AREAS.iter().any(is_in) {
         return None;
     }
-    let plain = WriteOp::from_op(op)?;
+    // etcd's API has no conditions on numbers.
+    let plain = WriteOp::from_op(op).filter(|plain| of_write(plain) == V0_8)?;
     Some(write(plain.clone(), chance)).filter(|translated| *translated != plain)
 }
 

@@ -52,6 +52,8 @@ pub struct RandomWorkload {
     revision: u64,
     /// The prefixes that the client mostly uses.
     home: Vec<&'static str>,
+    /// Whether conditions compare numbers. Only some runs have them, since they wait for an upgrade.
+    compares_numbers: bool,
 }
 
 impl RandomWorkload {
@@ -61,7 +63,8 @@ impl RandomWorkload {
         let chance = Chance::stream(seed, "explorer", client, 0);
         let grant = grant_of(client);
         let home = AREAS.into_iter().filter(|area| grant.has_key(area.as_bytes())).collect();
-        Self { chance, client, values: 0, administered: 0, revision: 1, home }
+        let compares_numbers = seed % 4 >= 2;
+        Self { chance, client, values: 0, administered: 0, revision: 1, home, compares_numbers }
     }
 
     /// Draws whether the client's next call comes from this workload.
@@ -162,6 +165,9 @@ impl RandomWorkload {
 
     fn compare(&mut self) -> Compare {
         let target = match self.chance.below(5) {
+            0 | 1 if self.compares_numbers && self.chance.percent(50) => {
+                Target::Number(self.chance.pick(&[-1, 1, 2, 9, 20_003, 100_000]))
+            }
             0 => Target::Value(self.value()),
             1 => Target::Version(self.chance.below(3)),
             2 => Target::CreateRevision(self.old_revision()),
