@@ -57,6 +57,10 @@ async fn a_transaction_is_read_from_a_file_and_says_which_branch_it_took() {
     let done: Value = serde_json::from_str(&done).unwrap();
     assert_eq!((code, &done["revision"]), (Some(0), &3.into()));
     assert_eq!(done["results"][1]["entries"][0]["value"], "1");
+    let pay = |text: &[u8]| run_with_input(cluster.command(&split("txn")), text).code_and_out();
+    assert_eq!(pay(b"value(locks) > 05\n\nincr locks -5\n"), (Some(1), String::new()));
+    assert_eq!(pay(b"value(locks) < 05\n\nincr locks 5\n"), (Some(0), "6\n".to_owned()));
+    assert_eq!(pay(b"value(lock) > 5\n\nnothing\n\ndel a\n"), (Some(2), String::new()));
     // The transaction writes nothing, and the error names the failing step.
     let fails = run_with_input(cluster.command(&split("txn")), b"\nput a 2\nincr lock\n");
     assert_eq!(fails.code_and_out(), (Some(2), String::new()));

@@ -89,8 +89,11 @@ pub(crate) const TXN_FORMS: &str = r#"A transaction has three paragraphs: the co
 
     get lock
 
-Conditions compare value, version, create or mod, using =, !=, < or >. Operations are put KEY VALUE,
-append KEY VALUE, incr KEY [BY], get KEY, del KEY, get --prefix KEY and del --prefix KEY.
+Conditions compare value, version, create, mod or lease, using =, !=, < or >. With < or > and an
+integer, value compares numbers. number("KEY") always compares numbers, and bytes("KEY") never does.
+
+Operations are put KEY VALUE [--lease ID], append KEY VALUE, incr KEY [BY], get [--prefix] KEY,
+del [--prefix] KEY and del --all. If only the third paragraph has any, write `nothing` in the second.
 
 The same transaction as JSON, with the protocol's field names (use NAME_base64 for binary data):
 

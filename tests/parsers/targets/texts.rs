@@ -33,7 +33,12 @@ pub(super) const TXN: Target = Target {
     samples: || {
         let paragraphs = "mod(\"a\") > \"4\"\nvalue('b (x)') != 1\n\nput a \"\\\"\\x00\\n\"\n\
                           incr n -2\nappend a é\n\nget --prefix p/\ndel a";
-        samples_of([TXN_AS_JSON, paragraphs])
+        let options = "value(n) < -5\nnumber(n) = 1\nbytes(n) > 1.5\n\nnothing\n\n\
+                       put a '--b' --lease=1a\ndel a --prefix\ndel --all";
+        let settled = r#"{"compare": [{"key": "n", "target": "number", "op": "=", "number": -1},
+            {"key": "n", "target": "value", "op": "<", "value": 5}], "success": [
+            {"delete_range": {"all": true}}, {"delete_range": {"start": "a", "to_end": true}}]}"#;
+        samples_of([TXN_AS_JSON, paragraphs, options, settled])
     },
     repair: None,
     parse: txn,
@@ -59,7 +64,7 @@ fn import(input: &[u8]) -> Verdict {
     let (flags, text) = input.split_first().ok_or("it is empty")?;
     let cells = [Cells::Undecided, Cells::Plain, Cells::Escaped, Cells::Quoted];
     let source = Box::new(Cursor::new(text.to_vec()));
-    let records = Records::of("input", source, None, cells[usize::from(flags & 3)]);
+    let records = Records::of("input", source, cells[usize::from(flags & 3)]);
     let records = records.map_err(|failed| failed.message)?;
     let records = records.with_header(flags & 4 != 0).within(Limits::default()).silent();
     records.for_each(&mut |_| Ok(())).map(drop).map_err(|failed| failed.message)

@@ -1,5 +1,5 @@
-//! Parses a transaction's JSON and rejects unknown fields. Otherwise a misspelt `end` would extend
-//! a deletion to the last key.
+//! Parses a transaction's JSON and rejects what is ambiguous: an unknown field, a delete without a
+//! bound, and a number in byte order.
 
 use std::fmt;
 
@@ -8,6 +8,7 @@ use quorate_protocol::wire::client::argument_names::{COMPARE, arguments_of};
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value};
 
+use super::parse::looks_like_number;
 use crate::cli::shared::output::Failed;
 use crate::cli::shared::suggestions::meant;
 
@@ -51,6 +52,9 @@ impl Part {
         let bytes = name.strip_suffix("_base64").filter(|name| is_bytes(name));
         let (what, known) = match self {
             Part::Operation => return operation(name),
+            Part::Arguments("delete_range") if matches!(name, "all" | "to_end") => {
+                return Ok(Part::Plain);
+            }
             Part::Arguments(op) => (op, arguments_of(op).unwrap_or_default()),
             Part::Comparison => ("a comparison", &COMPARE[..]),
             // An object is invalid here, and the request decoder rejects it later.
@@ -81,6 +85,46 @@ impl Part {
             _ => Ok(()),
         }
     }
+}
+
+/// Makes `<` and `>` compare an integer as a number, and rejects a number that is written as text.
+fn settle_order(map: &mut Map<String, Value>) -> Result<(), String> {
+    let text = |name| map.get(name).and_then(Value::as_str);
+    if text("target") != Some("value") || !matches!(text("op"), Some("<" | ">")) {
+        return Ok(());
+    }
+    if text("value").is_some_and(looks_like_number) {
+        return Err("a number in quotes is ambiguous with < and >: write an integer without \
+                    quotes, or \"value_base64\" for byte order"
+            .into());
+    }
+    if map.get("value").is_some_and(Value::is_number) {
+        map.insert("target".into(), "number".into());
+    }
+    Ok(())
+}
+
+/// Rejects a delete with a missing or empty bound, unless `all` or `to_end` asks for that. The
+/// protocol has neither field, so they are removed.
+fn settle_bounds(map: &mut Map<String, Value>) -> Result<(), String> {
+    let [all, to_end] = ["all", "to_end"].map(|name| map.remove(name) == Some(true.into()));
+    let is_filled = ["prefix", "start", "end"].map(|name| {
+        let bound = map.get(name).or_else(|| map.get(&format!("{name}_base64")));
+        bound.filter(|bound| !bound.is_null()).map(|bound| bound.as_str() != Some(""))
+    });
+    match (all, to_end, is_filled) {
+        (true, false, [None, None, None]) => _ = map.insert("prefix".into(), "".into()),
+        (false, true, [None, Some(true), None])
+        | (false, false, [Some(true), _, _] | [_, Some(true), Some(true)]) => {}
+        _ => {
+            return Err(
+                "delete_range needs a \"prefix\", or a \"start\" and an \"end\", that are \
+                        not empty; or else a \"start\" with \"to_end\": true, or only \"all\": true"
+                    .into(),
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Returns the role of the value under an operation's name.
@@ -163,6 +207,12 @@ impl<'de> Visitor<'de> for Part {
             map.insert(name, value);
             self.check_operands(&map).map_err(A::Error::custom)?;
         }
+        match self {
+            Part::Comparison => settle_order(&mut map),
+            Part::Arguments("delete_range") => settle_bounds(&mut map),
+            Part::List(_) | Part::Operation | Part::Arguments(_) | Part::Plain => Ok(()),
+        }
+        .map_err(A::Error::custom)?;
         Ok(map.into())
     }
 }

@@ -1,6 +1,8 @@
 //! Parses a transaction: either JSON with the protocol's field names, or three paragraphs as in
 //! `etcdctl txn`.
 
+use std::str::FromStr;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::{Bytes, BytesMut};
@@ -9,6 +11,7 @@ use quorate_protocol::wire::client::{Decoded, Limits, Op, Requests};
 use quorate_protocol::wire::pack;
 use serde_json::Value;
 
+use crate::cli::args::value_parsers::lease_id;
 use crate::cli::shared::output::{Failed, unescape};
 use crate::cli::shared::suggestions::meant;
 
@@ -85,91 +88,170 @@ fn write(out: &mut BytesMut, value: &Value) -> Result<(), Failed> {
 fn paragraphs(text: &str) -> Result<Transaction, Failed> {
     let mut txn = Txn::new();
     let mut paragraph = 0;
+    let mut has_conditions = false;
+    let mut has_success = false;
     for (number, line) in text.lines().enumerate() {
         let wrong = |what: &str| Failed::usage(format!("line {}: {what}: {line}", number + 1));
         let words = words(line, paragraph == 0).map_err(|failed| wrong(&failed.message))?;
         if words.is_empty() {
             paragraph += 1;
-            if paragraph == 2 {
-                txn = txn.otherwise();
-            }
             continue;
         }
-        let known = match paragraph {
+        txn = match paragraph {
             0 => condition(txn, &words),
-            1 | 2 => operation(txn, &words),
-            _ => {
-                return Err(wrong(
-                    "a transaction has three paragraphs; this line comes after the third",
-                ));
-            }
-        };
-        txn = known.ok_or_else(|| {
-            let (what, names): (_, &[&str]) = match paragraph {
-                0 => (
-                    "a condition is value|version|create|mod(\"KEY\") =|!=|<|> \"OPERAND\"",
-                    &TARGETS,
-                ),
-                _ => {
-                    ("an operation is put, append, get, del, incr, or get or del --prefix", &WORDS)
-                }
-            };
-            let mut said = words.iter().filter_map(|word| std::str::from_utf8(word).ok());
-            let first = said.next().filter(|word| !names.contains(word));
-            let misspelt = first.or_else(|| said.next().filter(|word| word.starts_with("--")));
-            wrong(&format!("{what}{}", misspelt.map_or(String::new(), |word| meant(word, names))))
-        })?;
+            1 => operation(txn, &words),
+            2 => operation(txn.otherwise(), &words),
+            _ => Err("a transaction has three paragraphs; this line comes after the third".into()),
+        }
+        .map_err(|what| wrong(&what))?;
+        match paragraph {
+            0 => has_conditions = true,
+            1 => has_success = true,
+            _ if !has_conditions => return Err(wrong(NEVER_RUNS)),
+            _ if !has_success => return Err(wrong(NO_SUCCESS)),
+            _ => {}
+        }
     }
     Ok(txn.into())
 }
 
-/// The keywords of conditions and of operations, for "did you mean" hints.
-const TARGETS: [&str; 9] = ["value", "val", "version", "ver", "create", "c", "mod", "m", "lease"];
-const WORDS: [&str; 6] = ["put", "append", "get", "del", "incr", "--prefix"];
+const NEVER_RUNS: &str = "a second empty line begins the failure branch, which never runs without \
+                          conditions; remove that empty line";
+const NO_SUCCESS: &str = "two empty lines begin the failure branch, which runs if a condition is \
+                          false; remove one, or write `nothing` between them";
 
-/// Adds a condition such as `mod("key") > "5"`, already split into words.
-fn condition(txn: Txn, words: &[Bytes]) -> Option<Txn> {
-    let [target, key, relation, operand] = words else { return None };
-    let relation = Relation::ALL.into_iter().find(|known| known.as_str() == relation)?;
-    let number = || std::str::from_utf8(operand).ok()?.parse().ok();
-    let target = match &target[..] {
-        b"value" | b"val" => Target::Value(operand.clone()),
-        b"version" | b"ver" => Target::Version(number()?),
-        b"create" | b"c" => Target::CreateRevision(number()?),
-        b"mod" | b"m" => Target::ModRevision(number()?),
-        b"lease" => Target::Lease(number()?),
-        _ => return None,
-    };
-    Some(txn.when(key.clone(), relation, target))
+/// The keywords of conditions and of operations, for "did you mean" hints.
+const TARGETS: [&str; 7] = ["value", "number", "bytes", "version", "create", "mod", "lease"];
+const OPERATIONS: [&str; 6] = ["put", "append", "get", "del", "incr", "nothing"];
+
+/// A word of a line. A quoted word is never an option.
+struct Word {
+    bytes: Bytes,
+    is_quoted: bool,
 }
 
-fn operation(txn: Txn, words: &[Bytes]) -> Option<Txn> {
-    let (name, arguments) = words.split_first()?;
-    Some(match (&name[..], arguments) {
-        (b"put", [key, value]) => txn.put(key.clone(), value.clone()),
-        (b"append", [key, value]) => txn.append(key.clone(), value.clone()),
-        (b"get", [flag, prefix]) if flag == "--prefix" => {
-            txn.range(KeyRange::Prefix(prefix.clone()))
+impl Word {
+    fn copied(text: &str, is_quoted: bool) -> Self {
+        Self { bytes: Bytes::copy_from_slice(text.as_bytes()), is_quoted }
+    }
+
+    /// The text, or an empty one if the word is not UTF-8.
+    fn text(&self) -> &str {
+        str::from_utf8(&self.bytes).unwrap_or_default()
+    }
+
+    fn integer<T: FromStr>(&self, kind: &str) -> Result<T, String> {
+        self.text().parse().map_err(|_| format!("\"{}\" is not {kind} of 64 bits", self.text()))
+    }
+}
+
+/// Whether a reader takes the text for a number, and so does not expect byte order.
+pub(super) fn looks_like_number(text: &str) -> bool {
+    text.trim().parse::<f64>().is_ok() && text.contains(|letter: char| letter.is_ascii_digit())
+}
+
+/// Adds a condition such as `mod("key") > "5"`, already split into words.
+fn condition(txn: Txn, words: &[Word]) -> Result<Txn, String> {
+    const FORM: &str = "a condition is TARGET(\"KEY\") =|!=|<|> \"OPERAND\"";
+    let [target, key, relation, operand] = words else { return Err(FORM.into()) };
+    let relation = Relation::ALL.into_iter().find(|known| known.as_str() == relation.text());
+    let relation = relation.ok_or(FORM)?;
+    let is_order = matches!(relation, Relation::Less | Relation::Greater);
+    let unsigned = || operand.integer("an unsigned integer");
+    let target = match target.text() {
+        "value" | "val" if is_order && looks_like_number(operand.text()) => {
+            let hint = |what| format!("{what}; for byte order, write bytes(\"KEY\")");
+            Target::Number(operand.integer("an integer").map_err(hint)?)
         }
-        // The prefix is missing, probably because a shell variable was empty.
-        (b"get" | b"del", [flag]) if flag == "--prefix" => return None,
-        (b"get", [key]) => txn.get(key.clone()),
-        (b"del", [flag, prefix]) if flag == "--prefix" => {
-            txn.delete_range(KeyRange::Prefix(prefix.clone()))
+        "value" | "val" | "bytes" => Target::Value(operand.bytes.clone()),
+        "number" => Target::Number(operand.integer("an integer")?),
+        "version" | "ver" => Target::Version(unsigned()?),
+        "create" | "c" => Target::CreateRevision(unsigned()?),
+        "mod" | "m" => Target::ModRevision(unsigned()?),
+        "lease" => Target::Lease(lease_id(operand.text())?),
+        other => return Err(format!("{FORM}{}", meant(other, &TARGETS))),
+    };
+    Ok(txn.when(&key.bytes, relation, target))
+}
+
+/// The option of an operation. None has several.
+enum Flag {
+    Prefix,
+    All,
+    Lease(u64),
+}
+
+/// Separates an operation's arguments from its option, which may stand anywhere among them.
+fn arguments(words: &[Word]) -> Result<(Vec<&Word>, Option<Flag>), String> {
+    let mut plain = Vec::new();
+    let mut flag = None;
+    let mut words = words.iter();
+    while let Some(word) = words.next() {
+        if word.is_quoted || !word.text().starts_with("--") {
+            plain.push(word);
+            continue;
         }
-        (b"del", [key]) => txn.delete(key.clone()),
-        (b"incr", [key]) => txn.increment(key.clone(), 1),
-        (b"incr", [key, by]) => {
-            txn.increment(key.clone(), std::str::from_utf8(by).ok()?.parse().ok()?)
+        let found = match (word.text(), word.text().strip_prefix("--lease=")) {
+            ("--prefix", _) => Flag::Prefix,
+            ("--all", _) => Flag::All,
+            ("--lease", _) => Flag::Lease(lease_id(words.next().map_or("", Word::text))?),
+            (_, Some(id)) => Flag::Lease(lease_id(id.trim_matches(['"', '\'']))?),
+            (other, None) => {
+                let hint = meant(other, &["--prefix", "--all", "--lease"]);
+                return Err(format!("unknown option (quote it if it is a key or a value){hint}"));
+            }
+        };
+        if flag.replace(found).is_some() {
+            return Err("an operation has at most one option".into());
         }
-        _ => return None,
+    }
+    Ok((plain, flag))
+}
+
+fn operation(txn: Txn, words: &[Word]) -> Result<Txn, String> {
+    let Some((name, rest)) = words.split_first() else { return Ok(txn) };
+    let (arguments, flag) = arguments(rest)?;
+    let prefix = |word: &Word| KeyRange::Prefix(word.bytes.clone());
+    Ok(match (name.text(), &arguments[..], flag) {
+        ("put", [key, value], None) => txn.put(&key.bytes, &value.bytes),
+        ("put", [key, value], Some(Flag::Lease(id))) => txn.put_on(id, &key.bytes, &value.bytes),
+        ("append", [key, value], None) => txn.append(&key.bytes, &value.bytes),
+        ("get", [key], None) => txn.get(&key.bytes),
+        ("get", [key], Some(Flag::Prefix)) => txn.range(prefix(key)),
+        ("del", [key], None) => txn.delete(&key.bytes),
+        ("del", [key], Some(Flag::Prefix)) if key.bytes.is_empty() => {
+            return Err("the prefix is empty; to delete every key, write `del --all`".into());
+        }
+        ("del", [key], Some(Flag::Prefix)) => txn.delete_range(prefix(key)),
+        ("del", [], Some(Flag::All)) => txn.delete_everything(),
+        ("incr", [key], None) => txn.increment(&key.bytes, 1),
+        ("incr", [key, by], None) => txn.increment(&key.bytes, by.integer("an integer")?),
+        ("nothing", [], None) => txn,
+        (name, ..) => return Err(usage(name)),
     })
+}
+
+/// How the operation `name` is written.
+fn usage(name: &str) -> String {
+    // Two keys are a range for etcdctl and a list for Redis, so they are neither here.
+    let forms = match name {
+        "put" => "put KEY VALUE [--lease ID]",
+        "append" => "append KEY VALUE",
+        "get" => "get KEY or get --prefix KEY, on a line for each key; a range needs JSON",
+        "del" => {
+            "del KEY, del --prefix KEY or del --all, on a line for each key; a range needs JSON"
+        }
+        "incr" => "incr KEY [BY]",
+        "nothing" => "nothing, alone on its line",
+        _ => return format!("this is not an operation{}", meant(name, &OPERATIONS)),
+    };
+    format!("write {forms}")
 }
 
 /// Splits a line at spaces and at the parentheses around a condition's key, except inside quotes.
 /// Double quotes allow the escapes `\xNN`, `\n`, `\r`, `\t`, `\\` and `\"`. Text in single quotes
 /// is literal.
-fn words(line: &str, is_condition: bool) -> Result<Vec<Bytes>, Failed> {
+fn words(line: &str, is_condition: bool) -> Result<Vec<Word>, Failed> {
     let mut words = Vec::new();
     let mut rest = line;
     loop {
@@ -188,14 +270,14 @@ fn words(line: &str, is_condition: bool) -> Result<Vec<Bytes>, Failed> {
         if let Some(quoted) = rest.strip_prefix('\'') {
             let end = quoted.find('\'').ok_or_else(|| Failed::usage("a quote is not closed"))?;
             let (word, after) = quoted.split_at(end);
-            words.push(Bytes::copy_from_slice(word.as_bytes()));
+            words.push(Word::copied(word, true));
             rest = after.get(1..).unwrap_or_default();
             continue;
         }
         let Some(quoted) = rest.strip_prefix('"') else {
             let end = rest.find(is_border).unwrap_or(rest.len());
             let (word, after) = rest.split_at(end);
-            words.push(Bytes::copy_from_slice(word.as_bytes()));
+            words.push(Word::copied(word, false));
             rest = after;
             continue;
         };
@@ -207,7 +289,8 @@ fn words(line: &str, is_condition: bool) -> Result<Vec<Bytes>, Failed> {
         });
         let end = end.ok_or_else(|| Failed::usage("a quote is not closed"))?;
         let (word, after) = quoted.split_at(end);
-        words.push(unescape(&word.replace("\\\"", "\\x22"))?.into());
+        let bytes = unescape(&word.replace("\\\"", "\\x22"))?.into();
+        words.push(Word { bytes, is_quoted: true });
         rest = after.get(1..).unwrap_or_default();
     }
 }
@@ -269,6 +352,82 @@ mod tests {
         assert_eq!(transaction(text).unwrap(), expected);
     }
 
+    fn assert_reads(text: &str, expected: Txn) {
+        assert_eq!(transaction(text).unwrap(), expected.into(), "{text}");
+    }
+
+    fn assert_refused(text: &str, cause: &str) {
+        let said = transaction(text).unwrap_err().message;
+        assert!(said.contains(cause), "{text}: {said}");
+    }
+
+    #[test]
+    fn a_number_is_never_put_in_byte_order_unless_that_is_asked_for() {
+        let json = |operand| {
+            format!(r#"{{"compare": [{{"key": "a", "target": "value", "op": ">", {operand}}}]}}"#)
+        };
+        for text in ["value(a) > 50", "val(a) > \"50\"", "number(a) > 50", &json("\"value\": 50")] {
+            assert_reads(text, Txn::new().if_number("a", Relation::Greater, 50));
+        }
+        let bytes = |text: &'static str| {
+            Txn::new().when("a", Relation::Greater, Target::Value(text.into()))
+        };
+        assert_reads("bytes(a) > 50", bytes("50"));
+        assert_reads(&json(r#""value_base64": "NTA=""#), bytes("50"));
+        assert_reads("value(a) > 2027-01-08", bytes("2027-01-08"));
+        assert_reads("value(a) = 50", Txn::new().if_value("a", "50"));
+        for operand in ["9.5", "1e3", "' 50'", "9223372036854775808"] {
+            assert_refused(&format!("value(a) < {operand}"), "bytes(\"KEY\")");
+        }
+        assert_refused(&json(r#""value": "50""#), "value_base64");
+    }
+
+    #[test]
+    fn a_stray_empty_line_moves_no_write_into_the_failure_branch() {
+        assert_refused("version(a) = 0\n\n\nincr a -50", "line 4: two empty lines");
+        assert_refused("\nput a 1\n\nput b 2", "never runs");
+        let only_failure = Txn::new().if_absent("a").otherwise().get("a");
+        assert_reads("version(a) = 0\n\nnothing\n\nget a\n\n\n", only_failure);
+    }
+
+    #[test]
+    fn etcdctls_options_work_and_its_ranges_are_refused() {
+        assert_reads("\ndel k --prefix", Txn::new().delete_range(KeyRange::prefix("k")));
+        assert_reads("\nget k --prefix", Txn::new().range(KeyRange::prefix("k")));
+        for lease in ["--lease=1a", "--lease 000000000000001a", "--lease=\"26\""] {
+            assert_reads(&format!("\nput k v {lease}"), Txn::new().put_on(26, "k", "v"));
+        }
+        assert_reads("\nput k v --lease=0000000000000010", Txn::new().put_on(16, "k", "v"));
+        assert_reads("\nput @k '--lease=1'", Txn::new().put("@k", "--lease=1"));
+        assert_refused("\ndel a b", "a range needs JSON");
+        assert_refused("\nput k --lease=1a", "put KEY VALUE");
+        assert_refused("\nput k v --lease=", "write a lease");
+        assert_refused("\nput k v --ttl=3600", "unknown option");
+    }
+
+    #[test]
+    fn a_delete_without_a_bound_needs_an_explicit_word() {
+        let json = |fields| format!(r#"{{"success": [{{"delete_range": {{{fields}}}}}]}}"#);
+        assert_refused("\ndel --prefix \"\"", "del --all");
+        for fields in [
+            r#""prefix": """#,
+            r#""prefix_base64": """#,
+            r#""start": "a""#,
+            r#""start": "a", "end": null"#,
+            r#""start": "a", "end": """#,
+            r#""start": "", "end": "b""#,
+            r#""prefix": "a", "all": true"#,
+            r#""all": false"#,
+        ] {
+            assert_refused(&json(fields), "\"to_end\": true");
+        }
+        for text in ["\ndel --all", &json(r#""all": true"#)] {
+            assert_reads(text, Txn::new().delete_everything());
+        }
+        let to_end = Txn::new().delete_from("a");
+        assert_reads(&json(r#""start": "a", "to_end": true"#), to_end);
+    }
+
     #[test]
     fn what_is_wrong_is_said_with_its_place() {
         let wrong = |text: &str| transaction(text).unwrap_err().message;
@@ -278,26 +437,22 @@ mod tests {
         assert!(wrong("mod(a) > 4\n\nset a b").starts_with("line 3: "));
         assert!(wrong("value(\"a) = 1").contains("not closed"));
         assert!(wrong("\n\n\nput a b").starts_with("line 4: "));
-        let is_refused = |text: &str, what: &str| {
-            let said = wrong(text);
-            assert!(said.contains(what), "{text}: {said}");
-        };
         let put = r#"{"success": [{"put": {"key": "a", "vlaue": "b"}}]}"#;
-        is_refused(put, "put has no \"vlaue\": did you mean \"value\"?");
+        assert_refused(put, "put has no \"vlaue\": did you mean \"value\"?");
         let compare =
             r#"{"compare": [{"key": "a", "op": "=", "traget": "version", "version": 1}]}"#;
-        is_refused(compare, "did you mean \"target\"?");
+        assert_refused(compare, "did you mean \"target\"?");
         let two = r#"{"compare": [{"key": "a", "op": "=", "target": "version", "version": 1, "value": "b"}]}"#;
-        is_refused(two, "has one target");
+        assert_refused(two, "has one target");
         let nested = r#"{"success": [{"transaction": {"success": [
             {"range": {"start": "a", "en": "b"}}]}}]}"#;
-        is_refused(nested, "line 2: range has no \"en\": did you mean \"end\"?");
-        is_refused(
+        assert_refused(nested, "line 2: range has no \"en\": did you mean \"end\"?");
+        assert_refused(
             r#"{"success": [{"put": {"key": "a", "key_base64": "Yg==", "value": "b"}}]}"#,
             "twice",
         );
-        is_refused(r#"{"success": []} {"failure": []}"#, "line 1: ");
-        is_refused("\n\ndel --prefix", "line 3: ");
-        is_refused("mdo(a) = 1", "did you mean \"mod\"?");
+        assert_refused(r#"{"success": []} {"failure": []}"#, "line 1: ");
+        assert_refused("\n\ndel --prefix", "line 3: ");
+        assert_refused("mdo(a) = 1", "did you mean \"mod\"?");
     }
 }
