@@ -5,10 +5,12 @@ use std::io::{self, Read, Write};
 
 use age::stream::StreamWriter;
 use age::{DecryptError, Decryptor, Encryptor};
+use quorate_client::last_copy::Label;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::error::{Cause, Error};
 use crate::keys::{Identity, Recipient};
+use crate::label::Labelling;
 
 /// How an encrypted file begins.
 pub(crate) const MAGIC: &[u8] = b"age-encryption.org/";
@@ -31,18 +33,34 @@ impl Recipients {
         u32::try_from(hash >> 32).unwrap_or(0)
     }
 
-    /// Wraps a writer.
-    ///
-    /// # Errors
-    /// If the head of the encryption cannot be written.
-    pub fn encrypt<W: Write>(&self, to: W) -> io::Result<Encrypting<W>> {
+    /// Wraps the writer of an archive's file.
+    pub(crate) fn encrypt<W: Write>(&self, to: W) -> io::Result<Encrypting<W>> {
         if self.is_empty() {
             return Ok(Encrypting::Plain(to));
         }
-        let keys = self.0.iter().map(Recipient::as_age);
-        let encryptor = Encryptor::with_recipients(keys).map_err(io::Error::other)?;
-        Ok(Encrypting::Age(encryptor.wrap_output(to)?))
+        wrap(self.0.iter().map(Recipient::as_age), to)
     }
+
+    /// Wraps the writer of a single backup, whose label stays readable.
+    ///
+    /// # Errors
+    /// If the head of the encryption cannot be written.
+    pub fn encrypt_backup<W: Write>(&self, to: W, label: Label) -> io::Result<Encrypting<W>> {
+        let mut keys = self.0.iter().map(Recipient::as_age);
+        let Some(first) = keys.next() else { return Ok(Encrypting::Plain(to)) };
+        let first = Labelling(first, label);
+        let mut all: Vec<&dyn age::Recipient> = keys.collect();
+        all.insert(0, &first);
+        wrap(all.into_iter(), to)
+    }
+}
+
+fn wrap<'a, W: Write>(
+    keys: impl Iterator<Item = &'a dyn age::Recipient>,
+    to: W,
+) -> io::Result<Encrypting<W>> {
+    let encryptor = Encryptor::with_recipients(keys).map_err(io::Error::other)?;
+    Ok(Encrypting::Age(encryptor.wrap_output(to)?))
 }
 
 /// A writer that may encrypt. Its output is complete only after [`Self::finish`].

@@ -1,15 +1,7 @@
-//! What backups and archives may look like although this version never writes them so. Stored data
+//! What archives may look like although this version never writes them so. Stored data
 //! needs all of this.
 
 use std::time::Duration;
-
-use quorate_protocol::types::StoreId;
-
-/// Whether two backups are certainly of different stores. A backup's head may name only its cluster.
-#[must_use]
-pub fn are_different_stores(one: StoreId, other: StoreId) -> bool {
-    one.is_known() && other.is_known() && one != other
-}
 
 /// The longest time between two logs of an archiver that was running. An archive may have only one
 /// log in six times `within` for a time in which the cluster was idle.

@@ -1,11 +1,11 @@
 //! `backup save --keep`: a directory of backups that are named after their times.
 //!
-//! Several clusters may save into one directory, so a file is removed only if it is known to be
-//! from the store that has just been saved.
+//! An old file is removed only if the new backup [succeeds](Label::succeeds) it. So several clusters
+//! may share a directory, and an emptied store does not remove the backups that have its keys.
 //!
 //! ```text
-//! 20270131T020000Z.backup                  its head names its store
-//! 20270131T020000Z-CLUSTER-STORE.backup    it is encrypted, has etcd's format, or the name was taken
+//! 20270131T020000Z.backup
+//! 20270131T020000Z-STORE-REVISION.backup    the first name was taken
 //! ```
 
 use std::fs::{self, File};
@@ -15,15 +15,13 @@ use std::path::{Path, PathBuf};
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
-use quorate_protocol::types::{ClusterId, StoreId};
+use quorate_client::last_copy::Label;
 use quorate_state::kv::backup::Head;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use crate::error::Error;
-use crate::input::BackupInput;
-use crate::old_formats::are_different_stores;
+use crate::label::Content;
 use crate::progress_callbacks::Observer;
-use crate::verified_source::read_head;
 
 const TIME: &str = "%Y%m%dT%H%M%SZ";
 const EXTENSION: &str = ".backup";
@@ -34,13 +32,6 @@ pub struct Rotation<'a> {
     keep_ms: u64,
     now: Timestamp,
     earlier: Vec<PathBuf>,
-}
-
-/// The store that a backup is from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Origin {
-    cluster: ClusterId,
-    store: StoreId,
 }
 
 impl<'a> Rotation<'a> {
@@ -60,23 +51,23 @@ impl<'a> Rotation<'a> {
         self.dir.join(format!(".quorate-{}.partial", self.now.as_nanosecond()))
     }
 
-    /// Gives the [draft](Self::draft) its name, which it returns. It replaces no other store's file.
-    /// `shows_head` says whether anybody can read the head at the file's start.
+    /// Gives the [draft](Self::draft) its name, which it returns. It replaces only a backup
+    /// of the same store and revision.
     ///
     /// # Errors
     /// If the directory cannot be changed.
-    pub fn name_draft(&self, head: &Head, shows_head: bool) -> Result<PathBuf, Error> {
+    pub fn name_draft(&self, head: &Head) -> Result<PathBuf, Error> {
         let (draft, time) = (self.draft(), self.now.strftime(TIME));
         let mut path = self.dir.join(format!("{time}{EXTENSION}"));
-        if !shows_head || rename_to_new(&draft, &path).is_err() {
-            path.set_file_name(format!("{time}-{:x}-{:x}{EXTENSION}", head.cluster_id, head.store));
+        if rename_to_new(&draft, &path).is_err() {
+            path.set_file_name(format!("{time}-{:x}-{:x}{EXTENSION}", head.store, head.revision));
             fs::rename(&draft, &path).map_err(|error| failed(&path, &error))?;
         }
         let synced = File::open(self.dir).and_then(|dir| dir.sync_all());
         synced.map(|()| path).map_err(|error| failed(self.dir, &error))
     }
 
-    /// Removes the old backups of the store that was saved to `new`.
+    /// Removes the old backups that `new` succeeds.
     ///
     /// # Errors
     /// If a file cannot be removed.
@@ -86,26 +77,23 @@ impl<'a> Rotation<'a> {
         new: &Path,
         head: &Head,
     ) -> Result<(), Error> {
-        let own = Origin::of(head);
+        let own = Label::of(head);
         let mut kept = Vec::new();
         for path in self.earlier.iter().filter(|path| *path != new) {
-            let Some((time, named)) = parse_name(path) else { continue };
+            let Some(time) = time_in_name(path).filter(|_| path.is_file()) else { continue };
             if u64::try_from(self.now.duration_since(time).as_millis()).ok() <= Some(self.keep_ms) {
                 continue;
             }
-            match named.or_else(|| Origin::read(observer, path)) {
-                Some(origin) if origin.is_same(own) => remove(path)?,
-                // An empty file is nobody's backup.
-                None if path.metadata().is_ok_and(|it| it.is_file() && it.len() == 0) => {
-                    remove(path)?;
-                }
+            match Content::of(observer, path) {
+                Content::Backup(old) if own.succeeds(old).is_ok() => remove(path)?,
+                Content::Nothing => remove(path)?,
                 _ => kept.push(path),
             }
         }
         if let Some(oldest) = kept.iter().min() {
             observer.note(&format!(
-                "--keep leaves the old backups that are from another store, or do not show theirs: \
-                 {} in all, such as {}",
+                "--keep leaves the old backups that may be the last copy of their data: {} in \
+                 all, such as {}",
                 kept.len(),
                 oldest.display()
             ));
@@ -114,39 +102,16 @@ impl<'a> Rotation<'a> {
     }
 }
 
-impl Origin {
-    fn of(head: &Head) -> Self {
-        Self { cluster: head.cluster_id, store: head.store }
-    }
-
-    /// `None` if the file is encrypted, damaged or unreadable.
-    fn read(observer: &dyn Observer, path: &Path) -> Option<Self> {
-        let identities = Box::new(|| Err(Error::usage("no private key was given")));
-        let source = BackupInput { path, identities, to: None, line: None };
-        let (head, _) = path.is_file().then(|| read_head(observer, &source, false))?.ok()?;
-        Some(Self::of(&head))
-    }
-
-    /// Two clusters with the same name and addresses have one id, and differ only in their stores.
-    fn is_same(self, other: Self) -> bool {
-        self.cluster == other.cluster && !are_different_stores(self.store, other.store)
-    }
-}
-
-/// The time and the origin in a name. `None` if a rotation does not give such names.
-fn parse_name(path: &Path) -> Option<(Timestamp, Option<Origin>)> {
+/// The time in a name. `None` if a rotation does not give such names.
+fn time_in_name(path: &Path) -> Option<Timestamp> {
     let stem = path.file_name()?.to_str()?.strip_suffix(EXTENSION)?;
-    let number = |text| u64::from_str_radix(text, 16).ok();
-    let (time, origin) = match stem.split('-').collect::<Vec<_>>()[..] {
-        [time] => (time, None),
-        [time, cluster, store] => (
-            time,
-            Some(Origin { cluster: ClusterId(number(cluster)?), store: StoreId(number(store)?) }),
-        ),
+    let is_number = |text| u64::from_str_radix(text, 16).is_ok();
+    let time = match stem.split('-').collect::<Vec<_>>()[..] {
+        [time] => time,
+        [time, store, revision] if is_number(store) && is_number(revision) => time,
         _ => return None,
     };
-    let time = Offset::UTC.to_timestamp(DateTime::strptime(TIME, time).ok()?).ok()?;
-    Some((time, origin))
+    Offset::UTC.to_timestamp(DateTime::strptime(TIME, time).ok()?).ok()
 }
 
 /// Renames a file unless the name is taken. NFS has no such rename, but has links (rename(2)).

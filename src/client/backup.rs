@@ -10,12 +10,13 @@ use quorate_net::retry::{Rounds, asks_to_retry};
 use quorate_net::tls;
 use quorate_protocol::client::Learning;
 use quorate_protocol::wire::client::Hello;
-use quorate_state::kv::backup::Head;
+use quorate_state::kv::backup::{Head, Reader};
 use tokio::sync::oneshot;
 
 use crate::cluster_check::ClusterQuestion;
-use crate::download::{NotCopied, NotSent, Request, copy_verified};
+use crate::download::{NotCopied, NotSent, Request, copy_verified, exact_reader};
 use crate::error::stopped;
+use crate::last_copy::{Label, set_aside};
 use crate::link::Credentials;
 use crate::token_file::TokenFile;
 use crate::{Client, Consistency, Error, ErrorCode};
@@ -56,12 +57,13 @@ impl Client {
     /// asks for a retry, they are asked again until the client's deadline.
     ///
     /// The backup is verified and synced before it replaces `file`, and only its owner may read it.
-    /// The client's deadline applies to each step, not to the whole download. Dropping the future
-    /// does not cancel it.
+    /// The old file is kept as `FILE.earlier-N` if it is of another store or a later revision, or
+    /// if only it has keys. The client's deadline applies to each step, not to the whole download.
+    /// Dropping the future does not cancel it.
     ///
     /// # Errors
-    /// If the file cannot be written, or no node provides a backup. With tokens, it needs the role
-    /// `backup`, or an operator of all keys.
+    /// If `file` holds anything but an unencrypted backup or cannot be written, or if no node
+    /// provides a backup. With tokens, it needs the role `backup`, or an operator of all keys.
     pub async fn save_backup(&self, file: impl AsRef<Path>) -> Result<Backup, BackupError> {
         let others = self.members_with_this_store().await?;
         self.save(file.as_ref(), Consistency::Linearizable, others).await
@@ -138,6 +140,23 @@ impl Client {
     }
 }
 
+/// Applies [the rule](crate::last_copy) to the file that `new` is about to replace.
+fn keep_last_copy(path: &Path, new: &Head) -> io::Result<()> {
+    if !path.metadata().is_ok_and(|file| file.len() > 0) {
+        return Ok(());
+    }
+    let old = Reader::new(exact_reader(File::open(path)?)).map_err(|what| {
+        let text =
+            format!("the file may be the last copy of something ({what}): choose another name");
+        io::Error::new(io::ErrorKind::AlreadyExists, text)
+    })?;
+    if let Err(why) = Label::of(new).succeeds(Label::of(&old.head)) {
+        let kept = set_aside(path)?;
+        log::warn!("the earlier {} {why}, so it is kept as {}", path.display(), kept.display());
+    }
+    Ok(())
+}
+
 /// The work of a thread that saves one backup.
 struct Saving {
     request: Request,
@@ -161,8 +180,9 @@ impl Saving {
         let mut names = tempfile::Builder::new();
         let mut partial = names.prefix(".quorate-").suffix(".partial").tempfile_in(dir)?;
         let head = self.ask_in_turn(partial.as_file_mut())?;
-        if head.is_ok() {
+        if let Ok(head) = &head {
             partial.as_file().sync_all()?;
+            keep_last_copy(&target, head)?;
             partial.persist(&target)?;
             #[cfg(unix)]
             File::open(dir)?.sync_all()?;

@@ -59,6 +59,16 @@ fn keep_removes_the_old_backups_of_its_own_store_only() {
 }
 
 #[test]
+fn keep_removes_no_backup_with_keys_in_favour_of_an_empty_one() {
+    let dir = TempDir::new().unwrap();
+    let cluster = Cluster::start(quorate(), 1, "");
+    let mut kept = save_old(&cluster, dir.path(), 2001);
+    cluster.quorate(&split("--timeout-ms 60000 del key")).success();
+    kept.insert(save(&cluster, dir.path(), "--keep 1d"));
+    assert_eq!(files(dir.path()), kept);
+}
+
+#[test]
 fn a_backup_does_not_replace_another_one_of_the_same_second() {
     let dir = TempDir::new().unwrap();
     let cluster = Cluster::start(quorate(), 1, "");

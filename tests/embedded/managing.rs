@@ -131,6 +131,20 @@ fn a_backup_is_saved_without_a_runtime_and_the_binary_restores_it() {
 }
 
 #[tokio::test]
+async fn an_empty_backup_sets_the_one_with_keys_aside() {
+    let node = Node::start(Config::temporary().unwrap()).await.unwrap();
+    let client = node.client().await.unwrap();
+    let dir = TempDir::new().unwrap();
+    let file = dir.path().join("all");
+    client.put("key", "value").await.unwrap();
+    client.save_backup(&file).await.unwrap();
+    let old = std::fs::read(&file).unwrap();
+    client.delete("key").await.unwrap();
+    assert_eq!(client.save_backup(&file).await.unwrap().keys, 0);
+    assert_eq!(std::fs::read(dir.path().join("all.earlier-1")).unwrap(), old);
+}
+
+#[tokio::test]
 async fn a_backup_that_fails_leaves_the_old_file_and_a_stale_one_needs_no_quorum() {
     let mut nodes = start_all(&Config::temporary_cluster(3).unwrap()).await;
     let node = nodes.swap_remove(leader_among(&nodes).await);
@@ -142,14 +156,19 @@ async fn a_backup_that_fails_leaves_the_old_file_and_a_stale_one_needs_no_quorum
         assert_matches!(error, Err(BackupError::File { .. }));
     }
     let file = dir.path().join("all.backup");
-    std::fs::write(&file, "old").unwrap();
+    std::fs::write(&file, "a private key").unwrap();
+    assert_matches!(client.save_backup(&file).await, Err(BackupError::File { .. }));
+    assert_eq!(std::fs::read(&file).unwrap(), b"a private key");
+    std::fs::remove_file(&file).unwrap();
+    client.save_backup(&file).await.unwrap();
+    let old = std::fs::read(&file).unwrap();
     drop(nodes);
     let mut changes = node.leadership_changes();
     while changes.next().await.unwrap().leader.is_some() {}
     let own = node.client_builder().pinned(true).start().unwrap();
     let error = own.with_deadline(Duration::from_secs(1)).save_backup(&file).await;
     assert_matches!(error, Err(BackupError::Client(_)));
-    assert_eq!(std::fs::read(&file).unwrap(), b"old");
+    assert_eq!(std::fs::read(&file).unwrap(), old);
     assert_eq!(own.save_stale_backup(&file).await.unwrap().keys, 1);
     assert_eq!(dir.path().read_dir().unwrap().count(), 1);
 }

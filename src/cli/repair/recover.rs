@@ -7,7 +7,7 @@ use quorate_tools::recover::{self, NodeReport, OtherNodes, Recovered};
 
 use crate::cli::args::{Common, RecoverArgs};
 use crate::cli::cluster::status::{Answer, NodeSurvey};
-use crate::cli::repair::backup::earlier_file::{self, Origin};
+use crate::cli::repair::backup::earlier_file::{self, Otherwise};
 use crate::cli::repair::backup::{begin, line, write};
 use crate::cli::shared::config_file::found_config;
 use crate::cli::shared::output::{Failed, exit, warn};
@@ -32,8 +32,8 @@ pub fn recover(common: &Common, args: &RecoverArgs) -> Result<(), Failed> {
     });
     let Recovered { state, head, entries, missing } =
         recover::recover(common, &args.from, &data, others.as_ref())?;
-    let origin = if args.force { Origin::Forced } else { Origin::OneNode };
-    earlier_file::protect(common, (&args.out, &out), &head, origin)?;
+    let otherwise = if args.force { Otherwise::SetAside } else { Otherwise::Refuse };
+    earlier_file::protect(common, (&args.out, &out), &head, otherwise)?;
     let to_stderr = out.is_stdout();
     write(common, (&args.out, out), state, &head)?;
     let from = format!(

@@ -54,10 +54,11 @@ pub fn recover(
     let Rebuilt { state, from, to, lost_keys, flaws } = found.best;
     let lost = lost_keys.iter().map(|key| format!("the value of {} is lost", quoted(key)));
     flaws.iter().filter_map(warning).chain(lost).for_each(|text| frontend.warn(&text));
+    let store = state.store();
     let state = state.nameless();
     let entries = to.index.0 - from.0;
     let head = Head::of(&state, data.cluster(), data.cluster_id(), env!("CARGO_PKG_VERSION"));
-    let head = Head { archives: known_archives(dir), ..head };
+    let head = Head { archives: known_archives(dir), store, ..head };
     Ok(Recovered { state, head, entries, missing })
 }
 

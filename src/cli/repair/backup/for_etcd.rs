@@ -7,6 +7,7 @@ use std::time::Duration;
 use quorate_backup::encryption::Recipients;
 use quorate_backup::etcd_snapshot::{Input, Snapshot};
 use quorate_backup::spool::Spool;
+use quorate_client::last_copy::Label;
 use quorate_etcd::file::{EtcdFile, locks_out_root};
 use quorate_etcd::messages::{Empty, SnapshotResponse};
 use quorate_net::retry::Rounds;
@@ -15,7 +16,7 @@ use quorate_state::kv::users::ROOT;
 use quorate_tools::grpc::{GrpcClient, Refused, Responses, silent};
 use tokio::time::{sleep, timeout};
 
-use super::earlier_file::{self, Origin};
+use super::earlier_file::{self, Otherwise};
 use super::{begin, name};
 use crate::cli::args::Common;
 use crate::cli::shared::connect::{copy_target, run};
@@ -46,8 +47,8 @@ pub(super) fn save(
     };
     let (snapshot, outline) = Snapshot::read(common, path, input, 0)?;
     let head = snapshot.head(&outline);
-    earlier_file::protect(common, (path, &out), &head, Origin::Quorum)?;
-    unspool(snapshot.file.source(), &mut out, recipients).map_err(failed)?;
+    earlier_file::protect(common, (path, &out), &head, Otherwise::SetAside)?;
+    unspool(snapshot.file.source(), &head, &mut out, recipients).map_err(failed)?;
     for text in left_out(&snapshot.file) {
         warn(common.json(), &text);
     }
@@ -87,9 +88,14 @@ async fn next_piece(responses: &mut Responses) -> Result<Option<SnapshotResponse
     timeout(SILENCE, responses.next()).await.unwrap_or_else(|_| Err(silent()))
 }
 
-fn unspool(input: &Input, out: &mut OutFile, recipients: &Recipients) -> io::Result<()> {
+fn unspool(
+    input: &Input,
+    head: &Head,
+    out: &mut OutFile,
+    recipients: &Recipients,
+) -> io::Result<()> {
     let Input::Spool(spool) = input else { return Ok(()) };
-    let mut out = recipients.encrypt(out)?;
+    let mut out = recipients.encrypt_backup(out, Label::of(head))?;
     io::copy(&mut spool.read()?, &mut out)?;
     out.finish().map(drop)
 }

@@ -23,14 +23,15 @@ use quorate_backup::spool::Spool;
 use quorate_backup::verified_source::{copy_verified, read_head};
 use quorate_backup::{BackupInput, Observer};
 use quorate_client::Consistency;
-use quorate_client::download::{NotCopied, NotSent, Request};
+use quorate_client::download::{NotCopied, NotSent, Request, exact_reader};
+use quorate_client::last_copy::Label;
 use quorate_state::kv::StateMachine;
-use quorate_state::kv::backup::{Head, Writer};
+use quorate_state::kv::backup::{Head, Reader, Writer};
 use quorate_store::ownership::act_as_owner;
 use quorate_tools::http::refusal::of_status;
 use serde_json::json;
 
-use self::earlier_file::Origin;
+use self::earlier_file::Otherwise;
 use crate::cli::args::{BackupCommand, BackupFormat, Common, Identity, Then};
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
 use crate::cli::shared::connect::in_turn::{ask_in_turn, because};
@@ -55,13 +56,12 @@ pub fn backup(common: &Common, command: &BackupCommand) -> Result<(), Failed> {
                 let (out, head) = save(file)?;
                 return finish(common, (file, out), &head);
             };
-            let shows_head = matches!(format, BackupFormat::Quorate) && recipients.is_empty();
             let rotation = Rotation::begin(file, keep_ms)?;
             // The owner's own rotation must read a file to learn whether it may remove it.
             if let Some(text) = act_as_owner(file) {
                 common.note(&text);
             }
-            rotate(common, &rotation, shows_head, save)
+            rotate(common, &rotation, save)
         }
         BackupCommand::Follow(args) => follow::follow(common, args),
         BackupCommand::Forget => archive::forget(common),
@@ -78,13 +78,12 @@ pub fn backup(common: &Common, command: &BackupCommand) -> Result<(), Failed> {
 fn rotate(
     common: &Common,
     rotation: &Rotation<'_>,
-    shows_head: bool,
     save: impl Fn(&Path) -> Result<(OutFile, Head), Failed>,
 ) -> Result<(), Failed> {
     let draft = rotation.draft();
     let (out, head) = save(&draft)?;
     out.finish().map_err(|error| Failed::file(&name(&draft), &error))?;
-    let file = rotation.name_draft(&head, shows_head)?;
+    let file = rotation.name_draft(&head)?;
     print_saved(common, &file, &head, false)?;
     Ok(rotation.remove_old(common, &file, &head)?)
 }
@@ -166,9 +165,9 @@ fn save(
     let mut filter = ClusterFilter::new(common)?;
     // Open the file first, so that an unwritable path fails before the download.
     let mut out = begin(common, file)?;
-    let (addresses, consistency, origin) = match is_stale {
-        true => (vec![stale::most_advanced(common)?], Consistency::Stale, Origin::OneNode),
-        false => (filter.endpoints.clone(), Consistency::Linearizable, Origin::Quorum),
+    let (addresses, consistency, otherwise) = match is_stale {
+        true => (vec![stale::most_advanced(common)?], Consistency::Stale, Otherwise::Refuse),
+        false => (filter.endpoints.clone(), Consistency::Linearizable, Otherwise::SetAside),
     };
     let patience = Duration::from_millis(common.timeout_ms);
     let received = ask_in_turn(&addresses, patience, |address| {
@@ -194,7 +193,7 @@ fn save(
         format!("no backup, nothing was saved: no node provided one ({reasons}){advice}")
     };
     let (head, spool) = received?.map_err(|misses| misses.failure(text))?;
-    earlier_file::protect(common, (file, &out), &head, origin)?;
+    earlier_file::protect(common, (file, &out), &head, otherwise)?;
     unspool(spool, &mut out).map_err(|error| Failed::file(&name(file), &error))?;
     Ok((out, head))
 }
@@ -215,8 +214,9 @@ fn receive(
     out: &mut OutFile,
     recipients: &Recipients,
 ) -> Result<(Head, Option<Spool>), NotCopied> {
+    let (label, from) = peek_label(from)?;
     let copy = |to: &mut dyn Write| {
-        let mut to = recipients.encrypt(to)?;
+        let mut to = recipients.encrypt_backup(to, label)?;
         let (head, _) = copy_verified(common, from, &mut to)?;
         to.finish()?;
         Ok::<_, NotCopied>(head)
@@ -226,6 +226,14 @@ fn receive(
     }
     let mut spool = Spool::new(&std::env::temp_dir());
     Ok((copy(&mut spool)?, Some(spool)))
+}
+
+/// Returns the label of a download, and a reader of all its bytes.
+fn peek_label(mut from: impl Read) -> Result<(Label, impl Read), NotCopied> {
+    let mut start = Vec::new();
+    let note = |bytes: &mut [u8]| exact_reader(&mut from)(bytes).map(|()| start.extend(&*bytes));
+    let label = Label::of(&Reader::new(note).map_err(NotCopied::Damaged)?.head);
+    Ok((label, io::Cursor::new(start).chain(from)))
 }
 
 fn unspool(spool: Option<Spool>, out: &mut OutFile) -> io::Result<()> {
