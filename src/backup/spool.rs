@@ -43,7 +43,7 @@ impl Spool {
     ///
     /// # Errors
     /// Any I/O error.
-    pub fn read(&self) -> io::Result<Box<dyn Read + '_>> {
+    pub fn read(&self) -> io::Result<Box<dyn Read + Send + '_>> {
         let Some(mut file) = self.file.as_ref() else { return Ok(Box::new(&self.rest[..])) };
         file.rewind()?;
         Ok(Box::new(file.take(self.file_bytes).chain(&self.rest[..])))

@@ -14,6 +14,10 @@ use serde_json::{Map, Value};
 /// The longest record to accept. A value has at most 64 MiB, and escaping can turn one byte into six.
 pub const LONGEST_BYTES: u64 = 512 << 20;
 
+/// Why JSON that ends too early is refused.
+pub const CUT_SHORT: &str =
+    "the JSON ends in the middle: its export has failed, or the file was cut short";
+
 /// The fields of an etcd response that has found no keys.
 const EMPTY_RESPONSE: [&str; 3] = ["header", "count", "more"];
 
@@ -71,7 +75,7 @@ pub fn read(
         }
     };
     let why = match error.classify() {
-        Category::Eof => "the JSON ends in the middle: was the file cut short?".to_owned(),
+        Category::Eof => CUT_SHORT.to_owned(),
         // serde's own text would quote the value.
         Category::Data => "a record must be a JSON object".to_owned(),
         Category::Io | Category::Syntax => error.to_string(),

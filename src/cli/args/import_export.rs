@@ -4,10 +4,14 @@ use clap::Args;
 
 use super::Escapes;
 use super::past_time::{PastTime, past_time};
+use crate::cli::shared::records::JsonFormat;
 
-/// How to read the input: the format of its cells, and the records to skip.
+/// How to read the input: its format, and the records to skip.
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct CellArgs {
+    /// The kind of JSON, for a file that does not show it
+    #[arg(long, value_enum, group = "cells")]
+    pub format: Option<JsonFormat>,
     /// In `KEY<tab>VALUE` lines, decode `\t`, `\n`, `\r`, `\\` and `\xNN`, as written by `jq -r
     /// @tsv`
     #[arg(long, group = "cells")]
@@ -15,12 +19,15 @@ pub struct CellArgs {
     /// In `KEY<tab>VALUE` lines, decode quoted cells, as written by spreadsheets and CSV libraries
     #[arg(long, group = "cells")]
     pub quoted: bool,
-    /// In `KEY<tab>VALUE` lines, treat quotes as part of the data
+    /// In `KEY<tab>VALUE` lines, take every line and every byte as data, also quotes
     #[arg(long, group = "cells")]
     pub plain: bool,
     /// Skip the first line of a table, which names its columns. The keys must be in the first column
     #[arg(long)]
     pub header: bool,
+    /// Take the first line of a table as a record, although it looks like a header or a title
+    #[arg(long, conflicts_with = "header")]
+    pub no_header: bool,
     /// Skip keys that had a lease, such as locks. Otherwise they are imported without it, and never
     /// expire
     #[arg(long)]
@@ -38,6 +45,9 @@ pub struct ImportArgs {
     /// The format of the cells
     #[command(flatten)]
     pub cells: CellArgs,
+    /// Write each record as it arrives, for a pipe that does not end. An option must name the format
+    #[arg(long, requires = "cells")]
+    pub stream: bool,
     /// The most writes in flight
     #[arg(long, default_value_t = 512)]
     pub outstanding: usize,

@@ -16,7 +16,7 @@ use crate::cli::args::{CellArgs, Common, ImportArgs, VerifyArgs};
 use crate::cli::data::read_ahead::{self, BufferedRecord};
 use crate::cli::shared::connect::{builder, copy_target};
 use crate::cli::shared::output::{Failed, exit, print_line};
-use crate::cli::shared::records::{Cells, Found, Record, Records, without_at};
+use crate::cli::shared::records::{Cells, Found, Input, Opened, Record, Records};
 
 /// A progress bar on stderr, or a spinner if the total is unknown. Only shown on a terminal.
 fn bar(total: Option<u64>, quiet: bool) -> ProgressBar {
@@ -84,23 +84,29 @@ impl From<CellArgs> for Cells {
     }
 }
 
-fn open(file: &str, cells: CellArgs) -> Result<Records, Failed> {
-    Ok(Records::open(file, cells.into())?
-        .with_header(cells.header)
-        .without_leased(cells.skip_leased))
+fn records(opened: Opened<'_>, args: CellArgs) -> Result<Records<'_>, Failed> {
+    Ok(Records::of(opened.name, opened.source, args.into())?
+        .with_format(args.format)
+        .with_header(args.header)
+        .without_header(args.no_header)
+        .without_leased(args.skip_leased))
 }
 
-/// Validates a whole file before anything is written, so that a bad record does not leave a partial
-/// import. Pipes are skipped, because they can be read only once. Returns the file's revision in etcd.
-async fn validate_file(file: &str, cells: CellArgs, limits: Limits) -> Result<u64, Failed> {
-    if !std::fs::metadata(without_at(file)).is_ok_and(|metadata| metadata.is_file()) {
-        return Ok(0);
-    }
-    let records = open(file, cells)?.silent().within(limits);
+/// Validates the whole input before anything is written, so that a refusal leaves no partial import.
+/// Returns the input, and its revision in etcd.
+async fn validate(
+    mut input: Input,
+    args: CellArgs,
+    limits: Limits,
+) -> Result<(Input, u64), Failed> {
     // Read on another thread to keep the session alive.
-    let read = tokio::task::spawn_blocking(move || records.for_each(&mut |_| Ok(())));
+    let read = tokio::task::spawn_blocking(move || {
+        let records = records(input.read_and_keep(), args)?.silent().within(limits);
+        let revision = records.for_each(&mut |_| Ok(()))?;
+        Ok((input, revision))
+    });
     let read = read.await.unwrap_or_else(|error| Err(Failed::file("the records", &error.into())));
-    read.map_err(|failed| {
+    read.map_err(|failed: Failed| {
         let message = format!("{}. Nothing was written", failed.message);
         Failed { message, ..failed }
     })
@@ -141,7 +147,7 @@ impl Raising<'_> {
 /// # Errors
 /// If a record is invalid, or a write fails or has an unknown outcome. Earlier writes remain.
 pub async fn import(common: &Common, args: &ImportArgs) -> Result<(), Failed> {
-    let records = open(&args.file, args.cells)?;
+    let mut input = Input::open(&args.file)?;
     let client = builder(common)?
         .deadline(Duration::from_millis(args.retry_for_ms))
         .window(args.outstanding.max(1) as u64)
@@ -149,10 +155,19 @@ pub async fn import(common: &Common, args: &ImportArgs) -> Result<(), Failed> {
         .await?;
     let limits = client.connection().await?.limits;
     let mut raising = Raising { common, above: 0 };
-    raising.above(validate_file(&args.file, args.cells, limits).await?).await?;
-    let records = records.within(limits);
-    let mut pass = Pass::new("importing", records.total, common.quiet || common.json());
-    let mut incoming = Some(read_ahead::read(records));
+    let mut cells = args.cells;
+    if args.stream {
+        // A doubt about the first line is settled only by the later ones.
+        cells.no_header = !cells.header;
+    } else {
+        let etcd_revision;
+        (input, etcd_revision) = validate(input, cells, limits).await?;
+        raising.above(etcd_revision).await?;
+    }
+    let mut pass = Pass::new("importing", input.total, common.quiet || common.json());
+    let mut incoming = Some(read_ahead::read(move |each| {
+        records(input.read()?, cells)?.within(limits).for_each(each)
+    }));
     let mut waiting: VecDeque<(BufferedRecord, Pending)> = VecDeque::new();
     let mut wrong = None;
     while incoming.is_some() || !waiting.is_empty() {
@@ -280,11 +295,13 @@ impl Findings {
 /// Exit code 1 if a key is missing or differs.
 pub async fn verify(common: &Common, args: &VerifyArgs) -> Result<(), Failed> {
     let mut expected: BTreeMap<Bytes, (Bytes, u64)> = BTreeMap::new();
-    open(&args.file, args.cells)?.for_each(&mut |Found { record, .. }| {
-        let slot = expected.entry(record.key).or_default();
-        *slot = (record.value, slot.1 + 1);
-        Ok(())
-    })?;
+    records(Input::open(&args.file)?.read()?, args.cells)?.for_each(
+        &mut |Found { record, .. }| {
+            let slot = expected.entry(record.key).or_default();
+            *slot = (record.value, slot.1 + 1);
+            Ok(())
+        },
+    )?;
     let client =
         builder(common)?.sessionless(true).window(args.outstanding.max(1) as u64).connect().await?;
     let total = expected.len() as u64;

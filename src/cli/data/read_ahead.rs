@@ -7,7 +7,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use crate::cli::shared::output::{Failed, exit};
-use crate::cli::shared::records::{Found, Record, Records};
+use crate::cli::shared::records::{Each, Found, Record};
 
 /// The most bytes of records that are read but not yet acknowledged. A single larger record is
 /// allowed when the buffer is otherwise empty.
@@ -29,16 +29,18 @@ pub(super) struct BufferedRecord {
 /// Receives records in input order, up to and including the first error.
 pub(super) type RecordReceiver = mpsc::UnboundedReceiver<Result<BufferedRecord, Failed>>;
 
-/// Starts the reader thread. It exits at the end of the input, or when the receiver is dropped.
+/// Runs `for_each` on a thread. It exits at the end of the input, or when the receiver is dropped.
 ///
 /// # Panics
 /// Outside of a runtime, or when no thread can be started.
-pub(super) fn read(records: Records) -> RecordReceiver {
+pub(super) fn read(
+    for_each: impl FnOnce(Each<'_>) -> Result<u64, Failed> + Send + 'static,
+) -> RecordReceiver {
     let (sender, incoming) = mpsc::unbounded_channel();
     let room = Arc::new(Semaphore::new(MOST_BYTES));
     let runtime = Handle::current();
     let reading = move || {
-        let ended = records.for_each(&mut |Found { record, read, etcd_revision }| {
+        let ended = for_each(&mut |Found { record, read, etcd_revision }| {
             let bytes = record.key.len() + record.value.len() + OVERHEAD_BYTES;
             let _room = take(&room, &runtime, bytes.min(MOST_BYTES));
             let sent = sender.send(Ok(BufferedRecord { record, read, etcd_revision, _room }));

@@ -35,21 +35,23 @@ fn an_export_after_blank_lines_keeps_its_binary_keys() {
     let shell = Shell::new();
     shell.write("file", format!("\r\n\n{EXPORT}"));
     shell.ok("quorate import file");
-    assert_eq!(shell.run("quorate range --prefix /bin").stdout, b"/bin\xff\x01\t\xfe\n\tx\n");
+    assert_eq!(shell.run(r"quorate get --escaped '/bin\xff\x01'").stdout, b"\xfe\n\tx");
 }
 
 #[test]
-fn an_incomplete_export_causes_a_warning() {
+fn an_incomplete_export_is_refused() {
     let shell = Shell::new();
     let page = EXPORT.replace(r#""count":5"#, r#""more":true,"count":9"#);
     shell.write("page", &page);
-    assert!(shell.ok("quorate import page").contains("--limit"));
-    assert!(shell.ok("quorate verify page").contains("--limit"));
+    shell.refused("quorate import page", "--limit");
+    shell.refused("quorate verify page", "--limit");
+    assert_eq!(shell.ok("quorate ls"), "");
     shell.write("pages", page + EXPORT);
     let complete = shell.ok("quorate import pages");
     assert!(!complete.contains("--limit") && !complete.contains("--keys-only"), "{complete}");
     shell.write("keys", r#"{"header":{},"kvs":[{"key":"YQ=="}]}"#);
-    assert!(shell.ok("quorate import keys").contains("--keys-only"));
+    shell.refused("quorate import keys", "--keys-only");
+    shell.ok("quorate import keys --format etcd; quorate get a");
 }
 
 #[test]

@@ -24,7 +24,8 @@ fn an_import_raises_the_revision_above_the_exports_and_compacts_the_older_ones()
         run_with_input(cluster.command(&["import"]), export(of_export).as_bytes()).success();
         assert_eq!(revision(&node), wanted);
     }
-    let without_header = json!({"kvs": [{"key": b64("a"), "value": "", "mod_revision": "6000"}]});
+    let without_header =
+        json!({"kvs": [{"key": b64("a"), "value": b64("1"), "mod_revision": "6000"}]});
     run_with_input(cluster.command(&["import"]), without_header.to_string().as_bytes()).success();
     assert_eq!(revision(&node), 6_002);
     cluster.quorate(&["snapshot"]).success();

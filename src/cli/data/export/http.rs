@@ -3,10 +3,10 @@
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-use super::print_entry;
+use super::Lines;
 use crate::cli::args::Common;
 use crate::cli::shared::connect::http::{HttpNodes, decode, percent};
-use crate::cli::shared::output::{Failed, exit, is_read, warn};
+use crate::cli::shared::output::{Failed, exit, is_read};
 
 #[derive(Deserialize)]
 struct Page {
@@ -27,30 +27,25 @@ pub(super) fn export(
     common: &Common,
     prefix: &[u8],
     revision: u64,
+    lines: &mut Lines<'_>,
     unreachable: Failed,
 ) -> Result<(), Failed> {
     let mut nodes = HttpNodes::new(common)?;
     let at = if revision == 0 { String::new() } else { format!("&revision={revision}") };
-    let query = format!("/v1/kv?limit=1000&prefix={}{at}", percent(prefix));
-    let mut page: Page = match nodes.retry_refusals(&query) {
+    let query = format!("/v1/kv?limit=1000&prefix={}", percent(prefix));
+    let mut page: Page = match nodes.retry_refusals(&format!("{query}{at}")) {
         Err(failed) if failed.exit == exit::UNREACHABLE => return Err(unreachable),
         page => page?,
     };
-    let first = page.revision;
+    let revision = if revision == 0 { page.revision } else { revision };
+    let query = format!("{query}&revision={revision}");
     loop {
         for entry in &page.entries {
             let key = decode(&entry.key_base64)?;
-            print_entry(common, &key, &decode(&entry.value_base64)?, entry.lease.is_some())?;
+            lines.print(&key, &decode(&entry.value_base64)?, entry.lease.is_some())?;
         }
         let Some(last) = page.entries.last().filter(|_| page.more && is_read()) else { break };
         page = nodes.retry(&format!("{query}&after={}", percent(&decode(&last.key_base64)?)))?;
-    }
-    if page.revision != first {
-        let text = format!(
-            "the store changed during the export: the pages come from revisions {first} to {}",
-            page.revision
-        );
-        warn(common.json(), &text);
     }
     Ok(())
 }

@@ -9,12 +9,17 @@ use super::Cells;
 /// The most bytes to read for detection. Reading also stops at a newline, since a pipe may be slow.
 const HEAD_BYTES: usize = 64;
 
+/// The most white space to skip before those bytes.
+const BLANK_BYTES: usize = 1 << 10;
+
 const SPREADSHEET: &str = "Save a spreadsheet as tab-separated text, and import that with --quoted";
 
 /// How the text is divided into records.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Form {
-    /// One record per line.
+    /// `KEY<tab>VALUE` rows.
+    Table,
+    /// One JSON object per line.
     Lines,
     /// JSON objects in an array, over several lines, or in an etcd response.
     Objects,
@@ -23,9 +28,10 @@ pub(super) enum Form {
 /// Reads the start of the input, at most to the end of its first line that is not blank.
 pub(super) fn head(source: &mut impl BufRead) -> io::Result<Vec<u8>> {
     let mut head = Vec::new();
-    while head.len() < HEAD_BYTES && (head.last() != Some(&b'\n') || head.trim_ascii().is_empty()) {
+    let mut blank = 0;
+    while head.len() - blank < HEAD_BYTES && (head.last() != Some(&b'\n') || blank == head.len()) {
         let there = source.fill_buf()?;
-        let there = there.get(..HEAD_BYTES - head.len()).unwrap_or(there);
+        let there = there.get(..HEAD_BYTES).unwrap_or(there);
         let line = there.iter().position(|byte| *byte == b'\n').map(|end| end + 1);
         let taken = line.unwrap_or(there.len());
         if taken == 0 {
@@ -33,6 +39,7 @@ pub(super) fn head(source: &mut impl BufRead) -> io::Result<Vec<u8>> {
         }
         head.extend_from_slice(there.get(..taken).unwrap_or_default());
         source.consume(taken);
+        blank = (head.len() - head.trim_ascii_start().len()).min(BLANK_BYTES);
     }
     Ok(head)
 }
@@ -59,5 +66,10 @@ pub(super) fn detect_form(head: &[u8], cells: Cells) -> Result<Form, String> {
     let is_answer = |inner: &[u8]| answer_starts.iter().any(|name| inner.starts_with(name));
     let spread = inner(b"{").is_some_and(|inner| inner.is_empty() || is_answer(inner));
     let empty_array = text == b"[]";
-    Ok(if in_array || spread || empty_array { Form::Objects } else { Form::Lines })
+    if in_array || spread || empty_array {
+        return Ok(Form::Objects);
+    }
+    // A key may begin with a brace too, as Redis's `{user}:1` does.
+    let is_object = inner(b"{").is_some_and(|it| it.starts_with(b"\"") || it.starts_with(b"}"));
+    Ok(if is_object { Form::Lines } else { Form::Table })
 }

@@ -1,21 +1,18 @@
 //! Checks the top of a table, so that no title, header or swapped column is silently taken as data,
 //! and no record is silently skipped.
 //!
-//! A row of nothing but words may name the columns, in any language, so it gets a warning. It does
-//! name them if one of the words is `key` or `value`, and then it is never taken as a record.
-
-use quorate_tools::text::escape;
+//! A first row of nothing but words may name the columns, in any language, so an option must say
+//! whether it does. It certainly does if one of the words is `key` or `value`.
 
 use super::Record;
-use super::tsv::Cells;
+use super::tsv::without_tab;
 
 /// The most rows that a title is expected to have.
 const TITLE_ROWS: u64 = 5;
 /// The most cells of a row to look at. A value may have millions of tabs.
 const MOST_COLUMNS: usize = 100;
 
-/// An error, or perhaps a warning.
-pub(super) type HeaderCheck = Result<Option<String>, String>;
+const IF_RECORD: &str = "If it is a record, use --no-header or --plain";
 
 /// What the rows so far show about a table's header.
 #[derive(Default)]
@@ -26,75 +23,59 @@ pub(super) struct Header {
     may_have_skipped_title: bool,
     /// Whether a row has had a value. A spreadsheet ends a title in a tab.
     has_seen_value: bool,
+    /// The line of the first row, and why that may not be a record.
+    doubt: Option<(u64, &'static str)>,
 }
 
 impl Header {
-    /// Whether the rows so far may turn out to be a title.
-    pub(super) fn may_follow(&self) -> bool {
-        (1..=TITLE_ROWS).contains(&self.rows)
-            && (self.may_have_skipped_title || !self.has_seen_value)
-    }
-
     /// Checks the row that `--header` skips.
-    pub(super) fn skip(&mut self, row: &[u8]) -> HeaderCheck {
+    pub(super) fn skip(&mut self, row: &[u8]) -> Result<(), String> {
         let names = names(row);
         self.rows += 1;
         self.has_seen_value = true;
         if names.len() < 2 {
-            return Err(
-                "--header needs two names with a tab between them. If the line is a title, \
-                        remove it. Save a CSV file as tab-separated text"
-                    .to_owned(),
-            );
-        }
-        check_order(&names)?;
-        if names == ["key", "value"] {
-            return Ok(None);
+            return Err(format!(
+                "--header needs two names with a tab between them: {}",
+                without_tab(row)
+            ));
         }
         self.may_have_skipped_title = !is_header(&names);
-        // The other cells are never shown: if the line is a record, its value may be a secret.
-        let first = escape(bare(row.split(|byte| *byte == b'\t').next().unwrap_or_default()));
-        Ok(Some(format!(
-            "--header skips this line, which has {} columns. The keys are taken from the column \
-             \"{first}\"",
-            names.len()
-        )))
+        check_order(&names)
     }
 
     /// Checks a record that begins in this line.
-    pub(super) fn check(&mut self, record: &Record, line: u64, cells: Cells) -> HeaderCheck {
+    pub(super) fn check(&mut self, record: &Record, line: u64) -> Result<(), String> {
         let Record { key, value } = record;
         let is_first = self.rows == 0;
-        let is_at_top = is_first || self.may_follow();
+        let is_at_top =
+            self.rows <= TITLE_ROWS && (self.may_have_skipped_title || !self.has_seen_value);
         self.rows += 1;
         if !is_at_top {
             let is_repeated =
                 key.eq_ignore_ascii_case(b"key") && value.eq_ignore_ascii_case(b"value");
-            return Ok(
-                is_repeated.then(|| taken_as_record(key, "remove it if it names the columns"))
-            );
+            let text = "this line names the columns: remove it and any title above it, or import \
+                        joined files one by one";
+            return if is_repeated { Err(format!("{text}. {IF_RECORD}")) } else { Ok(()) };
         }
         let has_value = !value.trim_ascii().is_empty();
         self.has_seen_value |= has_value;
         let names = names(&[&key[..], value].join(&b'\t'));
-        if cells == Cells::Plain && !is_header(&names) {
-            return Ok(None);
+        if is_header(&names) {
+            return Err(format!("{}. {IF_RECORD}", refusal(&names, line, is_first)));
         }
-        if cells != Cells::Plain && is_header(&names) {
-            return Err(format!(
-                "{}. If all lines are records, use --plain",
-                refusal(&names, line, is_first)
-            ));
+        if is_first && !has_value {
+            self.doubt = Some((line, "this line has no value, so remove it if it is a title"));
+        } else if is_first && are_words(&names) {
+            self.doubt =
+                Some((line, "this line has only words: if it names the columns, use --header"));
         }
-        let advice = match is_first {
-            true if !has_value => "it has no value, so remove it if it is a title",
-            true if are_words(&names) => "--header skips the line, if it names the columns",
-            false if is_header(&names) => {
-                "if it names the columns, remove it and any title above it"
-            }
-            true | false => return Ok(None),
-        };
-        Ok(Some(taken_as_record(key, advice)))
+        Ok(())
+    }
+
+    /// The line and the text of a refusal, once all rows are read. A row by itself heads nothing.
+    pub(super) fn doubt(&self) -> Option<(u64, String)> {
+        let (line, text) = self.doubt.filter(|_| self.rows > 1)?;
+        Some((line, format!("{text}. {IF_RECORD}")))
     }
 }
 
@@ -108,10 +89,6 @@ fn refusal(names: &[String], line: u64, is_first: bool) -> String {
              tail -n +{line} FILE | quorate import --header"
         ),
     }
-}
-
-fn taken_as_record(key: &[u8], advice: &str) -> String {
-    format!("\"{}\" is treated as an ordinary record: {advice}", escape(key))
 }
 
 fn check_order(names: &[String]) -> Result<(), String> {

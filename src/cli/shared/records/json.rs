@@ -3,10 +3,10 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use quorate_tools::json_stream::CUT_SHORT;
 use serde_json::{Map, Value};
 
-use super::detect_etcd_json::JsonOrigin;
-use super::{CR_ALONE, Record};
+use super::{CR_ALONE, JsonFormat, Record};
 use crate::cli::shared::suggestions::meant;
 
 /// The fields that hold a record's data.
@@ -22,6 +22,23 @@ const METADATA_FIELDS: [&str; 8] = [
     "kind",
     "previous",
     "previous_base64",
+];
+
+/// The fields of etcd's and Consul's records, in lower case.
+const FOREIGN_FIELDS: [&str; 13] = [
+    "key",
+    "value",
+    "create_revision",
+    "mod_revision",
+    "version",
+    "lease",
+    "flags",
+    "namespace",
+    "partition",
+    "session",
+    "lockindex",
+    "createindex",
+    "modifyindex",
 ];
 
 /// JSON must be UTF-8 (RFC 8259, 8.1). Anything else usually comes from an editor's default
@@ -49,42 +66,85 @@ pub(super) fn object(line: &[u8]) -> Result<Object, String> {
 }
 
 /// Takes the key and the value from an object.
-pub(super) fn record(object: &Object, origin: &mut JsonOrigin) -> Result<(Record, Lost), String> {
-    let is_set = |name| object.get(name).is_some_and(|it| !it.is_null() && it != 0 && it != "0");
-    let lost = if is_set("lease") { Lost::Lease } else { Lost::Nothing };
-    if origin.is_etcd(object)? {
-        let key = decoded(object, "key")?;
-        let value = decoded(object, "value")?;
-        return Ok((Record { key, value }, lost));
-    }
-    for (key, value, flags) in [("key", "value", "flags"), ("Key", "Value", "Flags")] {
-        if object.contains_key(flags) {
-            let name = object.get(key).and_then(Value::as_str);
-            let name = name.ok_or_else(|| format!("`{key}` must be a string"))?;
-            let key = Bytes::copy_from_slice(name.as_bytes());
-            let lost = if is_set(flags) { Lost::Flags } else { Lost::Nothing };
-            return Ok((Record { key, value: decoded(object, value)? }, lost));
+pub(super) fn record(object: &Object, format: JsonFormat) -> Result<Record, String> {
+    match format {
+        JsonFormat::Json => {
+            check_fields(object)?;
+            Ok(Record { key: field(object, "key")?, value: field(object, "value")? })
+        }
+        JsonFormat::Consul => {
+            // Consul's HTTP API has capitals, and its exports do not.
+            let [key, value] =
+                if object.contains_key("Key") { ["Key", "Value"] } else { ["key", "value"] };
+            let key = Bytes::copy_from_slice(text(object, key)?.as_bytes());
+            Ok(Record { key, value: foreign_value(object, value)? })
+        }
+        JsonFormat::Etcd => {
+            Ok(Record { key: decoded(object, "key")?, value: foreign_value(object, "value")? })
         }
     }
-    if let (Some(Value::Number(_)), Some(message)) = (object.get("code"), object.get("message")) {
-        return Err(format!("the export failed, and this is its error: {message}"));
+}
+
+/// Fails if an object is not a record, but the error of a call to etcd.
+pub(super) fn check_for_error(object: &Object) -> Result<(), String> {
+    match (object.get("code"), object.get("message")) {
+        (Some(Value::Number(_)), Some(message)) => {
+            Err(format!("the export failed, and this is its error: {message}"))
+        }
+        _ => Ok(()),
     }
-    check_fields(object)?;
-    Ok((Record { key: field(object, "key")?, value: field(object, "value")? }, lost))
+}
+
+/// What an import cannot keep of this record. A session of Consul holds a key as a lease does.
+pub(super) fn lost(object: &Object) -> Lost {
+    let is_set = |it: &Value| !it.is_null() && it != 0 && it != "0" && it != "";
+    let has_any = |names: &[&str]| names.iter().filter_map(|name| object.get(*name)).any(is_set);
+    if has_any(&["lease", "Session", "session"]) {
+        Lost::Lease
+    } else if has_any(&["flags", "Flags"]) {
+        Lost::Flags
+    } else {
+        Lost::Nothing
+    }
+}
+
+/// Decodes base64. Like Consul, it skips the line ends that the `base64` command writes.
+pub(super) fn base64(text: &[u8]) -> Result<Vec<u8>, base64::DecodeError> {
+    let joined: Vec<u8> = text.iter().copied().filter(|byte| !b"\r\n".contains(byte)).collect();
+    STANDARD.decode(joined)
 }
 
 fn syntax_error(text: &str, error: &serde_json::Error) -> String {
-    if text.contains("}\r{") { CR_ALONE.to_owned() } else { error.to_string() }
+    if text.contains("}\r{") {
+        CR_ALONE.to_owned()
+    } else if error.is_eof() {
+        CUT_SHORT.to_owned()
+    } else {
+        error.to_string()
+    }
 }
 
-/// Decodes a base64 field. A missing or null field is empty.
+fn text<'a>(object: &'a Object, name: &str) -> Result<&'a str, String> {
+    object.get(name).and_then(Value::as_str).ok_or_else(|| format!("`{name}` must be a string"))
+}
+
 fn decoded(object: &Object, name: &str) -> Result<Bytes, String> {
-    match object.get(name) {
-        None | Some(Value::Null) => Ok(Bytes::new()),
-        Some(Value::String(text)) => {
-            STANDARD.decode(text).map(Bytes::from).map_err(|error| format!("`{name}`: {error}"))
-        }
-        Some(_) => Err(format!("`{name}` must be a string")),
+    let bytes = base64(text(object, name)?.as_bytes());
+    bytes.map(Bytes::from).map_err(|error| format!("`{name}` is not base64: {error}"))
+}
+
+/// etcd and Consul leave an empty value out, or write null. But a value may also be misnamed.
+fn foreign_value(object: &Object, name: &str) -> Result<Bytes, String> {
+    if object.get(name).is_some_and(|value| !value.is_null()) {
+        return decoded(object, name);
+    }
+    let is_known = |other: &str| {
+        let lower = other.to_lowercase();
+        FOREIGN_FIELDS.contains(&lower.as_str()) && (lower != "value" || other == name)
+    };
+    match object.keys().find(|other| !is_known(other)) {
+        None => Ok(Bytes::new()),
+        Some(other) => Err(format!("a record has \"{other}\", but no \"{name}\"")),
     }
 }
 
@@ -106,7 +166,10 @@ fn field(record: &Object, name: &str) -> Result<Bytes, String> {
     }
     let encoded = format!("{name}_base64");
     let Some(text) = record.get(&encoded).and_then(Value::as_str) else {
-        return Err(format!("`{name}` (or `{encoded}`) must be a string"));
+        return Err(format!(
+            "`{name}` (or `{encoded}`) must be a string. If the file is Consul's or etcd's, add \
+             --format consul or --format etcd"
+        ));
     };
     STANDARD.decode(text).map(Bytes::from).map_err(|error| error.to_string())
 }

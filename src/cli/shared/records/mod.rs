@@ -1,9 +1,9 @@
 //! Parses the input of `import` and `verify`: JSON objects with `key` and `value` (or `key_base64`
 //! and `value_base64`) as written by `export`, `KEY<tab>VALUE` lines, and etcd or Consul exports.
+//! An input has one format, and is refused if that is in doubt.
 
-use std::collections::{BTreeSet, VecDeque};
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read};
+use std::collections::BTreeSet;
+use std::io::{self, BufRead, Read};
 use std::ops::ControlFlow;
 use std::path::Path;
 
@@ -13,16 +13,24 @@ use quorate_net::text::{self, Source};
 use quorate_protocol::wire::client::is_wait_queue_key;
 use quorate_tools::json_stream::{self, LONGEST_BYTES, Responses};
 
+use self::detect_format::Form;
+use self::header::Header;
+use self::json::Lost;
+use self::json_format::FormatChoice;
+use self::repeated_keys::RepeatedKeys;
 use crate::cli::shared::output::{Failed, exit};
 use crate::cli::shared::stderr::say;
 
-mod detect_etcd_json;
 mod detect_format;
 mod header;
+mod input;
 mod json;
+mod json_format;
 mod repeated_keys;
 mod tsv;
 
+pub(crate) use input::{Input, Opened};
+pub use json_format::JsonFormat;
 pub use tsv::Cells;
 
 const CR_ALONE: &str = "the lines end with CR alone: run tr '\\r' '\\n' < FILE | quorate import";
@@ -47,12 +55,12 @@ pub struct Found {
 }
 
 /// Takes each record. An error ends the reading.
-type Each<'a> = &'a mut dyn FnMut(Found) -> Result<(), Failed>;
+pub type Each<'a> = &'a mut dyn FnMut(Found) -> Result<(), Failed>;
 
 /// The records of a file, or of standard input.
-pub struct Records {
+pub struct Records<'a> {
     name: String,
-    source: Source<'static>,
+    source: Source<'a>,
     form: Form,
     cells: Cells,
     csv: csv_core::Reader,
@@ -65,53 +73,26 @@ pub struct Records {
     quiet: bool,
     /// The warnings already printed.
     remarks: BTreeSet<String>,
-    origin: JsonOrigin,
+    format: FormatChoice,
     /// The next line that is not blank names the columns.
     skip_header: bool,
-    header: Header,
+    /// `None` if the user has said that every row is a record.
+    header: Option<Header>,
     repeated: RepeatedKeys,
     /// Whether to leave out keys that had a lease.
     skip_leased: bool,
-    /// Whether the latest record had a lease.
-    had_lease: bool,
-    /// Whether every record so far is from etcd and has no value; `None` before the first one.
-    only_keys: Option<bool>,
-    /// Whether every record so far looks like base64; `None` before the first one.
-    all_encoded: Option<bool>,
+    /// Whether there was a record, even one that was left out.
+    has_record: bool,
     /// Bytes read so far.
     read: u64,
-    /// The size of the input in bytes, if known.
-    pub total: Option<u64>,
 }
 
-impl Records {
-    /// Opens a file, or `-` for standard input.
+impl<'a> Records<'a> {
+    /// Reads from `source`, which messages call `name`.
     ///
     /// # Errors
-    /// If the file cannot be opened, or has an unsupported format such as gzip.
-    pub fn open(file: &str, cells: Cells) -> Result<Self, Failed> {
-        let file = without_at(file);
-        let (source, total): (Source<'_>, _) = if file == "-" {
-            (Box::new(BufReader::new(io::stdin())), None)
-        } else {
-            let opened = File::open(file).map_err(|error| Failed::file(file, &error))?;
-            let total = opened.metadata().ok().map(|metadata| metadata.len());
-            (Box::new(BufReader::with_capacity(1 << 20, opened)), total)
-        };
-        let name = if file == "-" { "standard input" } else { file };
-        Self::of(name, source, total, cells)
-    }
-
-    /// Reads from `source`, which messages call `name`. `total` is its size, if that is known.
-    ///
-    /// # Errors
-    /// If it cannot be read, or has an unsupported format.
-    pub fn of(
-        name: &str,
-        source: Source<'static>,
-        total: Option<u64>,
-        cells: Cells,
-    ) -> Result<Self, Failed> {
+    /// If it cannot be read, or has an unsupported format such as gzip.
+    pub fn of(name: &str, source: Source<'a>, cells: Cells) -> Result<Self, Failed> {
         let unreadable = |error| Failed::text_file(name, &error);
         let mut source = text::decoded(source).map_err(unreadable)?;
         let head = detect_format::head(&mut source).map_err(unreadable)?;
@@ -128,17 +109,30 @@ impl Records {
             lines: 0,
             quiet: false,
             remarks: BTreeSet::new(),
-            origin: JsonOrigin::default(),
+            format: FormatChoice::default(),
             skip_header: false,
-            header: Header::default(),
+            header: (cells != Cells::Plain).then(Header::default),
             repeated: RepeatedKeys::default(),
             skip_leased: false,
-            had_lease: false,
-            only_keys: None,
-            all_encoded: None,
+            has_record: false,
             read: 0,
-            total,
         })
+    }
+
+    /// Reads the input as JSON in this format, if one is given.
+    #[must_use]
+    pub fn with_format(mut self, format: Option<JsonFormat>) -> Self {
+        self.format.named = format;
+        if format.is_some() && self.form == Form::Table {
+            self.form = Form::Objects;
+        }
+        self
+    }
+
+    /// Takes every row of a table as a record, if `no_header` is set.
+    #[must_use]
+    pub fn without_header(self, no_header: bool) -> Self {
+        Self { header: self.header.filter(|_| !no_header), ..self }
     }
 
     /// Skips the first line of a table, if `header` is set.
@@ -168,44 +162,55 @@ impl Records {
     /// Passes each record to `each`. Returns the highest revision of etcd that the input names, or 0.
     ///
     /// # Errors
-    /// At the first record that is invalid, or that `each` fails for.
+    /// At the first record that is invalid, or that `each` fails for. At the end, if the input is
+    /// empty, incomplete or ambiguous.
     pub fn for_each(mut self, each: Each<'_>) -> Result<u64, Failed> {
         let responses = match self.form {
-            Form::Lines => self.read_lines(each).map(|()| Responses::default()),
+            Form::Table | Form::Lines => self.read_lines(each).map(|()| Responses::default()),
             Form::Objects => self.read_objects(each),
         }?;
-        self.remark_on_whole_input(responses);
+        if let Some((line, what)) = self.header.as_ref().and_then(Header::doubt) {
+            self.line = line;
+            return Err(self.wrong(&what));
+        }
+        self.check_whole(responses).map_err(|what| {
+            Failed::new(exit::USAGE, "bad_record", format!("{}: {what}", self.name))
+        })?;
         Ok(responses.revision)
     }
 
+    fn check_whole(&self, responses: Responses) -> Result<(), String> {
+        if !self.has_record {
+            return Err(
+                "it is empty, or has no records: its export may have failed, or found no keys"
+                    .to_owned(),
+            );
+        }
+        if responses.is_partial {
+            return Err("etcd has more keys than this file: export them without --limit, or join \
+                        all pages in one file"
+                .to_owned());
+        }
+        self.format.finish(self.form == Form::Lines)
+    }
+
     fn read_lines(&mut self, each: Each<'_>) -> Result<(), Failed> {
-        // A pipe cannot be checked beforehand, so what may be a title waits for the rows after it.
-        let mut held = VecDeque::new();
         while let Some(line) = self.next_line()? {
             self.line = self.lines;
-            self.had_lease = false;
-            if is_blank(&line) {
-                continue;
+            let record = if is_blank(&line) {
+                None
+            } else if self.form == Form::Lines {
+                self.parse_object(&line)?
+            } else if std::mem::take(&mut self.skip_header) {
+                self.read_header(line).map(|()| None)?
+            } else {
+                self.parse_row(line)?
+            };
+            if let Some(record) = record {
+                each(Found { record, read: self.read, etcd_revision: 0 })?;
             }
-            let is_header = std::mem::take(&mut self.skip_header);
-            let is_row = !is_object(&line);
-            if is_header && is_row {
-                self.read_header(line)?;
-                continue;
-            }
-            let record = if is_row { self.parse_row(line) } else { self.parse_object(&line) };
-            let Some(record) = self.unless_skipped(record?) else { continue };
-            let found = Found { record, read: self.read, etcd_revision: 0 };
-            if is_row && self.header.may_follow() {
-                held.push_back(found);
-                continue;
-            }
-            while let Some(earlier) = held.pop_front() {
-                each(earlier)?;
-            }
-            each(found)?;
         }
-        held.into_iter().try_for_each(each)
+        Ok(())
     }
 
     fn read_objects(&mut self, each: Each<'_>) -> Result<Responses, Failed> {
@@ -213,9 +218,8 @@ impl Records {
         let mut outcome = Ok(());
         let responses = json_stream::read(source, &mut |object| {
             self.line = object.line;
-            self.origin.in_etcd_answer = object.in_response;
-            outcome = self.object(&object.fields).and_then(|record| {
-                let Some(record) = self.unless_skipped(record) else { return Ok(()) };
+            outcome = self.object(&object.fields, object.in_response).and_then(|record| {
+                let Some(record) = record else { return Ok(()) };
                 each(Found { record, read: object.read_bytes, etcd_revision: object.etcd_revision })
             });
             if outcome.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
@@ -232,7 +236,7 @@ impl Records {
         Failed::new(exit::USAGE, "bad_record", text)
     }
 
-    /// Prints a warning about suspicious input, unless it was printed before.
+    /// Says what an import leaves out, unless that was said before.
     fn remark(&mut self, what: &str) {
         if !self.quiet && !self.remarks.contains(what) {
             self.remarks.insert(what.to_owned());
@@ -240,37 +244,63 @@ impl Records {
         }
     }
 
-    fn validate(&mut self, record: Result<Record, String>) -> Result<Record, Failed> {
-        let record = record.map_err(|what| self.wrong(&what))?;
-        self.all_encoded =
-            Some(self.all_encoded != Some(false) && detect_etcd_json::looks_encoded(&record));
-        let only_key = self.origin.in_etcd_answer && record.value.is_empty();
-        self.only_keys = Some(self.only_keys != Some(false) && only_key);
-        let limits = self.limits.filter(|_| !(self.skip_leased && self.had_lease));
-        match limits.and_then(|limits| limit_violation(&record, &limits)) {
-            Some(what) => Err(self.wrong(&what)),
-            None => Ok(record),
-        }
-    }
-
-    fn parse_object(&mut self, line: &[u8]) -> Result<Record, Failed> {
-        let object = json::object(line).map_err(|what| self.wrong(&what))?;
-        self.object(&object)
-    }
-
-    fn object(&mut self, object: &json::Object) -> Result<Record, Failed> {
-        let read = json::record(object, &mut self.origin);
-        if matches!(read, Ok((_, Lost::Flags))) {
-            self.remark("this key has Consul flags. Such flags are not imported: Quorate has no field for them");
-        }
-        self.had_lease = matches!(read, Ok((_, Lost::Lease)));
-        if self.had_lease && !self.skip_leased {
+    /// Checks a record of any format. Returns `None` if it is left out.
+    fn admit(&mut self, record: Record) -> Result<Option<Record>, Failed> {
+        self.has_record = true;
+        if is_wait_queue_key(&record.key) {
             self.remark(
+                "the keys of clients that hold or wait for locks, elections and queues are left \
+                 out: without their owners they would block other clients for ever",
+            );
+            return Ok(None);
+        }
+        if let Some(what) = self.limits.and_then(|limits| limit_violation(&record, &limits)) {
+            return Err(self.wrong(&what));
+        }
+        if !self.quiet
+            && let Some(warning) = self.repeated.check(&record.key)
+        {
+            self.remark(&warning);
+        }
+        Ok(Some(record))
+    }
+
+    fn parse_object(&mut self, line: &[u8]) -> Result<Option<Record>, Failed> {
+        if !line.trim_ascii_start().starts_with(b"{") {
+            return Err(self.wrong(
+                "a file has one format, but the first line is a JSON object, and this one is not",
+            ));
+        }
+        let object = json::object(line).map_err(|what| self.wrong(&what))?;
+        self.object(&object, false)
+    }
+
+    fn object(
+        &mut self,
+        object: &json::Object,
+        in_response: bool,
+    ) -> Result<Option<Record>, Failed> {
+        let format =
+            json::check_for_error(object).and_then(|()| self.format.of(object, in_response));
+        let record = format.and_then(|format| json::record(object, format));
+        let record = record.map_err(|what| self.wrong(&what))?;
+        self.format.note(&record);
+        match json::lost(object) {
+            Lost::Lease if self.skip_leased => {
+                self.has_record = true;
+                self.remark("keys that had a lease are left out");
+                return Ok(None);
+            }
+            Lost::Lease => self.remark(
                 "leases are not imported: such keys never expire, so a lock among them stays \
                  held. --skip-leased leaves them out",
-            );
+            ),
+            Lost::Flags => self.remark(
+                "this key has Consul flags. Such flags are not imported: Quorate has no field for them",
+            ),
+            Lost::Nothing => {}
         }
-        self.validate(read.map(|(record, _)| record))
+        self.admit(record)
     }
 
     /// Reads the next line without its newline. Returns `None` at the end of the input.
@@ -312,13 +342,6 @@ impl Records {
         Ok(line)
     }
 
-    fn report(&mut self, check: HeaderCheck) -> Result<(), Failed> {
-        if let Some(warning) = check.map_err(|what| self.wrong(&what))? {
-            self.remark(&warning);
-        }
-        Ok(())
-    }
-
     /// Checks and drops the header that begins with this line.
     fn read_header(&mut self, line: Vec<u8>) -> Result<(), Failed> {
         if line.trim_ascii_end().contains(&b'\r') && !tsv::is_open(&line) {
@@ -329,21 +352,20 @@ impl Records {
             // A stray quote must not make records a part of the header.
             tsv::record(&row, self.cells, &mut self.csv).map_err(|what| self.wrong(&what))?;
         }
-        let check = self.header.skip(&row);
-        self.report(check)
+        let checked = self.header.as_mut().unwrap_or(&mut Header::default()).skip(&row);
+        checked.map_err(|what| self.wrong(&what))
     }
 
     /// Parses the record that begins with this line.
-    fn parse_row(&mut self, line: Vec<u8>) -> Result<Record, Failed> {
+    fn parse_row(&mut self, line: Vec<u8>) -> Result<Option<Record>, Failed> {
         let row = self.row(line)?;
-        let record = tsv::record(&row, self.cells, &mut self.csv);
+        let record = tsv::record(&row, self.cells, &mut self.csv).and_then(|record| {
+            self.header.iter_mut().try_for_each(|header| header.check(&record, self.line))?;
+            tsv::check(&row, &record, self.cells)?;
+            Ok(record)
+        });
         let record = record.map_err(|what| self.wrong(&what))?;
-        let check = self.header.check(&record, self.line, self.cells);
-        self.report(check)?;
-        if self.cells == Cells::Undecided && !self.quiet {
-            tsv::doubts(&record).into_iter().for_each(|doubt| self.remark(doubt));
-        }
-        self.validate(Ok(record))
+        self.admit(record)
     }
 }
 
@@ -352,10 +374,6 @@ impl Records {
 pub(crate) fn without_at(file: &str) -> &str {
     let is_there = |name: &str| Path::new(name).exists();
     file.strip_prefix('@').filter(|name| !is_there(file) && is_there(name)).unwrap_or(file)
-}
-
-fn is_object(line: &[u8]) -> bool {
-    line.starts_with(b"{") || line.trim_ascii_start().starts_with(b"{\"")
 }
 
 /// Whether a line has only spaces, or only tabs, which is how a spreadsheet writes an empty row.
@@ -376,57 +394,5 @@ fn limit_violation(record: &Record, limits: &Limits) -> Option<String> {
         .or_else(|| longer("value", &record.value, limits.value_bytes))
 }
 
-impl Records {
-    fn unless_skipped(&mut self, record: Record) -> Option<Record> {
-        if let Some(reason) = self.reason_to_skip(&record) {
-            self.remark(reason);
-            return None;
-        }
-        self.remark_on_repeated(&record);
-        Some(record)
-    }
-
-    fn reason_to_skip(&self, record: &Record) -> Option<&'static str> {
-        if self.skip_leased && self.had_lease {
-            return Some("keys that had a lease are left out");
-        }
-        is_wait_queue_key(&record.key).then_some(
-            "the keys of clients that hold or wait for locks, elections and queues are left out: \
-             without their owners they would block other clients for ever",
-        )
-    }
-
-    fn remark_on_repeated(&mut self, record: &Record) {
-        if !self.quiet
-            && let Some(warning) = self.repeated.check(&record.key)
-        {
-            self.remark(&warning);
-        }
-    }
-
-    /// Warns about input that is valid, but probably not what the user meant to export.
-    fn remark_on_whole_input(&mut self, responses: Responses) {
-        if self.all_encoded == Some(true) {
-            self.remark(
-                "all keys and values look like base64, and are taken as text. To decode them, name \
-                 the fields key_base64 and value_base64, or import the whole output of `etcdctl \
-                 get -w json`",
-            );
-        }
-        if self.only_keys == Some(true) {
-            self.remark("all values are empty: was the file exported with --keys-only?");
-        }
-        if responses.is_partial {
-            self.remark("etcd has more keys than this file: export them without --limit");
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests;
-
-use detect_etcd_json::JsonOrigin;
-use detect_format::Form;
-use header::{Header, HeaderCheck};
-use json::Lost;
-use repeated_keys::RepeatedKeys;

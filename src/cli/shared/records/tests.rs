@@ -1,8 +1,18 @@
 use super::*;
 
 fn read_as(text: &[u8], cells: Cells) -> Result<Vec<(String, String)>, String> {
-    let source = Box::new(io::Cursor::new(text.to_vec()));
-    let records = Records::of("F", source, None, cells).map_err(|failed| failed.message)?;
+    all_of(Records::of("F", Box::new(text), cells).map_err(|failed| failed.message)?)
+}
+
+fn opened(text: &str) -> Records<'_> {
+    Records::of("F", Box::new(text.as_bytes()), Cells::Undecided).unwrap()
+}
+
+fn read_named(text: &str, format: JsonFormat) -> Result<Vec<(String, String)>, String> {
+    all_of(opened(text).with_format(Some(format)))
+}
+
+fn all_of(records: Records<'_>) -> Result<Vec<(String, String)>, String> {
     let limits = Limits { key_bytes: 8, value_bytes: 20, ..Limits::default() };
     let word = |bytes: Bytes| String::from_utf8(bytes.to_vec()).unwrap();
     let mut read = Vec::new();
@@ -27,7 +37,7 @@ fn a_mark_line_ends_and_white_space_are_no_part_of_the_data() {
         "a\t1\nb\t2\n",
         "\u{feff}a\t1\r\n\r\nb\t2",
         "{\"key\":\"a\",\"value\":\"1\"}\n{\"key\":\"b\",\"value\":\"2\"}\n",
-        "\u{feff}  {\"key\": \"a\", \"value\": \"1\"}\r\nb\t2",
+        "\u{feff}  {\"key\": \"a\", \"value\": \"1\"}\r\n{\"key\":\"b\",\"value\":\"2\"}",
         "[{\"key\":\"a\",\"value\":\"1\"},{\"key\":\"b\",\"value\":\"2\"}]",
         "[\n  {\n    \"key\": \"a\",\n    \"value\": \"1\"\n  },\n  {\"key\": \"b\", \"value\": \"2\"}\n]\n",
         "{\n  \"key\": \"a\",\n  \"value\": \"1\"\n}\n{\n  \"key\": \"b\",\n  \"value\": \"2\"\n}\n",
@@ -39,8 +49,76 @@ fn a_mark_line_ends_and_white_space_are_no_part_of_the_data() {
             assert_eq!(read_as(&utf16, Cells::Undecided), read(text), "{text}");
         }
     }
-    assert_eq!(read("[]"), pairs(&[]));
-    assert_eq!(read(""), pairs(&[]));
+}
+
+#[test]
+fn an_input_without_records_is_refused() {
+    for text in ["", "\n \n", "\u{feff}", "[]", r#"{"header":{"revision":1}}"#] {
+        assert!(read(text).unwrap_err().contains("has no records"), "{text}");
+    }
+    assert!(all_of(opened("key\tvalue\n").with_header(true)).unwrap_err().contains("no records"));
+}
+
+#[test]
+fn consuls_file_is_decoded_whole_or_refused_until_its_format_is_named() {
+    let bare = [r#"{"key":"a","value":"MQ=="}"#, r#"{"key":"b","value":"Mg\n=="}"#];
+    let flagged = bare.map(|record| record.replace('}', r#","flags":0}"#));
+    for records in [bare, [&flagged[0], bare[1]], [bare[0], &flagged[1]]] {
+        let text = format!("[{}]", records.join(","));
+        assert!(read(&text).unwrap_err().contains("--format consul"), "{text}");
+        assert_eq!(read_named(&text, JsonFormat::Consul), pairs(&[("a", "1"), ("b", "2")]));
+    }
+    let array = format!("[{}]", bare[0]);
+    assert_eq!(read_named(&array, JsonFormat::Json), pairs(&[("a", "MQ==")]));
+    let mistyped = format!(r#"[{},{{"key":"c","value":"Mw="}}]"#, bare.join(","));
+    assert!(read(&mistyped).unwrap_err().contains("--format consul"));
+    let misnamed = read(r#"[{"key":"a","flags":0,"valeu":"MQ=="}]"#).unwrap_err();
+    assert!(misnamed.contains("valeu"), "{misnamed}");
+}
+
+#[test]
+fn text_stays_text_where_nothing_else_can_be_meant() {
+    let array = r#"[{"key":"a","value":"fast"},{"key":"b","value":"db.example"}]"#;
+    assert_eq!(read(array), pairs(&[("a", "fast"), ("b", "db.example")]));
+    assert_eq!(read(r#"{"key":"a","value":"MQ=="}"#), pairs(&[("a", "MQ==")]), "as in an export");
+    assert_eq!(read("{u}:1\t1\n{u}:2\t2\n"), pairs(&[("{u}:1", "1"), ("{u}:2", "2")]));
+}
+
+#[test]
+fn a_file_of_two_formats_is_refused() {
+    let own = r#"{"key":"jobs","value":"done"}"#;
+    let etcds = r#"{"key":"YQ==","create_revision":2,"mod_revision":3,"version":2,"value":"MQ=="}"#;
+    for [first, second] in [[own, "a\t1"], ["a\t1", own], [own, etcds], [etcds, own]] {
+        let said = read(&format!("{first}\n{second}\n")).unwrap_err();
+        assert!(said.starts_with("F:2: a file has one format"), "{said}");
+    }
+}
+
+#[test]
+fn a_key_that_a_session_of_consul_holds_counts_as_leased() {
+    let held = r#"{"Key":"lock","Flags":42,"Value":null,"Session":"adf4238a"}"#;
+    let text = format!(r#"[{held},{{"Key":"a","Flags":0,"Value":"MQ==","Session":""}}]"#);
+    assert_eq!(all_of(opened(&text).without_leased(true)), pairs(&[("a", "1")]));
+}
+
+#[test]
+fn a_doubtful_table_is_refused_until_an_option_decides() {
+    for (table, cause) in [
+        ("town\tcode\nBern\t3000\n", "F:1: this line has only words"),
+        ("\nTowns\t\nBern\t3000\n", "F:2: this line has no value"),
+        ("a\t1\nkey\tvalue\n", "F:2: this line names the columns"),
+    ] {
+        assert!(read(table).unwrap_err().starts_with(cause), "{table}");
+        assert_eq!(all_of(opened(table).without_header(true)).unwrap().len(), 2);
+    }
+    assert_eq!(read("name\tAda\n"), pairs(&[("name", "Ada")]));
+    for (row, cause) in [("a \t1", "spaces around"), ("a\t1\t2", "more than two cells")] {
+        assert!(read(row).unwrap_err().contains(cause), "{row}");
+        assert_eq!(read_as(row.as_bytes(), Cells::Plain).unwrap().len(), 1);
+    }
+    for cells in [Cells::Undecided, Cells::Quoted] {
+        assert!(read_as(b"a1\tZo\xeb", cells).unwrap_err().contains("WINDOWS-1252"));
+    }
 }
 
 #[test]
@@ -48,13 +126,12 @@ fn what_etcd_and_consul_export_is_decoded() {
     let kv = r#"{"key":"YQ==","create_revision":2,"mod_revision":3,"version":2,"value":"MQ=="}"#;
     let empty = r#"{"key":"Yg==","create_revision":4,"mod_revision":4,"version":1}"#;
     let answer = format!(
-        r#"{{"header":{{"cluster_id":1,"note":"}}"}},"kvs":[{kv},{empty}],"more":true,"count":2}}"#
+        r#"{{"header":{{"cluster_id":1,"note":"}}"}},"kvs":[{kv},{empty}],"more":false,"count":2}}"#
     );
     let spread = answer.replace(",\"", ",\n  \"").replace('{', "{\n");
     for text in [&answer, &spread, &format!("{kv}\n{empty}\n"), &format!("[{kv},\n{empty}]")] {
         assert_eq!(read(text), pairs(&[("a", "1"), ("b", "")]), "{text}");
     }
-    assert_eq!(read(r#"{"header":{"revision":1}}"#), pairs(&[]), "nothing was found");
     let consul = "[\n\t{\n\t\t\"key\": \"a\",\n\t\t\"flags\": 0,\n\t\t\"value\": \"MQ==\"\n\t}\n]";
     assert_eq!(read(consul), pairs(&[("a", "1")]));
     let api = r#"[{"LockIndex":0,"Key":"a","Flags":0,"Value":"MQ==","ModifyIndex":7}]"#;
@@ -78,8 +155,8 @@ fn cells_are_read_as_they_were_written_or_refused() {
     assert_eq!(read_as(b"a\\tb\tC:\\\\\\n", Cells::Escaped), pairs(&[("a\tb", "C:\\\n")]));
     assert!(read_as(b"a\t\"b", Cells::Quoted).unwrap_err().contains("has no closing quote"));
     assert!(read_as(b"a\tb\tc", Cells::Quoted).unwrap_err().contains("3 cells"));
-    let empty_cells = read_as(b"a\t\nb\t\"\"\n\"\"\"\"\t1", Cells::Quoted);
-    assert_eq!(empty_cells, pairs(&[("a", ""), ("b", ""), ("\"", "1")]));
+    let empty_cells = read_as(b"\"\"\"\"\t1\na\t\nb\t\"\"", Cells::Quoted);
+    assert_eq!(empty_cells, pairs(&[("\"", "1"), ("a", ""), ("b", "")]));
 }
 
 #[test]
@@ -98,16 +175,12 @@ fn a_stray_quote_is_refused_with_its_line_and_never_joins_rows() {
 }
 
 #[test]
-fn no_row_of_a_title_is_passed_on_before_the_header_is_refused() {
+fn a_header_below_a_title_is_refused_with_the_command_that_leaves_the_title_out() {
     for (table, has_header) in
         [("Towns\t\nof May\t\nname\tvalue\n", false), ("Towns\t2024\nby\tAda\nkey\tvalue\n", true)]
     {
-        let records = Records::of("F", Box::new(table.as_bytes()), None, Cells::Undecided).unwrap();
-        let ended = records.with_header(has_header).silent().for_each(&mut |_| panic!("{table}"));
-        assert!(ended.unwrap_err().message.contains("tail -n +3"));
+        assert!(all_of(opened(table).with_header(has_header)).unwrap_err().contains("tail -n +3"));
     }
-    assert_eq!(read("a\t\nb\t\n"), pairs(&[("a", ""), ("b", "")]));
-    assert_eq!(read("a\t1\nkey\tvalue\n"), pairs(&[("a", "1"), ("key", "value")]));
 }
 
 #[test]
@@ -131,16 +204,13 @@ fn lines_that_end_with_a_carriage_return_alone_are_named() {
 
 #[test]
 fn lines_of_spaces_are_no_records() {
-    assert_eq!(
-        read("a\t1\n   \r\n\n{\"key\":\"b\",\"value\":\"2\"}\n  "),
-        pairs(&[("a", "1"), ("b", "2")])
-    );
+    assert_eq!(read("a\t1\n   \r\n\nb\t2\n  "), pairs(&[("a", "1"), ("b", "2")]));
 }
 
 #[test]
 fn a_wrong_record_is_named_by_its_line() {
     let said = |text: &str| read(text).unwrap_err();
-    assert!(said("a\t1\n\n{\"key\":\"b\",\"value\":7}\n").starts_with("F:3: `value`"));
+    assert!(said("\n\n{\"key\":\"b\",\"value\":7}\n").starts_with("F:3: `value`"));
     assert!(said("a\t1\n\t2\n").starts_with("F:2: the key is empty"));
     assert!(said("a\t1\nlong-long-key\t2\n").starts_with("F:2: the key has 13 bytes"));
     let long = format!("[\n{{\"key\":\"a\",\"value\":\"{}\"}}]", "x".repeat(21));
@@ -176,5 +246,5 @@ fn own_lines_with_a_lease_are_text_and_those_of_etcd_are_base64() {
     let lasting = chosen_lease.replace(r#","lease":7"#, "");
     assert_eq!(read(&format!(r#"{{"kvs":[{chosen_lease}]}}"#)), pairs(&[("a", "1")]));
     assert_eq!(read(&format!("{lasting}\n{chosen_lease}")), pairs(&[("a", "1"), ("a", "1")]));
-    assert!(read(&format!("{chosen_lease}\n{lasting}")).unwrap_err().contains("whole output"));
+    assert!(read(&format!("{chosen_lease}\n{lasting}")).unwrap_err().contains("--format etcd"));
 }

@@ -9,7 +9,7 @@ use crate::cli::shared::output::unescape;
 /// How the cells of tab-separated lines are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cells {
-    /// Cells are literal, but a cell that looks quoted by a spreadsheet is refused.
+    /// Cells are literal, but whatever looks like another format or a mistake is refused.
     Undecided,
     /// Cells are literal.
     Plain,
@@ -23,6 +23,19 @@ pub enum Cells {
 const NO_TAB: &str = "neither a JSON object nor KEY<tab>VALUE. If the line is a title, remove it. \
     Save a CSV file as tab-separated text, and import that with --quoted. etcdctl needs `-w json`";
 
+const ENV_FILE: &str = "neither comments nor KEY=VALUE lines are read. Remove a comment. Programs \
+    differ on the quotes in a .env file, but one without quotes can be converted: \
+    awk '/^[^#]*=/ { sub(/^export /, \"\"); sub(/=/, \"\\t\"); print }' FILE | quorate import --plain";
+
+/// Why a line without a tab is refused.
+pub(super) fn without_tab(line: &[u8]) -> &'static str {
+    let setting = line.trim_ascii_start();
+    let setting = setting.strip_prefix(b"export ").unwrap_or(setting);
+    let name = setting.iter().position(|byte| *byte == b'=').map(|end| setting[..end].trim_ascii());
+    let is_setting = name.is_some_and(|name| !name.iter().any(|byte| b" ,;".contains(byte)));
+    if is_setting || setting.starts_with(b"#") { ENV_FILE } else { NO_TAB }
+}
+
 /// The parser of quoted cells, which takes too long to build for each row.
 pub(super) fn csv_parser() -> Reader {
     ReaderBuilder::new().delimiter(b'\t').terminator(Terminator::Any(b'\n')).build()
@@ -30,7 +43,12 @@ pub(super) fn csv_parser() -> Reader {
 
 /// Parses a row as a record.
 pub(super) fn record(line: &[u8], cells: Cells, csv: &mut Reader) -> Result<Record, String> {
-    let tab = line.iter().position(|byte| *byte == b'\t').ok_or(NO_TAB)?;
+    if cells != Cells::Plain && line.trim_ascii_start().starts_with(b"{\"") {
+        return Err("a file has one format, but this line is JSON, and the first one is not. \
+                    Import them separately"
+            .to_owned());
+    }
+    let tab = line.iter().position(|byte| *byte == b'\t').ok_or_else(|| without_tab(line))?;
     if cells != Cells::Plain && line.starts_with("\u{feff}".as_bytes()) {
         let text = "the line begins with a byte order mark, which would become a part of its key. \
                     If files were joined, import them one by one";
@@ -69,23 +87,22 @@ fn holds_lines(value: &[u8]) -> bool {
     pieces.peek().is_some() && pieces.all(|piece| piece.contains(&b'\t'))
 }
 
-/// Warnings about content that is stored literally but may be a mistake.
-pub(super) fn doubts(record: &Record) -> Vec<&'static str> {
-    let is_text = [&record.key, &record.value].iter().all(|cell| std::str::from_utf8(cell).is_ok());
-    let mut doubts = Vec::new();
-    if !is_text {
-        doubts.push(
-            "bytes that are not valid UTF-8 are stored as they are (--plain hides this warning). For Windows text: \
-             iconv -f WINDOWS-1252 -t UTF-8 FILE | quorate import",
-        );
+/// Refuses content that is more likely a mistake than data, unless the format says that it is data.
+pub(super) fn check(row: &[u8], record: &Record, cells: Cells) -> Result<(), &'static str> {
+    if matches!(cells, Cells::Plain | Cells::Escaped) {
+        Ok(())
+    } else if std::str::from_utf8(row).is_err() {
+        Err("the line is not valid UTF-8. For Windows text: iconv -f WINDOWS-1252 -t UTF-8 FILE | \
+             quorate import. For binary data, use --plain")
+    } else if record.key.trim_ascii().len() < record.key.len() && !row.starts_with(b"\"") {
+        Err("the key has spaces around it: remove them, or use --plain if they are part of it")
+    } else if cells == Cells::Undecided && record.value.contains(&b'\t') {
+        Err(
+            "the line has more than two cells: remove the others, or use --plain if the value has tabs",
+        )
+    } else {
+        Ok(())
     }
-    if record.key.trim_ascii().len() < record.key.len() {
-        doubts.push("the spaces around a key are a part of it (--plain hides this warning)");
-    }
-    if record.value.contains(&b'\t') {
-        doubts.push("everything after the first tab is the value, further tabs too (--plain hides this warning)");
-    }
-    doubts
 }
 
 /// Whether a cell looks quoted by a spreadsheet or CSV library. These quote either every cell, or
