@@ -40,6 +40,8 @@ class Shell:
             "HOME": str(machine.directory),
             "KUBECONFIG": str(kubeconfig),
             "QUORATE_CONFIG": "programs.toml",
+            # The config.toml in this folder names the cluster of Kubernetes itself.
+            "QUORATE_CLUSTER": "programs",
             "QUORATE_TOKEN_FILE": "root.token",
         }
 
