@@ -45,6 +45,8 @@
 //!
 //! # To add a planted bug
 //!
+//! One bug for each claim is enough. Add another only if a saved plan or a test must find it.
+//!
 //! 1. Add its name and a one-sentence description to a list in `bugs/names/`.
 //! 2. Add the faulty code, guarded by the macro `mutant`, to the source file's diff. For
 //!    `src/raft/leader/mod.rs` that is `bugs/raft/leader/mod.diff`. `bin/sim/plant.rs` describes

@@ -70,7 +70,7 @@ pub(crate) static CI: [Step; 12] = [
     },
     Step {
         name: "bugs",
-        summary: "a sample of the planted bugs is still found, with one for each claim",
+        summary: "seeds, saved plans and the exhaustive search still find their planted bugs",
         needs: &[prerequisites::C, prerequisites::CLIPPY],
         work: Work::Beside(".ci/bugs"),
     },

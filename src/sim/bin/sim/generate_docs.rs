@@ -44,7 +44,7 @@ fn pages(ledger: &Ledger) -> Vec<(&'static str, Vec<Part>)> {
     let reliability = vec![
         ("proof", format!("{proof}\n{commits}")),
         ("survivors", score.survivors()),
-        ("hunt", ledger.hunt.as_ref().map(hunt).unwrap_or_default()),
+        ("hunt", hunt(ledger)),
         ("totals", totals(ledger)),
         ("invariants", claims()),
         ("tortures", tortures(ledger)),
@@ -102,11 +102,13 @@ fn proof(ledger: &Ledger) -> String {
     )
 }
 
-fn hunt(hunt: &Hunt) -> String {
-    let Hunt { commit, by_seeds, by_tests } = hunt;
-    let all = by_seeds + by_tests;
+fn hunt(ledger: &Ledger) -> String {
+    let Some(Hunt { commit, by_seeds, by_tests }) = &ledger.hunt else { return String::new() };
     format!(
-        "At commit {commit}, seeds found {by_seeds} of {all} planted bugs, and tests found the other {by_tests}."
+        "The ledger records {} planted bugs. The last full hunt was of commit {commit}, which had {}:\n\
+         seeds found {by_seeds}, and tests found the other {by_tests}.",
+        ledger.mutants.len(),
+        by_seeds + by_tests,
     )
 }
 

@@ -8,7 +8,7 @@
 //! sim --page                    regenerate the figures in the docs and the README
 //! sim --only users --seeds 500  run one small simulation; with --seed, replay a seed of it
 //! sim --record                  hunt the planted bugs that have no recorded run, and record them
-//! sim --hunt sample             check that planted bugs are still found as recorded
+//! sim --hunt seeds              check that seeds still find their planted bugs
 //! sim --hunt plans              check that each saved plan fails with its planted bug
 //! sim --plant DIR               copy the sources to DIR and add the planted bugs
 //! ```
@@ -85,7 +85,7 @@ struct Args {
     /// Copy the project's sources into this folder and add the planted bugs
     #[arg(long, value_name = "DIR")]
     plant: Option<PathBuf>,
-    /// Check that planted bugs are still found as recorded: `sample`, `plans`, `all`, or names with
+    /// Check that planted bugs are still found as recorded: `seeds`, `plans`, `all`, or names with
     /// commas
     #[arg(long, value_name = "BUGS", conflicts_with = "record")]
     hunt: Option<String>,

@@ -1,21 +1,18 @@
 //! Chooses planted bugs, runs the hunt for them in a copy of the sources, and records the results.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 
+#[cfg(any(test, feature = "mutants"))]
 use quorate_sim::ledger::MutantResult;
-use xxhash_rust::xxh3::xxh3_64;
 
 use crate::ledger::{self, Ledger};
 use crate::plant::{self, all_bugs};
 use crate::{generate_docs, saved_plans};
 
-/// How many bugs a sample adds that depend on the commit, so that each commit tests different ones.
-const ROTATING: usize = 20;
-
 /// The kind and the name of what has found a bug.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[cfg(any(test, feature = "mutants"))]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Finder<'a> {
     Claim(&'a str),
     Plan(&'a str),
@@ -32,6 +29,7 @@ impl Finder<'_> {
 }
 
 /// Reads [`MutantResult::by`]. A claim is known by its id, because its wording may change.
+#[cfg(any(test, feature = "mutants"))]
 pub(crate) fn finder_of(by: &str) -> Finder<'_> {
     let named = |kind| by.strip_prefix(kind)?.strip_suffix('`');
     let claim = Finder::Claim(by.split_once(": ").map_or(by, |(id, _)| id));
@@ -44,7 +42,7 @@ pub(crate) fn hunt(choice: &str, is_kept: bool) -> ExitCode {
     let commit = ledger::commit();
     // Checking the plans must not replace the recorded seeds of their bugs.
     let is_kept = is_kept && choice != "plans";
-    let hunted = chosen(choice, &ledger::read(), &commit).and_then(|bugs| {
+    let hunted = chosen(choice, &ledger::read()).and_then(|bugs| {
         if bugs.is_empty() {
             println!("every planted bug has a record");
             return Ok(true);
@@ -54,7 +52,7 @@ pub(crate) fn hunt(choice: &str, is_kept: bool) -> ExitCode {
         command.args((choice == "plans").then_some("--only-plans"));
         command.args(is_kept.then_some("--ledger"));
         // The recorded claim of a bug can change only if the user names that bug.
-        command.args((!is_kept || ["all", "sample"].contains(&choice)).then_some("--strict"));
+        command.args((!is_kept || ["all", "seeds"].contains(&choice)).then_some("--strict"));
         Ok(command.status().map_err(|error| format!("cannot run cargo: {error}"))?.success())
     });
     match hunted {
@@ -82,8 +80,8 @@ fn command_in_copy() -> Result<Command, String> {
     Ok(command)
 }
 
-/// The bugs for `all`, `new`, `sample`, `plans`, or a list with commas of `NAME[=CLAIM]`.
-fn chosen(choice: &str, ledger: &Ledger, commit: &str) -> Result<Vec<String>, String> {
+/// The bugs for `all`, `new`, `seeds`, `plans`, or a list with commas of `NAME[=CLAIM]`.
+fn chosen(choice: &str, ledger: &Ledger) -> Result<Vec<String>, String> {
     let names = || all_bugs().map(|(name, _)| name.to_owned());
     let is_new = |name: &String| !ledger.mutants.iter().any(|record| record.mutant == *name);
     let known =
@@ -99,32 +97,16 @@ fn chosen(choice: &str, ledger: &Ledger, commit: &str) -> Result<Vec<String>, St
     match choice {
         "all" => Ok(names().collect()),
         "new" => Ok(names().filter(is_new).collect()),
-        "sample" => Ok(sample(&ledger.mutants, commit)),
+        "seeds" => {
+            let by_seeds = ledger.mutants.iter().filter(|record| record.seed.is_some());
+            Ok(by_seeds.map(|record| record.mutant.clone()).collect())
+        }
         "plans" => {
             let plans = saved_plans::all()?;
             Ok(names().filter(|name| plans.iter().any(|plan| plan.bug == *name)).collect())
         }
         list => list.split(',').map(known).collect(),
     }
-}
-
-/// Picks the bug that each claim finds soonest, so that a claim that stops working is noticed. Adds
-/// other bugs, depending on the commit. Bugs that need the core's tests are hunted only with `all`.
-fn sample(records: &[MutantResult], commit: &str) -> Vec<String> {
-    let mut by_seeds: Vec<&MutantResult> = records.iter().filter(|it| it.seed.is_some()).collect();
-    by_seeds.sort_by_key(|record| xxh3_64(format!("{commit} {}", record.mutant).as_bytes()));
-    let mut soonest = BTreeMap::new();
-    for record in &by_seeds {
-        let best = soonest.entry(finder_of(&record.by)).or_insert(*record);
-        if record.seed < best.seed {
-            *best = record;
-        }
-    }
-    let chosen = soonest.into_values().chain(by_seeds.into_iter().take(ROTATING));
-    let mut names: Vec<String> = chosen.map(|record| record.mutant.clone()).collect();
-    names.sort();
-    names.dedup();
-    names
 }
 
 /// Replaces the records of these bugs, and drops those of bugs that are gone.
@@ -139,20 +121,19 @@ pub(crate) fn keep(ledger: &mut Ledger, found: Vec<MutantResult>) {
         });
     }
     let records = std::mem::take(&mut ledger.mutants).into_iter().chain(found);
-    let mut newest: BTreeMap<_, _> = records.map(|it| (it.mutant.clone(), it)).collect();
+    let mut newest: std::collections::BTreeMap<_, _> =
+        records.map(|it| (it.mutant.clone(), it)).collect();
     ledger.mutants = all_bugs().filter_map(|(name, _)| newest.remove(name)).collect();
 }
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
 
     #[test]
     fn a_recorded_run_has_found_every_planted_bug() {
         let ledger = ledger::read();
-        let new = chosen("new", &ledger, "").unwrap();
+        let new = chosen("new", &ledger).unwrap();
         assert_eq!(new, [""; 0], "run `cargo run --bin sim -- --record`");
         assert_eq!(ledger.mutants.len(), all_bugs().count(), "a recorded bug is gone");
     }
@@ -171,19 +152,12 @@ mod tests {
     }
 
     #[test]
-    fn a_sample_has_a_bug_for_each_claim_and_changes_with_the_commit() {
+    fn each_claim_finds_a_planted_bug() {
         let records = ledger::read().mutants;
-        let claims = |is_chosen: &dyn Fn(&String) -> bool| -> BTreeSet<Finder<'_>> {
-            let chosen = records.iter().filter(|it| it.seed.is_some() && is_chosen(&it.mutant));
-            chosen.map(|record| finder_of(&record.by)).collect()
-        };
-        let first = sample(&records, "1111111");
-        let covered = claims(&|name| first.contains(name));
         for id in generate_docs::claim_ids() {
-            assert!(covered.contains(&Finder::Claim(id)), "run `sim --record NAME={id}` for a bug");
+            let finds_one = records.iter().any(|it| finder_of(&it.by) == Finder::Claim(id));
+            assert!(finds_one, "run `sim --record NAME={id}` for a bug");
         }
-        assert!(first.len() < records.len() / 2, "{}", first.len());
-        assert_ne!(first, sample(&records, "2222222"));
     }
 
     #[test]
@@ -202,8 +176,8 @@ mod tests {
 
     #[test]
     fn a_misspelt_name_is_refused() {
-        let refused = chosen("NoCheckQuorum,NoCheck", &Ledger::default(), "").unwrap_err();
-        assert!(refused.contains("\"NoCheck\""), "{refused}");
-        assert!(chosen("NoCheckQuorum=L0", &Ledger::default(), "").is_err());
+        let refused = chosen("HalfIsAQuorum,Half", &Ledger::default()).unwrap_err();
+        assert!(refused.contains("\"Half\""), "{refused}");
+        assert!(chosen("HalfIsAQuorum=L0", &Ledger::default()).is_err());
     }
 }
