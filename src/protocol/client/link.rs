@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 
+use super::pending_calls::{CallToken, RequestId};
 use super::symptom::NO_ANSWER_FOR;
 use super::{Action, Outcome, Session, Trouble};
 use crate::types::Moment;
@@ -113,7 +114,7 @@ impl Session {
         }
         let limits = self.limits();
         let largest = usize::try_from(self.largest(&limits)).unwrap_or(usize::MAX);
-        let mut acked = self.pending.acked();
+        let mut acked = self.pending.ids.acked();
         let mut out = BytesMut::new();
         let owed = std::mem::take(&mut self.was_owed) || self.pending.owes();
         while let Some((id, token)) = self.next_request(limits.window.max(1), is_paused) {
@@ -122,12 +123,12 @@ impl Session {
                 let failure = Failure { message, ..failure.clone() };
                 self.finish(token, Outcome::NotExecuted(failure));
                 // Acknowledge the id now, so that the node stops waiting for this write.
-                acked = self.pending.acked();
+                acked = self.pending.ids.acked();
                 continue;
             }
             let Some(call) = self.pending.call(token) else { continue };
             let before = out.len();
-            encode_request(&mut out, id, &call.op, acked);
+            encode_request(&mut out, id.0, &call.op, acked);
             if call.op.is_write() {
                 self.alive = self.now;
             }
@@ -147,7 +148,7 @@ impl Session {
 
     /// The id and token of the next call to send. A node reads nothing more while `window` requests
     /// are unanswered, so only renewals may go beyond that.
-    fn next_request(&mut self, window: u64, is_paused: bool) -> Option<(u64, u64)> {
+    fn next_request(&mut self, window: u64, is_paused: bool) -> Option<(RequestId, CallToken)> {
         let in_flight = self.pending.in_flight();
         if in_flight / 2 < window
             && let Some(renewal) = self.pending.next_renewal(is_paused)
@@ -352,7 +353,8 @@ impl Session {
 
     /// When the next ping is due.
     pub(super) fn ping_at(&self) -> Option<Moment> {
-        let pings = self.session.is_some_and(|session| session != 0) && !self.pending.is_pinging();
+        let pings =
+            self.session.is_some_and(|session| session != 0) && !self.pending.ids.is_pinging();
         let third = Duration::from_millis(self.limits().session_ttl_ms / 3).max(MIN_PING_INTERVAL);
         pings.then(|| (self.alive + third).max(self.pause_until))
     }
@@ -362,10 +364,10 @@ impl Session {
             return;
         }
         let owed = self.pending.owes();
-        let acked = self.pending.acked();
-        if let Some(id) = self.pending.ping() {
+        let acked = self.pending.ids.acked();
+        if let Some(id) = self.pending.ids.ping() {
             let mut out = BytesMut::new();
-            encode_request(&mut out, id, &Op::Ping, acked);
+            encode_request(&mut out, id.0, &Op::Ping, acked);
             self.alive = self.now;
             self.send(out.freeze(), owed);
         }

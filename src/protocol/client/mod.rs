@@ -8,11 +8,11 @@
 //! message.
 //!
 //! ```text
-//!            submit ──► fresh ──── id given, sent ───► waiting ──── answered ───► Complete
+//!            submit ──► Unsent ─── id given, sent ────► Sent ────── answered ───► Complete
 //!                         ▲                              │ │ │
 //!                         └── read, lost or refused ─────┘ │ └── deadline ─────► Complete: Unknown
-//!                       resend ◄─ write, lost or refused ──┘
-//!                         └──────── same id ───────────► waiting
+//!                       Resend ◄─ write, lost or refused ──┘
+//!                         └──────── same id ────────────► Sent
 //! ```
 //!
 //! # Guarantees
@@ -59,7 +59,7 @@ use bytes::Bytes;
 use crate::types::{Moment, StoreId};
 use crate::wire::client::{ErrorCode, Failure, Limits, Op, Success, Welcome};
 use link::Link;
-use pending_calls::PendingCalls;
+use pending_calls::{CallToken, PendingCalls};
 use route::Route;
 
 pub use cluster_check::{ClusterCheck, HelloDecision};
@@ -238,12 +238,13 @@ impl Session {
         if let Some(failure) = refusal {
             self.finish(token, Outcome::NotExecuted(failure));
         }
-        token
+        token.0
     }
 
     /// Ends a call as its deadline would, so that it is not sent again. If it may have been executed,
     /// its outcome is unknown. Returns false if it had ended already.
     pub fn withdraw(&mut self, token: u64, why: Failure) -> bool {
+        let token = CallToken(token);
         if self.pending.call(token).is_none() {
             return false;
         }
@@ -336,7 +337,7 @@ impl Session {
     /// An id above all ids used so far, for [`Resume`].
     #[must_use]
     pub fn next_id(&self) -> u64 {
-        self.pending.next_id()
+        self.pending.ids.next()
     }
 
     /// The reply to the latest `hello`.
@@ -360,20 +361,20 @@ impl Session {
         self.welcome.as_ref().map(|welcome| welcome.limits).unwrap_or_default()
     }
 
-    fn finish(&mut self, token: u64, outcome: Outcome) {
+    fn finish(&mut self, token: CallToken, outcome: Outcome) {
         self.pending.remove(token);
         self.complete(token, outcome);
     }
 
-    fn complete(&mut self, token: u64, outcome: Outcome) {
+    fn complete(&mut self, token: CallToken, outcome: Outcome) {
         // No caller waits for the session's internal write.
         if token != pending_calls::FIRST {
-            self.actions.push_back(Action::Complete { token, outcome });
+            self.actions.push_back(Action::Complete { token: token.0, outcome });
         }
     }
 
     /// Ends a call as unknown; a write's id is held back from `acked`.
-    fn give_up(&mut self, token: u64, reason: &str) {
+    fn give_up(&mut self, token: CallToken, reason: &str) {
         if self.pending.is_admin(token) {
             // It names no session, because `resolve` would find no record and say "not executed".
             let reason = reason.to_owned();
@@ -383,7 +384,7 @@ impl Session {
         self.keep_unfinished(token, id);
         self.pending.give_up(token);
         let session = self.session.unwrap_or(0);
-        let outcome = Outcome::Unknown { session, id, reason: reason.to_owned() };
+        let outcome = Outcome::Unknown { session, id: id.0, reason: reason.to_owned() };
         self.complete(token, outcome);
     }
 
@@ -399,7 +400,7 @@ impl Session {
         self.keep_alive();
     }
 
-    fn expire_call(&mut self, token: u64) {
+    fn expire_call(&mut self, token: CallToken) {
         let mut reason = match &self.trouble {
             Some(Trouble::Refused(failure))
                 if matches!(failure.code, ErrorCode::NotLeader | ErrorCode::NoLeader) =>

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::link::Link;
-use super::pending_calls::Owner;
+use super::pending_calls::{CallToken, Owner, RequestId};
 use super::{Learning, Outcome, Session, Trouble};
 use crate::types::StoreId;
 use crate::wire::client::{
@@ -33,10 +33,10 @@ impl Session {
         match &self.link {
             Link::Idle { .. } | Link::Connecting { .. } => {}
             Link::Greeting { .. } => self.greeted(reply),
-            Link::Open { .. } => match self.pending.owner(reply.id) {
+            Link::Open { .. } => match self.pending.ids.owner(RequestId(reply.id)) {
                 None | Some(Owner::GivenUp) => self.answered_late(reply),
                 Some(Owner::Ping) => {
-                    self.pending.settle(reply.id);
+                    self.pending.ids.settle(RequestId(reply.id));
                     match reply.result {
                         Ok(_) => self.route.succeeded(),
                         Err(failure) => self.back_off(failure),
@@ -52,7 +52,8 @@ impl Session {
 
     /// Handles the reply to a call that has ended. It says as much about the node as any other.
     fn answered_late(&mut self, RawReply { id, result, .. }: RawReply) {
-        let is_write = self.pending.owner(id).is_some();
+        let id = RequestId(id);
+        let is_write = self.pending.ids.owner(id).is_some();
         let was_owed = self.pending.end_abandoned(id, result.is_ok());
         match &result {
             Ok(_) if was_owed => {
@@ -66,7 +67,7 @@ impl Session {
             Ok(_) | Err(_) => {}
         }
         if is_write && self.unfinished.answered(id, result) {
-            self.pending.settle(id);
+            self.pending.ids.settle(id);
         }
     }
 
@@ -178,7 +179,7 @@ impl Session {
         (!self.config.pinned && self.link.address() != Some(&address)).then_some(address)
     }
 
-    fn succeeded(&mut self, token: u64, ok: &[u8]) {
+    fn succeeded(&mut self, token: CallToken, ok: &[u8]) {
         let Some(call) = self.pending.call(token) else { return };
         let is_write = call.op.is_write();
         let is_bye = call.op == Op::Bye;
@@ -218,7 +219,7 @@ impl Session {
         }
     }
 
-    fn refused(&mut self, token: u64, failure: Failure) {
+    fn refused(&mut self, token: CallToken, failure: Failure) {
         let is_write = self.pending.call(token).is_some_and(|call| call.op.is_write());
         let is_admin = self.pending.is_admin(token);
         match failure.code {
@@ -273,7 +274,7 @@ impl Session {
 
     /// Ends a call whose latest attempt was not executed. The outcome is unknown if an earlier
     /// attempt may have been.
-    pub(super) fn not_executed(&mut self, token: u64, failure: Failure) {
+    pub(super) fn not_executed(&mut self, token: CallToken, failure: Failure) {
         if self.pending.was_in_doubt(token) {
             self.give_up(token, &failure.to_string());
         } else {

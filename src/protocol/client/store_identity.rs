@@ -34,9 +34,9 @@ impl Session {
         if !inherits || next_id == 0 {
             return;
         }
-        let used = next_id.max(self.pending.next_id());
+        let used = next_id.max(self.pending.ids.next());
         let by_clock = self.config.wall_clock.filter(|now| *now > used);
-        self.pending.go_on_from(by_clock.unwrap_or(used.saturating_add(ID_GAP)));
+        self.pending.ids.go_on_from(by_clock.unwrap_or(used.saturating_add(ID_GAP)));
         self.pending.add_first(Op::Transaction(Transaction::default()));
     }
 }

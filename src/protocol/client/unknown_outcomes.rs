@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::link::payload_bytes;
+use super::pending_calls::{CallToken, RequestId};
 use super::{Outcome, Session};
 use crate::types::Moment;
 use crate::wire::client::{ErrorCode, Failure, Op, decode_success};
@@ -27,12 +28,12 @@ struct Write {
 /// The given-up writes, by id.
 #[derive(Debug, Default)]
 pub(super) struct Unfinished {
-    writes: BTreeMap<u64, Write>,
+    writes: BTreeMap<RequestId, Write>,
     bytes: u64,
 }
 
 impl Unfinished {
-    fn keep(&mut self, id: u64, write: Write) {
+    fn keep(&mut self, id: RequestId, write: Write) {
         self.bytes += payload_bytes(&write.op);
         self.writes.insert(id, write);
         while self.writes.len() > MOST || self.bytes > MOST_BYTES {
@@ -41,7 +42,7 @@ impl Unfinished {
         }
     }
 
-    fn take(&mut self, id: u64) -> Option<Write> {
+    fn take(&mut self, id: RequestId) -> Option<Write> {
         let write = self.writes.remove(&id)?;
         self.bytes -= payload_bytes(&write.op);
         Some(write)
@@ -49,7 +50,7 @@ impl Unfinished {
 
     /// Stores a late reply to a given-up write, if it is final. Returns whether the id may now be
     /// acknowledged. Otherwise the cluster must keep its record for [`Session::resolve`].
-    pub(super) fn answered(&mut self, id: u64, answer: Result<Bytes, Failure>) -> bool {
+    pub(super) fn answered(&mut self, id: RequestId, answer: Result<Bytes, Failure>) -> bool {
         let Some(write) = self.writes.get_mut(&id) else { return true };
         let is_final = match &answer {
             Ok(_) => true,
@@ -71,7 +72,7 @@ impl Unfinished {
 impl Session {
     /// Saves a write before the client gives up on it, so that [`Session::resolve`] can settle it
     /// later.
-    pub(super) fn keep_unfinished(&mut self, token: u64, id: u64) {
+    pub(super) fn keep_unfinished(&mut self, token: CallToken, id: RequestId) {
         let Some(call) = self.pending.call(token).filter(|_| self.session != Some(0)) else {
             return;
         };
@@ -85,6 +86,7 @@ impl Session {
     /// completion, or `None` if the session has ended or the window has moved past the write.
     pub fn resolve(&mut self, now: Moment, session: u64, id: u64, deadline: Moment) -> Option<u64> {
         self.advance(now);
+        let id = RequestId(id);
         if self.unfinished.writes.get(&id)?.session != Some(session) {
             return None;
         }
@@ -93,7 +95,7 @@ impl Session {
             self.was_owed |= self.pending.owes();
             let token = self.pending.take_up(id, op, self.now, deadline)?;
             self.ended = false;
-            return Some(token);
+            return Some(token.0);
         };
         let outcome = match answer {
             Ok(answer) => Outcome::Done(decode_success(&op, &answer).ok()?),
@@ -102,6 +104,6 @@ impl Session {
         };
         let token = self.pending.add(op, self.now, deadline);
         self.finish(token, outcome);
-        Some(token)
+        Some(token.0)
     }
 }

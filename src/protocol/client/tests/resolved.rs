@@ -75,7 +75,11 @@ fn a_late_failure_that_settles_nothing_leaves_the_write_to_be_resolved() {
             rig.clear();
         }
         rig.refuse(1, code);
-        assert_eq!(rig.session.pending.acked(), 0, "{code:?}: the cluster must keep its record");
+        assert_eq!(
+            rig.session.pending.ids.acked(),
+            0,
+            "{code:?}: the cluster must keep its record"
+        );
         let token = rig.resolve().unwrap();
         // The client backs off, or changes nodes, as after any refusal.
         rig.after(40);
