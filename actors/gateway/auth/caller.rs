@@ -4,10 +4,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorate_core::gateway;
 use quorate_protocol::types::{StoreId, TokenId};
-use quorate_protocol::wire::client::rights::{Rights, needs};
+use quorate_protocol::wire::client::rights::Rights;
 use quorate_protocol::wire::client::{ErrorCode, Failure, Grant, Lease, Mode, Op, TokenHash};
 use quorate_state::kv::users::ROOT;
-use quorate_state::kv::{Access, ReadOp, WriteOp};
+use quorate_state::kv::{Access, ReadOp, WriteOp, needs};
 use subtle::ConstantTimeEq;
 
 use super::jwt_login::Login;

@@ -8,10 +8,10 @@ use super::routes::Way;
 use super::wait_queue_keys::require_leases;
 use crate::feature_levels::Levels;
 use quorate_protocol::types::Membership;
-use quorate_protocol::wire::client::rights::{Rights, needs};
+use quorate_protocol::wire::client::rights::Rights;
 use quorate_protocol::wire::client::{AccessOp, ErrorCode, Failure, Limits, Op};
 use quorate_state::feature_levels::of_write;
-use quorate_state::kv::{Command, ReadOp, WriteOp};
+use quorate_state::kv::{Command, ReadOp, WriteOp, needs};
 
 /// The deepest nesting of transactions. The log's decoder has a depth limit, and an entry
 /// beyond it would stop every replica.

@@ -133,6 +133,7 @@ pub use read::wait_queues::{Contender, WaitQueue, WaitQueueKind};
 pub use record::{Record, RecordError};
 pub use record::{decode_reply, encode_reply};
 pub use repack::Repack;
+pub use rights::needs;
 pub use scrub::Scrub;
 pub use sessions::request_hash::{is_reused_id, lease_of_attempt};
 pub use snapshot::assembler::Assembler;

@@ -1,12 +1,58 @@
-//! The rights that reads and writes need, whichever protocol they come from.
+//! The one table of the rights that requests need, whichever protocol they come from. A node checks
+//! them when a request arrives, and those of a write again when its entry is applied. So a change
+//! to a write's rights would also change the results of existing logs.
 
 use bytes::Bytes;
 use quorate_protocol::wire::client::rights::{Need, Rights};
-use quorate_protocol::wire::client::{AccessOp, KeyRange, Mode, Role};
+use quorate_protocol::wire::client::{
+    AccessOp, KeyRange, LeaseOp, Mode, Op, Role, WatchOp, Watched,
+};
 
 use super::copy::{CopyOp, CopyStep};
 use super::users::{UserChange, UserOp};
-use super::{ReadOp, Step, Transaction, WriteOp};
+use super::{Page, ReadOp, Step, Transaction, WriteOp};
+
+/// Lists the rights that a client's operation needs. A read or a write needs those of the
+/// [`ReadOp`] or [`WriteOp`] that it becomes.
+///
+/// # Panics
+/// Never: every write has a `WriteOp`.
+#[must_use]
+pub fn needs(op: &Op) -> Vec<Need> {
+    match op {
+        Op::Hello(_) | Op::Ping | Op::Bye | Op::Status | Op::Members => vec![],
+        Op::Watch(WatchOp::End(_)) => vec![],
+        Op::Watch(WatchOp::Begin(begin)) => vec![of_watch(&begin.watch.keys)],
+        // Whether the lease or the write is the caller's own is checked later, against the state.
+        Op::Lease(LeaseOp::KeepAlive(_)) | Op::Resolve { .. } => vec![Need::Role(Role::Writer)],
+        Op::Admin(_) => Need::for_cluster(Role::Operator),
+        Op::Get(get) => ReadOp::Get(get.clone()).needs(),
+        Op::Range(range) => {
+            ReadOp::Range(Box::new(range.clone()), Page { entries: 0, bytes: 0 }, None).needs()
+        }
+        Op::Lease(LeaseOp::Info(lease)) => ReadOp::Lease(*lease, true).needs(),
+        Op::Lease(LeaseOp::List(after)) => ReadOp::Leases(*after).needs(),
+        Op::Tokens => ReadOp::Tokens.needs(),
+        Op::Put(_)
+        | Op::Append(_)
+        | Op::Delete(_)
+        | Op::CompareAndSwap(_)
+        | Op::Increment(_)
+        | Op::DeleteRange(_)
+        | Op::Transaction(_)
+        | Op::Lease(LeaseOp::Grant { .. } | LeaseOp::Revoke(_) | LeaseOp::EndWhenEmpty(_))
+        | Op::Compact { .. }
+        | Op::Access(_) => WriteOp::from_op(op).expect("these are the writes").needs(),
+    }
+}
+
+fn of_watch(keys: &Watched) -> Need {
+    match keys {
+        Watched::Key(key) => Need::ReadKey(key.clone()),
+        Watched::Prefix(prefix) => Need::Read(KeyRange::Prefix(prefix.clone())),
+        Watched::Range { start, end } => Need::Read(KeyRange::between(start.clone(), end.clone())),
+    }
+}
 
 impl ReadOp {
     /// Lists the rights that this read needs.
@@ -19,6 +65,7 @@ impl ReadOp {
             // The reply must also pass `Grant::restrict`.
             Self::Lease(..) | Self::LeaseTime(_) => Need::Role(Role::Reader),
             Self::Leases(_) => Need::Read(KeyRange::all()),
+            // The reply must also pass `Grant::includes`.
             Self::Tokens => Need::Role(Role::Admin),
         };
         vec![need]
@@ -101,7 +148,14 @@ fn add_write(op: &WriteOp, all: &mut Vec<Need>) {
         WriteOp::Compact { .. } | WriteOp::SetQuota { .. } => {
             all.extend(Need::for_cluster(Role::Operator));
         }
-        WriteOp::Access(op) => all.extend(op.needs()),
+        WriteOp::Access(op) => match **op {
+            AccessOp::Set(_) => all.extend(Need::for_cluster(Role::Admin)),
+            // The token must also be within the admin's own grant. That is checked later.
+            AccessOp::Create { .. }
+            | AccessOp::Revoke(_)
+            | AccessOp::Grant { .. }
+            | AccessOp::Rotate { .. } => all.push(Need::Role(Role::Admin)),
+        },
         WriteOp::Users(op) if op.is_rehash() => {}
         // This discards the history too.
         WriteOp::Copy(op) if matches!(**op, CopyOp::Raise(_)) => {
@@ -123,56 +177,5 @@ fn add_transaction(transaction: &Transaction, all: &mut Vec<Need>) {
             Step::Scan(scan) | Step::WholeScan(scan) => all.push(Need::Read(scan.keys.clone())),
             Step::Abort(_) | Step::Require(_) | Step::LiftLimits => {}
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use quorate_protocol::wire::client::rights::needs;
-    use quorate_protocol::wire::client::{
-        self, AccessOp, Append, Compare, CompareAndSwap, Delete, DeleteRange, Expect, Get,
-        Increment, LeaseOp, Op, Put, Range, Relation, Target,
-    };
-
-    #[test]
-    fn a_request_needs_the_same_rights_as_the_write_that_it_becomes() {
-        let (key, value) = (Bytes::from("a"), Bytes::from("1"));
-        let keys = KeyRange::Prefix("b".into());
-        let mut ops = vec![
-            Op::Append(Append { key: key.clone(), value: value.clone() }),
-            Op::Increment(Increment { key: key.clone(), by: 1 }),
-            Op::CompareAndSwap(CompareAndSwap {
-                key: key.clone(),
-                expect: Expect::Absent,
-                value: None,
-            }),
-        ];
-        for return_previous in [false, true] {
-            ops.push(Op::Put(Put {
-                key: key.clone(),
-                value: value.clone(),
-                lease: 0,
-                return_previous,
-            }));
-            ops.push(Op::Delete(Delete { key: key.clone(), return_previous }));
-            ops.push(Op::DeleteRange(DeleteRange { keys: keys.clone(), return_previous }));
-        }
-        let compare = vec![Compare {
-            key: "c".into(),
-            relation: Relation::Equal,
-            target: Target::Version(0),
-        }];
-        let failure =
-            vec![Op::Get(Get { key, ..Get::default() }), Op::Range(Range::of("d".into()))];
-        ops.push(Op::Transaction(client::Transaction { compare, success: ops.clone(), failure }));
-        ops.extend([Op::Lease(LeaseOp::Revoke(1)), Op::Lease(LeaseOp::EndWhenEmpty(1))]);
-        ops.extend([Op::Compact { revision: 1 }, Op::Access(AccessOp::Revoke("app".into()))]);
-        for op in ops {
-            assert_eq!(needs(&op), WriteOp::from_op(&op).unwrap().needs(), "{op:?}");
-        }
-        assert_eq!(needs(&Op::Tokens), ReadOp::Tokens.needs());
-        assert_eq!(needs(&Op::Lease(LeaseOp::Info(1))), ReadOp::Lease(1, true).needs());
-        assert_eq!(needs(&Op::Lease(LeaseOp::List(0))), ReadOp::Leases(0).needs());
     }
 }

@@ -14,7 +14,7 @@
 //!    Store its reply in `src/state/kv/record/replies.rs`, and hash that in
 //!    `src/state/kv/digest.rs`. If the reply contains keys or values, count them in `reply_bytes`
 //!    (`src/state/kv/sessions/`). A read goes in `read/` instead.
-//! 3. **Admission.** Extend `wire/client/rights/` and `src/state/kv/rights.rs`, and for leases
+//! 3. **Admission.** Extend `src/state/kv/rights.rs`, and for leases
 //!    `src/state/kv/executor/authorizer.rs`. Say in `src/core/gateway/admission.rs` what a write stores,
 //!    and in `src/core/gateway/wait_queue_keys.rs` if it can create a key.
 //! 4. **Upgrades.** Give a new write the newest level in `src/state/feature_levels.rs`. Otherwise
@@ -35,7 +35,7 @@
 //! 10. **Documentation.** Describe the operation in `docs/reference/protocol.md`; a test checks for it.
 //!
 //! An operation on several keys, such as a rename, should follow `delete_range` instead.
-//! [`Op::key`] and `WriteOp::key` return `None` for it. Name all its keys in `rights/`, and save
+//! [`Op::key`] and `WriteOp::key` return `None` for it. Name all its keys in `rights.rs`, and save
 //! them in `write_within` (`src/state/kv/executor/transaction_run.rs`), or a failed transaction will not
 //! restore them.
 

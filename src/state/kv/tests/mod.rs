@@ -29,6 +29,7 @@ mod requests;
 mod resolve;
 mod restored;
 mod retention;
+mod rights;
 mod scrub;
 mod sessions;
 mod snapshot;

@@ -1,6 +1,5 @@
-//! The rights that each operation needs. A node checks a write in its log form
-//! (`src/state/kv/rights.rs`). A test there shows that the log form and the wire form need the same
-//! rights.
+//! The rights that callers hold, and whether they meet a [`Need`]. What each operation needs is in
+//! `src/state/kv/rights.rs`.
 //!
 //! Whatever affects or shows all keys needs the right to all keys, whatever the role.
 
@@ -8,10 +7,7 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 
-use super::{
-    AccessOp, Append, CompareAndSwap, Delete, DeleteRange, Failure, Grant, Increment, KeyRange,
-    Lease, LeaseOp, Op, Put, Role, WatchOp, Watched,
-};
+use super::{AccessOp, Failure, Grant, KeyRange, Lease, Role};
 
 mod held;
 mod ranges;
@@ -63,78 +59,6 @@ impl Need {
     }
 }
 
-/// Lists the rights that an operation and its nested operations need.
-#[must_use]
-pub fn needs(op: &Op) -> Vec<Need> {
-    match op {
-        Op::Hello(_)
-        | Op::Ping
-        | Op::Bye
-        | Op::Status
-        | Op::Members
-        | Op::Watch(WatchOp::End(_)) => vec![],
-        Op::Put(Put { key, return_previous, .. }) | Op::Delete(Delete { key, return_previous }) => {
-            of_key(key, *return_previous)
-        }
-        Op::Append(Append { key, .. }) => of_key(key, false),
-        Op::CompareAndSwap(CompareAndSwap { key, .. }) | Op::Increment(Increment { key, .. }) => {
-            of_key(key, true)
-        }
-        Op::DeleteRange(DeleteRange { keys, return_previous }) => {
-            let read = return_previous.then(|| Need::Read(keys.clone()));
-            [Need::Write(keys.clone())].into_iter().chain(read).collect()
-        }
-        Op::Transaction(it) => {
-            let compared = it.compare.iter().map(|compare| Need::ReadKey(compare.key.clone()));
-            compared.chain(it.success.iter().chain(&it.failure).flat_map(needs)).collect()
-        }
-        Op::Get(get) => vec![Need::ReadKey(get.key.clone())],
-        Op::Range(range) => vec![Need::Read(range.keys.clone())],
-        Op::Watch(WatchOp::Begin(begin)) => vec![of_watch(&begin.watch.keys)],
-        Op::Lease(LeaseOp::Info(_)) => vec![Need::Role(Role::Reader)],
-        Op::Lease(LeaseOp::List(_)) => vec![Need::Read(KeyRange::all())],
-        // Whether the lease or the write is the caller's own is checked later, against the state.
-        Op::Lease(
-            LeaseOp::Grant { .. }
-            | LeaseOp::Revoke(_)
-            | LeaseOp::EndWhenEmpty(_)
-            | LeaseOp::KeepAlive(_),
-        )
-        | Op::Resolve { .. } => vec![Need::Role(Role::Writer)],
-        Op::Compact { .. } | Op::Admin(_) => Need::for_cluster(Role::Operator),
-        // The reply must also pass `Grant::includes`.
-        Op::Tokens => vec![Need::Role(Role::Admin)],
-        Op::Access(op) => op.needs(),
-    }
-}
-
-impl AccessOp {
-    /// Lists the rights that this change needs. Whether a token is within the admin's own grant is
-    /// checked when the change is applied.
-    #[must_use]
-    pub fn needs(&self) -> Vec<Need> {
-        match self {
-            Self::Create { .. } | Self::Revoke(_) | Self::Grant { .. } | Self::Rotate { .. } => {
-                vec![Need::Role(Role::Admin)]
-            }
-            Self::Set(_) => Need::for_cluster(Role::Admin),
-        }
-    }
-}
-
-fn of_key(key: &Bytes, also_reads: bool) -> Vec<Need> {
-    let read = also_reads.then(|| Need::ReadKey(key.clone()));
-    [Need::WriteKey(key.clone())].into_iter().chain(read).collect()
-}
-
-fn of_watch(keys: &Watched) -> Need {
-    match keys {
-        Watched::Key(key) => Need::ReadKey(key.clone()),
-        Watched::Prefix(prefix) => Need::Read(KeyRange::Prefix(prefix.clone())),
-        Watched::Range { start, end } => Need::Read(KeyRange::between(start.clone(), end.clone())),
-    }
-}
-
 impl Grant {
     /// Whether this grant satisfies `need`.
     #[must_use]
@@ -148,14 +72,6 @@ impl Grant {
                 Need::Write(keys) => self.has(keys),
                 Need::Role(_) => true,
             }
-    }
-
-    /// Checks that this grant allows `op`. `name` is the token's name, for the error message.
-    ///
-    /// # Errors
-    /// `permission_denied`, naming the missing right.
-    pub fn permits(&self, name: &str, op: &Op) -> Result<(), Failure> {
-        self.check(name, || needs(op))
     }
 
     fn check(&self, name: &str, needs: impl FnOnce() -> Vec<Need>) -> Result<(), Failure> {

@@ -1,142 +1,12 @@
-//! Every operation, against every role, with keys inside and outside of a prefix.
+//! Which keys and needs a grant covers, and how a refusal reads.
 
 use bytes::Bytes;
 
 use super::*;
-use crate::types::NodeId;
-use crate::wire::client::{
-    Admin, Append, Begin, Compare, CompareAndSwap, Delete, DeleteRange, ErrorCode, Expect, Get,
-    Hello, Increment, Mode, Put, Range, Relation, Target, Token, Transaction, Watch,
-};
-
-/// An operation and the rights that it should need.
-struct Row {
-    op: Op,
-    /// The lowest role that may run the operation.
-    role: Option<Role>,
-    keys: Keys,
-}
-
-/// The keys that the token must cover.
-#[derive(Clone, Copy, PartialEq)]
-enum Keys {
-    None,
-    Named,
-    All,
-}
-
-fn row(op: Op, role: Role, keys: Keys) -> Row {
-    Row { op, role: Some(role), keys }
-}
-
-/// One of each operation, and more where arguments matter; keys begin with `at`.
-fn rows(at: &str) -> Vec<Row> {
-    use Role::{Admin as Admins, Reader, Writer};
-    let key = || Bytes::from(format!("{at}1"));
-    let value = Bytes::new;
-    let range = || KeyRange::between(format!("{at}1"), format!("{at}2"));
-    let free = [Op::Hello(Hello::default()), Op::Ping, Op::Bye, Op::Status, Op::Members];
-    let free = free.into_iter().chain([Op::Watch(WatchOp::End(1))]);
-    let free = free.map(|op| Row { op, role: None, keys: Keys::None });
-    let compare = Compare { key: key(), relation: Relation::Equal, target: Target::Version(0) };
-    let nested = |op: Op| {
-        let inner = Transaction { failure: vec![op], ..Transaction::default() };
-        let success = vec![Op::Transaction(inner)];
-        Op::Transaction(Transaction { success, ..Transaction::default() })
-    };
-    let watch = |keys| Op::Watch(WatchOp::Begin(Begin::from(Watch::of(keys))));
-    let token = Token { name: "t".into(), grant: Grant::of(Reader), ends_at: 0 };
-    let rotate = AccessOp::Rotate { name: "t".into(), hash: [0; 32], old_ends_at: 0, ends_at: 0 };
-    let keyed = [
-        (Op::Get(Get { key: key(), ..Get::default() }), Reader),
-        (Op::Range(Range::of(range())), Reader),
-        (Op::Range(Range::of(KeyRange::prefix(key()))), Reader),
-        (watch(Watched::Key(key())), Reader),
-        (watch(Watched::Prefix(key())), Reader),
-        (watch(Watched::Range { start: key(), end: Bytes::from(format!("{at}2")) }), Reader),
-        (Op::Put(Put { key: key(), ..Put::default() }), Writer),
-        (Op::Append(Append { key: key(), value: value() }), Writer),
-        (Op::Delete(Delete { key: key(), return_previous: true }), Writer),
-        (
-            Op::CompareAndSwap(CompareAndSwap { key: key(), expect: Expect::Absent, value: None }),
-            Writer,
-        ),
-        (Op::Increment(Increment { key: key(), by: 1 }), Writer),
-        (Op::DeleteRange(DeleteRange { keys: range(), return_previous: false }), Writer),
-        (Op::Transaction(Transaction { compare: vec![compare], ..Transaction::default() }), Reader),
-        (nested(Op::Get(Get { key: key(), ..Get::default() })), Reader),
-        (nested(Op::Put(Put { key: key(), ..Put::default() })), Writer),
-    ];
-    let keyed = keyed.into_iter().map(|(op, role)| row(op, role, Keys::Named));
-    let others = [
-        (Op::Lease(LeaseOp::Grant { lease: 0, ttl_ms: 1_000 }), Writer),
-        (Op::Lease(LeaseOp::KeepAlive(7)), Writer),
-        (Op::Lease(LeaseOp::Revoke(7)), Writer),
-        (Op::Lease(LeaseOp::EndWhenEmpty(7)), Writer),
-        (Op::Lease(LeaseOp::Info(7)), Reader),
-        (Op::Resolve { session: 1, id: 1 }, Writer),
-        (Op::Tokens, Admins),
-        (Op::Access(AccessOp::Create { token, hash: [0; 32] }), Admins),
-        (Op::Access(AccessOp::Revoke("t".into())), Admins),
-        (Op::Access(AccessOp::Grant { name: "t".into(), role: None, prefixes: vec![] }), Admins),
-        (Op::Access(rotate), Admins),
-    ];
-    let others = others.into_iter().map(|(op, role)| row(op, role, Keys::None));
-    free.chain(keyed).chain(others).chain(rows_for_the_cluster()).collect()
-}
-
-fn rows_for_the_cluster() -> impl Iterator<Item = Row> {
-    use Role::{Admin as Admins, Operator};
-    let all = [
-        (Op::Compact { revision: 1 }, Operator),
-        (Op::Admin(Admin::Snapshot), Operator),
-        (Op::Admin(Admin::TransferLeadership { to: NodeId(0) }), Operator),
-        (Op::Admin(Admin::PromoteMember { id: NodeId(1), force: false }), Operator),
-        (Op::Admin(Admin::RemoveMember { id: NodeId(1), force: false }), Operator),
-        (Op::Admin(Admin::MoveMember { id: NodeId(1), peer: None, client: None }), Operator),
-        (
-            Op::Admin(Admin::AddMember {
-                id: NodeId(1),
-                peer: String::new(),
-                client: String::new(),
-                standby: false,
-            }),
-            Operator,
-        ),
-        (Op::Access(AccessOp::Set(Mode::Off)), Admins),
-    ];
-    all.into_iter().map(|(op, role)| row(op, role, Keys::All))
-}
+use crate::wire::client::{ErrorCode, Token};
 
 fn grant(role: Role, prefix: &str) -> Grant {
     Grant { role, prefixes: vec![Bytes::copy_from_slice(prefix.as_bytes())] }
-}
-
-#[test]
-fn every_operation_is_for_its_role_and_for_the_tokens_keys() {
-    for role in Role::ALL {
-        for (at, is_inside) in [("app/", true), ("ap", false), ("b", false)] {
-            for Row { op, role: least, keys } in rows(at) {
-                let has_keys = keys == Keys::None || keys == Keys::Named && is_inside;
-                let wanted = least.is_none_or(|least| role >= least) && has_keys;
-                let permitted = grant(role, "app/").permits("t", &op).is_ok();
-                assert_eq!(permitted, wanted, "{role:?} of app/: {op:?}");
-                let everywhere = Grant::of(role).permits("t", &op).is_ok();
-                assert_eq!(everywhere, least.is_none_or(|least| role >= least), "{op:?}");
-            }
-        }
-    }
-}
-
-#[test]
-fn no_operation_is_forgotten() {
-    let leases = Op::Lease(LeaseOp::List(0));
-    assert!(Grant::of(Role::Reader).permits("t", &leases).is_ok());
-    assert!(grant(Role::Admin, "app/").permits("t", &leases).is_err());
-    let rows = rows("a");
-    let named: Vec<_> = rows.iter().map(|row| row.op.name()).chain([leases.name()]).collect();
-    let forgotten: Vec<_> = Op::NAMES.iter().filter(|name| !named.contains(name)).collect();
-    assert!(forgotten.is_empty(), "{forgotten:?}");
 }
 
 #[test]
@@ -176,8 +46,8 @@ fn nobody_gives_more_than_they_have() {
 #[test]
 fn a_refusal_shows_keys_as_one_short_line() {
     let key = Bytes::from(format!("x\n\x1b[31m{}", "k".repeat(500)));
-    let op = Op::Get(Get { key, ..Get::default() });
-    let failure = grant(Role::Reader, "app/").permits("ann", &op).unwrap_err();
+    let failure =
+        grant(Role::Reader, "app/").check("ann", || vec![Need::ReadKey(key)]).unwrap_err();
     assert_eq!(failure.code, ErrorCode::PermissionDenied);
     assert!(failure.message.starts_with("token \"ann\" (reader of \"app/\") may not read \"x\\n"));
     assert!(failure.message.len() < 200 && !failure.message.contains(char::is_control));
