@@ -101,6 +101,8 @@ mod error;
 mod give_up_in_outage;
 mod guarded_block;
 mod history;
+#[doc(hidden)]
+pub mod http;
 mod json;
 #[doc(hidden)]
 pub mod last_copy;

@@ -4,6 +4,7 @@
 
 use quorate_actors::peer_actor::handshake::Refusal;
 use quorate_actors::shared::node_status::STATE_HANGS;
+use quorate_client::http::refusal::{self as http, RefusalKind};
 use quorate_core::replica::refusals::is_change_refusal;
 use quorate_core::wire::peer::{Refused, RefusedWhy};
 use quorate_protocol::client::Symptom;
@@ -13,7 +14,6 @@ use quorate_raft::StepDownReason;
 use quorate_state::kv::copy::is_copying;
 use quorate_state::kv::{Quota, is_reused_id, users};
 use quorate_tools::grpc::Fault;
-use quorate_tools::http::refusal::{self as http, RefusalKind};
 
 /// The files that may look into a message. Besides those readers, they read the texts of libraries,
 /// or only choose the words that are printed.
@@ -21,6 +21,7 @@ const READERS: &[&str] = &[
     "actors/peer_actor/dial_errors.rs",
     "actors/peer_actor/handshake/refusal.rs",
     "src/backup/input.rs",
+    "src/client/http/refusal.rs",
     "src/etcd/errors.rs",
     "src/etcd/json/mod.rs",
     "src/net/tls/handshake_errors.rs",
@@ -32,7 +33,6 @@ const READERS: &[&str] = &[
     "src/state/kv/sessions/request_hash.rs",
     "src/store/sled_db.rs",
     "src/tools/grpc/responses.rs",
-    "src/tools/http/refusal.rs",
 ];
 
 /// Whether a line searches or compares a value that has one of the usual names of a message.

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorate_actors::lifecycle::is_announced;
+use quorate_client::http::refusal::plain;
 use quorate_config::peer_in;
 use quorate_core::start::{Identity, Owner, Refusal};
 use quorate_node::settings::cluster_id;
@@ -20,7 +21,6 @@ use super::flag_set::FlagSet;
 use super::refused;
 use super::saved_config::restorable;
 use crate::files::LOCAL_CONFIG;
-use crate::http::refusal::plain;
 use crate::offline::{refused_start, unusable};
 use crate::{Cause, Error};
 

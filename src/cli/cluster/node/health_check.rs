@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use quorate_client::http::refusal::plain;
 use quorate_protocol::types::NodeId;
-use quorate_tools::http::refusal::plain;
 
 use crate::cli::args::Common;
 use crate::cli::shared::config_file::load;

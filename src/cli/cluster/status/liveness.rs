@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_tools::http::refusal::{Refusal, RefusalKind};
+use quorate_client::http::refusal::{Refusal, RefusalKind};
 use quorate_tools::text::escape;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use quorate_actors::monitoring::client_stats::Order;
+use quorate_client::http::refusal::{Refusal, leaves_doubt, plain};
 use quorate_server::ui::ClusterTop;
-use quorate_tools::http::refusal::{Refusal, leaves_doubt, plain};
 use ureq::{Agent, RequestBuilder};
 
 use crate::cli::args::Common;

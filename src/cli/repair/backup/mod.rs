@@ -24,11 +24,11 @@ use quorate_backup::verified_source::{copy_verified, read_head};
 use quorate_backup::{BackupInput, Observer};
 use quorate_client::Consistency;
 use quorate_client::download::{NotCopied, NotSent, Request, exact_reader};
+use quorate_client::http::refusal::of_status;
 use quorate_client::last_copy::Label;
 use quorate_state::kv::StateMachine;
 use quorate_state::kv::backup::{Head, Reader, Writer};
 use quorate_store::ownership::act_as_owner;
-use quorate_tools::http::refusal::of_status;
 use serde_json::json;
 
 use self::earlier_file::Otherwise;

@@ -6,9 +6,9 @@ use std::time::Duration;
 use quorate_backup::archive::follow::{Nodes, Report};
 use quorate_client::Consistency;
 use quorate_client::download::Request;
+use quorate_client::http::refusal::plain;
 use quorate_core::log_feed::{Excerpt, StateStamp};
 use quorate_protocol::types::{Index, StoreId};
-use quorate_tools::http::refusal::plain;
 use ureq::{Agent, RequestBuilder};
 
 use super::not_sent;

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
+use quorate_client::http::refusal::{Refusal, plain};
 use quorate_protocol::client::{ClusterCheck, HelloDecision};
 use quorate_protocol::wire::client::{ErrorCode, Introduction, Status};
-use quorate_tools::http::refusal::{Refusal, plain};
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use quorate_client::http::refusal::{Refusal, plain};
 use quorate_net::retry::{Rounds, asks_to_retry};
-use quorate_tools::http::refusal::{Refusal, plain};
 use ureq::Error;
 
 use super::refused;

@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_client::http::refusal::Refusal;
 use quorate_client::{Builder, Client, Security};
 use quorate_net::tls::Keyring;
 use quorate_net::{EndpointUrl, endpoint_of, without_path};
@@ -15,7 +16,6 @@ use quorate_protocol::wire::client::REPAIR_PROGRAM;
 use quorate_tools::files::read_bounded;
 use quorate_tools::grpc::{GrpcClient, Login};
 use quorate_tools::http::named_agent;
-use quorate_tools::http::refusal::Refusal;
 use quorate_tools::migrate::Target;
 use ureq::config::AutoHeaderValue;
 use ureq::http::Uri;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quorate_actors::runtime::sockets::tls::Tls;
 use quorate_actors::shared::node_status::first_start;
+use quorate_client::http::refusal::plain;
 use quorate_config::Config;
 use quorate_etcd::takeover::{Caller, Stage};
 use quorate_protocol::hex::hex;
@@ -16,7 +17,6 @@ use ureq::{Agent, Body, RequestBuilder};
 
 use crate::etcd_launcher::auto_tls;
 use crate::http::agent_with;
-use crate::http::refusal::plain;
 
 pub(super) const STAGE_PATH: &str = "/v1/takeover";
 pub(super) const DATABASE_PATH: &str = "/v1/takeover/database";

@@ -18,6 +18,7 @@ use bytes::Bytes;
 use quorate_actors::runtime::sockets::tls::Tls;
 use quorate_actors::shared::node_status::first_start;
 use quorate_backup::etcd_directory::DATABASE;
+use quorate_client::http::refusal::{NOT_READY, TAKEOVER};
 use quorate_core::wire::peer::RAFT_PATH;
 use quorate_etcd::takeover::{Caller, Stage};
 use quorate_net::Stream;
@@ -36,7 +37,6 @@ use super::peers::{
 };
 use crate::Error;
 use crate::etcd_launcher::refused;
-use crate::http::refusal::{NOT_READY, TAKEOVER};
 
 const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
 /// The pause after a connection could not be accepted.

@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
+use quorate_client::http::refusal;
 use quorate_net::tls::Keyring;
 use ureq::Agent;
 use ureq::config::AutoHeaderValue;
-
-pub mod refusal;
 
 /// A client that uses no proxy, and keeps the reason of a refusal. `name` is its `User-Agent`.
 #[must_use]

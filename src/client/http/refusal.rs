@@ -12,7 +12,7 @@ const BODY_BYTES: u64 = 16 << 10;
 /// How the plain text of a failed probe begins.
 pub const NOT_READY: &str = "not ready: ";
 /// How that text goes on at a member that has not yet taken over etcd's directory.
-pub(crate) const TAKEOVER: &str = "takeover of etcd: ";
+pub const TAKEOVER: &str = "takeover of etcd: ";
 
 /// An HTTP error status with the node's message.
 #[derive(Debug, thiserror::Error)]
@@ -58,7 +58,10 @@ impl Refusal {
 }
 
 /// Middleware that turns a status of 400 or more into an error with the node's message, if any.
-pub(super) fn keep_reason(
+///
+/// # Errors
+/// That error, or the request's own.
+pub fn keep_reason(
     request: Request<SendBody<'_>>,
     next: MiddlewareNext<'_>,
 ) -> Result<Response<Body>, Error> {
