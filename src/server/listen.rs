@@ -42,7 +42,7 @@ use crate::sockets::{Listener, Sockets};
 
 /// How long a connection may take to shut down.
 const DISCONNECT: Duration = Duration::from_secs(1);
-/// The timeout for the headers of a connection's first request.
+/// The timeout for the headers of a request.
 pub(crate) const REQUEST: Duration = Duration::from_secs(5);
 /// How long an idle client connection stays open. Balancers and Go programs reuse theirs for up to
 /// 90 s, and a request fails if the server closes the connection just then.

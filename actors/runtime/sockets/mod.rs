@@ -6,6 +6,7 @@ use futures_util::StreamExt;
 
 pub mod keepalive;
 pub mod kernel_buffers;
+pub mod pace;
 pub mod tls;
 pub mod websocket_limits;
 

@@ -7,6 +7,7 @@ use actix_web::{HttpRequest, web};
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
 use quorate_actors::gateway::Client;
+use quorate_actors::runtime::sockets::pace::Pace;
 use quorate_actors::shared::budget::SMALL_REQUEST_BYTES;
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 use tokio::time::timeout;
@@ -16,7 +17,7 @@ use super::params::{bad_request, no_params};
 
 /// The most bytes read from a body that should be empty.
 const NOTHING_BYTES: usize = 16;
-/// How long a body may make no progress.
+/// How long each step of a body may take.
 const BODY_TIME: Duration = Duration::from_secs(10);
 
 impl Web {
@@ -51,8 +52,9 @@ async fn read(
     client: Option<&Client>,
 ) -> Result<Option<Bytes>, Failure> {
     let mut bytes = BytesMut::new();
-    let late = |_| bad_request("no part of the body arrived for 10 s");
-    while let Some(chunk) = timeout(BODY_TIME, body.next()).await.map_err(late)? {
+    let mut pace = Pace::new(BODY_TIME);
+    let late = || bad_request("less than 1 KiB of the body arrived in 10 s");
+    while let Some(chunk) = pace.wait(body.next()).await.ok_or_else(late)? {
         let chunk =
             chunk.map_err(|error| bad_request(format!("the body cannot be read: {error}")))?;
         if chunk.len() > limit - bytes.len() {
@@ -61,6 +63,7 @@ async fn read(
         if let Some(client) = client.filter(|_| bytes.len() + chunk.len() > SMALL_REQUEST_BYTES) {
             client.take_large_request(limit).await?;
         }
+        pace.arrived(chunk.len());
         bytes.extend_from_slice(&chunk);
     }
     Ok(Some(bytes.freeze()))

@@ -20,6 +20,7 @@ mod monitoring;
 mod other_software;
 mod raw_client;
 mod routes;
+mod trickles;
 
 fn json(mut response: Response<Body>) -> Value {
     serde_json::from_str(&response.body_mut().read_to_string().unwrap()).unwrap()

@@ -17,6 +17,9 @@
 //! A body must never be mistaken for a head. So this uses the server's own parser for heads, and
 //! follows only a body with one `Content-Length`, or in chunks. After any other, and after a
 //! websocket's handshake, the connection's input stays as it is.
+//!
+//! The server cannot time a head that it has not seen. So one that is late is passed on as it is,
+//! and the server's own limit then ends it.
 
 use std::io::{Result, Write};
 use std::mem::MaybeUninit;
@@ -27,8 +30,10 @@ use actix_http::header::list_elements;
 use bytes::{Buf, Bytes, BytesMut};
 use httparse::{Header, Request, Status};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::{Sleep, sleep};
 
 use crate::browsers::origin::NO_HOST;
+use crate::listen::REQUEST;
 use chunks::Place;
 
 mod chunks;
@@ -50,6 +55,8 @@ pub struct RewrittenHeads<S> {
     cleared: u64,
     /// Where in a chunked body those bytes end. If absent, a head follows them.
     place: Option<Place>,
+    /// Runs from the first wait for the rest of a head.
+    timer: Option<Pin<Box<Sleep>>>,
 }
 
 /// What to do with the input that follows the cleared bytes.
@@ -65,7 +72,16 @@ enum Verdict {
 impl<S> RewrittenHeads<S> {
     /// Wraps a socket whose input begins with a request.
     pub fn new(socket: S) -> Self {
-        Self { socket, rewritten: Bytes::new(), held: BytesMut::new(), cleared: 0, place: None }
+        let (rewritten, held) = Default::default();
+        Self { socket, rewritten, held, cleared: 0, place: None, timer: None }
+    }
+
+    /// Completes when an incomplete head has been held for too long.
+    fn poll_late(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        if self.held.is_empty() {
+            return Poll::Pending;
+        }
+        self.timer.get_or_insert_with(|| Box::pin(sleep(REQUEST))).as_mut().poll(context)
     }
 
     /// Takes up to `most` of the cleared bytes, and returns their number.
@@ -126,10 +142,15 @@ impl<S: AsyncRead + Unpin> AsyncRead for RewrittenHeads<S> {
             if !this.held.is_empty() || !this.rewritten.is_empty() {
                 buffer.put_slice(&this.take_held(buffer.remaining()));
                 if buffer.filled().len() > start {
+                    this.timer = None;
                     break;
                 }
             }
-            ready!(Pin::new(&mut this.socket).poll_read(context, buffer))?;
+            if Pin::new(&mut this.socket).poll_read(context, buffer)?.is_pending() {
+                ready!(this.poll_late(context));
+                this.cleared = THE_REST;
+                continue;
+            }
             let input = &buffer.filled()[start..];
             if input.is_empty() {
                 break;

@@ -4,6 +4,7 @@
 
 use bytes::{Buf, Bytes};
 use futures_util::{Stream, TryStreamExt};
+use quorate_actors::runtime::sockets::pace::STEP_BYTES;
 use quorate_etcd::{Code, Error};
 
 use super::gzip;
@@ -50,7 +51,7 @@ impl<S: Stream<Item = Result<Bytes, Error>> + Unpin> Framing<S> {
         self.within_limit(u32::from_be_bytes(length) as usize)
     }
 
-    /// Reads the message of that `length`. Calls `progress` after each piece of it.
+    /// Reads the message of that `length`. Calls `progress` after each [`STEP_BYTES`], and at its end.
     pub async fn message(&mut self, length: usize, progress: impl Fn()) -> Result<Bytes, Error> {
         // A copy, because a key that is kept would keep the connection's whole buffer alive.
         let mut message = Vec::with_capacity(length);
@@ -58,7 +59,9 @@ impl<S: Stream<Item = Result<Bytes, Error>> + Unpin> Framing<S> {
             self.need_more().await?;
             let count = self.unread.len().min(length - message.len());
             message.extend_from_slice(&self.unread.split_to(count));
-            progress();
+            if message.len() % STEP_BYTES < count || message.len() == length {
+                progress();
+            }
         }
         Ok(message.into())
     }

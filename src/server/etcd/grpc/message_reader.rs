@@ -109,7 +109,7 @@ impl Requests {
         read: impl AsyncFnOnce(&mut Self) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let intake = Rc::clone(&self.intake);
-        let late = "quorate: no part of the request arrived for 10 s";
+        let late = "quorate: less than 1 KiB of the request arrived in 10 s";
         let read = intake.progress.within(IDLE_TIMEOUT, read(self)).await;
         read.ok_or_else(|| Error::new(Code::DeadlineExceeded, late))?
     }
@@ -130,8 +130,11 @@ impl Requests {
             if !requests.framing.has_more().await? {
                 return Ok(None);
             }
-            let length = requests.framing.length().await?;
-            let message = requests.message(length).await?;
+            let read = async |this: &mut Self| {
+                let length = this.framing.length().await?;
+                this.message(length).await
+            };
+            let message = requests.in_time(read).await?;
             Ok(Some((requests.framing.unpacked(message)?, requests)))
         });
         requests.boxed_local()

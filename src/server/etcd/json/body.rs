@@ -5,13 +5,13 @@ use std::time::Duration;
 use actix_http::Payload;
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
+use quorate_actors::runtime::sockets::pace::Pace;
 use quorate_actors::shared::budget::SMALL_REQUEST_BYTES;
 use quorate_etcd::{Code, Error};
-use tokio::time::timeout;
 
 use crate::etcd::{Api, Call};
 
-/// How long a body may make no progress.
+/// How long each step of a request may take.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest body of a call that needs no token.
 pub(super) const OPEN_BYTES: usize = 64 << 10;
@@ -32,7 +32,8 @@ pub(super) async fn read(
     limit: usize,
 ) -> Result<Bytes, Error> {
     let mut body = BytesMut::new();
-    while let Some(piece) = next_piece(&mut payload).await? {
+    let mut pace = Pace::new(IDLE_TIMEOUT);
+    while let Some(piece) = next_piece(&mut payload, &mut pace).await? {
         let length = body.len() + piece.len();
         if length > limit {
             return Err(too_large(limit));
@@ -40,15 +41,19 @@ pub(super) async fn read(
         if length > SMALL_REQUEST_BYTES {
             call.client.take_large_request(announced.unwrap_or(limit).min(limit)).await?;
         }
+        pace.arrived(piece.len());
         body.extend_from_slice(&piece);
     }
     Ok(body.freeze())
 }
 
-async fn next_piece(payload: &mut Payload) -> Result<Option<Bytes>, Error> {
-    let next = timeout(IDLE_TIMEOUT, payload.next()).await;
-    let next = next.map_err(|_| invalid("no part of the body arrived for 10 s"))?;
+async fn next_piece(payload: &mut Payload, pace: &mut Pace) -> Result<Option<Bytes>, Error> {
+    let next = pace.wait(payload.next()).await.ok_or_else(late)?;
     next.transpose().map_err(|error| invalid(&format!("the body cannot be read: {error}")))
+}
+
+pub(super) fn late() -> Error {
+    invalid("less than 1 KiB of the request arrived in 10 s")
 }
 
 pub(super) fn too_large(limit: usize) -> Error {

@@ -2,9 +2,11 @@
 //! pieces are in which an object arrives, and leaves all other syntax to the decoder.
 
 use bytes::{Buf, Bytes, BytesMut};
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
+use quorate_actors::runtime::sockets::pace::Pace;
 use quorate_etcd::{Code, Error};
 
+use super::body::{IDLE_TIMEOUT, late};
 use crate::etcd::Api;
 use crate::etcd::encoding::Messages;
 
@@ -20,12 +22,21 @@ pub(super) fn requests(api: &Api, pieces: Messages) -> Messages {
 pub fn json_objects(pieces: Messages, limit: usize) -> Messages {
     let splitter = Splitter { limit, ..Splitter::default() };
     let objects = stream::try_unfold((splitter, pieces), async |(mut splitter, mut pieces)| {
+        let mut pace = Pace::new(IDLE_TIMEOUT);
         loop {
             if let Some(object) = splitter.next_object()? {
                 return Ok(Some((object, (splitter, pieces))));
             }
-            match pieces.try_next().await? {
-                Some(piece) => splitter.buffer.extend_from_slice(&piece),
+            let next = match pieces.try_next().now_or_never() {
+                Some(next) => next,
+                None if splitter.buffer.is_empty() => pieces.try_next().await,
+                None => pace.wait(pieces.try_next()).await.ok_or_else(late)?,
+            };
+            match next? {
+                Some(piece) => {
+                    pace.arrived(piece.len());
+                    splitter.buffer.extend_from_slice(&piece);
+                }
                 None if splitter.buffer.is_empty() => return Ok(None),
                 None => return Err(Error::new(Code::Unknown, "unexpected EOF")),
             }
