@@ -1,12 +1,12 @@
 //! Runs a user's command so that none of its processes is left behind, however this program ends.
 //!
-//! A process that was killed or stopped can do nothing, so a [`guardian`] stands in between:
+//! A process that was killed or stopped can do nothing, so a `guardian` stands in between:
 //!
 //! ```text
 //! quorate lock --- orders, through a pipe ---> guardian ---> the command and its descendants
 //! ```
 //!
-//! The guardian ends the job when its [`Limit`] passes or the pipe closes, and exits only after the
+//! The guardian ends the job when its `Limit` passes or the pipe closes, and exits only after the
 //! job's last process. If the guardian itself is killed, this process kills the job.
 
 use std::io::{self, IsTerminal, PipeWriter, Write};
