@@ -1,7 +1,7 @@
 //! Makes a call wait, before it is executed, until its connection has room for the answer.
 
 use quorate_protocol::wire::client::{Failure, OpResult, Range};
-use quorate_state::kv::{Found, Lost, Page, ReadOp, Value, WriteOp};
+use quorate_state::kv::{Found, Lost, Page, ReadOp, Step, Value, WriteOp};
 
 use super::Client;
 use crate::runtime::value_reads;
@@ -21,10 +21,7 @@ const WAITING_BYTES: u64 = 16 << 10;
 impl Client {
     /// The memory that the entries in a write's answer would take now; 0 if that is little.
     pub(crate) fn expected_of_write(&self, op: &WriteOp) -> usize {
-        let steps = match op {
-            WriteOp::Transaction(it) => it.success.len().max(it.failure.len()) * STEP_BYTES,
-            _ => 0,
-        };
+        let steps = most_steps(op) * STEP_BYTES;
         // The state machine refuses a larger answer.
         let most = 5 * self.gateway.limits.value_bytes + (256 << 10);
         let state = &self.gateway.state;
@@ -129,6 +126,14 @@ impl Client {
         state.note_failure(&failure);
         failure
     }
+}
+
+/// The most steps of a transaction that can run, at all levels.
+fn most_steps(op: &WriteOp) -> usize {
+    let WriteOp::Transaction(it) = op else { return 0 };
+    let of_step = |step: &Step| if let Step::Write(op) = step { 1 + most_steps(op) } else { 1 };
+    let of_branch = |steps: &[Step]| steps.iter().map(of_step).sum::<usize>();
+    of_branch(&it.success).max(of_branch(&it.failure))
 }
 
 /// The memory of the entries of a full page; 0 if that is little.

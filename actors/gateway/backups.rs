@@ -2,6 +2,7 @@
 //! `backup follow`.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use quorate_core::health::{ArchiveReport, Archives};
 use quorate_core::log_feed::{Excerpt, FORMAT, Found, Head, StateStamp};
@@ -12,14 +13,49 @@ use quorate_protocol::wire::client::rights::Need;
 use quorate_protocol::wire::client::{Admin, ErrorCode, Failure, Op};
 use quorate_state::kv::StateMachine;
 use tokio::sync::OwnedSemaphorePermit;
+use tokio::task::JoinHandle;
 
 use super::{BACKUPS, Client};
 use crate::gateway::auth::caller::Caller;
 use crate::messages::ReadLog;
 use crate::runtime::clock::unix_ms;
+use crate::runtime::tasks;
+use crate::shared::applied_state::SharedState;
+use crate::shared::budget::{Charge, Purpose};
 
 /// About the memory of a full excerpt of the log, as entries and encoded.
 const EXCERPT_BYTES: usize = 2 << 20;
+
+/// How often a backup's copy of the state is measured. A large one gets a tenth of a thread's time.
+const MEASURE_EVERY: Duration = Duration::from_millis(250);
+
+/// A backup that is being downloaded. Its connection is charged until this is dropped.
+pub struct Download {
+    _slot: OwnedSemaphorePermit,
+    charging: JoinHandle<()>,
+}
+
+impl Drop for Download {
+    fn drop(&mut self) {
+        self.charging.abort();
+    }
+}
+
+/// A copy of the state costs nothing at first. Then it keeps alive all that writes delete or replace.
+async fn charge_copy(copy: StateMachine, live: Arc<SharedState>, charge: Charge) {
+    let mut pause = MEASURE_EVERY;
+    loop {
+        tokio::time::sleep(pause).await;
+        let (copy, live) = (copy.point_in_time(), live.read().point_in_time());
+        let measure = move || {
+            let began = Instant::now();
+            (copy.bytes_beyond(&live), began.elapsed())
+        };
+        let Ok((bytes, took)) = tasks::spawn_blocking(measure).await else { return };
+        charge.set(bytes);
+        pause = MEASURE_EVERY.max(9 * took);
+    }
+}
 
 fn may_back_up(caller: &Caller) -> Result<(), Failure> {
     caller.rights()?.check(caller.name(), Need::for_backup)
@@ -30,12 +66,9 @@ fn not_now(why: &str) -> Failure {
 }
 
 impl Client {
-    /// The state with every acknowledged write, and a slot to hold while it is downloaded.
+    /// The state with every acknowledged write, and what to hold while it is downloaded.
     /// If `is_stale`, it is this node's state as it is, which needs no quorum.
-    pub async fn backup(
-        &self,
-        is_stale: bool,
-    ) -> Result<(StateMachine, OwnedSemaphorePermit), Failure> {
+    pub async fn backup(&self, is_stale: bool) -> Result<(StateMachine, Download), Failure> {
         let allowed = self.check_backup_rights(is_stale).await?;
         self.audit("backup", allowed.as_ref().copied());
         allowed?;
@@ -44,7 +77,9 @@ impl Client {
             .map_err(|_| not_now(&format!("{BACKUPS} backups are being taken from this node")))?;
         let state = self.gateway.current_state().await?;
         state.require_keys()?;
-        Ok((state, slot))
+        let charge = self.account().charge(Purpose::Streams, 0);
+        let charging = charge_copy(state.point_in_time(), Arc::clone(&self.gateway.state), charge);
+        Ok((state, Download { _slot: slot, charging: tasks::spawn(charging) }))
     }
 
     /// Checks the caller's right to a backup, and returns the verdict as the inner result. The

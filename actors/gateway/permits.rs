@@ -11,7 +11,9 @@ use tokio::time::sleep;
 
 use super::Client;
 use crate::messages::reply::Outcome;
-use crate::shared::budget::{Budget, Charge, LONG_WRITE_BYTES, Owner, Purpose, RecentWork, Turn};
+use crate::shared::budget::{
+    Budget, Charge, LONG_WRITE_BYTES, Owner, Purpose, RecentWork, SMALL_REQUEST_BYTES, Turn,
+};
 
 /// How long a request by HTTP waits for a turn. Other clients have deadlines of their own.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -19,13 +21,19 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// How often a list that waits for memory looks again.
 const HEADROOM_INTERVAL: Duration = Duration::from_millis(25);
 
+/// A smaller request is not charged; the limits on calls and streams bound their total size.
+const CHARGED_FROM_BYTES: usize = 4 << 10;
+
 /// The turns that a client keeps until it is dropped, or releases its slot.
 #[derive(Default)]
 pub(super) struct Permits {
     slot: RefCell<Option<Turn>>,
     large_request: RefCell<Option<Turn>>,
+    decoded: RefCell<Option<Turn>>,
     large_read: RefCell<Option<Turn>>,
     list: RefCell<Option<Turn>>,
+    /// The memory of the request. Unlike a turn, it stays for as long as the client does.
+    pub(super) request: RefCell<Option<Charge>>,
     /// The memory of the answer's entries, until the answer has its own charge.
     pub(super) reserved: RefCell<Option<Charge>>,
     /// The turn for values from files, which passes to the answer.
@@ -41,7 +49,8 @@ impl Permits {
     /// its slot, which it can take again only if it has no later turn, and may be refused.
     pub(super) fn release_for_wait(&self) -> bool {
         self.list.take();
-        let has_later = self.large_request.borrow().is_some() || self.large_read.borrow().is_some();
+        let later = [&self.large_request, &self.decoded, &self.large_read];
+        let has_later = later.iter().any(|turn| turn.borrow().is_some());
         !has_later && !self.is_committed.get() && self.slot.take().is_some()
     }
 }
@@ -54,19 +63,10 @@ impl Client {
 
     /// Waits for the client's turn to take `amount` of a budget.
     pub async fn take(&self, budget: &Budget, amount: usize) -> Result<Turn, Failure> {
-        let turn = match budget.take_now(self.owner(), amount) {
-            Some(turn) => turn,
+        match budget.take_now(self.owner(), amount) {
+            Some(turn) => Ok(turn),
             // Boxed, so that the future of every call stays small.
-            None => Box::pin(self.waiting(self.wait_for_turn(budget, amount))).await?,
-        };
-        Ok(self.charged(turn, amount))
-    }
-
-    /// Counts a turn's memory for this client's connection.
-    fn charged(&self, turn: Turn, bytes: usize) -> Turn {
-        match self.meter() {
-            Some(meter) => turn.charged_to(meter.account(), bytes),
-            None => turn,
+            None => Box::pin(self.waiting(self.wait_for_turn(budget, amount))).await,
         }
     }
 
@@ -144,6 +144,25 @@ impl Client {
             }
         }
         Ok(())
+    }
+
+    /// Charges a request that has arrived, for as long as this client lives. Waits until it may be
+    /// decoded to `decoded_bytes` more than its `length`.
+    pub async fn keep_decoded(&self, length: usize, decoded_bytes: usize) -> Result<(), Failure> {
+        if decoded_bytes > SMALL_REQUEST_BYTES {
+            self.keep_request(length);
+            let budget = &self.gateway.budgets.decoded;
+            Box::pin(self.keep(&self.permits.decoded, budget, decoded_bytes)).await?;
+        }
+        // A write's keys and values are copied once more, into its command.
+        self.keep_request(2 * length + decoded_bytes);
+        Ok(())
+    }
+
+    /// Sets what the client's request counts as.
+    pub fn keep_request(&self, bytes: usize) {
+        let charge = || self.account().charge(Purpose::Requests, bytes as u64);
+        self.permits.request.replace((bytes >= CHARGED_FROM_BYTES).then(charge));
     }
 
     /// How much work a write is charged, in bytes touched; 0 if it is brief.
@@ -226,9 +245,12 @@ impl Client {
 
     /// Gives all turns back. A call that may wait indefinitely needs a limit of its own.
     pub fn release_slot(&self) {
-        let Permits { slot, large_request, large_read, list, reserved, .. } = &self.permits;
+        let Permits { slot, large_request, decoded, large_read, list, reserved, .. } =
+            &self.permits;
         reserved.take();
-        [slot, large_request, large_read, list].into_iter().for_each(|turn| drop(turn.take()));
+        for turn in [slot, large_request, decoded, large_read, list] {
+            turn.take();
+        }
     }
 
     async fn keep(

@@ -39,6 +39,11 @@ impl Client {
         if held < MODEST_BYTES { Ok(()) } else { slots.check(Kind::Memory, self.token().into()) }
     }
 
+    /// Like [`Self::hold`], for a call that waits. The request that it keeps counts as a part of it.
+    pub fn hold_with_request(&self, bytes: u64) -> StreamMemory {
+        self.hold(bytes + self.permits.request.take().map_or(0, |request| request.bytes()))
+    }
+
     /// Counts memory of streams or watches until the result is dropped.
     pub fn hold(&self, bytes: u64) -> StreamMemory {
         let charge = self.account().charge(Purpose::Streams, 0);

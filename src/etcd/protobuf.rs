@@ -43,7 +43,13 @@ pub fn decode<T: Message + Default + 'static>(request: Bytes, most: usize) -> Re
     T::decode(request).map_err(|error| Error::new(Code::InvalidArgument, error.to_string()))
 }
 
-fn count_fields(outermost: Shape, request: &[u8], most: usize) -> Result<(), Error> {
+/// The most elements that [`decode`] makes of this transaction.
+#[must_use]
+pub fn elements_of_txn(request: &[u8], most: usize) -> usize {
+    count_fields(Shape::Transaction, request, most).unwrap_or(request.len().min(most))
+}
+
+fn count_fields(outermost: Shape, request: &[u8], most: usize) -> Result<usize, Error> {
     let malformed = || Error::new(Code::InvalidArgument, "failed to decode Protobuf message");
     let excess = match outermost {
         Shape::Flat => Error::REQUEST_TOO_LARGE,
@@ -65,7 +71,7 @@ fn count_fields(outermost: Shape, request: &[u8], most: usize) -> Result<(), Err
             }
         }
     }
-    Ok(())
+    Ok(count)
 }
 
 /// Takes one field from `input`. Returns its number and its bytes.

@@ -1,4 +1,5 @@
-//! The last resort against a lack of memory: closes the connections that hold most.
+//! The last resort against a lack of memory: closes the connections that hold most. Slow readers
+//! are also closed if they keep a long list waiting.
 //!
 //! Their clients see a reset connection, as after a crash of the node. They repeat their writes and
 //! resume their watches, here or on another node.
@@ -15,7 +16,7 @@ use quorate_state::kv::in_words;
 use super::{ClientStats, Meter};
 use crate::runtime::logging::Repeated;
 use crate::runtime::sockets::kernel_buffers;
-use crate::shared::budget::{CONNECTION_BYTES, FULL_SOCKET_BYTES, Purpose};
+use crate::shared::budget::{CONNECTION_BYTES, FULL_SOCKET_BYTES, Purpose, ROUND};
 use crate::shared::events::timeline;
 use crate::shared::node_status::NodeStatus;
 use crate::shared::node_status::space::Shortage;
@@ -35,8 +36,39 @@ struct Candidate<T> {
     bytes: u64,
 }
 
-/// Closes connections whenever the node's measurement asks for that.
+/// Closes connections whenever that is needed.
 pub(crate) async fn run(client_stats: ClientStats, connections_shed: Counter) {
+    tokio::join!(
+        close_largest(&client_stats, &connections_shed),
+        close_slow_readers(&client_stats, &connections_shed)
+    );
+}
+
+async fn close_slow_readers(client_stats: &ClientStats, connections_shed: &Counter) {
+    let node_status = &client_stats.own.node_status;
+    loop {
+        tokio::time::sleep(ROUND).await;
+        let slow = node_status.pool().next_round(|| {
+            let meters = client_stats.registers().into_iter().flat_map(|it| it.meters());
+            meters.map(|meter| (Arc::clone(meter.account()), meter)).collect()
+        });
+        for meter in slow.into_iter().filter(|meter| !meter.is_closed()) {
+            let text = format!(
+                "The node closed the connection of {}, which read {} of lists too slowly while \
+                 another list waited. Read long lists in pages.",
+                meter.describe(),
+                in_words(meter.account().bytes(Purpose::Lists))
+            );
+            log::info!("memory: {text}");
+            node_status.event_store.record(timeline::MEMORY, text);
+            connections_shed.inc();
+            meter.reset();
+        }
+    }
+}
+
+/// Closes connections whenever the node's measurement asks for that.
+async fn close_largest(client_stats: &ClientStats, connections_shed: &Counter) {
     let node_status = &client_stats.own.node_status;
     let warnings = Repeated::default();
     loop {

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use super::memory_pool::{Account, Purpose};
 
 /// How often a connection that lacks room looks again. Room may come from any thread.
-pub(crate) const ROOM_INTERVAL: Duration = Duration::from_millis(25);
+pub const ROOM_INTERVAL: Duration = Duration::from_millis(25);
 /// A connection has room while it holds less than this. A larger list is a long one.
 const LITTLE_BYTES: u64 = 512 << 10;
 
@@ -77,15 +77,19 @@ impl Account {
         }
     }
 
-    /// Whether a list of this size may be built. A long one must leave room for another, so that
-    /// shorter lists go on while the longest wait. Any size fits while few lists are held.
+    /// Whether a list of this size may be built now. A connection that waits must keep asking.
     pub(crate) fn has_room_for_list(&self, bytes: u64) -> bool {
-        if Purpose::of_list(bytes) == Purpose::Replies {
-            return self.has_room();
-        }
+        let is_long = Purpose::of_list(bytes) == Purpose::Lists;
+        if is_long { self.asks_for_long_list(bytes) } else { self.has_room() }
+    }
+
+    /// How many bytes must be freed for a long list. It must leave room for another, so that shorter
+    /// lists go on while the longest wait. Any size fits while few lists are held.
+    pub(super) fn lacks_for_list(&self, bytes: u64) -> u64 {
         let allowance = self.pool().allowance();
         let needed = bytes.saturating_mul(2).min(allowance / 8 * 3);
-        self.bytes(Purpose::Lists) + self.pool().bytes(Purpose::Lists) + needed <= allowance / 2
+        let held = self.bytes(Purpose::Lists) + self.pool().bytes(Purpose::Lists);
+        (held + needed).saturating_sub(allowance / 2)
     }
 }
 

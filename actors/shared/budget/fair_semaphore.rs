@@ -8,12 +8,11 @@ use quorate_sync::{Mutex, MutexGuard};
 use tokio::time::timeout;
 
 use super::fair_queue::{Accounts, Owner};
-use super::memory_pool::{Account, Charge, Purpose};
 use crate::runtime::logging::Repeated;
 
-/// An amount that all threads of a node share. If it is one of bytes, it has their purpose.
+/// An amount that all threads of a node share.
 #[derive(Clone, Debug)]
-pub struct Budget(Arc<Inner>, Option<Purpose>);
+pub struct Budget(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
@@ -33,7 +32,6 @@ pub struct Turn {
     budget: Budget,
     owner: Owner,
     amount: usize,
-    charge: Option<Charge>,
 }
 
 impl Budget {
@@ -50,25 +48,12 @@ impl Budget {
 
     fn of(total: usize, largest: usize, most_waiting: usize, setting: &'static str) -> Self {
         let accounts = Mutex::new(Accounts::of(total));
-        Self(
-            Arc::new(Inner {
-                largest,
-                most_waiting,
-                setting,
-                accounts,
-                refusals: Repeated::default(),
-            }),
-            None,
-        )
-    }
-
-    /// Makes this a budget of bytes, whose turns can be [charged](Turn::charged_to).
-    pub(super) fn of_memory(self, purpose: Purpose) -> Self {
-        Self(self.0, Some(purpose))
+        let refusals = Repeated::default();
+        Self(Arc::new(Inner { largest, most_waiting, setting, accounts, refusals }))
     }
 
     fn turn(&self, owner: Owner, amount: usize) -> Turn {
-        Turn { budget: self.clone(), owner, amount, charge: None }
+        Turn { budget: self.clone(), owner, amount }
     }
 
     /// Waits for a turn. A large amount is capped, by default at a quarter of the total, so that it
@@ -139,15 +124,6 @@ impl Budget {
 
     fn accounts(&self) -> MutexGuard<'_, Accounts<Turn>> {
         self.0.accounts.lock()
-    }
-}
-
-impl Turn {
-    /// Counts the turn for a connection, if it is one of bytes. The turn itself may be for fewer
-    /// `bytes` than were asked for.
-    pub fn charged_to(mut self, account: &Arc<Account>, bytes: usize) -> Self {
-        self.charge = self.budget.1.map(|purpose| account.charge(purpose, bytes as u64));
-        self
     }
 }
 

@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 
 use super::answer_room::Lines;
+use super::list_turns::{ListPlace, ListTurns};
 use super::recent_work::RecentWork;
 use super::shared_values::Holders;
 
@@ -44,7 +45,7 @@ pub fn peak_of_charges(resets: bool) -> u64 {
 pub enum Purpose {
     /// Open connections.
     Connections,
-    /// Streams, waiting locks and watches.
+    /// Streams, waiting locks, watches and backups.
     Streams,
     /// Input that was received and is not a request yet, wherever it waits.
     Input,
@@ -83,6 +84,7 @@ impl Sums {
 pub struct Pool {
     sums: Sums,
     pub(super) values: Holders,
+    pub(super) list_turns: ListTurns,
     /// The most that clients may hold now, beyond their connections.
     allowance: AtomicU64,
     /// The part of the allowance that streams must leave free for requests and replies.
@@ -97,10 +99,11 @@ pub struct Pool {
 /// Without a limit.
 impl Default for Pool {
     fn default() -> Self {
-        let (sums, values, reserve, is_tight) = Default::default();
+        let (sums, values, list_turns, reserve, is_tight) = Default::default();
         Self {
             sums,
             values,
+            list_turns,
             allowance: AtomicU64::new(u64::MAX),
             reserve,
             is_tight,
@@ -177,6 +180,7 @@ pub struct Account {
     pool: Arc<Pool>,
     sums: Sums,
     pub(super) lines: Lines,
+    pub(super) list_place: ListPlace,
     pub(super) values: Holders,
     pub(crate) work: RecentWork,
 }
@@ -184,8 +188,8 @@ pub struct Account {
 impl Account {
     /// An empty account.
     pub fn of(pool: &Arc<Pool>) -> Arc<Self> {
-        let (sums, lines, values, work) = Default::default();
-        Arc::new(Self { pool: Arc::clone(pool), sums, lines, values, work })
+        let (sums, lines, list_place, values, work) = Default::default();
+        Arc::new(Self { pool: Arc::clone(pool), sums, lines, list_place, values, work })
     }
 
     /// The pool that it is a part of.
@@ -225,6 +229,9 @@ impl Account {
         if from != to {
             self.change_own(purpose, from, to);
             self.pool.change(purpose, from, to);
+            if purpose == Purpose::Lists {
+                self.note_list();
+            }
         }
     }
 

@@ -8,6 +8,7 @@ mod answer_room;
 mod connection_slots;
 mod fair_queue;
 mod fair_semaphore;
+mod list_turns;
 mod memory_pool;
 mod memory_table;
 mod nonblocking;
@@ -16,10 +17,11 @@ mod shared_values;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use answer_room::ROOM_INTERVAL;
+pub use answer_room::ROOM_INTERVAL;
 pub use connection_slots::{ConnectionSlot, ConnectionSlots, Kind};
 pub use fair_queue::Owner;
 pub use fair_semaphore::{Budget, Turn};
+pub(crate) use list_turns::ROUND;
 pub use memory_pool::{
     Account, CONNECTION_BYTES, Charge, FULL_SOCKET_BYTES, Pool, Purpose, STREAM_BYTES, WATCH_BYTES,
     peak_of_charges,
@@ -63,6 +65,8 @@ pub struct Budgets {
     pub renewals: Budget,
     /// The bytes of large requests, until they are executed.
     pub requests: Budget,
+    /// The memory of long transactions, from before they are decoded until they are answered.
+    pub(crate) decoded: Budget,
     /// Transactions that hold large ranges.
     pub(crate) large_reads: Budget,
     /// The memory for the entries of long ranges, while they are read.
@@ -92,7 +96,8 @@ impl Budgets {
             calls: of_calls(calls),
             anonymous: of_calls(ANONYMOUS_CALLS.min(calls)),
             renewals: of(RENEWALS, "limits.watches"),
-            requests: of(bytes, "limits.arriving_bytes").of_memory(Purpose::Requests),
+            requests: of(bytes, "limits.arriving_bytes"),
+            decoded: of(queues.list_bytes / 2, "runtime.memory_bytes"),
             large_reads: of(LARGE_READS, "limits.http_requests"),
             // A list of the whole store may exceed any budget, so two such lists never run together.
             lists: Budget::with_largest(

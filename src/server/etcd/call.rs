@@ -1,16 +1,26 @@
 //! The context of one call or stream.
 
+use std::any::TypeId;
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use bytes::Bytes;
+use prost::Message;
 use quorate_actors::gateway::{Client, Gateway};
+use quorate_etcd::messages::TxnRequest;
+use quorate_etcd::protobuf::most_elements;
 use quorate_etcd::{Code, Error};
 use quorate_protocol::wire::client::{ErrorCode, Failure, Mode, OpResult};
 use quorate_state::kv::WriteOp;
+use serde::de::DeserializeOwned;
 
 use super::outgoing::LeftOut;
-use super::{Api, Credentials};
+use super::{Api, Credentials, Encoding};
 use crate::http::idempotency::{IdempotencyKey, write_id};
+
+/// The memory of an element of a transaction, in all its forms: decoded, as a step, as a result and as
+/// a response. An operation is two elements, and a comparison one.
+const ELEMENT_BYTES: usize = 1 << 10;
 
 /// One call or stream of a client. Clones share its slot.
 #[derive(Clone)]
@@ -53,6 +63,19 @@ impl Call {
 
     pub(super) fn gateway(&self) -> &Gateway {
         &self.api.gateway
+    }
+
+    /// Decodes the call's only request, and charges it until the call ends. A transaction's few bytes
+    /// can become megabytes, so its elements are counted first, and it waits for their memory.
+    pub(super) async fn decode<T>(&self, encoding: Encoding, request: Bytes) -> Result<T, Error>
+    where
+        T: Message + DeserializeOwned + Default + 'static,
+    {
+        let most = most_elements(self.gateway().limits.txn_ops);
+        let is_transaction = TypeId::of::<T>() == TypeId::of::<TxnRequest>();
+        let elements = if is_transaction { encoding.elements_of_txn(&request, most) } else { 0 };
+        self.client.keep_decoded(request.len(), elements * ELEMENT_BYTES).await?;
+        encoding.decode_within(request, most)
     }
 
     /// Checks that the token is valid now.

@@ -33,6 +33,16 @@ impl Encoding {
         }
     }
 
+    /// The most elements that [`Self::decode_within`] makes of a transaction.
+    pub(super) fn elements_of_txn(self, bytes: &[u8], most: usize) -> usize {
+        match self {
+            Self::Json => {
+                bytes.iter().filter(|byte| matches!(byte, b'{' | b'[')).take(most).count()
+            }
+            Self::Protobuf => protobuf::elements_of_txn(bytes, most),
+        }
+    }
+
     /// Encodes a message at once. Responses with keys or values go through `outgoing` instead.
     #[expect(clippy::disallowed_methods, reason = "the callers' messages are short")]
     pub(super) fn encode<T: Message + Serialize>(self, message: &T) -> Bytes {

@@ -1,7 +1,10 @@
 //! The calls on leases.
 
+use std::rc::Rc;
+
 use futures_util::{FutureExt, StreamExt};
 use quorate_actors::runtime::tasks;
+use quorate_actors::shared::budget::{Purpose, ROOM_INTERVAL};
 use quorate_etcd::messages::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
     LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse,
@@ -67,28 +70,40 @@ async fn renew(
 /// The most renewals of one stream in progress. A renewal waits for a commit, and
 /// Go's client renews all leases of a program on one stream.
 const RENEWALS: usize = 1_024;
+/// A stream may have this many renewals in progress however short memory is.
+const LEAST_RENEWALS: usize = 16;
+/// The memory of a renewal whose response waits for the client.
+const RENEWAL_BYTES: u64 = 768;
 
 /// Answers each request in order, and ends when the requests end. While the node has too many
-/// renewals in progress, no further request is read.
+/// renewals in progress, or the connection has no room for more, no further request is read.
 pub(super) fn keep_alive(call: Call, encoding: Encoding, requests: Messages) -> Responses {
-    let renewing = call.clone();
+    let renewing = Rc::new(call.clone());
     let admitted = requests.then(move |request| {
-        let call = renewing.clone();
+        let call = Rc::clone(&renewing);
         async move {
+            let request = encoding.decode(request?)?;
+            let account = call.client.account();
+            // Each renewal keeps the call until its response is taken.
+            while Rc::strong_count(&call) > LEAST_RENEWALS
+                && !account.has_room_for(Purpose::Requests)
+            {
+                tokio::time::sleep(ROOM_INTERVAL).await;
+            }
             let turn = call.gateway().budgets.renewals.take(call.client.owner(), 1);
-            let turn = call.client.waiting(turn).await;
-            (call, turn, request)
+            let turn = call.client.waiting(turn).await?;
+            Ok::<_, Error>((request, turn, account.charge(Purpose::Requests, RENEWAL_BYTES), call))
         }
     });
     // Each renewal runs in its own task, so it releases its turn even if the client reads no
     // response.
-    let renewals = admitted.map(move |(call, turn, request)| {
+    let renewals = admitted.map(move |admitted| {
         let renewal = tasks::spawn(async move {
-            let _turn = turn?;
-            let renewed = renew(&call, encoding.decode(request?)?).await?;
-            Ok(outgoing::whole(&call, encoding, &renewed))
+            let (request, _turn, memory, call) = admitted?;
+            let renewed = renew(&call, request).await?;
+            Ok((outgoing::whole(&call, encoding, &renewed), memory, call))
         });
-        renewal.map(|renewed| renewed.unwrap_or(Err(Error::STOPPED)))
+        renewal.map(|renewed| renewed.unwrap_or(Err(Error::STOPPED)).map(|(answer, ..)| answer))
     });
     supervised(call, Source::Leader, renewals.buffered(RENEWALS).boxed_local())
 }

@@ -1,7 +1,5 @@
 //! The table of all calls, which every transport uses.
 
-use quorate_etcd::protobuf::most_elements;
-
 use super::grpc::health;
 use super::locks::{self, elections};
 use super::method::{Handler, Method};
@@ -31,8 +29,7 @@ macro_rules! unary {
             $grpc_path,
             Handler::Unary(|$call, $encoding, $request| {
                 Box::pin(async move {
-                    let most = most_elements($call.gateway().limits.txn_ops);
-                    let $request = $encoding.decode_within($request, most)?;
+                    let $request = $call.decode($encoding, $request).await?;
                     $answer
                 })
             }),

@@ -74,7 +74,7 @@ impl Pages {
         mut requests: Messages,
     ) -> Result<Self, Error> {
         let request = open.run(requests.try_next()).await?.unwrap_or_default();
-        let request: RangeRequest = encoding.decode(request)?;
+        let request: RangeRequest = open.call.decode(encoding, request).await?;
         check(&request)?;
         let left = if request.limit > 0 { request.limit } else { i64::MAX };
         Ok(Self { open, request, left, entries: FIRST_ENTRIES, summary: None })

@@ -25,10 +25,12 @@ impl Web {
     pub(super) async fn body(&self, client: &Client, body: Payload) -> Result<Bytes, Failure> {
         let most = self.gateway.limits.value_bytes;
         let limit = usize::try_from(most).unwrap_or(usize::MAX);
-        read(body, limit, Some(client)).await?.ok_or_else(|| {
+        let body = read(body, limit, Some(client)).await?.ok_or_else(|| {
             let text = format!("the value is larger than the limit of {most} bytes");
             Failure::new(ErrorCode::TooLarge, text)
-        })
+        })?;
+        client.keep_decoded(body.len(), 0).await?;
+        Ok(body)
     }
 }
 
@@ -65,6 +67,7 @@ async fn read(
         }
         pace.arrived(chunk.len());
         bytes.extend_from_slice(&chunk);
+        client.inspect(|client| client.keep_request(bytes.capacity()));
     }
     Ok(Some(bytes.freeze()))
 }

@@ -1,6 +1,7 @@
 //! The memory that clients cause: what it costs, who is refused, and which connections are closed.
 
 mod costs;
+mod kept;
 mod shedding;
 mod stalled_readers;
 

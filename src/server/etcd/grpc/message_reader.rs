@@ -26,7 +26,7 @@ const OPEN_BYTES: usize = SMALL_REQUEST_BYTES;
 pub(super) struct Requests {
     framing: Framing<Body>,
     intake: Rc<Intake>,
-    /// The memory of the last message, unless a turn counts it.
+    /// The memory of the last message, until its call is charged for it.
     memory: Option<Charge>,
 }
 
@@ -69,6 +69,7 @@ impl Requests {
         let request = self.in_time(read).await?;
         drop(reading);
         call.client.take_slot().await?;
+        self.memory = None;
         self.framing.unpacked(request)
     }
 
@@ -91,16 +92,18 @@ impl Requests {
         call.client.take_large_request(self.framing.most_bytes(length)).await?;
         drop(unread);
         let request = self.in_time(async |this| this.last(length).await).await?;
+        self.memory = None;
         self.framing.unpacked(request)
     }
 
     /// A small request may unpack to a large one, which needs a turn.
-    async fn unpacked_in_turn(&self, call: &Call, request: Bytes) -> Result<Bytes, Error> {
+    async fn unpacked_in_turn(&mut self, call: &Call, request: Bytes) -> Result<Bytes, Error> {
         if let Some(length) = self.framing.unpacked_length(&request)?
             && length > SMALL_REQUEST_BYTES
         {
             call.client.take_large_request(length).await?;
         }
+        self.memory = None;
         self.framing.unpacked(request)
     }
 
@@ -141,9 +144,8 @@ impl Requests {
     }
 
     async fn message(&mut self, length: usize) -> Result<Bytes, Error> {
-        let is_counted = (CALL_BYTES..=SMALL_REQUEST_BYTES).contains(&length);
-        self.memory =
-            is_counted.then(|| self.intake.account.charge(Purpose::Requests, length as u64));
+        let charge = || self.intake.account.charge(Purpose::Requests, length as u64);
+        self.memory = (length >= CALL_BYTES).then(charge);
         let message = self.framing.message(length, || self.intake.progress.made()).await?;
         self.intake.api.shared.series.received.add(length);
         Ok(message)

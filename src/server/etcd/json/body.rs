@@ -43,6 +43,7 @@ pub(super) async fn read(
         }
         pace.arrived(piece.len());
         body.extend_from_slice(&piece);
+        call.client.keep_request(body.capacity());
     }
     Ok(body.freeze())
 }

@@ -71,7 +71,7 @@ pub(in crate::etcd) fn observe(
     let observing = call.clone();
     let responses = stream::once(async move {
         let request = requests.try_next().await?.unwrap_or_default();
-        let LeaderRequest { name } = encoding.decode(request)?;
+        let LeaderRequest { name } = observing.decode(encoding, request).await?;
         let observer = Observer { call: observing, name, leader: None };
         Ok::<_, Error>(stream::try_unfold(observer, move |mut observer| async move {
             let leader = observer.next().await?;

@@ -53,7 +53,7 @@ impl OpenStream {
         call.client.may_hold_more().map_err(|failure| Error::new(code, failure.message))?;
         call.client.release_slot();
         Ok(Self {
-            _memory: call.client.hold(STREAM_BYTES),
+            _memory: call.client.hold_with_request(STREAM_BYTES),
             conditions: end_conditions::subscribe(&call.api),
             call,
             _slot: slot,

@@ -95,6 +95,14 @@ impl<V: Clone> KeyMap<V> {
         self.at(slot)
     }
 
+    /// See [`Slots::unshared`].
+    pub(super) fn unshared<'a>(
+        &'a self,
+        other: &'a Self,
+    ) -> impl Iterator<Item = (&'a (SmallBytes, V), Option<&'a (SmallBytes, V)>)> {
+        self.slots.unshared(&other.slots)
+    }
+
     /// Prefetches the values of `keys` into the processor's cache, by calling `read` on each. The
     /// memory accesses of one look-up depend on each other, but those of many look-ups can overlap.
     pub(super) fn fetch<'a>(&self, keys: impl Iterator<Item = &'a [u8]>, read: impl Fn(&V) -> u64) {

@@ -69,6 +69,20 @@ impl<T> Slots<T> {
         self.groups.truncate(self.len.div_ceil(PAGE * GROUP));
     }
 
+    /// The values in the pages that `other` does not share, each with what `other` has in its slot.
+    pub(super) fn unshared<'a>(
+        &'a self,
+        other: &'a Self,
+    ) -> impl Iterator<Item = (&'a T, Option<&'a T>)> {
+        let page = |slots: &Self, page: usize| {
+            slots.groups.get(page / GROUP)?.get(page % GROUP)?.as_ref().map(Arc::as_ptr)
+        };
+        let pages =
+            (0..self.len.div_ceil(PAGE)).filter(move |it| page(self, *it) != page(other, *it));
+        let places = pages.flat_map(|page| page * PAGE..(page + 1) * PAGE);
+        places.filter_map(|place| Some((self.get(place)?, other.get(place))))
+    }
+
     /// Iterates over all slots in order.
     pub(in crate::kv) fn iter(&self) -> impl Iterator<Item = Option<&T>> {
         (0..self.len).map(|place| self.get(place))

@@ -41,6 +41,15 @@ impl<const SHORT: usize> Inline<SHORT> {
         Some(Self::Short(u8::try_from(bytes.len()).ok()?, short))
     }
 
+    /// The size of its allocation, unless `other` has the same one.
+    pub(in crate::kv) fn bytes_beyond(&self, other: Option<&Self>) -> usize {
+        match (self, other) {
+            (Self::Short(..), _) => 0,
+            (Self::Long(own), Some(Self::Long(other))) if Arc::ptr_eq(own, other) => 0,
+            (Self::Long(own), _) => own.len(),
+        }
+    }
+
     /// Converts to [`Bytes`]. Long strings are shared, not copied.
     pub(in crate::kv) fn bytes(&self) -> Bytes {
         match self {

@@ -14,7 +14,7 @@ use crate::kv::bit_flip::BitFlip;
 use crate::kv::data::leases::Leases;
 use crate::kv::dirty_records::Changes;
 use crate::kv::identity::Identity;
-use crate::kv::item::Item;
+use crate::kv::item::{ENTRY_OVERHEAD_BYTES, Item};
 use crate::kv::key_map::KeyMap;
 use crate::kv::overwrite_budget::Overwrites;
 use crate::kv::record::Record;
@@ -25,6 +25,26 @@ use crate::kv::value::files::LargeValues;
 use crate::kv::verifier::Mismatch;
 
 impl StateMachine {
+    /// About how much memory this [copy](Self::point_in_time) keeps alive that `live` no longer has.
+    /// It visits the keys that have changed. Leases and sessions count in full once anything has.
+    #[must_use]
+    pub fn bytes_beyond(&self, live: &Self) -> u64 {
+        if live.applied() == self.applied() {
+            return 0;
+        }
+        let keys = self.data.map().unshared(live.data.map()).map(|((key, item), now)| {
+            let key = key.bytes_beyond(now.map(|(key, _)| key));
+            let value = item.value.bytes_beyond(now.map(|(_, item)| &item.value));
+            ENTRY_OVERHEAD_BYTES + (key + value) as u64
+        });
+        let history = self.history().reach();
+        let revisions = (self.revision() + 1).saturating_sub(history.oldest).max(1);
+        let evicted = live.history().oldest().saturating_sub(history.oldest).min(revisions);
+        let account = self.summary().account;
+        let others = account.leases + account.sessions + account.replies;
+        keys.sum::<u64>() + history.memory_bytes / revisions * evicted + others
+    }
+
     /// Returns the records that changed since the last call.
     pub fn take_changes(&mut self) -> Changes {
         self.changes.take(self.data.revision())

@@ -128,3 +128,17 @@ fn a_kept_reply_holds_no_part_of_its_entry() {
         assert!(command.is_unique(), "write {id}");
     }
 }
+
+#[test]
+fn a_copy_keeps_alive_only_what_the_live_state_has_changed() {
+    let key = |number: u64| format!("{number:k<1000}/{number}");
+    let mut replica = Replica::default();
+    (0..160).for_each(|number| drop(replica.write(put(&key(number), "v")).unwrap()));
+    let copy = replica.state.point_in_time();
+    assert_eq!(copy.bytes_beyond(&replica.state), 0);
+    (0..100).for_each(|_| drop(replica.write(put(&key(0), "w")).unwrap()));
+    // One page of keys was copied, and still shares their names.
+    assert!((1..4_000).contains(&copy.bytes_beyond(&replica.state)));
+    (0..80).for_each(|number| drop(replica.write(delete(&key(number))).unwrap()));
+    assert!((80_000..100_000).contains(&copy.bytes_beyond(&replica.state)));
+}

@@ -191,6 +191,17 @@ impl Value {
         self.as_large().is_none_or(|large| large.held().is_some_and(|held| !held.is_short()))
     }
 
+    /// The memory of its bytes, unless `other` shares them.
+    pub(super) fn bytes_beyond(&self, other: Option<&Self>) -> usize {
+        match (&self.0, other.map(|other| &other.0)) {
+            (Kind::Small(own), Some(Kind::Small(other))) => own.bytes_beyond(Some(other)),
+            (Kind::Small(own), _) => own.bytes_beyond(None),
+            (Kind::Large(own), Some(Kind::Large(other))) if Arc::ptr_eq(own, other) => 0,
+            (Kind::Large(own), _) if self.is_in_memory() => COLD_BYTES + own.length,
+            (Kind::Large(_), _) => COLD_BYTES,
+        }
+    }
+
     /// Calls `read` with the bytes, without the cost of sharing them.
     pub(super) fn with<T>(&self, read: impl FnOnce(&[u8]) -> T) -> T {
         match &self.0 {

@@ -1,0 +1,182 @@
+//! What a call keeps is charged at its decoded size, for as long as it is kept.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use prost::Message;
+use quorate_etcd::messages::{
+    CampaignRequest, DeleteRangeRequest, DeleteRangeResponse, LeaseKeepAliveRequest,
+    LeaseKeepAliveResponse, LockRequest, LockResponse, RangeRequest, RequestOp, TxnRequest,
+    TxnResponse,
+};
+use quorate_harness::grpc::{entry, framed};
+use quorate_harness::heap::Heap;
+use quorate_harness::heavy;
+use quorate_harness::raw::http;
+
+use super::*;
+
+/// Asserts that the heap has grown by little more than what the node has charged, and returns by how
+/// many MiB it has grown.
+#[track_caller]
+fn assert_charged(cluster: &Cluster, id: u64, before: Heap, uncharged_mib: usize) -> usize {
+    let after = cluster.heap(id);
+    let (grown, charged) = (after.peak.saturating_sub(before.live) >> 20, after.peak_charged >> 20);
+    assert!(
+        grown <= charged + uncharged_mib,
+        "node {id} grew by {grown} MiB, and charged {charged}"
+    );
+    grown
+}
+
+fn reset_heap(cluster: &Cluster, id: u64) -> Heap {
+    cluster.try_heap(id, true).unwrap()
+}
+
+async fn until_streams_count(cluster: &Cluster, least: u64) {
+    let has_counted = async || (bytes(&account(cluster), "streams") >= least).then_some(());
+    wait_for("the charge", TIMEOUT, has_counted).await;
+}
+
+/// A put, and 63 nested transactions of 63 gets each.
+fn nested_transaction() -> TxnRequest {
+    let of = |success| TxnRequest { success, ..TxnRequest::default() };
+    let get = RangeRequest { key: "a".into(), ..RangeRequest::default() };
+    let get = RequestOp { request_range: Some(get), ..RequestOp::default() };
+    let nested = RequestOp { request_txn: Some(of(vec![get; 63])), ..RequestOp::default() };
+    let put = RequestOp { request_put: Some(entry("p", 1)), ..RequestOp::default() };
+    of([vec![put], vec![nested; 63]].concat())
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn nested_transactions_wait_for_the_memory_of_their_decoded_steps() {
+    let memory = format!("[runtime]\nmemory_bytes = {}\n", 256 * MIB);
+    let cluster = Setup::new(quorate(), 3).more(&memory).count_heap().start();
+    let leader = cluster.leader().await;
+    let follower = cluster.others(leader)[0];
+    let before = [leader, follower].map(|id| (id, reset_heap(&cluster, id)));
+    let request = nested_transaction();
+    let json = quorate_etcd::json::encode(&request);
+    let by_json = (0..8).map(|_| {
+        let (address, json) = (cluster.endpoint(follower).to_owned(), json.clone());
+        tokio::task::spawn_blocking(move || http(&address, "POST /v3/kv/txn", &json).unwrap().0)
+    });
+    let by_grpc = (0..8).map(async |_| {
+        let node = Grpc::at(cluster.endpoint(follower)).await;
+        let call = |_| node.start("/etcdserverpb.KV/Txn", &request).only::<TxnResponse>();
+        join_all((0..6).map(call)).await
+    });
+    let (by_json, by_grpc) = tokio::join!(join_all(by_json), join_all(by_grpc));
+    // A call by HTTP waits for only five seconds.
+    assert!(by_json.into_iter().all(|status| matches!(status, Ok(200 | 429))));
+    by_grpc.into_iter().flatten().for_each(|it| assert_eq!(it.unwrap().responses.len(), 64));
+    for (id, before) in before {
+        // Sessions keep the replies, which count as data.
+        let grown = assert_charged(&cluster, id, before, 24);
+        assert!(grown < 64, "node {id} grew by {grown} MiB");
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn waiting_campaigns_count_with_their_values_and_leave_room_for_other_writes() {
+    let (cluster, node) = started(setup(256)).await;
+    heavy::grant(&node, 1).await;
+    heavy::grant(&node, 2).await;
+    let lock = LockRequest { name: "e".into(), lease: 1 };
+    node.start("/v3lockpb.Lock/Lock", &lock).only::<LockResponse>().await.unwrap();
+    let campaign = CampaignRequest { name: "e".into(), lease: 2, value: vec![7; 1 << 20].into() };
+    let other = Grpc::at(cluster.endpoint(1)).await;
+    let mut waiting = Vec::new();
+    let refusal = loop {
+        assert!(waiting.len() < 128, "no campaign is refused");
+        let call = node.start("/v3electionpb.Election/Campaign", &campaign);
+        let mut status = Box::pin(call.status());
+        if let Ok(refusal) = tokio::time::timeout(Duration::from_millis(50), &mut status).await {
+            break refusal;
+        }
+        waiting.push(status);
+    };
+    assert!(refusal.1.contains("runtime.memory_bytes"), "{refusal:?}");
+    until_streams_count(&cluster, 64 * MIB).await;
+    other.put("new", 1_000).await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn unread_renewals_count_until_they_are_read() {
+    let (cluster, node) = started(setup(256).count_heap()).await;
+    heavy::grant(&node, 7).await;
+    let renewal = framed(&LeaseKeepAliveRequest { id: 7 }.encode_to_vec());
+    let renew = |node: &Grpc, count| {
+        node.open("/etcdserverpb.Lease/LeaseKeepAlive").sending(renewal.repeat(count), false)
+    };
+    let before = reset_heap(&cluster, 1);
+    let deaf = Grpc::deaf(cluster.endpoint(1)).await;
+    let unread: Vec<_> = (0..30).map(|_| renew(&deaf, 4_000)).collect();
+    let requests = || bytes(&account(&cluster), "requests");
+    wait_for("the charge", TIMEOUT, async || (requests() > 12 * MIB).then_some(())).await;
+    assert!(renew(&node, 1).next::<LeaseKeepAliveResponse>().await.unwrap().ttl > 0);
+    // The renewals in progress have a budget of their own.
+    assert_charged(&cluster, 1, before, 16);
+    drop(unread);
+    wait_for("free memory", TIMEOUT, async || (requests() < 4 * MIB).then_some(())).await;
+}
+
+/// Writes this many keys of 4,000 bytes.
+async fn fill_with_long_keys(node: &Grpc, count: usize) {
+    let key = |number| format!("{:.<4000}", format!("k/{number}"));
+    for first in (0..count).step_by(100) {
+        join_all((first..first + 100).map(async |it| node.put(&key(it), 1).await.unwrap())).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn backups_and_snapshots_count_with_the_deleted_keys_that_they_keep_alive() {
+    let (cluster, node) = started(setup(1_024)).await;
+    fill_with_long_keys(&node, 4_000).await;
+    let backup = quorate_harness::memory_hogs::unread_get(cluster.endpoint(1), "", "/v1/backup");
+    let backup = backup.await.unwrap();
+    backup.readable().await.unwrap();
+    let reader = Grpc::at(cluster.endpoint(1)).await;
+    let mut snapshot = reader.start("/etcdserverpb.Maintenance/Snapshot", &());
+    snapshot.message().await.unwrap();
+    assert!(bytes(&account(&cluster), "streams") < MIB);
+    let all = DeleteRangeRequest { key: "k/".into(), range_end: Bytes::from("k0"), prev_kv: false };
+    node.start("/etcdserverpb.KV/DeleteRange", &all).only::<DeleteRangeResponse>().await.unwrap();
+    until_streams_count(&cluster, 2 * 4_000 * 4_000).await;
+    drop((backup, snapshot));
+    let is_free = async || (bytes(&account(&cluster), "streams") == 0).then_some(());
+    wait_for("free memory", TIMEOUT, is_free).await;
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn slow_readers_are_closed_for_a_list_that_waits_for_their_room() {
+    let (cluster, node) = started(setup(256)).await;
+    fill_with_long_keys(&node, 2_500).await;
+    let mut readers = tokio::task::JoinSet::new();
+    for _ in 0..8 {
+        let (slow, pause) = Grpc::pausable(cluster.endpoint(1), 16 << 10).await.unwrap();
+        readers.spawn(async move {
+            let mut call = slow.start(RANGE, &all_keys());
+            let Ok(mut body) = (&mut call.head).await.map(|head| head.into_body()) else { return };
+            while let Some(Ok(data)) = body.data().await {
+                drop(body.flow_control().release_capacity(data.len()));
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
+            drop(pause);
+        });
+    }
+    let is_full = async || {
+        let row = account(&cluster);
+        (bytes(&row, "replies") + 20 * MIB > bytes(&row, "allowance") / 2).then_some(())
+    };
+    wait_for("no room for lists", TIMEOUT, is_full).await;
+    let list = tokio::time::timeout(TIMEOUT, node.everything()).await;
+    assert_eq!(list.expect("the list starves").unwrap().kvs.len(), 2_500);
+    let events = cluster.quorate(&["events"]).success();
+    assert!(events.contains("too slowly"), "{events}");
+}
